@@ -233,6 +233,9 @@ const STRIKES: [(Strike, Micros); 21] = [
 /// The interval between two steps of an operator who replaces all disks.
 const MOVE_EVERY: Micros = 40 * MS;
 
+/// No run has more machines.
+pub const NODES_MAX: usize = 7;
+
 /// What one run is like. Each probability is for one message, request or restart.
 #[derive(Debug, Clone)]
 pub struct Swarm {
@@ -373,7 +376,7 @@ impl Swarm {
         let duration = rng.u64(2 * SECOND..=10 * SECOND);
         let swarm = Swarm {
             nodes,
-            nodes_max: nodes.max([3, 4, 5, 5, 5, 7][rng.usize(0..6)]),
+            nodes_max: nodes.max([3, 4, 5, 5, 5, NODES_MAX as u64][rng.usize(0..6)]),
             auto_members: rng.u32(0..5) > 0,
             start_spread: [20 * MS, 20 * MS, 300 * MS, 2 * SECOND][rng.usize(0..4)],
             doom_at: (rng.u32(0..30) == 0).then(|| rng.u64(0..=duration)),

@@ -24,6 +24,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
 
+/// Most payloads are shorter.
+const PAYLOAD_BYTES: usize = 512;
+
 /// All that [`Judge::look`] compares. By log matching, the last entry stands for the whole log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Look {
@@ -365,7 +368,7 @@ fn note_entry(entries: &mut Vec<Vec<Known>>, index: Index, new: Known, id: NodeI
 }
 
 fn payload_hash(entry: &Entry) -> u64 {
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(PAYLOAD_BYTES);
     put_payload(&mut bytes, &entry.payload);
     xxh3_64(&bytes)
 }

@@ -37,6 +37,7 @@ mod progress;
 mod promises;
 mod reference;
 mod revisions;
+mod schedule;
 mod trace;
 mod turn;
 mod world;

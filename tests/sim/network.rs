@@ -6,7 +6,7 @@
 //! their connection has ended. Forwarded requests do not: their connection guarantees that they arrive
 //! at most once, and at the right process.
 
-use super::faults::{Fault, Swarm};
+use super::faults::{Fault, NODES_MAX, Swarm};
 use super::turn::{CLUSTER_ID, address, name};
 use super::world::{Event, Input, MS, Micros, Number, World};
 use raftkv::kv::Limits;
@@ -39,7 +39,8 @@ struct Side {
 }
 
 pub struct Network {
-    sides: BTreeMap<(Number, Number), Side>,
+    /// By the numbers of the node and its peer.
+    sides: [[Side; NODES_MAX + 1]; NODES_MAX + 1],
     /// From, to.
     blocked: BTreeSet<(Number, Number)>,
     /// Until when messages to a node take longer, and by how much.
@@ -59,7 +60,7 @@ pub struct Pair {
 impl Network {
     pub fn new(rng: fastrand::Rng) -> Self {
         Network {
-            sides: BTreeMap::new(),
+            sides: Default::default(),
             blocked: BTreeSet::new(),
             lags: BTreeMap::new(),
             last_conn: 0,
@@ -100,22 +101,27 @@ impl Network {
     }
 
     fn side(&mut self, me: Number, peer: Number) -> &mut Side {
-        self.sides.entry((me, peer)).or_default()
+        &mut self.sides[me as usize][peer as usize]
+    }
+
+    /// `None` if no machine can have the peer's number.
+    fn side_ref(&self, me: Number, peer: Number) -> Option<&Side> {
+        self.sides[me as usize].get(peer as usize)
     }
 
     pub fn conn(&self, me: Number, peer: Number) -> Option<ConnId> {
-        self.sides.get(&(me, peer))?.conn
+        self.side_ref(me, peer)?.conn
     }
 
     /// The connection with exactly this node, not with another one of its name.
     pub fn conn_with(&self, me: Number, peer: NodeId) -> Option<ConnId> {
-        let side = self.sides.get(&(me, number(peer)))?;
+        let side = self.side_ref(me, number(peer))?;
         side.conn.filter(|_| side.peer == Some(peer))
     }
 
     /// The node at the other end of a connection.
     pub fn connected_to(&self, me: Number, peer: Number) -> Option<NodeId> {
-        let side = self.sides.get(&(me, peer))?;
+        let side = self.side_ref(me, peer)?;
         side.peer.filter(|_| side.conn.is_some())
     }
 }

@@ -12,14 +12,13 @@ use super::operator::Operator;
 use super::owners::Owners;
 use super::pipeline::Pipeline;
 use super::progress::Transfers;
+use super::schedule::Schedule;
 use super::trace::Trace;
 use raftkv::kv::{Answer, Request};
 use raftkv::node::{Outgoing, Peer, Routing};
 use raftkv::raft::{NodeId, node_id};
 use raftkv::replica::Replica;
 use raftkv::wal::Identity;
-use std::cmp::Ordering;
-use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
@@ -190,40 +189,10 @@ pub struct Host {
     pub full_until: Micros,
 }
 
-/// An event and its place in the schedule. If two have the same time, the one that was scheduled first
-/// comes first.
-struct Due {
-    at: Micros,
-    number: u64,
-    event: Box<Event>,
-}
-
-impl Ord for Due {
-    /// The greatest one leaves a heap first, so earlier ones are greater.
-    fn cmp(&self, other: &Due) -> Ordering {
-        (other.at, other.number).cmp(&(self.at, self.number))
-    }
-}
-
-impl PartialOrd for Due {
-    fn partial_cmp(&self, other: &Due) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Due {
-    fn eq(&self, other: &Due) -> bool {
-        self.cmp(other) == Ordering::Equal
-    }
-}
-
-impl Eq for Due {}
-
 pub struct World {
     pub swarm: Swarm,
     pub now: Micros,
-    events: BinaryHeap<Due>,
-    last_event: u64,
+    events: Schedule,
     pub hosts: Vec<Host>,
     pub network: Network,
     pub transfers: Transfers,
@@ -297,7 +266,7 @@ pub fn run(seed: u64, is_told: bool) -> Report {
     Report {
         hash: world.trace.hash(),
         faults,
-        events: world.last_event,
+        events: world.events.count(),
         terms_led: world.judge.terms_led() as u64,
         committed: world.judge.committed(),
         answered: world.clients.answered,
@@ -342,8 +311,7 @@ impl World {
         }
         World {
             now: 0,
-            events: BinaryHeap::new(),
-            last_event: 0,
+            events: Schedule::default(),
             hosts,
             network: Network::new(rng.fork()),
             transfers: Transfers::new(),
@@ -398,20 +366,18 @@ impl World {
     }
 
     pub fn schedule(&mut self, at: Micros, event: Event) {
-        self.last_event += 1;
-        let (at, number) = (at.max(self.now), self.last_event);
-        self.events.push(Due { at, number, event: Box::new(event) });
+        self.events.add(at.max(self.now), event);
     }
 
     /// Lets time pass until `end`, until no event is left, or until `is_enough`.
     pub fn run_until(&mut self, end: Micros, is_enough: impl Fn(&World) -> bool) {
         let mut at_once = 0;
-        while let Some(Due { at, .. }) = self.events.peek() {
-            if *at > end {
+        while let Some(at) = self.events.next_time() {
+            if at > end {
                 self.now = end;
                 return;
             }
-            let Due { at, event, .. } = self.events.pop().expect("it was just there");
+            let event = self.events.take_next().expect("it was just there");
             at_once = if at == self.now { at_once + 1 } else { 0 };
             assert!(at_once < EVENTS_AT_ONCE_MAX, "a node has work for ever: {event:?}");
             self.now = at;
