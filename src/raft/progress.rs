@@ -26,7 +26,7 @@ pub struct Transfer {
     pub offset: u64,
     /// A chunk is under way.
     pub awaiting: bool,
-    /// Heartbeats since the follower last answered a chunk.
+    /// Heartbeats since the follower last named another offset.
     silent_heartbeats: u32,
     /// The most bytes that the follower has ever had. It may throw them away again when its disk has no
     /// room for the rest.
@@ -58,7 +58,12 @@ impl Transfer {
         self.stuck_heartbeats < ALIVE_HEARTBEATS
     }
 
+    /// The follower has `offset` bytes. A chunk that was sent twice has two equal answers. If both led
+    /// to the next chunk, all later ones would be sent twice too (RFC 1123, 4.2.3.1).
     pub fn answered(&mut self, offset: u64) {
+        if offset == self.offset {
+            return;
+        }
         self.offset = offset;
         self.awaiting = false;
         self.silent_heartbeats = 0;

@@ -46,7 +46,7 @@ impl Raft {
             RoleState::Leader(leadership) => {
                 let last_index = self.log.last().index;
                 // Until there is a snapshot, a follower that needs one waits for it.
-                let has_snapshot = self.snapshot.is_some();
+                let has_snapshot = self.snapshot_to_send().is_some();
                 leadership.progress.values().any(|progress| {
                     progress.owes_message
                         || !waits.sending && progress.may_send_entries(last_index, &self.config)

@@ -72,10 +72,16 @@ impl Raft {
         }
     }
 
+    /// The newest snapshot, unless the log after it is lost. A follower would install that one, and
+    /// still need a snapshot.
+    pub(super) fn snapshot_to_send(&self) -> Option<Position> {
+        self.snapshot.filter(|newest| self.log.connects_to(*newest))
+    }
+
     /// Asks the caller to read the next chunk for `to`, if that needs a snapshot and no chunk is under
     /// way.
     pub(super) fn read_for(&mut self, to: NodeId) {
-        let Some(newest) = self.snapshot else { return };
+        let Some(newest) = self.snapshot_to_send() else { return };
         let term = self.hard_state.term;
         let RoleState::Leader(Leadership { progress, .. }) = &mut self.role else { return };
         let progress = progress.get_mut(&to).expect("the peer is a member");

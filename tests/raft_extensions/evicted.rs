@@ -91,6 +91,20 @@ fn while_a_follower_waits_for_the_first_snapshot_the_leader_has_no_work() {
     assert!(raft.has_ready(Waits::default()));
 }
 
+/// The follower would accept it and still need one, again and again, as fast as the network allows.
+#[test]
+fn a_snapshot_is_not_sent_if_the_log_after_it_is_lost() {
+    let mut raft = leader_with_evicted();
+    raft.compact(at(2, 1), at(0, 0));
+    falls_behind(&mut raft, 1, 1);
+    raft.log_read(read_from(2), Vec::new());
+    assert_eq!(turn(&mut raft).snapshot_reads, []);
+    assert!(!raft.has_ready(Waits::default()));
+    raft.compact(at(6, 2), at(4, 1));
+    let reads = turn(&mut raft).snapshot_reads;
+    assert_eq!(reads.iter().map(|read| read.position).collect::<Vec<_>>(), [at(6, 2)]);
+}
+
 /// After the first read, the log begins later.
 #[test]
 fn a_read_that_fails_leaves_nothing_to_send_of_another_one_of_the_same_turn() {

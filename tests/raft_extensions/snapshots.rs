@@ -112,6 +112,22 @@ fn a_transfer_continues_after_a_lost_connection_and_repeats_lost_pieces() {
     assert!(again.iter().all(|read| read.offset == 100));
 }
 
+/// A slow follower gets a piece twice, and answers twice.
+#[test]
+fn a_repeated_answer_does_not_repeat_the_next_piece() {
+    let mut raft = compacted_leader();
+    falls_behind(&mut raft, 2, 1);
+    assert_eq!(received(&mut raft, at(5, 1), 100).snapshot_reads.len(), 1);
+    assert_eq!(received(&mut raft, at(5, 1), 100).snapshot_reads, []);
+    let mut again = 0;
+    for _ in 0..4 * HEARTBEAT_TICKS {
+        raft.tick();
+        step(&mut raft, 2, accepted(2, 6));
+        again += received(&mut raft, at(5, 1), 100).snapshot_reads.len();
+    }
+    assert_eq!(again, 1, "the piece may be lost, however often the old answer comes");
+}
+
 /// Otherwise a follower would begin again with every snapshot, and might never finish.
 #[test]
 fn a_transfer_continues_with_its_snapshot_when_there_is_a_newer_one() {
