@@ -49,7 +49,8 @@ fn a_refused_peer_is_dialed_until_it_listens() {
     assert!(node.net.peer_state(1).starts_with(&format!("refused by {address} for ")));
     socket.listen(8).unwrap();
     let conn = node.dialed();
-    assert_eq!((node.net.peer_state(1), node.net.connections()), ("connected".to_string(), 1));
+    assert_eq!(node.net.peer_state(1), "its port is open, waiting for its answer");
+    assert_eq!(node.net.connections(), 1);
     let listener: TcpListener = socket.into();
     let mut peer = accept(&listener);
     node.send(conn, b"hello");

@@ -104,6 +104,20 @@ fn without_a_majority_every_missing_voter_is_named_with_the_reason() {
     cluster.await_leader();
 }
 
+#[test]
+fn a_node_that_hangs_before_its_hello_is_not_called_connected() {
+    let mut cluster = Cluster::stopped(2, &STEADY);
+    cluster.start_node(0);
+    await_answers(&cluster, 0);
+    cluster.pause(0);
+    cluster.start_node(1);
+    await_answers(&cluster, 1);
+    let state = "its port is open, waiting for its answer";
+    await_condition("WHY to say it", || why(&cluster, 1).contains(state));
+    let in_info = || cluster.info(1).is_some_and(|info| info["peer_raft-0"] == state);
+    await_condition("INFO to say it", in_info);
+}
+
 /// Two followers send each other nothing while there is a leader.
 #[test]
 fn a_follower_that_was_not_asked_is_not_called_silent() {

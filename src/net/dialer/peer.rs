@@ -204,7 +204,8 @@ impl DialedPeer {
         let problem =
             if self.last_problem.is_empty() { "not connected" } else { &self.last_problem };
         match &self.state {
-            DialState::Connected { .. } => "connected".to_string(),
+            // The kernel also accepts connections for a process that hangs.
+            DialState::Connected { .. } => "its port is open, waiting for its answer".to_string(),
             _ if self.attached.is_some() => "connected".to_string(),
             DialState::Idle | DialState::Ended => format!("{problem}{failing}"),
             DialState::Pausing { until } => {
