@@ -8,6 +8,8 @@ use std::collections::BinaryHeap;
 /// A place in the schedule is one integer, which the heap compares without a branch. These lower bits
 /// are the number of the event, and the others are its time.
 const NUMBER_BITS: u32 = 28;
+/// The latest time that fits: 19 hours. No run gets there.
+const NEVER: Micros = u64::MAX >> NUMBER_BITS;
 
 #[derive(Default)]
 pub struct Schedule {
@@ -24,8 +26,8 @@ impl Schedule {
 
     pub fn add(&mut self, at: Micros, event: Event) {
         let number = self.count();
-        assert!(number < 1 << NUMBER_BITS && at <= u64::MAX >> NUMBER_BITS, "a run without end");
-        self.places.push(Reverse(at << NUMBER_BITS | number));
+        assert!(number < 1 << NUMBER_BITS, "a run without end");
+        self.places.push(Reverse(at.min(NEVER) << NUMBER_BITS | number));
         self.events.push(Some(Box::new(event)));
     }
 
