@@ -15,9 +15,16 @@ impl Raft {
     /// asks whether it could win.
     pub(super) fn tick_election(&mut self) {
         self.election_elapsed_ticks += 1;
-        if self.election_elapsed_ticks < self.election_timeout_ticks || !self.may_campaign() {
-            return;
+        if self.has_timed_out() && self.may_campaign() {
+            self.ask_for_pre_votes();
         }
+    }
+
+    fn has_timed_out(&self) -> bool {
+        self.election_elapsed_ticks >= self.election_timeout_ticks
+    }
+
+    fn ask_for_pre_votes(&mut self) {
         self.hurried_attempts = self.hurried_attempts.saturating_sub(1);
         self.become_pre_candidate();
         if self.has_majority() {
@@ -90,7 +97,7 @@ impl Raft {
         (candidate_last.term, candidate_last.index) >= (own.term, own.index)
     }
 
-    /// Answers without changing any state, so that a node which cannot win disturbs nobody.
+    /// Answers without changing term or vote, so that a node which cannot win disturbs nobody.
     pub(super) fn handle_request_pre_vote(
         &mut self,
         from: NodeId,
@@ -103,6 +110,18 @@ impl Raft {
             && self.is_up_to_date(candidate_last);
         let term = if granted { term } else { self.hard_state.term };
         self.send(from, Message::PreVoteReply { term, granted });
+        if self.blocks_election(candidate_last) {
+            self.ask_for_pre_votes();
+        }
+    }
+
+    /// Whether this node has to campaign although it is no voter. The candidate's log has a promotion of
+    /// this node, which a later leader has replaced in this log. The candidate may need this vote, and
+    /// never gets it. The other voters may need the candidate's. Then only this node can win. Like a
+    /// removed node (thesis 4.2.2), it does not count itself, and leads until its first commit.
+    fn blocks_election(&self, candidate_last: Position) -> bool {
+        let is_leaderless = !self.is_leader() && self.has_timed_out();
+        is_leaderless && !self.is_up_to_date(candidate_last) && self.can_lead()
     }
 
     /// The term of the request is this node's own by now: `step` has handled newer and older ones.

@@ -166,7 +166,7 @@ impl Raft {
         }
     }
 
-    /// A removed leader steps down, and tells a successor to begin an election at once.
+    /// A leader that is no voter steps down, and tells a successor to begin an election at once.
     pub(super) fn leave_office(&mut self) {
         if let Some(successor) = self.best_successor(&[]) {
             self.send(successor, Message::TimeoutNow { term: self.hard_state.term });

@@ -459,7 +459,7 @@ impl Raft {
     }
 
     /// The commit index has grown. If a removal is committed now, the leader tells the removed nodes
-    /// with one last message. If the leader itself is removed, it steps down (thesis 4.2.2).
+    /// with one last message. If the leader itself is no voter, it steps down (thesis 4.2.2).
     pub(super) fn membership_committed(&mut self) {
         self.memberships.committed(self.commit_index);
         if !self.membership_is_committed() {
@@ -474,7 +474,7 @@ impl Raft {
             let RoleState::Leader(Leadership { progress, .. }) = &mut self.role else { return };
             progress.remove(&id);
         }
-        if !membership.contains(self.config.id) {
+        if !membership.is_voter(self.config.id) {
             self.leave_office();
         }
     }

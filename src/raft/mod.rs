@@ -429,7 +429,10 @@ impl Raft {
     fn may_campaign(&self) -> bool {
         let id = self.config.id;
         let was_voter = || self.memberships.one_before().is_some_and(|before| before.is_voter(id));
-        let is_term_left = self.hard_state.term < TERM_MAX;
-        (self.membership().is_voter(id) || was_voter()) && !self.is_damaged() && is_term_left
+        (self.membership().is_voter(id) || was_voter()) && self.can_lead()
+    }
+
+    fn can_lead(&self) -> bool {
+        !self.is_damaged() && !self.is_removed() && self.hard_state.term < TERM_MAX
     }
 }

@@ -15,6 +15,7 @@ mod logs;
 mod members;
 mod memberships;
 mod pipelining;
+mod promotions;
 mod reads;
 mod refusals;
 mod replies;

@@ -40,9 +40,15 @@ impl Electorates {
 
     /// The newest membership in a log.
     pub fn newest_in(&self, terms: &[Term]) -> Option<((Index, Term), &Rc<Membership>)> {
-        let is_in = |(index, term): &(Index, Term)| terms.get(*index as usize - 1) == Some(term);
-        let newest = self.known.iter().rev().find(|(at, _)| is_in(at));
+        let newest = self.known.iter().rev().find(|(at, _)| is_in(terms, **at));
         newest.map(|(at, membership)| (*at, membership))
+    }
+
+    /// Whether an entry that this log has replaced makes the node a voter. Others may still have it.
+    fn is_promoted_elsewhere(&self, id: NodeId, terms: &[Term]) -> bool {
+        let is_older = |(_, term): &(Index, Term)| Some(term) < terms.last();
+        let mut replaced = self.known.iter().filter(|(at, _)| is_older(at) && !is_in(terms, **at));
+        replaced.any(|(_, membership)| membership.is_voter(id))
     }
 
     /// Forgets all but the changes that were not reported yet.
@@ -150,6 +156,7 @@ impl Judge {
         let may_lead = membership.is_voter(id)
             || (index > self.views[&id].commit
                 && before.is_some_and(|(_, before)| before.is_voter(id)));
+        let may_lead = may_lead || self.electorates.is_promoted_elsewhere(id, memory);
         assert!(may_lead, "node {id:x} leads term {term} and is no voter");
         let votes = membership
             .voters()
@@ -187,6 +194,10 @@ impl Judge {
             images.into_iter().any(|image| image.term_at(index) == Some(term))
         })
     }
+}
+
+fn is_in(terms: &[Term], (index, term): (Index, Term)) -> bool {
+    terms.get(index as usize - 1) == Some(&term)
 }
 
 fn check_founding(entry: &Entry, founding: &Membership) {
