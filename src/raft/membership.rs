@@ -201,14 +201,14 @@ impl Membership {
         if after.voter_count() == 0 {
             return Err(ChangeError::WouldLoseQuorum);
         }
+        // In an entry, the level takes the place of a removed node. The leader keeps what others read.
+        let room = REMOVED_MAX - usize::from(after.level != 0);
+        after.removed.drain(..after.removed.len().saturating_sub(room));
         Ok(after)
     }
 
     fn remove(&mut self, id: NodeId) -> Result<(), ChangeError> {
         self.members.remove(&id).ok_or(ChangeError::NotAMember)?;
-        if self.removed.len() >= REMOVED_MAX {
-            self.removed.pop_front();
-        }
         self.removed.push_back(id);
         Ok(())
     }

@@ -2,6 +2,8 @@
 //! learners. A change is in force as soon as it is in the log.
 
 use crate::*;
+use raftkv::codec::Reader;
+use raftkv::payload::{put_membership, read_membership};
 use raftkv::raft::Waits;
 use raftkv::raft::{
     ChangeError, HardState, MEMBERS_MAX, Membership, MembershipChange, Position, REMOVED_MAX,
@@ -160,6 +162,23 @@ fn the_number_of_remembered_removals_is_limited() {
     }
     assert_eq!(raft.membership().removed.len(), REMOVED_MAX);
     assert!(!raft.membership().was_removed(3) && raft.membership().was_removed(4));
+}
+
+#[test]
+fn a_leader_remembers_the_same_removals_as_those_who_read_its_entry() {
+    let mut raft = alone();
+    let come_and_go = |id| [add(id, None), MembershipChange::Remove { id }];
+    let changes = (2..REMOVED_MAX as NodeId + 2).flat_map(come_and_go);
+    for change in changes.chain([MembershipChange::Agree { level: 4 }]).chain(come_and_go(100)) {
+        raft.propose_change(&change).expect("one at a time");
+        turn(&mut raft);
+        turn(&mut raft);
+        let mut bytes = Vec::new();
+        put_membership(&mut bytes, raft.membership());
+        let read = read_membership(&mut Reader::new(&bytes)).expect("it was just written");
+        assert_eq!(read, **raft.membership(), "after {change:?}");
+    }
+    assert_eq!(raft.membership().removed.len(), REMOVED_MAX - 1);
 }
 
 // Learners.
