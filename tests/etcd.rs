@@ -327,6 +327,7 @@ const SETTINGS: u8 = 4;
 const WINDOW_UPDATE: u8 = 8;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
+const NO_ERROR: [u8; 4] = [0; 4];
 const FRAME_BYTES_MAX: usize = 16 * 1024;
 const VALUE_BYTES: usize = 40_000;
 
@@ -403,7 +404,8 @@ impl Grpc {
     fn read_until_one_ends(&mut self, answers: &mut BTreeMap<u32, usize>) -> u32 {
         loop {
             let (kind, flags, stream, payload) = self.next();
-            assert_ne!(kind, RST_STREAM, "stream {stream}");
+            // An answer may be whole before its request has ended (RFC 9113, section 8.1).
+            assert!(kind != RST_STREAM || payload == NO_ERROR, "stream {stream}: {payload:?}");
             if kind == DATA {
                 *answers.entry(stream).or_default() += payload.len();
             }
