@@ -194,6 +194,25 @@ fn the_members_are_part_of_a_snapshot() {
     assert_eq!(*loaded.membership(), membership);
 }
 
+#[test]
+fn members_and_leases_add_as_much_to_the_estimate_as_to_the_snapshot() {
+    let spare_bytes = |membership: Membership, leases: usize| {
+        let payload = Payload::Members(membership.into());
+        let mut machine = machine_of(&[Entry { term: 1, index: 1, payload }]);
+        for _ in 0..leases {
+            apply(&mut machine, Command::Lease(LeaseChange::Grant { id: 0, ttl_ms: 1 }));
+        }
+        let known = machine.snapshot_bytes();
+        machine.begin_snapshot();
+        known.checked_sub(take(&mut machine, 1000).len()).expect("never too low")
+    };
+    let mut large = Membership { removed: (10..15).collect(), ..Membership::of_voters([1, 2, 5]) };
+    for (id, member) in &mut large.members {
+        (member.name, member.address) = (format!("raft-{id}"), format!("10.0.0.{id}:6000"));
+    }
+    assert_eq!(spare_bytes(large, 7), spare_bytes(Membership::of_voters([1]), 1));
+}
+
 /// A node sets this much room aside on its disk.
 #[test]
 fn a_snapshot_is_about_as_long_as_it_says() {
