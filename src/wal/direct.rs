@@ -173,4 +173,20 @@ mod tests {
         assert_eq!((first, part), (&[1; SECTOR_BYTES - 2][..], &[2; 5][..]));
         assert_eq!((between, last), (&[0; SECTOR_BYTES - 3][..], &[3; SECTOR_BYTES][..]));
     }
+
+    /// A second attempt through the page cache would hide the error of the disk.
+    #[test]
+    fn a_direct_write_that_fails_is_not_tried_in_another_way() {
+        let mut file = OpenFile { file: File::open("/dev/null").unwrap(), is_direct: true };
+        assert!(file.write_at(&mut Aligned::default(), 0, &[1; SECTOR_BYTES]).is_err());
+        assert!(file.is_direct);
+    }
+
+    #[test]
+    fn the_memory_of_a_long_write_is_freed() {
+        let mut image = Aligned::default();
+        image.fill(DIRECT_BYTES_MAX);
+        image.clear(1000);
+        assert_eq!((image.bytes().len(), image.memory.capacity()), (0, 1000));
+    }
 }

@@ -291,3 +291,35 @@ fn write_zeros(file: &File, mut from: u64, to: u64) -> io::Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn temporary(test: &str) -> PathBuf {
+        std::env::temp_dir().join(format!("raftkv-disk-{test}-{}", std::process::id()))
+    }
+
+    #[test]
+    fn without_fallocate_zeros_lengthen_a_file_and_its_beginning_stays() {
+        let path = temporary("zeros");
+        for length in [3, 100, ZEROS_BYTES + 3, 3 * ZEROS_BYTES] {
+            fs::write(&path, b"abc").unwrap();
+            write_zeros(&OpenOptions::new().write(true).open(&path).unwrap(), 3, length).unwrap();
+            let mut expected = b"abc".to_vec();
+            expected.resize(length as usize, 0);
+            assert!(fs::read(&path).unwrap() == expected, "{length} bytes");
+        }
+        fs::remove_file(&path).unwrap();
+    }
+
+    #[test]
+    fn a_folder_that_the_kernel_cannot_sync_is_an_error() {
+        let path = temporary("sync");
+        let mut disk = FileDisk::open(&path).unwrap();
+        disk.sync_dir().unwrap();
+        disk.handle = File::open("/dev/null").unwrap();
+        assert!(disk.sync_dir().is_err());
+        fs::remove_dir_all(&path).unwrap();
+    }
+}

@@ -248,3 +248,17 @@ impl FoundEntries {
         self.entries.push(entry);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A place for each batch would take as much memory as short entries themselves.
+    #[test]
+    fn a_place_is_noted_for_every_64_kib_of_batches() {
+        let mut places = Places::default();
+        (0..200).for_each(|batch| places.add(batch + 1..=batch + 1, 1, batch * 1024));
+        let known: Vec<Index> = places.known.iter().map(|place| place.first).collect();
+        assert_eq!(known, [1, 65, 129, 193]);
+    }
+}

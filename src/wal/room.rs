@@ -205,3 +205,28 @@ fn prepare_part<D: Disk>(
     disk.sync_data(&mut new.file).map_err(|e| WalError::io("sync", path, e))?;
     Ok(true)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::{Entry, Payload, Position};
+    use crate::wal::{FileDisk, SnapshotKind, WalConfig};
+
+    /// Otherwise each election would take memory until the next start.
+    #[test]
+    fn the_terms_of_removed_segments_are_forgotten() {
+        let path = std::env::temp_dir().join(format!("raftkv-room-{}", std::process::id()));
+        let config = WalConfig { segment_bytes: 2048, salt_seed: 7 };
+        let (mut wal, _) = Wal::open(FileDisk::open(&path).unwrap(), config).unwrap();
+        for index in 1..=4 {
+            let payload = Payload::Command(vec![7; 900].into());
+            wal.append_entries(&[Entry { term: index, index, payload }]);
+            wal.sync().unwrap();
+        }
+        wal.begin_snapshot(SnapshotKind::Own, Position { index: 3, term: 3 }).unwrap();
+        wal.finish_snapshot(SnapshotKind::Own).unwrap();
+        assert!(wal.compact_some(3, 3).unwrap());
+        assert_eq!([2, 3, 4].map(|index| wal.shape.term_at(index)), [None, Some(3), Some(4)]);
+        std::fs::remove_dir_all(&path).unwrap();
+    }
+}

@@ -243,3 +243,24 @@ proptest! {
         prop_assert_eq!(Model::of(&recovered), synced);
     }
 }
+
+/// Recovery would take a longer one for damage. The disk is full, so that no gigabyte is written.
+#[test]
+fn a_batch_may_have_one_gib_of_records_and_a_longer_one_ends_the_log() {
+    const MIB: usize = 1 << 20;
+    // The first record also names its position.
+    const RECORD_BYTES: usize = 6;
+    let disk = MemDisk::default();
+    let (mut wal, _) = model::open(&disk, 4096).unwrap();
+    disk.make_full();
+    wal.append_entries(&[command(1, 1, &vec![7; MIB - RECORD_BYTES - 16])]);
+    let next = command(1, 0, &vec![7; MIB - RECORD_BYTES]);
+    for index in 2..=1024 {
+        wal.append_entries(&[raftkv::raft::Entry { index, ..next.clone() }]);
+    }
+    assert!(wal.sync().unwrap_err().is_full());
+    wal.append_entries(&[noop(1, 1025)]);
+    let Err(WalError::BatchTooLarge { bytes, limit }) = wal.sync() else { panic!("it is taken") };
+    assert_eq!((bytes, limit), (1024 * MIB + RECORD_BYTES, 1024 * MIB));
+    assert!(matches!(wal.sync(), Err(WalError::Stopped { .. })));
+}

@@ -199,3 +199,13 @@ fn one_entry_is_found_with_one_short_read() {
         assert!(read <= 140_000, "{read} bytes for entry {index}");
     }
 }
+
+/// Also if the first entry that does not fit begins a new read.
+#[test]
+fn a_read_may_run_out_of_room_before_any_entry() {
+    let (_, wal, expected) = replaced();
+    for count in 1..40 {
+        let found = wal.read_entries(1..=40, count * expected[0].cost_bytes() + 1).unwrap();
+        assert!(found == expected[..count], "{count} entries");
+    }
+}

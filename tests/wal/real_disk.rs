@@ -4,8 +4,9 @@ use crate::folder::{Folder, folder};
 use crate::model::{command, config, hard_state};
 use raftkv::wal::{Disk, FileDisk, Identity, Wal, WalError};
 use rustix::fs::OFlags;
-use std::fs::{self, OpenOptions};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
+use std::fs::{self, OpenOptions, Permissions};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 #[test]
@@ -130,4 +131,23 @@ fn a_log_goes_past_the_page_cache_if_the_file_system_can_do_that() {
         wal.sync().unwrap();
         assert!(is_direct(&path), "after {bytes} bytes");
     }
+}
+
+/// Whoever makes the folder must make its name durable, and that needs the right to read the parent.
+#[test]
+fn in_a_parent_that_cannot_be_read_only_a_folder_that_exists_is_opened() {
+    let parent = folder("unreadable");
+    fs::create_dir_all(parent.join("old")).unwrap();
+    fs::set_permissions(&*parent, Permissions::from_mode(0o300)).unwrap();
+    let open = || {
+        // Root may read everything. This thread gives that up.
+        let mut rights = capabilities(None).unwrap();
+        rights.effective = CapabilitySet::empty();
+        set_capabilities(None, rights).unwrap();
+        ["old", "new"].map(|name| FileDisk::open(&parent.join(name)).err().map(|e| e.to_string()))
+    };
+    let [old, new] = std::thread::scope(|scope| scope.spawn(open).join().unwrap());
+    fs::set_permissions(&*parent, Permissions::from_mode(0o700)).unwrap();
+    assert_eq!(old, None);
+    assert!(new.as_ref().is_some_and(|error| error.contains("sync")), "{new:?}");
 }
