@@ -235,6 +235,8 @@ fn a_flush_of_more_buffers_than_the_history_may_hold_leaves_none() {
         put_at(&mut machine, &key.to_string(), &vec![b'x'; MIB / 4]);
         append_at(&mut machine, &key.to_string(), b"1");
     }
+    // The history holds this buffer already, and forgets it first.
+    delete_at(&mut machine, "0");
     let flushed = apply(&mut machine, Command::Write { request: None, op: WriteOp::Flush }).index;
     assert_eq!((machine.history().bytes(), machine.history().first()), (0, flushed + 1));
 }
@@ -439,4 +441,15 @@ fn an_undone_transaction_that_filled_half_the_history_leaves_the_other_half() {
     assert!(machine.history().first() > first);
     let left = all(&machine);
     assert!(left.len() > 100 && left.iter().all(|line| line.contains("before=")));
+}
+
+#[test]
+fn the_state_of_a_leaders_snapshot_has_the_same_limit_as_the_one_before() {
+    let mut machine = Machine::default();
+    machine.free_slowly(limited());
+    for _ in 0..100 {
+        put_at(&mut machine, "k", &vec![b'x'; MIB / 4]);
+    }
+    let bytes = machine.history().bytes();
+    assert!((HISTORY_BYTES_MAX - MIB..=HISTORY_BYTES_MAX).contains(&bytes), "{bytes}");
 }

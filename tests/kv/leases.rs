@@ -215,3 +215,14 @@ fn the_end_of_a_lease_costs_what_its_keys_cost() {
     let cost = machine.store().work() - before;
     assert!(cost <= known && known <= 2 * cost, "{cost}, the estimate was {known}");
 }
+
+#[test]
+fn states_differ_in_their_digest_if_only_a_lease_does() {
+    let digest = |id, ttl_ms| {
+        let mut machine = Machine::default();
+        apply(&mut machine, Command::Lease(LeaseChange::Grant { id, ttl_ms }));
+        machine.digest()
+    };
+    assert_ne!(digest(1, 1000), digest(2, 1000));
+    assert_ne!(digest(1, 1000), digest(1, 2000));
+}

@@ -36,3 +36,11 @@ fn the_next_script_finds_an_empty_scratch() {
         assert_eq!((scratch.digest(), scratch.garbage_items()), (0, 0), "{count} keys");
     }
 }
+
+#[test]
+fn a_scratch_keeps_no_changes() {
+    let mut scratch = Store::scratch();
+    scratch.apply(put("a", "1"), AT);
+    assert_eq!(scratch.history().bytes(), 0);
+    assert!(scratch.changes_since(AT.index).is_err());
+}

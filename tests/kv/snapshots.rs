@@ -274,3 +274,27 @@ fn a_key_beyond_all_limits_is_refused_at_once() {
         assert_eq!(loader.feed(&u32::to_be_bytes(length)).is_ok(), is_possible, "{length}");
     }
 }
+
+#[test]
+fn a_head_that_does_not_end_is_refused_at_16_mib() {
+    let mut machine = Machine::default();
+    machine.begin_snapshot();
+    // The version and four numbers, then the length of the members.
+    let mut head = take(&mut machine, 50)[..33].to_vec();
+    head.extend(u32::MAX.to_be_bytes());
+    head.resize(16 * 1024 * 1024 - 1, 0);
+    let mut loader = Loader::default();
+    assert_eq!((loader.feed(&head).is_ok(), loader.feed(&[0]).is_ok()), (true, false));
+}
+
+#[test]
+fn a_piece_ends_with_the_key_that_fills_it() {
+    let mut machine = Machine::default();
+    for key in ["a", "b", "c", "d", "e", "f"] {
+        apply(&mut machine, Command::Write { request: None, op: put(key, &"v".repeat(1000)) });
+    }
+    machine.begin_snapshot();
+    machine.snapshot_piece(1);
+    let one = machine.snapshot_piece(1).0.len();
+    assert_eq!(machine.snapshot_piece(2 * one).0.len(), 2 * one);
+}

@@ -250,6 +250,7 @@ fn a_random_key_may_be_any_of_them() {
 fn a_state_shows_its_keys_and_values() {
     let shown = format!("{:?}", store_of(&[("name", "AB")]));
     assert!(shown.contains("name") && shown.contains("[65, 66]"), "{shown}");
+    assert!(shown.contains("History { .. }") && shown.contains("meter: Meter"), "not the state");
     assert_ne!(raftkv::kv::Value::from(*b"a"), raftkv::kv::Value::from(*b"b"));
 }
 

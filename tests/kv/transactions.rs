@@ -332,3 +332,13 @@ fn several_writes_whose_answers_are_too_long_are_undone() {
     assert_eq!(outcome, Outcome::Refused(Refusal::TransactionTooLarge));
     assert!(machine.store().is_empty());
 }
+
+#[test]
+fn an_undone_transaction_leaves_the_size_of_the_store_as_it_was() {
+    let mut machine = Machine::default();
+    run(&mut machine, &[], ANSWER_BYTES_MAX, vec![write("a", "old")]);
+    let before = machine.store().stored_bytes();
+    run(&mut machine, &[], 200, vec![write("a", &"x".repeat(1000)), read(&["a"])]);
+    assert_eq!(get(machine.store(), "a").as_deref(), Some("old"));
+    assert_eq!(machine.store().stored_bytes(), before);
+}

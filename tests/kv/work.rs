@@ -280,3 +280,47 @@ fn what_abandoned_snapshots_and_flushes_have_held_is_freed() {
     machine.free_some(FreeBudget::of(100, usize::MAX));
     assert_eq!(machine.store().garbage_items(), 0);
 }
+
+/// It cannot fail half way, so nothing keeps the old value.
+#[test]
+fn a_transaction_of_one_append_copies_nothing() {
+    let mut machine = with_long_value("k");
+    work_of(&mut machine, append("k", b"1"));
+    let before = machine.store().work();
+    crate::transactions::run(&mut machine, &[], u32::MAX, vec![appended("k")]);
+    assert!(machine.store().work() - before < 2000);
+}
+
+#[test]
+fn the_estimate_counts_a_copy_as_two_passes_and_a_search_with_the_key_after_its_last() {
+    let mut machine = with_long_value("k");
+    let needs =
+        |key| Command::Write { request: None, op: append(key, b"x") }.needs(machine.store());
+    assert_eq!(needs("k").work - needs("n").work, 2 * MIB as u64 / 4);
+    for key in ["a", "b", "c"] {
+        work_of(&mut machine, put(key, "1"));
+    }
+    let search = ReadOp::Range(raftkv::kv::Range {
+        start: b""[..].into(),
+        end: None,
+        reverse: false,
+        pattern: None,
+        with_values: false,
+        keys_max: 2,
+        partial: true,
+    });
+    assert_eq!(search.search_work(machine.store()), 3 * 32);
+}
+
+#[test]
+fn old_values_of_a_replaced_state_count_until_they_are_freed() {
+    let [mut new, old] = [(); 2].map(|()| {
+        let mut machine = with_long_value("k");
+        work_of(&mut machine, delete("k"));
+        machine
+    });
+    new.free_slowly(old);
+    assert_eq!(new.store().garbage_bytes(), 2 * MIB);
+    new.free_some(FreeBudget::of(100, usize::MAX));
+    assert_eq!(new.store().garbage_bytes(), 0);
+}

@@ -428,3 +428,20 @@ impl fmt::Debug for Contents {
 fn hash_of(key: &[u8]) -> u64 {
     xxh3_64(key)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Without hints all answers are the same, but every lookup walks through the map.
+    #[test]
+    fn new_keys_get_hints() {
+        let mut contents = Contents::default();
+        let keys: Vec<[u8; 4]> = (0..1000).map(u32::to_be_bytes).collect();
+        for key in &keys {
+            contents.insert(key, Item::new(key, Value::from([]), 1, Stay::FOREVER));
+        }
+        let has_hint = |key: &&[u8; 4]| contents.hints.places(hash_of(*key)).next().is_some();
+        assert!(keys.iter().filter(has_hint).count() > 950);
+    }
+}

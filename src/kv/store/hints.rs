@@ -161,4 +161,13 @@ mod tests {
         hints.fit(1000, hash);
         assert!(hints.buckets.len() <= large / 16);
     }
+
+    #[test]
+    fn a_table_stays_until_it_has_more_than_two_buckets_for_each_key_and_one_more() {
+        let mut hints = filled(80);
+        for (keys, buckets) in [(7, 16), (6, 2)] {
+            hints.fit(keys, hash);
+            assert_eq!(hints.buckets.len(), buckets, "{keys} keys");
+        }
+    }
 }

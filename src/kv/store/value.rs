@@ -257,4 +257,17 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn a_value_becomes_a_buffer_at_four_kib_and_then_grows_by_a_quarter_when_it_is_full() {
+        let mut value = Value::from(vec![1; 4094]);
+        for room in [None, Some(4096), Some(4097 + 1024), Some(4097 + 1024)] {
+            value.append(b"x", SEED, &mut 0);
+            let capacity = match &value.0 {
+                ValueBytes::Buffer(buffer) => Some(buffer.bytes.capacity()),
+                ValueBytes::Whole(_) => None,
+            };
+            assert_eq!(capacity, room, "{} bytes", value.len());
+        }
+    }
 }

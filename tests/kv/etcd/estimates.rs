@@ -278,3 +278,52 @@ fn a_transaction_may_have_512_parts() {
     let refused = check_txn(&TxnOf { success, ..TxnOf::default() }.bytes());
     assert_eq!(refused, Err(EtcdError::TooManyOps));
 }
+
+/// To look at a key takes 32 steps, and only to count it takes 8.
+#[test]
+fn a_page_only_counts_the_keys_after_it_unless_there_is_a_filter() {
+    let machine = filled(10);
+    for (bounds, steps) in [([0; 4], 11 * 32 + 989 * 8), ([1, 0, 0, 0], 1000 * 32)] {
+        let page = RangeOf { keys: all(), limit: 10, bounds, ..RangeOf::default() };
+        let mut budget = Budget::of(ETCD_ANSWER_BYTES_MAX);
+        let found = ReadOp::Etcd(page.bytes().into()).carry_out(machine.store(), &mut budget, 0, 0);
+        assert!(matches!(found, Ok(Found::Etcd(Ok(_)))));
+        assert_eq!(budget.worked(), steps, "{bounds:?}");
+    }
+}
+
+#[test]
+fn each_nested_transaction_costs_an_operation() {
+    let cost = |nested| {
+        let mut machine = founded();
+        let txn = TxnOf { success: vec![Asked::Txn(TxnOf::default()); nested], ..TxnOf::default() };
+        let before = machine.store().work();
+        commit(&mut machine, &txn).expect("it is carried out");
+        machine.store().work() - before
+    };
+    assert_eq!(cost(10) - cost(0), 10 * 500);
+}
+
+/// The header counts as 16 bytes, and has 4 here.
+#[test]
+fn a_transaction_is_done_exactly_if_its_answer_has_room() {
+    let txn = TxnOf { success: vec![put_of("a", "1"), put_of("b", "2")], ..TxnOf::default() };
+    let needed = commit(&mut founded(), &txn).expect("it is carried out").len() as u32 - 4 + 16;
+    for bytes_max in 0..needed + 2 {
+        let bytes = Command::txn_bytes(&txn.bytes(), bytes_max);
+        let answer = answer_to(&mut founded(), Command::decode(&bytes).expect("a transaction"));
+        assert_eq!(answer.is_ok(), bytes_max >= needed, "{bytes_max} of {needed} bytes");
+    }
+}
+
+/// A key counts with 80 bytes for its numbers. The header has 4 here.
+#[test]
+fn a_key_is_read_exactly_if_it_has_room() {
+    let mut machine = founded();
+    write(&mut machine, put("key", "value"));
+    let op = ReadOp::Etcd(RangeOf { keys: one("key"), ..RangeOf::default() }.bytes().into());
+    for (bytes_max, has_room) in [(4 + 80 + 8, true), (4 + 80 + 7, false)] {
+        let found = op.carry_out(machine.store(), &mut Budget::of(bytes_max), 0, 0);
+        assert_eq!(matches!(found, Ok(Found::Etcd(Ok(_)))), has_room, "{bytes_max} bytes");
+    }
+}

@@ -370,3 +370,21 @@ fn a_read_is_a_search_if_it_looks_at_keys_that_it_does_not_name() {
     assert!(search(RangeOf { keys: (b"a".to_vec(), b"b".to_vec()), ..RangeOf::default() }));
     assert!(search(RangeOf { keys: one("a"), revision: 1, ..RangeOf::default() }));
 }
+
+#[test]
+fn each_kind_of_condition_holds_for_its_numbers() {
+    let mut machine = founded();
+    write(&mut machine, put("a", "1"));
+    // The version is 1. It is compared with 0, 1 and 2.
+    let (yes, no) = (true, false);
+    let kinds = [[no, yes, no], [yes, no, no], [no, no, yes], [yes, no, yes]];
+    for (result, expected) in (0..).zip(kinds) {
+        let holds = [0, 1, 2].map(|number| {
+            let compare = CompareOf { keys: one("a"), result, number, ..CompareOf::default() };
+            let answer =
+                commit(&mut machine, &TxnOf { compares: vec![compare], ..TxnOf::default() });
+            matches!(read_txn(&answer.expect("an answer")), Told::Txn { succeeded: true, .. })
+        });
+        assert_eq!(holds, expected, "kind {result}");
+    }
+}
