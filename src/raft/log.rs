@@ -290,3 +290,36 @@ impl Log {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::Payload;
+
+    /// The first half has term 1, and the second half term 2.
+    fn log_of(entries: Index) -> Log {
+        let entry = |index| Entry {
+            term: 1 + u64::from(index > entries / 2),
+            index,
+            payload: Payload::Noop,
+        };
+        Log::new(Position::default(), (1..=entries).map(entry).collect())
+    }
+
+    #[test]
+    fn memory_is_freed_when_less_than_an_eighth_of_it_is_used() {
+        for (left, room) in [(25_000, 200_000), (24_999, 49_998), (0, 16_384)] {
+            let mut log = log_of(200_000);
+            log.evict(200_000 - left, 0, usize::MAX);
+            assert_eq!(log.entries.capacity(), room, "{left} entries are left");
+        }
+    }
+
+    #[test]
+    fn of_evicted_entries_only_the_first_of_each_term_takes_memory() {
+        let mut log = log_of(10);
+        log.evict(10, 0, usize::MAX);
+        let firsts = [Position { index: 1, term: 1 }, Position { index: 6, term: 2 }];
+        assert_eq!(log.evicted_terms, firsts);
+    }
+}

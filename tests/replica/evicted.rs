@@ -3,6 +3,8 @@
 use crate::*;
 use common::core::{accepted, entries_of, rejected};
 use raftkv::raft::{Entry, Index, Position};
+use raftkv::replica::ReplicaError;
+use raftkv::wal::WalError;
 
 /// How much log stays in memory, and how much of it is between two snapshots.
 const LOG_BYTES: usize = 32 << 10;
@@ -190,4 +192,33 @@ fn another_leader_can_replace_entries_that_a_start_left_on_disk() {
         turn(&mut once_more);
     }
     assert_eq!(values(&once_more), expected);
+}
+
+/// It has no state from which it could take a snapshot for its follower.
+#[test]
+fn a_leader_ends_if_it_cannot_read_entries_that_it_has_not_applied() {
+    let disk = MemDisk::default();
+    let mut replica = follower(&disk);
+    let Request::Write { command } = put("k", &[7; VALUE_BYTES]) else { unreachable!("it writes") };
+    let payload = raftkv::raft::Payload::Command(command);
+    let entries = (1..=100).map(|index| Entry { term: 1, index, payload: payload.clone() });
+    hear(&mut replica, append(1, (0, 0), 0, entries.collect()));
+    turn(&mut replica);
+    drop(replica);
+    let mut replica = open(disk.clone(), 3);
+    meet(&mut replica, 2);
+    while replica.node().raft().role().name() != "pre-candidate" {
+        replica.inputs().tick();
+        turn(&mut replica);
+    }
+    for message in [pre_vote(2, true), vote(2, true)] {
+        hear(&mut replica, message);
+        turn(&mut replica);
+    }
+    for name in disk.files().into_keys().filter(|name| name.starts_with("wal-")) {
+        disk.corrupt(&name, 2000);
+    }
+    hear(&mut replica, rejected(2, 100, (0, 0)));
+    let error = replica.flush(Waits::default(), |_| {}).err();
+    assert!(matches!(error, Some(ReplicaError::Wal(WalError::BadLog { .. }))), "{error:?}");
 }

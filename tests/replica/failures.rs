@@ -8,8 +8,8 @@ use raftkv::node::Unreadable;
 use raftkv::replica::ReplicaError;
 use raftkv::wal::WalError;
 
-/// The replica ends with the first error of the disk.
-fn fails<D: Disk>(replica: &mut Replica<D>) {
+/// The replica ends with the first error of the disk. Returns its text.
+fn fails<D: Disk>(replica: &mut Replica<D>) -> String {
     let mut flush = || {
         replica.inputs().tick();
         replica.flush(Waits::default(), |_| {}).err()
@@ -17,6 +17,7 @@ fn fails<D: Disk>(replica: &mut Replica<D>) {
     let error = (0..20).find_map(|_| flush()).expect("the disk fails");
     assert!(matches!(error, ReplicaError::Wal(WalError::Io { .. })), "{error}");
     assert!(error.to_string().contains(DISK_FAILS), "{error}");
+    error.to_string()
 }
 
 #[test]
@@ -29,18 +30,22 @@ fn a_log_that_cannot_be_written_ends_the_replica() {
     fails(&mut replica);
 }
 
+/// Each tick also frees room, and that fails first if no operation is left.
 #[test]
 fn a_snapshot_that_cannot_be_written_ends_the_replica() {
-    let disk = MemDisk::default();
-    let mut replica = open(disk.clone(), 1);
-    elected(&mut replica);
-    let mut key = 0;
-    while !replica.storage().is_taking_snapshot {
-        ask(&mut replica, put(&format!("k{key}"), &[7; 1000]));
-        key += 1;
-    }
-    disk.fail_after(0);
-    fails(&mut replica);
+    let errors = [0, 1, 2, 3].map(|left| {
+        let disk = MemDisk::default();
+        let mut replica = open(disk.clone(), 1);
+        elected(&mut replica);
+        let mut key = 0;
+        while !replica.storage().is_taking_snapshot {
+            ask(&mut replica, put(&format!("k{key}"), &[7; 1000]));
+            key += 1;
+        }
+        disk.fail_after(left);
+        fails(&mut replica)
+    });
+    assert!(errors.iter().any(|error| error.contains("snapshot")), "{errors:?}");
 }
 
 #[test]

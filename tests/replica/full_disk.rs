@@ -8,6 +8,7 @@ use crate::*;
 use raftkv::kv::Outcome;
 use raftkv::node::{DiskSpace, PeerMessage, Ticket};
 use raftkv::raft::{Bytes, Entry, NodeId, Payload};
+use std::cell::RefCell;
 
 fn is_refused(answer: &Answer) -> bool {
     matches!(answer, Answer::Failed(failure) if failure.code == FailureCode::Overloaded)
@@ -258,4 +259,43 @@ fn a_spare_does_not_take_the_room_of_the_next_snapshot() {
         spares += usize::from(has_spare);
     }
     assert!(spares > 0, "where there is room, there is a spare");
+}
+
+thread_local! {
+    /// The warnings of the test that runs in this thread.
+    static WARNINGS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+}
+
+struct KeepsWarnings;
+
+impl log::Log for KeepsWarnings {
+    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
+        true
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        WARNINGS.with_borrow_mut(|lines| lines.push(record.args().to_string()));
+    }
+
+    fn flush(&self) {}
+}
+
+#[test]
+fn the_log_says_once_that_a_snapshot_has_no_room() {
+    log::set_logger(&KeepsWarnings).expect("no other test has a logger");
+    log::set_max_level(log::LevelFilter::Warn);
+    let disk = MemDisk::default();
+    let mut replica = open(disk.clone(), 1);
+    elected(&mut replica);
+    while !replica.storage().is_taking_snapshot {
+        ask(&mut replica, put("k", &[7; 1000]));
+    }
+    disk.make_full();
+    for _ in 0..TICKS_MAX {
+        replica.inputs().tick();
+        turn(&mut replica);
+    }
+    let lines = WARNINGS.take();
+    let told = lines.iter().filter(|line| line.contains("no room for a snapshot"));
+    assert_eq!(told.count(), 1, "{lines:?}");
 }

@@ -243,3 +243,21 @@ fn a_leader_without_room_spares_the_snapshot_that_it_sends_until_another_one_fre
     tick_slowly(&mut replica);
     assert!(replica.storage().is_taking_snapshot);
 }
+
+/// The disk keeps two, so the one that is being sent stays.
+#[test]
+fn a_follower_that_gets_the_newest_snapshot_does_not_delay_the_next_one() {
+    let mut replica = leader_with_snapshot(&MemDisk::default());
+    let mut behind = Behind::default();
+    while behind.bytes == 0 {
+        tick(&mut replica, &mut behind, true);
+    }
+    let newest = replica.wal().snapshots().last().expect("two were taken").position.index;
+    assert_eq!(behind.of, newest);
+    write_one(&mut replica, 0);
+    tick(&mut replica, &mut behind, false);
+    let find = BackupRequest::Find { index: replica.node().machine().applied() };
+    replica.inputs().request(2, Request::Backup(find), Routing::Redirect);
+    tick(&mut replica, &mut behind, false);
+    assert!(replica.node().is_sending_snapshot() && replica.storage().is_taking_snapshot);
+}

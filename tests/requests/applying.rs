@@ -147,3 +147,21 @@ fn a_leader_that_cannot_read_its_log_for_a_follower_takes_a_snapshot() {
         assert_eq!(node.wants_snapshot(), !is_readable);
     }
 }
+
+/// Otherwise clients could add items faster than the node frees them.
+#[test]
+fn a_turn_frees_a_part_in_32_if_very_many_items_wait() {
+    let mut node = alone(|_| {});
+    for first in (0..600_000).step_by(60_000) {
+        let keys: Vec<[u8; 4]> = (first..first + 60_000).map(u32::to_be_bytes).collect();
+        let pairs = Blobs::to_bytes(keys.iter().flat_map(|key| [key.as_slice(), b""]));
+        answered(
+            &mut node,
+            write(None, WriteOp::PutMany { pairs: Blobs::new(&pairs).expect("pairs") }),
+        );
+    }
+    answered(&mut node, write(None, WriteOp::Flush));
+    let waiting = node.machine().store().garbage_items();
+    turn(&mut node);
+    assert_eq!(waiting - node.machine().store().garbage_items(), waiting / 32);
+}

@@ -1,6 +1,7 @@
 //! Requests that take long.
 
 use crate::*;
+use raftkv::raft::{Position, SnapshotChunk};
 
 /// Looks at as many keys as a search may.
 fn search() -> Request {
@@ -139,4 +140,55 @@ fn an_entry_may_cost_48_million_steps_and_all_pending_ones_a_billion() {
     let one_too_many = refusal(&mut node, delete(rest + 1)).expect("a refusal");
     assert_eq!(one_too_many.code, FailureCode::Overloaded);
     assert_eq!(refusal(&mut node, delete(rest)), None);
+}
+
+/// The estimate for 16,000 empty keys. To apply them takes 500 steps each, which is all that a turn has.
+const A_TURN: usize = 16_000 * 501;
+
+#[test]
+fn a_turn_applies_no_more_after_8_million_steps() {
+    for (steps, applied) in [(A_TURN, 1), (A_TURN - 2, 2)] {
+        let mut node = leader();
+        (0..3).for_each(|ticket| ask(&mut node, ticket, delete(steps)));
+        assert_eq!(commit(&mut node).len(), applied, "entries of {steps} steps");
+    }
+}
+
+/// With a pattern of 32 bytes, each of these keys takes 1024 steps.
+#[test]
+fn a_turn_begins_no_search_after_4_mi_steps() {
+    for (keys, answered) in [(4096, 1), (4095, 2)] {
+        let mut node = leader_with_many_keys();
+        let request = Request::Read(ReadOp::Range(Range {
+            start: b""[..].into(),
+            end: Some(format!("a-key-of-{keys:022}").as_bytes().into()),
+            reverse: false,
+            pattern: Some([&b"*".repeat(31)[..], b"z"].concat().into()),
+            with_values: false,
+            keys_max: 10,
+            partial: false,
+        }));
+        (1..=3).for_each(|ticket| ask(&mut node, ticket, request.clone()));
+        tick(&mut node, &[node_of(3)]);
+        assert_eq!(turn(&mut node).answers.len(), answered, "{keys} keys");
+    }
+}
+
+/// They are committed, but this node will never apply them, and so never knows their results.
+#[test]
+fn writes_that_a_leaders_snapshot_overtakes_have_an_unknown_outcome() {
+    let mut node = leader();
+    (1..=4).for_each(|ticket| ask(&mut node, ticket, delete(A_TURN)));
+    assert_eq!(commit(&mut node).len(), 1);
+    hear(&mut node, node_of(3), append(2, (5, 1), 5, Vec::new()));
+    assert_eq!(turn(&mut node).answers.len(), 1, "what is committed is still applied");
+    let mut machine = Machine::default();
+    for index in 1..=6 {
+        machine.apply(&Entry { term: 2, index, payload: Payload::Noop }).expect("a no-op");
+    }
+    let (position, data) = (Position { index: 6, term: 2 }, [].into());
+    let chunk = SnapshotChunk { from: node_of(3), term: 2, position, offset: 0, data, done: true };
+    node.install_snapshot(&chunk, machine);
+    let unknown = [3, 4].map(|ticket| (ticket, FailureCode::OutcomeUnknown));
+    assert_eq!((failures(&turn(&mut node)), node.requests_pending()), (unknown.to_vec(), 0));
 }

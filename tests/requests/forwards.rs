@@ -271,3 +271,22 @@ fn requests_of_a_peer_count_with_their_answers_until_they_are_answered() {
         .unwrap();
     assert!((10_000..11_000).contains(&node.forwarded_bytes(node_of(3))), "of the answer");
 }
+
+/// Its handover may have failed.
+#[test]
+fn a_leader_that_said_it_has_left_is_asked_again_after_two_election_timeouts() {
+    let mut node = follower();
+    ask(&mut node, 7, put(b"a"));
+    let (_, ids) = passed_on(&turn(&mut node));
+    answer(&mut node, 2, ids[0], not_leader());
+    let ticks = 2 * node.config().raft.election_ticks_max;
+    for tick in 1..=ticks {
+        hear(&mut node, node_of(2), append(1, (0, 0), 0, Vec::new()));
+        node.tick();
+        let outgoing = turn(&mut node);
+        assert_eq!(
+            (forwarded(&outgoing).len(), outgoing.answers),
+            (usize::from(tick == ticks), vec![])
+        );
+    }
+}

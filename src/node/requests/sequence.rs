@@ -129,4 +129,14 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn any_number_of_requests_of_one_kind_is_under_way_at_a_follower() {
+        let mut sequence = Sequence::default();
+        for _ in 0..3 {
+            assert!(!sequence.must_wait(Write, None));
+            sequence.asked(Write, None, 0);
+        }
+        assert!(sequence.must_wait(Read, None));
+    }
 }
