@@ -314,3 +314,16 @@ fn an_audit_hears_of_binary_requests_by_the_same_names() {
         assert_eq!(audited_request(&request), expected, "{request:?}");
     }
 }
+
+#[test]
+fn an_audit_hears_of_the_first_write_in_a_transaction_of_etcd() {
+    let mut txn = Vec::new();
+    for (kind, key) in [(ETCD_RANGE, "read"), (ETCD_PUT, "first"), (ETCD_DELETE, "second")] {
+        let mut operation = Vec::new();
+        put_message(&mut operation, kind, &etcd_keys(key, ""));
+        put_message(&mut txn, 2, &operation);
+    }
+    let request = Request::Write { command: Command::txn_bytes(&txn, 100).into() };
+    let expected = Audited { name: "set".to_owned(), is_admin: false, key: Some(b"first".into()) };
+    assert_eq!(audited_request(&request), Some(expected));
+}

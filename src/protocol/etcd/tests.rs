@@ -191,6 +191,15 @@ fn mistakes_in_json_are_refused_with_their_place() {
 }
 
 #[test]
+fn a_number_of_32_bits_in_json_has_no_sign_and_no_more_bits() {
+    for (number, is_read) in [("4294967295", true), ("4294967296", false), ("-1", false)] {
+        let text = format!(r#"{{"hash":{number}}}"#);
+        let read = from_json(&schema::HASH_KV_RESPONSE, text.as_bytes());
+        assert_eq!(read.is_ok(), is_read, "{number}");
+    }
+}
+
+#[test]
 fn the_deepest_request_has_an_answer_in_json() {
     let nested = |levels: usize| {
         let (begin, end) = (r#"{"success":[{"request_txn":"#, "}]}");
@@ -209,6 +218,21 @@ fn the_deepest_request_has_an_answer_in_json() {
         answer = txn;
     }
     assert!(json(Method::Txn, &answer).contains(r#""responses":[{"response_txn":{"header":"#));
+}
+
+#[test]
+fn an_answer_in_json_may_be_one_level_deeper_than_a_request_and_no_more() {
+    // 16 transactions with an operation each make 32 levels. A header is one more than its transaction.
+    for (innermost, is_written) in [("", true), ("0a021809", false)] {
+        let mut answer = bytes(innermost);
+        for _ in 0..16 {
+            let (mut operation, mut txn) = (Vec::new(), Vec::new());
+            crate::protobuf::put_message(&mut operation, 4, &answer);
+            crate::protobuf::put_message(&mut txn, 3, &operation);
+            answer = txn;
+        }
+        assert_eq!(to_json(Method::Txn.response(), &answer, &mut Vec::new()).is_ok(), is_written);
+    }
 }
 
 #[test]
@@ -247,6 +271,8 @@ fn requests_that_the_node_reads() {
         (&b"\x12\x0ahttp://a:1\x12\x01b"[..], Ok("a:1")),
         (b"\x12\x0bhttps://a:1", Ok("a:1")),
         (b"\x12\x08http://a", Err(RpcStatus::BAD_MEMBER_URLS)),
+        (b"\x12\x09http://:1", Err(RpcStatus::BAD_MEMBER_URLS)),
+        (b"\x12\x0ahttp://a:b", Err(RpcStatus::BAD_MEMBER_URLS)),
         (b"\x12\x03a:1", Err(RpcStatus::BAD_MEMBER_URLS)),
         (b"\x0a\x0ahttp://a:1", Err(RpcStatus::BAD_MEMBER_URLS)),
     ] {
