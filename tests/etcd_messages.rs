@@ -10,8 +10,8 @@ use raftkv::protocol::etcd::answers::{
     put_time_to_live, put_token, split_events,
 };
 use raftkv::protocol::etcd::requests::{
-    AlarmRequest, CompactRequest, LeaderKey, LeaseTimeToLive, WatchRequest, requested_bytes,
-    requested_number,
+    AlarmRequest, CompactRequest, LeaderKey, LeaseTimeToLive, WatchCreate, WatchRequest,
+    requested_bytes, requested_number,
 };
 use raftkv::protocol::etcd::{
     Code, Method, Responder, RpcStatus, auth, from_json, revision_in, status_of_failure,
@@ -398,4 +398,11 @@ fn a_status_is_shown_as_by_go_and_has_a_number_in_http() {
     ] {
         assert_eq!(status.http_status(), number, "{status}");
     }
+}
+
+#[test]
+fn a_watch_may_ask_to_hear_of_progress() {
+    let expected = WatchCreate { key: b"a", progress_notify: true, ..WatchCreate::default() };
+    let read = WatchRequest::read(b"\x0a\x05\x0a\x01a\x20\x01").expect("a request");
+    assert_eq!(format!("{read:?}"), format!("{:?}", WatchRequest::Create(expected)));
 }

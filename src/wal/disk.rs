@@ -303,10 +303,11 @@ mod tests {
     #[test]
     fn without_fallocate_zeros_lengthen_a_file_and_its_beginning_stays() {
         let path = temporary("zeros");
-        for length in [3, 100, ZEROS_BYTES + 3, 3 * ZEROS_BYTES] {
-            fs::write(&path, b"abc").unwrap();
-            write_zeros(&OpenOptions::new().write(true).open(&path).unwrap(), 3, length).unwrap();
-            let mut expected = b"abc".to_vec();
+        for (from, length) in [(0, 100), (3, 3), (3, ZEROS_BYTES + 3), (3, 3 * ZEROS_BYTES)] {
+            let mut expected = vec![7; from as usize];
+            fs::write(&path, &expected).unwrap();
+            write_zeros(&OpenOptions::new().write(true).open(&path).unwrap(), from, length)
+                .unwrap();
             expected.resize(length as usize, 0);
             assert!(fs::read(&path).unwrap() == expected, "{length} bytes");
         }

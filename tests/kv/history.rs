@@ -444,12 +444,15 @@ fn an_undone_transaction_that_filled_half_the_history_leaves_the_other_half() {
 }
 
 #[test]
-fn the_state_of_a_leaders_snapshot_has_the_same_limit_as_the_one_before() {
-    let mut machine = Machine::default();
-    machine.free_slowly(limited());
-    for _ in 0..100 {
-        put_at(&mut machine, "k", &vec![b'x'; MIB / 4]);
+fn the_limit_stays_with_a_leaders_snapshot_and_in_a_new_cluster() {
+    let (mut installed, mut founded) = (Machine::default(), limited());
+    installed.free_slowly(limited());
+    founded.begin_cluster(1, raftkv::raft::Membership::of_voters([1]).into());
+    for mut machine in [installed, founded] {
+        for _ in 0..100 {
+            put_at(&mut machine, "k", &vec![b'x'; MIB / 4]);
+        }
+        let bytes = machine.history().bytes();
+        assert!((HISTORY_BYTES_MAX - MIB..=HISTORY_BYTES_MAX).contains(&bytes), "{bytes}");
     }
-    let bytes = machine.history().bytes();
-    assert!((HISTORY_BYTES_MAX - MIB..=HISTORY_BYTES_MAX).contains(&bytes), "{bytes}");
 }

@@ -298,3 +298,16 @@ fn a_piece_ends_with_the_key_that_fills_it() {
     let one = machine.snapshot_piece(1).0.len();
     assert_eq!(machine.snapshot_piece(2 * one).0.len(), 2 * one);
 }
+
+/// A new default user would let everybody in without a password.
+#[test]
+fn a_snapshot_without_the_default_user_does_not_load() {
+    let mut machine = Machine::default();
+    apply(&mut machine, Command::Users(UsersChange::Set { name: "default", rules: b"off" }));
+    machine.begin_snapshot();
+    let mut bytes = take(&mut machine, 1000);
+    assert!(load(&bytes, 1000).is_ok());
+    let name = bytes.windows(7).position(|word| word == b"default").expect("it is named");
+    bytes[name] = b'x';
+    assert!(load(&bytes, 1000).is_err());
+}

@@ -324,3 +324,13 @@ fn old_values_of_a_replaced_state_count_until_they_are_freed() {
     new.free_some(FreeBudget::of(100, usize::MAX));
     assert_eq!(new.store().garbage_bytes(), 0);
 }
+
+#[test]
+fn an_old_value_waits_to_be_freed_from_four_kib_on() {
+    for (bytes, waiting) in [(4095, 0), (4096, 1)] {
+        let mut machine = Machine::default();
+        work_of(&mut machine, put("k", &"x".repeat(bytes)));
+        work_of(&mut machine, delete("k"));
+        assert_eq!(machine.store().garbage_items(), waiting, "{bytes} bytes");
+    }
+}

@@ -1,6 +1,9 @@
 //! Requests that take long.
 
+use crate::levels::leader_at_newest_level;
 use crate::*;
+use raftkv::kv::LeaseChange;
+use raftkv::protobuf::put_message;
 use raftkv::raft::{Position, SnapshotChunk};
 
 /// Looks at as many keys as a search may.
@@ -191,4 +194,47 @@ fn writes_that_a_leaders_snapshot_overtakes_have_an_unknown_outcome() {
     node.install_snapshot(&chunk, machine);
     let unknown = [3, 4].map(|ticket| (ticket, FailureCode::OutcomeUnknown));
     assert_eq!((failures(&turn(&mut node)), node.requests_pending()), (unknown.to_vec(), 0));
+}
+
+/// Fields of a `RequestOp`.
+const RANGE: u64 = 1;
+const PUT: u64 = 2;
+
+/// A transaction of etcd's clients with one operation.
+fn etcd_txn(kind: u64, key: &[u8]) -> Request {
+    let (mut message, mut operation, mut txn) = (Vec::new(), Vec::new(), Vec::new());
+    put_message(&mut message, 1, key);
+    put_message(&mut operation, kind, &message);
+    put_message(&mut txn, 2, &operation);
+    Request::Write { command: Command::txn_bytes(&txn, 1 << 20).into() }
+}
+
+#[test]
+fn transactions_of_etcd_and_leases_count_as_pending_work() {
+    let mut node = leader_at_newest_level();
+    let longest = delete(40_000_000);
+    (0..25).for_each(|_| assert_eq!(refusal(&mut node, longest.clone()), None));
+    let grant = Command::Lease(LeaseChange::Grant { id: 0, ttl_ms: 1000 });
+    for request in [etcd_txn(PUT, b"new"), Request::Write { command: grant.to_bytes().into() }] {
+        let refused = refusal(&mut node, request).expect("a billion steps are pending");
+        assert_eq!(refused.code, FailureCode::Overloaded);
+    }
+}
+
+#[test]
+fn a_transaction_of_etcd_fills_the_store_before_it_is_committed() {
+    let mut node = leader_at_newest_level();
+    node.limit_store(Some(1));
+    assert_eq!(refusal(&mut node, etcd_txn(PUT, b"new")), None);
+    assert!(refusal(&mut node, put(b"v")).is_some_and(|it| it.is_store_full()));
+}
+
+/// The caller sets that much memory aside.
+#[test]
+fn the_length_of_the_answer_to_a_transaction_of_etcd_is_known_before() {
+    let mut node = leader_at_newest_level();
+    ask(&mut node, 1, put(&[7; 10_000]));
+    commit(&mut node);
+    let known = node.request(2, etcd_txn(RANGE, b"k"), Routing::Redirect);
+    assert!((10_000..12_000).contains(&known), "{known}");
 }

@@ -170,3 +170,22 @@ fn a_node_that_drops_its_state_answers_every_request_that_waits() {
     let expected = [(1, FailureCode::OutcomeUnknown), (2, FailureCode::NoLeader)];
     assert_eq!(given_up(node), expected);
 }
+
+/// In an earlier term it could vote again, and follow a leader that was replaced.
+#[test]
+fn a_node_that_drops_its_state_does_not_go_back_to_an_earlier_term() {
+    let mut node = follower();
+    hear(&mut node, node_of(2), append(5, (0, 0), 0, Vec::new()));
+    node.start_over();
+    assert_eq!(node.raft().hard_state(), HardState { term: 6, voted_for: None });
+}
+
+#[test]
+fn a_node_that_drops_its_state_answers_requests_that_wait_for_earlier_ones() {
+    let mut node = follower();
+    ask(&mut node, 1, put(b"a"));
+    node.peer_connected(peer(3));
+    hear(&mut node, node_of(3), append(2, (0, 0), 0, Vec::new()));
+    ask(&mut node, 2, put(b"b"));
+    assert_eq!(given_up(node), [(1, FailureCode::OutcomeUnknown), (2, FailureCode::ShuttingDown)]);
+}

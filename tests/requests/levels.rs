@@ -87,3 +87,11 @@ fn an_older_node_waits_for_a_newer_entry_that_is_under_way_and_for_no_other() {
         assert_eq!(node.raft().membership().contains(node_of(9)), expected);
     }
 }
+
+/// A leader that takes leases and transactions of etcd's clients.
+pub fn leader_at_newest_level() -> Node {
+    let mut node = leader_of([NEWEST_LEVEL; 2]);
+    ask(&mut node, 7, Request::Member(MemberRequest::Level { level: NEWEST_LEVEL }));
+    assert_eq!(commit(&mut node).len(), 1);
+    node
+}

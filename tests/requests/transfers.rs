@@ -121,3 +121,13 @@ fn a_follower_asks_for_votes_soon_if_the_leaders_process_has_ended() {
     let ticks = ticks_until(&mut node, &[], |node| node.raft().role().name() == "pre-candidate");
     assert!(ticks < u64::from(ELECTION_TICKS_MAX) / 4, "{ticks} ticks");
 }
+
+#[test]
+fn a_node_that_is_about_to_end_tells_clients_who_leads() {
+    let mut node = follower();
+    node.leave();
+    let refused = refusal(&mut node, get()).expect("it takes no request");
+    assert_eq!(refused.code, FailureCode::ShuttingDown);
+    assert!(refused.leader.is_some());
+    assert_eq!(refused.leader, refusal(&mut follower(), get()).expect("it does not lead").leader);
+}

@@ -223,3 +223,15 @@ fn a_number_that_the_node_knows_is_the_reply_whatever_the_store_says() {
     let reply = Reply { shape: Shape::Number(1), ..Reply::default() };
     assert_eq!(resp_as(&digest, reply), ":1\r\n");
 }
+
+#[test]
+fn each_step_of_a_transaction_is_answered_as_its_own_command_wants_it() {
+    let step = StepOutcome::Written(Outcome::Changed { done: true, old: None });
+    let answer = written(Outcome::Transaction(Some(vec![step; 2])));
+    let (planned, mut out) = ([Shape::OkOrNull, Shape::Old].map(Planned::Step), Vec::new());
+    transaction_to_resp(&answer, &planned, Reply::default(), &mut out);
+    assert_eq!(out, b"*2\r\n+OK\r\n$-1\r\n");
+    // Without a plan, the shape of the whole says nothing about the steps.
+    let reply = Reply { shape: Shape::OkOrNull, ..Reply::default() };
+    assert_eq!(resp_as(&answer, reply), "*2\r\n:1\r\n:1\r\n");
+}

@@ -264,3 +264,9 @@ fn a_batch_may_have_one_gib_of_records_and_a_longer_one_ends_the_log() {
     assert_eq!((bytes, limit), (1024 * MIB + RECORD_BYTES, 1024 * MIB));
     assert!(matches!(wal.sync(), Err(WalError::Stopped { .. })));
 }
+
+/// Otherwise a node would count room as free that it does not have.
+#[test]
+fn a_disk_that_frees_at_once_has_no_room_that_is_still_leaving() {
+    assert_eq!(raftkv::wal::Disk::leaving_bytes(&MemDisk::default()), 0);
+}
