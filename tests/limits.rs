@@ -7,7 +7,8 @@ use std::path::Path;
 use std::{env, fs};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/limits.md");
-const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src");
+/// From where the test runs, because `tests/mutants` runs it on other sources.
+const SOURCE: &str = "src";
 
 /// A constant in the source.
 struct Constant {
@@ -170,5 +171,20 @@ fn the_page_has_the_limits_of_the_program() {
     }
     for (row, expected) in page.lines().zip(expected.lines()) {
         assert_eq!(row, expected, "UPDATE=1 cargo test --test limits writes the page");
+    }
+}
+
+/// The page has the defaults of these flags, so it also covers their constants.
+#[test]
+fn the_defaults_of_flags_are_the_constants_of_the_library() {
+    let mut constants = Constants::default();
+    constants.read(Path::new(SOURCE));
+    for (flag, constant) in [
+        ("--key-bytes-max", "kv::KEY_BYTES_MAX"),
+        ("--value-bytes-max", "kv::VALUE_BYTES_MAX"),
+        ("--history-bytes", "HISTORY_BYTES_MAX"),
+        ("--append-bytes-max", "PEER_BATCH_BYTES_MAX"),
+    ] {
+        assert_eq!(default(flag), Some(constants.shown(constant)), "{flag}");
     }
 }

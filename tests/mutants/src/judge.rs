@@ -1,13 +1,16 @@
 //! Runs the tests with one mutant after the other, until one of them fails.
 
 use crate::Folders;
+use crate::alone::{self, Alone};
 use crate::list::Mutant;
-use crate::tests::{Test, each, fails};
+use crate::plant::Planted;
+use crate::tests::{Test, WORKERS, each, fails};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::Path;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// The order of the mutants, so that a run which is ended early has tried some of every file.
@@ -48,7 +51,7 @@ pub fn judge(
     folders: &Folders,
     tests: &[Test],
     mutants: &[Mutant],
-    planted: &BTreeSet<usize>,
+    planted: &Planted,
     paths: &[String],
     until: Instant,
 ) -> Result<(), Box<dyn Error>> {
@@ -63,28 +66,50 @@ pub fn judge(
         !equivalent.contains(&*mutant.name)
             && (paths.is_empty() || paths.iter().any(|path| mutant.file.starts_with(path)))
     };
-    let asked: Vec<usize> =
-        planted.iter().copied().filter(|number| is_asked(&mutants[*number])).collect();
+    let asked: Vec<usize> = planted
+        .switched
+        .union(&planted.alone)
+        .copied()
+        .filter(|number| is_asked(&mutants[*number]))
+        .collect();
     let known = verdicts(&results);
     let verdict = |number: &usize| known.get(&mutants[*number].name).map(String::as_str);
     let mut left = asked.clone();
-    left.retain(|number| verdict(number) != Some("caught"));
+    left.retain(|number| matches!(verdict(number), None | Some("missed")));
     fastrand::Rng::with_seed(SEED).shuffle(&mut left);
     left.sort_by_key(|number| verdict(number).is_some());
     let file = OpenOptions::new().append(true).create(true).open(&results)?;
-    each(left, |number| {
+    // One call, as several threads write.
+    let note = |verdict: &str, number: usize| {
+        (&file).write_all(format!("{verdict}\t{}\n", mutants[number].name).as_bytes())
+    };
+    let (switched, left): (Vec<_>, Vec<_>) =
+        left.into_iter().partition(|number| planted.switched.contains(number));
+    each(switched, |number| {
         let switch = number.to_string();
         let mut verdict = "missed";
         for (took, program, names) in runs(tests, number) {
-            if fails(&folders.tree, program, &names, ("MUTANT", &switch), took)? {
+            if fails(&folders.tree, program, &names, Some(("MUTANT", &switch)), took)? {
                 verdict = "caught";
                 break;
             }
         }
-        // One call, as several threads write.
-        (&file).write_all(format!("{verdict}\t{}\n", mutants[number].name).as_bytes())?;
+        note(verdict, number)?;
         Ok(Instant::now() < until)
     });
+    if !left.is_empty() && Instant::now() < until {
+        let copies = (0..WORKERS).map(|worker| Alone::new(folders, mutants, tests, worker));
+        let free = Mutex::new(copies.collect::<Result<Vec<_>, _>>()?);
+        let free = || free.lock().expect("nobody panics with the lock");
+        let wanted: Vec<&Mutant> = left.iter().map(|number| &mutants[*number]).collect();
+        let texts = alone::texts(&folders.root, &wanted)?;
+        each(left.into_iter().zip(texts).collect(), |(number, text)| {
+            let copy = free().pop().ok_or("each worker has a copy")?;
+            note(copy.judge(&mutants[number], &text)?, number)?;
+            free().push(copy);
+            Ok(Instant::now() < until)
+        });
+    }
     report(&verdicts(&results), asked.iter().map(|number| &mutants[*number]));
     Ok(())
 }
@@ -93,7 +118,8 @@ pub fn judge(
 fn report<'a>(verdicts: &BTreeMap<String, String>, mutants: impl Iterator<Item = &'a Mutant>) {
     let mut rooms: BTreeMap<&str, (u32, u32)> = BTreeMap::new();
     for mutant in mutants {
-        let Some(verdict) = verdicts.get(&mutant.name) else { continue };
+        let verdict = verdicts.get(&mutant.name).filter(|verdict| *verdict != "unviable");
+        let Some(verdict) = verdict else { continue };
         let room = rooms.entry(mutant.file.split('/').nth(1).unwrap_or_default()).or_default();
         room.0 += u32::from(verdict == "caught");
         room.1 += 1;

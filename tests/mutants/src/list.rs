@@ -26,6 +26,8 @@ pub struct Mutant {
     /// `src/raft/log.rs: replace < with == in Log::term`. It stays the same if the line moves.
     pub name: String,
     pub file: String,
+    /// `replace < with == in Log::term`.
+    pub what: String,
     /// Where the replaced text begins, from 1 on.
     pub line: usize,
     pub column: usize,
@@ -61,6 +63,7 @@ impl Mutant {
         Some(Mutant {
             name: format!("{file}: {what}"),
             file: file.to_owned(),
+            what: what.to_owned(),
             line: line.parse().ok()?,
             column: column.parse().ok()?,
             kind,

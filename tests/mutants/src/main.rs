@@ -2,12 +2,14 @@
 //!
 //! `cargo mutants` builds the program once for each of its mutants: for 6,000 of them, that takes days.
 //! Here a copy of the sources contains all of them, each behind a switch, and is built once. A variable
-//! switches one on, and the tests that reach it run until one fails.
+//! switches one on, and the tests that reach it run until one fails. The few for which no switch can
+//! be made are built one by one.
 //!
 //! Needs cargo-mutants, which makes the list. Works in `target/mutants`, and the next run goes on there.
 //! It begins with mutants that no run has judged, and judges missed ones again. Remove the folder to
 //! begin anew.
 
+mod alone;
 mod judge;
 mod list;
 mod plant;
@@ -52,10 +54,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::create_dir_all(&folders.tree)?;
     let mutants = list::list(&folders.root)?;
     let planted = plant::plant_what_compiles(&folders, &mutants)?;
-    println!("{} of {} mutants compile", planted.len(), mutants.len());
-    let numbers = planted.iter().map(|number| format!("{number}\t{}\n", mutants[*number].name));
+    let (all, switched, alone) = (mutants.len(), planted.switched.len(), planted.alone.len());
+    println!(
+        "{all} mutants: {switched} have a switch, {alone} need a build, the rest does not compile"
+    );
+    let numbers =
+        planted.switched.iter().map(|number| format!("{number}\t{}\n", mutants[*number].name));
     fs::write(folders.notes.join("numbers.txt"), numbers.collect::<String>())?;
-    let tests = tests::measure(&folders, &tests::build(&folders.tree)?)?;
+    let programs = tests::build(tree::cargo(&folders.tree, "test"), &tests::PROGRAMS)?;
+    let tests = tests::measure(&folders, &programs)?;
     let until = Instant::now() + Duration::from_secs(seconds);
     judge::judge(&folders, &tests, &mutants, &planted, &paths, until)
 }

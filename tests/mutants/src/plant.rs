@@ -12,8 +12,8 @@ use std::path::Path;
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 use syn::{
-    Arm, BinOp, Block, Expr, ExprBinary, ExprMatch, ExprUnary, ImplItemFn, ItemConst, ItemFn,
-    ItemStatic, Pat, Signature, Type, TypeImplTrait, UnOp,
+    Arm, BinOp, Block, Expr, ExprBinary, ExprMatch, ExprStruct, ExprUnary, ImplItemFn, ItemConst,
+    ItemFn, ItemStatic, Pat, Signature, Type, TypeImplTrait, UnOp,
 };
 
 /// Errors about some mutants hide errors about others.
@@ -70,13 +70,13 @@ impl Finder<'_> {
         self.sites.push(Site { at, change });
     }
 
-    /// A function may return something else at once. `impl Trait` stands for one type only.
+    /// A function may return something else at once.
     fn function(&mut self, signature: &Signature, body: &Block) {
         let Some(first) = body.stmts.first() else { return };
         let mut returned = FindsImpl(false);
         returned.visit_return_type(&signature.output);
         if returned.0 {
-            return;
+            return self.iterator(first.span(), body);
         }
         let text: String = self
             .take(first.span(), Kind::Function)
@@ -87,6 +87,24 @@ impl Finder<'_> {
             .collect();
         let begin = body.brace_token.span.open().byte_range().end;
         self.change(begin..begin, Change::Insert(text));
+    }
+
+    /// `impl Iterator` stands for one type only. That type can be empty, but cannot have other items.
+    fn iterator(&mut self, first: Span, body: &Block) {
+        let is_empty = |mutant: &Mutant| {
+            (mutant.line, &*mutant.replacement) == (first.start().line, "::std::iter::empty()")
+        };
+        let Some((number, _)) = self.mutants.iter().find(|(_, mutant)| is_empty(mutant)) else {
+            return;
+        };
+        self.planted.insert(*number);
+        let braces = body.brace_token.span;
+        let (begin, end) = (braces.open().byte_range().end, braces.close().byte_range().start);
+        let last = format!(
+            "}}; /*{number}*/ (!crate::mutants::is_on({number})).then_some(usual).into_iter().flatten()"
+        );
+        self.change(begin..begin, Change::Insert("let usual = {".to_owned()));
+        self.change(end..end, Change::Insert(last));
     }
 }
 
@@ -168,6 +186,22 @@ impl<'a> Visit<'a> for Finder<'_> {
             self.change(unary.span().byte_range(), Change::Bare { inner, number });
         }
         visit::visit_expr_unary(self, unary);
+    }
+
+    fn visit_expr_struct(&mut self, whole: &'a ExprStruct) {
+        let (at, text) =
+            (whole.span().byte_range(), whole.span().source_text().unwrap_or_default());
+        let mut others = Vec::new();
+        for field in whole.fields.pairs() {
+            let gone = field.span().byte_range();
+            let rest = [&text[..gone.start - at.start], &text[gone.end - at.start..]].concat();
+            let found = self.take(field.span(), Kind::Field).into_iter();
+            others.extend(found.map(|(number, _)| (number, format!("/*{number}*/ {rest}"))));
+        }
+        if !others.is_empty() {
+            self.change(at, Change::Instead { others });
+        }
+        visit::visit_expr_struct(self, whole);
     }
 
     fn visit_expr_match(&mut self, choice: &'a ExprMatch) {
@@ -274,16 +308,23 @@ fn plant(
         }
         tree::write_if_new(&folders.tree.join(&file), &text)?;
     }
-    tree::write_if_new(&folders.tree.join("src/lib.rs"), &tree::library())?;
+    tree::write_if_new(&folders.tree.join("src/lib.rs"), &tree::library("mod mutants;\n"))?;
     tree::write_if_new(&folders.tree.join("src/mutants.rs"), include_str!("switch.rs"))?;
     Ok(planted)
+}
+
+/// Numbers of mutants. Those that do not compile behind their switch are in neither set.
+pub struct Planted {
+    pub switched: BTreeSet<usize>,
+    /// No switch can be made for them.
+    pub alone: BTreeSet<usize>,
 }
 
 pub fn plant_what_compiles(
     folders: &Folders,
     mutants: &[Mutant],
-) -> Result<BTreeSet<usize>, Box<dyn Error>> {
-    tree::surround(folders)?;
+) -> Result<Planted, Box<dyn Error>> {
+    tree::surround(&folders.root, &folders.tree)?;
     let known = folders.notes.join("broken.txt");
     let read = fs::read_to_string(&known).unwrap_or_default();
     let read: BTreeSet<&str> = read.lines().collect();
@@ -291,12 +332,14 @@ pub fn plant_what_compiles(
         |(number, mutant): (usize, &Mutant)| read.contains(&*mutant.name).then_some(number);
     let mut broken: BTreeSet<usize> = mutants.iter().enumerate().filter_map(is_known).collect();
     for _ in 0..ATTEMPTS {
-        let planted = plant(folders, mutants, &broken)?;
+        let switched = plant(folders, mutants, &broken)?;
         let checked = tree::cargo(&folders.tree, "check")
             .args(["--lib", "--message-format=json"])
             .output()?;
         if checked.status.success() {
-            return Ok(planted);
+            let is_left = |number: &usize| !switched.contains(number) && !broken.contains(number);
+            let alone = (0..mutants.len()).filter(is_left).collect();
+            return Ok(Planted { switched, alone });
         }
         let before = broken.len();
         for line in String::from_utf8_lossy(&checked.stdout).lines() {

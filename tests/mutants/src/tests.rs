@@ -1,6 +1,6 @@
 //! The tests: which mutants each one reaches, and whether one fails.
 
-use crate::{Folders, tree};
+use crate::Folders;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -12,8 +12,8 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Tests without processes and sockets. `--lib` has those inside `src`.
-const PROGRAMS: [&str; 20] = [
+/// Tests without processes and sockets. `lib` has those inside `src`.
+pub const PROGRAMS: [&str; 21] = [
     "acl",
     "corpus",
     "etcd_messages",
@@ -23,6 +23,7 @@ const PROGRAMS: [&str; 20] = [
     "http2",
     "http_parser",
     "kv",
+    "lib",
     "messages",
     "parsers",
     "raft_extensions",
@@ -46,13 +47,15 @@ const VARIABLES: [(&str, &str); 8] = [
     ("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "true"),
     ("RUST_BACKTRACE", "0"),
 ];
-const WORKERS: usize = 2;
+pub const WORKERS: usize = 2;
 /// A mutant that makes a test this much slower counts as noticed.
 const SLOWER: u32 = 6;
 /// A mutant that collects for ever ends here.
 const MEMORY_KB_MAX: u64 = 4 << 20;
 
 pub struct Test {
+    /// One of [`PROGRAMS`].
+    pub target: &'static str,
     pub program: PathBuf,
     pub name: String,
     pub took: Duration,
@@ -72,16 +75,25 @@ pub fn each<T: Send>(items: Vec<T>, work: impl Fn(T) -> Result<bool, Box<dyn Err
     });
 }
 
-/// Builds the programs with the tests.
-pub fn build(tree: &Path) -> Result<Vec<PathBuf>, Box<dyn Error>> {
-    let mut command = tree::cargo(tree, "test");
-    command.args(["--no-run", "--message-format=json", "--lib"]);
-    command.args(PROGRAMS.iter().flat_map(|test| ["--test", test]));
+/// Its name for cargo, and its file.
+pub type Program = (&'static str, PathBuf);
+
+/// Builds programs with tests. `command` is `cargo test`.
+pub fn build(
+    mut command: Command,
+    targets: &[&'static str],
+) -> Result<Vec<Program>, Box<dyn Error>> {
+    command.args(["--no-run", "--message-format=json"]);
+    for target in targets {
+        command.arg(if *target == "lib" { "--lib".to_owned() } else { format!("--test={target}") });
+    }
     let mut programs = Vec::new();
     for line in crate::output(&mut command)?.lines() {
         let built: Value = serde_json::from_str(line)?;
         if built["profile"]["test"] == true {
-            programs.extend(built["executable"].as_str().map(PathBuf::from));
+            let target = targets.iter().find(|target| built["target"]["name"] == **target);
+            let target = target.copied().unwrap_or("lib");
+            programs.extend(built["executable"].as_str().map(|file| (target, file.into())));
         }
     }
     Ok(programs)
@@ -93,7 +105,7 @@ pub fn fails(
     tree: &Path,
     program: &Path,
     names: &[&str],
-    variable: (&str, &str),
+    variable: Option<(&str, &str)>,
     usual: Duration,
 ) -> Result<bool, Box<dyn Error>> {
     let seconds = 1 + (usual * SLOWER).as_secs();
@@ -102,7 +114,7 @@ pub fn fails(
     // Some mutants wait for ever.
     command.arg((60 + 20 * seconds).to_string()).args(["sh", "-c", &limited]).arg(program);
     command.args(["--test-threads=1", "--exact"]).args(names).current_dir(tree);
-    command.envs(VARIABLES).env("CARGO_MANIFEST_DIR", tree).env(variable.0, variable.1);
+    command.envs(VARIABLES).env("CARGO_MANIFEST_DIR", tree).envs(variable);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let lines = BufReader::new(child.stdout.take().expect("it was asked for")).split(b'\n');
     let has_failed = lines.map_while(Result::ok).any(|line| line.ends_with(b"... FAILED"));
@@ -114,12 +126,12 @@ pub fn fails(
 }
 
 /// Runs each test without a mutant, unless an earlier run did.
-pub fn measure(folders: &Folders, programs: &[PathBuf]) -> Result<Vec<Test>, Box<dyn Error>> {
+pub fn measure(folders: &Folders, programs: &[Program]) -> Result<Vec<Test>, Box<dyn Error>> {
     let mut items = Vec::new();
-    for program in programs {
+    for (target, program) in programs {
         let listed = crate::output(Command::new(program).arg("--list").current_dir(&folders.tree))?;
         let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
-        items.extend(names.map(|name| (program.clone(), name.to_owned())));
+        items.extend(names.map(|name| ((*target, program.clone()), name.to_owned())));
     }
     let tests = Mutex::new(Vec::new());
     each(items, |(program, name)| {
@@ -131,7 +143,8 @@ pub fn measure(folders: &Folders, programs: &[PathBuf]) -> Result<Vec<Test>, Box
 }
 
 /// The file with what a test reaches is older than its program, or ends with the milliseconds it took.
-fn measure_one(folders: &Folders, program: PathBuf, name: String) -> Result<Test, Box<dyn Error>> {
+fn measure_one(folders: &Folders, program: Program, name: String) -> Result<Test, Box<dyn Error>> {
+    let (target, program) = program;
     let folder = folders.notes.join("reached").join(program.file_name().ok_or("no program")?);
     let path = folder.join(&name);
     let time = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
@@ -142,7 +155,7 @@ fn measure_one(folders: &Folders, program: PathBuf, name: String) -> Result<Test
         fs::write(&path, "")?;
         let (begun, note) = (Instant::now(), path.to_str().ok_or("the path is no text")?);
         let long = Duration::from_secs(600);
-        if fails(&folders.tree, &program, &[&name], ("MUTANTS_REACHED", note), long)? {
+        if fails(&folders.tree, &program, &[&name], Some(("MUTANTS_REACHED", note)), long)? {
             return Err(format!("{} {name} fails without a mutant", program.display()).into());
         }
         let numbers = fs::read_to_string(&path)?;
@@ -152,5 +165,5 @@ fn measure_one(folders: &Folders, program: PathBuf, name: String) -> Result<Test
     let reaches = text.lines().filter_map(|line| line.parse().ok()).collect();
     let took = text.lines().filter_map(|line| line.strip_suffix(" ms")).next_back();
     let took = Duration::from_millis(took.unwrap_or_default().parse()?);
-    Ok(Test { program, name, took, reaches })
+    Ok(Test { target, program, name, took, reaches })
 }

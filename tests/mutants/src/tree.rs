@@ -1,6 +1,5 @@
 //! A package like the repository's, but with its own sources.
 
-use crate::Folders;
 use std::error::Error;
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -36,27 +35,34 @@ pub fn write_if_new(path: &Path, text: &str) -> Result<(), Box<dyn Error>> {
 
 /// The paths of the sources that the tree needs, from the repository on.
 pub fn sources(root: &Path) -> Result<Vec<String>, Box<dyn Error>> {
+    files(root, MODULES.iter().flat_map(|name| [format!("src/{name}"), format!("src/{name}.rs")]))
+}
+
+/// The files of the repository that are at these paths, or in them.
+pub fn files(
+    root: &Path,
+    paths: impl IntoIterator<Item = String>,
+) -> Result<Vec<String>, Box<dyn Error>> {
     let mut list = Command::new("git");
     list.arg("-C").arg(root).args(["ls-files", "--cached", "--others", "--exclude-standard", "--"]);
-    list.args(MODULES.iter().flat_map(|name| [format!("src/{name}"), format!("src/{name}.rs")]));
-    let listed = crate::output(&mut list)?;
+    let listed = crate::output(list.args(paths))?;
     Ok(listed.lines().filter(|file| root.join(file).exists()).map(str::to_owned).collect())
 }
 
-/// The root of the library. The lints are for people.
-pub fn library() -> String {
+/// The root of the library, with `more` in it. The lints are for people.
+pub fn library(more: &str) -> String {
     let modules: String = MODULES.iter().map(|name| format!("pub mod {name};\n")).collect();
     format!(
         "#![allow(warnings, arithmetic_overflow, unconditional_panic, unconditional_recursion)]\n\
-         mod mutants;\n{modules}"
+         {more}{modules}"
     )
 }
 
 /// Everything but the sources: the manifest with the dependencies that they name, and the rest as it is.
-pub fn surround(folders: &Folders) -> Result<(), Box<dyn Error>> {
-    for item in fs::read_dir(&folders.root)? {
+pub fn surround(root: &Path, tree: &Path) -> Result<(), Box<dyn Error>> {
+    for item in fs::read_dir(root)? {
         let (name, path) = item.map(|item| (item.file_name(), item.path()))?;
-        let link = folders.tree.join(&name);
+        let link = tree.join(&name);
         let is_own =
             ["src", "target", "Cargo.toml", "Cargo.lock", ".git"].iter().any(|own| name == *own);
         if !is_own && !link.exists() {
@@ -64,10 +70,10 @@ pub fn surround(folders: &Folders) -> Result<(), Box<dyn Error>> {
         }
     }
     let mut code = String::new();
-    for file in sources(&folders.root)? {
-        code += &fs::read_to_string(folders.root.join(file))?;
+    for file in sources(root)? {
+        code += &fs::read_to_string(root.join(file))?;
     }
-    let text = fs::read_to_string(folders.root.join("Cargo.toml"))?;
+    let text = fs::read_to_string(root.join("Cargo.toml"))?;
     let (mut manifest, mut section) = (String::new(), "");
     for line in text.lines() {
         section = if line.starts_with('[') { line } else { section };
@@ -82,8 +88,8 @@ pub fn surround(folders: &Folders) -> Result<(), Box<dyn Error>> {
     let manifest = manifest
         .replace("unused_must_use = \"forbid\"", "")
         .replace("[package]", "[package]\nautobins = false");
-    write_if_new(&folders.tree.join("Cargo.toml"), &(manifest + "\n[workspace]\n"))?;
-    fs::copy(folders.root.join("Cargo.lock"), folders.tree.join("Cargo.lock"))?;
+    write_if_new(&tree.join("Cargo.toml"), &(manifest + "\n[workspace]\n"))?;
+    fs::copy(root.join("Cargo.lock"), tree.join("Cargo.lock"))?;
     Ok(())
 }
 
