@@ -3,7 +3,7 @@
 use crate::mem_disk::{Counts, DISK_FAILS, MemDisk};
 use crate::model::{self, Batch, Model, command, config, hard_state, noop, small_log};
 use proptest::prelude::*;
-use raftkv::wal::{Wal, WalConfig, WalError};
+use raftkv::wal::{Disk, Wal, WalConfig, WalError};
 
 #[test]
 fn an_empty_folder_becomes_an_empty_log() {
@@ -265,8 +265,9 @@ fn a_batch_may_have_one_gib_of_records_and_a_longer_one_ends_the_log() {
     assert!(matches!(wal.sync(), Err(WalError::Stopped { .. })));
 }
 
-/// Otherwise a node would count room as free that it does not have.
+/// A node would refuse writes for a disk that only seems full.
 #[test]
-fn a_disk_that_frees_at_once_has_no_room_that_is_still_leaving() {
-    assert_eq!(raftkv::wal::Disk::leaving_bytes(&MemDisk::default()), 0);
+fn a_disk_that_says_nothing_of_its_room_has_an_unknown_amount_and_frees_at_once() {
+    let disk = MemDisk::default();
+    assert_eq!((disk.free_bytes().unwrap(), disk.leaving_bytes()), (None, 0));
 }

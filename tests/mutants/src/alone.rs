@@ -86,13 +86,15 @@ impl<'a> Alone<'a> {
         for test in self.tests {
             let is_near = |number: &&usize| files.contains(&self.mutants[**number].file);
             let near: Vec<_> = test.reaches.iter().filter(is_near).collect();
-            if !near.is_empty() {
+            // A test that reaches no switch at all is about what has none.
+            if !near.is_empty() || test.reaches.is_empty() {
                 let (reached, tests) = programs.entry(test.target).or_default();
                 reached.extend(near);
                 tests.push(test);
             }
         }
         let mut programs: Vec<_> = programs.into_values().collect();
+        programs.retain(|(reached, _)| !reached.is_empty());
         programs.sort_by_key(|(reached, tests)| (BUILD + took(tests)) / reached.len() as u32);
         Ok(programs.into_iter().map(|(_, tests)| tests).collect())
     }
