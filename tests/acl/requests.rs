@@ -76,9 +76,17 @@ fn etcd_range(key: &str, range_end: &str) -> Request {
 
 /// A `TxnRequest` with one operation, whose field is `kind`.
 fn etcd_txn(kind: u64, message: &[u8]) -> Request {
-    let (mut operation, mut txn) = (Vec::new(), Vec::new());
-    put_message(&mut operation, kind, message);
-    put_message(&mut txn, 2, &operation);
+    etcd_txn_of(&[(kind, message.to_vec())])
+}
+
+/// The same with several operations.
+fn etcd_txn_of(operations: &[(u64, Vec<u8>)]) -> Request {
+    let mut txn = Vec::new();
+    for (kind, message) in operations {
+        let mut operation = Vec::new();
+        put_message(&mut operation, *kind, message);
+        put_message(&mut txn, 2, &operation);
+    }
     Request::Write { command: Command::txn_bytes(&txn, 100).into() }
 }
 
@@ -317,13 +325,8 @@ fn an_audit_hears_of_binary_requests_by_the_same_names() {
 
 #[test]
 fn an_audit_hears_of_the_first_write_in_a_transaction_of_etcd() {
-    let mut txn = Vec::new();
-    for (kind, key) in [(ETCD_RANGE, "read"), (ETCD_PUT, "first"), (ETCD_DELETE, "second")] {
-        let mut operation = Vec::new();
-        put_message(&mut operation, kind, &etcd_keys(key, ""));
-        put_message(&mut txn, 2, &operation);
-    }
-    let request = Request::Write { command: Command::txn_bytes(&txn, 100).into() };
+    let operations = [(ETCD_RANGE, "read"), (ETCD_PUT, "first"), (ETCD_DELETE, "second")];
+    let request = etcd_txn_of(&operations.map(|(kind, key)| (kind, etcd_keys(key, ""))));
     let expected = Audited { name: "set".to_owned(), is_admin: false, key: Some(b"first".into()) };
     assert_eq!(audited_request(&request), Some(expected));
 }

@@ -206,15 +206,7 @@ fn a_leader_ends_if_it_cannot_read_entries_that_it_has_not_applied() {
     turn(&mut replica);
     drop(replica);
     let mut replica = open(disk.clone(), 3);
-    meet(&mut replica, 2);
-    while replica.node().raft().role().name() != "pre-candidate" {
-        replica.inputs().tick();
-        turn(&mut replica);
-    }
-    for message in [pre_vote(2, true), vote(2, true)] {
-        hear(&mut replica, message);
-        turn(&mut replica);
-    }
+    win(&mut replica, 2);
     for name in disk.files().into_keys().filter(|name| name.starts_with("wal-")) {
         disk.corrupt(&name, 2000);
     }

@@ -117,17 +117,22 @@ fn follower<D: Disk + Clone>(disk: &D) -> Replica<D> {
 /// The leader of term 1 in a cluster of three. Node 2 has voted for it, and is connected.
 fn leader<D: Disk + Clone>(disk: &D, snapshot_log_bytes: usize) -> Replica<D> {
     let mut replica = open_with(disk.clone(), 3, snapshot_log_bytes);
-    meet(&mut replica, 2);
+    win(&mut replica, 1);
+    replica
+}
+
+/// Connects to node 2, and becomes the leader of this term with its vote.
+fn win<D: Disk>(replica: &mut Replica<D>, term: u64) {
+    meet(replica, 2);
     while replica.node().raft().role().name() != "pre-candidate" {
         replica.inputs().tick();
-        turn(&mut replica);
+        turn(replica);
     }
-    for message in [pre_vote(1, true), vote(1, true)] {
-        hear(&mut replica, message);
-        turn(&mut replica);
+    for message in [pre_vote(term, true), vote(term, true)] {
+        hear(replica, message);
+        turn(replica);
     }
     assert!(replica.node().raft().is_leader());
-    replica
 }
 
 fn meet<D: Disk>(replica: &mut Replica<D>, id: NodeId) {

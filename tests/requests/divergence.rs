@@ -1,5 +1,6 @@
 //! Nodes compare their states and logs, and drop what differs. `replica/divergence.rs` has the disk.
 
+use crate::forwards::follow_another;
 use crate::*;
 use raftkv::kv::BackupRequest;
 use raftkv::node::Divergence;
@@ -184,8 +185,7 @@ fn a_node_that_drops_its_state_does_not_go_back_to_an_earlier_term() {
 fn a_node_that_drops_its_state_answers_requests_that_wait_for_earlier_ones() {
     let mut node = follower();
     ask(&mut node, 1, put(b"a"));
-    node.peer_connected(peer(3));
-    hear(&mut node, node_of(3), append(2, (0, 0), 0, Vec::new()));
+    follow_another(&mut node);
     ask(&mut node, 2, put(b"b"));
     assert_eq!(given_up(node), [(1, FailureCode::OutcomeUnknown), (2, FailureCode::ShuttingDown)]);
 }

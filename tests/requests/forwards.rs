@@ -101,7 +101,7 @@ fn not_leader() -> Answer {
 }
 
 /// From now on, node 3 leads term 2 and is connected.
-fn follow_another(node: &mut Node) {
+pub fn follow_another(node: &mut Node) {
     node.peer_connected(peer(3));
     hear(node, node_of(3), append(2, (0, 0), 0, Vec::new()));
 }

@@ -199,6 +199,18 @@ fn a_number_of_32_bits_in_json_has_no_sign_and_no_more_bits() {
     }
 }
 
+/// `innermost` inside `levels` transactions that each begin with `header`. Both are in hex.
+fn nested_answer(levels: usize, header: &str, innermost: &str) -> Vec<u8> {
+    let mut answer = bytes(innermost);
+    for _ in 0..levels {
+        let (mut operation, mut txn) = (Vec::new(), bytes(header));
+        crate::protobuf::put_message(&mut operation, 4, &answer);
+        crate::protobuf::put_message(&mut txn, 3, &operation);
+        answer = txn;
+    }
+    answer
+}
+
 #[test]
 fn the_deepest_request_has_an_answer_in_json() {
     let nested = |levels: usize| {
@@ -210,13 +222,7 @@ fn the_deepest_request_has_an_answer_in_json() {
     assert!(nested(16).unwrap_err().contains("too deeply"));
     assert!(nested(100_000).is_err());
     // The innermost transaction has a header.
-    let mut answer = bytes("0a021809");
-    for _ in 0..15 {
-        let (mut operation, mut txn) = (Vec::new(), bytes("0a021809"));
-        crate::protobuf::put_message(&mut operation, 4, &answer);
-        crate::protobuf::put_message(&mut txn, 3, &operation);
-        answer = txn;
-    }
+    let answer = nested_answer(15, "0a021809", "0a021809");
     assert!(json(Method::Txn, &answer).contains(r#""responses":[{"response_txn":{"header":"#));
 }
 
@@ -224,13 +230,7 @@ fn the_deepest_request_has_an_answer_in_json() {
 fn an_answer_in_json_may_be_one_level_deeper_than_a_request_and_no_more() {
     // 16 transactions with an operation each make 32 levels. A header is one more than its transaction.
     for (innermost, is_written) in [("", true), ("0a021809", false)] {
-        let mut answer = bytes(innermost);
-        for _ in 0..16 {
-            let (mut operation, mut txn) = (Vec::new(), Vec::new());
-            crate::protobuf::put_message(&mut operation, 4, &answer);
-            crate::protobuf::put_message(&mut txn, 3, &operation);
-            answer = txn;
-        }
+        let answer = nested_answer(16, "", innermost);
         assert_eq!(to_json(Method::Txn.response(), &answer, &mut Vec::new()).is_ok(), is_written);
     }
 }
