@@ -7,7 +7,7 @@ use std::path::Path;
 use std::{env, fs};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/limits.md");
-/// From where the test runs, because `tests/mutants` runs it on other sources.
+/// Relative to the current folder, because `tests/mutants` runs it on other sources.
 const SOURCE: &str = "src";
 
 /// A constant in the source.
@@ -174,7 +174,7 @@ fn the_page_has_the_limits_of_the_program() {
     }
 }
 
-/// The page has the defaults of these flags, so it also covers their constants.
+/// For these limits the page shows the default of a flag. This ties each constant to that default.
 #[test]
 fn the_defaults_of_flags_are_the_constants_of_the_library() {
     let mut constants = Constants::default();

@@ -248,11 +248,11 @@ proptest! {
 #[test]
 fn a_batch_may_have_one_gib_of_records_and_a_longer_one_ends_the_log() {
     const MIB: usize = 1 << 20;
-    // The first record also names its position.
     const RECORD_BYTES: usize = 6;
     let disk = MemDisk::default();
     let (mut wal, _) = model::open(&disk, 4096).unwrap();
     disk.make_full();
+    // The first record also has 16 bytes for its position.
     wal.append_entries(&[command(1, 1, &vec![7; MIB - RECORD_BYTES - 16])]);
     let next = command(1, 0, &vec![7; MIB - RECORD_BYTES]);
     for index in 2..=1024 {

@@ -133,7 +133,7 @@ fn a_log_goes_past_the_page_cache_if_the_file_system_can_do_that() {
     }
 }
 
-/// Whoever makes the folder must make its name durable, and that needs the right to read the parent.
+/// A node that makes its folder must sync the parent, so it has to be able to read the parent.
 #[test]
 fn in_a_parent_that_cannot_be_read_only_a_folder_that_exists_is_opened() {
     let parent = folder("unreadable");
