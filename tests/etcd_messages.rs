@@ -406,3 +406,15 @@ fn a_watch_may_ask_to_hear_of_progress() {
     let read = WatchRequest::read(b"\x0a\x05\x0a\x01a\x20\x01").expect("a request");
     assert_eq!(format!("{read:?}"), format!("{:?}", WatchRequest::Create(expected)));
 }
+
+/// A newer client may send any field, as a number or as bytes.
+#[test]
+fn fields_that_a_request_does_not_have_are_ignored() {
+    for field in 2..20 {
+        let mut request = Vec::new();
+        raftkv::protobuf::put_number(&mut request, 1, 77);
+        raftkv::protobuf::put_number(&mut request, field, 5);
+        raftkv::protobuf::put_bytes(&mut request, field, b"x");
+        assert_eq!(requested_number(&request), Ok(77), "field {field}");
+    }
+}
