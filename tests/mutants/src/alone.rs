@@ -3,7 +3,7 @@
 
 use crate::list::Mutant;
 use crate::tests::{self, Test};
-use crate::{Folders, tree};
+use crate::{Folders, plant, tree};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -101,16 +101,20 @@ impl<'a> Alone<'a> {
 
     /// Builds the tree as it is now, and runs the tests of one program after the other.
     fn verdict(&self, programs: &[Vec<&Test>]) -> Result<&'static str, Box<dyn Error>> {
-        if !tree::cargo(&self.tree, "check").arg("--lib").output()?.status.success() {
+        if !compiles(tree::cargo(&self.tree, "check").arg("--lib"))? {
             return Ok("unviable");
         }
         if tests::fails(&self.tree, &self.limits, &[], None, BUILD)? {
             return Ok("caught");
         }
         for tests in programs {
-            // Some errors in constants appear only when the code is generated.
-            let built = tests::build(tree::cargo(&self.tree, "test"), &[tests[0].target]);
-            let Some((_, program)) = built.unwrap_or_default().pop() else { return Ok("unviable") };
+            let (cargo, target) = (|| tree::cargo(&self.tree, "test"), tests[0].target);
+            // A test may use the constant in a way that the compiler refuses.
+            if !compiles(cargo().arg("--no-run").arg(tests::flag(target)))? {
+                return Ok("unviable");
+            }
+            let mut built = tests::build(cargo(), &[target])?;
+            let (_, program) = built.pop().ok_or("cargo has built no program")?;
             let names: Vec<&str> = tests.iter().map(|test| &*test.name).collect();
             if tests::fails(&self.tree, &program, &names, None, took(tests))? {
                 return Ok("caught");
@@ -141,6 +145,25 @@ pub fn texts(root: &Path, mutants: &[&Mutant]) -> Result<Vec<String>, Box<dyn Er
         Ok([&text[..offset("start")], new, &text[offset("end")..]].concat())
     };
     mutants.iter().map(changed).collect()
+}
+
+/// False only if the compiler names a place in the sources. Any other failure of `cargo` says nothing
+/// about the mutant, and is an error.
+fn compiles(cargo: &mut Command) -> Result<bool, Box<dyn Error>> {
+    let output = cargo.arg("--message-format=json").output()?;
+    let messages = String::from_utf8_lossy(&output.stdout);
+    if output.status.success() {
+        return Ok(true);
+    }
+    let mut errors = String::from_utf8_lossy(&output.stderr).into_owned();
+    for line in messages.lines() {
+        let message: Value = serde_json::from_str(line)?;
+        if plant::place_of_error(&message).is_some() {
+            return Ok(false);
+        }
+        errors += message["message"]["rendered"].as_str().unwrap_or_default();
+    }
+    Err(errors.into())
 }
 
 fn took(tests: &[&Test]) -> Duration {

@@ -354,14 +354,16 @@ pub fn plant_what_compiles(
     Err(format!("it does not compile after {ATTEMPTS} attempts").into())
 }
 
+/// Where in the sources the fault is, if this message of cargo is an error of the compiler.
+pub fn place_of_error(message: &Value) -> Option<&Value> {
+    let message = &message["message"];
+    let spans = message["spans"].as_array().filter(|_| message["level"] == "error")?;
+    spans.iter().find(|span| span["is_primary"] == true)
+}
+
 /// The mutant that an error is about: the last one that begins before it in its line.
 fn blamed(tree: &Path, message: &Value) -> Result<Option<usize>, Box<dyn Error>> {
-    let message = &message["message"];
-    let spans = message["spans"].as_array().filter(|_| message["level"] == "error");
-    let Some(span) = spans.and_then(|spans| spans.iter().find(|span| span["is_primary"] == true))
-    else {
-        return Ok(None);
-    };
+    let Some(span) = place_of_error(message) else { return Ok(None) };
     let (Some(file), Some(line), Some(column)) =
         (span["file_name"].as_str(), span["line_start"].as_u64(), span["column_start"].as_u64())
     else {

@@ -78,15 +78,18 @@ pub fn each<T: Send>(items: Vec<T>, work: impl Fn(T) -> Result<bool, Box<dyn Err
 /// Its name for cargo, and its file.
 pub type Program = (&'static str, PathBuf);
 
+/// How cargo selects one of [`PROGRAMS`].
+pub fn flag(target: &str) -> String {
+    if target == "lib" { "--lib".to_owned() } else { format!("--test={target}") }
+}
+
 /// Builds programs with tests. `command` is `cargo test`.
 pub fn build(
     mut command: Command,
     targets: &[&'static str],
 ) -> Result<Vec<Program>, Box<dyn Error>> {
     command.args(["--no-run", "--message-format=json"]);
-    for target in targets {
-        command.arg(if *target == "lib" { "--lib".to_owned() } else { format!("--test={target}") });
-    }
+    command.args(targets.iter().map(|target| flag(target)));
     let mut programs = Vec::new();
     for line in crate::output(&mut command)?.lines() {
         let built: Value = serde_json::from_str(line)?;
