@@ -1,5 +1,5 @@
 # Everything of kubernetes/ in one file: kubectl create -f kubernetes/raftkv.yaml
-# Written by tests/manifests.py --update; the reasons are in kubernetes/base.
+# Written by tests/interop/kubernetes/manifests.py --update; the reasons are in kubernetes/base.
 apiVersion: v1
 automountServiceAccountToken: false
 kind: ServiceAccount

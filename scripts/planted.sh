@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Can the tests fail? Plants each bug of tests/planted/*.patch into a copy of this tree, one by one. Then
+# Can the tests fail? Plants each bug of tools/planted/*.patch into a copy of this tree, one by one. Then
 # it runs the tests that must find it. The header of each patch names them:
 #
 #   Bug:        what it breaks
@@ -169,10 +169,10 @@ look() {
 main() {
     local patches=() bug patch failed=0
     for bug in "$@"; do
-        patches+=("$ROOT/tests/planted/${bug%.patch}.patch")
+        patches+=("$ROOT/tools/planted/${bug%.patch}.patch")
         [[ -e ${patches[-1]} ]] || die "there is no ${patches[-1]}"
     done
-    (($# > 0)) || patches=("$ROOT"/tests/planted/*.patch)
+    (($# > 0)) || patches=("$ROOT"/tools/planted/*.patch)
     prepare
     check_without_bugs "${patches[@]}"
     has_simulator || say "there is no simulator, or it is not asked"

@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
 # Builds the programs of the previous release, once, and prints the folder that has them. Tests run them
-# beside those of this tree (tests/upgrades/):
+# beside those of this tree (tests/e2e/upgrades/):
 #
-#   RAFTKV_PREVIOUS=$(scripts/previous.sh) cargo test --test upgrades -- --ignored mixed
+#   RAFTKV_PREVIOUS=$(scripts/previous.sh) cargo test --test e2e upgrades -- --ignored mixed
 #
 # The exit status is 3 if this clone does not have the commit.
 
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# After a release, name its commit here, and write the folders of tests/upgrades/ anew.
+# After a release, name its commit here, and write the folders of tests/e2e/upgrades/ anew.
 COMMIT=cc96e85a6d984377914dfa402dc0df179ee035ba # 0.1.0
 
 FOLDER=${CARGO_TARGET_DIR:-$PWD/target}/previous/$COMMIT

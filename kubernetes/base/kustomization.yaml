@@ -1,5 +1,5 @@
 # What operators install: the nodes, without a client. The other files here, and most of those in
-# kubernetes/components, are the chart's: `tests/manifests.py --update` writes them from kubernetes/chart.
+# kubernetes/components, are the chart's: `tests/interop/kubernetes/manifests.py --update` writes them from kubernetes/chart.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 

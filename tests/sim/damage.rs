@@ -12,7 +12,7 @@
 use super::faults::Fault;
 use super::image::{newest_snapshot, snapshot_name};
 use super::world::{Health, Number, World};
-use crate::mem_disk::Files;
+use crate::support::mem_disk::Files;
 
 impl World {
     /// May damage a machine's files just before its process starts.

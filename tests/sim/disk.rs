@@ -1,7 +1,7 @@
 //! The disk of a simulated machine: a `MemDisk` with faults. An operation may fail, the process may end
 //! at it, and a power cut may lose what is not synced.
 
-use crate::mem_disk::{Files, MemDisk, Unsynced};
+use crate::support::mem_disk::{Files, MemDisk, Unsynced};
 use raftkv::wal::{Disk, SET_ASIDE};
 use std::cell::RefCell;
 use std::io;

@@ -8,8 +8,10 @@
 //! - `SIM_THREADS=1`: so many runs at once
 //! - `--profile sim`: compiles for longer, and runs faster
 
-#[path = "../mem_disk/mod.rs"]
-mod mem_disk;
+#[path = "../support"]
+mod support {
+    pub mod mem_disk;
+}
 
 mod budget;
 mod calm;
@@ -19,6 +21,7 @@ mod damage;
 mod disk;
 mod diverge;
 mod electorate;
+mod explore;
 mod faults;
 mod full_disk;
 mod history;

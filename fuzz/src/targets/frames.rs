@@ -3,7 +3,7 @@
 //! Input: a byte (odd: correct the checksums), three lengths of pieces, the stream.
 
 use super::input::{Input, Pieces};
-use crate::streams::{FRAME_LIMIT, cut_frames};
+use crate::support::streams::{FRAME_LIMIT, cut_frames};
 use raftkv::protocol::frame::{HEADER_BYTES, MAGIC};
 use raftkv::protocol::sniff::{Sniffed, sniff};
 

@@ -4,7 +4,7 @@
 //! Input: three lengths of pieces, the stream.
 
 use super::input::{Input, Pieces};
-use crate::streams::{Asked, cut_requests};
+use crate::support::streams::{Asked, cut_requests};
 use raftkv::protocol::http::{AfterAnswer, PLAIN_TEXT, Response, Status, put_error};
 
 pub fn run(input: &[u8]) {

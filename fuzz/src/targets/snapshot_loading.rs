@@ -7,8 +7,8 @@
 
 use super::commands::choose_payload;
 use super::input::{Input, Pieces};
-use crate::mem_disk::{Files, MemDisk};
-use crate::model;
+use crate::support::mem_disk::{Files, MemDisk};
+use crate::support::wal_model as model;
 use raftkv::codec::{Reader, put_sized, put_u8, put_u64};
 use raftkv::kv::{Command, Condition, Expiry, Loader, Machine, TimedOp, WriteOp};
 use raftkv::payload::put_membership;

@@ -5,7 +5,7 @@
 
 use super::input::{Input, Pieces};
 use super::reply::check_reply;
-use crate::streams::{Said, TEXT_LIMITS, cut_commands};
+use crate::support::streams::{Said, TEXT_LIMITS, cut_commands};
 use raftkv::kv::{Command, Request};
 use raftkv::protocol::Limits;
 use raftkv::protocol::resp::{TextStep, next_command, put_array, put_bulk, put_error};

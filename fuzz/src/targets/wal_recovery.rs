@@ -6,8 +6,8 @@
 //! Otherwise it could forge a batch with valid checksums, which is no damage.
 
 use super::input::Input;
-use crate::mem_disk::{Files, MemDisk, SECTOR_BYTES};
-use crate::model::{self, Batch, Model, command, hard_state, noop};
+use crate::support::mem_disk::{Files, MemDisk, SECTOR_BYTES};
+use crate::support::wal_model::{self as model, Batch, Model, command, hard_state, noop};
 use raftkv::wal::{Recovered, Wal, WalError};
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-# Alerts only for what a person must know. Nothing here repairs itself. tests/alerts.yaml shows when each
+# Alerts only for what a person must know. Nothing here repairs itself. tests/interop/kubernetes/alerts.yaml shows when each
 # one fires.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

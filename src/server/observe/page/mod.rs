@@ -13,7 +13,7 @@ pub const JSON: &str = "application/json";
 
 /// What a browser may do with the page: run its own script, and ask this node. The hashes are those
 /// of what stands between `<style>` and `</style>`, and between `<script>` and `</script>`;
-/// `tests/page_policy.rs` computes them.
+/// `tests/repo/page_policy.rs` computes them.
 pub const POLICY: &str = "default-src 'none'; \
     script-src 'sha256-x5oNIU8kuxhQkUtfsj3OHDEAT2VClODUJMKF/Hdewh4='; \
     style-src 'sha256-dsBJogPBappOtW6SRiamHGRV86ZtL6nRYiWiyYcNsm0='; \

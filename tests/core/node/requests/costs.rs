@@ -1,0 +1,240 @@
+//! Requests that take long.
+
+use super::levels::leader_at_newest_level;
+use super::*;
+use raftkv::kv::LeaseChange;
+use raftkv::protobuf::put_message;
+use raftkv::raft::{Position, SnapshotChunk};
+
+/// Looks at as many keys as a search may.
+fn search() -> Request {
+    let range = Range {
+        start: b"".as_slice().into(),
+        end: None,
+        reverse: false,
+        pattern: Some([&b"*".repeat(200)[..], b"z"].concat().into()),
+        with_values: false,
+        keys_max: u32::MAX,
+        partial: false,
+    };
+    let mut steps = StepBuffer::default();
+    steps.push(&TransactionStep::Read(ReadOp::Range(range)));
+    let (watched, steps) = (WatchedBuffer::default(), steps.steps());
+    let transaction =
+        Transaction { watched: watched.watched(), answer_bytes_max: 64, steps, reply: None };
+    let op = WriteOp::Timed { stamp: 0, op: TimedOp::Transaction(transaction) };
+    Request::Write { command: Command::Write { request: None, op }.to_bytes().into() }
+}
+
+/// A leader with so many keys that a search is very expensive.
+fn leader_with_many_keys() -> Node {
+    let mut node = leader();
+    let keys: Vec<String> = (0..10_000).map(|key| format!("a-key-of-{key:022}")).collect();
+    let pairs = Blobs::to_bytes(keys.iter().flat_map(|key| [key.as_bytes(), b"v"]));
+    let op = WriteOp::PutMany { pairs: Blobs::new(&pairs).expect("pairs") };
+    let command = Command::Write { request: None, op }.to_bytes().into();
+    ask(&mut node, 0, Request::Write { command });
+    turn(&mut node);
+    hear(&mut node, node_of(3), accepted(1, 2));
+    turn(&mut node);
+    assert_eq!(node.machine().store().len(), 10_000);
+    node
+}
+
+#[test]
+fn a_turn_applies_only_a_part_of_expensive_entries() {
+    let mut node = leader_with_many_keys();
+    let applied = node.machine().applied();
+    (1..=8).for_each(|ticket| ask(&mut node, ticket, search()));
+    turn(&mut node);
+    hear(&mut node, node_of(3), accepted(1, applied + 8));
+    for done in 1..=8 {
+        let answers = turn(&mut node).answers;
+        assert_eq!((answers.len(), node.machine().applied()), (1, applied + done));
+        assert_eq!(node.has_work(Waits::default()), done < 8);
+    }
+}
+
+#[test]
+fn writes_that_would_take_too_long_together_are_refused_as_not_done() {
+    let mut node = leader_with_many_keys();
+    let mut taken = 0;
+    let refused = loop {
+        ask(&mut node, taken, search());
+        let outgoing = turn(&mut node);
+        if !outgoing.answers.is_empty() {
+            break failures(&outgoing);
+        }
+        taken += 1;
+        assert!(taken < 1000, "they would be answered after seconds");
+    };
+    assert_eq!(refused, [(taken, FailureCode::Overloaded)]);
+    assert!(taken > 10, "{taken}");
+    let last = node.raft().log().last().index;
+    hear(&mut node, node_of(3), accepted(1, last));
+    while node.has_work(Waits::default()) {
+        turn(&mut node);
+    }
+    ask(&mut node, taken, search());
+    assert!(turn(&mut node).answers.is_empty(), "there is room again");
+    // These clients hear the same as those whose entries another leader may have replaced.
+    hear(&mut node, node_of(3), append(2, (0, 0), 0, Vec::new()));
+    assert_eq!(failures(&turn(&mut node)), [(taken, FailureCode::OutcomeUnknown)]);
+    assert_eq!(node.requests_pending(), 0);
+}
+
+#[test]
+fn an_entry_that_would_keep_a_turn_too_long_is_refused_before_it_is_proposed() {
+    let mut node = leader();
+    let keys: Vec<String> = (0..100_000).map(|key| key.to_string()).collect();
+    let keys = Blobs::to_bytes(keys.iter().map(String::as_bytes));
+    let op = WriteOp::DeleteMany { keys: Blobs::new(&keys).expect("keys") };
+    let command = Command::Write { request: None, op }.to_bytes().into();
+    let last = node.raft().log().last();
+    ask(&mut node, 1, Request::Write { command });
+    assert_eq!(failures(&turn(&mut node)), [(1, FailureCode::TooLarge)]);
+    assert_eq!(node.raft().log().last(), last);
+}
+
+/// Other requests are answered between them.
+#[test]
+fn a_turn_carries_out_only_a_part_of_expensive_searches() {
+    let mut node = leader_with_many_keys();
+    let request = || {
+        let pattern = [&b"*".repeat(200)[..], b"z"].concat();
+        Request::Read(ReadOp::Range(Range {
+            start: b""[..].into(),
+            end: None,
+            reverse: false,
+            pattern: Some(pattern.into()),
+            with_values: false,
+            keys_max: 10,
+            partial: false,
+        }))
+    };
+    (1..=3).for_each(|ticket| ask(&mut node, ticket, request()));
+    tick(&mut node, &[node_of(3)]);
+    for left in [2, 1, 0] {
+        assert_eq!(turn(&mut node).answers.len(), 1);
+        assert_eq!((node.requests_pending(), node.has_work(Waits::default())), (left, left > 0));
+    }
+}
+
+/// Deletes keys that do not exist. That costs `steps`: 500 for each key, and one for four bytes.
+fn delete(steps: usize) -> Request {
+    let (empty, rest) = (steps / 501, steps % 501);
+    let last = vec![0; 4 * rest];
+    let keys = std::iter::repeat_n(&b""[..], empty - 1).chain([&*last]);
+    let keys = Blobs::to_bytes(keys);
+    write(None, WriteOp::DeleteMany { keys: Blobs::new(&keys).expect("keys") })
+}
+
+#[test]
+fn an_entry_may_cost_48_million_steps_and_all_pending_ones_a_billion() {
+    const ENTRY: usize = 48_000_000;
+    let mut node = leader();
+    let too_long = refusal(&mut node, delete(ENTRY + 1)).expect("a refusal");
+    assert_eq!(too_long.code, FailureCode::TooLarge);
+    let longest = delete(ENTRY);
+    for _ in 0..20 {
+        assert_eq!(refusal(&mut node, longest.clone()), None);
+    }
+    let rest = 1_000_000_000 - 20 * ENTRY;
+    let one_too_many = refusal(&mut node, delete(rest + 1)).expect("a refusal");
+    assert_eq!(one_too_many.code, FailureCode::Overloaded);
+    assert_eq!(refusal(&mut node, delete(rest)), None);
+}
+
+/// The estimate for 16,000 empty keys. To apply them takes 500 steps each, which is all that a turn has.
+const A_TURN: usize = 16_000 * 501;
+
+#[test]
+fn a_turn_applies_no_more_after_8_million_steps() {
+    for (steps, applied) in [(A_TURN, 1), (A_TURN - 2, 2)] {
+        let mut node = leader();
+        (0..3).for_each(|ticket| ask(&mut node, ticket, delete(steps)));
+        assert_eq!(commit(&mut node).len(), applied, "entries of {steps} steps");
+    }
+}
+
+/// With a pattern of 32 bytes, each of these keys takes 1024 steps.
+#[test]
+fn a_turn_begins_no_search_after_4_mi_steps() {
+    for (keys, answered) in [(4096, 1), (4095, 2)] {
+        let mut node = leader_with_many_keys();
+        let request = Request::Read(ReadOp::Range(Range {
+            start: b""[..].into(),
+            end: Some(format!("a-key-of-{keys:022}").as_bytes().into()),
+            reverse: false,
+            pattern: Some([&b"*".repeat(31)[..], b"z"].concat().into()),
+            with_values: false,
+            keys_max: 10,
+            partial: false,
+        }));
+        (1..=3).for_each(|ticket| ask(&mut node, ticket, request.clone()));
+        tick(&mut node, &[node_of(3)]);
+        assert_eq!(turn(&mut node).answers.len(), answered, "{keys} keys");
+    }
+}
+
+/// They are committed, but this node will never apply them, and so never knows their results.
+#[test]
+fn writes_that_a_leaders_snapshot_overtakes_have_an_unknown_outcome() {
+    let mut node = leader();
+    (1..=4).for_each(|ticket| ask(&mut node, ticket, delete(A_TURN)));
+    assert_eq!(commit(&mut node).len(), 1);
+    hear(&mut node, node_of(3), append(2, (5, 1), 5, Vec::new()));
+    assert_eq!(turn(&mut node).answers.len(), 1, "what is committed is still applied");
+    let mut machine = Machine::default();
+    for index in 1..=6 {
+        machine.apply(&Entry { term: 2, index, payload: Payload::Noop }).expect("a no-op");
+    }
+    let (position, data) = (Position { index: 6, term: 2 }, [].into());
+    let chunk = SnapshotChunk { from: node_of(3), term: 2, position, offset: 0, data, done: true };
+    node.install_snapshot(&chunk, machine);
+    let unknown = [3, 4].map(|ticket| (ticket, FailureCode::OutcomeUnknown));
+    assert_eq!((failures(&turn(&mut node)), node.requests_pending()), (unknown.to_vec(), 0));
+}
+
+/// Fields of a `RequestOp`.
+const RANGE: u64 = 1;
+const PUT: u64 = 2;
+
+/// A transaction of etcd's clients with one operation.
+fn etcd_txn(kind: u64, key: &[u8]) -> Request {
+    let (mut message, mut operation, mut txn) = (Vec::new(), Vec::new(), Vec::new());
+    put_message(&mut message, 1, key);
+    put_message(&mut operation, kind, &message);
+    put_message(&mut txn, 2, &operation);
+    Request::Write { command: Command::txn_bytes(&txn, 1 << 20).into() }
+}
+
+#[test]
+fn transactions_of_etcd_and_leases_count_as_pending_work() {
+    let mut node = leader_at_newest_level();
+    let longest = delete(40_000_000);
+    (0..25).for_each(|_| assert_eq!(refusal(&mut node, longest.clone()), None));
+    let grant = Command::Lease(LeaseChange::Grant { id: 0, ttl_ms: 1000 });
+    for request in [etcd_txn(PUT, b"new"), Request::Write { command: grant.to_bytes().into() }] {
+        let refused = refusal(&mut node, request).expect("a billion steps are pending");
+        assert_eq!(refused.code, FailureCode::Overloaded);
+    }
+}
+
+#[test]
+fn a_transaction_of_etcd_fills_the_store_before_it_is_committed() {
+    let mut node = leader_at_newest_level();
+    node.limit_store(Some(1));
+    assert_eq!(refusal(&mut node, etcd_txn(PUT, b"new")), None);
+    assert!(refusal(&mut node, put(b"v")).is_some_and(|it| it.is_store_full()));
+}
+
+/// The caller sets that much memory aside.
+#[test]
+fn the_length_of_the_answer_to_a_transaction_of_etcd_is_known_before() {
+    let mut node = leader_at_newest_level();
+    ask(&mut node, 1, put(&[7; 10_000]));
+    commit(&mut node);
+    let known = node.request(2, etcd_txn(RANGE, b"k"), Routing::Redirect);
+    assert!((10_000..12_000).contains(&known), "{known}");
+}

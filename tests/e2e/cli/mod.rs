@@ -1,0 +1,8 @@
+//! The programs that people run: `cltraft` and `run.sh`.
+
+mod backup;
+mod bench;
+mod cltraft;
+mod port;
+mod run_sh;
+mod verify;

@@ -1,0 +1,4 @@
+//! The client library against mock servers.
+
+mod calls;
+mod changes;

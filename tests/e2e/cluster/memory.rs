@@ -1,0 +1,346 @@
+//! Clients and peers try to make real processes hold more than they may. The tests measure the cost, and
+//! check that others are served meanwhile.
+
+use crate::support::processes::forger::{Forger, member, standing_of_a_member, stranger};
+use crate::support::processes::{Cluster, Info, PATIENCE, STEADY, await_condition};
+use raftkv::kv::{Answer, FailureCode, Request};
+use raftkv::node::PeerMessage;
+use raftkv::protocol::hello::{HelloReply, RefusedCode};
+use raftkv::protocol::peer;
+use raftkv::raft::MEMBERS_MAX;
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::thread;
+use std::time::{Duration, Instant};
+
+const MIB: u64 = 1024 * 1024;
+
+fn number(info: &Info, name: &str) -> u64 {
+    info[name].parse().unwrap_or_else(|_| panic!("{name}: {}", info[name]))
+}
+
+fn field(cluster: &Cluster, node: usize, name: &str) -> u64 {
+    number(&cluster.info(node).expect("it answers"), name)
+}
+
+fn command(words: &[&[u8]]) -> Vec<u8> {
+    let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
+    for word in words {
+        bytes.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
+        bytes.extend_from_slice(word);
+        bytes.extend_from_slice(b"\r\n");
+    }
+    bytes
+}
+
+/// A line without its line ending.
+fn line(stream: &mut TcpStream) -> String {
+    let (mut line, mut byte) = (Vec::new(), [0]);
+    while !line.ends_with(b"\r\n") && stream.read(&mut byte).expect("it answers") == 1 {
+        line.push(byte[0]);
+    }
+    String::from_utf8(line).expect("text").trim_end().to_string()
+}
+
+fn ask(stream: &mut TcpStream, words: &[&[u8]]) -> String {
+    stream.write_all(&command(words)).expect("it is sent");
+    line(stream)
+}
+
+/// `WATCH` of 500 keys of 4,000 bytes.
+fn watch_much(client: usize) -> Vec<u8> {
+    let keys: Vec<Vec<u8>> = (0..500)
+        .map(|key| [format!("{client:04}{key:04}").as_bytes(), &[b'k'; 3992]].concat())
+        .collect();
+    let mut words: Vec<&[u8]> = vec![b"WATCH"];
+    words.extend(keys.iter().map(Vec::as_slice));
+    command(&words)
+}
+
+/// `count` requests for the value of `k`, as a node passes them on for its clients.
+fn forwards(count: u64) -> Vec<PeerMessage> {
+    let request = || Request::Get { key: b"k"[..].into() };
+    (0..count).map(|id| PeerMessage::Forward { id, request: request(), users: 0 }).collect()
+}
+
+/// The answers to these requests.
+fn answers(peer: &mut Forger, count: usize) -> Vec<Answer> {
+    let mut answers = Vec::new();
+    while answers.len() < count {
+        match peer::decode(&peer.next_payload().expect("it answers")).expect("a message") {
+            PeerMessage::ForwardReply { answer, .. } => answers.push(answer),
+            PeerMessage::Raft(_)
+            | PeerMessage::Standing { .. }
+            | PeerMessage::NodeStatus { .. } => {}
+            message => panic!("{message:?}"),
+        }
+    }
+    answers
+}
+
+/// Together, their requests are longer than the outbox of the connection to the leader.
+#[test]
+fn a_followers_clients_wait_for_the_leader_and_never_cost_it_its_connection() {
+    const CLIENTS: usize = 100;
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_leader();
+    let follower = (leader + 1) % 3;
+    let term = field(&cluster, leader, "raft_term");
+    let clients: Vec<_> = (0..CLIENTS)
+        .map(|client| {
+            let mut stream = cluster.connect(follower);
+            thread::spawn(move || {
+                let set = command(&[b"SET", format!("k{client}").as_bytes(), &[b'v'; 500_000]]);
+                stream.write_all(&set).expect("it is read some time");
+                line(&mut stream)
+            })
+        })
+        .collect();
+    let mut small = cluster.connect(follower);
+    for round in 0..20 {
+        let key = format!("small{round}");
+        assert_eq!(ask(&mut small, &[b"SET", key.as_bytes(), b"v"]), "+OK");
+    }
+    for client in clients {
+        let said = client.join().expect("it is answered");
+        // If the leader cannot take more, the clients hear that in time, and nothing was done.
+        assert!(said == "+OK" || said.starts_with("-TRYAGAIN more is asked"), "{said}");
+    }
+    for node in 0..3 {
+        let log = cluster.log(node);
+        assert!(!log.contains("is disconnected"), "{log}");
+    }
+    assert_eq!(field(&cluster, leader, "raft_term"), term, "no election");
+}
+
+/// The follower asks for very much and reads nothing, as if its machine were too slow.
+#[test]
+fn replies_that_a_peer_does_not_read_are_bounded_until_it_hangs() {
+    const ASKED: u64 = 200;
+    let mut cluster = Cluster::start(3, &[]);
+    let leader = cluster.await_leader();
+    cluster.client().put(b"k", &vec![b'v'; 1_000_000]).expect("it is written");
+    let node = (leader + 1) % 3;
+    let info = cluster.info(node).expect("it answers");
+    let speaker = member(&cluster, node, &info);
+    cluster.kill(node);
+    let state = format!("peer_raft-{node}");
+    await_condition("the leader to miss the node", || {
+        cluster.info(leader).expect("it answers")[&state] != "connected"
+    });
+    let (mut peer, reply) = Forger::connect(&cluster, leader, speaker);
+    assert!(matches!(reply, HelloReply::Welcome(_)), "{reply:?}");
+    peer.send(&forwards(ASKED));
+    let held = || field(&cluster, leader, "buffers_peers_bytes");
+    await_condition("much to wait for it", || held() > 25 * MIB);
+    assert!(held() < 40 * MIB, "{}", held());
+    assert_eq!(cluster.nc(leader, "SET others served\n"), "+OK\r\n");
+    let answers = answers(&mut peer, ASKED as usize);
+    let is_refused = |answer: &&Answer| match answer {
+        Answer::Failed(failure) => failure.code == FailureCode::Overloaded,
+        _ => false,
+    };
+    let refused = answers.iter().filter(is_refused).count();
+    let told = answers.iter().filter(|answer| matches!(answer, Answer::Value { .. })).count();
+    assert!(refused > 100 && told > 20 && refused + told == 200, "{refused}, {told}");
+    assert_eq!(cluster.info(leader).expect("it answers")[&state], "connected");
+    // From now on it reads nothing at all.
+    peer.send(&forwards(ASKED));
+    await_condition("it to be given up", || {
+        cluster.info(leader).expect("it answers")[&state] != "connected"
+    });
+    await_condition("nothing to be left", || held() < 3 * MIB);
+    assert!(cluster.peak_mib(leader) < 130, "{} MiB", cluster.peak_mib(leader));
+}
+
+/// As many as a cluster may have beside its three nodes.
+#[test]
+fn replies_that_many_peers_do_not_read_share_a_limit_and_cost_no_leadership() {
+    const PEERS: u64 = MEMBERS_MAX as u64 - 3;
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    cluster.client().put(b"k", &vec![b'v'; 1_000_000]).expect("it is written");
+    let info = || cluster.info(leader).expect("it answers");
+    let term = field(&cluster, leader, "raft_term");
+    let standing = standing_of_a_member(&info());
+    let mut peers: Vec<Forger> = (100..100 + PEERS)
+        .map(|number| Forger::connect(&cluster, leader, stranger(number, standing)).0)
+        .collect();
+    // Nothing is done for others.
+    await_condition("all to be members", || {
+        let info = info();
+        info.keys().filter(|name| name.starts_with("member_")).count() == MEMBERS_MAX
+    });
+    for peer in &mut peers {
+        peer.send(&forwards(100));
+    }
+    let held = || field(&cluster, leader, "buffers_peers_bytes");
+    await_condition("much to wait for them", || held() > 20 * MIB);
+    // A quarter of the memory for connections, and one reply for each.
+    assert!(held() < (64 + PEERS) * MIB, "{}", held());
+    assert_eq!(cluster.nc(leader, "SET others served\n"), "+OK\r\n");
+    await_condition("all to be given up", || held() < 3 * MIB);
+    assert!(cluster.peak_mib(leader) < 200, "{} MiB", cluster.peak_mib(leader));
+    assert_eq!(field(&cluster, leader, "raft_term"), term, "the leader keeps its place");
+}
+
+#[test]
+fn memory_for_what_clients_collect_is_bounded_for_all_together() {
+    let cluster = Cluster::start(1, &["--buffers-bytes-max", "64MiB"]);
+    let node = cluster.await_leader();
+    let mut clients: Vec<_> = (0..20).map(|_| cluster.connect(node)).collect();
+    let mut said = Vec::new();
+    for (client, stream) in clients.iter_mut().enumerate() {
+        stream.write_all(&watch_much(client)).expect("it is sent");
+        said.push(line(stream));
+    }
+    let watched = said.iter().filter(|said| *said == "+OK").count();
+    let refused = said.iter().filter(|said| said.starts_with("-TRYAGAIN")).count();
+    assert!(watched > 0 && refused > 10 && watched + refused == 20, "{said:?}");
+    assert!(said[19].contains("nothing was done"), "{}", said[19]);
+    // If a `WATCH` fails, so does the next `EXEC`.
+    let last = clients.last_mut().expect("there are some");
+    assert_eq!(ask(last, &[b"MULTI"]), "+OK");
+    assert_eq!(ask(last, &[b"SET", b"k", b"v"]), "+QUEUED");
+    assert!(ask(last, &[b"EXEC"]).starts_with("-EXECABORT"));
+    assert_eq!(cluster.nc(node, "GET k\n"), "$-1\r\n");
+    // If a command was refused, so is the transaction.
+    let mut queueing = vec![cluster.connect(node)];
+    let mut queued = 0;
+    await_condition("a command to be refused", || {
+        let other = queueing.last_mut().expect("there is one");
+        if queued % 40 == 0 {
+            assert_eq!(ask(other, &[b"MULTI"]), "+OK");
+        }
+        queued += 1;
+        let said = ask(other, &[b"SET", b"k", &[b'v'; 50_000]]);
+        if queued % 40 == 0 {
+            queueing.push(cluster.connect(node));
+        }
+        said.starts_with("-TRYAGAIN")
+    });
+    let other = queueing.last_mut().expect("there is one");
+    assert!(ask(other, &[b"EXEC"]).starts_with("-EXECABORT"));
+    assert_eq!(cluster.nc(node, "GET k\n"), "$-1\r\n");
+    let queueing: Vec<_> = queueing.drain(..).rev().skip(1).collect();
+    let long = [b's'; 100];
+    let names: Vec<Vec<u8>> =
+        (0..64u8).map(|name| [&long[..], &[b'a' + name % 26, name]].concat()).collect();
+    let mut words: Vec<&[u8]> = vec![b"SUBSCRIBE"];
+    words.extend(names.iter().map(Vec::as_slice));
+    let mut listeners: Vec<TcpStream> = Vec::new();
+    await_condition("a subscription to be refused", || {
+        let mut listener = cluster.connect(node);
+        let said = ask(&mut listener, &words);
+        listeners.push(listener);
+        said.starts_with("-TRYAGAIN")
+    });
+    assert!(field(&cluster, node, "buffers_kept_bytes") <= 8 * MIB);
+    assert!(field(&cluster, node, "buffers_requests_refused") > 10);
+    let is_told = || cluster.nc(node, "WHY\n").contains("--buffers-bytes-max");
+    assert!(is_told(), "{}", cluster.nc(node, "WHY\n"));
+    drop((clients, queueing, listeners));
+    await_condition("nothing to be left", || field(&cluster, node, "buffers_kept_bytes") == 0);
+    assert!(!is_told());
+    let mut again = cluster.connect(node);
+    again.write_all(&watch_much(0)).expect("it is sent");
+    assert_eq!(line(&mut again), "+OK");
+}
+
+#[test]
+fn strangers_are_few_and_leave_nothing_behind() {
+    const MAX: usize = 32;
+    let cluster = Cluster::start(1, &["--auto-members", "off"]);
+    let node = cluster.await_leader();
+    let standing = standing_of_a_member(&cluster.info(node).expect("it answers"));
+    let speaker = |number| stranger(number, standing);
+    let mut strangers = Vec::new();
+    for number in 100..100 + MAX as u64 {
+        let (stream, reply) = Forger::connect(&cluster, node, speaker(number));
+        assert!(matches!(reply, HelloReply::Welcome(_)), "{reply:?}");
+        strangers.push(stream);
+    }
+    let (_, reply) = Forger::connect(&cluster, node, speaker(1000));
+    assert!(
+        matches!(&reply, HelloReply::Refused(refused) if refused.code == RefusedCode::Busy),
+        "{reply:?}"
+    );
+    strangers[0].send(&forwards(3));
+    for answer in answers(&mut strangers[0], 3) {
+        let Answer::Failed(failure) = answer else { panic!("{answer:?}") };
+        assert!(failure.message.contains("nothing was done"), "{failure:?}");
+    }
+    drop(strangers);
+    let others = || {
+        let info = cluster.info(node).expect("it answers");
+        info.keys().filter(|name| name.starts_with("peer_")).count()
+    };
+    await_condition("all of them to be forgotten", || others() == 0);
+    let (_stream, reply) = Forger::connect(&cluster, node, speaker(1000));
+    assert!(matches!(reply, HelloReply::Welcome(_)), "{reply:?}");
+    let log = cluster.log(node);
+    assert!(!log.contains("is connected"), "whoever comes often fills no log: {log}");
+}
+
+/// Each kind of memory stays within its own limit, and all together within the common one.
+#[test]
+fn all_kinds_of_client_memory_together_stay_within_memory_needed_max() {
+    const MAX: u64 = 64 * MIB;
+    let cluster = Cluster::start(1, &["--buffers-bytes-max", "64MiB"]);
+    let node = cluster.await_leader();
+    let before = cluster.peak_mib(node);
+    cluster.client().put(b"k", &vec![b'v'; 1_000_000]).expect("it is written");
+    let half = command(&[b"SET", b"half", &vec![b'v'; 1_000_000]]);
+    let mut transaction = command(&[b"MULTI"]);
+    (0..30).for_each(|_| transaction.extend(command(&[b"SET", b"queued", &[b'v'; 50_000]])));
+    let mut pings = command(&[b"SET", b"a", b"b"]);
+    (0..900).for_each(|_| pings.extend(command(&[b"PING"])));
+    let kinds = [
+        command(&[b"GET", b"k"]).repeat(30),
+        half[..half.len() - 5].to_vec(),
+        transaction,
+        watch_much(1),
+        pings,
+        command(&[b"CHANGES", &[b'p'; 4000]]),
+        [command(&[b"CLIENT", b"SETNAME", &[b'n'; 100]]), command(&[b"ECHO", &[b'e'; 15_000]])]
+            .concat(),
+    ];
+    let mut clients = Vec::new();
+    for round in 0..40 {
+        for (kind, bytes) in kinds.iter().enumerate() {
+            let mut stream = cluster.connect(node);
+            let bytes = bytes.clone();
+            stream.set_write_timeout(Some(Duration::from_millis(200))).expect("a timeout is set");
+            // A client that is not read from has sent all that it can.
+            clients.push((
+                stream.try_clone().expect("a second handle"),
+                thread::spawn(move || {
+                    drop(stream.write_all(&bytes));
+                }),
+            ));
+            if kind == 0 && round % 10 == 0 {
+                assert_eq!(cluster.nc(node, "SET small served\n"), "+OK\r\n");
+            }
+        }
+    }
+    let deadline = Instant::now() + PATIENCE;
+    let mut highest = 0;
+    for _ in 0..20 {
+        let info = cluster.info(node).expect("it answers");
+        highest = highest.max(number(&info, "buffers_bytes"));
+        assert_eq!(cluster.nc(node, "SET small served\n"), "+OK\r\n");
+        assert!(Instant::now() < deadline, "it is slow");
+    }
+    let info = cluster.info(node).expect("it answers");
+    assert!(highest > MAX / 4, "it was worth a test: {highest}");
+    // The node counts the bytes of a turn only at its end.
+    assert!(highest < MAX + MAX / 4, "{highest}");
+    let needed = number(&info, "memory_needed_max_bytes") / MIB;
+    let peak = cluster.peak_mib(node);
+    assert!(peak < before + 64 + 50 && peak < needed, "{peak} MiB, at most {needed} are needed");
+    for (stream, writer) in clients {
+        stream.shutdown(Shutdown::Both).ok();
+        writer.join().expect("it has written all that it could");
+    }
+    await_condition("nothing to be left", || field(&cluster, node, "buffers_bytes") < 4 * MIB);
+}

@@ -1,0 +1,18 @@
+//! Clusters of real processes: failures, membership, storage, overload and diagnostics.
+
+mod addresses;
+mod basics;
+mod costs;
+mod forged;
+mod kubernetes;
+mod leaving;
+mod lines;
+mod members;
+mod memory;
+mod operators;
+mod secret;
+mod signals;
+mod storage;
+mod storm;
+mod trouble;
+mod why;

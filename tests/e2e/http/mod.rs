@@ -1,0 +1,4 @@
+//! HTTP at real nodes: health checks, metrics and the page.
+
+mod endpoints;
+mod page;

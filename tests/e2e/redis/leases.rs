@@ -1,0 +1,240 @@
+//! Leases, locks and elections on real clusters, with Redis's protocol, the client library and `cltraft`.
+
+use crate::support::processes::{Cluster, PATIENCE, QUICK, STEADY, await_condition, run};
+use crate::support::resp::Resp;
+use raftkv::client::{ClientConfig, Lock, LockError, LockRequest};
+use std::io::{BufRead, BufReader, Read};
+use std::ops::ControlFlow;
+use std::process::{Command, Stdio};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+const NOT_IN_SCRIPTS: &str = "ERR This Redis command is not allowed from script";
+
+fn config(cluster: &Cluster) -> ClientConfig {
+    let servers = (0..cluster.size()).map(|node| cluster.address(node));
+    ClientConfig { total_timeout: Some(PATIENCE), ..ClientConfig::new(servers) }
+}
+
+fn cltraft(cluster: &Cluster, words: &[&str]) -> Command {
+    let servers: Vec<String> = (0..cluster.size()).map(|node| cluster.address(node)).collect();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+    command.env("RAFTKV_SERVERS", servers.join(",")).args(words);
+    command
+}
+
+#[test]
+fn every_node_serves_leases_and_their_keys() {
+    let cluster = Cluster::start(3, &QUICK);
+    cluster.await_leader();
+    for node in 0..3 {
+        let mut client = Resp::connect(&cluster, node);
+        client.expect(&[
+            ("LEASE GRANT 20 7", ":7"),
+            ("LEASE GRANT 20 7", "-ERR there is a lease with this id already"),
+            ("SET a 1 LEASE 7", "+OK"),
+            ("INCR a", ":2"),
+            ("RENAME a b", "+OK"),
+            ("EVAL return(redis.call('append',KEYS[1],'x')) 1 b", ":2"),
+            ("TTL b", ":-1"),
+            ("LEASE KEEPALIVE 7", ":20"),
+            ("LEASE KEEPALIVE 7 8 7", "[:20 :-2 :20]"),
+            ("LEASE TTL 7 KEYS", "[:20 :20 [b]]"),
+            ("LEASE LIST", "[:7]"),
+            ("MULTI", "+OK"),
+            ("SET c 1 LEASE 7", "+QUEUED"),
+            ("SET d 1 LEASE 8", "+QUEUED"),
+            ("EXEC", "[+OK -ERR there is no such lease, or it has ended]"),
+            ("LEASE REVOKE 7", ":2"),
+            ("EXISTS b c d", ":0"),
+            ("LEASE TTL 7", ":-2"),
+            ("LEASE KEEPALIVE 7", "-ERR there is no such lease, or it has ended"),
+            ("SET a 1 LEASE 7", "-ERR there is no such lease, or it has ended"),
+            ("SET a 1 LEASE 7 EX 5", "-ERR syntax error"),
+        ]);
+    }
+    let mut client = Resp::connect(&cluster, 0);
+    let id = client.ask("LEASE GRANT 1");
+    client.ask(&format!("SET a 1 LEASE {}", &id[1..]));
+    await_condition("the key goes with its lease", || client.ask("EXISTS a") == ":0");
+}
+
+#[test]
+fn every_node_knows_how_often_a_key_has_changed_also_after_a_restart() {
+    let mut cluster = Cluster::start(3, &QUICK);
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[
+        ("LEASE GRANT 20 7", ":7"),
+        ("SET a 1 LEASE 7", "+OK"),
+        ("INCR a", ":2"),
+        ("STAT b", "(nil2)"),
+        ("MULTI", "+OK"),
+        ("STAT a", "-ERR Command not allowed inside a transaction"),
+        ("DISCARD", "+OK"),
+        ("EVAL return(redis.pcall('stat',KEYS[1]).err) 1 a", NOT_IN_SCRIPTS),
+    ]);
+    let stat = client.ask("STAT a");
+    assert!(stat.ends_with("version :2 lease :7 expires_at_ms :0 value_bytes :1]"), "{stat}");
+    cluster.kill(2);
+    cluster.start_node(2);
+    cluster.await_leader();
+    (0..3).for_each(|node| assert_eq!(Resp::connect(&cluster, node).ask("STAT a"), stat));
+}
+
+/// Leases are in the log, so they are there after a restart. Their time begins anew.
+#[test]
+fn leases_survive_a_restart_of_all_nodes() {
+    let mut cluster = Cluster::start(3, &QUICK);
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("LEASE GRANT 3 7", ":7"), ("SET a 1 LEASE 7", "+OK")]);
+    (0..3).for_each(|node| cluster.kill(node));
+    (0..3).for_each(|node| cluster.start_node(node));
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 1);
+    client.expect(&[("GET a", "1"), ("LEASE KEEPALIVE 7", ":3")]);
+    await_condition("the key goes with its lease", || client.ask("EXISTS a") == ":0");
+}
+
+/// While the leader is killed again and again, no two clients have the lock at the same time, and the
+/// tokens rise.
+#[test]
+fn a_lock_has_one_holder_at_a_time_whatever_happens_to_the_leader() {
+    const WORKERS: usize = 4;
+    const TURNS: usize = 5;
+    let mut cluster = Cluster::start(3, &QUICK);
+    cluster.await_leader();
+    let config = config(&cluster);
+    let holders = Mutex::new(Vec::new());
+    std::thread::scope(|scope| {
+        let work = || {
+            for _ in 0..TURNS {
+                let request = LockRequest {
+                    name: b"job",
+                    value: b"",
+                    ttl: Duration::from_secs(5),
+                    wait: None,
+                };
+                let pause = |duration| {
+                    std::thread::sleep(duration);
+                    ControlFlow::Continue(())
+                };
+                let lock = Lock::acquire(&config, &request, pause).expect("it comes in the end");
+                let began = Instant::now();
+                std::thread::sleep(Duration::from_millis(50));
+                assert!(Instant::now() < lock.safe_until());
+                holders.lock().unwrap().push((lock.token(), began, Instant::now()));
+                lock.release().expect("there is a leader");
+            }
+        };
+        let workers: Vec<_> = (0..WORKERS).map(|_| scope.spawn(work)).collect();
+        while !workers.iter().all(|worker| worker.is_finished()) {
+            let leader = cluster.await_leader();
+            std::thread::sleep(Duration::from_millis(300));
+            cluster.kill(leader);
+            cluster.start_node(leader);
+        }
+    });
+    let mut holders = holders.into_inner().unwrap();
+    assert_eq!(holders.len(), WORKERS * TURNS);
+    holders.sort();
+    for pair in holders.windows(2) {
+        let ((one, _, ended), (next, began, _)) = (pair[0], pair[1]);
+        assert!(one < next && ended <= began, "{one} and {next}");
+    }
+}
+
+#[test]
+fn a_lock_that_others_have_is_waited_for_as_long_as_the_caller_wants() {
+    let cluster = Cluster::start(1, &QUICK);
+    cluster.await_leader();
+    let config = config(&cluster);
+    let acquire = |wait| {
+        let request = LockRequest { name: b"job", value: b"me", ttl: Duration::from_secs(5), wait };
+        Lock::acquire(&config, &request, |duration| {
+            std::thread::sleep(duration);
+            ControlFlow::Continue(())
+        })
+    };
+    let first = acquire(None).expect("nobody else wants it");
+    let waits = Some(Duration::from_millis(100));
+    assert!(matches!(acquire(waits), Err(LockError::NotInTime)));
+    let mut client = Resp::connect(&cluster, 0);
+    assert_eq!(client.ask("DBSIZE"), ":1", "who gives up leaves nothing behind");
+    first.release().expect("there is a leader");
+    assert_eq!((client.ask("DBSIZE"), client.ask("LEASE LIST")), (":0".into(), "[]".into()));
+    acquire(waits).expect("it is free").release().expect("there is a leader");
+}
+
+#[test]
+fn cltraft_runs_a_command_while_it_has_the_lock() {
+    let cluster = Cluster::start(1, &QUICK);
+    cluster.await_leader();
+    let lock = |words: &[&str]| run(&mut cltraft(&cluster, &[&["lock", "job"], words].concat()));
+    let (status, token, _) = lock(&["--", "sh", "-c", "echo $RAFTKV_LOCK_TOKEN; exit 7"]);
+    assert_eq!(status, Some(7), "that of the command");
+    let (_, next, _) = lock(&["--", "sh", "-c", "echo $RAFTKV_LOCK_TOKEN"]);
+    let number = |text: &str| text.trim().parse::<u64>().expect("a token");
+    assert!(number(&token) < number(&next));
+    assert_eq!(lock(&["--", "/no/such/program"]).0, Some(127));
+    let mut holder = cltraft(&cluster, &["lock", "job", "--", "sh", "-c", "echo held; read x"]);
+    let mut holder =
+        holder.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
+    let mut line = String::new();
+    let mut said = BufReader::new(holder.stdout.take().expect("a pipe"));
+    said.read_line(&mut line).expect("a line");
+    let (status, _, error) = lock(&["--wait", "100ms", "--", "true"]);
+    assert_eq!((status, error.as_str()), (Some(1), "job: others have the lock\n"));
+    drop(holder.stdin.take());
+    assert_eq!(lock(&["--", "true"]).0, Some(0));
+    assert!(holder.wait().expect("it ends").code().is_some());
+}
+
+/// Nobody else can have the lock before the command has ended.
+#[test]
+fn cltraft_ends_the_command_before_the_lock_can_be_lost() {
+    let mut cluster = Cluster::start(3, &STEADY);
+    cluster.await_leader();
+    let deaf = "trap 'echo told' TERM; echo held; while :; do sleep 0.05; done";
+    let words = ["lock", "job", "--ttl", "3s", "--", "sh", "-c", deaf];
+    let mut holder = cltraft(&cluster, &words);
+    holder.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut holder = holder.spawn().expect("it starts");
+    let lines = |pipe: Box<dyn Read>| BufReader::new(pipe).lines().map(|line| line.expect("text"));
+    let mut said = lines(Box::new(holder.stdout.take().expect("a pipe")));
+    let mut errors = lines(Box::new(holder.stderr.take().expect("a pipe")));
+    assert_eq!(said.next().as_deref(), Some("held"));
+    let began = Instant::now();
+    (0..3).for_each(|node| cluster.kill(node));
+    assert!(errors.any(|line| line.starts_with("the command is killed")));
+    assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
+    assert_eq!(said.next().as_deref(), Some("told"));
+    assert_eq!(holder.wait().expect("it ends").code(), Some(128 + 9));
+}
+
+#[test]
+fn cltraft_shows_who_leads_an_election() {
+    let cluster = Cluster::start(1, &QUICK);
+    cluster.await_leader();
+    let start = |words: &[&str]| {
+        let mut child = cltraft(&cluster, words).stdout(Stdio::piped()).spawn().expect("it starts");
+        let said = BufReader::new(child.stdout.take().expect("a pipe"));
+        (child, said.lines().map(|line| line.expect("text")))
+    };
+    let stop = |child: &mut std::process::Child| {
+        let id = rustix::process::Pid::from_child(child);
+        rustix::process::kill_process(id, rustix::process::Signal::TERM).expect("it runs");
+        assert_eq!(child.wait().expect("it ends").code(), Some(0));
+    };
+    let (mut observer, mut seen) = start(&["observe", "boss"]);
+    let (mut one, mut tokens) = start(&["elect", "boss", "one"]);
+    let token = tokens.next().expect("a token");
+    assert_eq!(seen.next(), Some(format!("{token} one")));
+    let (mut two, mut tokens) = start(&["elect", "boss", "two"]);
+    stop(&mut one);
+    let token = tokens.next().expect("a token");
+    assert_eq!(seen.next(), Some(format!("{token} two")));
+    stop(&mut two);
+    stop(&mut observer);
+}

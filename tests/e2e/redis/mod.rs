@@ -1,0 +1,10 @@
+//! Redis's protocol at real nodes.
+
+mod changes;
+mod clients;
+mod commands;
+mod leases;
+mod scripts;
+mod sentinel;
+mod times;
+mod users;

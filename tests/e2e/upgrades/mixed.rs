@@ -1,0 +1,258 @@
+//! Clusters whose nodes are of the previous release and of this version, with real processes. Writers and
+//! `cltraft verify` work meanwhile, so a lost or doubled write shows.
+
+use super::{ALL, Version};
+use crate::support::load::{await_progress, check_told, with_writers};
+use crate::support::processes::{Cluster, await_condition, run, wait_for_exit};
+use crate::support::resp::Resp;
+use raftkv::kv::{FIRST_LEVEL, MemberRequest, USERS_LEVEL};
+use raftkv::wal::LEAVE_FILE;
+use rustix::process::{Pid, Signal, kill_process};
+use std::io::Read;
+use std::process::{Child, Stdio};
+
+/// Snapshots are frequent. So a node that was away, or has lost its disk, gets one from another version.
+const FLAGS: [&str; 8] = [
+    "--heartbeat",
+    "50ms",
+    "--election",
+    "500ms",
+    "--snapshot-log-bytes",
+    "128KiB",
+    "--segment-bytes",
+    "64KiB",
+];
+const JOINER: usize = 3;
+
+struct Mixed<'a> {
+    cluster: &'a mut Cluster,
+    versions: [Version; 4],
+}
+
+fn started(version: Version) -> Cluster {
+    let mut cluster = Cluster::with_joiners(4, 3, &FLAGS);
+    ALL.iter().for_each(|node| version.start(&mut cluster, *node));
+    cluster.await_voters(&ALL);
+    if version == Version::Current {
+        agree(&cluster, FIRST_LEVEL);
+    }
+    cluster
+}
+
+/// Nodes of the previous release can join a new cluster only if its members say so.
+fn agree(cluster: &Cluster, level: u16) {
+    cluster.client().member(MemberRequest::Level { level }).expect("all members know it");
+    ALL.iter().for_each(|node| await_field(cluster, *node, "feature_level", &level.to_string()));
+}
+
+impl Mixed<'_> {
+    fn start_node(&mut self, node: usize) {
+        self.versions[node].start(self.cluster, node);
+    }
+
+    /// Stops a node, and starts it as another version on the same folder.
+    fn replace(&mut self, node: usize, version: Version) {
+        assert!(self.cluster.terminate(node).success());
+        self.versions[node] = version;
+        self.start_node(node);
+        self.cluster.await_voters(&ALL);
+    }
+
+    fn change(&mut self, node: usize, version: Version) {
+        self.replace(node, version);
+        self.goes_on();
+    }
+
+    fn goes_on(&self) {
+        let leader = self.cluster.await_voters(&ALL);
+        await_progress(self.cluster, leader);
+    }
+
+    /// The leader is killed, a follower loses its disk, and a node comes and goes.
+    fn trouble(&mut self, joining: Version) {
+        let leader = self.cluster.await_leader_among(&ALL);
+        self.cluster.kill(leader);
+        self.cluster.await_leader();
+        self.start_node(leader);
+        self.goes_on();
+
+        let leader = self.cluster.await_leader_among(&ALL);
+        let follower = (leader + 1) % 3;
+        self.cluster.kill(follower);
+        self.cluster.wipe(follower);
+        self.start_node(follower);
+        self.goes_on();
+
+        self.versions[JOINER] = joining;
+        self.start_node(JOINER);
+        let leader = self.cluster.await_voters(&[0, 1, 2, JOINER]);
+        await_progress(self.cluster, leader);
+        let request = MemberRequest::Remove { name: format!("raft-{JOINER}") };
+        self.cluster.client().member(request).expect("it is a member");
+        self.cluster.kill(JOINER);
+        self.cluster.wipe(JOINER);
+        self.goes_on();
+    }
+
+    /// Leadership goes to each node in turn, so both versions lead the other.
+    fn all_lead(&self) {
+        for node in ALL {
+            let to = Some(format!("raft-{node}"));
+            self.cluster.client().member(MemberRequest::Transfer { to }).expect("it can lead");
+            self.goes_on();
+        }
+    }
+}
+
+fn check_logs(cluster: &Cluster) {
+    for node in 0..cluster.size() {
+        let log = cluster.log(node);
+        for bad in ["differs", "ERROR", "panicked", "malformed", "damage"] {
+            let line = log.lines().find(|line| line.contains(bad));
+            assert_eq!(line, None, "raft-{node}");
+        }
+    }
+}
+
+/// Judges what clients see until it is asked to end.
+fn verify(cluster: &Cluster, version: Version) -> Child {
+    let mut command = version.cltraft(cluster, &["verify", "--clients", "4"]);
+    let piped = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+    piped.spawn().expect("cltraft starts")
+}
+
+fn check_verified(mut verify: Child) {
+    kill_process(Pid::from_child(&verify), Signal::INT).expect("it runs");
+    let status = wait_for_exit(&mut verify);
+    let mut said = String::new();
+    verify.stdout.take().expect("it is piped").read_to_string(&mut said).expect("text");
+    assert!(status.success() && said.starts_with("linearizable: "), "{status}: {said}");
+    println!("{said}");
+}
+
+/// From one version to the other, node by node, with trouble in between.
+fn changes_under_load(from: Version, to: Version) {
+    let mut cluster = started(from);
+    let judge = verify(&cluster, from);
+    let told = with_writers(&mut cluster, |cluster| {
+        let mut mixed = Mixed { cluster, versions: [from; 4] };
+        mixed.change(0, to);
+        mixed.trouble(to);
+        mixed.change(1, to);
+        mixed.trouble(from);
+        mixed.all_lead();
+        mixed.change(2, to);
+    });
+    check_verified(judge);
+    check_told(&cluster, &told);
+    cluster.await_same_applied();
+    check_logs(&cluster);
+}
+
+#[test]
+#[ignore = "needs the previous release: RAFTKV_PREVIOUS=$(scripts/previous.sh)"]
+fn nodes_are_upgraded_one_by_one_under_load() {
+    changes_under_load(Version::Previous, Version::Current);
+}
+
+#[test]
+#[ignore = "needs the previous release: RAFTKV_PREVIOUS=$(scripts/previous.sh)"]
+fn nodes_go_back_one_by_one_under_load() {
+    changes_under_load(Version::Current, Version::Previous);
+}
+
+/// Once as a follower and once as the leader.
+#[test]
+#[ignore = "needs the previous release: RAFTKV_PREVIOUS=$(scripts/previous.sh)"]
+fn a_node_leaves_for_good_and_those_of_the_previous_release_remove_it() {
+    let mut cluster = started(Version::Previous);
+    for leads in [false, true] {
+        cluster.start_node(JOINER);
+        cluster.await_voters(&[0, 1, 2, JOINER]);
+        let to = if leads { JOINER } else { 0 };
+        let transfer = MemberRequest::Transfer { to: Some(format!("raft-{to}")) };
+        cluster.client().member(transfer).expect("it takes over");
+        assert_eq!(cluster.await_leader(), to);
+        std::fs::write(cluster.data_dir(JOINER).join(LEAVE_FILE), "").expect("a new file");
+        assert!(cluster.terminate(JOINER).success());
+        cluster.await_voters(&ALL);
+        assert_eq!(
+            cluster.log(JOINER).matches("has left the cluster").count(),
+            1 + usize::from(leads)
+        );
+    }
+    check_logs(&cluster);
+}
+
+fn await_field(cluster: &Cluster, node: usize, name: &str, value: &str) {
+    await_condition(&format!("{name} of raft-{node} to be {value:?}"), || {
+        cluster.info(node).is_some_and(|info| info.get(name).is_some_and(|is| is == value))
+    });
+}
+
+#[test]
+#[ignore = "needs the previous release: RAFTKV_PREVIOUS=$(scripts/previous.sh)"]
+fn versions_are_counted_after_the_upgrade_until_the_members_go_back() {
+    let mut cluster = started(Version::Previous);
+    let mut mixed = Mixed { cluster: &mut cluster, versions: [Version::Previous; 4] };
+    Resp::connect(mixed.cluster, 0).expect(&[("SET a 1", "+OK"), ("SET a 2", "+OK")]);
+    [0, 1].into_iter().for_each(|node| mixed.replace(node, Version::Current));
+    let mut client = Resp::connect(mixed.cluster, 0);
+    for (command, why) in [("STAT a", "are not counted"), ("RAFT LEVEL 4", "has an older version")]
+    {
+        let refused = client.ask(command);
+        assert!(refused.contains(why), "{refused}");
+    }
+    mixed.replace(2, Version::Current);
+    agree(mixed.cluster, USERS_LEVEL);
+    client.expect(&[("SET a 3", "+OK")]);
+    assert!(client.ask("STAT a").contains("version :2"));
+    agree(mixed.cluster, FIRST_LEVEL);
+    ALL.iter().for_each(|node| mixed.replace(*node, Version::Previous));
+    Resp::connect(mixed.cluster, 0).expect(&[("GET a", "3")]);
+    check_logs(mixed.cluster);
+}
+
+#[test]
+#[ignore = "needs the previous release: RAFTKV_PREVIOUS=$(scripts/previous.sh)"]
+fn users_come_after_the_upgrade_and_go_before_the_way_back() {
+    let mut cluster = started(Version::Previous);
+    let mut mixed = Mixed { cluster: &mut cluster, versions: [Version::Previous; 4] };
+    [0, 1].into_iter().for_each(|node| mixed.replace(node, Version::Current));
+    await_field(mixed.cluster, 0, "feature_level_held_back_by", "raft-2");
+    let add = "ACL SETUSER app on nopass ~* +@all";
+    let refused = Resp::connect(mixed.cluster, 0).ask(add);
+    assert!(refused.contains("raft-2 has an older version"), "{refused}");
+    mixed.replace(2, Version::Current);
+    await_field(mixed.cluster, 0, "feature_level_held_back_by", "");
+    assert_eq!(Resp::connect(mixed.cluster, 0).ask(add), "+OK");
+    ALL.iter().for_each(|node| await_field(mixed.cluster, *node, "feature_level", "4"));
+    // The leader takes a snapshot with the user, which the previous release could not read.
+    let backup = mixed.cluster.data_dir(0).with_extension("backup");
+    let words = ["backup", backup.to_str().expect("text")];
+    let (status, _, errors) = run(&mut Version::Current.cltraft(mixed.cluster, &words));
+    assert_eq!(status, Some(0), "{errors}");
+
+    // An older node stays out, also with an empty folder.
+    assert!(mixed.cluster.terminate(2).success());
+    let folder = mixed.cluster.wipe(2);
+    Version::Previous.start(mixed.cluster, 2);
+    await_condition("raft-2 to be refused", || {
+        mixed.cluster.log(2).contains("versions 4 to 4 are spoken here, not 2 to 2")
+    });
+    mixed.cluster.kill(2);
+    mixed.cluster.wipe(2);
+    std::fs::rename(folder, mixed.cluster.data_dir(2)).expect("the folder is the test's own");
+    mixed.start_node(2);
+    mixed.cluster.await_voters(&ALL);
+
+    Resp::connect(mixed.cluster, 0).expect(&[("ACL DELUSER app", ":1"), ("SET a 1", "+OK")]);
+    ALL.iter().for_each(|node| await_field(mixed.cluster, *node, "feature_level", "2"));
+    ALL.iter().for_each(|node| mixed.replace(*node, Version::Previous));
+    mixed.cluster.kill(0);
+    mixed.cluster.wipe(0);
+    mixed.start_node(0);
+    mixed.cluster.await_voters(&ALL);
+    Resp::connect(mixed.cluster, 0).expect(&[("GET a", "1"), ("SET a 2", "+OK")]);
+    check_logs(mixed.cluster);
+}

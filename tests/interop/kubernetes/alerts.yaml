@@ -1,0 +1,233 @@
+# When each alert of kubernetes/components/prometheus fires, and that none does while all is well.
+# tests/interop/kubernetes/manifests.py gives this to `promtool test rules`, with the rules beside it as rules.yaml.
+rule_files: [rules.yaml]
+evaluation_interval: 15s
+tests:
+  - name: all is well
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_build_info{namespace="n",pod="raft-0"}', values: 1x300}
+      - {series: 'raftkv_build_info{namespace="n",pod="raft-1"}', values: 1x300}
+      - {series: 'raftkv_build_info{namespace="n",pod="raft-2"}', values: 1x300}
+      - {series: 'raftkv_has_leader{namespace="n",pod="raft-0"}', values: 1x300}
+      - {series: 'raftkv_ready{namespace="n",pod="raft-0"}', values: 1x300}
+      - {series: 'raftkv_ready{namespace="n",pod="raft-1"}', values: 1x300}
+      - {series: 'raftkv_ready{namespace="n",pod="raft-2"}', values: 1x300}
+      - {series: 'raftkv_members{namespace="n",pod="raft-0",counts_as="voter"}', values: 3x300}
+      - {series: 'raftkv_members{namespace="n",pod="raft-0",counts_as="learner"}', values: 0x300}
+      - {series: 'raftkv_damaged{namespace="n",pod="raft-0"}', values: 0x300}
+      - {series: 'raftkv_disk_space{namespace="n",pod="raft-0",space="ok"}', values: 1x300}
+      - {series: 'raftkv_disk_space{namespace="n",pod="raft-0",space="low"}', values: 0x300}
+      - {series: 'raftkv_leader_changes_total{namespace="n",pod="raft-0"}', values: 1x300}
+      - {series: 'raftkv_peer_lag_entries{namespace="n",pod="raft-0",peer="raft-1"}', values: 12x300}
+      - {series: 'raftkv_fsync_seconds_bucket{namespace="n",pod="raft-0",le="0.01"}', values: 0+100x300}
+      - {series: 'raftkv_fsync_seconds_bucket{namespace="n",pod="raft-0",le="+Inf"}', values: 0+100x300}
+      - {series: 'kube_cronjob_created{namespace="n",cronjob="raft-backup"}', values: -200000x300}
+      - series: kube_cronjob_status_last_successful_time{namespace="n",cronjob="raft-backup"}
+        values: -80000x300
+    alert_rule_test:
+      - {eval_time: 70m, alertname: RaftkvNoLeader}
+      - {eval_time: 70m, alertname: RaftkvGone}
+      - {eval_time: 70m, alertname: RaftkvNodeMissing}
+      - {eval_time: 70m, alertname: RaftkvNoSpare}
+      - {eval_time: 70m, alertname: RaftkvNotReady}
+      - {eval_time: 70m, alertname: RaftkvDamaged}
+      - {eval_time: 70m, alertname: RaftkvDiskFull}
+      - {eval_time: 70m, alertname: RaftkvSlowDisk}
+      - {eval_time: 70m, alertname: RaftkvUnsteadyLeader}
+      - {eval_time: 70m, alertname: RaftkvLagging}
+      - {eval_time: 70m, alertname: RaftkvEvenVoters}
+      - {eval_time: 70m, alertname: RaftkvBackupOld}
+  - name: nobody knows a leader, and one node that does would be enough to be quiet
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_has_leader{namespace="n",pod="raft-0"}', values: 0x20}
+      - {series: 'raftkv_has_leader{namespace="n",pod="raft-1"}', values: 0x20}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: RaftkvNoLeader
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: n}
+            exp_annotations:
+              summary: >-
+                No node knows a leader; nothing is written or read
+              description: >-
+                A majority of the members has to be connected. `cltraft status` says what each node
+                waits for.
+  - name: no node answers
+    interval: 15s
+    input_series:
+      - {series: 'other', values: 1x20}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: RaftkvGone
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: >-
+                No node of raftkv answers Prometheus
+  - name: a member is gone
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_members{namespace="n",pod="raft-0",counts_as="voter"}', values: 3x40}
+      - {series: 'raftkv_build_info{namespace="n",pod="raft-0"}', values: 1x40}
+      - {series: 'raftkv_build_info{namespace="n",pod="raft-1"}', values: 1x40}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RaftkvNodeMissing
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n}
+            exp_annotations:
+              summary: >-
+                A member does not answer Prometheus
+              description: >-
+                Its pod is gone or cannot be scheduled. If it is not to come back, remove it with
+                `cltraft member remove`, so that it does not count towards the majority.
+  - name: two of three are ready
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_members{namespace="n",pod="raft-0",counts_as="voter"}', values: 3x40}
+      - {series: 'raftkv_ready{namespace="n",pod="raft-0"}', values: 1x40}
+      - {series: 'raftkv_ready{namespace="n",pod="raft-1"}', values: 1x40}
+      - {series: 'raftkv_ready{namespace="n",pod="raft-2"}', values: 0x40}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RaftkvNoSpare
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: n}
+            exp_annotations:
+              summary: >-
+                The loss of one more node stops the cluster
+              description: >-
+                2 nodes are ready, which is no more than a majority needs.
+  - name: one is not ready
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_ready{namespace="n",pod="raft-2"}', values: 0x40}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RaftkvNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, pod: raft-2}
+            exp_annotations:
+              summary: >-
+                raft-2 is not ready
+              description: >-
+                GET /readyz on its port says why, in words.
+  - name: a disk is damaged
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_damaged{namespace="n",pod="raft-2"}', values: 1x40}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: RaftkvDamaged
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: n, pod: raft-2}
+            exp_annotations:
+              summary: >-
+                raft-2 has found its disk damaged
+              description: >-
+                It does not vote until it has got the data back from the leader. Look after the
+                disk. While a majority is in this state, nobody can be elected.
+  - name: a disk is nearly full
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_disk_space{namespace="n",pod="raft-2",space="ok"}', values: 0x40}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: RaftkvDiskFull
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: n, pod: raft-2, space: ok}
+            exp_annotations:
+              summary: >-
+                raft-2 has too little room on its disk
+              description: >-
+                Writes that take space are refused where it leads. Deletes make room; so does a
+                larger volume.
+  - name: one sync in twenty is slow
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_fsync_seconds_bucket{namespace="n",pod="raft-0",le="0.1"}', values: 0+95x80}
+      - {series: 'raftkv_fsync_seconds_bucket{namespace="n",pod="raft-0",le="0.5"}', values: 0+100x80}
+      - {series: 'raftkv_fsync_seconds_bucket{namespace="n",pod="raft-0",le="+Inf"}', values: 0+100x80}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: RaftkvSlowDisk
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, pod: raft-0}
+            exp_annotations:
+              summary: >-
+                raft-0 waits more than 100 ms for one sync in a hundred
+              description: >-
+                Beyond 300 ms, which is the shortest election timeout, a leader loses its office.
+  - name: the leader changes every minute
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_leader_changes_total{namespace="n",pod="raft-0"}', values: 0+1x80}
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: RaftkvUnsteadyLeader
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n}
+            exp_annotations:
+              summary: >-
+                The leader has changed more than five times in 15 minutes
+              description: >-
+                Usually a slow disk, a CPU limit that throttles, or a network that loses packets.
+  - name: a follower is far behind
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_peer_lag_entries{namespace="n",pod="raft-0",peer="raft-1"}', values: 20000x80}
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: RaftkvLagging
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, pod: raft-0, peer: raft-1}
+            exp_annotations:
+              summary: >-
+                raft-1 is 20000 entries behind its leader
+  - name: there are four voters
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_members{namespace="n",pod="raft-0",counts_as="voter"}', values: 4x300}
+    alert_rule_test:
+      - eval_time: 61m
+        alertname: RaftkvEvenVoters
+        exp_alerts:
+          - exp_labels: {severity: info, namespace: n}
+            exp_annotations:
+              summary: >-
+                The number of voters is even; it bears no more losses than with one voter fewer
+  - name: nobody renews the certificate
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_certificate_expires_timestamp_seconds{namespace="n",pod="raft-0"}', values: 1000000x80}
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: RaftkvCertificate
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, pod: raft-0}
+            exp_annotations:
+              summary: >-
+                The certificate of raft-0 expires in less than 14 days
+              description: >-
+                Afterwards, other nodes and clients refuse its new connections.
+  - name: yesterday's backup failed, and in another namespace every one
+    interval: 15s
+    input_series:
+      - {series: 'kube_cronjob_created{namespace="n",cronjob="raft-backup"}', values: -200000x80}
+      - series: kube_cronjob_status_last_successful_time{namespace="n",cronjob="raft-backup"}
+        values: -100000x80
+      - {series: 'kube_cronjob_created{namespace="o",cronjob="raft-backup"}', values: -100000x80}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RaftkvBackupOld
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n}
+            exp_annotations: &old
+              summary: >-
+                The last good backup is older than 26 hours
+              description: >-
+                `kubectl logs -l app=raft-backup` says why.
+          - exp_labels: {severity: warning, namespace: o}
+            exp_annotations: *old

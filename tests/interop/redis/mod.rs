@@ -1,0 +1,4 @@
+//! Redis's client libraries against real clusters.
+
+mod languages;
+mod python;

@@ -1,0 +1,86 @@
+//! redis-py against a real cluster, with RESP2 and RESP3, while a leader dies.
+//!
+//! It needs python3 with the package `redis`, which `cargo test` does not. `PYTHON` names another
+//! interpreter.
+
+use crate::support::processes::QUICK;
+use crate::support::processes::redis::{killing_the_leader, sentinel_client_survives_the_leader};
+use crate::support::processes::{Cluster, run};
+use std::process::Command;
+
+fn python() -> Command {
+    python_with("redis_py.py")
+}
+
+fn python_with(script: &str) -> Command {
+    let mut command = Command::new(std::env::var("PYTHON").unwrap_or("python3".to_string()));
+    command.arg(format!("{}/tests/interop/redis/{script}", env!("CARGO_MANIFEST_DIR")));
+    command
+}
+
+#[test]
+#[ignore = "needs python3 with redis"]
+fn its_calls_are_answered_as_it_expects_at_every_node() {
+    let cluster = Cluster::start(3, &QUICK);
+    cluster.await_leader();
+    for node in 0..3 {
+        let (status, _, errors) = run(python().args(["calls", &cluster.port(node)]));
+        assert_eq!(status, Some(0), "node {node}: {errors}");
+    }
+}
+
+/// The library repeats commands that were not done. No acknowledged increment is lost, and none happens
+/// twice.
+#[test]
+#[ignore = "needs python3 with redis"]
+fn its_increments_are_neither_lost_nor_doubled_when_the_leader_dies() {
+    let mut cluster = Cluster::start(3, &QUICK);
+    let leader = cluster.await_leader();
+    let mut client = python();
+    client.args(["count", &cluster.port((leader + 1) % 3), "4"]);
+    let counts = killing_the_leader(&mut cluster, leader, &mut client);
+    let counts: Vec<u64> =
+        counts.split_whitespace().map(|n| n.parse().expect("a number")).collect();
+    let [acknowledged, unknown, counter] = counts[..] else { panic!("{counts:?}") };
+    assert!(acknowledged > 0 && counter >= acknowledged, "an increment is lost: {counts:?}");
+    assert!(counter <= acknowledged + unknown, "an increment was done twice: {counts:?}");
+    println!("acknowledged {acknowledged}, unknown {unknown}, counter {counter}");
+}
+
+/// The next test has them at a follower.
+#[test]
+#[ignore = "needs python3 with the libraries"]
+fn libraries_that_lock_limit_and_cache_work_at_the_leader() {
+    let cluster = Cluster::start(3, &QUICK);
+    let port = cluster.port(cluster.await_leader());
+    let (status, done, errors) = run(python_with("redis_libraries.py").args(["calls", &port]));
+    assert_eq!(status, Some(0), "after {done}: {errors}");
+}
+
+/// What fails meanwhile is not done, or may be: the library says so. Afterwards it works again.
+#[test]
+#[ignore = "needs python3 with the libraries"]
+fn libraries_survive_the_death_of_the_leader_and_a_lock_never_has_two() {
+    let mut cluster = Cluster::start(3, &QUICK);
+    let leader = cluster.await_leader();
+    let ports: Vec<String> = (1..=3).map(|after| cluster.port((leader + after) % 3)).collect();
+    let mut client = python_with("redis_libraries.py");
+    client.args(["killed", &ports.join(",")]);
+    let said = killing_the_leader(&mut cluster, leader, &mut client);
+    let (counts, libraries) = said.split_once('\n').expect("it counts the sections");
+    let counts: Vec<u64> = counts.split(' ').map(|n| n.parse().expect("a number")).collect();
+    let [done, counter, crowded] = counts[..] else { panic!("{said}") };
+    // The outcome of the last write at the dead leader may be unknown.
+    assert!(done > 20 && (done..=done + 3).contains(&counter) && crowded == 0, "{said}");
+    assert!(libraries.lines().all(|library| library.ends_with("the last one done")), "{said}");
+    println!("{said}");
+}
+
+/// The library asks every node as a sentinel, connects to the leader, and finds the next one.
+#[test]
+#[ignore = "needs python3 with redis"]
+fn its_sentinel_client_writes_through_the_death_of_the_leader() {
+    let mut client = python();
+    client.arg("sentinel");
+    sentinel_client_survives_the_leader(client);
+}

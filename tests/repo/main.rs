@@ -1,0 +1,8 @@
+//! The documents against the program, and the layering of the sources.
+
+mod commands;
+mod config;
+mod limits;
+mod page_policy;
+mod promises;
+mod tidy;

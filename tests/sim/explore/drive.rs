@@ -1,0 +1,181 @@
+//! What each input does to a replica that runs, and what the replica then says.
+
+use super::mail::{Content, Letter, Mail};
+use super::replicas::{ELECTION_TICKS, Heard, Input, name, write_of};
+use crate::support::mem_disk::MemDisk;
+use raftkv::kv::{Answer, MemberRequest, Request};
+use raftkv::node::{Applicant, DiskSpace, Peer, PeerMessage, Routing, Ticket};
+use raftkv::raft::{Distrust, Message, NodeId, Role, Term, Waits, node_id, number};
+use raftkv::replica::{Replica, Speech};
+
+/// More ticks than these pass before a node gives up.
+const PATIENCE_TICKS: u32 = 3 * ELECTION_TICKS;
+/// Tickets: writes have their number.
+const CHANGE: u64 = 1000;
+const READS: u64 = 2000;
+
+/// What leaves a node.
+#[derive(Default)]
+pub struct Said {
+    pub early: Vec<(NodeId, PeerMessage)>,
+    pub later: Vec<(NodeId, PeerMessage)>,
+    pub answers: Vec<(Ticket, Answer)>,
+}
+pub fn take_in(replica: &mut Replica<MemDisk>, input: Input, mail: &Mail) -> Said {
+    let ask = |replica: &mut Replica<MemDisk>, ticket, request| {
+        replica.inputs().request(ticket, request, Routing::Redirect);
+    };
+    let member = |request| Request::Member(request);
+    match input {
+        Input::Tick => replica.inputs().tick(),
+        Input::Timeout => return give_up(replica),
+        Input::Campaign => return campaign(replica),
+        Input::Message(id) => {
+            let Letter { from, content, .. } = mail.letter(id).clone();
+            let message = match content {
+                Content::Message(message) => message,
+                Content::Hello(peer) => {
+                    connect(replica, peer);
+                    return turn(replica);
+                }
+            };
+            match replica.inputs().peer_message(from, message) {
+                // As after any change of members: not everybody knows it yet.
+                Ok(()) | Err(Distrust::Stranger) => {}
+                Err(distrust) => panic!("it distrusts node {}: {distrust}", number(from)),
+            }
+        }
+        Input::Write(number) => {
+            let command = write_of(number).into();
+            ask(replica, number.into(), Request::Write { command });
+        }
+        Input::Read(after) => ask(replica, READS + after, Request::Get { key: b"k"[..].into() }),
+        Input::Add(id) => {
+            let applicant = Applicant { id, name: name(id), address: String::new() };
+            let applies = PeerMessage::Applies(applicant);
+            replica.inputs().peer_message(id, applies).expect("anybody may apply");
+            ask(replica, CHANGE, member(MemberRequest::Add { name: name(id) }));
+        }
+        Input::Promote(id) => {
+            ask(replica, CHANGE, member(MemberRequest::Promote { name: name(id) }));
+        }
+        Input::Remove(id) => {
+            ask(replica, CHANGE, member(MemberRequest::Remove { name: name(id) }));
+        }
+        Input::Restart | Input::Wipe | Input::Rest | Input::Lead => {
+            unreachable!("no input of a process")
+        }
+    }
+    turn(replica)
+}
+
+pub fn heard((ticket, answer): &(u64, Answer)) -> Option<Heard> {
+    match answer {
+        Answer::Written { index, .. } => {
+            Some(Heard::Written { number: *ticket as u8, index: *index })
+        }
+        Answer::Value { index, .. } => {
+            Some(Heard::Read { asked_after: ticket - READS, index: *index })
+        }
+        Answer::Failed(failure) if *ticket < CHANGE && !failure.code.outcome_is_unknown() => {
+            Some(Heard::NotDone { number: *ticket as u8 })
+        }
+        _ => None,
+    }
+}
+
+impl Said {
+    /// What was said later, after everything before was synced.
+    fn add(&mut self, said: Said) {
+        self.later.extend(said.early.into_iter().chain(said.later));
+        self.answers.extend(said.answers);
+    }
+}
+
+/// A new connection takes the place of the last one with a node of this number.
+fn connect(replica: &mut Replica<MemDisk>, peer: Peer) {
+    let before = [node_id(number(peer.id), 1), node_id(number(peer.id), 2)];
+    for id in before.into_iter().filter(|id| replica.node().is_connected(*id)).collect::<Vec<_>>() {
+        replica.inputs().peer_unreachable(id);
+    }
+    let (from, disk) = (peer.id, DiskSpace::Ok);
+    let status = PeerMessage::NodeStatus { disk, http_port: 0, stays_learner: false };
+    replica.inputs().peer_connected(peer);
+    replica.inputs().peer_message(from, status).expect("a status is never wrong");
+}
+
+/// Flushes until nothing is left to do. What leaves early in a later flush follows a sync.
+fn turn(replica: &mut Replica<MemDisk>) -> Said {
+    let mut said = Said::default();
+    let mut is_first = true;
+    loop {
+        let speak = |speech| match speech {
+            Speech::Early(messages) if is_first => said.early.extend(messages),
+            Speech::Early(messages) | Speech::Durable(messages) => said.later.extend(messages),
+        };
+        let outgoing = replica.flush(Waits::default(), speak).expect("a disk that works");
+        said.later.extend(outgoing.messages);
+        said.answers.extend(outgoing.answers);
+        if !replica.has_work() {
+            return said;
+        }
+        is_first = false;
+    }
+}
+
+fn standing(replica: &Replica<MemDisk>) -> (Role, Term) {
+    let raft = replica.node().raft();
+    (raft.role(), raft.term())
+}
+
+/// Time passes until the node begins a new term, if it may. Everybody has said yes to its pre-vote: they
+/// may have changed since. And everybody has heard from no leader for long enough to vote.
+fn campaign(replica: &mut Replica<MemDisk>) -> Said {
+    let (_, term) = standing(replica);
+    let mut all = Said::default();
+    // A leader steps down first.
+    for _ in 0..2 {
+        if standing(replica) != (Role::PreCandidate, term) && standing(replica).1 == term {
+            all.add(give_up(replica));
+        }
+    }
+    if standing(replica) == (Role::PreCandidate, term) {
+        let raft = replica.node().raft();
+        let others: Vec<NodeId> =
+            raft.membership().voters().filter(|id| *id != raft.id()).collect();
+        for voter in others {
+            let yes = Message::PreVoteReply { term: term + 1, granted: true };
+            let heard = replica.inputs().peer_message(voter, PeerMessage::Raft(yes));
+            heard.expect("an answer of a member");
+        }
+        let Said { early, later, answers } = turn(replica);
+        all.add(Said { early: Vec::new(), later, answers });
+        all.early = early;
+    }
+    all.later.retain_mut(|(_, message)| match message {
+        PeerMessage::Raft(Message::RequestVote { by_leader, .. }) => {
+            *by_leader = true;
+            true
+        }
+        message => !matches!(message, PeerMessage::Raft(Message::RequestPreVote { .. })),
+    });
+    all
+}
+
+/// Ticks until a follower asks for pre-votes, or a leader steps down.
+fn give_up(replica: &mut Replica<MemDisk>) -> Said {
+    let (before, mut all) = (standing(replica), Said::default());
+    for _ in 0..PATIENCE_TICKS {
+        replica.inputs().tick();
+        let said = turn(replica);
+        let asks = |(_, message): &(NodeId, PeerMessage)| {
+            matches!(message, PeerMessage::Raft(Message::RequestPreVote { .. }))
+        };
+        let has_asked = said.later.iter().any(asks);
+        all.add(said);
+        if has_asked || standing(replica) != before {
+            break;
+        }
+    }
+    all
+}

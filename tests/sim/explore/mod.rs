@@ -1,0 +1,121 @@
+//! Every order of events in a small world. The real `Replica` runs, and no event is left to chance.
+//!
+//! - `cargo test --test sim explore`: small worlds
+//! - `EXPLORE="terms=3 writes=2" cargo test --profile sim --test sim explore::NAME`: a larger one
+//!
+//! If a rule is broken, the test prints the shortest list of events that leads there. The same command
+//! finds the same list again. docs/reliability.md says what is left out, and why.
+//!
+//! `replicas.rs` runs single nodes, `mail.rs` is the network, `search.rs` combines them, and
+//! `rules.rs` has the promises.
+
+mod drive;
+mod fingerprint;
+mod mail;
+mod replicas;
+mod rules;
+mod search;
+
+use raftkv::raft::node_id;
+use replicas::{Input, next_life};
+use search::{Bounds, explore};
+
+/// The bounds that `EXPLORE` asks for, such as "terms=3 writes=2", and else these.
+fn wished(mut bounds: Bounds) -> Bounds {
+    for wish in std::env::var("EXPLORE").unwrap_or_default().split_whitespace() {
+        let (name, count) = wish.split_once('=').unwrap_or((wish, ""));
+        let count: u8 = count.parse().unwrap_or_else(|_| panic!("EXPLORE: {wish:?} has no number"));
+        match name {
+            "terms" => bounds.terms = count.into(),
+            "writes" => bounds.writes = count,
+            "reads" => bounds.reads = count,
+            "restarts" => bounds.restarts = count,
+            "wipes" => bounds.wipes = count,
+            "additions" => bounds.additions = count,
+            "removals" => bounds.removals = count,
+            _ => panic!("EXPLORE: there is no bound {name:?}"),
+        }
+    }
+    bounds
+}
+
+#[test]
+fn two_voters() {
+    let small = Bounds { voters: 2, terms: 3, writes: 1, reads: 1, ..Bounds::default() };
+    explore("two voters", &wished(small));
+}
+
+#[test]
+fn three_voters() {
+    let small = Bounds { voters: 3, terms: 2, writes: 1, ..Bounds::default() };
+    explore("three voters", &wished(small));
+}
+
+#[test]
+fn three_voters_in_two_terms() {
+    let small = Bounds { voters: 3, terms: 3, ..Bounds::default() };
+    explore("two terms", &wished(small));
+}
+
+#[test]
+fn three_voters_and_a_power_cut() {
+    let small = Bounds { voters: 3, terms: 2, restarts: 1, ..Bounds::default() };
+    explore("a power cut", &wished(small));
+}
+
+/// Figure 8 of the Raft paper begins like this: two leaders have written to their own logs only.
+#[test]
+fn three_voters_after_two_leaders() {
+    let logs = vec![vec![2], vec![3], vec![]];
+    let small = Bounds { voters: 3, logs, terms: 4, ..Bounds::default() };
+    explore("after two leaders", &wished(small));
+}
+
+#[test]
+fn a_node_joins() {
+    let third = node_id(3, 1);
+    let changes = vec![Input::Add(third), Input::Promote(third)];
+    let small =
+        Bounds { voters: 2, others: 1, terms: 2, changes, additions: 2, ..Bounds::default() };
+    explore("a node joins", &wished(small));
+}
+
+#[test]
+fn a_node_leaves() {
+    let small = Bounds { voters: 3, terms: 2, removals: 1, ..Bounds::default() };
+    explore("a node leaves", &wished(small));
+}
+
+/// With two voters, one node that does not know the change is enough for a second majority.
+#[test]
+fn one_of_two_nodes_leaves() {
+    let small = Bounds { voters: 2, terms: 3, removals: 1, ..Bounds::default() };
+    explore("one of two leaves", &wished(small));
+}
+
+#[test]
+fn a_node_loses_its_disk() {
+    let anew = next_life(node_id(3, 1));
+    let changes = vec![Input::Add(anew), Input::Promote(anew)];
+    let small = Bounds { voters: 3, terms: 2, wipes: 1, changes, ..Bounds::default() };
+    explore("a disk is lost", &wished(small));
+}
+
+#[test]
+fn empty_nodes_found_one_cluster() {
+    let small = Bounds {
+        others: 2,
+        are_connected: true,
+        terms: 1,
+        wipes: 1,
+        restarts: 1,
+        ..Bounds::default()
+    };
+    explore("founding", &wished(small));
+}
+
+#[test]
+fn two_new_disks_found_no_cluster_beside_the_data() {
+    let small = Bounds { voters: 3, lost: 2, are_connected: true, terms: 1, ..Bounds::default() };
+    explore("two new disks", &wished(small));
+}
