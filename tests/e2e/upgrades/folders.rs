@@ -1,10 +1,11 @@
-//! Data folders and a backup of the previous release. This version opens them, has all that was in them,
-//! and goes on.
+//! Data directories and a backup of each release. This version opens them, has all that was in them, and
+//! goes on.
 
 use super::packed::{pack, unpack};
-use super::{ALL, Version};
+use super::{ALL, RELEASES, Release, Version, etcd_call};
 use crate::support::processes::{Cluster, STEADY, run};
 use crate::support::resp::Resp;
+use raftkv::kv::USERS_LEVEL;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -13,15 +14,24 @@ const FAR: &str = "4102444800000";
 /// Increments that were answered before the nodes were killed.
 const ANSWERED: usize = 200;
 
-fn kept(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/upgrades/fixtures/cc96e85").join(name)
+const PASSWORD: &str = "0123456789abcdef0123456789abcdef";
+
+for_each_release!(
+    a_stopped_cluster_of_the_previous_release_goes_on,
+    a_killed_cluster_of_the_previous_release_has_all_that_was_answered,
+    a_backup_of_the_previous_release_is_restored,
+);
+
+fn kept(release: Release, name: &str) -> PathBuf {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/upgrades/fixtures");
+    fixtures.join(release.commit).join(name)
 }
 
-/// Starts this version on folders of the previous release.
-fn opened(state: &str) -> Cluster {
+/// Starts this version on the data directories of a release.
+fn opened(release: Release, state: &str) -> Cluster {
     let mut cluster = Cluster::stopped(3, &STEADY);
     for node in ALL {
-        unpack(&kept(&format!("{state}/raft-{node}")), &cluster.data_dir(node));
+        unpack(&kept(release, &format!("{state}/raft-{node}")), &cluster.data_dir(node));
         cluster.start_node(node);
     }
     cluster.await_voters(&ALL);
@@ -38,16 +48,66 @@ fn check_contents(client: &mut Resp) {
     ]);
 }
 
-#[test]
-fn a_stopped_cluster_of_the_previous_release_goes_on() {
-    let mut cluster = opened("stopped");
+/// The fixtures have each kind of data of level 4 twice, so that both its encodings are read. The number
+/// is the id of a lease, and a part of the other names.
+const IN_SNAPSHOT: u8 = 1;
+const IN_LOG: u8 = 2;
+
+/// Writes a user, a role of etcd, a lease with a key, and a key that a script has changed.
+fn write_level_4(release: Release, cluster: &Cluster, n: u8) {
+    if release.level < USERS_LEVEL {
+        return;
+    }
+    Resp::connect(cluster, 0).expect(&[
+        (&format!("ACL SETUSER user{n} on >{PASSWORD} ~leased* +get"), "+OK"),
+        (&format!("LEASE GRANT 1000000 {n}"), &format!(":{n}")),
+        (&format!("SET leased{n} held LEASE {n}"), "+OK"),
+        (&format!("SET twice{n} a"), "+OK"),
+        (&format!("EVAL return(redis.call('append',KEYS[1],'b')) 1 twice{n}"), ":2"),
+    ]);
+    etcd_call(cluster, 0, "auth/role/add", &format!(r#"{{"name":"role{n}"}}"#));
+    // The key is "etcd", and the value "put".
+    etcd_call(cluster, 0, "kv/put", r#"{"key":"ZXRjZA==","value":"cHV0"}"#);
+}
+
+fn check_user_and_keys(cluster: &Cluster, node: usize, n: u8) {
+    let mut client = Resp::connect(cluster, node);
+    client.expect(&[
+        (&format!("GET twice{n}"), "ab"),
+        ("GET etcd", "put"),
+        (&format!("AUTH user{n} {PASSWORD}"), "+OK"),
+        (&format!("GET leased{n}"), "held"),
+    ]);
+    assert!(client.ask("GET colour").starts_with("-NOPERM "));
+}
+
+fn check_level_4(release: Release, cluster: &Cluster, node: usize) {
+    if release.level < USERS_LEVEL {
+        return;
+    }
+    let mut client = Resp::connect(cluster, node);
+    for n in [IN_SNAPSHOT, IN_LOG] {
+        check_user_and_keys(cluster, node, n);
+        let lease = client.ask(&format!("LEASE TTL {n} KEYS"));
+        assert!(lease.ends_with(&format!(" :1000000 [leased{n}]]")), "{lease}");
+        let stat = client.ask(&format!("STAT twice{n}"));
+        assert!(stat.contains("version :2"), "{stat}");
+        let roles = etcd_call(cluster, node, "auth/role/list", "{}");
+        assert!(roles.contains(&format!(r#""role{n}""#)), "{roles}");
+    }
+}
+
+fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
+    let mut cluster = opened(release, "stopped");
     for node in ALL {
         let mut client = Resp::connect(&cluster, node);
         check_contents(&mut client);
         client.expect(&[("GET added", "later")]);
         let info = cluster.info(node).expect("it answers");
-        assert_eq!((&*info["raft_damaged"], &*info["feature_level"]), ("0", "2"));
+        assert_eq!(info["raft_damaged"], "0");
+        assert_eq!(info["feature_level"], release.level.to_string());
         assert!(info["raft_snapshot_index"] != "0", "it has read a snapshot");
+        check_level_4(release, &cluster, node);
     }
     let mut client = Resp::connect(&cluster, 0);
     let session = client.ask("GET session");
@@ -66,36 +126,44 @@ fn a_stopped_cluster_of_the_previous_release_goes_on() {
     client.expect(&[("GET colour", "green"), ("GET counter", "43")]);
 }
 
-#[test]
-fn a_killed_cluster_of_the_previous_release_has_all_that_was_answered() {
-    let cluster = opened("killed");
+fn a_killed_cluster_of_the_previous_release_has_all_that_was_answered(release: Release) {
+    let cluster = opened(release, "killed");
     let mut client = Resp::connect(&cluster, 0);
     check_contents(&mut client);
+    check_level_4(release, &cluster, 0);
     let hits: usize = client.ask("GET hits").parse().expect("a number");
     assert!(hits >= ANSWERED, "{hits}");
     assert_eq!(client.ask("INCR hits"), format!(":{}", hits + 1));
 }
 
-#[test]
-fn a_backup_of_the_previous_release_is_restored() {
+fn a_backup_of_the_previous_release_is_restored(release: Release) {
     let cluster = Cluster::start(1, &STEADY);
     cluster.await_leader();
-    let file = kept("all.backup");
+    let file = kept(release, "all.backup");
     let file = file.to_str().expect("text");
     for words in [["check", file], ["restore", file]] {
         let (status, _, errors) = run(&mut Version::Current.cltraft(&cluster, &words));
         assert_eq!(status, Some(0), "{words:?}: {errors}");
     }
     check_contents(&mut Resp::connect(&cluster, 0));
+    if release.level >= USERS_LEVEL {
+        check_user_and_keys(&cluster, 0, IN_SNAPSHOT);
+    }
 }
 
-/// After a release: `RAFTKV_PREVIOUS=$(scripts/previous.sh) cargo test --test e2e upgrades -- --ignored --exact
-/// folders::written_anew`.
+/// What a release has stored never changes, so this leaves existing fixtures alone.
 #[test]
-#[ignore = "writes the folders and the backup anew, with the programs of the previous release"]
+#[ignore = "writes the fixtures of a new release, with its programs: see CONTRIBUTING.md"]
 fn written_anew() {
+    let is_new = |release: &Release| !kept(*release, "killed").exists();
+    let new: Vec<Release> = RELEASES.into_iter().filter(is_new).collect();
+    assert!(!new.is_empty(), "every release has its fixtures");
+    new.into_iter().for_each(write_fixtures);
+}
+
+fn write_fixtures(release: Release) {
     let mut cluster = Cluster::stopped(3, &STEADY);
-    ALL.iter().for_each(|node| Version::Previous.start(&mut cluster, *node));
+    ALL.iter().for_each(|node| Version::Released(release).start(&mut cluster, *node));
     cluster.await_voters(&ALL);
     let mut client = Resp::connect(&cluster, 0);
     let session = client.ask("SESSION OPEN");
@@ -109,34 +177,36 @@ fn written_anew() {
         (&format!("SET session {session}"), "+OK"),
         (&format!("SESSION {session} 1 INCR counter"), ":42"),
     ]);
+    write_level_4(release, &cluster, IN_SNAPSHOT);
     // Each leader takes a snapshot for its backup.
-    let backup = kept("all.backup");
+    let backup = kept(release, "all.backup");
     let backup = backup.to_str().expect("text");
     for node in ALL {
         let name = format!("raft-{node}");
         for words in [&["transfer", &name][..], &["backup", "--force", backup]] {
-            let (status, _, errors) = run(&mut Version::Previous.cltraft(&cluster, words));
+            let (status, _, errors) = run(&mut Version::Released(release).cltraft(&cluster, words));
             assert_eq!(status, Some(0), "{words:?}: {errors}");
         }
     }
     let leader = cluster.await_leader();
     Resp::connect(&cluster, leader).expect(&[("SET added later", "+OK")]);
+    write_level_4(release, &cluster, IN_LOG);
     cluster.await_same_applied();
     ALL.iter().for_each(|node| assert!(cluster.terminate(*node).success()));
-    keep(&cluster, "stopped");
+    keep(release, &cluster, "stopped");
 
-    ALL.iter().for_each(|node| Version::Previous.start(&mut cluster, *node));
+    ALL.iter().for_each(|node| Version::Released(release).start(&mut cluster, *node));
     cluster.await_voters(&ALL);
     let mut client = Resp::connect(&cluster, 0);
     (0..2 * ANSWERED).for_each(|_| client.send(&["INCR", "hits"]));
     (1..=ANSWERED).for_each(|hits| assert_eq!(client.hear(), format!(":{hits}")));
     ALL.iter().for_each(|node| cluster.kill(*node));
-    keep(&cluster, "killed");
+    keep(release, &cluster, "killed");
 }
 
-fn keep(cluster: &Cluster, state: &str) {
-    fs::create_dir_all(kept(state)).expect("a folder in the repository");
+fn keep(release: Release, cluster: &Cluster, state: &str) {
+    fs::create_dir_all(kept(release, state)).expect("a folder in the repository");
     for node in ALL {
-        pack(&cluster.data_dir(node), &kept(&format!("{state}/raft-{node}")));
+        pack(&cluster.data_dir(node), &kept(release, &format!("{state}/raft-{node}")));
     }
 }

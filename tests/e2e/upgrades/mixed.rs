@@ -1,11 +1,12 @@
-//! Clusters whose nodes are of the previous release and of this version, with real processes. Writers and
+//! Clusters whose nodes are of a release and of this version, with real processes. Writers and
 //! `cltraft verify` work meanwhile, so a lost or doubled write shows.
 
-use super::{ALL, Version};
+use super::{ALL, RELEASE_3D80ABB, RELEASE_CC96E85, Release, Version, etcd_call};
 use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::{Cluster, await_condition, run, wait_for_exit};
 use crate::support::resp::Resp;
 use raftkv::kv::{FIRST_LEVEL, MemberRequest, USERS_LEVEL};
+use raftkv::protocol::hello::VERSION_MAX;
 use raftkv::wal::LEAVE_FILE;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::Read;
@@ -23,6 +24,17 @@ const FLAGS: [&str; 8] = [
     "64KiB",
 ];
 const JOINER: usize = 3;
+/// The release that knows no users, leases or versions of keys.
+const LEVEL_2: Version = Version::Released(RELEASE_CC96E85);
+
+for_each_release!(
+    #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+    nodes_are_upgraded_one_by_one_under_load,
+    #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+    nodes_go_back_one_by_one_under_load,
+    #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+    a_node_leaves_for_good_and_those_of_the_previous_release_remove_it,
+);
 
 struct Mixed<'a> {
     cluster: &'a mut Cluster,
@@ -33,13 +45,10 @@ fn started(version: Version) -> Cluster {
     let mut cluster = Cluster::with_joiners(4, 3, &FLAGS);
     ALL.iter().for_each(|node| version.start(&mut cluster, *node));
     cluster.await_voters(&ALL);
-    if version == Version::Current {
-        agree(&cluster, FIRST_LEVEL);
-    }
     cluster
 }
 
-/// Nodes of the previous release can join a new cluster only if its members say so.
+/// Nodes of an older release can join a new cluster only if its members say so.
 fn agree(cluster: &Cluster, level: u16) {
     cluster.client().member(MemberRequest::Level { level }).expect("all members know it");
     ALL.iter().for_each(|node| await_field(cluster, *node, "feature_level", &level.to_string()));
@@ -133,6 +142,9 @@ fn check_verified(mut verify: Child) {
 /// From one version to the other, node by node, with trouble in between.
 fn changes_under_load(from: Version, to: Version) {
     let mut cluster = started(from);
+    if let Version::Released(release) = to {
+        agree(&cluster, release.level);
+    }
     let judge = verify(&cluster, from);
     let told = with_writers(&mut cluster, |cluster| {
         let mut mixed = Mixed { cluster, versions: [from; 4] };
@@ -149,23 +161,17 @@ fn changes_under_load(from: Version, to: Version) {
     check_logs(&cluster);
 }
 
-#[test]
-#[ignore = "needs the previous release: RAFTKV_PREVIOUS=$(scripts/previous.sh)"]
-fn nodes_are_upgraded_one_by_one_under_load() {
-    changes_under_load(Version::Previous, Version::Current);
+fn nodes_are_upgraded_one_by_one_under_load(release: Release) {
+    changes_under_load(Version::Released(release), Version::Current);
 }
 
-#[test]
-#[ignore = "needs the previous release: RAFTKV_PREVIOUS=$(scripts/previous.sh)"]
-fn nodes_go_back_one_by_one_under_load() {
-    changes_under_load(Version::Current, Version::Previous);
+fn nodes_go_back_one_by_one_under_load(release: Release) {
+    changes_under_load(Version::Current, Version::Released(release));
 }
 
 /// Once as a follower and once as the leader.
-#[test]
-#[ignore = "needs the previous release: RAFTKV_PREVIOUS=$(scripts/previous.sh)"]
-fn a_node_leaves_for_good_and_those_of_the_previous_release_remove_it() {
-    let mut cluster = started(Version::Previous);
+fn a_node_leaves_for_good_and_those_of_the_previous_release_remove_it(release: Release) {
+    let mut cluster = started(Version::Released(release));
     for leads in [false, true] {
         cluster.start_node(JOINER);
         cluster.await_voters(&[0, 1, 2, JOINER]);
@@ -191,10 +197,10 @@ fn await_field(cluster: &Cluster, node: usize, name: &str, value: &str) {
 }
 
 #[test]
-#[ignore = "needs the previous release: RAFTKV_PREVIOUS=$(scripts/previous.sh)"]
+#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
 fn versions_are_counted_after_the_upgrade_until_the_members_go_back() {
-    let mut cluster = started(Version::Previous);
-    let mut mixed = Mixed { cluster: &mut cluster, versions: [Version::Previous; 4] };
+    let mut cluster = started(LEVEL_2);
+    let mut mixed = Mixed { cluster: &mut cluster, versions: [LEVEL_2; 4] };
     Resp::connect(mixed.cluster, 0).expect(&[("SET a 1", "+OK"), ("SET a 2", "+OK")]);
     [0, 1].into_iter().for_each(|node| mixed.replace(node, Version::Current));
     let mut client = Resp::connect(mixed.cluster, 0);
@@ -208,16 +214,16 @@ fn versions_are_counted_after_the_upgrade_until_the_members_go_back() {
     client.expect(&[("SET a 3", "+OK")]);
     assert!(client.ask("STAT a").contains("version :2"));
     agree(mixed.cluster, FIRST_LEVEL);
-    ALL.iter().for_each(|node| mixed.replace(*node, Version::Previous));
+    ALL.iter().for_each(|node| mixed.replace(*node, LEVEL_2));
     Resp::connect(mixed.cluster, 0).expect(&[("GET a", "3")]);
     check_logs(mixed.cluster);
 }
 
 #[test]
-#[ignore = "needs the previous release: RAFTKV_PREVIOUS=$(scripts/previous.sh)"]
+#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
 fn users_come_after_the_upgrade_and_go_before_the_way_back() {
-    let mut cluster = started(Version::Previous);
-    let mut mixed = Mixed { cluster: &mut cluster, versions: [Version::Previous; 4] };
+    let mut cluster = started(LEVEL_2);
+    let mut mixed = Mixed { cluster: &mut cluster, versions: [LEVEL_2; 4] };
     [0, 1].into_iter().for_each(|node| mixed.replace(node, Version::Current));
     await_field(mixed.cluster, 0, "feature_level_held_back_by", "raft-2");
     let add = "ACL SETUSER app on nopass ~* +@all";
@@ -236,9 +242,10 @@ fn users_come_after_the_upgrade_and_go_before_the_way_back() {
     // An older node stays out, also with an empty folder.
     assert!(mixed.cluster.terminate(2).success());
     let folder = mixed.cluster.wipe(2);
-    Version::Previous.start(mixed.cluster, 2);
+    LEVEL_2.start(mixed.cluster, 2);
     await_condition("raft-2 to be refused", || {
-        mixed.cluster.log(2).contains("versions 4 to 4 are spoken here, not 2 to 2")
+        let spoken = format!("versions 4 to {VERSION_MAX} are spoken here, not 2 to 2");
+        mixed.cluster.log(2).contains(&spoken)
     });
     mixed.cluster.kill(2);
     mixed.cluster.wipe(2);
@@ -248,11 +255,41 @@ fn users_come_after_the_upgrade_and_go_before_the_way_back() {
 
     Resp::connect(mixed.cluster, 0).expect(&[("ACL DELUSER app", ":1"), ("SET a 1", "+OK")]);
     ALL.iter().for_each(|node| await_field(mixed.cluster, *node, "feature_level", "2"));
-    ALL.iter().for_each(|node| mixed.replace(*node, Version::Previous));
+    ALL.iter().for_each(|node| mixed.replace(*node, LEVEL_2));
     mixed.cluster.kill(0);
     mixed.cluster.wipe(0);
     mixed.start_node(0);
     mixed.cluster.await_voters(&ALL);
     Resp::connect(mixed.cluster, 0).expect(&[("GET a", "1"), ("SET a 2", "+OK")]);
     check_logs(mixed.cluster);
+}
+
+/// Requests of level 4 are forwarded in both directions, and applied alike by both versions.
+#[test]
+#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+fn users_leases_scripts_and_etcd_work_at_every_node_whichever_version_leads() {
+    let released = Version::Released(RELEASE_3D80ABB);
+    let mut cluster = started(released);
+    Mixed { cluster: &mut cluster, versions: [released; 4] }.replace(0, Version::Current);
+    let pairs = [0, 1].into_iter().flat_map(|leader| ALL.map(|node| (leader, node)));
+    for ((leader, node), n) in pairs.zip(1..) {
+        let to = Some(format!("raft-{leader}"));
+        cluster.client().member(MemberRequest::Transfer { to }).expect("it can lead");
+        cluster.await_leader_among(&ALL);
+        Resp::connect(&cluster, node).expect(&[
+            (&format!("ACL SETUSER user{n} on nopass ~* +@all"), "+OK"),
+            (&format!("AUTH user{n} any"), "+OK"),
+            (&format!("LEASE GRANT 1000 {n}"), &format!(":{n}")),
+            (&format!("SET leased held LEASE {n}"), "+OK"),
+            (&format!("LEASE KEEPALIVE {n}"), ":1000"),
+            (&format!("LEASE REVOKE {n}"), ":1"),
+            ("EVAL return(redis.call('incr',KEYS[1])) 1 counter", &format!(":{n}")),
+        ]);
+        let put = r#"{"key":"ZXRjZA==","value":"cHV0"}"#;
+        etcd_call(&cluster, node, "kv/put", put);
+        let found = etcd_call(&cluster, (node + 1) % 3, "kv/range", r#"{"key":"ZXRjZA=="}"#);
+        assert!(found.contains(&format!(r#""version":"{n}""#)), "{found}");
+    }
+    cluster.await_same_applied();
+    check_logs(&cluster);
 }

@@ -1,30 +1,63 @@
-//! The previous release and this version: data folders, backups, and clusters of both.
+//! The releases and this version: data directories, backups, and clusters of both.
 //!
-//! `stopped/`, `killed/` and `all.backup` were written by the programs of the previous release. The tests
-//! of `mixed.rs` run those programs. `scripts/previous.sh` builds them.
+//! `fixtures/COMMIT/` was written by the programs of that release. The tests of `mixed.rs` run those
+//! programs, which `scripts/releases.sh` builds.
+
+/// Makes a module for each release, in which each of these functions is a test.
+macro_rules! for_each_release {
+    ($($(#[$attribute:meta])* $test:ident),* $(,)?) => {
+        for_each_release!(@in release_cc96e85, RELEASE_CC96E85, $($(#[$attribute])* $test),*);
+        for_each_release!(@in release_3d80abb, RELEASE_3D80ABB, $($(#[$attribute])* $test),*);
+    };
+    (@in $module:ident, $release:ident, $($(#[$attribute:meta])* $test:ident),*) => {
+        mod $module {
+            $(
+                #[test]
+                $(#[$attribute])*
+                fn $test() {
+                    super::$test(crate::upgrades::$release);
+                }
+            )*
+        }
+    };
+}
 
 mod folders;
 mod mixed;
 mod packed;
 
 use crate::support::processes::Cluster;
+use raftkv::kv::{FIRST_LEVEL, FeatureLevel, USERS_LEVEL};
+use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::process::Command;
 
 const ALL: [usize; 3] = [0, 1, 2];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Release {
+    commit: &'static str,
+    /// The highest feature level that it knows.
+    level: FeatureLevel,
+}
+
+const RELEASE_CC96E85: Release = Release { commit: "cc96e85", level: FIRST_LEVEL };
+const RELEASE_3D80ABB: Release = Release { commit: "3d80abb", level: USERS_LEVEL };
+const RELEASES: [Release; 2] = [RELEASE_CC96E85, RELEASE_3D80ABB];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Version {
-    Previous,
+    Released(Release),
     Current,
 }
 
 impl Version {
     fn program(self, name: &str) -> PathBuf {
         match (self, name) {
-            (Version::Previous, name) => {
-                let folder = std::env::var_os("RAFTKV_PREVIOUS");
-                PathBuf::from(folder.expect("scripts/previous.sh prints it")).join(name)
+            (Version::Released(release), name) => {
+                let releases = std::env::var_os("RAFTKV_RELEASES");
+                let releases = releases.expect("RAFTKV_RELEASES=$(scripts/releases.sh)");
+                PathBuf::from(releases).join(release.commit).join(name)
             }
             (Version::Current, "srvraft") => env!("CARGO_BIN_EXE_srvraft").into(),
             (Version::Current, _) => env!("CARGO_BIN_EXE_cltraft").into(),
@@ -44,4 +77,16 @@ impl Version {
         command.env_clear().args(["--servers", &servers.join(",")]).args(words);
         command
     }
+}
+
+/// Calls etcd's JSON gateway, and returns the whole HTTP response, which must be a success.
+fn etcd_call(cluster: &Cluster, node: usize, path: &str, body: &str) -> String {
+    let mut stream = cluster.connect(node);
+    let head = format!("POST /v3/{path} HTTP/1.1\r\nHost: localhost\r\nConnection: close");
+    write!(stream, "{head}\r\nContent-Type: application/json\r\n").expect("the node reads");
+    write!(stream, "Content-Length: {}\r\n\r\n{body}", body.len()).expect("the node reads");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("the node answers");
+    assert!(response.starts_with("HTTP/1.1 200 "), "{path}: {response}");
+    response
 }
