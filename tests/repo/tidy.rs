@@ -60,7 +60,7 @@ fn none(what: &str, found: &[String]) {
     assert!(found.is_empty(), "{what}:\n  {}", found.join("\n  "));
 }
 
-/// `scripts/planted.sh` takes too long for each change.
+/// `tools/planted/run.sh` takes too long for each change.
 #[test]
 fn planted_bugs_fit_the_source() {
     let check = |patch: &Path| Command::new("git").args(["apply", "--check"]).arg(patch).output();

@@ -7,7 +7,7 @@
 #   Test:       BINARY NAME of a test that finds it; lib: one beside the sources (no such line: only the simulator)
 #   Simulator:  yes, or "no: REASON" if it cannot or need not find it
 #
-# scripts/planted.sh [BUG...]     all of them if none is named
+# tools/planted/run.sh [BUG...]     all of them if none is named
 #
 #   PLANTED_RUNS=n   seeds that the simulator may use for each (3000; 0: it is not asked)
 #   PLANTED_SEED=n   the first of them (1)
@@ -19,7 +19,7 @@
 # patch does not apply or compile.
 
 set -euo pipefail
-ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
 RUNS=${PLANTED_RUNS:-3000}
 SEED=${PLANTED_SEED:-1}
@@ -31,7 +31,7 @@ export CARGO_PROFILE_RELEASE_LTO=false CARGO_PROFILE_RELEASE_CODEGEN_UNITS=64
 export CARGO_PROFILE_RELEASE_OPT_LEVEL=2 CARGO_PROFILE_RELEASE_INCREMENTAL=true
 export CARGO_TERM_COLOR=never
 
-say() { printf 'planted.sh: %s\n' "$*" >&2; }
+say() { printf 'planted: %s\n' "$*" >&2; }
 
 die() {
     say "$@"
@@ -72,7 +72,7 @@ prepare() {
 # field NAME PATCH
 field() { sed -n "/^diff /q; s/^$1: *//p" "$2"; }
 
-has_simulator() { ((RUNS > 0)) && [[ -e tests/sim.rs || -e tests/sim ]]; }
+has_simulator() { ((RUNS > 0)); }
 
 # compile LOG CARGO-TEST-ARGUMENTS...
 compile() {
@@ -175,7 +175,7 @@ main() {
     (($# > 0)) || patches=("$ROOT"/tools/planted/*.patch)
     prepare
     check_without_bugs "${patches[@]}"
-    has_simulator || say "there is no simulator, or it is not asked"
+    has_simulator || say "the simulator is not asked"
     printf '%-34s  %-16s  %7s  %s\n' bug simulator seconds 'named test'
     for patch in "${patches[@]}"; do
         look "$patch" || failed=$((failed + 1))
