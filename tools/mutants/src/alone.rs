@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+const LIMITS_TEST: &str = "limits::the_page_has_the_limits_of_the_program";
 /// About how long it takes to build one more program with tests.
 const BUILD: Duration = Duration::from_secs(5);
 
@@ -33,9 +34,9 @@ impl<'a> Alone<'a> {
         worker: usize,
     ) -> Result<Self, Box<dyn Error>> {
         let tree = folders.notes.join(format!("alone-{worker}/tree"));
-        for file in tree::files(&folders.root, ["src".to_owned()])? {
+        for file in tree::sources(&folders.root)? {
             let text = match &*file {
-                "src/lib.rs" => tree::library(""),
+                "src/lib.rs" => tree::library(&folders.root, "")?,
                 _ => fs::read_to_string(folders.root.join(&file))?,
             };
             tree::write_if_new(&tree.join(file), &text)?;
@@ -43,7 +44,7 @@ impl<'a> Alone<'a> {
         tree::surround(&folders.root, &tree)?;
         let mut cargo = Command::new("cargo");
         cargo.current_dir(&folders.root).arg("test");
-        let limits = tests::build(cargo, &["limits"])?.pop().ok_or("no program for the limits")?.1;
+        let limits = tests::build(cargo, &["repo"])?.pop().ok_or("no program for the limits")?.1;
         let alone = Alone { folders, mutants, tests, tree, limits };
         if alone.verdict(&[])? != "missed" {
             return Err(format!("{} fails without a mutant", alone.tree.display()).into());
@@ -104,7 +105,7 @@ impl<'a> Alone<'a> {
         if !compiles(tree::cargo(&self.tree, "check").arg("--lib"))? {
             return Ok("unviable");
         }
-        if tests::fails(&self.tree, &self.limits, &[], None, BUILD)? {
+        if tests::fails(&self.tree, &self.limits, &[LIMITS_TEST], None, BUILD)? {
             return Ok("caught");
         }
         for tests in programs {

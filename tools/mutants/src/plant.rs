@@ -294,7 +294,10 @@ fn plant(
 ) -> Result<BTreeSet<usize>, Box<dyn Error>> {
     let mut planted = BTreeSet::new();
     for file in tree::sources(&folders.root)? {
-        let mut text = fs::read_to_string(folders.root.join(&file))?;
+        let mut text = match &*file {
+            "src/lib.rs" => tree::library(&folders.root, "mod mutants;\n")?,
+            _ => fs::read_to_string(folders.root.join(&file))?,
+        };
         let here =
             |(number, mutant): &(usize, &Mutant)| mutant.file == file && !broken.contains(number);
         let mutants: Vec<_> = mutants.iter().enumerate().filter(here).collect();
@@ -308,7 +311,6 @@ fn plant(
         }
         tree::write_if_new(&folders.tree.join(&file), &text)?;
     }
-    tree::write_if_new(&folders.tree.join("src/lib.rs"), &tree::library("mod mutants;\n"))?;
     tree::write_if_new(&folders.tree.join("src/mutants.rs"), include_str!("switch.rs"))?;
     Ok(planted)
 }

@@ -13,29 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Tests without processes and sockets. `lib` has those inside `src`.
-pub const PROGRAMS: [&str; 21] = [
-    "acl",
-    "corpus",
-    "etcd_messages",
-    "explore",
-    "founding",
-    "golden",
-    "http2",
-    "http_parser",
-    "kv",
-    "lib",
-    "messages",
-    "parsers",
-    "raft_extensions",
-    "raft_paper",
-    "raft_random",
-    "replica",
-    "requests",
-    "sim",
-    "text",
-    "wal",
-    "wire",
-];
+pub const PROGRAMS: [&str; 3] = ["core", "lib", "sim"];
 /// What they read. One mutant needs no thousand runs, and no smallest input that fails.
 const VARIABLES: [(&str, &str); 8] = [
     ("SIM_SEED", "1"),
