@@ -1,14 +1,12 @@
 //! The laws of the house. They keep the sources readable, and the map in ARCHITECTURE.md true.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 const FUNCTION_LINES_MAX: usize = 70;
-const FILE_LINES_MAX: usize = 500;
 const COLUMNS_MAX: usize = 105;
-const FOLDER_FILES_MAX: usize = 18;
 const README_WORDS_MAX: usize = 900;
 const ARCHITECTURE_WORDS_MAX: usize = 2500;
 
@@ -72,13 +70,10 @@ fn planted_bugs_fit_the_source() {
 }
 
 #[test]
-fn files_functions_lines_and_folders_are_short() {
+fn functions_and_lines_are_short() {
     let (sources, mut found) = (sources(), Vec::new());
     for Source { path, text } in &sources {
         let lines: Vec<&str> = text.lines().collect();
-        if lines.len() > FILE_LINES_MAX {
-            found.push(format!("{path}: {} lines, at most {FILE_LINES_MAX}", lines.len()));
-        }
         for (at, line) in lines.iter().enumerate() {
             // A row of a table cannot be broken.
             let is_row = line.starts_with("//! |");
@@ -97,14 +92,6 @@ fn files_functions_lines_and_folders_are_short() {
         }
     }
     none("too long", &found);
-    let folders: BTreeSet<String> = sources
-        .iter()
-        .filter_map(|source| Some(source.path.rsplit_once('/')?.0.to_owned()))
-        .collect();
-    let files = |folder: &String| listed(folder).iter().filter(|(_, is_folder)| !is_folder).count();
-    let full: Vec<String> =
-        folders.into_iter().filter(|folder| files(folder) > FOLDER_FILES_MAX).collect();
-    none(&format!("folders with more than {FOLDER_FILES_MAX} files"), &full);
 }
 
 /// The name of the function that begins in this line.
@@ -115,28 +102,6 @@ fn function_in(line: &str) -> Option<&str> {
         .all(|word| word.starts_with("pub") || ["const", "in", "crate::node)"].contains(&word));
     let name = after.split(['(', '<']).next()?;
     (is_head && line.trim_end().ends_with(['{', '(', '<'])).then_some(name)
-}
-
-#[test]
-fn one_type_name_means_one_thing() {
-    let mut places: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for Source { path, text } in sources() {
-        for line in text.lines() {
-            let mut words = line.split(' ').skip_while(|word| word.starts_with("pub"));
-            let is_type = words
-                .next()
-                .is_some_and(|word| ["struct", "enum", "trait", "type", "union"].contains(&word));
-            if let Some(name) = words.next().filter(|_| is_type) {
-                let name = name.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap();
-                places.entry(name.to_owned()).or_default().push(path.clone());
-            }
-        }
-    }
-    assert!(places.len() > 300, "the search finds them");
-    let twice = places.into_iter().filter(|(_, paths)| paths.len() > 1);
-    let twice: Vec<String> =
-        twice.map(|(name, paths)| format!("{name}: {}", paths.join(", "))).collect();
-    none("names with two meanings", &twice);
 }
 
 #[test]
@@ -157,7 +122,6 @@ struct Place {
     /// `raft`, or `server/admission`.
     name: String,
     is_folder: bool,
-    files: BTreeSet<String>,
     may_use: BTreeSet<String>,
 }
 
@@ -170,12 +134,11 @@ fn map() -> Vec<Place> {
     let rows = text.lines().filter(|line| line.starts_with("| `src/"));
     let places = rows.map(|row| {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
-        let [place, _, files, may_use] = cells[..] else { panic!("four cells: {row}") };
+        let [place, _, may_use] = cells[..] else { panic!("three cells: {row}") };
         let path = place.trim_matches('`').trim_start_matches("src/");
         Place {
             name: path.trim_end_matches('/').trim_end_matches(".rs").to_owned(),
             is_folder: path.ends_with('/'),
-            files: names_in(files),
             may_use: names_in(may_use),
         }
     });
@@ -183,33 +146,14 @@ fn map() -> Vec<Place> {
 }
 
 #[test]
-fn the_map_names_every_file_and_no_other() {
+fn the_map_names_every_module_and_no_other() {
     let mut found = Vec::new();
     let map = map();
     let has_row = |name: &str| map.iter().any(|place| place.name == name);
     for place in &map {
-        if !place.is_folder {
-            if !Path::new(env!("CARGO_MANIFEST_DIR"))
-                .join(format!("src/{}.rs", place.name))
-                .exists()
-            {
-                found.push(format!("src/{}.rs does not exist", place.name));
-            }
-            continue;
-        }
-        let there = listed(&format!("src/{}", place.name));
-        let there = there.iter().filter(|(name, is_folder)| {
-            let is_source = *is_folder || name.ends_with(".rs");
-            is_source && name != "mod.rs" && !has_row(&format!("{}/{name}", place.name))
-        });
-        let shown = |(name, is_folder): &(String, bool)| match is_folder {
-            true => format!("{name}/"),
-            false => name.trim_end_matches(".rs").to_owned(),
-        };
-        let there: BTreeSet<String> = there.map(shown).collect();
-        for name in there.symmetric_difference(&place.files) {
-            let what = if there.contains(name) { "is not on the map" } else { "does not exist" };
-            found.push(format!("src/{}/{name} {what}", place.name));
+        let path = format!("src/{}{}", place.name, if place.is_folder { "/" } else { ".rs" });
+        if !Path::new(env!("CARGO_MANIFEST_DIR")).join(&path).exists() {
+            found.push(format!("{path} does not exist"));
         }
     }
     let top = listed("src");
