@@ -1,4 +1,4 @@
-//! Finds the commit for `--version`, and keeps static programs small.
+//! Finds the commit for `--version`.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,26 +10,6 @@ fn main() {
     if let Some(commit) = commit() {
         println!("cargo::rustc-env={COMMIT}={commit}");
     }
-    // A static program relocates itself at each start. Packed, the list has 1 KB instead of 100. Other
-    // programs would need a new libc for it.
-    let is_static = variable("CARGO_CFG_TARGET_FEATURE").split(',').any(|one| one == "crt-static");
-    if is_static && variable("CARGO_CFG_TARGET_ENV") == "gnu" {
-        println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
-        if variable("PROFILE") == "release" {
-            leave_out_unwind_tables();
-        }
-    }
-}
-
-/// A release aborts at a panic, and never unwinds. The tables for that would be a tenth of it. The
-/// compiler leaves them out on request, but not if it optimises the whole program at once.
-fn leave_out_unwind_tables() {
-    let script = Path::new(&variable("OUT_DIR")).join("no-unwind-tables.ld");
-    let written =
-        fs::write(&script, "SECTIONS { /DISCARD/ : { *(.eh_frame) } } INSERT AFTER .text;\n");
-    written.expect("cargo's folder for this can be written");
-    println!("cargo::rustc-link-arg-bins=-Wl,--no-eh-frame-hdr");
-    println!("cargo::rustc-link-arg-bins=-Wl,-T,{}", script.display());
 }
 
 /// Gives the commit if there is no repository, as in a container.

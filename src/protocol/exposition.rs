@@ -11,8 +11,8 @@ pub struct Exposition {
     text: String,
 }
 
-/// A number with a fraction, in billionths, because durations have nanoseconds. Printing an `f64` would
-/// add 18 KB to the server.
+/// A number with a fraction, in billionths, because durations have nanoseconds. Unlike those of
+/// `f64`, its sums have no rounding errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Decimal(u128);
 

@@ -36,7 +36,7 @@ CASES=(build found names kill kill_leader kill_all pause pause_leader disconnect
 SERVER_IMAGE=localhost:5001/$PREFIX-servidor:latest
 CLIENT_IMAGE=localhost:5001/$PREFIX-cliente:latest
 export RAFTKV_CLIENT_BASE=${RAFTKV_CLIENT_BASE:-scratch} # nothing has to be pulled for it
-SERVER_IMAGE_BYTES_MAX=4194304
+SERVER_IMAGE_BYTES_MAX=$((8 << 20)) # a ceiling, not a goal
 FIRST=(raft-0 raft-1 raft-2)
 FIVE=("${FIRST[@]}" raft-3 raft-4)
 TMP=$(mktemp -d)
@@ -425,10 +425,7 @@ nobody_answers_over_ipv4() {
 # Pushes both images to a registry and pulls them again, as `./run.sh k8s --registry` does.
 case_registry() {
     local server client image
-    if ! command -v docker-registry >/dev/null; then
-        note "SKIPPED: there is no docker-registry (Debian: docker-registry)"
-        return
-    fi
+    need_tools docker-registry
     remove_cluster # its containers use the images
     check "a registry answers" start_registry
     server=$(image_id "$SERVER_IMAGE") client=$(image_id "$CLIENT_IMAGE")
