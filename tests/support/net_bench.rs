@@ -2,9 +2,12 @@
 //! loop until something has happened, and fails after [`PATIENCE`].
 
 use raftkv::net::{ConnId, Net, NetConfig, NetEvent, PeerAddress, ResolverConfig};
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::flag::register_conditional_default;
 use std::collections::VecDeque;
 use std::io::Read;
 use std::net::{SocketAddr, TcpStream};
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 pub const PATIENCE: Duration = Duration::from_secs(20);

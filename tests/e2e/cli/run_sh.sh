@@ -421,7 +421,7 @@ with_core() { PATH=$TMP/core "$@"; }
 free_base_port() {
     local base port
     while true; do
-        base=$((20000 + RANDOM % 10000))
+        base=$((30000 + RANDOM % 2600)) # The tests that run beside this one have lower ports.
         for port in "$base" $((base + 1)) $((base + 2)) $((base + 3)) $((base + 100)) $((base + 101)) $((base + 102)) \
             $((base + 103)); do
             ! (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null || continue 2

@@ -1,6 +1,7 @@
 //! What concerns the whole process: signals and open files.
 
 use crate::support::net_bench::{Node, PATIENCE, config};
+use crate::support::processes::run;
 use raftkv::net::NetEvent;
 use std::fs::File;
 use std::io::Read;
@@ -8,9 +9,29 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
+const CHILD: &str = "RAFTKV_TEST_OWN_PROCESS";
+
+/// Runs an ignored test of this module in a process of its own, which may open only a few files.
+fn run_in_own_process(test: &str) {
+    let mut command = Command::new("sh");
+    command.args(["-c", "ulimit -n 64 && exec \"$0\" --exact \"$1\" --ignored --nocapture"]);
+    command.arg(std::env::current_exe().unwrap()).arg(format!("net::process::{test}"));
+    let (status, said, errors) = run(command.env(CHILD, "1"));
+    assert!(status == Some(0) && said.contains(" 1 passed;"), "{said}{errors}");
+}
+
 #[test]
 fn signals_are_events() {
-    let mut node = Node::start(config(None));
+    run_in_own_process("raised_signals");
+}
+
+#[test]
+#[ignore = "signals its process: the test before this one runs it"]
+fn raised_signals() {
+    if std::env::var_os(CHILD).is_none() {
+        return;
+    }
+    let mut node = Node::catching_signals(config(None));
     use signal_hook::consts::*;
     let all = [SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGXCPU, SIGXFSZ];
     for signal in all {
@@ -19,19 +40,9 @@ fn signals_are_events() {
     }
 }
 
-const CHILD: &str = "RAFTKV_TEST_FEW_DESCRIPTORS";
-
-/// Runs the next test in a process of its own, which may open only a few files.
 #[test]
 fn running_out_of_descriptors_turns_clients_away_and_ends() {
-    let itself = std::env::current_exe().unwrap();
-    let status = Command::new("sh")
-        .args(["-c", "ulimit -n 64 && exec \"$0\" --exact net::process::few_descriptors --ignored --nocapture"])
-        .arg(itself)
-        .env(CHILD, "1")
-        .status()
-        .unwrap();
-    assert!(status.success());
+    run_in_own_process("few_descriptors");
 }
 
 #[test]

@@ -9,10 +9,11 @@ pub mod redis;
 use raftkv::client::{Client, ClientConfig};
 use raftkv::net::ResolverConfig;
 use rustix::process::{Pid, Signal, kill_process};
+use socket2::{Domain, Socket, Type};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -355,17 +356,26 @@ impl Drop for Cluster {
 }
 
 /// Ports that nobody listens on. Each port is returned once: the tests of this process run at the same time, and
-/// another process begins elsewhere. The kernel gives higher ones to connections.
+/// another process begins elsewhere. `run_sh.sh` takes higher ones, and the kernel gives still higher ones to
+/// connections.
 pub fn free_ports(count: usize) -> Vec<u16> {
     const FIRST: u32 = 10_000;
-    const PORTS: u32 = 22_000;
+    const PORTS: u32 = 20_000;
     static GIVEN: AtomicU32 = AtomicU32::new(0);
     let begin = std::process::id().wrapping_mul(331);
     let next = || begin.wrapping_add(GIVEN.fetch_add(1, Ordering::Relaxed)) % PORTS;
     std::iter::repeat_with(|| (FIRST + next()) as u16)
-        .filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .filter(|port| is_free(*port))
         .take(count)
         .collect()
+}
+
+/// The probe must not listen. If another test starts a process meanwhile, that process has a copy of the
+/// socket until its `exec`, and a copy that listens would keep the port from the node.
+fn is_free(port: u16) -> bool {
+    let probe = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    probe.set_reuse_address(true).expect("every socket has this option");
+    probe.bind(&SocketAddr::from(([127, 0, 0, 1], port)).into()).is_ok()
 }
 
 fn try_nc(address: &str, lines: &str) -> std::io::Result<String> {
