@@ -9,6 +9,7 @@ mod support {
     pub mod net_bench;
     pub mod processes;
     pub mod resp;
+    pub mod valkey;
 }
 
 #[path = "../interop/mod.rs"]

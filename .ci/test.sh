@@ -1,0 +1,14 @@
+#!/usr/bin/env bash
+# The test command of the README.
+
+# shellcheck source=.ci/tools.sh
+source .ci/tools.sh
+
+step "tools"
+need_debian netcat-openbsd iproute2 util-linux
+cargo --version
+
+# The simulator gets fixed seeds here, so that a failure is the fault of the change under test.
+# scripts/nightly.sh tries new ones.
+step "cargo test"
+SIM_SEED=1 SIM_RUNS=500 cargo test

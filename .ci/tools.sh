@@ -1,0 +1,66 @@
+# shellcheck shell=bash
+# What the stages of .ci/run share. Each stage sources this file from the root of the repository.
+#
+# Packages of PyPI and conda-forge go into target/tools, so they are always installed when they are
+# missing. Debian's packages change the system, so they are installed only if CI is set. A tool that
+# cannot be had fails the stage.
+
+set -euo pipefail
+
+TOOLS=$PWD/target/tools
+
+step() { printf '\n==== %s (after %s s)\n' "$*" "$SECONDS"; }
+
+fail() {
+    printf '%s\n' "$@" >&2
+    exit 1
+}
+
+# need_debian PACKAGE...
+need_debian() {
+    local package missing=() as_root=()
+    for package in "$@"; do
+        [[ $(dpkg-query --show --showformat='${db:Status-Status}' "$package" 2>/dev/null) == installed ]] ||
+            missing+=("$package")
+    done
+    ((${#missing[@]} > 0)) || return 0
+    [[ -n ${CI-} ]] || fail "This stage needs these Debian packages: ${missing[*]}" \
+        "Install them, or set CI=1 to have them installed."
+    ((EUID == 0)) || as_root=(sudo)
+    "${as_root[@]}" apt-get update -qq
+    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
+        apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+}
+
+# is_installed DIRECTORY PACKAGE...: whether an earlier run has installed exactly these packages there.
+is_installed() { [[ -f $1/packages && $(<"$1/packages") == "${*:2}" ]]; }
+
+# need_pypi NAME REQUIREMENT...: makes the virtual environment $TOOLS/NAME.
+need_pypi() {
+    local directory=$TOOLS/$1
+    shift
+    is_installed "$directory" "$@" && return
+    python3 -c 'import ensurepip' 2>/dev/null || need_debian python3-venv
+    python3 -m venv --clear "$directory"
+    "$directory/bin/pip" install --quiet --disable-pip-version-check "$@"
+    printf '%s\n' "$*" >"$directory/packages"
+}
+
+# need_conda NAME PACKAGE...: installs programs of conda-forge into $TOOLS/NAME/bin.
+need_conda() {
+    local directory=$TOOLS/$1
+    shift
+    is_installed "$directory" "$@" && return
+    command -v micromamba >/dev/null || fail "This stage needs micromamba, to install: $*"
+    rm -rf "$directory"
+    micromamba create --yes --quiet --prefix "$directory" --channel conda-forge "$@"
+    printf '%s\n' "$*" >"$directory/packages"
+}
+
+# ignored_tests ARGUMENT...: runs the end-to-end tests that need more than cargo and that match the
+# arguments. A filter that matches nothing must not pass for a check.
+ignored_tests() {
+    cargo test --test e2e -- --ignored --list "$@" | grep ': test$' >/dev/null ||
+        fail "No ignored test matches: $*"
+    cargo test --test e2e -- --ignored "$@"
+}

@@ -1,0 +1,15 @@
+#!/usr/bin/env bash
+# Data directories and backups of every release, and clusters that mix each release with this version.
+
+# shellcheck source=.ci/tools.sh
+source .ci/tools.sh
+
+step "the programs of the releases"
+RAFTKV_RELEASES=$(scripts/releases.sh)
+export RAFTKV_RELEASES
+
+step "data directories and backups"
+cargo test --test e2e upgrades::folders::
+
+step "mixed clusters"
+ignored_tests upgrades::mixed::

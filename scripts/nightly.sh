@@ -1,0 +1,101 @@
+#!/usr/bin/env bash
+# The long searches, which are too slow for each change. All of them take about five hours on two cores.
+#
+#   scripts/nightly.sh              all searches
+#   scripts/nightly.sh SEARCH...    only these: seeds, explore, liars, load, planted, mutants, fuzz, soak
+#
+#   NIGHTLY_MINUTES=n   the duration of each search that has no end of its own: seeds, mutants, fuzz, soak (30)
+#
+# `mutants` needs cargo-mutants, and `fuzz` needs cargo-fuzz: cargo install --locked cargo-mutants cargo-fuzz
+# A search that fails does not stop the others. The exit status is 1 if any has failed.
+
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+SEARCHES=(seeds explore liars load planted mutants fuzz soak)
+DURATION_SECONDS=$((${NIGHTLY_MINUTES:-30} * 60))
+LOAD_RUNS=10
+
+# Simulated clusters from a random seed, which the test prints.
+search_seeds() {
+    SIM_SECONDS=$DURATION_SECONDS SIM_THREADS=$(nproc) \
+        cargo test --profile sim --test sim -- --exact clusters_keep_every_promise_under_every_fault
+}
+
+# Every order of events in the larger worlds of docs/reliability.md.
+search_explore() {
+    local test bounds
+    while read -r test bounds; do
+        EXPLORE=$bounds cargo test --profile sim --test sim -- --exact "explore::$test" </dev/null
+    done <<'WORLDS'
+three_voters terms=3 writes=2
+a_node_joins terms=3 writes=1
+a_node_loses_its_disk terms=3 writes=1
+a_node_leaves terms=3
+three_voters_and_a_power_cut terms=3
+two_voters terms=4 writes=2 reads=0
+empty_nodes_found_one_cluster wipes=2 restarts=2
+three_voters_and_a_power_cut restarts=2 writes=1
+two_voters terms=3 writes=2 reads=0 restarts=1
+WORLDS
+}
+
+# A replica among Byzantine nodes.
+search_liars() { LIARS_RUNS=200000 cargo test --test core replica::liars; }
+
+# The end-to-end tests beside a busy loop on each core, which exposes the ones that depend on timing.
+search_load() {
+    local run failures=0
+    cargo test --test e2e --no-run
+    LOOPS=()
+    trap 'kill "${LOOPS[@]}"' EXIT
+    for _ in $(seq "$(nproc)"); do
+        while :; do :; done &
+        LOOPS+=("$!")
+    done
+    for run in $(seq "$LOAD_RUNS"); do
+        printf 'run %d of %d\n' "$run" "$LOAD_RUNS"
+        cargo test --quiet --test e2e || failures=$((failures + 1))
+    done
+    printf '%d of %d runs failed\n' "$failures" "$LOAD_RUNS"
+    ((failures == 0))
+}
+
+search_planted() { tools/planted/run.sh; }
+
+search_mutants() { cargo run --release --manifest-path tools/mutants/Cargo.toml -- "$DURATION_SECONDS"; }
+
+search_fuzz() {
+    local targets=(fuzz/fuzz_targets/*.rs)
+    fuzz/run.sh all $((DURATION_SECONDS / ${#targets[@]}))
+}
+
+search_soak() { scripts/soak.sh "$(awk -v seconds="$DURATION_SECONDS" 'BEGIN { print seconds / 3600 }')"; }
+
+(($# > 0)) || set -- "${SEARCHES[@]}"
+for search in "$@"; do
+    if [[ " ${SEARCHES[*]} " != *" $search "* ]]; then
+        printf "nightly.sh: '%s' is not a search. The searches are: %s\n" "$search" "${SEARCHES[*]}" >&2
+        exit 2
+    fi
+done
+
+summary=() failed=0
+for search in "$@"; do
+    printf '\n######## %s\n' "$search"
+    began=$SECONDS result=ok
+    # As the condition of `||` or `if`, the search would go on after a command that failed.
+    set +e
+    (
+        set -e
+        "search_$search"
+    )
+    status=$?
+    set -e
+    ((status == 0)) || result="FAILED: exit status $status" failed=1
+    summary+=("$(printf '%-8s %6d s  %s' "$search" $((SECONDS - began)) "$result")")
+done
+
+printf '\n######## summary\n'
+printf '%s\n' "${summary[@]}"
+exit "$failed"

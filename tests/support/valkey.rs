@@ -1,0 +1,46 @@
+//! A real Valkey or Redis server on loopback, whose answers a differential test compares with ours.
+
+use crate::support::processes::{PATIENCE, await_condition, free_ports};
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+
+/// The server is killed when this is dropped.
+pub struct Valkey {
+    process: Child,
+    port: u16,
+}
+
+impl Valkey {
+    /// Starts an empty server that keeps nothing on disk. `VALKEY_SERVER` names another program than
+    /// `valkey-server`.
+    pub fn start() -> Self {
+        let program = std::env::var("VALKEY_SERVER").unwrap_or("valkey-server".to_owned());
+        let port = free_ports(1)[0];
+        let process = Command::new(&program)
+            .args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""])
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap_or_else(|error| panic!("{program}: {error}"));
+        let valkey = Valkey { process, port };
+        await_condition("Valkey to listen", || TcpStream::connect(valkey.address()).is_ok());
+        valkey
+    }
+
+    pub fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.port)
+    }
+
+    pub fn connect(&self) -> TcpStream {
+        let stream = TcpStream::connect(self.address()).expect("Valkey accepts");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout is set");
+        stream
+    }
+}
+
+impl Drop for Valkey {
+    fn drop(&mut self) {
+        self.process.kill().expect("the process is ours");
+        self.process.wait().expect("the process ends");
+    }
+}
