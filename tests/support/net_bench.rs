@@ -43,7 +43,18 @@ pub struct Node {
 }
 
 impl Node {
+    /// A [`Net`] catches signals for the whole process. Ctrl-C and SIGTERM must still end the tests.
     pub fn start(config: NetConfig) -> Node {
+        static ONCE: Once = Once::new();
+        ONCE.call_once(|| {
+            for signal in [SIGINT, SIGTERM] {
+                register_conditional_default(signal, Arc::new(true.into())).expect("a handler");
+            }
+        });
+        Node::catching_signals(config)
+    }
+
+    pub fn catching_signals(config: NetConfig) -> Node {
         Node { net: Net::new(config, Instant::now()).unwrap(), events: VecDeque::new() }
     }
 
