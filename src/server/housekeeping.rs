@@ -52,8 +52,17 @@ impl<D: Disk> Server<D> {
         }
     }
 
+    /// A node that is stopped, or waits for its disk, in the middle of a turn has not read what its peers
+    /// sent meanwhile. The rest of the turn must not take that for their silence.
+    pub(super) fn look_for_stall(&mut self, began: Instant, now: Instant) {
+        if now - began >= PAUSE_TOLD {
+            self.peers.was_paused(now);
+        }
+    }
+
     /// A turn has ended.
     pub(super) fn turned(&mut self, began: Instant, ended: Instant) {
+        self.look_for_stall(began, ended);
         if let Some(line) = self.records.turned(ended - began, ended) {
             info!("{line}");
         }

@@ -138,6 +138,7 @@ impl<D: Disk> Server<D> {
             }
             self.tick(now);
             let flushed = self.flush()?;
+            self.look_for_stall(now, flushed);
             self.send_unasked(flushed);
             // Clients that go on asking must not keep a node from its end.
             if self.may_stop(now) {

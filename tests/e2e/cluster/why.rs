@@ -5,6 +5,7 @@ use crate::support::processes::{Cluster, QUICK, STEADY, await_condition, run};
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::Command;
+use std::thread;
 
 /// A text reply as `nc` gets it.
 fn text(cluster: &Cluster, node: usize, line: &str) -> String {
@@ -355,6 +356,31 @@ fn every_other_node_reports_a_leader_that_hangs() {
         });
     }
     assert!(!cluster.log(hangs).contains("silent for"), "the others are not to blame");
+}
+
+/// A node that hardly ever waits is stopped in the middle of a turn. It finishes that turn before it reads
+/// what the others have sent meanwhile.
+#[test]
+fn a_node_that_was_stopped_within_a_turn_does_not_blame_the_others() {
+    let cluster = Cluster::start(3, &QUICK);
+    let leader = cluster.await_leader();
+    let busy = (leader + 1) % 3;
+    let mut stream = cluster.connect(busy);
+    let mut replies = stream.try_clone().expect("a second handle");
+    // Both threads end with the connection, when the cluster is dropped.
+    thread::spawn(move || while stream.write_all(&b"PING\r\n".repeat(10_000)).is_ok() {});
+    thread::spawn(move || std::io::copy(&mut replies, &mut std::io::sink()));
+    let silent = format!("raft-{busy}: connected, silent for ");
+    for _ in 0..3 {
+        let told = |what: &str| cluster.log(busy).matches(what).count();
+        let pauses = told("did not run for ");
+        cluster.pause(busy);
+        await_condition("the leader to miss it", || why(&cluster, leader).contains(&silent));
+        cluster.resume(busy);
+        await_condition("it to notice the pause", || told("did not run for ") > pauses);
+        assert_eq!(told("silent for"), 0, "the others are not to blame");
+        await_condition("the leader to hear it", || !why(&cluster, leader).contains(&silent));
+    }
 }
 
 #[test]
