@@ -1,5 +1,5 @@
 //! The look-up of names: the pure state machine, with a clock and packets from the test.
-//! `dns_sockets.rs` uses it with real sockets.
+//! `tests/e2e/net/dns.rs` uses it with real sockets.
 
 use proptest::prelude::*;
 use proptest::sample::Index;

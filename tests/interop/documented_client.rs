@@ -1,6 +1,6 @@
 //! Runs `docs/client.py` against a real cluster. Its author only had `wire-protocol.md`.
 //!
-//! These tests need python3, which `cargo test` does not. So only `.ci/run` runs them, by name.
+//! These tests need python3, which `cargo test` does not. `.ci/run interop` runs them.
 
 use crate::support::processes::{Cluster, PATIENCE, QUICK, run};
 use std::process::Command;

@@ -1,5 +1,5 @@
 //! The rules of "In Search of an Understandable Consensus Algorithm (Extended Version)", section by
-//! section. `raft_extensions` tests what goes beyond the paper.
+//! section. `../extensions` tests what goes beyond the paper.
 
 mod elections;
 mod replication;
