@@ -24,8 +24,8 @@ jobs:
         stage: [lint, test, interop, upgrade]
     container:
       image: rust:1.95-bookworm
-      # The tests make namespaces, and need a process 1 that reaps orphans.
-      options: --privileged --init
+      # The tests make namespaces, use IPv6 on loopback, and need a process 1 that reaps orphans.
+      options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
       - uses: actions/checkout@v4
         with:

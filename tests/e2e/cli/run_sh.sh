@@ -644,7 +644,8 @@ main() {
         test_slow_node
     fi
     printf '%s passed, %s failed, %s skipped\n' "$PASSED" "$FAILED" "$SKIPPED"
-    [[ $FAILED -eq 0 ]]
+    # In CI, every test has to run.
+    [[ $FAILED -eq 0 && (-z ${CI-} || $SKIPPED -eq 0) ]]
 }
 
 main

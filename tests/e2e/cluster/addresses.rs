@@ -4,7 +4,7 @@
 use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::names::{Mood, NameServer, ResolverFiles};
 use crate::support::processes;
-use crate::support::processes::{Cluster, await_condition};
+use crate::support::processes::{Cluster, await_condition, skip_outside_ci};
 use std::net::TcpListener;
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -169,7 +169,7 @@ fn a_node_whose_name_leads_nowhere_dials_the_others_itself() {
 #[test]
 fn a_cluster_with_ipv6_addresses_only_is_founded_and_survives_its_leader() {
     if TcpListener::bind("[::1]:0").is_err() {
-        return eprintln!("SKIPPED: this machine has no IPv6");
+        return skip_outside_ci("this machine has no IPv6");
     }
     let (mut cluster, _names, _files) = pods(["[::1]"; 3]);
     let leader = start_all(&mut cluster);
@@ -191,7 +191,7 @@ fn a_cluster_with_ipv6_addresses_only_is_founded_and_survives_its_leader() {
 #[test]
 fn nodes_with_different_kinds_of_addresses_make_one_cluster() {
     if TcpListener::bind("[::]:0").is_err() {
-        return eprintln!("SKIPPED: this machine has no IPv6");
+        return skip_outside_ci("this machine has no IPv6");
     }
     let (mut cluster, names, _files) = pods(["127.0.0.1"; 3]);
     for (node, addresses) in [(0, &["::1"][..]), (1, &["127.0.0.1"]), (2, &["127.0.0.1", "::1"])] {

@@ -2,6 +2,7 @@
 
 use crate::support::names::{Mood, NameServer, ResolverFiles};
 use crate::support::net_bench::{Node, PATIENCE, config};
+use crate::support::processes::skip_outside_ci;
 use raftkv::net::{NetConfig, NetEvent, PeerAddress};
 use socket2::{Domain, Socket, Type};
 use std::io::{Read, Write};
@@ -344,7 +345,7 @@ fn a_peer_that_returns_with_another_address_is_found_by_its_name() {
 #[test]
 fn a_peer_with_both_kinds_of_addresses_is_reached_by_the_one_that_works() {
     let Ok(six) = TcpListener::bind("[::1]:0") else {
-        return eprintln!("SKIPPED: this machine has no IPv6");
+        return skip_outside_ci("this machine has no IPv6");
     };
     let four = TcpListener::bind("127.0.0.1:0").unwrap();
     for listener in [six, four] {

@@ -1,6 +1,7 @@
 //! The look-up of names over real sockets, against a small name server.
 
 use crate::support::names::{Mood, NameServer, ResolverFiles};
+use crate::support::processes::skip_outside_ci;
 use raftkv::net::{ResolverConfig, resolve_blocking};
 use std::net::UdpSocket;
 use std::path::Path;
@@ -73,7 +74,7 @@ fn blocking_look_up_says_what_a_server_in_trouble_said() {
 #[test]
 fn a_name_server_is_asked_over_ipv6_as_well() {
     let Ok(socket) = UdpSocket::bind("[::1]:0") else {
-        return eprintln!("SKIPPED: this machine has no IPv6");
+        return skip_outside_ci("this machine has no IPv6");
     };
     let names = NameServer::start_on(socket, &[("db.test", &["::1"])]);
     let files = ResolverFiles::new(&format!("nameserver {}\n", names.address()), "");

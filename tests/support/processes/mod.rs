@@ -412,3 +412,9 @@ pub fn run(command: &mut Command) -> (Option<i32>, String, String) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
+
+/// A developer's machine may lack what a test needs. In CI, every test has to run.
+pub fn skip_outside_ci(why: &str) {
+    assert!(std::env::var_os("CI").is_none(), "this test cannot run: {why}");
+    eprintln!("SKIPPED: {why}");
+}
