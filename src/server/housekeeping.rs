@@ -52,8 +52,8 @@ impl<D: Disk> Server<D> {
         }
     }
 
-    /// A node that is stopped, or waits for its disk, in the middle of a turn has not read what its peers
-    /// sent meanwhile. The rest of the turn must not take that for their silence.
+    /// A node that is stopped, or waits for its disk, in the middle of a turn has not read what its
+    /// peers sent meanwhile. The rest of the turn must not take that for their silence.
     pub(super) fn look_for_stall(&mut self, began: Instant, now: Instant) {
         if now - began >= PAUSE_TOLD {
             self.peers.was_paused(now);

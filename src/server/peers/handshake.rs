@@ -262,10 +262,11 @@ impl Peers {
     /// A dialled member refuses this node, or is another node than expected. Logged once per reason.
     pub fn note_refusal(&mut self, peer: u64, reason: &str) {
         let Some(link) = self.peers.get_mut(&peer) else { return };
-        if link.last_trouble != reason {
+        if link.last_refusal != reason {
             warn!("{}: {reason}", link.name);
-            link.last_trouble = reason.to_string();
+            link.last_refusal = reason.to_string();
         }
+        link.last_trouble = reason.to_string();
     }
 
     /// A member says that this node was removed.

@@ -28,6 +28,9 @@ pub struct Link {
     pub may_have_ended: bool,
     /// The last refusal or failure. A new one is logged only if it differs.
     pub last_trouble: String,
+    /// Why the handshake of this node's own connection failed last. If both nodes dial and refuse each
+    /// other, `last_trouble` alternates, so it cannot tell what has been logged.
+    pub last_refusal: String,
     pub attached_at: Instant,
     /// When the last connection ended, or was first wanted.
     pub lost_at: Instant,
@@ -56,6 +59,7 @@ impl Link {
             tells_status: false,
             may_have_ended: false,
             last_trouble: String::new(),
+            last_refusal: String::new(),
             attached_at: now,
             lost_at: now,
             heard_at: now,
@@ -76,6 +80,7 @@ impl Link {
     pub fn connected(&mut self, members: &Membership) -> Option<String> {
         self.brief = false;
         self.last_trouble.clear();
+        self.last_refusal.clear();
         self.tell(members, format!("{} is connected", self.name))
     }
 

@@ -381,8 +381,17 @@ fn a_data_folder_of_a_cluster_founded_separately_is_refused_and_both_say_why() {
     ours.await_log(0, &reason);
     await_field(&ours, 0, "peer_raft-2", &reason);
     assert!(ours.log(0).contains(&format!("of {founded}: start one of them")), "{}", ours.log(0));
-    let refused = ours.log(0).matches(&reason).count();
-    assert_eq!(refused, 1, "once per reason, however often it tries");
+    // By the time of this warning, both nodes have dialled each other several times.
+    ours.await_log(2, "majority lost");
+    for node in [0, 2] {
+        let log = ours.log(node);
+        let lines = log.lines().filter_map(|line| line.split_once("::handshake] "));
+        let mut refusals: Vec<&str> = lines.map(|(_, refusal)| refusal).collect();
+        assert!(refusals.iter().any(|refusal| refusal.contains(&reason)), "{log}");
+        refusals.sort_unstable();
+        let is_repeated = refusals.windows(2).any(|pair| pair[0] == pair[1]);
+        assert!(!is_repeated, "once per reason, however often it tries: {log}");
+    }
     ours.client().put(b"a", b"1").expect("the others go on");
     let fields = info(&ours, 0);
     assert!(fields["member_raft-2"].starts_with("voter,"), "nobody took its place");
