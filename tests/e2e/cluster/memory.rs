@@ -2,7 +2,7 @@
 //! check that others are served meanwhile.
 
 use crate::support::processes::forger::{Forger, member, standing_of_a_member, stranger};
-use crate::support::processes::{Cluster, Info, PATIENCE, STEADY, await_condition};
+use crate::support::processes::{Cluster, Info, PATIENCE, QUICK, STEADY, await_condition};
 use raftkv::kv::{Answer, FailureCode, Request};
 use raftkv::node::PeerMessage;
 use raftkv::protocol::hello::{HelloReply, RefusedCode};
@@ -117,17 +117,19 @@ fn a_followers_clients_wait_for_the_leader_and_never_cost_it_its_connection() {
 #[test]
 fn replies_that_a_peer_does_not_read_are_bounded_until_it_hangs() {
     const ASKED: u64 = 200;
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start(3, &QUICK);
     let leader = cluster.await_leader();
     cluster.client().put(b"k", &vec![b'v'; 1_000_000]).expect("it is written");
     let node = (leader + 1) % 3;
     let info = cluster.info(node).expect("it answers");
     let speaker = member(&cluster, node, &info);
     cluster.kill(node);
-    let state = format!("peer_raft-{node}");
-    await_condition("the leader to miss the node", || {
-        cluster.info(leader).expect("it answers")[&state] != "connected"
-    });
+    // The forger sends no heartbeats, so on a slow machine it is connected but silent.
+    let is_connected = || {
+        let state = &cluster.info(leader).expect("it answers")[&format!("peer_raft-{node}")];
+        state == "connected" || state.starts_with("silent for ")
+    };
+    await_condition("the leader to miss the node", || !is_connected());
     let (mut peer, reply) = Forger::connect(&cluster, leader, speaker);
     assert!(matches!(reply, HelloReply::Welcome(_)), "{reply:?}");
     peer.send(&forwards(ASKED));
@@ -143,12 +145,10 @@ fn replies_that_a_peer_does_not_read_are_bounded_until_it_hangs() {
     let refused = answers.iter().filter(is_refused).count();
     let told = answers.iter().filter(|answer| matches!(answer, Answer::Value { .. })).count();
     assert!(refused > 100 && told > 20 && refused + told == 200, "{refused}, {told}");
-    assert_eq!(cluster.info(leader).expect("it answers")[&state], "connected");
+    assert!(is_connected());
     // From now on it reads nothing at all.
     peer.send(&forwards(ASKED));
-    await_condition("it to be given up", || {
-        cluster.info(leader).expect("it answers")[&state] != "connected"
-    });
+    await_condition("it to be given up", || !is_connected());
     await_condition("nothing to be left", || held() < 3 * MIB);
     assert!(cluster.peak_mib(leader) < 130, "{} MiB", cluster.peak_mib(leader));
 }

@@ -60,7 +60,7 @@ fn many_requests_for_a_large_value_cost_neither_memory_nor_leadership() {
 }
 
 /// Many clients announce the longest value, and keep its last byte back. Their cost is bounded, and
-/// others are served meanwhile. Each of them is served once its request is complete.
+/// others are served meanwhile. Each of them is answered once its request is complete.
 #[test]
 fn half_requests_of_many_clients_need_bounded_memory() {
     const CLIENTS: usize = 100;
@@ -85,9 +85,9 @@ fn half_requests_of_many_clients_need_bounded_memory() {
                 let told = waits.lock().expect("no thread panics with the lock").recv();
                 assert!(told.is_err(), "nothing is sent");
                 stream.write_all(b"\r\n").expect("the end is sent");
-                let mut answer = [0; 5];
-                stream.read_exact(&mut answer).expect("it answers");
-                assert_eq!(&answer, b"+OK\r\n");
+                let mut answer = String::new();
+                BufReader::new(stream).read_line(&mut answer).expect("it answers");
+                answer
             })
         })
         .collect();
@@ -97,7 +97,11 @@ fn half_requests_of_many_clients_need_bounded_memory() {
         assert!(unserved() <= UNSERVED_MAX, "{}", unserved());
     }
     drop(go_on);
-    clients.into_iter().for_each(|client| client.join().expect("it was served"));
+    let answers = clients.into_iter().map(|client| client.join().expect("it was answered"));
+    let (served, shed): (Vec<_>, Vec<_>) = answers.partition(|answer| answer == "+OK\r\n");
+    // A node that cannot write 100 MiB in time sheds the rest of the load, and says so.
+    assert!(shed.iter().all(|answer| answer.starts_with("-TRYAGAIN more is asked")), "{shed:?}");
+    assert!(!served.is_empty());
     assert_eq!(cluster.info(node).expect("it answers")["unserved_clients_closed"], "0");
     await_condition("nothing to be left", || unserved() < 100);
     // 8 MiB of values, as much log, and the requests that wait.

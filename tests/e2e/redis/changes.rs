@@ -232,8 +232,8 @@ fn a_stream_that_is_not_read_ends_with_compacted_and_costs_little() {
 /// After a snapshot, the node does not know the changes that it skipped.
 #[test]
 fn a_snapshot_from_the_leader_ends_a_stream() {
-    let flags =
-        [&QUICK[..], &["--snapshot-log-bytes", "64KiB", "--segment-bytes", "64KiB"]].concat();
+    let small = ["--snapshot-log-bytes", "--segment-bytes", "--inflight-bytes-max"];
+    let flags = [&QUICK[..], &small.map(|flag| [flag, "64KiB"]).concat()].concat();
     let cluster = Cluster::start(3, &flags);
     let leader = cluster.await_leader();
     let follower = (leader + 1) % 3;
@@ -249,7 +249,7 @@ fn a_snapshot_from_the_leader_ends_a_stream() {
     let applied = cluster.info(leader).expect("it runs")["raft_last_applied"].clone();
     let applied: u64 = applied.parse().expect("an index");
     // More than may be under way to a follower. It receives those when it continues.
-    const LACKS: u64 = 200;
+    const LACKS: u64 = 20;
     await_condition("the leader to forget what the follower lacks", || {
         client.put(b"k", &value).expect("written");
         cluster.info(leader).is_some_and(|info| written(&info) > applied + LACKS)
