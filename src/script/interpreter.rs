@@ -1,216 +1,257 @@
-//! One Lua state for all scripts of a node. `prelude.lua` keeps them apart.
+//! One Lua state for all scripts of a node. `prelude.lua` says what they see, and keeps them apart.
 
-use super::scratch::Scratch;
-use super::{Inputs, SCRIPT_MEMORY_MAX, SCRIPT_TIME_MAX, library, values};
-use crate::protocol::resp::{error_reply, is_error, put_error};
-use mlua::state::{GcIncParams, GcMode};
-use mlua::{
-    Error, Function, HookTriggers, Lua, LuaOptions, StdLib, Table, Value, Variadic, VmState,
+use super::library::{self, Settings};
+use super::meter::{Meter, TOO_LONG};
+use super::native::{
+    self, Call, ErrorReply, SANDBOX_SOURCE, SCRIPT_SOURCE, as_number, describe, type_name,
 };
-use rustix::time::{ClockId, clock_gettime};
-use std::cell::Cell;
+use super::numbers::lua_text;
+use super::replies::{ReplyWriter, take_line};
+use super::scratch::Scratch;
+use super::values::{self, Words};
+use super::{Inputs, Script};
+use crate::protocol::resp::{Version, error_reply, put_error};
+use mlua::state::{GcIncParams, GcMode};
+use mlua::{Function, Lua, LuaOptions, MultiValue, StdLib, Table, Value};
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
 
-/// After so many steps of a script, the clock is read.
-const STEPS_PER_LOOK: u32 = 50;
-/// A script with fewer looks at the clock is short. If it takes long all the same, a few steps are
-/// expensive, or the machine is slow. It gets so many times as long.
-const LOOKS_OF_SHORT: u32 = 100;
-const SHORT_TIMES: u32 = 10;
-/// So long a script may run before anybody measures what it takes.
-const UNMEASURED: Duration = Duration::from_micros(500);
-/// Above this many bytes, the interpreter removes its garbage after a script. If more than the second
-/// number is left, scripts have left things behind.
+/// With this much garbage, the interpreter removes it after a script.
 const TIDY_BYTES: usize = 2 * 1024 * 1024;
-const LEFT_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// What the compiled scripts may take together.
+const COMPILED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How much memory scripts use, in percent of what is not garbage, before garbage is looked for.
 const GARBAGE_PERCENT: i32 = 1000;
-const TOO_LONG: &str = "the script takes too long";
+/// The compiler gets a script in pieces of this size, and the clock is read before each. It needs
+/// quadratic time for some texts, such as a long chain of `or`.
+const PIECE_BYTES: usize = 512;
+/// An error that a script raises is cut to this length.
+const ERROR_BYTES_MAX: usize = 16 * 1024;
+/// The first byte of compiled Lua, which the virtual machine would trust blindly.
+const BYTECODE: u8 = 0x1b;
 
 pub struct Interpreter {
     lua: Lua,
-    /// Calls a script. See the end of `prelude.lua`.
-    call: Function,
-    /// The global variables of all scripts.
+    meter: Rc<Meter>,
+    settings: Rc<Settings>,
+    /// Lua's own `load`, which scripts do not see.
+    load: Function,
+    /// Takes a script and an error handler, and returns the first two results of `xpcall`.
+    xpcall: Function,
+    /// The error handler of every script. It notes the line in `failed_at`.
+    note_line: Function,
+    failed_at: Rc<Cell<Option<usize>>>,
+    /// The global variables as scripts see them, and the writable tables behind that and `redis`.
     environment: Table,
-    began: Rc<Cell<Began>>,
-}
-
-/// When the present script began.
-#[derive(Debug, Clone, Copy)]
-struct Began {
-    /// Cheap to look at.
-    at: Instant,
-    /// The processor time of this thread, once the script has run for [`UNMEASURED`]. Other processes
-    /// may have had the processor meanwhile. Asking the kernel takes as long as some commands.
-    processor: Option<Duration>,
-    looks: u32,
-}
-
-impl Began {
-    fn now() -> Self {
-        Began { at: Instant::now(), processor: None, looks: 0 }
-    }
-
-    /// Whether the script has to end.
-    fn is_over(&mut self) -> bool {
-        let elapsed = self.at.elapsed();
-        if elapsed < UNMEASURED {
-            return false;
-        }
-        let processor = *self.processor.get_or_insert_with(processor_time);
-        let times = if self.looks < LOOKS_OF_SHORT { SHORT_TIMES } else { 1 };
-        let time_max = SCRIPT_TIME_MAX * times;
-        elapsed >= time_max && processor_time() - processor >= time_max
-    }
-}
-
-/// Whether the present script has to end.
-fn look(began: &Cell<Began>, steps: u32) -> bool {
-    let mut now = began.get();
-    now.looks += steps;
-    let is_over = now.is_over();
-    began.set(now);
-    is_over
-}
-
-fn processor_time() -> Duration {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
+    globals: Table,
+    redis: Table,
+    /// The memory in use after garbage was last removed.
+    live_bytes: Cell<usize>,
+    /// Seeds `math.random`, together with the time of the script.
+    runs: Cell<u64>,
 }
 
 impl Interpreter {
     pub fn new() -> mlua::Result<Self> {
-        // No files, no clock, no randomness, and no way to the bytes of functions.
-        let libraries = StdLib::TABLE | StdLib::STRING;
-        let lua = Lua::new_with(libraries, LuaOptions::new())?;
+        let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::new())?;
         lua.gc_set_mode(GcMode::Incremental(GcIncParams::default().pause(GARBAGE_PERCENT)));
-        let began = Rc::new(Cell::new(Began::now()));
-        let (asked, looked) = (Rc::clone(&began), Rc::clone(&began));
-        let arguments = (
-            lua.create_function(move |_, ()| Ok(look(&asked, 0)))?,
-            library::hash(&lua)?,
-            lua.create_function(|_, number: f64| Ok(number.ln()))?,
-            library::bit(&lua)?,
-            lua.load(include_str!("cjson.lua")).set_name("=cjson").call::<Table>(Value::NULL)?,
-        );
-        let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude");
-        let (call, environment) = prelude.call(arguments)?;
-        let triggers = HookTriggers::new().every_nth_instruction(STEPS_PER_LOOK);
-        lua.set_hook(triggers, move |_, _| {
-            if look(&looked, 1) { Err(Error::runtime(TOO_LONG)) } else { Ok(VmState::Continue) }
+        let (meter, settings) = (Meter::new(), Rc::new(Settings::default()));
+        let ours = |code: &str| lua.load(code).set_name(SANDBOX_SOURCE).into_function();
+        let arguments =
+            (library::natives(&lua, &meter, &settings)?, ours(include_str!("tables.lua"))?);
+        let (xpcall, environment, globals, redis) =
+            ours(include_str!("prelude.lua"))?.call(arguments)?;
+        let failed_at = Rc::new(Cell::new(None));
+        let line = Rc::clone(&failed_at);
+        let note_line = lua.create_function(move |lua, error: Value| {
+            line.set(native::script_line(lua));
+            Ok(error)
         })?;
-        Ok(Interpreter { lua, call, environment, began })
+        Ok(Interpreter {
+            load: lua.globals().get("load")?,
+            live_bytes: Cell::new(lua.used_memory()),
+            runs: Cell::new(0),
+            lua,
+            meter,
+            settings,
+            xpcall,
+            note_line,
+            failed_at,
+            environment,
+            globals,
+            redis,
+        })
     }
 
     pub fn bytes(&self) -> usize {
         self.lua.used_memory()
     }
 
-    /// The limit is for what scripts do themselves. While there is one, mlua guards each small step,
-    /// which takes longer than the step.
-    fn limit_memory(lua: &Lua, is_limited: bool) {
-        let limit = if is_limited { SCRIPT_MEMORY_MAX } else { 0 };
-        lua.set_memory_limit(limit).expect("it has an allocator of its own");
-    }
-
-    /// Whether there is more than the scripts that are known can have left. Removes garbage first.
-    pub fn is_littered(&self) -> bool {
-        if self.bytes() <= TIDY_BYTES {
-            return false;
+    /// Removes garbage if there is much. Returns false if the compiled scripts take too much memory.
+    pub fn tidy(&self) -> bool {
+        // If the next script freed a large object, the meter could miss that it makes another.
+        if self.bytes() > self.live_bytes.get() + TIDY_BYTES || self.meter.has_seen_large_objects()
+        {
+            if self.lua.gc_collect().is_err() {
+                return false;
+            }
+            self.live_bytes.set(self.bytes());
         }
-        self.lua.gc_collect().is_err() || self.bytes() > LEFT_BYTES_MAX
+        self.live_bytes.get() <= COMPILED_BYTES_MAX
     }
 
-    pub fn compile(&self, text: &[u8]) -> Result<Function, String> {
-        let text = without_first_line(text)?;
-        let chunk = self.lua.load(text.as_slice()).set_name("@user_script");
-        let chunk = chunk.set_environment(self.environment.clone());
-        chunk.set_mode(mlua::chunk::ChunkMode::Text).into_function().map_err(|error| {
-            format!("ERR Error compiling script (new function): {}", in_words(error))
-        })
+    /// Has the same limits of time and memory as running a script.
+    pub fn compile(&self, code: &[u8]) -> Result<Function, String> {
+        let refusal = |why: &str| format!("ERR Error compiling script (new function): {why}");
+        if code.first() == Some(&BYTECODE) {
+            return Err(refusal("user_script:1: unexpected symbol near 'char(27)'"));
+        }
+        let mut pieces = code.chunks(PIECE_BYTES);
+        let loaded = self.lua.scope(|scope| {
+            let read = scope.create_function_mut(|lua, ()| {
+                self.meter.check_time()?;
+                pieces.next().map(|piece| lua.create_string(piece)).transpose()
+            })?;
+            self.meter.start(&self.lua, 0)?;
+            let loaded = self.load.call::<(Option<Function>, Value)>((read, SCRIPT_SOURCE));
+            Meter::lift_memory_limit(&self.lua);
+            loaded
+        });
+        match loaded.map_err(|error| refusal(&describe(&error).0))? {
+            (Some(function), _) => match function.set_environment(self.environment.clone()) {
+                Ok(_) => Ok(function),
+                Err(error) => Err(refusal(&describe(&error).0)),
+            },
+            (None, why) => Err(refusal(&error_text(&why).0)),
+        }
     }
 
     /// Appends the reply. Returns whether the script has failed; then the reply is the error.
     pub fn run(
         &self,
-        script: &Function,
+        (script, function): (&Script, &Function),
         inputs: &Inputs<'_>,
         scratch: &mut Scratch<'_>,
+        version: Version,
         reply: &mut Vec<u8>,
     ) -> bool {
-        self.began.set(Began::now());
+        let seed = inputs.now_ms << 20 ^ self.runs.replace(self.runs.get() + 1);
+        self.settings.reset(fastrand::Rng::with_seed(seed).u32(..));
+        self.failed_at.set(None);
         let begin = reply.len();
-        let answer_bytes_max = inputs.limits.answer_bytes_max();
-        let result = self.lua.scope(|scope| {
-            let ask = scope.create_function_mut(|lua: &Lua, words: Variadic<Value>| {
-                Self::limit_memory(lua, false);
-                let answer = match values::words(&words) {
-                    Some((bytes, ends)) => {
-                        let mut begin = 0;
-                        let word = |end: &usize| &bytes[std::mem::replace(&mut begin, *end)..*end];
-                        scratch.carry_out(&ends.iter().map(word).collect::<Vec<&[u8]>>())
-                    }
-                    None => error_reply(
-                        "ERR Lua redis lib command arguments must be strings or integers",
-                    ),
-                };
-                let is_error = is_error(&answer);
-                let answer = values::from_resp(lua, &mut &answer[..]);
-                Self::limit_memory(lua, true);
-                Ok((answer?, is_error))
-            })?;
-            let keys = self.lua.create_table_with_capacity(inputs.keys.len(), 0)?;
-            for key in inputs.keys {
-                keys.raw_push(self.lua.create_string(key)?)?;
-            }
-            let arguments = self.lua.create_table_with_capacity(inputs.arguments.len(), 0)?;
-            for argument in inputs.arguments {
-                arguments.raw_push(self.lua.create_string(argument)?)?;
-            }
-            Self::limit_memory(&self.lua, true);
-            self.call.call::<(bool, Value)>((script, ask, keys, arguments))
-        });
-        Self::limit_memory(&self.lua, false);
-        let has_failed = !matches!(result, Ok((true, _)));
-        let written = match result {
-            Ok((true, value)) => values::put(reply, &value, answer_bytes_max),
-            Ok((false, Value::Table(table))) if values::is_error(&table) => {
-                values::put(reply, &Value::Table(table), answer_bytes_max)
-            }
-            Ok((false, Value::String(text))) => Err(text.to_string_lossy()),
-            Ok((false, Value::Error(error))) => Err(in_words(*error)),
-            Ok((false, other)) => Err(format!("an error of type {}", other.type_name())),
-            Err(error) => Err(in_words(error)),
+        let mut writer = |value: &Value| {
+            let has_booleans = self.settings.version.get() == Version::Resp3;
+            let bytes_max = inputs.limits.answer_bytes_max();
+            ReplyWriter { out: reply, meter: &self.meter, version, has_booleans, bytes_max }
+                .value(value, 0)
         };
-        let Err(error) = written else { return has_failed };
+        let (mut error, has_code) = match self.call(script, function, inputs, scratch) {
+            _ if self.meter.is_over() => (TOO_LONG.to_owned(), false),
+            Ok((true, value)) => match writer(&value) {
+                Ok(()) => return false,
+                Err(error) => describe(&error),
+            },
+            Ok((false, why)) => error_text(&why),
+            Err(error) => describe(&error),
+        };
+        if !has_code {
+            error.insert_str(0, "ERR ");
+        }
+        if let Some(line) = self.failed_at.get() {
+            error += &format!(" script: {}, on {SCRIPT_SOURCE}:{line}.", script.hash);
+        }
         reply.truncate(begin);
-        put_error(reply, &format!("ERR {error}"));
+        put_error(reply, &error);
         true
     }
+
+    /// Returns what `xpcall` does.
+    fn call(
+        &self,
+        script: &Script,
+        function: &Function,
+        inputs: &Inputs<'_>,
+        scratch: &mut Scratch<'_>,
+    ) -> mlua::Result<(bool, Value)> {
+        let (lua, scratch) = (&self.lua, &RefCell::new(scratch));
+        let keys = inputs.keys.iter().map(|key| &key[..]);
+        let arguments = inputs.arguments.iter().map(Vec::as_slice);
+        let lengths = keys.clone().chain(arguments.clone()).map(<[u8]>::len);
+        let longest = lengths.fold(script.text.len(), usize::max);
+        self.globals.raw_set("KEYS", self.list(keys)?)?;
+        self.globals.raw_set("ARGV", self.list(arguments)?)?;
+        let result = lua.scope(|scope| {
+            for (name, raises) in [("call", true), ("pcall", false)] {
+                let send = scope.create_function(move |lua, arguments: MultiValue| {
+                    let call = Call { lua, meter: &self.meter, arguments };
+                    self.command(&call, inputs, &mut scratch.borrow_mut(), raises)
+                })?;
+                self.redis.raw_set(name, send)?;
+            }
+            self.meter.start(lua, longest)?;
+            let result = self.xpcall.call((function, &self.note_line));
+            Meter::lift_memory_limit(lua);
+            result
+        });
+        self.globals.raw_set("KEYS", false)?;
+        self.globals.raw_set("ARGV", false)?;
+        result
+    }
+
+    fn list<'a>(&self, items: impl ExactSizeIterator<Item = &'a [u8]>) -> mlua::Result<Table> {
+        let list = self.lua.create_table_with_capacity(items.len(), 0)?;
+        for item in items {
+            list.raw_push(self.lua.create_string(item)?)?;
+        }
+        Ok(list)
+    }
+
+    /// `redis.call`, which `raises` an error reply, or `redis.pcall`.
+    fn command(
+        &self,
+        call: &Call<'_>,
+        inputs: &Inputs<'_>,
+        scratch: &mut Scratch<'_>,
+        raises: bool,
+    ) -> mlua::Result<Value> {
+        let reply = match Words::of(&call.arguments, &inputs.limits) {
+            Ok(words) => scratch.carry_out(&words.slices()),
+            Err(error) => error_reply(&error),
+        };
+        self.meter.check_time()?;
+        match take_line(&mut &reply[..]) {
+            Some((b'-', error)) if raises => Err(ErrorReply::raise(String::from_utf8_lossy(error))),
+            _ => values::from_resp(call, &mut &reply[..], self.settings.version.get()),
+        }
+    }
 }
 
-/// `#!lua flags=no-writes` says what the script is, and is no Lua.
-fn without_first_line(text: &[u8]) -> Result<Vec<u8>, String> {
-    if !text.starts_with(b"#!") {
-        return Ok(text.to_vec());
-    }
-    let end = text.iter().position(|byte| *byte == b'\n').unwrap_or(text.len());
-    if !text.starts_with(b"#!lua") {
-        let engine = String::from_utf8_lossy(&text[2..end]).into_owned();
-        return Err(format!("ERR Unexpected engine in script shebang: {engine}"));
-    }
-    Ok(text[end..].to_vec())
-}
-
-/// Without the places in the interpreter's own code.
-pub fn in_words(error: Error) -> String {
-    let text = match error {
-        Error::RuntimeError(text) | Error::MemoryError(text) => text,
-        Error::SyntaxError { message, .. } => message,
-        Error::CallbackError { cause, .. } => return in_words((*cause).clone()),
-        other => other.to_string(),
+/// The text for a value that was raised as an error, and whether it begins with a code such as `ERR`.
+fn error_text(why: &Value) -> (String, bool) {
+    let cut = |text: &[u8]| {
+        String::from_utf8_lossy(&text[..text.len().min(ERROR_BYTES_MAX)]).into_owned()
     };
-    text.lines().next().unwrap_or_default().to_owned()
+    match (why, as_number(why)) {
+        (_, Some(number)) => (lua_text(number), false),
+        (Value::Error(error), _) => {
+            let (text, has_code) = describe(error);
+            (cut(text.as_bytes()), has_code)
+        }
+        (Value::String(text), _) => (without_own_line(&cut(&text.as_bytes())).to_owned(), false),
+        (Value::Boolean(truth), _) => (truth.to_string(), false),
+        (Value::Table(table), _) => match table.raw_get("err") {
+            Ok(Value::String(text)) => (cut(&text.as_bytes()), true),
+            _ => ("unknown error".to_owned(), false),
+        },
+        _ => (type_name(why).to_owned(), false),
+    }
+}
+
+/// In Redis, the library is in C, and its errors name no line of its own.
+fn without_own_line(error: &str) -> &str {
+    let line = error.strip_prefix(&SANDBOX_SOURCE[1..]).and_then(|rest| rest.strip_prefix(':'));
+    match line.and_then(|rest| rest.split_once(": ")) {
+        Some((line, message)) if line.parse::<u16>().is_ok() => message,
+        _ => error,
+    }
 }

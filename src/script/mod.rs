@@ -8,23 +8,35 @@
 //! on each machine. If every node ran the script instead, all nodes of all versions would need exactly
 //! the same Lua, and a slow script would hold up all of them.
 
+mod format;
 mod interpreter;
+mod json;
 mod library;
+mod meter;
+mod native;
+mod numbers;
+mod pattern;
 mod release;
+mod replies;
 mod scratch;
+mod shebang;
+mod strings;
 mod unapplied;
 mod values;
 
 pub use release::is_release;
+pub use replies::convert_reply;
 pub use scratch::{Host, KnownKeys};
 pub use unapplied::{Unapplied, WrittenItem};
 
 use crate::kv::{Limits, StepBuffer, Store};
+use crate::protocol::resp::Version;
 use crate::protocol::text::Published;
 use crate::raft::Index;
 use interpreter::Interpreter;
 use mlua::Function;
 use scratch::Scratch;
+use shebang::Declared;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -33,13 +45,17 @@ use std::time::Duration;
 /// for the longest time makes room.
 pub const SCRIPTS_MAX: usize = 500;
 pub const SCRIPTS_BYTES_MAX: usize = 1024 * 1024;
-/// The memory of the interpreter, in bytes. A script that needs more ends with an error.
+/// The memory that a script may allocate in the interpreter, in bytes. If it needs more, it fails.
 pub const SCRIPT_MEMORY_MAX: usize = 16 * 1024 * 1024;
+/// The longest string that a library function builds, in bytes.
+pub const SCRIPT_STRING_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// How deep tables may lie in each other, in a reply or in JSON.
+pub const SCRIPT_NESTING_MAX: usize = 128;
 /// What a script may publish, in bytes of channels and messages.
 pub const SCRIPT_PUBLISHED_BYTES_MAX: usize = 1024 * 1024;
-/// How much processor time a script may take; ten times as much if it has taken few steps. Clients of
-/// the whole node wait meanwhile.
-pub const SCRIPT_TIME_MAX: Duration = Duration::from_millis(5);
+/// The CPU time that a script may take to run, and again to compile. All clients of the node wait
+/// meanwhile.
+pub const SCRIPT_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// The text of a script, and its SHA-1 in hexadecimal digits.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,7 +94,7 @@ pub enum Ran {
 /// What has come out of a script.
 #[derive(Debug)]
 pub struct Done {
-    /// In RESP2.
+    /// In the version of RESP that the script was run for.
     pub reply: Vec<u8>,
     /// The keys that it has seen, each with the index of its last change.
     pub seen: Vec<(Rc<[u8]>, Index)>,
@@ -105,6 +121,7 @@ pub struct Scripts {
 struct KnownScript {
     script: Rc<Script>,
     function: Function,
+    declared: Declared,
     used: u64,
 }
 
@@ -129,23 +146,36 @@ impl Scripts {
         self.function(script).map(drop)
     }
 
-    fn function(&mut self, script: &Rc<Script>) -> Result<Function, String> {
+    fn function(&mut self, script: &Rc<Script>) -> Result<(Function, Declared), String> {
         self.uses += 1;
         if let Some(known) = self.known.get_mut(&script.hash) {
             known.used = self.uses;
-            return Ok(known.function.clone());
+            return Ok((known.function.clone(), known.declared));
         }
+        let (declared, code) = shebang::split(&script.text)?;
+        self.tidy();
         if self.interpreter.is_none() {
-            self.interpreter = Some(Interpreter::new().map_err(interpreter::in_words)?);
+            self.interpreter = Some(Interpreter::new().map_err(|error| format!("ERR {error}"))?);
         }
         let interpreter = self.interpreter.as_ref().expect("it was just made");
-        let function = interpreter.compile(&script.text)?;
+        let function = interpreter.compile(code)?;
         self.make_room(script.text.len());
         self.bytes += script.text.len();
-        let known =
-            KnownScript { script: Rc::clone(script), function: function.clone(), used: self.uses };
+        let known = KnownScript {
+            script: Rc::clone(script),
+            function: function.clone(),
+            declared,
+            used: self.uses,
+        };
         self.known.insert(script.hash.clone(), known);
-        Ok(function)
+        Ok((function, declared))
+    }
+
+    /// Forgets all scripts if they take too much memory when compiled.
+    fn tidy(&mut self) {
+        if self.interpreter.as_ref().is_some_and(|interpreter| !interpreter.tidy()) {
+            self.flush();
+        }
     }
 
     fn make_room(&mut self, bytes: usize) {
@@ -157,7 +187,7 @@ impl Scripts {
         }
     }
 
-    /// Runs a script on the keys as they are `known`. An error is one of the script or its text.
+    /// [`Scripts::run_in`] with a reply in RESP2.
     pub fn run(
         &mut self,
         script: &Rc<Script>,
@@ -165,18 +195,35 @@ impl Scripts {
         known: KnownKeys<'_>,
         host: &mut dyn Host,
     ) -> Result<Ran, String> {
-        let function = self.function(script)?;
+        self.run_in(Version::Resp2, script, inputs, known, host)
+    }
+
+    /// Runs a script on the keys as they are `known`. An error is one of the script's text.
+    pub fn run_in(
+        &mut self,
+        version: Version,
+        script: &Rc<Script>,
+        inputs: &Inputs<'_>,
+        known: KnownKeys<'_>,
+        host: &mut dyn Host,
+    ) -> Result<Ran, String> {
+        let (function, declared) = self.function(script)?;
+        if declared == Declared::Writes && !inputs.may_write {
+            return Err(
+                "ERR Can not execute a script with write flag using *_ro command.".to_owned()
+            );
+        }
+        let may_write = inputs.may_write && declared != Declared::NoWrites;
+        let inputs = &Inputs { may_write, ..*inputs };
         let interpreter = self.interpreter.as_ref().expect("it has compiled the script");
         let store = self.scratch.get_or_insert_with(Store::scratch);
         let mut scratch = Scratch::new(inputs, known, host, store);
         let mut reply = Vec::new();
-        let has_failed = interpreter.run(&function, inputs, &mut scratch, &mut reply);
+        let has_failed =
+            interpreter.run((script, &function), inputs, &mut scratch, version, &mut reply);
         let ran = scratch.finish(reply, has_failed);
         drop(function);
-        if interpreter.is_littered() {
-            // Some script has left things behind where no other one should find them.
-            self.flush();
-        }
+        self.tidy();
         Ok(ran)
     }
 }

@@ -1,153 +1,182 @@
--- What scripts see: the names of Redis. The program calls the function at the end for each script.
+-- The allow-list: everything that a script can reach is named at the end of this file.
 --
--- Scripts share one interpreter. So everything but their own keys and arguments is behind tables that cannot be
--- changed.
-local is_over, sha1hex, logarithm, bit, cjson = ...
-local error, ipairs, pairs, pcall, rawset, select = error, ipairs, pairs, pcall, rawset, select
-local setmetatable, tostring, type, xpcall = setmetatable, tostring, type, xpcall
-local gsub, repeated, sort = string.gsub, string.rep, table.sort
+-- A function is on it for one of three reasons. It is Lua's own, and one call passes over a few objects
+-- that exist already, once. Or it is written in Rust, and reports its work to the meter. Or it is
+-- written in Lua, where the meter's hook interrupts it.
+--
+-- All scripts share one interpreter, so they see the libraries only through empty tables that refuse
+-- every change.
+local native, load_tables = ...
+local concat, describe, fail, is_over = native.concat, native.describe, native.fail, native.is_over
+local next_match = native.next_match
+local byte, raw_match, sub = string.byte, string.match, string.sub
+local error, raw_next, raw_pairs, raw_pcall, raw_get = error, next, pairs, pcall, rawget
+local raw_unpack, raw_xpcall, select, setmetatable, type = unpack, xpcall, select, setmetatable, type
 
--- The clock is read between steps of Lua. These limits keep single steps short.
-local STRING_BYTES_MAX = 4 * 1024 * 1024
-local SORTED_MAX = 20000
-local MATCH_STEPS_MAX = 5000000
+-- How often an error handler that fails is called with its own error.
+local HANDLER_TRIES = 200
 
-local function read_only(behind)
-    local function refuse() error('Attempt to modify a readonly table', 2) end
-    return setmetatable({}, {__index = behind, __newindex = refuse, __metatable = false})
+-- For each read-only table, the one that has its contents.
+local contents_of = {}
+local tables, wrong_type, int = load_tables(native, contents_of)
+
+local function refuse() fail('Attempt to modify a readonly table') end
+
+local function read_only(contents)
+    local front = setmetatable({}, {__index = contents, __newindex = refuse, __metatable = false})
+    contents_of[front] = contents
+    return front
 end
 
--- A script that has caught the error of its end must not go on.
-local function unless_over(...)
-    if is_over() then error('the script takes too long', 0) end
-    return ...
+-- `into` with the named functions of `library`.
+local function allow(into, library, names)
+    for name in string.gmatch(names, '%S+') do into[name] = assert(library[name], name) end
+    return into
 end
 
--- Each repetition in a pattern may be tried at every place of the text, for every way of those before it.
-local function check_match(text, pattern)
-    local plain = gsub(gsub(pattern, '%%[^b]', 'x'), '%[%^?%]?[^%]]*%]', 'x')
-    local _, repetitions = gsub(plain, '[%*%+%-%?]', '')
-    local _, pairs_of = gsub(plain, '%%b', '')
-    local steps = 1
-    for factor = 1, repetitions + pairs_of + 1 do steps = steps * #text / factor end
-    if steps > MATCH_STEPS_MAX then
-        error('the pattern may take too long with ' .. #text .. ' bytes of text', 3)
+-- These three look into a read-only table, but never hand out the table behind it.
+local function next(...)
+    local front, key = ...
+    if type(front) ~= 'table' then wrong_type('next', 1, 'table', ...) end
+    return raw_next(contents_of[front] or front, key)
+end
+
+local function pairs(...)
+    local front = ...
+    if type(front) ~= 'table' then wrong_type('pairs', 1, 'table', ...) end
+    if contents_of[front] then return next, front, nil end
+    return raw_pairs(front)
+end
+
+local function rawget(...)
+    local front, key = ...
+    if type(front) ~= 'table' then wrong_type('rawget', 1, 'table', ...) end
+    return raw_get(contents_of[front] or front, key)
+end
+
+-- The error that was caught, as Redis would show it. A script whose time is over must not go on.
+local function caught(why)
+    if is_over() then error(why, 0) end
+    -- In Redis, the library is in C, and has no lines.
+    if type(why) == 'string' then return raw_match(why, '^sandbox:%d%d?%d?: (.*)') or why end
+    if type(why) ~= 'userdata' then return why end
+    local text, is_reply = describe(why)
+    return is_reply and {err = text} or text or why
+end
+
+-- Calls its first argument with the others, and returns the results as one table. With many results,
+-- Lua's own `pcall` and `xpcall` write beyond their part of the stack.
+local function pack(...) return {n = select('#', ...), ...} end
+local function packed_call(...) return pack((...)(select(2, ...))) end
+
+local function pcall(...)
+    if select('#', ...) == 0 then fail("bad argument #1 to 'pcall' (value expected)") end
+    local has_worked, results = raw_pcall(packed_call, ...)
+    if has_worked then return true, raw_unpack(results, 1, results.n) end
+    local why = caught(results)
+    if type(why) == 'table' then
+        local kind = type(raw_get(why, 'err'))
+        if kind == 'string' or kind == 'number' then why = raw_get(why, 'err') end
     end
+    return false, why
 end
 
-local strings = {}
-for name, known in pairs(string) do strings[name] = known end
-strings.dump = nil
-for _, name in ipairs {'find', 'match', 'gmatch', 'gsub'} do
-    local known = string[name]
-    strings[name] = function(text, pattern, ...)
-        local is_plain = name == 'find' and select(2, ...)
-        if type(text) == 'string' and type(pattern) == 'string' and not is_plain then
-            check_match(text, pattern)
+-- Lua's own `xpcall` runs the handler where the error was raised. If that is inside the meter's hook,
+-- hooks are off, and nothing could end the handler. This one runs it afterwards.
+local function xpcall(...)
+    if select('#', ...) < 2 then fail("bad argument #2 to 'xpcall' (value expected)") end
+    local body, handler = ...
+    local has_worked, results = raw_pcall(packed_call, body)
+    if has_worked then return true, raw_unpack(results, 1, results.n) end
+    for _ = 1, HANDLER_TRIES do
+        has_worked, results = raw_pcall(packed_call, handler, (caught(results)))
+        if has_worked then return false, results[1] end
+    end
+    caught(results)
+    return false, 'error in error handling'
+end
+
+local strings = allow({}, string, 'byte len lower reverse sub upper')
+allow(strings, native, 'char find format match rep')
+
+function strings.gmatch(...)
+    -- Messages about arguments take the name of the function from this variable.
+    local gmatch = native.text_and_pattern
+    local text, pattern = gmatch(...)
+    local from = 0
+    local function advance(first, after, ...)
+        if not first then return end
+        from = after > first and after or after + 1
+        return ...
+    end
+    return function() return advance(next_match(text, pattern, from)) end
+end
+strings.gfind = strings.gmatch
+
+function strings.gsub(...)
+    local _, _, with, count_max = ...
+    local kind, gsub = type(with), native.gsub
+    if kind ~= 'function' and kind ~= 'table' then return gsub(...) end
+    gsub = native.text_and_pattern
+    local text, pattern = gsub(...)
+    count_max = count_max == nil and #text + 1 or int('gsub', 4, ...)
+    if count_max > 1 and byte(pattern) == byte('^') then count_max = 1 end
+    local parts, count, copied, from = {}, 0, 0, 0
+    local function replace(first, after, ...)
+        if not first then return false end
+        local part
+        if kind == 'table' then part = with[...] else part = with(...) end
+        if part then
+            if type(part) ~= 'string' and type(part) ~= 'number' then
+                fail('invalid replacement value (a ' .. type(part) .. ')')
+            end
+            parts[#parts + 1] = sub(text, copied + 1, first)
+            parts[#parts + 1] = part
+            copied = after
         end
-        return known(text, pattern, ...)
+        count, from = count + 1, after > first and after or after + 1
+        return true
     end
-end
-function strings.rep(text, count)
-    if #text * count > STRING_BYTES_MAX then error('the string would be too long', 2) end
-    return #text == 0 and '' or repeated(text, count)
-end
-local of_strings = getmetatable('')
-of_strings.__index, of_strings.__metatable = strings, false
-
-local tables = {}
-for name, known in pairs(table) do tables[name] = known end
-function tables.sort(list, before)
-    if #list > SORTED_MAX then error('the table is too long to be sorted', 2) end
-    return sort(list, before)
+    while count < count_max and replace(next_match(text, pattern, from, true)) do end
+    parts[#parts + 1] = sub(text, copied + 1)
+    return concat(parts), count
 end
 
--- Lua's own `math` would make the program a quarter of a megabyte larger, with the tables for angles.
-local huge = 1 / 0
-local function floor(number)
-    if number == huge or number == -huge then return number end
-    return number - number % 1
-end
-local function best(is_better)
-    return function(first, ...)
-        local found = first + 0
-        for place = 1, select('#', ...) do
-            local number = select(place, ...) + 0
-            if is_better(number, found) then found = number end
-        end
-        return found
-    end
-end
-local function fmod(a, b)
-    local rest = (a < 0 and -a or a + 0) % (b < 0 and -b or b + 0)
-    return a < 0 and -rest or rest
-end
-local numbers = {
-    huge = huge, pi = 3.141592653589793, floor = floor, fmod = fmod, log = logarithm,
-    ceil = function(number) return -floor(-number) end,
-    abs = function(number) return number < 0 and -number or number + 0 end,
-    max = best(function(a, b) return a > b end), min = best(function(a, b) return a < b end),
-    sqrt = function(number) return number ^ 0.5 end, pow = function(a, b) return a ^ b end,
-    exp = function(number) return 2.718281828459045 ^ number end,
-    log10 = function(number) return logarithm(number) / logarithm(10) end,
-    modf = function(number)
-        local whole = number < 0 and -floor(-number) or floor(number)
-        return whole, number == whole and 0 or number - whole
-    end,
-}
+local lists = allow({concat = concat}, table, 'getn maxn')
+allow(lists, tables, 'foreach foreachi insert remove sort')
 
-local globals = {
-    _VERSION = _VERSION, assert = assert, error = error, getmetatable = getmetatable, ipairs = ipairs,
-    next = next, pairs = pairs, rawequal = rawequal, rawget = rawget, select = select,
-    setmetatable = setmetatable, tonumber = tonumber, tostring = tostring, type = type, unpack = unpack,
-    pcall = function(...) return unless_over(pcall(...)) end,
-    xpcall = function(...) return unless_over(xpcall(...)) end,
-    string = read_only(strings), table = read_only(tables), math = read_only(numbers),
-    bit = read_only(bit), cjson = read_only(cjson),
-}
+local numbers = allow({}, math, [[abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge
+    ldexp log log10 mod modf pi pow rad sin sinh sqrt tan tanh]])
+allow(numbers, native, 'max min random randomseed')
+
+-- The interpreter adds `call` and `pcall` for each script.
+local redis = allow({
+    LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
+    REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
+    -- Redis once had to be asked to replicate the effects of a script. Here nothing else is replicated.
+    replicate_commands = function() return true end,
+}, native, 'error_reply log set_repl setresp sha1hex status_reply')
+
+-- The interpreter adds `KEYS` and `ARGV` for each script.
+local globals = allow({
+    next = next, pairs = pairs, pcall = pcall, rawget = rawget, xpcall = xpcall,
+    rawset = tables.rawset, unpack = tables.unpack,
+    string = read_only(strings), table = read_only(lists), math = read_only(numbers),
+    bit = read_only(native.bit), cjson = read_only(allow({}, native, 'decode encode null')),
+    redis = read_only(redis),
+}, _G, '_VERSION assert error getmetatable ipairs rawequal select setmetatable tonumber tostring type')
+globals.server = globals.redis
+globals._G = read_only(globals)
 setmetatable(globals, {__index = function(_, name)
-    error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+    if type(name) ~= 'string' and type(name) ~= 'number' then name = type(name) end
+    fail("Script attempted to access nonexistent global variable '" .. name .. "'")
 end})
 
-local function nothing() end
-local library = {
-    sha1hex = function(text) return sha1hex(tostring(text)) end,
-    status_reply = function(text) return {ok = text} end,
-    error_reply = function(text) return {err = text} end,
-    log = nothing, LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
-    -- Redis replicates either scripts or their effects. Here it is always the effects.
-    replicate_commands = function() return true end,
-    set_repl = nothing, REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
-    setresp = function(version) if version ~= 2 then error('RESP version must be 2.', 2) end end,
-}
+local of_strings = getmetatable('')
+of_strings.__index, of_strings.__metatable = strings, read_only {__index = globals.string}
 
--- `ask` carries out a command of the present script. It returns the reply, and whether that is an error.
-local ask
-function library.call(...)
-    local reply, is_error = ask(...)
-    if is_error then error(reply, 0) end
-    return reply
-end
-function library.pcall(...) return (ask(...)) end
-globals.redis = read_only(library)
-globals.server = globals.redis
-
--- One for all scripts. Nobody can add anything to it.
-local environment = setmetatable({}, {
-    __index = globals, __metatable = false,
-    __newindex = function() error('Attempt to modify a readonly table', 2) end,
-})
-
-local function ended(...)
-    ask = nil
-    rawset(environment, 'KEYS', nil)
-    rawset(environment, 'ARGV', nil)
-    return ...
+local function run(script, handler)
+    return raw_xpcall(function() return (script()) end, handler)
 end
 
-return function(script, ask_now, keys, arguments)
-    ask = ask_now
-    rawset(environment, 'KEYS', keys)
-    rawset(environment, 'ARGV', arguments)
-    return ended(pcall(script))
-end, environment
+return run, globals._G, globals, redis

@@ -22,4 +22,5 @@ mod protocol;
 mod raft;
 mod recover;
 mod replica;
+mod script;
 mod wal;

@@ -12,6 +12,7 @@ pub mod input;
 pub mod lying_members;
 pub mod peer_messages;
 pub mod reply;
+pub mod scripts;
 pub mod snapshot_loading;
 pub mod text_commands;
 pub mod wal_recovery;

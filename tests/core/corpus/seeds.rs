@@ -352,3 +352,19 @@ pub fn lying_members() -> Vec<Seed> {
         seed("founder", &[&none, &ticks, &answer, &answer, &ticks, &elected, &writes]),
     ]
 }
+
+/// Short, because each neighbour of a seed may use up the time of a script.
+pub fn scripts() -> Vec<Seed> {
+    let (resp2, resp3, generated) = ([0], [1], [0]);
+    // The variable, the kind of statement, and the choices that it needs.
+    let call = [0, 12, 40, 1, 2, 14, 5, 1, 0, 0, 3, 0];
+    let pattern = [0, 9, 0, 1, 0, 0, 4, 2, 8, 6, 1, 1, 2, 0, 0];
+    let command = [0, 7, 1, 0, 5, 1, 0, 0, 7, 0];
+    vec![
+        seed("call", &[&resp2, &generated, &call]),
+        seed("pattern", &[&resp2, &generated, &pattern]),
+        seed("command", &[&resp3, &generated, &command]),
+        seed("nested-text", &[&resp2, &[0xf8, 4, 4]]),
+        seed("text", &[&resp3, &[0xff], b"return {map={a=1}}"]),
+    ]
+}

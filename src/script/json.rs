@@ -1,0 +1,320 @@
+//! `cjson.encode` and `cjson.decode`, with the rules and messages of the lua-cjson in Redis. A general
+//! JSON library would not do: strings here are any bytes, and every step is metered.
+
+use super::SCRIPT_NESTING_MAX;
+use super::native::{Call, as_number, type_name};
+use super::numbers::lua_text;
+use mlua::{Error, Result, Table, Value};
+
+/// One value counts as so much work.
+const VALUE_WORK: usize = 64;
+/// An array with a higher index than this must be at least half full.
+const SPARSE_INDEX_MAX: f64 = 10.0;
+/// The bytes that have an escape of one letter, and those letters.
+const ESCAPED: &[u8] = b"\"\\/\x08\x0c\n\r\t";
+const ESCAPES: &[u8] = b"\"\\/bfnrt";
+
+pub fn encode(call: &Call<'_>) -> Result<Value> {
+    let mut encoder = Encoder { call, out: Vec::new() };
+    encoder.value(only_argument(call)?, 1)?;
+    call.string(&encoder.out)
+}
+
+pub fn decode(call: &Call<'_>) -> Result<Value> {
+    only_argument(call)?;
+    let text = call.text(1)?;
+    let text = text.as_bytes();
+    if text.len() >= 2 && text[..2].contains(&0) {
+        return Err(call.error("JSON parser does not support UTF-16 or UTF-32"));
+    }
+    let mut decoder = Decoder { call, text: &text, at: 0, token_start: 0 };
+    let first = decoder.token()?;
+    let value = decoder.value(first, 1)?;
+    match decoder.token()? {
+        Token::End => Ok(value),
+        other => Err(decoder.unexpected("the end", &other)),
+    }
+}
+
+fn only_argument<'a>(call: &'a Call<'_>) -> Result<&'a Value> {
+    let argument = call.get(1).filter(|_| call.arguments.len() == 1);
+    argument.ok_or_else(|| call.bad_argument(1, "expected 1 argument"))
+}
+
+struct Encoder<'a> {
+    call: &'a Call<'a>,
+    out: Vec<u8>,
+}
+
+impl Encoder<'_> {
+    fn put(&mut self, bytes: &[u8]) -> Result<()> {
+        self.call.append(&mut self.out, bytes)
+    }
+
+    fn refuse(&self, value: &Value, why: &str) -> Error {
+        self.call.error(format!("Cannot serialise {}: {why}", type_name(value)))
+    }
+
+    fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
+        self.call.spend(VALUE_WORK)?;
+        match (value, as_number(value)) {
+            (_, Some(number)) if number.is_finite() => self.put(lua_text(number).as_bytes()),
+            (_, Some(_)) => Err(self.refuse(value, "must not be NaN or Inf")),
+            (Value::Nil | Value::LightUserData(_), _) => self.put(b"null"),
+            (Value::Boolean(truth), _) => self.put(if *truth { b"true" } else { b"false" }),
+            (Value::String(text), _) => self.string(&text.as_bytes()),
+            (Value::Table(_), _) if depth > SCRIPT_NESTING_MAX => {
+                Err(self.call.error(format!("Cannot serialise, excessive nesting ({depth})")))
+            }
+            (Value::Table(table), _) => match self.array_length(table)? {
+                0 => self.object(table, depth),
+                length => self.array(table, length, depth),
+            },
+            _ => Err(self.refuse(value, "type not supported")),
+        }
+    }
+
+    /// 0 if the table is an object.
+    fn array_length(&self, table: &Table) -> Result<usize> {
+        let (mut count, mut last) = (0.0, 0.0_f64);
+        for pair in table.pairs::<Value, Value>() {
+            self.call.spend(VALUE_WORK)?;
+            match as_number(&pair?.0) {
+                Some(index) if index >= 1.0 && index.fract() == 0.0 => last = last.max(index),
+                _ => return Ok(0),
+            }
+            count += 1.0;
+        }
+        if last > 2.0 * count && last > SPARSE_INDEX_MAX {
+            return Err(self.call.error("Cannot serialise table: excessively sparse array"));
+        }
+        Ok(last as usize)
+    }
+
+    fn array(&mut self, table: &Table, length: usize, depth: usize) -> Result<()> {
+        for index in 1..=length {
+            self.put(if index == 1 { b"[" } else { b"," })?;
+            self.value(&table.raw_get(index)?, depth + 1)?;
+        }
+        self.put(b"]")
+    }
+
+    fn object(&mut self, table: &Table, depth: usize) -> Result<()> {
+        // A table that was emptied can still have a million slots to walk through.
+        self.call.meter.check_time()?;
+        self.put(b"{")?;
+        for (place, pair) in table.pairs::<Value, Value>().enumerate() {
+            let (key, value) = pair?;
+            self.put(if place == 0 { b"" } else { b"," })?;
+            match (&key, as_number(&key)) {
+                (Value::String(text), _) => self.string(&text.as_bytes())?,
+                (_, Some(number)) if number.is_finite() => {
+                    self.string(lua_text(number).as_bytes())?
+                }
+                (_, Some(_)) => return Err(self.refuse(&key, "must not be NaN or Inf")),
+                _ => return Err(self.refuse(&key, "table key must be a number or string")),
+            }
+            self.put(b":")?;
+            self.value(&value, depth + 1)?;
+        }
+        self.put(b"}")
+    }
+
+    fn string(&mut self, mut text: &[u8]) -> Result<()> {
+        let needs_escape =
+            |byte: &u8| byte.is_ascii_control() || matches!(byte, b'"' | b'\\' | b'/');
+        self.put(b"\"")?;
+        while let Some(at) = text.iter().position(needs_escape) {
+            self.put(&text[..at])?;
+            match ESCAPED.iter().position(|byte| *byte == text[at]) {
+                Some(place) => self.put(&[b'\\', ESCAPES[place]])?,
+                None => self.put(format!("\\u{:04x}", text[at]).as_bytes())?,
+            }
+            text = &text[at + 1..];
+        }
+        self.put(text)?;
+        self.put(b"\"")
+    }
+}
+
+enum Token {
+    /// A bracket, a comma or a colon.
+    Mark(u8),
+    Scalar(Value),
+    End,
+    Invalid(&'static str),
+}
+
+struct Decoder<'a> {
+    call: &'a Call<'a>,
+    text: &'a [u8],
+    at: usize,
+    token_start: usize,
+}
+
+impl Decoder<'_> {
+    fn unexpected(&self, expected: &str, token: &Token) -> Error {
+        let found = match token {
+            Token::Mark(b'{') => "T_OBJ_BEGIN",
+            Token::Mark(b'}') => "T_OBJ_END",
+            Token::Mark(b'[') => "T_ARR_BEGIN",
+            Token::Mark(b']') => "T_ARR_END",
+            Token::Mark(b':') => "T_COLON",
+            Token::Mark(_) => "T_COMMA",
+            Token::Scalar(Value::String(_)) => "T_STRING",
+            Token::Scalar(Value::Number(_)) => "T_NUMBER",
+            Token::Scalar(Value::Boolean(_)) => "T_BOOLEAN",
+            Token::Scalar(_) => "T_NULL",
+            Token::End => "T_END",
+            Token::Invalid(why) => why,
+        };
+        let place = self.token_start + 1;
+        self.call.error(format!("Expected {expected} but found {found} at character {place}"))
+    }
+
+    fn value(&mut self, first: Token, depth: usize) -> Result<Value> {
+        let (closing, expected) = match first {
+            Token::Scalar(value) => return Ok(value),
+            Token::Mark(b'[') => (b']', "comma or array end"),
+            Token::Mark(b'{') => (b'}', "comma or object end"),
+            other => return Err(self.unexpected("value", &other)),
+        };
+        if depth > SCRIPT_NESTING_MAX {
+            let at = self.at;
+            let why = format!("Found too many nested data structures ({depth}) at character {at}");
+            return Err(self.call.error(why));
+        }
+        let table = self.call.lua.create_table()?;
+        let mut token = self.token()?;
+        if matches!(token, Token::Mark(mark) if mark == closing) {
+            return Ok(Value::Table(table));
+        }
+        for index in 1.. {
+            let key = match closing {
+                b']' => Value::Integer(index),
+                _ => self.key(&mut token)?,
+            };
+            table.raw_set(key, self.value(token, depth + 1)?)?;
+            match self.token()? {
+                Token::Mark(b',') => token = self.token()?,
+                Token::Mark(mark) if mark == closing => break,
+                other => return Err(self.unexpected(expected, &other)),
+            }
+        }
+        Ok(Value::Table(table))
+    }
+
+    /// Takes the key in `token` and its colon, and leaves the first token of the value there.
+    fn key(&mut self, token: &mut Token) -> Result<Value> {
+        let Token::Scalar(key @ Value::String(_)) = token else {
+            return Err(self.unexpected("object key string", token));
+        };
+        let key = key.clone();
+        match self.token()? {
+            Token::Mark(b':') => *token = self.token()?,
+            other => return Err(self.unexpected("colon", &other)),
+        }
+        Ok(key)
+    }
+
+    fn token(&mut self) -> Result<Token> {
+        let is_blank = |byte: &&u8| matches!(byte, b' ' | b'\t' | b'\n' | b'\r');
+        let blanks = self.text[self.at..].iter().take_while(is_blank).count();
+        self.call.spend(VALUE_WORK + blanks)?;
+        self.at += blanks;
+        self.token_start = self.at;
+        let rest = &self.text[self.at..];
+        let (length, token) = match rest {
+            [] | [0, ..] => (0, Token::End),
+            [mark @ (b'{' | b'}' | b'[' | b']' | b',' | b':'), ..] => (1, Token::Mark(*mark)),
+            [b'"', ..] => return self.string(),
+            _ if rest.starts_with(b"true") => (4, Token::Scalar(Value::Boolean(true))),
+            _ if rest.starts_with(b"false") => (5, Token::Scalar(Value::Boolean(false))),
+            _ if rest.starts_with(b"null") => (4, Token::Scalar(Value::NULL)),
+            _ => match (number(rest), rest[0]) {
+                (Some((length, number)), _) => (length, Token::Scalar(Value::Number(number))),
+                (None, b'-' | b'+') => (0, Token::Invalid("invalid number")),
+                (None, _) => (0, Token::Invalid("invalid token")),
+            },
+        };
+        self.call.spend(length)?;
+        self.at += length;
+        Ok(token)
+    }
+
+    fn string(&mut self) -> Result<Token> {
+        let mut out = Vec::new();
+        self.at += 1;
+        let why = loop {
+            let rest = &self.text[self.at..];
+            let plain = memchr::memchr3(b'"', b'\\', 0, rest).unwrap_or(rest.len());
+            self.call.append(&mut out, &rest[..plain])?;
+            self.at += plain;
+            self.at += match &rest[plain..] {
+                [b'"', ..] => {
+                    self.at += 1;
+                    return Ok(Token::Scalar(self.call.string(&out)?));
+                }
+                escape @ [b'\\', b'u', ..] => {
+                    let Some(letter) = unicode(escape) else { break "invalid unicode escape code" };
+                    out.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+                    letter.len_utf16() * UNICODE_ESCAPE_BYTES
+                }
+                [b'\\', after @ ..] => {
+                    let place = ESCAPES.iter().position(|letter| Some(letter) == after.first());
+                    let Some(place) = place else { break "invalid escape code" };
+                    out.push(ESCAPED[place]);
+                    2
+                }
+                _ => break "unexpected end of string",
+            };
+        };
+        self.token_start = self.at;
+        Ok(Token::Invalid(why))
+    }
+}
+
+const UNICODE_ESCAPE_BYTES: usize = r"\u0000".len();
+
+/// The character of the `\u` escape at the front, or of the surrogate pair there.
+fn unicode(text: &[u8]) -> Option<char> {
+    let units = text.chunks_exact(UNICODE_ESCAPE_BYTES).map_while(|escape| {
+        let mut digits = escape.strip_prefix(b"\\u")?.iter();
+        digits.try_fold(0, |sum, digit| Some(sum * 16 + char::from(*digit).to_digit(16)? as u16))
+    });
+    char::decode_utf16(units).next()?.ok()
+}
+
+/// The number at the front, and its length. Like Redis, this takes more than JSON allows: a plus sign,
+/// leading zeros, hexadecimal integers, infinity and NaN.
+fn number(text: &[u8]) -> Option<(usize, f64)> {
+    let run = |from: usize, belongs: fn(&u8) -> bool| {
+        from + text.iter().skip(from).take_while(|byte| belongs(byte)).count()
+    };
+    let after_sign = |at: usize| at + usize::from(matches!(text.get(at), Some(b'+' | b'-')));
+    let start = after_sign(0);
+    let has = |word: &&str| {
+        text.get(start..start + word.len())
+            .is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
+    };
+    let mut end = run(start, u8::is_ascii_digit);
+    if let Some(word) = ["infinity", "inf", "nan"].into_iter().find(has) {
+        end = start + word.len();
+    } else if has(&"0x") && text.get(start + 2).is_some_and(u8::is_ascii_hexdigit) {
+        end = run(start + 2, u8::is_ascii_hexdigit);
+        let digits = text[start + 2..end].iter().filter_map(|byte| char::from(*byte).to_digit(16));
+        let size = digits.fold(0.0, |sum, digit| sum * 16.0 + f64::from(digit));
+        return Some((end, if text[0] == b'-' { -size } else { size }));
+    } else if end > 0 {
+        if text.get(end) == Some(&b'.') {
+            end = run(end + 1, u8::is_ascii_digit);
+        }
+        let exponent = after_sign(end + 1);
+        if matches!(text.get(end), Some(b'e' | b'E'))
+            && run(exponent, u8::is_ascii_digit) > exponent
+        {
+            end = run(exponent, u8::is_ascii_digit);
+        }
+    }
+    Some((end, str::from_utf8(&text[..end]).ok()?.parse().ok()?))
+}

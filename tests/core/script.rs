@@ -1,0 +1,271 @@
+//! The sandbox of scripts: what it exposes, where it ends a script, and what it lets through. Equality
+//! with Redis is tested against a real server, in `tests/interop/redis/scripts.rs`.
+
+use crate::targets::scripts::{eval, survey};
+use raftkv::protocol::resp::Version;
+use raftkv::script::{SCRIPT_MEMORY_MAX, Script, Scripts, convert_reply};
+use std::rc::Rc;
+
+const TOO_LONG: &str = "the script takes too long";
+/// A table of 101 items whose length is half a billion.
+const SPARSE: &str =
+    "local t = {} for i = 0, 70 do t[-i] = 1 end for i = 29, 0, -1 do t[2^i] = i end";
+
+fn reply_in(scripts: &mut Scripts, text: &str, version: Version) -> String {
+    String::from_utf8_lossy(&eval(scripts, text.into(), version)).trim_end().replace("\r\n", " ")
+}
+
+fn reply(text: &str) -> String {
+    reply_in(&mut Scripts::default(), text, Version::Resp2)
+}
+
+/// Each script fails with an error that has this text, and the interpreter works afterwards.
+fn check_errors(expected: &str, texts: &[&str]) {
+    let mut scripts = Scripts::default();
+    for text in texts {
+        let said = reply_in(&mut scripts, text, Version::Resp2);
+        assert!(said.starts_with("-ERR ") && said.contains(expected), "{text:.200}: {said:.200}");
+        assert_eq!(reply_in(&mut scripts, "return 1", Version::Resp2), ":1", "after {text:.200}");
+    }
+}
+
+/// Whoever adds a function must make sure that it is bounded or metered.
+#[test]
+fn scripts_reach_these_functions_and_no_others() {
+    let found = survey(&mut Scripts::default());
+    let functions = found.iter().filter_map(|line| line.strip_suffix(" function"));
+    let functions: Vec<&str> = functions.filter(|name| !name.starts_with("server.")).collect();
+    let expected = "assert bit.arshift bit.band bit.bnot bit.bor bit.bswap bit.bxor bit.lshift bit.rol \
+        bit.ror bit.rshift bit.tobit bit.tohex cjson.decode cjson.encode error getmetatable ipairs \
+        math.abs math.acos math.asin math.atan math.atan2 math.ceil math.cos math.cosh math.deg \
+        math.exp math.floor math.fmod math.frexp math.ldexp math.log math.log10 math.max math.min \
+        math.mod math.modf math.pow math.rad math.random math.randomseed math.sin math.sinh math.sqrt \
+        math.tan math.tanh next pairs pcall rawequal rawget rawset redis.call redis.error_reply \
+        redis.log redis.pcall redis.replicate_commands redis.set_repl redis.setresp redis.sha1hex \
+        redis.status_reply select setmetatable string.byte string.char string.find string.format \
+        string.gfind string.gmatch string.gsub string.len string.lower string.match string.rep \
+        string.reverse string.sub string.upper table.concat table.foreach table.foreachi table.getn \
+        table.insert table.maxn table.remove table.sort tonumber tostring type unpack xpcall";
+    assert_eq!(functions.join(" "), expected);
+    assert_eq!(reply("return ('').dump == nil"), ":1");
+    check_errors("unexpected symbol", &["\x1bLuaQ\0\x01\x04\x08\x04\x08\0"]);
+}
+
+#[test]
+fn no_handler_keeps_a_script_alive() {
+    let spin = "function() while true do end end";
+    check_errors(
+        TOO_LONG,
+        &[
+            &format!("xpcall(error, {spin})"),
+            &format!("xpcall({spin}, {spin})"),
+            &format!("while true do xpcall({spin}, type) end"),
+            &format!("pcall(pcall, pcall, {spin}) return 1"),
+            &format!("pcall(string.gsub, 'a', 'a', {spin}) return 1"),
+            &format!("pcall(table.sort, {{1, 2}}, {spin}) return 1"),
+            &format!("pcall(tostring, setmetatable({{}}, {{__tostring = {spin}}})) return 1"),
+            "while true do redis.pcall('get', 'a') end",
+        ],
+    );
+}
+
+/// Without the meter, each of these takes seconds or years.
+#[test]
+fn a_library_call_ends_with_the_time_of_its_script() {
+    assert_eq!(reply(&format!("{SPARSE} return #t")), ":536870912");
+    let zeros = "local s, t = ('0'):rep(1e6), {} for i = 1, 7000 do t[i] = s end";
+    check_errors(
+        TOO_LONG,
+        &[
+            "table.insert({}, -2e9, 1)",
+            &format!("{zeros} math.max(unpack(t))"),
+            &format!("{zeros} string.char(unpack(t))"),
+            &format!("{zeros} bit.bor(unpack(t))"),
+            &format!("{zeros} string.format(('%d'):rep(7000), unpack(t))"),
+            &format!("{SPARSE} table.insert(t, 1, 1)"),
+            &format!("{SPARSE} table.remove(setmetatable(t, {{}}), 1)"),
+            &format!("{SPARSE} table.sort(t, rawequal)"),
+            &format!("{SPARSE} table.foreachi(t, function() end)"),
+            "local s, t = ('x'):rep(1e6), {} for i = 1, 9000 do t[i] = s end table.sort(t)",
+            "return ('a'):rep(40):find(('a?'):rep(90) .. 'b')",
+            "return ('a'):rep(1e5):match('.-.-b')",
+            "return ('a'):rep(1e5):gsub('a*b', '')",
+            "for _ in ('('):rep(1e6):gmatch('%b()') do end",
+            "return ('a'):rep(1e6):find('(a*)%1b')",
+            "return ('a'):rep(1e5):find('[' .. ('b'):rep(1e6) .. ']')",
+            "return ('a'):rep(1e5):gsub('x*', ('%0'):rep(1e5))",
+        ],
+    );
+}
+
+#[test]
+fn a_loop_of_expensive_instructions_ends() {
+    check_errors(
+        TOO_LONG,
+        &[
+            "local s = ('\\0'):rep(2e6) while s <= s do end",
+            "local s = '\\0' for _ = 1, 21 do s = s .. s end while s <= s do end",
+            "local s = ('1'):rep(2e6) while true do local _ = s + s end",
+            "local s = ('x'):rep(1e6) while true do local _ = s .. s end",
+            "local s = ('x'):rep(1e6) while true do s:upper() end",
+        ],
+    );
+}
+
+#[test]
+fn compiling_has_the_limits_of_running() {
+    let chain = format!("local a return a{}", " or a".repeat(200_000));
+    let branches = format!("local a if a then{} end", " elseif a then".repeat(70_000));
+    check_errors(TOO_LONG, &[&chain, &branches]);
+    let error = Scripts::default().load(&Rc::new(Script::new(chain.into()))).unwrap_err();
+    assert!(error.ends_with(TOO_LONG), "{error}");
+    check_errors("too many syntax levels", &[&format!("return {}", "(".repeat(100_000))]);
+}
+
+#[test]
+fn no_stack_overflows() {
+    check_errors(
+        "too many results to unpack",
+        &[
+            "return unpack({}, 0, 2^31 - 1)",
+            "return unpack({}, -2^31, 2^31 - 1)",
+            "return unpack({}, '0', 2^32 + 2^31 - 1)",
+        ],
+    );
+    check_errors(
+        "pattern too complex",
+        &[
+            "return string.gfind('', ('a*'):rep(1e4))()",
+            "return ('a'):rep(999):find(('a?'):rep(999))",
+        ],
+    );
+    check_errors("stack overflow", &["return tostring(setmetatable({}, {__tostring = tostring}))"]);
+    check_errors("excessive nesting", &["local t = {} t.a = t return cjson.encode(t)"]);
+    check_errors("too many nested", &["return cjson.decode(('['):rep(1e5))"]);
+    check_errors("reached lua stack limit", &["local t = {} t.map = t return t"]);
+    assert_eq!(reply("return select('#', pcall(unpack, {}, 1, 500))"), ":501");
+    assert_eq!(
+        reply("return select('#', xpcall(function() return unpack({}, 1, 500) end, type))"),
+        ":501"
+    );
+    assert_eq!(reply("return unpack({7}, 1, 500)"), ":7");
+}
+
+#[test]
+fn sizes_are_checked_before_anything_is_copied() {
+    let many = "local s, t = ('x'):rep(1e6), {} for i = 1, 7000 do t[i] = s end";
+    check_errors("command of ", &[&format!("{many} redis.call('mset', unpack(t))")]);
+    check_errors("argument of 2000000 bytes", &["redis.call('set', 'a', ('x'):rep(2e6))"]);
+    check_errors("reply of the script is longer", &[&format!("{many} return t")]);
+    check_errors(
+        "the string would be too long",
+        &[
+            "return ('x'):rep(2^31 - 1)",
+            &format!("{many} table.concat(t)"),
+            &format!("{many} string.format(('%s'):rep(20), unpack(t, 1, 20))"),
+            &format!("{many} s:sub(1, 99):gsub('.', function() return s end)"),
+        ],
+    );
+    check_errors("not enough memory", &[&format!("{many} return s{}", " .. s".repeat(20))]);
+    assert!(reply("error(('x'):rep(2e6))").len() < 20_000);
+}
+
+#[test]
+fn garbage_does_not_count_against_a_script_or_stay_behind() {
+    let mut scripts = Scripts::default();
+    let text = "local s = ('x'):rep(1e6) for i = 1, 20 do local _ = s .. i end return 1";
+    assert_eq!(reply_in(&mut scripts, text, Version::Resp2), ":1");
+    assert!(scripts.bytes() < SCRIPT_MEMORY_MAX / 8, "{}", scripts.bytes());
+}
+
+#[test]
+fn a_script_leaves_nothing_for_the_next_one() {
+    let mut scripts = Scripts::default();
+    let before = survey(&mut scripts);
+    let tables = "_G string table math bit cjson redis getmetatable('') getmetatable('').__index \
+        select(2,pairs(string)) rawget(_G,'math') select(2,next(getmetatable('')))";
+    for table in tables.split(' ') {
+        for change in
+            ["t.x = 1", "rawset(t, 'x', 1)", "table.insert(t, 1)", "table.insert(t, 5, 1)"]
+        {
+            let said =
+                reply_in(&mut scripts, &format!("local t = {table} {change}"), Version::Resp2);
+            assert!(
+                said.contains("Attempt to modify a readonly table"),
+                "{table} {change}: {said}"
+            );
+        }
+        let said = reply_in(&mut scripts, &format!("setmetatable({table}, {{}})"), Version::Resp2);
+        assert!(said.contains("protected metatable"), "{table}: {said}");
+    }
+    let mut run = |text| reply_in(&mut scripts, text, Version::Resp2);
+    let seeded = run("math.randomseed(1) return math.random(1e9)");
+    assert_eq!(run("redis.setresp(3) KEYS[1], ARGV.x = 1, 1 math.randomseed(1)"), "$-1");
+    assert_ne!(run("return math.random(1e9)"), seeded);
+    assert_eq!(run("return {KEYS[1], ARGV.x}"), "*1 $3 key");
+    assert_eq!(survey(&mut scripts), before);
+}
+
+#[test]
+fn ordinary_work_fits_into_the_limits() {
+    for (text, expected) in [
+        ("return #('  ' .. ('some words '):rep(500)):match('^%s*(.-)%s*$')", ":5499"),
+        ("return (('a'):rep(1e5) .. 'b'):find(('a'):rep(5e4) .. 'b', 1, true)", ":50001"),
+        ("local t = {} for i = 1, 9000 do t[i] = 'a' end return #table.concat(t)", ":9000"),
+        ("return #('x'):rep(1e6):sub(2)", ":999999"),
+    ] {
+        assert_eq!(reply(text), expected, "{text}");
+    }
+}
+
+/// Queue libraries send such scripts.
+#[test]
+fn a_script_of_41_kb_with_thousands_of_calls_runs() {
+    let mut text = "local sum = 0 local function add(n) sum = sum + n end\n".to_owned();
+    text += &"add(1) add(math.max(1, 0))\n".repeat(1600);
+    text += "for _ = 1, 200 do add(redis.call('incr', KEYS[1])) end return sum";
+    assert!(text.len() > 41 * 1024);
+    assert_eq!(reply(&text), format!(":{}", 3200 + 100 * 201));
+}
+
+#[test]
+fn a_reply_is_written_in_the_version_of_the_client_and_can_be_converted() {
+    for (text, in_resp2, in_resp3) in [
+        ("return nil", "$-1", "_"),
+        ("return {1, false, redis.call('get', 'a')}", "*3 :1 $-1 $-1", "*3 :1 _ _"),
+        ("redis.setresp(3) return {true, false}", "*2 :1 :0", "*2 #t #f"),
+        ("return {map = {a = {set = {b = 1}}}}", "*2 $1 a *1 $1 b", "%1 $1 a ~1 $1 b"),
+        ("return {{double = 0.5}, {big_number = '12'}}", "*2 $3 0.5 $2 12", "*2 ,0.5 (12"),
+        ("return {verbatim_string = {format = 'txt', string = '_'}}", "$1 _", "=5 txt:_"),
+        ("return {'\\r\\n_', {ok = 'a'}, {err = 'B c'}}", "*3 $3  _ +a -B c", "*3 $3  _ +a -B c"),
+    ] {
+        let mut scripts = Scripts::default();
+        assert_eq!(reply_in(&mut scripts, text, Version::Resp2), in_resp2);
+        assert_eq!(reply_in(&mut scripts, text, Version::Resp3), in_resp3);
+        let converted =
+            convert_reply(&eval(&mut scripts, text.into(), Version::Resp3), Version::Resp2);
+        assert_eq!(converted, eval(&mut scripts, text.into(), Version::Resp2), "{text}");
+    }
+    assert_eq!(convert_reply(b"*2\r\n$-1\r\n:1\r\n", Version::Resp3), b"*2\r\n_\r\n:1\r\n");
+}
+
+#[test]
+fn the_first_line_can_forbid_writes() {
+    let write = "return redis.call('set', KEYS[1], 1)";
+    assert_eq!(reply(&format!("#!lua flags=allow-oom\n{write}")), "+OK");
+    check_errors("Write commands are not allowed", &[&format!("#!lua flags=no-writes\n{write}")]);
+    check_errors("Unexpected flag", &[&format!("#!lua flags=no-write\n{write}")]);
+    check_errors("Unexpected engine", &[&format!("#!luau\n{write}")]);
+}
+
+#[test]
+fn an_error_names_the_script_and_its_line() {
+    let text = "local a = 1\nreturn string.rep()";
+    let expected = format!(
+        "-ERR user_script:2: bad argument #1 to 'rep' (string expected, got no value) \
+        script: {}, on @user_script:2.",
+        Script::new(text.into()).hash
+    );
+    assert_eq!(reply(text), expected);
+    assert_eq!(reply("return type(select(2, pcall(redis.call, 'incr')))"), "$6 string");
+}
