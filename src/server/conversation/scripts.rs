@@ -15,14 +15,15 @@ use crate::kv::{
 };
 use crate::node::{Node, RequestKind};
 use crate::protocol::acl::{self, Denial};
-use crate::protocol::resp::{error_reply, put_array, put_bulk, put_integer};
+use crate::protocol::resp::{Version, error_reply, put_array, put_bulk, put_integer};
 use crate::protocol::text::{
     self, Published, Reply, ScriptCall, ScriptName, ScriptQuery, Spec, TextCommand, answer_to_resp,
     transaction, transaction_once,
 };
 use crate::raft::{Index, number};
 use crate::script::{
-    Done, Host, Inputs, KnownKeys, Ran, Script, Scripts, Unapplied, WrittenItem, is_release,
+    Done, Host, Inputs, KnownKeys, Ran, Script, Scripts, Unapplied, WrittenItem, convert_reply,
+    is_release,
 };
 use crate::server::admission::{Admission, Step};
 use crate::stamp::{unix_ms, unix_time};
@@ -47,6 +48,8 @@ const WORK_PER_NANOSECOND: u64 = 4;
 pub struct RunningScript {
     script: Rc<Script>,
     call: ScriptCall,
+    /// Of the client's connection.
+    version: Version,
     /// Its keys, and others that it has asked for.
     keys: Vec<Rc<[u8]>>,
     tries: u32,
@@ -71,7 +74,6 @@ enum ScriptStage {
 /// What others hear of a script.
 #[derive(Debug, Default)]
 pub struct ScriptEnd {
-    /// In RESP2.
     pub reply: Vec<u8>,
     pub published: Vec<Published>,
     pub refused: Vec<Denial>,
@@ -186,7 +188,8 @@ impl RunningScript {
         let store = node.machine().store();
         let (users, pubsub) = (node.machine().users(), site.pubsub);
         let mut host = NodeHost { users, login: site.login, pubsub, refused: Vec::new() };
-        let mut run = |known| site.scripts.run(&self.script, &inputs, known, &mut host);
+        let mut run =
+            |known| site.scripts.run_in(self.version, &self.script, &inputs, known, &mut host);
         let mut ran = match read {
             Some(items) => run(KnownKeys::Only(items)),
             None => run(KnownKeys::All { store, unapplied: Some(site.unapplied) }),
@@ -243,7 +246,10 @@ impl RunningScript {
         let (attempt, reply) = values.first()?.as_ref()?.split_first_chunk()?;
         match *attempt == self.attempt {
             true => Some(end),
-            false => Some(ScriptEnd { reply: reply.to_vec(), ..ScriptEnd::default() }),
+            false => Some(ScriptEnd {
+                reply: convert_reply(reply, self.version),
+                ..ScriptEnd::default()
+            }),
         }
     }
 
@@ -340,6 +346,7 @@ impl Context<'_> {
         let mut running = RunningScript {
             script,
             call,
+            version: client.version(),
             keys,
             tries: 0,
             stage: ScriptStage::Reads,
