@@ -127,8 +127,12 @@ impl<'a> Directive<'a> {
 
     fn integer(&self, number: f64, letter: u8) -> Vec<u8> {
         let signed = truncate(number);
-        let bits =
-            if number > 0.0 && number < u64::MAX as f64 { number as u64 } else { signed as u64 };
+        // C's cast to `unsigned long` as x86-64 does it.
+        let bits = match number > 0.0 {
+            true if number >= u64::MAX as f64 => 0,
+            true => number as u64,
+            false => signed as u64,
+        };
         let is_marked = self.has(b'#') && bits != 0;
         let (prefix, mut digits) = match letter {
             b'u' => ("", bits.to_string()),

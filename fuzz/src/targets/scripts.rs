@@ -131,9 +131,13 @@ fn script(input: &mut Input<'_>) -> Vec<u8> {
         _ => {
             let mut text = "local a, b, c = 'a', {}, 1\n".to_owned();
             for _ in 0..STATEMENTS_MAX {
-                if !input.is_empty() {
-                    text += &statement(input);
+                let statement = statement(input);
+                if input.is_empty() {
+                    text += &statement;
+                    break;
                 }
+                // Most statements fail, which must not keep the later ones from running.
+                text += &format!("pcall(function() {statement} end)\n");
             }
             format!("{text}return {}", choose(input, &["a", "b", "c", "{a, b, c}"])).into_bytes()
         }
