@@ -187,7 +187,7 @@ pub const SPECS: &[Spec] = &[
     spec(Verb::SetBit, "setbit", "SETBIT key offset 0|1",
         "write one bit of the value, the old one", (3, 3), Write, ONE_KEY),
     spec(Verb::BitCount, "bitcount", "BITCOUNT key [first last [BYTE|BIT]]",
-        "how many bits are set", (1, 4), Read, ONE_KEY),
+        "how many bits are set", (1, ANY), Read, ONE_KEY),
     spec(Verb::Lcs, "lcs", "LCS key key [LEN] [IDX [MINMATCHLEN n] [WITHMATCHLEN]]",
         "what two values have in common, in this order", (2, ANY), Read, TWO_KEYS),
     spec(Verb::Exists, "exists", "EXISTS key [key ...]",

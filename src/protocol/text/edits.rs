@@ -82,11 +82,7 @@ pub(super) fn set_bit(key: &[u8], offset: &[u8], bit: &[u8]) -> Result<Edit, Str
 }
 
 pub(super) fn add(key: &[u8], delta: &[u8]) -> Result<Edit, String> {
-    match std::str::from_utf8(delta).ok().and_then(|text| text.parse::<f64>().ok()) {
-        Some(delta) if delta.is_finite() => Ok(Edit { key: key.into(), what: What::Add(delta) }),
-        Some(delta) if delta.is_infinite() => Err(NOT_FINITE.to_owned()),
-        _ => Err(NOT_A_FLOAT.to_owned()),
-    }
+    Ok(Edit { key: key.into(), what: What::Add(float(delta).ok_or(NOT_A_FLOAT)?) })
 }
 
 pub(super) fn rename(key: &[u8], to: &[u8], only_if_absent: bool) -> Edit {
@@ -117,10 +113,10 @@ pub(super) fn copy(key: &[u8], to: &[u8], mut options: &[&[u8]]) -> Result<Edit,
     Ok(Edit { key: key.into(), what: What::Copy { to: to.into(), replace } })
 }
 
-/// A finite number.
+/// As in Redis, infinity is a valid number, and only the sum has to be finite.
 fn float(text: &[u8]) -> Option<f64> {
     let text = std::str::from_utf8(text).ok()?;
-    text.parse().ok().filter(|number: &f64| number.is_finite())
+    text.parse().ok().filter(|number: &f64| !number.is_nan())
 }
 
 impl Edit {
@@ -242,7 +238,8 @@ impl Edit {
                 let mut value = lengthened(at + 1)?;
                 put_integer(reply, i64::from(parts::bit(there, *offset)));
                 value[at] = if *bit { value[at] | mask } else { value[at] & !mask };
-                Ok(Made::Value(value))
+                // As in Redis, a bit that has this value already is no change for `WATCH`.
+                Ok(if value == there { Made::Nothing } else { Made::Value(value) })
             }
             What::Add(delta) => {
                 let current = if seen.value.is_some() { float(there) } else { Some(0.0) };
@@ -250,7 +247,7 @@ impl Edit {
                 if !sum.is_finite() {
                     return Err(NOT_FINITE.to_owned());
                 }
-                let sum = sum.to_string().into_bytes();
+                let sum = (sum + 0.0).to_string().into_bytes(); // Adding zero turns -0 into 0.
                 put_bulk(reply, &sum);
                 Ok(Made::Value(sum))
             }

@@ -34,16 +34,19 @@ pub(super) fn bit_offset(text: &[u8]) -> Result<u32, String> {
     offset.ok_or_else(|| NOT_A_BIT_OFFSET.to_owned())
 }
 
-/// The arguments of `BITCOUNT` after the key.
+/// The arguments of `BITCOUNT` after the key. As in Redis, the numbers are checked before the unit.
 pub(super) fn bit_range(words: &[&[u8]]) -> Result<Option<BitRange>, String> {
-    let (first, last, in_bits) = match words {
+    let (first, last, unit) = match words {
         [] => return Ok(None),
-        [first, last] => (first, last, false),
-        [first, last, unit] if unit.eq_ignore_ascii_case(b"bit") => (first, last, true),
-        [first, last, unit] if unit.eq_ignore_ascii_case(b"byte") => (first, last, false),
+        [first, last] => (integer(first)?, integer(last)?, &b"byte"[..]),
+        [first, last, unit] => (integer(first)?, integer(last)?, *unit),
         _ => return Err(SYNTAX_ERROR.to_owned()),
     };
-    Ok(Some(BitRange { first: integer(first)?, last: integer(last)?, in_bits }))
+    let in_bits = unit.eq_ignore_ascii_case(b"bit");
+    if !in_bits && !unit.eq_ignore_ascii_case(b"byte") {
+        return Err(SYNTAX_ERROR.to_owned());
+    }
+    Ok(Some(BitRange { first, last, in_bits }))
 }
 
 /// The places from `first` to `last`, out of `count`. `None`: there are none.

@@ -115,7 +115,9 @@ fn object(what: &[u8], key: &[&[u8]]) -> Result<TextCommand, String> {
         (b"idletime" | b"freq", [_]) => {
             Err("ERR it is not known here when and how often keys are read".to_owned())
         }
-        (b"encoding" | b"idletime" | b"freq", _) => Err(wrong_number("object")),
+        (name @ (b"encoding" | b"idletime" | b"freq"), _) => {
+            Err(wrong_number(&format!("object|{}", name.escape_ascii())))
+        }
         _ => Err(unknown_subcommand("OBJECT", what)),
     }
 }

@@ -142,13 +142,15 @@ fn time_condition(options: &[&[u8]]) -> Result<TimeCondition, String> {
     }
 }
 
+/// As in Redis, an option may be repeated, and its last number counts.
 fn get_ex(key: &[u8], options: &[&[u8]], command: &str) -> Result<TextCommand, String> {
     let expiry = match options {
         [] => return Ok(ask(Request::Get { key: key.into() }, Shape::Plain)),
-        [option] if option.eq_ignore_ascii_case(b"persist") => Expiry::Never,
-        [option, number] => {
-            let unit = unit(option).ok_or(SYNTAX_ERROR)?;
-            expiry(number, unit, command)?
+        _ if options.iter().all(|option| option.eq_ignore_ascii_case(b"persist")) => Expiry::Never,
+        [option, .., number]
+            if options.chunks(2).all(|pair| pair.len() == 2 && unit(pair[0]) == unit(option)) =>
+        {
+            expiry(number, unit(option).ok_or(SYNTAX_ERROR)?, command)?
         }
         _ => return Err(SYNTAX_ERROR.to_owned()),
     };

@@ -157,6 +157,11 @@ impl Context<'_> {
                     .map_err(|failure| format!("ERR {}", failure.message))?;
                 match request {
                     Request::Write { command } => match Command::decode(command) {
+                        // `MSETNX` is a transaction itself, and the log has no nested ones.
+                        Ok(Command::Write {
+                            op: WriteOp::Timed { op: TimedOp::Transaction(_), .. },
+                            ..
+                        }) => Err(NOT_ALLOWED.to_owned()),
                         Ok(Command::Write { request: None, .. }) => Ok(Some(*shape)),
                         _ => Err(NOT_ALLOWED.to_owned()),
                     },

@@ -48,6 +48,8 @@ fn a_number_with_a_fraction_is_added() {
         ("INCRBYFLOAT large 1.7e308", not_finite),
         ("GET large", "$7 1.7e308"),
         ("INCRBYFLOAT a -inf", not_finite),
+        ("INCRBYFLOAT n +inf", not_finite),
+        ("INCRBYFLOAT word inf", "-ERR value is not a valid float"),
         ("INCRBYFLOAT a x", "-ERR value is not a valid float"),
     ]);
 }

@@ -29,7 +29,7 @@ fn a_wrong_number_of_arguments_is_told_with_the_name_of_the_command() {
         ("PUBSUB NUMPAT x", "pubsub|numpat"),
         ("CLIENT SETNAME", "client|setname"),
         ("CLIENT KILL", "client|kill"),
-        ("OBJECT ENCODING", "object"),
+        ("OBJECT ENCODING", "object|encoding"),
         ("MEMORY USAGE", "memory|usage"),
         ("CONFIG GET", "config|get"),
         ("SESSION OPEN x", "session"),
@@ -139,7 +139,6 @@ fn a_number_that_cannot_be_is_refused() {
 fn some_commands_have_errors_of_their_own() {
     for (line, expected) in [
         ("DECRBY n -9223372036854775808", "ERR decrement would overflow"),
-        ("INCRBYFLOAT n +inf", "ERR increment would produce NaN or Infinity"),
         ("INCRBYFLOAT n nan", "ERR value is not a valid float"),
         ("EXPIRE a x SOON", "ERR Unsupported option SOON"),
         ("FUNCTION FLUSH x", "ERR FUNCTION FLUSH only supports SYNC|ASYNC option"),
