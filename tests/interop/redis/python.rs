@@ -1,12 +1,15 @@
-//! redis-py against a real cluster, with RESP2 and RESP3, while a leader dies.
+//! redis-py against a real cluster, with RESP2 and RESP3, with and without hiredis, while a leader dies.
 //!
-//! It needs python3 with the package `redis`, which `cargo test` does not. `PYTHON` names another
-//! interpreter.
+//! It needs python3 with the packages `redis` and `hiredis`, which `cargo test` does not. `PYTHON`
+//! names another interpreter.
 
 use crate::support::processes::QUICK;
 use crate::support::processes::redis::{killing_the_leader, sentinel_client_survives_the_leader};
 use crate::support::processes::{Cluster, run};
 use std::process::Command;
+
+/// The values of `REDIS_PARSER`, which `redis_setup.py` reads.
+const PARSERS: [&str; 2] = ["python", "hiredis"];
 
 fn python() -> Command {
     python_with("redis_py.py")
@@ -24,8 +27,11 @@ fn its_calls_are_answered_as_it_expects_at_every_node() {
     let cluster = Cluster::start(3, &QUICK);
     cluster.await_leader();
     for node in 0..3 {
-        let (status, _, errors) = run(python().args(["calls", &cluster.port(node)]));
-        assert_eq!(status, Some(0), "node {node}: {errors}");
+        for parser in PARSERS {
+            let (status, _, errors) =
+                run(python().env("REDIS_PARSER", parser).args(["calls", &cluster.port(node)]));
+            assert_eq!(status, Some(0), "node {node}, parser {parser}: {errors}");
+        }
     }
 }
 
@@ -53,8 +59,11 @@ fn its_increments_are_neither_lost_nor_doubled_when_the_leader_dies() {
 fn libraries_that_lock_limit_and_cache_work_at_the_leader() {
     let cluster = Cluster::start(3, &QUICK);
     let port = cluster.port(cluster.await_leader());
-    let (status, done, errors) = run(python_with("redis_libraries.py").args(["calls", &port]));
-    assert_eq!(status, Some(0), "after {done}: {errors}");
+    for parser in PARSERS {
+        let mut client = python_with("redis_libraries.py");
+        let (status, done, errors) = run(client.env("REDIS_PARSER", parser).args(["calls", &port]));
+        assert_eq!(status, Some(0), "parser {parser}, after {done}: {errors}");
+    }
 }
 
 /// What fails meanwhile is not done, or may be: the library says so. Afterwards it works again.

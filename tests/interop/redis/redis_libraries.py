@@ -15,6 +15,8 @@ import time
 import uuid
 import warnings
 
+from redis_setup import SOCKET_TIMEOUT, connect
+
 import redis
 
 warnings.filterwarnings("ignore")
@@ -78,7 +80,7 @@ def aioredlock(_client, port, name):
 def limits(_client, port, name):
     from limits import parse, storage, strategies
 
-    store = storage.storage_from_string(f"redis://127.0.0.1:{port}/0")
+    store = storage.storage_from_string(f"redis://127.0.0.1:{port}/0?socket_timeout={SOCKET_TIMEOUT}")
     for strategy in (strategies.FixedWindowRateLimiter, strategies.SlidingWindowCounterRateLimiter):
         limiter = strategy(store)
         assert [limiter.hit(parse("3/hour"), name) for _ in range(4)] == [True, True, True, False]
@@ -90,7 +92,7 @@ def flask_limiter(_client, port, name):
 
     app = Flask("shop")
     app.config["PROPAGATE_EXCEPTIONS"] = True
-    Limiter(lambda: name, app=app, storage_uri=f"redis://127.0.0.1:{port}/0", default_limits=["2 per hour"])
+    Limiter(lambda: name, app=app, storage_uri=f"redis://127.0.0.1:{port}/0?socket_timeout={SOCKET_TIMEOUT}", default_limits=["2 per hour"])
     app.route("/")(lambda: "hello")
     assert [app.test_client().get("/").status_code for _ in range(3)] == [200, 200, 429]
 
@@ -99,7 +101,7 @@ def django_redis(_client, port, name):
     from django.conf import settings
 
     if not settings.configured:
-        where = f"redis://127.0.0.1:{port}/0"
+        where = f"redis://127.0.0.1:{port}/0?socket_timeout={SOCKET_TIMEOUT}"
         settings.configure(CACHES={"default": {"BACKEND": "django_redis.cache.RedisCache", "LOCATION": where}})
     from django.core.cache import cache
 
@@ -149,7 +151,7 @@ LIBRARIES = (redlock_py, pottery, sherlock, aioredlock, limits, flask_limiter, d
 
 
 def call(library, port):
-    library(redis.Redis(port=port), port, f"{library.__name__}-{uuid.uuid4()}")
+    library(redis.Redis(port=port, socket_timeout=SOCKET_TIMEOUT), port, f"{library.__name__}-{uuid.uuid4()}")
 
 
 class Worked:
@@ -218,13 +220,14 @@ def killed(ports):
     is_over.set()
     for worker in workers:
         worker.join()
-    print(sections.done, redis.Redis(port=ports[0]).get("sections").decode(), sections.crowded)
+    print(sections.done, connect(ports[0]).get("sections").decode(), sections.crowded)
     for library in libraries:
         print(library.told())
         print(*sorted(set(library.errors)), sep="\n", file=sys.stderr)
 
 
 if sys.argv[1] == "calls":
+    connect(int(sys.argv[2])).close()  # This checks the parser.
     for library in LIBRARIES:
         call(library, int(sys.argv[2]))
         print(library.__name__)

@@ -1,6 +1,6 @@
 """redis-py, which nobody of this project wrote, against a running cluster.
 
-redis_py.py calls PORT                 its calls, one after the other
+redis_py.py calls PORT                 its calls, one after the other, in RESP2 and in RESP3
 redis_py.py count PORT SECONDS         increments and prints: acknowledged, unknown, the counter at the end
 redis_py.py sentinel PORTS LEADER      all nodes as sentinels: writes through the death of the leader, which is announced
                                        by "writing"; prints how many writes were acknowledged, and who leads at the end
@@ -9,6 +9,8 @@ redis_py.py tls PORT FOLDER PASSWORD   with TLS: as the user of the certificate 
 
 import sys
 import time
+
+from redis_setup import SOCKET_TIMEOUT, connect
 
 import redis
 from redis.sentinel import MasterNotFoundError, Sentinel
@@ -162,7 +164,7 @@ def sentinel(ports, leader):
         raise AssertionError("there is no such master")
     except MasterNotFoundError:
         pass
-    listener = redis.Redis(port=next(port for port in ports if port != leader)).pubsub()
+    listener = connect(next(port for port in ports if port != leader)).pubsub()
     listener.psubscribe("*")
     assert listener.get_message(timeout=5)["type"] == "psubscribe"
     master = sentinels.master_for("mymaster", socket_timeout=1)
@@ -205,6 +207,7 @@ def sentinel(ports, leader):
 
 def tls(port, folder, password):
     secured = {"host": "localhost", "port": port, "ssl": True, "ssl_ca_certs": f"{folder}/ca.pem"}
+    secured["socket_timeout"] = SOCKET_TIMEOUT
     files = {"ssl_certfile": f"{folder}/shop.pem", "ssl_keyfile": f"{folder}/shop-key.pem"}
     with redis.Redis(**secured, **files) as shop:
         assert shop.acl_whoami() == "shop", shop.acl_whoami()
@@ -223,7 +226,7 @@ def tls(port, folder, password):
 
 if sys.argv[1] == "calls":
     for version in (2, 3):
-        with redis.Redis(port=int(sys.argv[2]), protocol=version) as one:
+        with connect(int(sys.argv[2]), version) as one:
             one.delete("k", "a", "b", "pipe")
             calls(one)
             times(one)
@@ -234,4 +237,4 @@ elif sys.argv[1] == "tls":
 elif sys.argv[1] == "sentinel":
     sentinel([int(port) for port in sys.argv[2].split(",")], int(sys.argv[3]))
 else:
-    count(redis.Redis(port=int(sys.argv[2])), float(sys.argv[3]))
+    count(connect(int(sys.argv[2])), float(sys.argv[3]))
