@@ -4,5 +4,32 @@
 # shellcheck source=.ci/tools.sh
 source .ci/tools.sh
 
+step "tools"
+need_debian chromium curl etcd-client etcd-server golang-go golang-gopkg-redis.v5-dev iproute2 mount \
+    nghttp2-client openssl php-cli php-redis prometheus python3 redis-tools ruby ruby-redis util-linux
+need_conda kubernetes kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0
+need_conda valkey valkey-server=9.1.0
+for subject in etcd kubernetes redis; do
+    mapfile -t requirements < <(grep -v '^#' "tests/interop/$subject/requirements.txt")
+    need_pypi "python-$subject" "${requirements[@]}"
+done
+
+export PATH=$TOOLS/kubernetes/bin:$PATH
+export VALKEY_SERVER=$TOOLS/valkey/bin/valkey-server
+export PYTHON=$TOOLS/python-redis/bin/python ETCD_PYTHON=$TOOLS/python-etcd/bin/python
+export PYTHONDONTWRITEBYTECODE=1
+
+step "cargo build"
+cargo test --test e2e --no-run
+# Its test would build this client, too, but would take the cores from the tests beside it.
+cargo build --locked --manifest-path tests/interop/redis/languages/rust/Cargo.toml --target-dir target/tmp/redis-rs
+
+step "Kubernetes manifests, chart, alerts and dashboard"
+"$TOOLS/python-kubernetes/bin/python" tests/interop/kubernetes/manifests.py
+
+step "the commands of docs/kubernetes.md"
+"$TOOLS/python-kubernetes/bin/python" tests/interop/kubernetes/kubernetes_commands.py
+
+# A browser or an API server keeps a core busy. With more of them at once, nodes would miss their heartbeats.
 step "clients, tools and peers"
-ignored_tests --skip upgrades::
+ignored_tests --skip upgrades:: --test-threads 2

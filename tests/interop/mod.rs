@@ -2,4 +2,6 @@
 //! ignored by a plain `cargo test`. `.ci/run interop` installs the programs and runs them all.
 
 mod documented_client;
+mod etcd;
+mod kubernetes;
 mod redis;

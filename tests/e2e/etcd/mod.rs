@@ -1081,12 +1081,12 @@ fn a_backup_has_the_roles_and_restores_them() {
     assert_eq!(post(&other, 0, "/v3/kv/range", JSON, r#"{"key":"YQ=="}"#).0, 400);
 }
 
-/// Runs a program of this folder beside a cluster. `PYTHON` names another interpreter than `python3`.
+/// Runs a program of this folder beside a cluster. `ETCD_PYTHON` names another interpreter than `python3`.
 fn judged(script: &str, words: &[&str]) {
     let cluster = Cluster::start(3, &QUICK);
     cluster.await_leader();
     let endpoints: Vec<String> = (0..3).map(|node| cluster.address(node)).collect();
-    let mut judge = Command::new(std::env::var("PYTHON").unwrap_or("python3".to_owned()));
+    let mut judge = Command::new(std::env::var("ETCD_PYTHON").unwrap_or("python3".to_owned()));
     judge.arg(format!("{}/tests/interop/etcd/{script}", env!("CARGO_MANIFEST_DIR")));
     let (status, said, errors) = run(judge.arg(endpoints.join(",")).args(words));
     println!("{said}");

@@ -6,6 +6,11 @@ First the steps below, then COUNT random requests (default: 2000). Revisions, le
 other numbers in each cluster, so each number is replaced by its place in the order in which the cluster
 first told it. Terms, sizes, hashes and versions may differ. The exit status is 1 if an answer differs.
 SEED repeats a run on new clusters. It needs etcdctl (ETCDCTL names another program).
+Each cluster must have one member. These known differences are left out:
+
+- etcd 3.4's gateway answers a failed precondition with 412. raftkv says 400, as later versions do.
+- etcd 3.4 has no revision in the header of the member list, and no header in the list of alarms.
+- The time that a lease has left depends on the clock, and etcd lists its keys in any order.
 """
 
 import base64
@@ -14,10 +19,13 @@ import json
 import os
 import random
 import re
+import select
 import shlex
+import signal
 import string
 import subprocess
 import sys
+import time
 
 # Words of etcdctl, or a path of the gateway with its JSON. `name = ` keeps the newest revision or lease
 # of the answer as $name. `|` ends a line of the standard input. In JSON, @text is sent as base64.
@@ -102,13 +110,15 @@ NUMBER = re.compile("(cluster_?id|member_?id|id|leader|lease)", re.I)
 # Later differences are often a consequence of earlier ones.
 PRINTED_MAX = 20
 
+TIMEOUT = 30
+
 
 class Side:
     """A cluster, and the numbers that it has told."""
 
     def __init__(self, endpoint, folder):
         self.endpoint = endpoint
-        self.connection = http.client.HTTPConnection(endpoint, timeout=10)
+        self.connection = http.client.HTTPConnection(endpoint, timeout=TIMEOUT)
         self.known = {}
         self.names = {"p": folder}
         self.newest = None
@@ -126,6 +136,11 @@ class Side:
         if MAY_DIFFER.fullmatch(key):
             return "..."
         if isinstance(value, dict):
+            if "members" in value:
+                value["header"].pop("revision", None)
+            if "grantedTTL" in value:
+                is_running = 0 < int(value["TTL"]) <= int(value["grantedTTL"])
+                value = value | {"TTL": is_running, "keys": sorted(value.get("keys", []))}
             return {key: self.same_json(one, key) for key, one in value.items()}
         if isinstance(value, list):
             return [self.same_json(one, key) for one in value]
@@ -152,13 +167,15 @@ class Side:
             os.environ.get("ETCDCTL", "etcdctl"),
             "--endpoints",
             self.endpoint,
+            f"--dial-timeout={TIMEOUT}s",
+            f"--command-timeout={TIMEOUT}s",
             *shlex.split(words),
         ]
         text = text.replace("|", "\n").encode()
-        # A watch does not end by itself.
-        seconds = 1 if words.startswith("watch") else 20
-        command = ["timeout", "-s", "INT", str(seconds), *command]
-        done = subprocess.run(command, input=text, capture_output=True, check=False)
+        if words.startswith("watch"):
+            done = watch(command)
+        else:
+            done = subprocess.run(command, input=text, capture_output=True, check=False, timeout=2 * TIMEOUT)
         lines = [self.same_line(line) for line in done.stdout.decode().split("\n") if line]
         errors = re.findall('code = [^"]*|^Error: .*|^watch was .*', done.stderr.decode(), re.MULTILINE)
         return [done.returncode, *lines, *(self.same_line(line) for line in errors)]
@@ -172,10 +189,14 @@ class Side:
         except (OSError, http.client.HTTPException) as error:
             self.connection.close()
             return repr(error)
+        status = 400 if answer.status == 412 else answer.status
         try:
-            return [answer.status, self.same_json(json.loads(text))]
+            found = json.loads(text)
         except ValueError:
-            return [answer.status, text]
+            return [status, text]
+        if path == "/v3/maintenance/alarm":
+            found.pop("header", None)
+        return [status, self.same_json(found)]
 
     def answer(self, step):
         name, _, rest = step.partition(" = ")
@@ -189,6 +210,16 @@ class Side:
         if name.isalpha():
             self.names[name] = self.newest
         return found
+
+
+def watch(command):
+    """A watch does not end by itself. Past events come in one message, so it is ended a second after its first line."""
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+        select.select([process.stdout], [], [], TIMEOUT)
+        time.sleep(1)
+        process.send_signal(signal.SIGINT)
+        output, errors = process.communicate()
+    return subprocess.CompletedProcess(command, process.returncode, output, errors)
 
 
 def encoded(value):

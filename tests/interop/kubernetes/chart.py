@@ -1,22 +1,16 @@
-"""The Helm chart in kubernetes/chart, as Helm's own engine renders it, for tests/interop/kubernetes/manifests.py.
+"""The Helm chart in kubernetes/chart, as `helm` renders it, for tests/interop/kubernetes/manifests.py.
 
 The chart is the source: with its default values, its templates are the plain manifests, comments and all.
+api_server.rs installs and upgrades it.
 """
 
-import http.server
 import json
 import shutil
 import subprocess
 import tempfile
-import threading
 from pathlib import Path
 
 import yaml
-
-try:
-    import helm_python  # PyPI's helm-python-sdk: Helm's library, without its program
-except ImportError:
-    helm_python = None
 
 KUBERNETES = Path(__file__).resolve().parents[3] / "kubernetes"
 CHART = KUBERNETES / "chart"
@@ -72,17 +66,37 @@ def documents(text):
     return list(yaml.load_all(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader)))
 
 
-def texts(values, namespace="default"):
-    """What each template says with these values."""
-    with helm_python.Chart.load(CHART) as chart:
-        chart.validate_schema(values)
-        rendered = chart.render(values, name="raft", namespace=namespace)
-    return {Path(name).stem: text.strip() + "\n" for name, text in rendered.items()}
+def helm(values, *words):
+    """Runs a command of Helm that needs no cluster."""
+    command = ["helm", *words, "--values", "-"]
+    return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True)
+
+
+def template(chart, values, *flags):
+    done = helm(values, "template", "raft", chart, *flags)
+    if done.returncode != 0:
+        raise RuntimeError(f"helm template with {values}: {done.stderr}")
+    return [thing for thing in documents(done.stdout) if thing]
 
 
 def things(values, namespace="default"):
-    every = [text for name, text in texts(values, namespace).items() if name != "NOTES"]
-    return [thing for text in every for thing in documents(text) if thing]
+    return template(CHART, values, "--namespace", namespace)
+
+
+def texts(values):
+    """The text of each template with these values.
+
+    `helm template` splits files and sorts their objects. So a copy of the chart gets one more template, which
+    quotes the others.
+    """
+    lines = ["apiVersion: v1", "kind: ConfigMap", "metadata: {name: texts}", "data:"]
+    for path in (CHART / "templates").glob("*.yaml"):
+        lines.append(f'  {path.stem}: {{{{ include "raftkv/templates/{path.name}" . | toJson }}}}')
+    with tempfile.TemporaryDirectory() as folder:
+        copy = shutil.copytree(CHART, Path(folder, "chart"))
+        (copy / "templates/texts.yaml").write_text("\n".join(lines))
+        (quoted,) = template(copy, values, "--namespace", "default", "--show-only", "templates/texts.yaml")
+    return {name: text.strip() + "\n" for name, text in quoted["data"].items()}
 
 
 def plain():
@@ -104,84 +118,11 @@ def old_plain():
 
 def lint():
     """Yields what Helm finds wrong, and wrong values that the schema lets through."""
-    severe = 2  # a warning
     for values in [{}, EVERYTHING, *OTHERS.values()]:
-        for message in helm_python.lint(CHART, values, strict=True)["messages"]:
-            if message["severity"] >= severe:
-                yield f"{message['path']}: {message['error']}"
+        done = helm(values, "lint", "--strict", CHART)
+        if done.returncode != 0:
+            yield f"helm lint: {done.stdout}{done.stderr}"
     for values in WRONG:
-        try:
-            texts(values)
-            yield f"values.schema.json allows {values}"
-        except helm_python.HelmValuesError:
-            pass
-
-
-# What an upgrade finds: the cluster was scaled by hand, and has the secret of its first day. Somebody has made the
-# claim of the backups.
-THERE = {
-    "/apis/apps/v1": {"resources": [{"name": "statefulsets", "namespaced": True, "kind": "StatefulSet"}]},
-    "/apis/apps/v1/namespaces/store/statefulsets/raft": {
-        "apiVersion": "apps/v1",
-        "kind": "StatefulSet",
-        "spec": {"replicas": 5},
-    },
-    "/api/v1": {
-        "resources": [
-            {"name": "persistentvolumeclaims", "namespaced": True, "kind": "PersistentVolumeClaim"},
-            {"name": "secrets", "namespaced": True, "kind": "Secret"},
-        ]
-    },
-    "/api/v1/namespaces/store/persistentvolumeclaims/raft-backups": {
-        "apiVersion": "v1",
-        "kind": "PersistentVolumeClaim",
-        "metadata": {"name": "raft-backups"},
-    },
-    "/api/v1/namespaces/store/secrets/raft-cluster": {
-        "apiVersion": "v1",
-        "kind": "Secret",
-        "metadata": {"labels": {"app.kubernetes.io/managed-by": "Helm"}},
-        "data": {"secret": "Zmlyc3Q="},
-    },
-}
-
-
-class Kubernetes(http.server.BaseHTTPRequestHandler):
-    """A stand-in for its API."""
-
-    def do_GET(self):
-        found = THERE.get(self.path.partition("?")[0])
-        self.send_response(200 if found else 404)
-        self.send_header("Content-Type", "application/json")
-        self.end_headers()
-        self.wfile.write(json.dumps(found or {"kind": "Status", "code": 404}).encode())
-
-    def log_message(self, *_):
-        pass
-
-
-def upgrade():
-    """What the chart makes of a cluster that is there already."""
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Kubernetes) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        cluster = {"kube_apiserver": f"http://127.0.0.1:{server.server_port}", "kubeconfig_content": "{}"}
-        with helm_python.Config(**cluster) as config, helm_python.Chart.load(CHART) as chart:
-            values = {"clusterSecret": {"enabled": True}, "backup": {"enabled": True}}
-            rendered = config.render(chart, values, name="raft", namespace="store")
-        server.shutdown()
-    return {name.removeprefix("raftkv/templates/"): text for name, text in rendered.items()}
-
-
-def program():
-    """Yields what the program `helm` says against the chart, if it is there."""
-    if shutil.which("helm") is None:
-        print("SKIPPED: no program helm; its library has rendered and linted the chart")
-        return
-    with tempfile.NamedTemporaryFile("w", suffix=".yaml") as values:
-        yaml.safe_dump(EVERYTHING, values)
-        values.flush()
-        for command in (["lint", "--strict"], ["template", "raft"]):
-            line = ["helm", *command, str(CHART), "--values", values.name]
-            result = subprocess.run(line, capture_output=True, text=True)
-            if result.returncode != 0:
-                yield f"helm {command[0]}: {result.stdout}{result.stderr}"
+        done = helm(values, "template", "raft", CHART)
+        if done.returncode == 0 or "specifications of the schema" not in done.stderr:
+            yield f"values.schema.json allows {values}: {done.stderr}"

@@ -33,8 +33,8 @@ BEFORE_INSTALL = "Keep strangers out"  # the text says so
 ELSEWHERE = {
     "./run.sh kind": "makes a cluster in Docker: tests/e2e/cli/run_sh.sh",
     "./run.sh k8s": "needs a cluster and a registry: tests/e2e/cli/run_sh.sh",
-    "helm install": "tests/interop/kubernetes/chart.py renders the chart with such values",
-    "helm upgrade": "tests/interop/kubernetes/chart.py renders upgrades, too",
+    "helm install": "tests/interop/kubernetes/api_server.rs installs the chart",
+    "helm upgrade": "tests/interop/kubernetes/api_server.rs upgrades it",
     "kubectl run redis": "needs an image from outside: tests/e2e/redis/commands.rs sends what redis-cli sends",
     "kubectl port-forward": "for a browser: tests/e2e/http/page.rs reads the page",
     "kubectl drain": "there is one machine: tests/interop/kubernetes/manifests.py checks the PodDisruptionBudget",

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares the manifests in kubernetes/ with the practical, with each other, and with the programs.
 
-    python3 tests/interop/kubernetes/manifests.py            (needs kubectl, and the packages of PyPI that .ci/run names)
+    python3 tests/interop/kubernetes/manifests.py            (needs kubectl, helm, promtool, kubernetes-validate and PyYAML)
     python3 tests/interop/kubernetes/manifests.py --update   writes the plain manifests anew from the chart, and raftkv.yaml
 
 Each object has to be valid by itself, for the oldest Kubernetes that is meant to work and for a new one.
@@ -496,18 +496,11 @@ def check_chart(folders, everything):
     """The chart's objects are those of the plain manifests, and valid with other values, too."""
     for file in chart.old_plain():
         check(f"{file} is what the chart says (tests/interop/kubernetes/manifests.py --update)", False)
-    for problem in [*chart.lint(), *chart.program()]:
+    for problem in chart.lint():
         check(f"chart: {problem}", False)
     version = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.M)[1]
     about = yaml.safe_load((chart.CHART / "Chart.yaml").read_text())
     check("chart: its version is the programs'", about["version"] == about["appVersion"] == version)
-    upgraded = chart.upgrade()
-    (secret,) = chart.documents(upgraded["secret.yaml"])
-    (nodes,) = chart.documents(upgraded["statefulset.yaml"])
-    check("chart: an upgrade keeps the secret", secret["data"] == {"secret": "Zmlyc3Q="})
-    check("chart: an upgrade keeps the number of nodes", nodes["spec"]["replicas"] == 5)
-    claims = chart.documents(upgraded["backup-claim.yaml"])
-    check("chart: an upgrade leaves somebody else's claim alone", not any(claims))
     client, ephemeral = chart.PLAIN | {"client": True}, {"storage": {"ephemeral": True}}
     same = {"base": chart.PLAIN, "": client, "ephemeral": client | ephemeral}
     pairs = [(name, values, folders[name]) for name, values in same.items()]
@@ -582,14 +575,8 @@ def check_metrics(objects):
     sources = "".join(path.read_text() for path in (ROOT / "src").rglob("*.rs"))
     exposed = set(re.findall(r'"(raftkv_[a-z_]+|process_[a-z_]+)"', sources))
     used = set(re.findall(r"\b(?:raftkv|process)_[a-z_]+", " ".join(expressions)))
-    if "raftkv_build_info" in exposed:
-        for name in sorted({re.sub("_(bucket|sum|count)$", "", name) for name in used} - exposed):
-            check(f"{name} is a metric of srvraft", False)
-    else:
-        print("SKIPPED: srvraft has no metrics to hold alerts and dashboard against")
-    if shutil.which("promtool") is None:
-        print("SKIPPED: no promtool (Debian's prometheus) for alerts and dashboard")
-        return
+    for name in sorted({re.sub("_(bucket|sum|count)$", "", name) for name in used} - exposed):
+        check(f"{name} is a metric of srvraft", False)
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "rules.yaml").write_text(yaml.safe_dump(alerts))
         # promtool only parses expressions of rules, and Grafana fills in its variables first.
@@ -628,11 +615,7 @@ def everything():
 
 
 def main():
-    if shutil.which("kubectl") is None:
-        check_valid("raftkv.yaml", objects_of(ONE_FILE.read_text()))
-        print("SKIPPED: no kubectl for kustomize")
-        sys.exit(len(failures))
-    if chart.helm_python is not None and "--update" in sys.argv:
+    if "--update" in sys.argv:
         chart.write_plain()
     texts = {folder: rendered(folder) for folder in ["base", *FOLDERS]}
     for folder, text in texts.items():
@@ -649,11 +632,8 @@ def main():
     check_scraping(complete)
     check_metrics(complete)
     check_jobs(complete)
-    if chart.helm_python is None:
-        print("SKIPPED: the Helm chart, because helm-python-sdk (PyPI) is not installed")
-    else:
-        check_upload()
-        check_chart({folder: objects_of(text) for folder, text in texts.items()}, complete)
+    check_upload()
+    check_chart({folder: objects_of(text) for folder, text in texts.items()}, complete)
     for overlay in documented():
         check_overlay(overlay)
     check_recovery(objects_of(RECOVERY.read_text()), objects_of(texts[""]))

@@ -1,0 +1,20 @@
+//! raftkv beside a real etcd. The tests with etcd's clients are in `tests/e2e/etcd`.
+
+use crate::support::processes::{Cluster, STEADY, run};
+use std::process::Command;
+
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/etcd");
+
+/// Each side has one member, because answers name theirs. The seed is fixed, so that a failure is
+/// the fault of the change under test.
+#[test]
+#[ignore = "needs etcd, etcdctl and python3"]
+fn etcd_gives_the_same_answers() {
+    let cluster = Cluster::start(1, &STEADY);
+    let node = cluster.address(cluster.await_leader());
+    let (status, output, errors) = run(Command::new("python3")
+        .current_dir(DIRECTORY)
+        .args(["with_etcd.py", "1", "python3", "etcd_side_by_side.py"])
+        .args([&node, "{endpoints}", "1000", "1"]));
+    assert_eq!(status, Some(0), "{output}{errors}");
+}

@@ -1,0 +1,3 @@
+//! Kubernetes' own programs, with raftkv as their store.
+
+mod api_server;
