@@ -59,9 +59,11 @@ fn its_increments_are_neither_lost_nor_doubled_when_the_leader_dies() {
 fn libraries_that_lock_limit_and_cache_work_at_the_leader() {
     let cluster = Cluster::start(3, &QUICK);
     let port = cluster.port(cluster.await_leader());
-    let mut client = python_with("redis_libraries.py");
-    let (status, done, errors) = run(client.env("REDIS_PARSER", "hiredis").args(["calls", &port]));
-    assert_eq!(status, Some(0), "after {done}: {errors}");
+    for parser in PARSERS {
+        let mut client = python_with("redis_libraries.py");
+        let (status, done, errors) = run(client.env("REDIS_PARSER", parser).args(["calls", &port]));
+        assert_eq!(status, Some(0), "parser {parser}, after {done}: {errors}");
+    }
 }
 
 /// What fails meanwhile is not done, or may be: the library says so. Afterwards it works again.
@@ -72,7 +74,7 @@ fn libraries_survive_the_death_of_the_leader_and_a_lock_never_has_two() {
     let leader = cluster.await_leader();
     let ports: Vec<String> = (1..=3).map(|after| cluster.port((leader + after) % 3)).collect();
     let mut client = python_with("redis_libraries.py");
-    client.env("REDIS_PARSER", "hiredis").args(["killed", &ports.join(",")]);
+    client.args(["killed", &ports.join(",")]);
     let said = killing_the_leader(&mut cluster, leader, &mut client);
     let (counts, libraries) = said.split_once('\n').expect("it counts the sections");
     let counts: Vec<u64> = counts.split(' ').map(|n| n.parse().expect("a number")).collect();

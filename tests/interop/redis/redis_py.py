@@ -134,6 +134,9 @@ def locks(client):
     client.script_flush()
     assert add(keys=["n"], args=[5]) == 5 and add(keys=["n"], args=[5]) == 10
     assert client.delete("n") == 1
+    # hiredis also takes RESP2's nil after HELLO 3. redis-py's own parser would wait for more.
+    assert client.eval("return nil", 0) is None
+    assert client.eval("return {1, redis.call('get', KEYS[1]), 2}", 1, "none") == [1, None, 2]
 
 
 def count(client, seconds):
