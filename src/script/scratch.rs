@@ -3,8 +3,8 @@
 
 use super::{Done, Inputs, Ran, SCRIPT_PUBLISHED_BYTES_MAX, Unapplied, WrittenItem};
 use crate::kv::{
-    Answer, Budget, Command, EntryMoment, Item, Outcome, ReadOp, Refusal, Request, StepBuffer,
-    Store, TimedOp, TransactionStep, WATCHED_KEYS_MAX, WriteOp,
+    Answer, Budget, Command, ENTRY_COPIES_BYTES_MAX, EntryMoment, Item, Outcome, ReadOp, Refusal,
+    Request, STEPS_MAX, StepBuffer, Store, TimedOp, TransactionStep, WriteOp,
 };
 use crate::protocol::resp::{Version, error_reply, put_array, put_bulk, put_integer, put_simple};
 use crate::protocol::text::{self, Edited, Published, Reply, Spec, TextCommand};
@@ -15,6 +15,9 @@ use std::rc::Rc;
 /// No log gets so far.
 const SCRATCH_INDEX: Index = 1 << 62;
 
+/// The most keys that one script may use.
+const SCRIPT_KEYS_MAX: usize = 16 * 1024;
+
 const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";
 const NO_LEASE: &str = "ERR a script cannot give another lease to a key";
@@ -23,9 +26,9 @@ const NOT_READ: &str = "ERR the key was not read yet; the script runs again";
 /// Where the items of the keys are.
 #[derive(Debug, Clone, Copy)]
 pub enum KnownKeys<'a> {
-    /// The state of the leader, and what will change soon.
+    /// The state of this node, and what will change soon.
     All { store: &'a Store, unapplied: Option<&'a Unapplied> },
-    /// These keys were read from the leader.
+    /// Only these keys are known. A script that uses others ends with [`Ran::Needs`].
     Only(&'a BTreeMap<Rc<[u8]>, Option<Item>>),
 }
 
@@ -46,8 +49,13 @@ pub struct Scratch<'a> {
     index: Index,
     /// The keys that were seen, with the index of their last change.
     seen: BTreeMap<Rc<[u8]>, Index>,
+    seen_bytes: usize,
     missing: Vec<Rc<[u8]>>,
     steps: StepBuffer,
+    /// Bytes of the commands that have become steps, and of the values that were copied to append to
+    /// them.
+    written_bytes: usize,
+    copied_bytes: usize,
     published: Vec<Published>,
     published_bytes: usize,
 }
@@ -67,7 +75,10 @@ impl<'a> Scratch<'a> {
             store,
             index: SCRATCH_INDEX,
             seen: BTreeMap::new(),
+            seen_bytes: 0,
             missing: Vec::new(),
+            written_bytes: 0,
+            copied_bytes: 0,
             steps: StepBuffer::default(),
             published: Vec::new(),
             published_bytes: 0,
@@ -136,6 +147,9 @@ impl<'a> Scratch<'a> {
 
     /// Nobody is told before the script has taken effect.
     fn publish(&mut self, channel: Rc<[u8]>, message: Rc<[u8]>) -> Result<usize, String> {
+        if !self.inputs.may_write {
+            return Err(READ_ONLY.to_owned());
+        }
         self.published_bytes += size_of::<Published>() + channel.len() + message.len();
         if self.published_bytes > SCRIPT_PUBLISHED_BYTES_MAX {
             return Err(format!("ERR a script may publish {SCRIPT_PUBLISHED_BYTES_MAX} bytes"));
@@ -150,9 +164,13 @@ impl<'a> Scratch<'a> {
         if self.seen.contains_key(key) {
             return Ok(());
         }
-        if self.seen.len() >= WATCHED_KEYS_MAX {
-            return Err(format!("ERR a script may use {WATCHED_KEYS_MAX} keys"));
+        let bytes_max = self.inputs.limits.command_bytes_max();
+        if self.seen.len() >= SCRIPT_KEYS_MAX || self.seen_bytes + key.len() > bytes_max {
+            return Err(format!(
+                "ERR a script may use {SCRIPT_KEYS_MAX} keys, of {bytes_max} bytes in all"
+            ));
         }
+        self.seen_bytes += key.len();
         let item = match self.known {
             KnownKeys::All { store, unapplied } => {
                 let newer = unapplied.and_then(|unapplied| unapplied.get(key));
@@ -218,6 +236,7 @@ impl<'a> Scratch<'a> {
             return Err(READ_ONLY.to_owned());
         }
         let op = operation(command)?;
+        self.count_write(op, command.len())?;
         let outcome = self.apply(op);
         match (op, &outcome) {
             // Only the leases of its keys are known here.
@@ -228,15 +247,49 @@ impl<'a> Scratch<'a> {
                 let steps = transaction.steps.iter().filter(writes);
                 steps.for_each(|step| self.steps.push(&step));
             }
-            (op, _) => self.steps.push(&op.into()),
+            (op, _) => self.steps.push(&without_old_value(op.into())),
         }
         Ok(outcome)
+    }
+
+    /// Refuses a write that the script's entry could not hold, before it takes memory.
+    fn count_write(&mut self, op: WriteOp<'_>, bytes: usize) -> Result<(), String> {
+        let bytes_max = self.inputs.limits.command_bytes_max();
+        if self.steps.steps().count() >= STEPS_MAX || self.written_bytes + bytes > bytes_max {
+            return Err(format!(
+                "ERR a script may write {STEPS_MAX} times, and {bytes_max} bytes in all"
+            ));
+        }
+        let shared = match op {
+            WriteOp::Append { key, .. } => self.store.item(key),
+            _ => None,
+        };
+        let shared = shared.filter(|item| item.modified < SCRATCH_INDEX);
+        let copied_bytes = self.copied_bytes + shared.map_or(0, |item| item.value.len());
+        if copied_bytes > ENTRY_COPIES_BYTES_MAX {
+            return Err(format!(
+                "ERR a script may append to values of {ENTRY_COPIES_BYTES_MAX} bytes in all"
+            ));
+        }
+        (self.written_bytes, self.copied_bytes) = (self.written_bytes + bytes, copied_bytes);
+        Ok(())
     }
 
     fn apply(&mut self, op: WriteOp<'_>) -> Outcome {
         self.index += 1;
         self.store.apply(op, EntryMoment { index: self.index, now_ms: self.inputs.now_ms })
     }
+}
+
+/// The script has the old value already. In the outcome of its entry, it would only count towards the
+/// limit of an answer.
+fn without_old_value(mut step: TransactionStep<'_>) -> TransactionStep<'_> {
+    if let TransactionStep::Write(WriteOp::Set { get, .. } | WriteOp::Remove { get, .. })
+    | TransactionStep::Timed(TimedOp::Set { get, .. } | TimedOp::Expire { get, .. }) = &mut step
+    {
+        *get = false;
+    }
+    step
 }
 
 fn operation(command: &[u8]) -> Result<WriteOp<'_>, String> {
