@@ -125,6 +125,7 @@ impl Node {
         fresh.connected = std::mem::take(&mut self.connected);
         fresh.others_limits = std::mem::take(&mut self.others_limits);
         fresh.store_bytes_max = self.store_bytes_max;
+        fresh.scripts.is_enabled = self.scripts.is_enabled;
         fresh.last_id = self.last_id;
         fresh.wall_ms = self.wall_ms;
         std::mem::replace(self, fresh).give_up()
@@ -134,7 +135,7 @@ impl Node {
         self.abandon_backups();
         let held =
             std::mem::take(&mut self.order).into_waiting().chain(std::mem::take(&mut self.held));
-        for held in held {
+        for held in held.chain(self.scripts.take_waiting()) {
             let what = "this node has dropped its state; ask another".to_string();
             self.answer(held.origin, Answer::Failed(failure(FailureCode::ShuttingDown, what)));
         }

@@ -52,7 +52,7 @@ impl Node {
     }
 
     /// The time that a leader uses: never earlier than that of the log.
-    pub(super) fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         self.wall_ms.max(self.machine.clock_ms())
     }
 

@@ -64,6 +64,8 @@ pub(super) struct Application {
 #[derive(Debug)]
 pub(super) struct Connected {
     pub peer: Peer,
+    /// Requests up to this id came before this connection.
+    pub since_id: u64,
     /// This node has sent it the founding over this connection.
     pub is_told: bool,
     /// What this node has said of its own standing since it was connected.
@@ -110,6 +112,7 @@ impl Node {
             peer.id,
             Connected {
                 peer,
+                since_id: self.last_id,
                 is_told: false,
                 told: None,
                 disk: None,

@@ -34,6 +34,7 @@ pub use growth::{DiskSpace, NoGrowth};
 pub use limits::ClusterLimits;
 pub use members::{Applicant, Peer, STANDING_VERSION};
 pub use requests::request_bytes;
+pub(crate) use requests::scripts::{SCRIPT_CALL, ScriptRequest, ScriptSite};
 pub use requests::sequence::{RequestKind, Sequence};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 
@@ -59,6 +60,7 @@ use requests::own_reads::OwnReads;
 pub use requests::pending_writes::PENDING_WORK_MAX;
 use requests::pending_writes::{PendingWrite, PendingWrites};
 use requests::reads::PendingRead;
+use requests::scripts::ScriptRouting;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
@@ -199,6 +201,7 @@ pub struct Node {
     forwards: BTreeMap<u64, Forwarded>,
     order: RequestOrder,
     own_reads: OwnReads,
+    scripts: ScriptRouting,
     /// The approximate bytes of the unanswered requests that each peer has forwarded, and of their
     /// answers.
     forwarded: BTreeMap<NodeId, usize>,
@@ -325,6 +328,7 @@ impl Node {
             forwards: BTreeMap::new(),
             order: RequestOrder::default(),
             own_reads: OwnReads::default(),
+            scripts: ScriptRouting::default(),
             forwarded: BTreeMap::new(),
             connected: BTreeMap::new(),
             question: None,
@@ -374,7 +378,7 @@ impl Node {
     pub fn requests_pending(&self) -> usize {
         let reads = self.reads.len() + self.searches.len();
         let with_others = self.forwards.len() + self.order.waiting() + self.own_reads.len();
-        self.writes.len() + reads + with_others + self.held.len()
+        self.writes.len() + reads + with_others + self.held.len() + self.scripts.waiting()
     }
 
     /// Steps that searches through keys have taken since this process started.
@@ -420,8 +424,11 @@ impl Node {
     /// under the same ticket. Returns the approximate length of the answer in bytes, as far as this node
     /// knows.
     pub fn request(&mut self, ticket: Ticket, request: Request, routing: Routing) -> usize {
-        let users = self.machine.users().version();
-        self.handle_request(Origin::Client { ticket, users }, request, routing)
+        self.handle_request(self.client_origin(ticket), request, routing)
+    }
+
+    fn client_origin(&self, ticket: Ticket) -> Origin {
+        Origin::Client { ticket, users: self.machine.users().version() }
     }
 
     pub fn peer_message(&mut self, from: NodeId, message: PeerMessage) -> Result<(), Distrust> {

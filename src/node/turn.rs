@@ -51,8 +51,10 @@ impl Node {
         self.evict_log();
         self.ask_for_own_reads();
         self.release_held();
-        self.remove_expired();
-        self.end_leases();
+        if !self.scripts.defers_writes {
+            self.remove_expired();
+            self.end_leases();
+        }
         let mut ready = self.raft.take_ready(waits);
         let mut early = std::mem::take(&mut self.messages);
         let appends = std::mem::take(&mut ready.early);

@@ -35,6 +35,7 @@ mod limits;
 pub mod peer;
 pub mod proof;
 pub mod resp;
+pub(crate) mod scripts;
 pub mod sniff;
 pub mod text;
 

@@ -13,7 +13,8 @@ use super::text::CHANNEL_BYTES_MAX;
 use crate::codec::{
     Malformed, Reader, put_blob, put_bool, put_sized, put_u8, put_u16, put_u32, put_u64,
 };
-use crate::node::{Applicant, DiskSpace, PeerMessage};
+use crate::kv::Request;
+use crate::node::{Applicant, DiskSpace, PeerMessage, SCRIPT_CALL};
 use crate::payload::{
     ADDRESS_BYTES_MAX, NAME_BYTES_MAX, put_membership, put_payload, read_membership, read_payload,
     read_text,
@@ -123,7 +124,7 @@ pub fn decode(payload: &[u8]) -> Result<PeerMessage, Malformed> {
                 _ => 0,
             },
             id: reader.u64("forward id")?,
-            request: read_request(MessageKind::read(&mut reader)?, &mut reader)?,
+            request: read_forwarded(&mut reader)?,
         },
         MessageKind::ForwardReply => PeerMessage::ForwardReply {
             id: reader.u64("forward id")?,
@@ -176,6 +177,16 @@ pub fn decode(payload: &[u8]) -> Result<PeerMessage, Malformed> {
     };
     reader.finish("message: bytes after its end")?;
     Ok(message)
+}
+
+/// A node may forward all that a client may send, and the call of a script, which its runner decodes.
+fn read_forwarded(reader: &mut Reader<'_>) -> Result<Request, Malformed> {
+    match MessageKind::read(reader)? {
+        MessageKind::Write if reader.rest().first() == Some(&SCRIPT_CALL) => {
+            Ok(Request::Write { command: reader.take(reader.rest().len(), "call")?.into() })
+        }
+        kind => read_request(kind, reader),
+    }
 }
 
 fn put_raft(out: &mut Vec<u8>, message: &Message) {

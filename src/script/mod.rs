@@ -1,10 +1,9 @@
 //! Redis's scripts: Lua 5.1 that reads and writes keys.
 //!
-//! The client's node runs a script without changing anything. What the script wants to write becomes one
-//! transaction, with the version of each key that it has seen. If one of them has changed meanwhile,
-//! nothing is done, and the script runs again.
+//! A script runs without changing anything. What it wants to write becomes one transaction, which the
+//! leader proposes.
 //!
-//! So the log has only results. Other nodes need no interpreter, and a script may take a different time
+//! So the log has only results. Applying it needs no interpreter, and a script may take a different time
 //! on each machine. If every node ran the script instead, all nodes of all versions would need exactly
 //! the same Lua, and a slow script would hold up all of them.
 
@@ -70,6 +69,10 @@ impl Script {
     pub fn new(text: Vec<u8>) -> Self {
         let is_release = release::is_release(&text);
         Script { hash: library::sha1hex(&text), text, is_release }
+    }
+
+    pub(crate) fn text(&self) -> &[u8] {
+        &self.text
     }
 }
 

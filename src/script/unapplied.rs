@@ -1,13 +1,13 @@
 //! What scripts have written, while the leader has not applied it yet. The next script on the same keys
 //! goes on from there, so many clients can share one key.
 //!
-//! A script's transaction watches each key with the index at which it was last changed. For these keys,
-//! that is the place which the leader has just given to the earlier script. The later one is in the log
+//! A script's transaction watches these keys with the index at which each was last changed:
+//! the place which the leader has just given to the earlier script. The later one is in the log
 //! of the same leader, so it is committed only behind the earlier one (Log Matching, section 5.3). If
 //! that one turns out to do nothing, the index differs, and neither does the later one.
 
 use crate::kv::Item;
-use crate::raft::{Index, Term};
+use crate::raft::{Index, Position, Term};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
@@ -21,6 +21,8 @@ pub struct Unapplied {
     items: BTreeMap<Rc<[u8]>, (Index, Option<Item>)>,
     /// The same keys, the oldest entry first.
     order: VecDeque<(Index, Rc<[u8]>)>,
+    /// The newest entry that was added; 0 if further scripts must not build on it.
+    newest: Index,
 }
 
 impl Unapplied {
@@ -41,8 +43,20 @@ impl Unapplied {
         self.items.get(key).map(|(_, item)| item)
     }
 
+    /// Whether the entry at this position is the newest one here. An entry is added only while the
+    /// results of all entries before it are known, so then all are known up to this one.
+    pub(crate) fn reaches(&self, position: Position) -> bool {
+        position == Position { index: self.newest, term: self.term }
+    }
+
+    /// Nothing more shall build on the entries here. They have to be applied first.
+    pub(crate) fn distrust(&mut self) {
+        self.newest = 0;
+    }
+
     /// The entry at `index` will write this.
     pub fn add(&mut self, index: Index, written: Vec<WrittenItem>) {
+        self.newest = index;
         for (key, mut item) in written {
             if let Some(item) = &mut item {
                 item.modified = index;

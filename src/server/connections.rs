@@ -288,9 +288,6 @@ impl<D: Disk> Server<D> {
     }
 
     fn resume_stalled(&mut self, now: Instant) {
-        for conn in self.conversations.script_turns.woken.drain(..) {
-            self.admission.note(conn);
-        }
         for conn in self.net.take_drained() {
             self.admission.note(conn);
             self.conversations.streams.note(conn);

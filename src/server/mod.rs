@@ -24,11 +24,12 @@ mod sockets;
 use crate::config::Config;
 use crate::kv::Answer;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
-use crate::node::Ticket;
+use crate::node::{Outgoing, Ticket};
 use crate::replica::{Replica, Speech};
 use crate::stamp::unix_ms;
 use crate::wal::{Disk, Identity};
 use admission::Admission;
+use conversation::scripts::runner::ScriptRunner;
 use conversation::users::audit_trail::AuditTrail;
 use conversation::{Conversation, Conversations};
 use group_commit::GroupCommit;
@@ -96,6 +97,7 @@ impl<D: Disk> Server<D> {
         replica.inputs().limit_store(config.store_bytes_max);
         replica.inputs().limit_history(config.history_bytes_max);
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
+        replica.inputs().enable_scripts();
         let admission = Admission::new(&config);
         let mut conversations = Conversations::new(&config, &admission, net.local_addr());
         conversations.audit = AuditTrail::open(&config).map_err(ServerError::Audit)?;
@@ -137,6 +139,7 @@ impl<D: Disk> Server<D> {
                 }
             }
             self.tick(now);
+            self.run_scripts();
             let flushed = self.flush()?;
             self.look_for_stall(now, flushed);
             self.send_unasked(flushed);
@@ -154,11 +157,13 @@ impl<D: Disk> Server<D> {
 
     /// How long the next wait may last.
     fn deadline(&self, now: Instant) -> Instant {
+        let is_backlogged = |peer| self.peers.is_backlogged(peer);
         let has_work = self.replica.has_work()
             || self.conversations.streams.has_work()
             || self.conversations.watches.has_work()
             || self.conversations.pubsub.has_work()
-            || self.admission.has_work();
+            || self.admission.has_work()
+            || self.conversations.script_runner.has_work(self.replica.node(), &is_backlogged);
         let waits = [self.group_commit.deadline(), self.read_rounds.deadline()];
         let timer = waits.into_iter().flatten().fold(self.next_tick, Instant::min);
         if has_work { now } else { timer.max(now) }
@@ -202,6 +207,14 @@ impl<D: Disk> Server<D> {
         self.next_tick = (self.next_tick + self.config.tick()).max(now);
     }
 
+    fn run_scripts(&mut self) {
+        let Server { conversations, replica, peers, admission, .. } = self;
+        if !conversations.script_runner.is_idle(replica.node()) {
+            let is_backlogged = |peer| peers.is_backlogged(peer);
+            conversations.run_scripts(replica.inputs(), &is_backlogged, admission);
+        }
+    }
+
     /// Persists new entries, then sends the messages that depend on them, and answers clients.
     /// Returns the time at which the answers were there.
     fn flush(&mut self) -> Result<Instant, ServerError> {
@@ -209,7 +222,9 @@ impl<D: Disk> Server<D> {
         let gathers = self.read_rounds.gathers(self.replica.node().read_rounds(), begun);
         self.replica.inputs().gather_reads(gathers);
         let (raft, reads) = (self.replica.node().raft(), self.replica.node().tally().reads);
-        let wanted = self.group_commit.wanted(raft, reads, begun);
+        let mut wanted = self.group_commit.wanted(raft, reads, begun);
+        // No entry can join the group while a script waits for it.
+        wanted.sending &= !self.replica.node().defers_writes();
         if self.replica.leaves_all(wanted) {
             return Ok(begun);
         }
@@ -234,12 +249,31 @@ impl<D: Disk> Server<D> {
         let now = Instant::now();
         self.read_rounds.flushed(self.replica.node().read_rounds(), now);
         self.drop_not_sent();
-        for (ticket, answer) in outgoing.answers {
-            self.answer(ticket, answer, now);
-        }
+        self.answer_all(outgoing.answers, now);
         self.peers.follow(&mut self.net, self.replica.node(), now);
         self.records.flushed(now - begun, self.replica.written());
         Ok(now)
+    }
+
+    /// Scripts that end with one of these answers are answered in the same turn.
+    fn answer_all(&mut self, answers: Vec<(Ticket, Answer)>, now: Instant) {
+        let mut has_scripts = false;
+        for (ticket, answer) in answers {
+            if ScriptRunner::owns(ticket) {
+                let (node, admission) = (self.replica.inputs(), &mut self.admission);
+                self.conversations.answer_runner(ticket, answer, node, admission);
+                has_scripts = true;
+            } else {
+                self.answer(ticket, answer, now);
+            }
+        }
+        if has_scripts {
+            let Outgoing { messages, answers } = self.replica.inputs().take_outgoing();
+            for (to, message) in messages {
+                self.peers.send(&mut self.net, to, &message, now);
+            }
+            self.answer_all(answers, now);
+        }
     }
 
     /// The node has answered a request.

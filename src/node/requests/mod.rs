@@ -7,6 +7,7 @@ pub(in crate::node) mod order;
 pub(in crate::node) mod own_reads;
 pub(in crate::node) mod pending_writes;
 pub(in crate::node) mod reads;
+pub(in crate::node) mod scripts;
 pub(in crate::node) mod sequence;
 
 use crate::kv::{
@@ -115,7 +116,18 @@ impl Node {
             {
                 self.answer(origin, Answer::Failed(users_have_changed()));
             }
+            (Some(leader), ..)
+                if self.scripts.is_call(&request)
+                    && self.runs_scripts_under(leader)
+                    && (leader == self.raft.id() || matches!(origin, Origin::Client { .. })) =>
+            {
+                let Request::Write { command } = request else { unreachable!("a call is a write") };
+                self.accept_script(origin, command, routing);
+            }
             (Some(leader), ..) if leader == self.raft.id() => match request {
+                Request::Write { .. } if self.scripts.defers_writes => {
+                    self.scripts.defer(HeldRequest { origin, request, routing });
+                }
                 Request::Write { command } => self.propose(origin, command, checked),
                 Request::Get { .. }
                 | Request::Digest
@@ -203,6 +215,7 @@ impl Node {
     /// Refuses requests that can be judged without any other node.
     pub(in crate::node) fn check(&self, request: &Request) -> Result<Checked, Failure> {
         let checked = match request {
+            call if self.scripts.is_call(call) => Checked::default(),
             Request::Write { command } => self.check_command(command)?,
             read => {
                 if let Request::Lease(_) | Request::Member(MemberRequest::Level { .. }) = read {
@@ -346,6 +359,7 @@ impl Node {
             return;
         }
         self.count_leases_anew();
+        self.release_writes();
         if leads.is_some() {
             self.look_for_users();
         }
@@ -401,7 +415,9 @@ impl Node {
         match origin {
             Origin::Client { ticket, .. } => self.answers.push((ticket, answer)),
             Origin::Peer { node, id, bytes, .. } => {
-                let left = self.forwarded.get(&node).map_or(0, |all| all - bytes as usize);
+                // A script may be answered after this node has started over, and forgotten its bytes.
+                let all = self.forwarded.get(&node);
+                let left = all.map_or(0, |all| all.saturating_sub(bytes as usize));
                 match left {
                     0 => drop(self.forwarded.remove(&node)),
                     left => drop(self.forwarded.insert(node, left)),

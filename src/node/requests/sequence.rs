@@ -88,8 +88,13 @@ impl Sequence {
 impl Node {
     /// The term that this node leads, if it carries out requests at once.
     pub fn term_in_charge(&self) -> Option<Term> {
-        let is_at_once = !self.is_holding() && self.held.is_empty() && !self.is_leaving;
+        let is_at_once = self.routes_at_once() && !self.scripts.defers_writes;
         (self.raft.is_leader() && is_at_once).then(|| self.raft.term())
+    }
+
+    /// Whether a new request is neither held nor refused.
+    pub(in crate::node) fn routes_at_once(&self) -> bool {
+        !self.is_holding() && self.held.is_empty() && !self.is_leaving
     }
 }
 

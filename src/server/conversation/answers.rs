@@ -1,10 +1,7 @@
 //! The node's answers on their way to the clients.
 
-use super::clients::ClientInfo;
 use super::requests::{Asked, ReplyTo};
-use super::scripts::ScriptEnd;
 use super::text_client::TextClient;
-use super::users::denials::Asker;
 use super::{Conversation, Conversations};
 use crate::kv::Answer;
 use crate::net::Net;
@@ -50,7 +47,7 @@ impl Conversations {
             (ReplyTo::Slot(slot, _), Some(Conversation::Text(client))) => {
                 match client.editing.is_some() || client.running.is_some() {
                     true => {
-                        self.answer_step(&asked, (slot, form), &answer, node, outbox, admission);
+                        self.answer_step(&asked, (slot, form), &answer, node, outbox);
                     }
                     false => {
                         let is_error = client.answer(&asked, slot, form, &answer, outbox);
@@ -74,47 +71,41 @@ impl Conversations {
         answer: &Answer,
         node: &mut Node,
         outbox: &mut Vec<u8>,
-        admission: &mut Admission,
     ) {
-        let Conversations { all, scripts, unapplied, requests, pubsub, .. } = self;
-        let Some(Conversation::Text(client)) = all.get_mut(&asked.conn) else { return };
-        let next = match client.running.is_some() {
-            true => {
-                let scripts = (scripts, &mut *unapplied, &*pubsub);
-                client.go_on_with_script(answer, form, scripts, node, &mut requests.work)
-            }
-            false => {
-                let next = client.go_on_with_edit(answer, form, &node.cluster_limits().limits);
-                next.map_err(|reply| ScriptEnd { reply, ..ScriptEnd::default() })
-            }
+        let reply = match self.text_client(asked.conn).is_some_and(|it| it.running.is_some()) {
+            true => self.go_on_with_script(asked, answer, form, node),
+            false => self.go_on_with_edit(asked, answer, (slot, form), node),
         };
-        match next {
-            Ok(request) => {
-                let routing = client.sequence.routing(client.info.id);
-                let place = (asked.conn, ReplyTo::Slot(slot, form));
-                let origin = (asked.arrived, asked.is_silent);
-                let before = node.raft().log().last().index;
-                let bytes = requests.ask(node, place, request, routing, origin);
-                if let Some(running) = &mut client.running {
-                    running.asked(before, node, unapplied);
-                }
-                client.awaited_bytes = client.awaited_bytes - asked.bytes() + bytes;
+        let Some(reply) = reply else { return };
+        self.counts.errors += u64::from(resp::is_error(&reply));
+        let Some(client) = self.text_client(asked.conn) else { return };
+        client.answered(slot, asked.bytes(), outbox, |out| {
+            if !asked.is_silent {
+                out.extend_from_slice(&reply);
             }
-            Err(end) => {
-                let ClientInfo { login, id, remote, .. } = &client.info;
-                let (user, client, at) = (login.name().to_owned(), Some(*id), asked.arrived);
-                let asker = Asker { user: &user, client, remote: *remote, at };
-                let reply = self.end_script(end, asker, admission);
-                self.script_turns.end(asked.conn);
-                self.counts.errors += u64::from(resp::is_error(&reply));
-                let Some(client) = self.text_client(asked.conn) else { return };
-                client.answered(slot, asked.bytes(), outbox, |out| {
-                    if !asked.is_silent {
-                        out.extend_from_slice(&reply);
-                    }
-                });
-            }
-        }
+        });
+    }
+
+    /// Returns the reply, unless the edit needs another request.
+    fn go_on_with_edit(
+        &mut self,
+        asked: &Asked,
+        answer: &Answer,
+        (slot, form): (u64, Reply),
+        node: &mut Node,
+    ) -> Option<Vec<u8>> {
+        let Conversations { all, requests, .. } = self;
+        let Some(Conversation::Text(client)) = all.get_mut(&asked.conn) else { return None };
+        let request = match client.go_on_with_edit(answer, form, &node.cluster_limits().limits) {
+            Ok(request) => request,
+            Err(reply) => return Some(reply),
+        };
+        let routing = client.sequence.routing(client.info.id);
+        let place = (asked.conn, ReplyTo::Slot(slot, form));
+        let origin = (asked.arrived, asked.is_silent);
+        let bytes = requests.ask(node, place, request, routing, origin);
+        client.awaited_bytes = client.awaited_bytes - asked.bytes() + bytes;
+        None
     }
 
     /// Messages of a transaction that was carried out. If there is no room for them, they are lost:

@@ -21,7 +21,6 @@ pub mod etcd;
 pub mod http;
 pub mod requests;
 pub mod scan_cursors;
-pub mod script_turns;
 pub mod scripts;
 pub mod subscriptions;
 #[cfg(test)]
@@ -40,7 +39,7 @@ use crate::protocol::http::{Status, put_error};
 use crate::protocol::proof::Greetings;
 use crate::protocol::sniff::{Sniffed, sniff};
 use crate::raft::{Index, NodeId};
-use crate::script::{Scripts, Unapplied};
+use crate::script::Scripts;
 use crate::server::admission::{Admission, Load, Owed, Pause, Step};
 use binary_client::BinaryClient;
 use by_connection::ByConnection;
@@ -53,7 +52,7 @@ use etcd::watches::Watches;
 use etcd::{CallId, EtcdClient, Leaderless, Pings};
 use requests::Requests;
 use scan_cursors::ScanCursors;
-use script_turns::ScriptTurns;
+use scripts::runner::ScriptRunner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -119,8 +118,7 @@ pub struct Conversations {
     users_version: Index,
     pub penalties: Penalties,
     pub scripts: Scripts,
-    pub unapplied: Unapplied,
-    pub script_turns: ScriptTurns,
+    pub script_runner: ScriptRunner,
     /// The address that clients dial.
     local_address: SocketAddr,
     /// The most unread bytes of a client that gets messages without asking.
@@ -288,8 +286,7 @@ impl Conversations {
             users_version: 0,
             penalties: Penalties::default(),
             scripts: Scripts::default(),
-            unapplied: Unapplied::default(),
-            script_turns: ScriptTurns::default(),
+            script_runner: ScriptRunner::new(config),
             local_address,
             pushed_bytes_max: pubsub::UNREAD_OUTBOXES * config.client_outbox_bytes_max,
             text_clients: 0,
@@ -365,8 +362,7 @@ impl Conversations {
             audit: _,
             users_version: _,
             scripts: _,
-            unapplied: _,
-            script_turns,
+            script_runner: _,
             // Each has an end, and finds nobody then.
             penalties: _,
             local_address: _,
@@ -381,6 +377,5 @@ impl Conversations {
         watches.forget(conn);
         pubsub.forget(conn);
         tracking.forget(conn);
-        script_turns.end(conn);
     }
 }

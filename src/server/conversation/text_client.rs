@@ -87,9 +87,7 @@ impl TextClient {
     pub fn recount(&mut self) {
         let stream = self.stream.as_ref().map_or(0, ChangeStream::kept_bytes);
         let editing = self.editing.as_ref().map_or(0, |editing| editing.bytes());
-        let running = self.running.as_ref().map_or(0, |running| running.bytes());
-        let others =
-            self.info.bytes() + stream + self.subscriptions.kept_bytes() + editing + running;
+        let others = self.info.bytes() + stream + self.subscriptions.kept_bytes() + editing;
         self.kept.set(self.collected.kept_bytes() + others);
     }
 

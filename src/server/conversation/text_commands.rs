@@ -41,6 +41,11 @@ impl Context<'_> {
             return Err(Pause::NeedMore);
         }
         self.skip_rest(client)?;
+        // Commands that need no store wait too: a script may publish, and is remembered for `EVALSHA`.
+        if client.running.is_some() {
+            client.is_blocked = true;
+            return Err(Pause::Stalled);
+        }
         if self.is_full(client.owed()) {
             return Err(Pause::Stalled);
         }
@@ -113,13 +118,6 @@ impl Context<'_> {
             if client.is_blocked {
                 return Err(Pause::Stalled);
             }
-        }
-        if let TextCommand::Script(call) = &command
-            && !client.collected.is_queueing()
-            && self.node.term_in_charge().is_none()
-            && !self.shared.script_turns.may_begin(self.conn, &call.keys)
-        {
-            return Err(Pause::Stalled);
         }
         self.heard(client, words, Some(spec));
         let is_caching = matches!(command, TextCommand::Client(ClientCommand::Cache(_)));

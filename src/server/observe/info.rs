@@ -160,7 +160,8 @@ impl View<'_> {
     pub fn used_memory(&self) -> usize {
         let store = self.node.machine().store();
         let data = store.stored_bytes() + store.garbage_bytes() + store.history().bytes();
-        data + self.buffers().total() + self.conversations.scripts.bytes()
+        let scripts = self.conversations.scripts.bytes() + self.conversations.script_runner.bytes();
+        data + self.buffers().total() + scripts
     }
 
     fn stats_section(&self) -> Vec<(String, String)> {

@@ -1,7 +1,7 @@
 //! Messages to other nodes.
 
 use super::Peers;
-use super::forward_queue::IN_OUTBOX_BYTES;
+use super::forward_queue::{IN_OUTBOX_BYTES, PEER_ANSWERS_BYTES_MAX};
 use super::link::Link;
 use crate::net::Net;
 use crate::node::{DiskSpace, PeerMessage};
@@ -114,6 +114,11 @@ impl Peers {
     /// The same for all peers.
     pub fn forwarding_bytes_of_all(&self) -> usize {
         self.peers.values().map(|link| link.forward_queue.bytes()).sum()
+    }
+
+    /// Whether so much waits for this peer that more long answers might find no room.
+    pub fn is_backlogged(&self, peer: NodeId) -> bool {
+        self.forwarding_bytes(peer) >= PEER_ANSWERS_BYTES_MAX / 2
     }
 
     /// Requests that will not be forwarded, since the last call.

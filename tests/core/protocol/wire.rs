@@ -671,6 +671,34 @@ fn peer_examples() -> Vec<(&'static str, Example)> {
     ]
 }
 
+/// The frames. A unit test of `protocol/scripts.rs` checks the call and the outcome in them.
+fn script_examples() -> Vec<(&'static str, Example)> {
+    let call = [
+        &b"\x3f\0\x01\0\x01\0\0\0\x03app\0\0\0\0\0\0\0\x0c"[..],
+        b"\0\0\0\x2859b6ab2fbe0ee4b25733de0f62e6cda4899ef8e9",
+        b"\0\0\0\x01\0\0\0\x01a\0\0\0\0\x01\0\0\0\x08return 7",
+    ];
+    let request = Request::Write { command: call.concat().into() };
+    let reply = StepOutcome::Found(Found::Values(vec![Some(b":7\r\n"[..].into())]));
+    let outcome = Outcome::Transaction(Some(vec![reply]));
+    let answer = Answer::Written { outcome, index: 12, leader: 2 };
+    vec![
+        ("forward-script", Example::Peer(PeerMessage::Forward { id: 41, request, users: 0 })),
+        ("forward-script-reply", Example::Peer(PeerMessage::ForwardReply { id: 41, answer })),
+    ]
+}
+
+/// A call names the user whose rules apply.
+#[test]
+fn a_client_cannot_send_the_call_of_a_script() {
+    let (_, Example::Peer(PeerMessage::Forward { request, .. })) = script_examples().remove(0)
+    else {
+        panic!("the first one is the call")
+    };
+    let frame = Example::Request(RequestFrame { id: 1, body: RequestBody::Request(request) });
+    assert!(RequestFrame::decode(payload_of(&frame.encode())).is_err());
+}
+
 fn conversation() -> Vec<(&'static str, Example)> {
     let put = command(15, 1, PUT);
     vec![
@@ -695,6 +723,7 @@ fn examples() -> Vec<(&'static str, Example)> {
     [hello_examples(), request_examples(), reply_examples(), peer_examples(), conversation()]
         .into_iter()
         .flatten()
+        .chain(script_examples())
         .collect()
 }
 

@@ -4,6 +4,7 @@ mod changes;
 mod clients;
 mod commands;
 mod leases;
+mod script_forwarding;
 mod scripts;
 mod sentinel;
 mod times;

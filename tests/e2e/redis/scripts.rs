@@ -1,5 +1,5 @@
-//! Lua scripts on real clusters: what libraries for locks send, what a script may not do, and that it takes
-//! effect as a whole.
+//! Lua scripts on real clusters: what libraries for locks send, what a script may not do, and that it
+//! takes effect as a whole.
 
 use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
 use crate::support::resp::Resp;
@@ -62,8 +62,8 @@ fn a_script_without_keys_needs_no_entry_of_the_log() {
     assert_eq!(cluster.await_same_applied(), applied);
 }
 
-/// Two keys always have the same number, although every script reads and writes each of them by itself, and
-/// finds the second one only when it runs.
+/// Two keys always have the same number, although every script reads and writes each of them by itself,
+/// and finds the second one only when it runs.
 #[test]
 fn scripts_at_all_nodes_take_effect_one_after_the_other_and_as_a_whole() {
     const RUNS: usize = 60;
@@ -79,15 +79,7 @@ fn scripts_at_all_nodes_take_effect_one_after_the_other_and_as_a_whole() {
     let mut done: Vec<String> = std::thread::scope(|scope| {
         let add = |node| {
             let mut client = Resp::connect(&cluster, node);
-            let mut done = Vec::new();
-            while done.len() < RUNS {
-                let said = eval(&mut client, ADD, &["0"]);
-                // Others were always faster. Nothing was done.
-                if !said.starts_with("-TRYAGAIN ") {
-                    done.push(said);
-                }
-            }
-            done
+            (0..RUNS).map(|_| eval(&mut client, ADD, &["0"])).collect::<Vec<_>>()
         };
         let threads: Vec<_> = (0..6).map(|at| scope.spawn(move || add(at % 3))).collect();
         threads.into_iter().flat_map(|thread| thread.join().expect("no panic")).collect()
@@ -136,8 +128,8 @@ fn a_retry_in_a_session_gets_the_first_reply_and_nothing_is_done_again() {
     }
 }
 
-/// Each client counts by a script. If it does not know whether its script has run, it sends it again with
-/// the same number.
+/// Each client counts by a script. If it does not know whether its script has run, it sends it again
+/// with the same number.
 #[test]
 fn scripts_of_sessions_take_effect_once_although_the_leader_dies() {
     const COUNT: &str = "
@@ -198,7 +190,8 @@ fn a_script_publishes_once_when_it_has_taken_effect() {
     let session = Resp::connect(&cluster, leader).ask("SESSION OPEN");
     for (at, node) in [leader, (leader + 1) % 3].into_iter().enumerate() {
         let mut client = Resp::connect(&cluster, node);
-        let listeners = if node == leader { ":1" } else { ":0" };
+        // Those of the leader, which runs the script.
+        let listeners = ":1";
         let publish = "redis.call('publish', 'news', ARGV[1])";
         let fail = format!("{publish} redis.call('set', 'a', 1) error('no')");
         assert!(eval(&mut client, &fail, &["0", "failed"]).starts_with("-ERR "));

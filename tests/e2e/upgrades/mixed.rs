@@ -34,6 +34,8 @@ for_each_release!(
     nodes_go_back_one_by_one_under_load,
     #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
     a_node_leaves_for_good_and_those_of_the_previous_release_remove_it,
+    #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+    scripts_count_exactly_whichever_version_leads,
 );
 
 struct Mixed<'a> {
@@ -187,6 +189,52 @@ fn a_node_leaves_for_good_and_those_of_the_previous_release_remove_it(release: R
             1 + usize::from(leads)
         );
     }
+    check_logs(&cluster);
+}
+
+/// Node 0 is of the release. Release cc96e85 has no scripts, so its clients count with `INCR`.
+fn scripts_count_exactly_whichever_version_leads(release: Release) {
+    const ADD: &str = "local sum = (redis.call('get', 'sum') or 0) + 1 \
+        redis.call('set', 'sum', sum) return sum";
+    const RUNS: usize = 10;
+    let released = Version::Released(release);
+    let mut cluster = started(released);
+    let mut mixed = Mixed { cluster: &mut cluster, versions: [released; 4] };
+    [1, 2].into_iter().for_each(|node| mixed.replace(node, Version::Current));
+    let long = "x".repeat(600_000);
+    Resp::connect(&cluster, 0).expect(&[(&format!("MSET a {long} b {long}"), "+OK")]);
+    let count = |node| {
+        let mut client = Resp::connect(&cluster, node);
+        let has_scripts = node > 0 || release != RELEASE_CC96E85;
+        let mut sums = Vec::new();
+        while sums.len() < RUNS {
+            client.send(if has_scripts { &["EVAL", ADD, "0"] } else { &["INCR", "sum"] });
+            let said = client.hear();
+            match said.strip_prefix(':') {
+                Some(sum) => sums.push(sum.parse::<usize>().expect("a number")),
+                // A follower that runs its own scripts may lose to others every time.
+                None => assert!(said.starts_with("-TRYAGAIN "), "{said}"),
+            }
+        }
+        sums
+    };
+    let mut sums = Vec::new();
+    for leader in [0, 1, 0] {
+        let to = Some(format!("raft-{leader}"));
+        cluster.client().member(MemberRequest::Transfer { to }).expect("it can lead");
+        cluster.await_leader_among(&ALL);
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..9).map(|at| scope.spawn(move || count(at % 3))).collect();
+            sums.extend(threads.into_iter().flat_map(|thread| thread.join().expect("no panic")));
+        });
+        Resp::connect(&cluster, 2).expect(&[
+            ("EVAL return(redis.call('exists','a','b')) 0", ":2"),
+            ("EVAL_RO return(redis.call('get','sum')) 0", &sums.len().to_string()),
+        ]);
+    }
+    sums.sort_unstable();
+    assert_eq!(sums, (1..=3 * 9 * RUNS).collect::<Vec<_>>());
+    cluster.await_same_applied();
     check_logs(&cluster);
 }
 

@@ -12,6 +12,7 @@ use super::context::Context;
 use super::text_client::TextClient;
 use crate::kv::{DEFAULT_USER, User, Users};
 use crate::protocol::acl::{self, Credentials, Denial};
+use crate::protocol::scripts::Caller;
 use crate::protocol::text::Spec;
 use crate::raft::Index;
 use crate::server::admission::Step;
@@ -90,6 +91,28 @@ impl Login {
     /// For a plain connection to a node that speaks TLS, too.
     pub fn exposed() -> Self {
         Login { is_exposed: true, ..Login::default() }
+    }
+
+    /// Who it is, for the node that runs its script.
+    pub fn caller(&self) -> Caller {
+        match &self.named {
+            _ if self.is_operator => Caller::Operator,
+            Some(NamedUser { name, created_at }) => {
+                Caller::User { name: name.to_string(), created_at: *created_at }
+            }
+            None => Caller::Anonymous,
+        }
+    }
+
+    pub fn of_caller(caller: &Caller) -> Self {
+        match caller {
+            Caller::Anonymous => Login::default(),
+            Caller::User { name, created_at } => {
+                let named = NamedUser { name: name.as_str().into(), created_at: *created_at };
+                Login { named: Some(named), ..Login::default() }
+            }
+            Caller::Operator => Login::of_operator(),
+        }
     }
 
     /// `RESET`: as at the start of the connection.

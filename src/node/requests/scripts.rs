@@ -1,0 +1,199 @@
+//! Scripts on their way to the node that runs them, and the writes that wait for them.
+//!
+//! This node cannot run a script: that needs an interpreter and a clock. It routes a call of a script
+//! like any write, and where it would propose a write, it hands the call to its caller. The call itself
+//! never gets into the log.
+//!
+//! A script must see the result of every entry before its own. So while a script waits at the leader,
+//! the leader defers new writes, and the entries that it has proposed get applied.
+
+use crate::kv::{Answer, FeatureLevel, Request};
+use crate::node::{HeldRequest, Node, Origin, Outgoing, Routing, Ticket};
+use crate::raft::{Bytes, Index, NodeId, Term};
+
+/// The first byte of a [`Request::Write`] that calls a script. No command of the log begins with it.
+/// A call names its user, so only nodes may send one: the protocol of clients takes it for malformed.
+pub(crate) const SCRIPT_CALL: u8 = 0x3f;
+/// From this version of the protocol on, a leader runs the scripts of its followers.
+const SCRIPTS_VERSION: FeatureLevel = 5;
+
+#[derive(Debug, Default)]
+pub(in crate::node) struct ScriptRouting {
+    /// The caller takes scripts. Otherwise their calls are malformed commands.
+    pub is_enabled: bool,
+    /// Calls that the caller has not taken yet.
+    arrived: Vec<ScriptRequest>,
+    pub defers_writes: bool,
+    deferred: Vec<HeldRequest>,
+}
+
+/// A call of a script. Its owner must give it back to [`Node::answer_script`] or
+/// [`Node::reroute_script`].
+#[derive(Debug)]
+pub(crate) struct ScriptRequest {
+    id: u64,
+    origin: Origin,
+    routing: Routing,
+    pub call: Bytes,
+}
+
+/// Where scripts run at the moment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ScriptSite {
+    /// Here, because this node leads this term.
+    Leader(Term),
+    /// Here, because the leader is too old to run the scripts of other nodes.
+    UnderOlderLeader,
+    /// At another node, or nowhere until a leader is known.
+    Elsewhere,
+}
+
+impl ScriptRequest {
+    /// The node that has forwarded it.
+    pub fn peer(&self) -> Option<NodeId> {
+        match self.origin {
+            Origin::Client { .. } => None,
+            Origin::Peer { node, .. } => Some(node),
+        }
+    }
+
+    pub fn routing(&self) -> Routing {
+        self.routing
+    }
+
+    fn into_held(self) -> HeldRequest {
+        let ScriptRequest { origin, routing, call, .. } = self;
+        HeldRequest { origin, request: Request::Write { command: call }, routing }
+    }
+}
+
+impl ScriptRouting {
+    #[inline]
+    pub fn is_call(&self, request: &Request) -> bool {
+        matches!(request, Request::Write { command } if command.first() == Some(&SCRIPT_CALL))
+            && self.is_enabled
+    }
+
+    pub fn waiting(&self) -> usize {
+        self.arrived.len() + self.deferred.len()
+    }
+
+    pub fn defer(&mut self, write: HeldRequest) {
+        self.deferred.push(write);
+    }
+
+    pub fn take_waiting(&mut self) -> Vec<HeldRequest> {
+        let arrived = self.arrived.drain(..).map(ScriptRequest::into_held);
+        arrived.chain(self.deferred.drain(..)).collect()
+    }
+}
+
+impl Node {
+    /// The caller promises to call [`Node::take_scripts`] in every turn.
+    pub(crate) fn enable_scripts(&mut self) {
+        self.scripts.is_enabled = true;
+    }
+
+    pub(in crate::node) fn runs_scripts_under(&self, leader: NodeId) -> bool {
+        let version = self.connected.get(&leader).map(|connected| connected.peer.version);
+        leader == self.raft.id() || version.is_some_and(|version| version < SCRIPTS_VERSION)
+    }
+
+    pub(in crate::node) fn accept_script(&mut self, origin: Origin, call: Bytes, routing: Routing) {
+        let id = self.next_id();
+        self.scripts.arrived.push(ScriptRequest { id, origin, routing, call });
+        self.scripts.defers_writes = self.raft.is_leader();
+    }
+
+    pub(crate) fn script_site(&self) -> ScriptSite {
+        match self.raft.leader() {
+            _ if !self.routes_at_once() => ScriptSite::Elsewhere,
+            Some(leader) if leader == self.raft.id() => ScriptSite::Leader(self.raft.term()),
+            Some(leader) if self.runs_scripts_under(leader) => ScriptSite::UnderOlderLeader,
+            _ => ScriptSite::Elsewhere,
+        }
+    }
+
+    pub(crate) fn has_scripts(&self) -> bool {
+        !self.scripts.arrived.is_empty()
+    }
+
+    /// The scripts that have arrived since the last call, in order.
+    pub(crate) fn take_scripts(&mut self) -> Vec<ScriptRequest> {
+        std::mem::take(&mut self.scripts.arrived)
+    }
+
+    /// Whether the connection on which a peer has forwarded the script has ended. Then its client has an
+    /// error already, and may have sent later commands, which the script must not follow.
+    pub(crate) fn is_abandoned(&self, script: &ScriptRequest) -> bool {
+        let is_gone =
+            |peer| self.connected.get(&peer).is_none_or(|link| link.since_id >= script.id);
+        script.peer().is_some_and(is_gone)
+    }
+
+    /// At the leader: proposes the effects of a script, ahead of the deferred writes.
+    pub(crate) fn propose_for_script(&mut self, ticket: Ticket, command: Bytes) {
+        self.check_and_propose(self.client_origin(ticket), command);
+    }
+
+    /// At the leader: a read that sees the state after the entry `after`, or after a later committed
+    /// one.
+    pub(crate) fn read_for_script(&mut self, ticket: Ticket, read: Request, after: Index) {
+        self.begin_read(self.client_origin(ticket), read, after);
+    }
+
+    pub(crate) fn answer_script(&mut self, script: ScriptRequest, answer: Answer) {
+        self.answer(script.origin, answer);
+    }
+
+    /// The script has had no effect, and scripts run elsewhere now.
+    pub(crate) fn reroute_script(&mut self, script: ScriptRequest) {
+        let HeldRequest { origin, request, routing } = script.into_held();
+        self.handle_request(origin, request, routing);
+    }
+
+    /// Messages and answers that have come up since the flush. None of them depends on the disk.
+    pub(crate) fn take_outgoing(&mut self) -> Outgoing {
+        let messages = std::mem::take(&mut self.messages);
+        Outgoing { messages, answers: std::mem::take(&mut self.answers) }
+    }
+
+    pub(crate) fn defers_writes(&self) -> bool {
+        self.scripts.defers_writes
+    }
+
+    pub(crate) fn has_deferred_writes(&self) -> bool {
+        !self.scripts.deferred.is_empty()
+    }
+
+    /// At the leader: a script waits until the log is applied.
+    pub(crate) fn defer_writes(&mut self) {
+        self.scripts.defers_writes = true;
+    }
+
+    /// Proposes the writes that have waited for scripts. If this node cannot do so any more, they are
+    /// the first to go to the next leader.
+    pub(crate) fn release_writes(&mut self) {
+        if !std::mem::take(&mut self.scripts.defers_writes) && !self.has_deferred_writes() {
+            return;
+        }
+        let deferred = std::mem::take(&mut self.scripts.deferred);
+        if !self.raft.is_leader() || self.is_holding() {
+            return drop(self.held.splice(0..0, deferred));
+        }
+        // Scripts that never stop coming must not keep keys and leases alive.
+        self.remove_expired();
+        self.end_leases();
+        for HeldRequest { origin, request, .. } in deferred {
+            let Request::Write { command } = request else { unreachable!("only writes wait") };
+            self.check_and_propose(origin, command);
+        }
+    }
+
+    fn check_and_propose(&mut self, origin: Origin, command: Bytes) {
+        match self.check_command(&command) {
+            Ok(checked) => self.propose(origin, command, checked),
+            Err(failure) => self.answer(origin, Answer::Failed(failure)),
+        }
+    }
+}

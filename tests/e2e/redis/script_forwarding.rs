@@ -1,0 +1,427 @@
+//! The leader runs the scripts of all nodes' clients: what they see at followers, beside other writes,
+//! and when the leader changes.
+
+use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
+use crate::support::resp::Resp;
+use raftkv::kv::MemberRequest;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+/// Counts like `INCR`, but loses counts unless it is atomic.
+const ADD: &str = "
+    local sum = (redis.call('get', KEYS[1]) or 0) + 1
+    redis.call('set', KEYS[1], sum)
+    return sum";
+
+fn ask(client: &mut Resp, words: &[&str]) -> String {
+    client.send(words);
+    client.hear()
+}
+
+fn number(said: &str) -> Option<usize> {
+    said.strip_prefix(':')?.parse().ok()
+}
+
+fn is_not_done(said: &str) -> bool {
+    said.starts_with("-TRYAGAIN ") || said.starts_with("-CLUSTERDOWN ")
+}
+
+fn field(cluster: &Cluster, node: usize, name: &str) -> String {
+    cluster.info(node).expect("the node answers")[name].clone()
+}
+
+/// Ends the loops of the clients also if the test fails.
+struct Stop<'a>(&'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Runs each client on a thread of its own while `meanwhile` runs. A client calls its second argument
+/// after each command, and ends when that says false. `meanwhile` may wait for further commands.
+fn with_clients<T: Send>(
+    clients: Vec<Resp>,
+    client: impl Fn(Resp, &dyn Fn() -> bool) -> T + Sync,
+    meanwhile: impl FnOnce(&dyn Fn()),
+) -> Vec<T> {
+    let (commands, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let goes_on = || {
+        commands.fetch_add(1, Ordering::Relaxed);
+        !is_over.load(Ordering::Relaxed)
+    };
+    std::thread::scope(|scope| {
+        let spawn = |connection| scope.spawn(|| client(connection, &goes_on));
+        let threads: Vec<_> = clients.into_iter().map(spawn).collect();
+        let stop = Stop(&is_over);
+        meanwhile(&|| {
+            let wanted = commands.load(Ordering::Relaxed) + 100;
+            await_condition("clients to go on", || commands.load(Ordering::Relaxed) >= wanted);
+        });
+        drop(stop);
+        threads.into_iter().map(|thread| thread.join().expect("no panic")).collect()
+    })
+}
+
+#[test]
+fn a_script_gives_the_same_reply_at_every_node() {
+    let cluster = Cluster::start(3, &STEADY);
+    cluster.await_leader();
+    let long = "x".repeat(600_000);
+    let scripts = [
+        ("return redis.call('exists', 'a', 'b')", ":2"),
+        ("return #redis.call('getset', 'a', 1) + #redis.call('getdel', 'b')", ":1200000"),
+        // Each key is found only when the one before it has been read.
+        (
+            "local k = 'n' for _ = 1, 40 do k = k .. (redis.call('get', k) or 'n') end return #k",
+            ":41",
+        ),
+        (
+            "local t = {} for i = 1, 1100 do t[i] = 'k' .. i end
+            return redis.call('del', unpack(t, 1, 550)) + redis.call('del', unpack(t, 551))",
+            ":0",
+        ),
+        ("return redis.call('get', 'a')", &long),
+        ("return redis.error_reply('MINE its own')", "-MINE its own"),
+    ];
+    for node in 0..3 {
+        let mut client = Resp::connect(&cluster, node);
+        for (script, expected) in scripts {
+            assert_eq!(ask(&mut client, &["MSET", "a", &long, "b", &long]), "+OK");
+            let said = ask(&mut client, &["EVAL", script, "0"]);
+            assert!(said == expected, "{script} at {node}: {said:.200}");
+        }
+    }
+}
+
+#[test]
+fn a_script_ends_before_it_writes_more_than_an_entry_holds() {
+    let cluster = Cluster::start(1, &[&STEADY[..], &["--value-bytes-max", "16KiB"]].concat());
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    let script = "for i = 1, 1000 do redis.call('setrange', 'k' .. i, 16000, 'x') end";
+    let said = ask(&mut client, &["EVAL", script, "0"]);
+    assert!(said.starts_with("-ERR a script may write "), "{said}");
+    client.expect(&[("DBSIZE", ":0")]);
+}
+
+#[test]
+fn a_follower_keeps_its_own_scripts_and_sends_the_text_when_the_leader_lacks_it() {
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_leader();
+    let mut at_leader = Resp::connect(&cluster, leader);
+    let mut client = Resp::connect(&cluster, (leader + 1) % 3);
+    let hash = ask(&mut client, &["SCRIPT", "LOAD", ADD]);
+    let run = format!("EVALSHA {hash} 1 a");
+    client.expect(&[(&run, ":1"), (&run, ":2")]);
+    at_leader.expect(&[("SCRIPT FLUSH", "+OK")]);
+    client.expect(&[(&run, ":3"), ("SCRIPT FLUSH", "+OK")]);
+    assert!(client.ask(&run).starts_with("-NOSCRIPT "));
+    assert_eq!(ask(&mut client, &["EVAL", ADD, "1", "a"]), ":4");
+    client.expect(&[(&run, ":5"), ("READONLY", "+OK"), (&run, ":6")]);
+    client.expect(&[("EVAL_RO return(redis.call('get','a')) 0", "6")]);
+    for refused in [&format!("EVALSHA_RO {hash} 1 a"), "EVAL_RO redis.call('publish','a','b') 0"] {
+        let said = client.ask(refused);
+        assert!(said.starts_with("-ERR Write commands are not allowed"), "{said}");
+    }
+}
+
+#[test]
+fn at_a_follower_a_script_replies_in_resp3_and_invalidates_cached_keys() {
+    let cluster = Cluster::start(3, &STEADY);
+    let follower = (cluster.await_leader() + 1) % 3;
+    let mut client = Resp::connect(&cluster, follower);
+    let missing = "EVAL return(redis.call('get','a')) 0";
+    client.expect(&[(missing, "(nil2)")]);
+    client.ask("HELLO 3");
+    client.expect(&[(missing, "(nil)"), ("CLIENT TRACKING ON", "+OK"), ("GET a", "(nil)")]);
+    assert_eq!(ask(&mut Resp::connect(&cluster, follower), &["EVAL", ADD, "1", "a"]), ":1");
+    assert_eq!(client.hear(), ">[invalidate [a]]");
+}
+
+#[test]
+fn the_rules_of_a_followers_client_hold_at_the_leader() {
+    let cluster = Cluster::start(3, &STEADY);
+    let follower = (cluster.await_leader() + 1) % 3;
+    let mut admin = Resp::connect(&cluster, follower);
+    admin.expect(&[("ACL SETUSER app on nopass ~app:* resetchannels +@all -incr", "+OK")]);
+    let mut app = Resp::connect(&cluster, follower);
+    app.expect(&[("AUTH app any", "+OK"), ("EVAL return(redis.call('set','app:a',1)) 0", "+OK")]);
+    for refused in ["'get','b'", "'incr','app:a'", "'publish','news',1"] {
+        let said = app.ask(&format!("EVAL return(redis.call({refused})) 0"));
+        assert!(said.starts_with("-NOPERM "), "{said}");
+    }
+    let log = admin.ask("ACL LOG");
+    for (reason, object) in [("key", "b"), ("command", "incr"), ("channel", "news")] {
+        let entry = format!("reason {reason} context lua object {object} username app");
+        assert!(log.contains(&entry), "{log}");
+    }
+    admin.expect(&[("ACL SETUSER app ~b", "+OK")]);
+    app.expect(&[("EVAL return(redis.call('exists','b')) 0", ":0")]);
+}
+
+/// The other clients keep the leader deferring writes, which must not reorder a pipeline either.
+#[test]
+fn the_commands_of_a_connection_keep_their_order_around_scripts() {
+    let cluster = Cluster::start(3, &STEADY);
+    cluster.await_leader();
+    let others = (0..3).map(|node| Resp::connect(&cluster, node)).collect();
+    let other = |mut client: Resp, goes_on: &dyn Fn() -> bool| {
+        while goes_on() {
+            assert!(number(&ask(&mut client, &["EVAL", ADD, "1", "other"])).is_some());
+        }
+    };
+    let pipeline = [
+        ("SET a 1", "+OK"),
+        ("GET a", "1"),
+        ("INCR a", ":2"),
+        ("EVAL return(redis.call('incr','a')) 0", ":3"),
+        ("INCR a", ":4"),
+        ("INCR a", ":5"),
+        ("GET a", "5"),
+        ("EVAL redis.call('publish','news',redis.call('get','a')) 0", "(nil2)"),
+        ("PUBLISH news after", ":1"),
+    ];
+    with_clients(others, other, |_| {
+        for node in 0..3 {
+            let mut subscriber = Resp::connect(&cluster, node);
+            subscriber.expect(&[("SUBSCRIBE news", "[subscribe news :1]")]);
+            let mut client = Resp::connect(&cluster, node);
+            let commands = pipeline.repeat(10);
+            commands.iter().for_each(|(line, _)| client.send(&line.split(' ').collect::<Vec<_>>()));
+            commands.iter().for_each(|(line, reply)| assert_eq!(client.hear(), *reply, "{line}"));
+            for message in ["[message news 5]", "[message news after]"].repeat(10) {
+                assert_eq!(subscriber.hear(), message);
+            }
+        }
+    });
+}
+
+/// A second run would need a second entry.
+#[test]
+fn each_script_is_one_entry_although_plain_writes_hit_its_key() {
+    const CLIENTS: usize = 12;
+    const RUNS: usize = 30;
+    let cluster = Cluster::start(3, &STEADY);
+    cluster.await_leader();
+    let before = cluster.await_same_applied();
+    let count = |at: usize| {
+        let mut client = Resp::connect(&cluster, at % 3);
+        let words: &[&str] = if at < 6 { &["EVAL", ADD, "1", "hot"] } else { &["INCR", "hot"] };
+        let said: Vec<String> = (0..RUNS).map(|_| ask(&mut client, words)).collect();
+        said.iter().map(|said| number(said).unwrap_or_else(|| panic!("{said}"))).collect::<Vec<_>>()
+    };
+    let sums: BTreeSet<usize> = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..CLIENTS).map(|at| scope.spawn(move || count(at))).collect();
+        threads.into_iter().flat_map(|thread| thread.join().expect("no panic")).collect()
+    });
+    assert_eq!(sums, (1..=CLIENTS * RUNS).collect());
+    assert_eq!(cluster.await_same_applied() - before, (CLIENTS * RUNS) as u64);
+}
+
+/// The second attempt of a request predicts a write that its entry will not do.
+#[test]
+fn a_script_does_not_build_on_an_entry_that_turns_out_to_do_nothing() {
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_leader();
+    let followers = [(leader + 1) % 3, (leader + 2) % 3];
+    let session = Resp::connect(&cluster, leader).ask("SESSION OPEN");
+    let once = ["SESSION", &session, "1", "EVAL", ADD, "1", "a"];
+    let read = ["EVAL", "return tonumber(redis.call('get', 'a'))", "0"];
+    let applied = cluster.await_same_applied();
+    followers.iter().for_each(|node| cluster.pause(*node));
+    let mut clients = Vec::new();
+    for (words, entries) in [(&once[..], 1), (&once, 2), (&once[3..], 3), (&read, 3)] {
+        let mut client = Resp::connect(&cluster, leader);
+        client.send(words);
+        clients.push(client);
+        await_condition("the entry of the script", || {
+            field(&cluster, leader, "raft_last_log_index") == (applied + entries).to_string()
+        });
+    }
+    followers.iter().for_each(|node| cluster.resume(*node));
+    let said: Vec<String> = clients.iter_mut().map(Resp::hear).collect();
+    assert_eq!(said[..3], [":1", ":1", ":2"]);
+    assert!([":1", ":2"].contains(&&*said[3]), "{said:?}");
+}
+
+#[test]
+fn keys_expire_while_scripts_never_stop_coming() {
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_leader();
+    let clients = (0..9).map(|at| Resp::connect(&cluster, at % 3)).collect();
+    let count = |mut client: Resp, goes_on: &dyn Fn() -> bool| {
+        while goes_on() {
+            assert!(number(&ask(&mut client, &["EVAL", ADD, "1", "hot"])).is_some());
+            assert!(number(&client.ask("INCR hot")).is_some());
+        }
+    };
+    with_clients(clients, count, |_| {
+        let mut client = Resp::connect(&cluster, leader);
+        client.expect(&[("SET brief 1 PX 100", "+OK")]);
+        await_condition("the key to expire", || client.ask("EXISTS brief") == ":0");
+    });
+}
+
+/// Pauses the followers, and sends a write that cannot be committed. Scripts wait behind it. Returns the
+/// write's client and the followers.
+fn stall_the_log(cluster: &Cluster, leader: usize) -> (Resp, [usize; 2]) {
+    let followers = [(leader + 1) % 3, (leader + 2) % 3];
+    let applied = cluster.await_same_applied();
+    followers.iter().for_each(|node| cluster.pause(*node));
+    let mut writer = Resp::connect(cluster, leader);
+    writer.send(&["SET", "a", "5"]);
+    await_condition("the entry of the write", || {
+        field(cluster, leader, "raft_last_log_index") == (applied + 1).to_string()
+    });
+    (writer, followers)
+}
+
+/// The write comes last. It overtakes scripts only if the leader ends its turn after a slow one, which
+/// is also when heartbeats leave.
+#[test]
+fn waiting_scripts_run_in_order_and_a_slow_one_ends_the_turn() {
+    let cluster = Cluster::start(3, &["--election", "4s", "--request-timeout", "60s"]);
+    let leader = cluster.await_leader();
+    let (mut writer, followers) = stall_the_log(&cluster, leader);
+    let (endless, count) = (["EVAL", "while true do end", "0"], ["EVAL", ADD, "1", "a"]);
+    let commands = [&endless[..], &count, &endless, &count, &count, &["SET", "a", "100"]];
+    let mut clients = commands.map(|words| {
+        let mut client = Resp::connect(&cluster, leader);
+        client.expect(&[("PING", "+PONG")]);
+        client.send(words);
+        // The answer to a later connection shows that the node has read the command.
+        Resp::connect(&cluster, leader).expect(&[("PING", "+PONG")]);
+        client
+    });
+    followers.iter().for_each(|node| cluster.resume(*node));
+    assert_eq!(writer.hear(), "+OK");
+    for (client, expected) in
+        clients.iter_mut().zip(["-ERR", ":101", "-ERR", ":102", ":103", "+OK"])
+    {
+        let said = client.hear();
+        assert!(said.starts_with(expected), "{said}, not {expected}");
+    }
+}
+
+#[test]
+fn a_script_that_waits_for_too_long_is_not_done() {
+    let cluster = Cluster::start(3, &["--election", "4s", "--request-timeout", "200ms"]);
+    let leader = cluster.await_leader();
+    let (mut writer, followers) = stall_the_log(&cluster, leader);
+    let said = ask(&mut Resp::connect(&cluster, leader), &["EVAL", ADD, "1", "a"]);
+    assert!(said.starts_with("-TRYAGAIN the script has waited too long"), "{said}");
+    followers.iter().for_each(|node| cluster.resume(*node));
+    assert_eq!(writer.hear(), "+OK");
+    writer.expect(&[("GET a", "5")]);
+}
+
+#[test]
+fn scripts_and_deferred_writes_survive_transfers_of_leadership() {
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_leader();
+    let clients = (0..9).map(|at| Resp::connect(&cluster, at % 3)).collect();
+    let count = |mut client: Resp, goes_on: &dyn Fn() -> bool| {
+        let mut sums = Vec::new();
+        while goes_on() {
+            for words in [&["EVAL", ADD, "1", "hot"][..], &["INCR", "hot"]] {
+                let said = ask(&mut client, words);
+                sums.push(number(&said).unwrap_or_else(|| panic!("{words:?}: {said}")));
+            }
+        }
+        sums
+    };
+    let sums = with_clients(clients, count, |await_progress| {
+        for next in 1..=3 {
+            await_progress();
+            let to = Some(format!("raft-{}", (leader + next) % 3));
+            cluster.client().member(MemberRequest::Transfer { to }).expect("it can lead");
+        }
+        await_progress();
+    });
+    assert!(sums.iter().all(|sums| sums.is_sorted()));
+    let mut sums = sums.concat();
+    sums.sort_unstable();
+    assert_eq!(sums, (1..=sums.len()).collect::<Vec<_>>());
+}
+
+/// Kills the leader while clients of both followers run `client`. It is paused first, so that it owes
+/// answers for certain.
+fn while_the_leader_is_killed<T: Send>(
+    cluster: &mut Cluster,
+    client: impl Fn(Resp, &dyn Fn() -> bool) -> T + Sync,
+) -> (Vec<T>, Resp) {
+    let leader = cluster.await_leader();
+    let clients = (0..8).map(|at| Resp::connect(cluster, (leader + 1 + at % 2) % 3)).collect();
+    let results = with_clients(clients, client, |await_progress| {
+        await_progress();
+        cluster.pause(leader);
+        await_condition("a follower to miss the leader", || {
+            field(cluster, (leader + 1) % 3, "raft_leader") != leader.to_string()
+        });
+        cluster.kill(leader);
+        cluster.await_leader();
+        await_progress();
+    });
+    (results, Resp::connect(cluster, (leader + 1) % 3))
+}
+
+/// Each run sets a key of its own. So the store shows afterwards which runs have taken effect, and how
+/// often.
+#[test]
+fn errors_of_scripts_are_true_when_the_leader_is_killed() {
+    const MARK: &str = "redis.call('incr', KEYS[1]) return redis.call('incr', 'all')";
+    let runs = AtomicUsize::new(0);
+    let mark = |mut client: Resp, goes_on: &dyn Fn() -> bool| {
+        let mut said = Vec::new();
+        while goes_on() {
+            let key = format!("run-{}", runs.fetch_add(1, Ordering::Relaxed));
+            said.push((ask(&mut client, &["EVAL", MARK, "1", &key]), key));
+            let read = client.ask("EVAL_RO return(redis.call('exists','all')) 0");
+            assert!(read == ":1" || is_not_done(&read), "{read}");
+        }
+        said
+    };
+    let mut cluster = Cluster::start(3, &QUICK);
+    let (said, mut client) = while_the_leader_is_killed(&mut cluster, mark);
+    let (mut done, mut sums) = (0, BTreeSet::new());
+    for (said, key) in said.concat() {
+        let stored = client.ask(&format!("GET {key}"));
+        let possible: &[&str] = match number(&said) {
+            Some(sum) if sums.insert(sum) => &["1"],
+            None if is_not_done(&said) => &["(nil2)"],
+            None if said.starts_with("-INDETERMINATE ") => &["1", "(nil2)"],
+            _ => &[],
+        };
+        assert!(possible.contains(&&*stored), "{key}: {said}, but it is {stored}");
+        done += usize::from(stored == "1");
+    }
+    assert_eq!(client.ask("GET all"), done.to_string());
+}
+
+#[test]
+fn scripts_of_sessions_count_exactly_when_the_leader_is_killed() {
+    let count = |mut client: Resp, goes_on: &dyn Fn() -> bool| {
+        let session = client.ask("SESSION OPEN");
+        let (mut sums, mut errors) = (Vec::new(), 0);
+        loop {
+            let sequence = (sums.len() + 1).to_string();
+            let said = ask(&mut client, &["SESSION", &session, &sequence, "EVAL", ADD, "1", "hot"]);
+            sums.extend(number(&said));
+            if number(&said).is_none() {
+                assert!(is_not_done(&said) || said.starts_with("-INDETERMINATE "), "{said}");
+                errors += 1;
+            } else if !goes_on() {
+                return (sums, errors);
+            }
+        }
+    };
+    let mut cluster = Cluster::start(3, &QUICK);
+    let (counted, mut client) = while_the_leader_is_killed(&mut cluster, count);
+    assert!(counted.iter().any(|(_, errors)| *errors > 0), "nothing was sent again");
+    let mut sums: Vec<usize> = counted.into_iter().flat_map(|(sums, _)| sums).collect();
+    sums.sort_unstable();
+    assert_eq!(sums, (1..=sums.len()).collect::<Vec<_>>());
+    assert_eq!(client.ask("GET hot"), sums.len().to_string());
+}
