@@ -364,7 +364,6 @@ impl<D: Disk> Server<D> {
     }
 
     fn forget(&mut self, conn: ConnId) {
-        self.conversations.give_up_claims(conn, self.replica.inputs(), self.net.woke());
         self.conversations.forget(conn);
         self.admission.forget(conn);
     }

@@ -161,6 +161,7 @@ impl<D: Disk> Server<D> {
         let has_work = self.replica.has_work()
             || self.conversations.streams.has_work()
             || self.conversations.watches.has_work()
+            || self.conversations.withdrawals.has_work()
             || self.conversations.pubsub.has_work()
             || self.admission.has_work()
             || self.conversations.script_runner.has_work(self.replica.node(), &is_backlogged);
@@ -199,6 +200,7 @@ impl<D: Disk> Server<D> {
         self.drop_not_sent();
         self.conversations.all.tidy();
         self.conversations.answer_pings(&mut self.net, now);
+        self.conversations.tick_claims(self.replica.inputs(), now);
         while let Some(conn) = self.conversations.penalties.next_ended(now) {
             self.admission.note(conn);
         }

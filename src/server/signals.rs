@@ -16,7 +16,8 @@ const TOLD_SECTIONS: [&str; 6] =
 #[derive(Debug, Clone)]
 pub struct Stopping {
     why: String,
-    /// When it ends at the latest. `None` while it still tries to leave the cluster for good.
+    /// When it ends at the latest. `None` while it still tries to leave the cluster for good, or takes
+    /// its clients out of the queues of locks.
     until: Option<Instant>,
 }
 
@@ -51,12 +52,22 @@ impl<D: Disk> Server<D> {
     /// A leader hands over first, and what waits is answered, for as long as that may take.
     fn begin_to_stop(&mut self, signal: i32, now: Instant) {
         let why = signal_name(signal);
+        let outbox_max = self.admission.unread_bytes_max();
+        self.conversations.end_claims(self.replica.inputs(), &mut self.net, outbox_max, now);
         if self.begin_to_leave(now) {
             info!("{} leaves the cluster for good, and then stops: {why}", self.config.name);
+            self.stopping = Some(Stopping { why, until: None });
+        } else if self.is_withdrawing(now) {
             self.stopping = Some(Stopping { why, until: None });
         } else {
             self.stop_soon(why, now);
         }
+    }
+
+    /// Whether keys of waiters for locks are still being removed. After the handover, this node sends no
+    /// more requests.
+    fn is_withdrawing(&self, now: Instant) -> bool {
+        self.conversations.withdrawals.delay_stop(self.config.election * 2, now)
     }
 
     /// Returns when the node ends at the latest.
@@ -79,7 +90,7 @@ impl<D: Disk> Server<D> {
         let (why, until) = (why.clone(), *until);
         let until = match until {
             Some(until) => until,
-            None if self.is_being_removed(now) => return false,
+            None if self.is_being_removed(now) || self.is_withdrawing(now) => return false,
             None => self.stop_soon(why, now),
         };
         let is_settled = !self.replica.node().raft().is_handing_over();

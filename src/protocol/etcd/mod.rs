@@ -8,6 +8,7 @@
 //! - [`Method`]: what can be called, by gRPC and by JSON
 //! - [`requests`], [`answers`]: what the node answers itself
 //! - [`auth`]: users and roles
+//! - `queue`: who holds a lock, for all protocols
 //! - [`with_origin`], [`only_response`]: from an answer of the store to that of a call
 //! - [`RpcStatus`]: how a call ends
 
@@ -17,6 +18,7 @@ mod framing;
 mod header;
 mod json;
 mod method;
+pub(crate) mod queue;
 pub mod requests;
 mod schema;
 mod status;

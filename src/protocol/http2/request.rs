@@ -15,8 +15,15 @@ pub struct RequestHead {
 }
 
 /// The headers that nodes read.
-const WANTED: [&str; 6] =
-    ["authorization", "content-length", "content-type", "hasleader", "host", "token"];
+const WANTED: [&str; 7] = [
+    "authorization",
+    "content-length",
+    "content-type",
+    "grpc-timeout",
+    "hasleader",
+    "host",
+    "token",
+];
 
 /// Headers of HTTP/1.1 that say something about a connection.
 const ABOUT_CONNECTIONS: [&str; 5] =

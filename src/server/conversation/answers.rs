@@ -34,6 +34,10 @@ impl Conversations {
                 self.answer_call(&asked, (call, about), answer, node, net, outbox_max);
                 return asked;
             }
+            ReplyTo::Withdrawal(id) => {
+                self.withdrawal_answered(id, answer, node);
+                return asked;
+            }
         };
         let Some(outbox) = net.outbox(asked.conn) else { return asked };
         match (asked.reply, self.all.get_mut(&asked.conn)) {

@@ -100,6 +100,11 @@ pub struct Conversations {
     pub watches: Watches,
     /// Calls of etcd's clients that have waited for a lock, and may have it now.
     woken: Vec<(ConnId, CallId)>,
+    /// Those that could not find out, and ask again when there is a leader.
+    leaderless_claims: BTreeSet<(ConnId, CallId)>,
+    /// When the clients of waiting ones give up, as far as they have said so.
+    claim_deadlines: BTreeMap<(ConnId, CallId), Instant>,
+    pub withdrawals: etcd::Withdrawals,
     /// Clients of etcd with requests that wait until they have read.
     readers: BTreeSet<ConnId>,
     /// Calls of etcd's clients that fetch a snapshot.
@@ -273,6 +278,9 @@ impl Conversations {
             streams: StreamQueue::default(),
             watches: Watches::new(kept),
             woken: Vec::new(),
+            leaderless_claims: BTreeSet::new(),
+            claim_deadlines: BTreeMap::new(),
+            withdrawals: etcd::Withdrawals::new(kept),
             readers: BTreeSet::new(),
             snapshots: BTreeMap::new(),
             leaderless: Leaderless::default(),
@@ -348,8 +356,12 @@ impl Conversations {
             tracking,
             // By ticket. The node's answer removes it, and finds nobody.
             requests: _,
+            // They outlive their connections.
+            withdrawals: _,
             // They find nobody.
             woken: _,
+            leaderless_claims: _,
+            claim_deadlines: _,
             readers: _,
             snapshots: _,
             leaderless: _,

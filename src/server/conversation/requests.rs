@@ -39,6 +39,8 @@ pub enum ReplyTo {
     Slot(u64, text::Reply),
     /// The call of a client of etcd, and what its answer is about.
     Call(CallId, u64),
+    /// Nobody: the node removes the key of a Lock or Campaign call that has ended.
+    Withdrawal(usize),
 }
 
 impl Asked {

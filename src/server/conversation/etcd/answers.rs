@@ -31,6 +31,7 @@ impl Conversations {
         let Some(client) = self.etcd_client(conn) else { return };
         client.owed.answers -= 1;
         client.owed.bytes -= asked.bytes();
+        let is_closed = net.half_closed(conn);
         let Some(outbox) = net.outbox(conn) else { return };
         if let Some(call) = client.calls.get_mut(&id) {
             call.asked -= 1;
@@ -39,7 +40,7 @@ impl Conversations {
                     self.snapshot_answered((conn, id), answer, node, outbox);
                 }
                 (_, true, _) => {
-                    self.claim_answered((conn, id), answer, node, outbox, asked.arrived);
+                    self.claim_answered((conn, id), answer, node, (outbox, is_closed));
                 }
                 (.., Some((known, message))) => {
                     let (place, request, now) = ((conn, id), (known, &*message), asked.arrived);

@@ -1,19 +1,23 @@
 //! Locks and elections for clients that leave the work to the node (`v3lock` and `v3election` of etcd).
 //!
-//! Who wants a lock writes a key below its name, with the lease at the end: `NAME/LEASE`. The key
-//! that was made first has the lock. Each of the others waits for the one that was made just before
-//! it, so the end of a lock wakes only one of them. etcd's own libraries do the same, so all clients
-//! respect each other.
+//! A call writes its key to the [`queue`], and waits until that key is the first. It keeps its place
+//! while the cluster has no leader. If it ends in any other way than with the lock, its key is removed
+//! ([`super::withdrawals`]).
 
 use super::watches::{Watch, WatchedKeys};
-use super::{CallId, EtcdClient, Heard, HeardResult, responder};
+use super::withdrawals::{
+    AbandonedKeys, CREATED, QueuedKey, compare, is_transient, own_and_holder,
+};
+use super::{CallId, EtcdClient, HeardResult, responder};
 use crate::kv::{Answer, Command, Found, LeaseChange, Outcome, ReadOp, Request};
-use crate::net::ConnId;
+use crate::net::{ConnId, Net};
 use crate::node::{Node, Routing};
-use crate::protobuf::{Fields, put_bytes, put_message, put_number};
+use crate::protobuf::{put_bytes, put_number};
+use crate::protocol::etcd::queue::{self, QueuePosition};
 use crate::protocol::etcd::requests::{Claim, LeaderKey, requested_bytes};
 use crate::protocol::etcd::{
-    Code, Method, RpcStatus, answers, number_in, put_header, status_of, txn_of_delete, txn_of_put,
+    Code, Method, RpcStatus, answers, number_in, put_header, revision_in, status_of, txn_of_delete,
+    txn_of_put,
 };
 use crate::raft::Index;
 use crate::server::conversation::context::Context;
@@ -23,13 +27,9 @@ use std::time::Instant;
 
 /// The time to live of a lease for a client that brings none, in seconds, as in etcd.
 const TTL_SECONDS: u64 = 60;
-/// The watch that wakes a call that waits. It is told nothing.
-pub const WAKING_WATCH: i64 = i64::MIN;
-
-/// Numbers in a `RangeRequest`.
-const ASCENDING: u64 = 1;
-const DESCENDING: u64 = 2;
-const BY_CREATE_REVISION: u64 = 2;
+/// The ids of the watches that wake a waiting call: one for the key ahead, one for its own. Their events
+/// are not sent to the client.
+pub const WAKING_WATCHES: [i64; 2] = [i64::MIN, i64::MIN + 1];
 
 /// A call that waits for a lock or an election, or for news of one.
 #[derive(Debug)]
@@ -37,11 +37,19 @@ pub struct Claiming {
     stage: ClaimStage,
     /// Of the lock or the election.
     name: Vec<u8>,
-    key: Vec<u8>,
     value: Vec<u8>,
     lease: u64,
     /// When the key was made; or what an observer was told last.
     revision: Index,
+    /// Its key, from the moment it may exist until the client is given the lock.
+    queued: Option<QueuedKey>,
+    abandoned: AbandonedKeys,
+}
+
+impl Drop for Claiming {
+    fn drop(&mut self) {
+        self.abandoned.borrow_mut().extend(self.queued.take());
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,15 +65,18 @@ enum ClaimStage {
 }
 
 /// What follows an answer of the node.
-pub enum ClaimStep {
-    Ask(Request),
+enum ClaimStep {
+    /// The request of the next stage.
+    Ask,
+    /// The same request again, once there is a leader.
+    Repeat,
     /// Nothing, until one of these keys changes after this revision.
-    Wait(WatchedKeys, Index),
+    Wait(Vec<WatchedKeys>, Index),
     Done(Vec<u8>),
 }
 
 impl Claiming {
-    fn new(method: Method, message: &[u8]) -> Result<Self, RpcStatus> {
+    fn new(method: Method, message: &[u8], abandoned: AbandonedKeys) -> Result<Self, RpcStatus> {
         let (stage, claim) = match method {
             Method::Observe => {
                 let claim = Claim { name: requested_bytes(message)?, lease: 0, value: b"" };
@@ -77,22 +88,11 @@ impl Claiming {
             },
         };
         let (name, value, lease) = (claim.name.to_vec(), claim.value.to_vec(), claim.lease as u64);
-        Ok(Claiming { stage, name, key: Vec::new(), value, lease, revision: 0 })
+        Ok(Claiming { stage, name, value, lease, revision: 0, queued: None, abandoned })
     }
 
-    fn prefix(&self) -> Vec<u8> {
-        [&self.name, &b"/"[..]].concat()
-    }
-
-    /// Removes its key, if it has one. Nobody shall wait for the key of a client that has gone.
-    fn removal(&self) -> Option<Request> {
-        let mut delete = Vec::new();
-        put_bytes(&mut delete, 1, &self.key);
-        (!self.key.is_empty()).then(|| write(&txn_of_delete(&delete)))
-    }
-
-    /// The request that belongs to its stage.
-    fn request(&mut self) -> Request {
+    /// The request that belongs to its stage. `origin`: the connection, and the number of its client.
+    fn request(&mut self, origin: (ConnId, u64)) -> Request {
         match self.stage {
             ClaimStage::Granting => {
                 let ttl_ms = TTL_SECONDS * 1000;
@@ -100,10 +100,12 @@ impl Claiming {
                 Request::Write { command: grant.to_bytes().into() }
             }
             ClaimStage::Entering => {
-                self.key = [self.prefix(), format!("{:x}", self.lease).into_bytes()].concat();
-                write(&enter(&self.key, &self.value, self.lease))
+                let queued = self.queued.insert(QueuedKey::new(&self.name, self.lease, origin));
+                queued.enter(&std::mem::take(&mut self.value), self.lease)
             }
-            ClaimStage::Looking => write(&look(&self.prefix(), &self.key, self.revision)),
+            ClaimStage::Looking => {
+                Request::Read(ReadOp::Etcd(queue::up_to(&self.name, self.revision).into()))
+            }
             ClaimStage::Observing => read_leader(&self.name),
         }
     }
@@ -115,148 +117,132 @@ impl Claiming {
         method: Method,
         node: &Node,
     ) -> Result<ClaimStep, RpcStatus> {
-        let answer = match answer {
+        let response = match answer {
             Answer::Written { outcome: Outcome::Counter(lease), .. } => {
                 (self.lease, self.stage) = (lease as u64, ClaimStage::Entering);
-                return Ok(ClaimStep::Ask(self.request()));
+                return Ok(ClaimStep::Ask);
             }
-            Answer::Written { outcome: Outcome::Etcd(done), .. } => done.map_err(status_of)?,
+            Answer::Written { outcome: Outcome::Etcd(Err(error)), .. } => {
+                self.queued = None;
+                return Err(status_of(error));
+            }
+            Answer::Written { outcome: Outcome::Etcd(Ok(response)), .. } => response,
             Answer::Found { found: Found::Etcd(found), .. } => found.map_err(status_of)?,
+            Answer::Failed(failure)
+                if self.stage == ClaimStage::Looking && is_transient(failure.code) =>
+            {
+                return Ok(ClaimStep::Repeat);
+            }
             other => {
+                if self.stage == ClaimStage::Entering
+                    && matches!(&other, Answer::Failed(it) if !it.code.outcome_is_unknown())
+                {
+                    self.queued = None;
+                }
                 return super::answers::answer_of(method, 0, other, node, false)
                     .map(ClaimStep::Done);
             }
         };
-        let seen = part(&answer, &[1]).map_or(0, |header| number_in(header, 3));
-        let mut operations = parts(&answer, 3);
+        let seen = revision_in(&response);
         let mut message = Vec::new();
         put_header(&mut message, &responder(node), seen);
-        match self.stage {
-            ClaimStage::Granting | ClaimStage::Entering => {
-                let before = operations.next().and_then(|done| part(done, &[2, 2]));
-                self.revision = before.map_or(seen, |before| number_in(before, 2));
-                self.stage = ClaimStage::Looking;
-                return Ok(ClaimStep::Ask(self.request()));
+        if self.stage == ClaimStage::Observing {
+            return Ok(self.observed(&response, message));
+        }
+        let key = queue::key(&self.name, self.lease);
+        let position = match own_and_holder(&response) {
+            Some((own, holder)) if self.stage == ClaimStage::Entering => {
+                (self.revision, self.stage) = (own.created, ClaimStage::Looking);
+                if let Some(queued) = &mut self.queued {
+                    queued.written = Some((own.created, own.modified));
+                }
+                if own.key != holder.key {
+                    return Ok(ClaimStep::Ask);
+                }
+                QueuePosition::First
             }
-            ClaimStage::Looking => {
-                let mut keys = operations.map(|found| part(found, &[1, 2, 1]));
-                let (before, own) = (keys.next().flatten(), keys.next().flatten());
-                if own.is_none() {
-                    let message = "the lease has ended while the call waited".into();
-                    return Err(RpcStatus { code: Code::Unknown, message });
-                }
-                if let Some(before) = before {
-                    return Ok(ClaimStep::Wait(WatchedKeys::new(before, b""), seen));
-                }
-                let (name, key, lease) = (&self.name[..], &self.key[..], self.lease as i64);
+            _ => {
+                let found = queue::entries(&response).map(|entry| (entry.key, entry.created));
+                queue::position((&key, self.revision), found)
+            }
+        };
+        self.stands_at(position, method, &key, message)
+    }
+
+    /// `message` has the header of an answer.
+    fn stands_at(
+        &mut self,
+        position: QueuePosition,
+        method: Method,
+        key: &[u8],
+        mut message: Vec<u8>,
+    ) -> Result<ClaimStep, RpcStatus> {
+        match position {
+            QueuePosition::Gone => {
+                self.queued = None;
+                // Clients of etcd compare the text.
+                Err(RpcStatus { code: Code::Unknown, message: "mutex: session is expired".into() })
+            }
+            QueuePosition::Behind(ahead) => {
+                let keys = [&ahead[..], key].map(|key| WatchedKeys::new(key, b""));
+                Ok(ClaimStep::Wait(keys.into(), revision_in(&message)))
+            }
+            QueuePosition::First => {
+                let (name, revision, lease) = (&self.name[..], self.revision, self.lease as i64);
+                let leader = LeaderKey { name, key, revision, lease };
                 match method {
                     Method::Lock => answers::put_lock(&mut message, key),
-                    _ => {
-                        let leader = LeaderKey { name, key, revision: self.revision, lease };
-                        answers::put_leader_key(&mut message, &leader);
-                    }
+                    _ => answers::put_leader_key(&mut message, &leader),
                 }
-            }
-            ClaimStage::Observing => {
-                let prefix = self.prefix();
-                let leader = part(&answer, &[2]);
-                let revision = leader.map_or(0, |leader| number_in(leader, 3));
-                if revision == 0 || revision == self.revision {
-                    let keys = WatchedKeys::new(&prefix, &end_of(&prefix));
-                    return Ok(ClaimStep::Wait(keys, seen));
-                }
-                self.revision = revision;
-                answers::put_leader(&mut message, leader.unwrap_or_default());
+                Ok(ClaimStep::Done(message))
             }
         }
-        Ok(ClaimStep::Done(message))
     }
-}
 
-/// The first key after all those with this prefix, which ends with a slash.
-fn end_of(prefix: &[u8]) -> Vec<u8> {
-    [&prefix[..prefix.len() - 1], &[b'/' + 1]].concat()
-}
-
-fn write(txn: &[u8]) -> Request {
-    Request::Write { command: Command::txn_bytes(txn, ANSWER_BYTES_MAX).into() }
-}
-
-/// Answers here have two keys and a value.
-const ANSWER_BYTES_MAX: u32 = 1 << 20;
-
-/// Writes the key. The old one in the answer tells if it was there before.
-fn enter(key: &[u8], value: &[u8], lease: u64) -> Vec<u8> {
-    let mut put = Vec::new();
-    put_bytes(&mut put, 1, key);
-    put_bytes(&mut put, 2, value);
-    put_number(&mut put, 3, lease);
-    put_number(&mut put, 4, 1);
-    txn_of_put(&put)
-}
-
-/// Finds the newest key with the prefix that is older than `revision`, and the own one.
-fn look(prefix: &[u8], key: &[u8], revision: Index) -> Vec<u8> {
-    let (mut before, mut own) = (Vec::new(), Vec::new());
-    put_bytes(&mut before, 1, prefix);
-    put_bytes(&mut before, 2, &end_of(prefix));
-    put_number(&mut before, 3, 1);
-    put_number(&mut before, 5, DESCENDING);
-    put_number(&mut before, 6, BY_CREATE_REVISION);
-    put_number(&mut before, 13, revision - 1);
-    put_bytes(&mut own, 1, key);
-    let mut txn = Vec::new();
-    for range in [before, own] {
-        let mut operation = Vec::new();
-        put_message(&mut operation, 1, &range);
-        put_message(&mut txn, 2, &operation);
+    /// An observer is told of each leader, and of each value that a leader proclaims.
+    fn observed(&mut self, response: &[u8], mut message: Vec<u8>) -> ClaimStep {
+        let leader = part(response, &[2]);
+        let revision = leader.map_or(0, |leader| number_in(leader, 3));
+        if revision == 0 || revision == self.revision {
+            let keys = WatchedKeys::new(&queue::prefix(&self.name), &queue::end(&self.name));
+            return ClaimStep::Wait(vec![keys], revision_in(response));
+        }
+        self.revision = revision;
+        answers::put_leader(&mut message, leader.unwrap_or_default());
+        ClaimStep::Done(message)
     }
-    txn
 }
 
 /// Asks for the key of an election that was made first.
 pub fn read_leader(name: &[u8]) -> Request {
-    let (prefix, mut range) = ([name, b"/"].concat(), Vec::new());
-    put_bytes(&mut range, 1, &prefix);
-    put_bytes(&mut range, 2, &end_of(&prefix));
-    put_number(&mut range, 3, 1);
-    put_number(&mut range, 5, ASCENDING);
-    put_number(&mut range, 6, BY_CREATE_REVISION);
-    Request::Read(ReadOp::Etcd(range.into()))
+    Request::Read(ReadOp::Etcd(queue::holder(name).into()))
 }
 
 /// Unlock, Resign and Proclaim: a `TxnRequest`. The last two only count for the leader that they name.
 pub fn end_or_change(method: Method, message: &[u8]) -> Result<Vec<u8>, RpcStatus> {
+    const IGNORE_LEASE: u64 = 6;
     if method == Method::Unlock {
         return Ok(txn_of_delete(message));
     }
     part(message, &[1]).ok_or(RpcStatus::LEADER_NOT_PROVIDED)?;
     let (leader, value) = LeaderKey::read(message)?;
-    let (mut compare, mut change, mut whole) = (Vec::new(), Vec::new(), Vec::new());
-    put_number(&mut compare, 2, 1); // the revision that made it
-    put_bytes(&mut compare, 3, leader.key);
-    put_number(&mut compare, 5, leader.revision);
-    put_message(&mut whole, 1, &compare);
+    let (mut change, mut whole) = (Vec::new(), compare(leader.key, CREATED, leader.revision));
     put_bytes(&mut change, 1, leader.key);
     if method == Method::Resign {
         whole.extend(txn_of_delete(&change));
     } else {
         put_bytes(&mut change, 2, value);
         put_number(&mut change, 3, leader.lease as u64);
+        // A key without a lease would lead for ever.
+        put_number(&mut change, IGNORE_LEASE, u64::from(leader.lease == 0));
         whole.extend(txn_of_put(&change));
     }
     Ok(whole)
 }
 
-/// All fields with this number.
-fn parts(message: &[u8], wanted: u64) -> impl Iterator<Item = &[u8]> {
-    let fields = Fields::new(message).flatten();
-    fields.filter_map(move |(number, value)| value.bytes().ok().filter(|_| number == wanted))
-}
-
 /// The first field of a message in a message.
 pub fn part<'a>(message: &'a [u8], path: &[u64]) -> Option<&'a [u8]> {
-    path.iter().try_fold(message, |message, wanted| parts(message, *wanted).next())
+    path.iter().try_fold(message, |message, wanted| queue::parts(message, *wanted).next())
 }
 
 impl Context<'_> {
@@ -267,37 +253,41 @@ impl Context<'_> {
         method: Method,
         message: &[u8],
     ) -> HeardResult {
-        let mut claiming = Claiming::new(method, message)?;
-        if claiming.stage == ClaimStage::Granting {
-            // The node writes the key later, when it has the lease.
-            self.may(client, id, &write(&enter(&claiming.prefix(), b"", 0)))?;
+        if method != Method::Observe && self.shared.withdrawals.stopping_since.is_some() {
+            return Err(RpcStatus::STOPPED.for_write());
         }
-        let request = claiming.request();
-        if let Some(call) = client.calls.get_mut(&id) {
-            call.claiming = Some(Box::new(claiming));
+        // A client that cancels a call and makes the next one finds the old key gone.
+        self.shared.withdraw_abandoned(self.node, self.now);
+        let abandoned = self.shared.withdrawals.abandoned.clone();
+        let mut claiming = Claiming::new(method, message, abandoned)?;
+        let origin = (self.conn, client.number);
+        // It needs what a client needs that queues by itself: to read the queue, and to write its key.
+        self.may(client, id, &read_leader(&claiming.name))?;
+        if claiming.stage != ClaimStage::Observing {
+            self.may(client, id, &QueuedKey::new(&claiming.name, claiming.lease, origin).put())?;
         }
-        self.ask_node(client, id, 0, request)
-    }
-
-    /// The client has ended the call.
-    pub(super) fn give_up_claim(&mut self, client: &mut EtcdClient, id: CallId) {
-        let claiming = client.calls.get(&id).and_then(|call| call.claiming.as_ref());
-        if let Some(removal) = claiming.and_then(|claiming| claiming.removal()) {
-            // If it fails, the key goes with its lease.
-            let _: Result<Heard, _> = self.ask_node(client, id, 0, removal);
+        let request = claiming.request(origin);
+        let heard = match claiming.stage {
+            ClaimStage::Granting => self.ask_node(client, id, 0, request),
+            _ => self.pass_on(client, id, 0, request),
+        };
+        match client.calls.get_mut(&id) {
+            Some(call) if heard.is_ok() => call.claiming = Some(Box::new(claiming)),
+            _ => claiming.queued = None,
         }
+        heard
     }
 }
 
 impl Conversations {
-    /// The node has answered a call that waits for a lock, or for news of an election.
+    /// The node has answered a call that waits for a lock, or for news of an election. `is_closed`: the
+    /// client has closed its side of the connection.
     pub(super) fn claim_answered(
         &mut self,
         (conn, id): (ConnId, CallId),
         answer: Answer,
         node: &mut Node,
-        out: &mut Vec<u8>,
-        now: Instant,
+        (out, is_closed): (&mut Vec<u8>, bool),
     ) {
         let Some(Conversation::Etcd(client)) = self.all.get_mut(&conn) else { return };
         let name = client.calls.get(&id).and_then(|call| Some(&call.claiming.as_ref()?.name));
@@ -305,19 +295,38 @@ impl Conversations {
             .is_some_and(|name| client.may_still(id, &read_leader(name), node.machine().users()));
         let Some(call) = client.calls.get_mut(&id) else { return };
         let Some(claiming) = &mut call.claiming else { return };
-        let step = match claiming.stage {
+        let now = Instant::now();
+        let ended = |code, message: &'static str| Err(RpcStatus { code, message: message.into() });
+        let step = match claiming.go_on(answer, call.method, node) {
+            Err(status) => Err(status),
             // It may have lost the permission while it waited.
-            ClaimStage::Observing if !may_hear => Err(RpcStatus::PERMISSION_DENIED),
-            _ => claiming.go_on(answer, call.method, node),
+            _ if !may_hear => Err(RpcStatus::PERMISSION_DENIED),
+            step if call.method == Method::Observe => step,
+            // Nobody would release a lock that is given to a client that has stopped waiting.
+            _ if is_closed => ended(Code::Canceled, "context canceled"),
+            _ if call.deadline.is_some_and(|deadline| deadline <= now) => {
+                ended(Code::DeadlineExceeded, "context deadline exceeded")
+            }
+            step => step,
         };
+        if let (Ok(ClaimStep::Wait(..) | ClaimStep::Repeat), Some(deadline)) =
+            (&step, call.deadline)
+            && call.method != Method::Observe
+        {
+            self.claim_deadlines.insert((conn, id), deadline);
+        }
         match step {
             Err(status) => client.end(id, &status, out),
-            Ok(ClaimStep::Ask(request)) => self.ask_for_call((conn, id), request, node, now),
+            Ok(ClaimStep::Ask) => self.ask_for_claim((conn, id), node, now),
+            Ok(ClaimStep::Repeat) => drop(self.leaderless_claims.insert((conn, id))),
             Ok(ClaimStep::Wait(keys, seen)) => {
-                let watch = Watch::waking(keys, seen + 1, now);
-                self.watches.insert((conn, id, WAKING_WATCH), watch, node.machine().store());
+                for (keys, watch_id) in keys.into_iter().zip(WAKING_WATCHES) {
+                    let watch = Watch::waking(keys, seen + 1, now);
+                    self.watches.insert((conn, id, watch_id), watch, node.machine().store());
+                }
             }
             Ok(ClaimStep::Done(message)) => {
+                claiming.queued = None;
                 client.say(id, message, out);
                 // An observer goes on.
                 self.woken.push((conn, id));
@@ -325,15 +334,14 @@ impl Conversations {
         }
     }
 
-    /// The connection has ended, and with it all its calls.
-    pub fn give_up_claims(&mut self, conn: ConnId, node: &mut Node, now: Instant) {
+    /// Sends the request of the call's stage, unless one is in flight.
+    fn ask_for_claim(&mut self, (conn, id): (ConnId, CallId), node: &mut Node, now: Instant) {
         let Some(client) = self.etcd_client(conn) else { return };
-        let removals = client.calls.iter().filter_map(|(id, call)| {
-            let removal = call.claiming.as_ref()?.removal()?;
-            client.may_still(*id, &removal, node.machine().users()).then_some((*id, removal))
-        });
-        for (id, removal) in removals.collect::<Vec<_>>() {
-            self.ask_for_call((conn, id), removal, node, now);
+        let origin = (conn, client.number);
+        let call = client.calls.get_mut(&id).filter(|call| call.asked == 0);
+        if let Some(request) = call.and_then(|call| Some(call.claiming.as_mut()?.request(origin))) {
+            self.watches.end_call((conn, id));
+            self.ask_for_call((conn, id), request, node, now);
         }
     }
 
@@ -354,14 +362,46 @@ impl Conversations {
         call.asked += 1;
     }
 
-    /// What these calls have waited for has happened: they look again.
+    /// Once a turn: calls whose keys have changed look again, and calls that have ended leave their
+    /// queues.
     pub fn wake_claims(&mut self, node: &mut Node, now: Instant) {
-        for (conn, id) in std::mem::take(&mut self.woken) {
-            let call = self.etcd_client(conn).and_then(|client| client.calls.get_mut(&id));
-            let request = call.and_then(|call| Some(call.claiming.as_mut()?.request()));
-            if let Some(request) = request {
-                self.ask_for_call((conn, id), request, node, now);
-            }
+        for place in std::mem::take(&mut self.woken) {
+            self.ask_for_claim(place, node, now);
         }
+        self.withdraw_abandoned(node, now);
+    }
+
+    /// Once a tick: wakes the calls whose deadlines have passed, and repeats the requests that have
+    /// failed, if there is a leader to answer them.
+    pub fn tick_claims(&mut self, node: &mut Node, now: Instant) {
+        let Conversations { all, claim_deadlines, woken, .. } = self;
+        claim_deadlines.retain(|(conn, id), deadline| {
+            let Some(Conversation::Etcd(client)) = all.get(conn) else { return false };
+            woken.extend((*deadline <= now).then_some((*conn, *id)));
+            now < *deadline && client.calls.contains_key(id)
+        });
+        if node.raft().leader().is_some() {
+            self.woken.extend(std::mem::take(&mut self.leaderless_claims));
+            self.repeat_withdrawals(node, now);
+        }
+    }
+
+    /// The node is about to stop: Lock and Campaign calls fail now, while it can remove their keys.
+    pub fn end_claims(&mut self, node: &mut Node, net: &mut Net, outbox_max: usize, now: Instant) {
+        self.withdrawals.stopping_since = Some(now);
+        for conn in self.all.keys() {
+            let Some(Conversation::Etcd(client)) = self.all.get_mut(&conn) else { continue };
+            let Some(outbox) = net.outbox(conn) else { continue };
+            let waiting = client
+                .calls
+                .iter()
+                .filter(|(_, call)| matches!(call.method, Method::Lock | Method::Campaign));
+            for id in waiting.map(|(id, _)| *id).collect::<Vec<_>>() {
+                client.end(id, &RpcStatus::STOPPED.for_write(), outbox);
+                self.watches.end_call((conn, id));
+            }
+            client.push(conn, net, outbox_max);
+        }
+        self.withdraw_abandoned(node, now);
     }
 }

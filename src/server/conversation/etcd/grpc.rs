@@ -3,7 +3,7 @@
 use super::wire::{AnswerPlace, CallWire};
 use super::{CallId, EtcdClient};
 use crate::protocol::client_frame_bytes_max;
-use crate::protocol::etcd::{Method, RpcStatus, next_message};
+use crate::protocol::etcd::{Method, RpcStatus, next_message, timeout};
 use crate::protocol::http::{self, HttpRequest};
 use crate::protocol::http2::{Http2Event, Http2Step, RequestHead};
 use crate::server::admission::{Pause, Step};
@@ -63,6 +63,8 @@ impl Context<'_> {
         }
         if let Some(call) = client.calls.get_mut(&id) {
             call.needs_leader = needs_leader;
+            let wait = head.header("grpc-timeout").and_then(timeout);
+            call.deadline = wait.and_then(|wait| self.now.checked_add(wait));
         }
         if is_end {
             self.take_data(client, id, &[], true);

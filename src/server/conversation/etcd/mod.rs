@@ -22,6 +22,7 @@ mod watch_feed;
 mod watch_tests;
 pub mod watches;
 mod wire;
+mod withdrawals;
 
 use super::context::Context;
 use super::users::Login;
@@ -39,12 +40,14 @@ use claims::Claiming;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
+use std::time::Instant;
 use watches::Watches;
 use wire::{AnswerPlace, CallWire};
 
 pub use leaderless::{ELECTIONS_WITHOUT_LEADER, Leaderless};
 pub use maintenance::ETCD_VERSION;
 pub use pings::Pings;
+pub use withdrawals::Withdrawals;
 
 /// The stream of HTTP/2. HTTP/1 has one call at a time.
 pub type CallId = StreamId;
@@ -89,6 +92,8 @@ struct EtcdCall {
     login: Option<Login>,
     /// It ends if this node loses its leader.
     needs_leader: bool,
+    /// When its client stops waiting, if it has said so.
+    deadline: Option<Instant>,
     /// A message has come.
     is_heard: bool,
     /// Requests that the node has not answered.
@@ -132,7 +137,8 @@ impl EtcdClient {
 
     /// Over HTTP/1, the next request waits for the answer to the one before.
     pub fn is_blocked(&self) -> bool {
-        let is_answered = self.calls.is_empty() && self.wire.unsent() == 0;
+        let is_answered =
+            self.calls.is_empty() && self.owed.answers == 0 && self.wire.unsent() == 0;
         matches!(self.wire, CallWire::Json(_)) && !is_answered
     }
 
@@ -311,6 +317,7 @@ impl Context<'_> {
             unread: Vec::new(),
             login,
             needs_leader: false,
+            deadline: None,
             is_heard: false,
             asked: 0,
             is_said: false,

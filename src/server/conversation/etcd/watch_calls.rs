@@ -115,8 +115,7 @@ impl Context<'_> {
     /// The client has ended the call.
     pub(super) fn forget_call(&mut self, client: &mut EtcdClient, id: CallId) {
         self.shared.watches.end_call((self.conn, id));
-        // The call has to be there, because it may have a user of its own.
-        self.give_up_claim(client, id);
+        self.shared.leaderless_claims.remove(&(self.conn, id));
         client.calls.remove(&id);
     }
 }

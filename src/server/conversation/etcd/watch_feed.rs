@@ -1,6 +1,6 @@
 //! Once a turn, watches get what is new.
 
-use super::claims::WAKING_WATCH;
+use super::claims::WAKING_WATCHES;
 use super::watches::{MARK_PERIOD, WORK_PER_TURN, Watch, WatchBatch, WatchPlace};
 use super::{Conversations, UNREAD_ANSWERS_BYTES_MAX, responder};
 use crate::kv::Store;
@@ -80,7 +80,7 @@ impl Conversations {
     /// If the watch is there to wake its call: the call goes on, and the watch ends.
     fn wakes(&mut self, place: WatchPlace) -> bool {
         let (conn, call, watch_id) = place;
-        let wakes = watch_id == WAKING_WATCH;
+        let wakes = WAKING_WATCHES.contains(&watch_id);
         if wakes {
             self.watches.remove(place);
             self.woken.push((conn, call));

@@ -9,7 +9,7 @@
 //! A mark says how far a watch is. It leaves only after all changes up to there.
 
 use super::CallId;
-use super::claims::WAKING_WATCH;
+use super::claims::WAKING_WATCHES;
 use crate::kv::{Store, etcd::Event};
 use crate::net::ConnId;
 use crate::protocol::etcd::answers::put_event;
@@ -358,8 +358,8 @@ impl Watches {
 
     /// What the client of a connection watches, with the call of each watch.
     pub fn of(&self, conn: ConnId) -> impl Iterator<Item = (CallId, &WatchedKeys)> {
-        let all = self.all.range((conn, 0, WAKING_WATCH + 1)..=(conn, CallId::MAX, i64::MAX));
-        let told = all.filter(|((_, _, watch_id), _)| *watch_id != WAKING_WATCH);
+        let all = self.all.range((conn, 0, i64::MIN)..=(conn, CallId::MAX, i64::MAX));
+        let told = all.filter(|((_, _, watch_id), _)| !WAKING_WATCHES.contains(watch_id));
         told.map(|((_, call, _), watch)| (*call, &watch.wanted.keys))
     }
 
