@@ -1,29 +1,33 @@
 //! Locks that one process holds at a time, and elections, which are the same with a value that others
-//! can read. etcd's `concurrency` package works in this way, too.
+//! can read. They use the same queue as etcd's clients: `protocol/etcd/queue.rs` has the rule.
 //!
-//! Each process that wants the lock writes a key of its own, under the name of the lock and with a
-//! lease. The process with the oldest key has the lock. Each other one waits for the key before its
-//! own, so the end of one wakes one.
-//!
-//! The log index of the key is the *fencing token*: it rises with each holder. A resource that
-//! remembers the highest token can refuse a holder that does not know yet that it has lost the lock.
+//! The revision that created the holder's key is the *fencing token*: it rises with each holder. A
+//! resource that remembers the highest token can refuse a holder that does not know yet that it has lost
+//! the lock.
+
+mod keeper;
 
 use super::{Client, ClientConfig, ClientError, ErrorCause, Place, StreamEvent};
-use crate::kv::{Answer, Change, Expiry, Found, LeaseId, READ_KEYS_MAX, Range, ReadOp, Request};
+use crate::kv::{
+    Answer, Change, Expiry, Found, READ_KEYS_MAX, Range, ReadOp, Request, versions_not_counted,
+};
+use crate::protocol::etcd::queue::{self, QueuePosition};
+use crate::protocol::etcd::status_of;
 use crate::raft::Index;
+use keeper::LeaseKeeper;
 use std::fmt;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// A lease is renewed so many times in its time to live.
-const RENEWALS: u32 = 3;
-/// Keys per request when the client looks who is first.
+/// Keys per request when the client lists a queue.
 const PAGE_KEYS: u32 = 1000;
 const _: () = assert!(PAGE_KEYS as usize <= READ_KEYS_MAX);
+/// How often a client looks at a queue whose changes it cannot follow.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A lock that this process holds, until it releases it or cannot renew its lease.
+/// A lock that this process holds, until it releases it or loses it. Background threads renew its lease
+/// and watch its key.
 pub struct Lock {
     client: Client,
     keeper: LeaseKeeper,
@@ -39,7 +43,8 @@ pub struct LockRequest<'a> {
     pub value: &'a [u8],
     /// How long the lock stays if this process ends without a word.
     pub ttl: Duration,
-    /// `None`: waits for as long as it takes.
+    /// How long to wait for others; a free lock is taken however short this is. `None`: for as long as
+    /// it takes.
     pub wait: Option<Duration>,
 }
 
@@ -49,7 +54,7 @@ pub enum LockError {
     NotInTime,
     /// The caller has stopped the wait.
     Interrupted,
-    /// The lease could not be renewed in time.
+    /// The lease has ended, or somebody has deleted the key.
     Lost,
     Client(ClientError),
 }
@@ -65,7 +70,7 @@ impl fmt::Display for LockError {
         match self {
             LockError::NotInTime => f.write_str("others have the lock"),
             LockError::Interrupted => f.write_str("interrupted"),
-            LockError::Lost => f.write_str("the lease could not be renewed in time"),
+            LockError::Lost => f.write_str("the lease has ended, or the key was deleted"),
             LockError::Client(error) => write!(f, "{error}"),
         }
     }
@@ -77,8 +82,15 @@ impl std::error::Error for LockError {}
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
     pub key: Vec<u8>,
-    /// The index at which it came.
+    /// The revision that created its key.
     pub token: Index,
+}
+
+/// The first of a queue.
+#[derive(PartialEq, Eq)]
+pub(crate) struct LockHolder {
+    pub token: Index,
+    pub value: Vec<u8>,
 }
 
 impl Lock {
@@ -89,41 +101,68 @@ impl Lock {
         mut pause: impl FnMut(Duration) -> ControlFlow<()> + Send + 'static,
     ) -> Result<Lock, LockError> {
         let deadline = request.wait.and_then(|wait| Instant::now().checked_add(wait));
-        let mut client = Client::new(config.clone());
-        let asked = Instant::now();
-        let id = client.grant_lease(request.ttl)?;
-        let keeper = LeaseKeeper::start(config, id, request.ttl, asked);
-        let state = Arc::clone(&keeper.state);
-        let mut client = client.pause_with(move |duration| {
-            let now = Instant::now();
-            let left =
-                deadline.map_or(duration, |deadline| deadline.saturating_duration_since(now));
-            let is_over = state.lock().is_lost(now) || deadline.is_some_and(|at| at <= now);
-            if is_over { ControlFlow::Break(()) } else { pause(duration.min(left)) }
+        // It is only set once another candidate is known to be ahead, so that a short wait cannot
+        // interrupt the requests that take a free lock.
+        let wait_ends = Arc::new(OnceLock::<Instant>::new());
+        let mut keeper = LeaseKeeper::new(request.ttl);
+        let (ends, is_gone) = (Arc::clone(&wait_ends), keeper.is_gone());
+        let mut client = Client::new(config.clone()).pause_with(move |duration| {
+            let left = ends.get().map(|ends| ends.saturating_duration_since(Instant::now()));
+            match left {
+                Some(Duration::ZERO) => ControlFlow::Break(()),
+                _ if is_gone() => ControlFlow::Break(()),
+                _ => pause(left.map_or(duration, |left| duration.min(left))),
+            }
         });
-        let key = [request.name, format!("/{id:016x}").as_bytes()].concat();
-        let waited = client.wait_in_line(request, &key, id);
-        let why = if keeper.is_lost() {
-            LockError::Lost
-        } else if deadline.is_some_and(|at| at <= Instant::now()) {
-            LockError::NotInTime
-        } else {
-            LockError::Interrupted
-        };
+        let id = keeper.grant(&mut client).map_err(|error| match error.why() {
+            ErrorCause::Interrupted => LockError::Interrupted,
+            _ => error.into(),
+        })?;
+        let mut lock = Lock { client, keeper, key: queue::key(request.name, id), token: 0 };
+        let waited = lock.wait_in_queue(request, || {
+            if let Some(deadline) = deadline {
+                wait_ends.get_or_init(|| deadline);
+            }
+        });
         // The pause must not end what comes now.
-        let client = client.pause_with(|duration| {
+        lock.client.pause = Box::new(|duration| {
             std::thread::sleep(duration);
             ControlFlow::Continue(())
         });
-        match waited {
-            Ok(Some(token)) => Ok(Lock { client, keeper, key, token }),
-            Ok(None) => Err(LockError::Lost),
-            Err(error) => {
-                // If this fails, the lease ends by itself.
-                let _ = Lock { client, keeper, key, token: 0 }.release();
-                match error.why() {
-                    ErrorCause::Interrupted => Err(why),
-                    _ => Err(error.into()),
+        let error = match waited.and_then(|()| lock.keeper.hold(&mut lock.client)) {
+            Ok(()) => return Ok(lock),
+            Err(LockError::Client(error)) if *error.why() == ErrorCause::Interrupted => {
+                if lock.is_revoked() {
+                    LockError::Lost
+                } else if wait_ends.get().is_some_and(|ends| *ends <= Instant::now()) {
+                    LockError::NotInTime
+                } else {
+                    LockError::Interrupted
+                }
+            }
+            Err(error) => error,
+        };
+        // If this fails, the lease ends by itself.
+        let _ = lock.release();
+        Err(error)
+    }
+
+    /// Writes the key, and waits until it is the first. Calls `must_wait` if another one is ahead.
+    fn wait_in_queue(
+        &mut self,
+        request: &LockRequest<'_>,
+        must_wait: impl Fn(),
+    ) -> Result<(), LockError> {
+        let Lock { client, keeper, key, token } = self;
+        *token = client.put_until(key, request.value, Expiry::Lease(keeper.id()))?.index;
+        keeper.watch(&client.config, request.name, key, *token);
+        loop {
+            match client.position(request.name, key, *token)? {
+                (QueuePosition::First, _) => return Ok(()),
+                (QueuePosition::Gone, _) => return Err(LockError::Lost),
+                (QueuePosition::Behind(ahead), index) => {
+                    must_wait();
+                    client.wait_for_queue(&ahead, index)?;
                 }
             }
         }
@@ -138,68 +177,131 @@ impl Lock {
         &self.key
     }
 
-    /// Until then, nobody else can have the lock. Each renewal moves it.
+    /// Until then, nobody else can have the lock, unless somebody revokes its lease or deletes its key.
+    /// Each renewal moves it. It is in the past as soon as the lock is known to be lost.
     pub fn safe_until(&self) -> Instant {
-        self.keeper.state.lock().safe_until
+        self.keeper.safe_until()
+    }
+
+    /// Whether the cluster has said that the lease has ended, or that the key is gone.
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.keeper.is_gone()()
+    }
+
+    /// Calls `listener` with [`Lock::safe_until`]: now, and from a background thread whenever it
+    /// changes. The listener must not block, or use this lock.
+    pub(crate) fn on_change(&self, listener: impl Fn(Instant) + Send + 'static) {
+        self.keeper.on_change(Box::new(listener));
     }
 
     /// Lets the next one have it at once.
     pub fn release(mut self) -> Result<(), ClientError> {
-        let left = self.safe_until().saturating_duration_since(Instant::now());
-        self.keeper.stop();
         // Afterwards, it has ended by itself.
-        self.client.config.total_timeout = Some(left);
+        let left = self.keeper.stop().saturating_duration_since(Instant::now());
+        let timeout = &mut self.client.config.total_timeout;
+        *timeout = Some(timeout.map_or(left, |timeout| timeout.min(left)));
         // Not every user may end a lease.
         self.client.delete(&self.key)?;
-        let _ = self.client.end_lease(self.keeper.id);
+        let _ = self.client.end_lease(self.keeper.id());
         Ok(())
     }
 }
 
 impl Client {
-    /// Writes the key, and waits until it is the oldest. `None`: the key is gone.
-    fn wait_in_line(
-        &mut self,
-        request: &LockRequest<'_>,
-        key: &[u8],
-        id: LeaseId,
-    ) -> Result<Option<Index>, ClientError> {
-        let token = self.put_until(key, request.value, Expiry::Lease(id))?.index;
-        loop {
-            let (line, index) = self.candidates(request.name)?;
-            let Some(place) = line.iter().position(|one| one.key == key) else { return Ok(None) };
-            let Some(before) = place.checked_sub(1) else { return Ok(Some(token)) };
-            self.wait_for_end(&line[before].key, index)?;
+    /// The `RangeResponse` to a request about a queue, and the index of the state that it describes.
+    /// `None`: the cluster is below the level at which keys have creation revisions.
+    fn read_queue(&mut self, range: Vec<u8>) -> Result<Option<(Vec<u8>, Index)>, ClientError> {
+        match self.read(Request::Read(ReadOp::Etcd(range.into()))) {
+            Ok(Answer::Found { found: Found::Etcd(found), index, .. }) => match found {
+                Ok(response) => Ok(Some((response, index))),
+                Err(error) => {
+                    let message = status_of(error).message.into_owned();
+                    Err(self.give_up(ErrorCause::Rejected(message), false))
+                }
+            },
+            Ok(other) => Err(self.nonsense(&other, false)),
+            Err(error) => match error.why() {
+                ErrorCause::Rejected(why) if why.ends_with(&versions_not_counted().message) => {
+                    Ok(None)
+                }
+                _ => Err(error),
+            },
         }
+    }
+
+    /// Where the candidate with this key and token stands, and the index at which that was so.
+    fn position(
+        &mut self,
+        name: &[u8],
+        key: &[u8],
+        token: Index,
+    ) -> Result<(QueuePosition, Index), ClientError> {
+        if let Some((response, index)) = self.read_queue(queue::up_to(name, token))? {
+            let found = queue::entries(&response).map(|entry| (entry.key, entry.created));
+            return Ok((queue::position((key, token), found), index));
+        }
+        let (all, index) = self.candidates(name)?;
+        let found = all.iter().rev().filter(|one| one.token <= token);
+        Ok((queue::position((key, token), found.map(|one| (&one.key[..], one.token))), index))
+    }
+
+    /// Who holds this lock, and the index at which that was so.
+    pub(crate) fn holder(
+        &mut self,
+        name: &[u8],
+    ) -> Result<(Option<LockHolder>, Index), ClientError> {
+        if let Some((response, index)) = self.read_queue(queue::holder(name))? {
+            let first = queue::entries(&response).next();
+            let first = first.map(|it| LockHolder { token: it.created, value: it.value.to_vec() });
+            return Ok((first, index));
+        }
+        let (all, index) = self.candidates(name)?;
+        let Some(first) = all.first() else { return Ok((None, index)) };
+        let value = self.get(&first.key)?.value;
+        Ok((value.map(|value| LockHolder { token: first.token, value }), index))
     }
 
     /// All who want this lock, the holder first, and the index of the state in which it was so.
     pub fn candidates(&mut self, name: &[u8]) -> Result<(Vec<Candidate>, Index), ClientError> {
-        // "0" is the character after "/".
-        let (mut start, end) = ([name, b"/"].concat(), [name, b"0"].concat());
-        let (mut line, mut index) = (Vec::new(), None);
-        loop {
-            let page = self.range(Range {
-                start: (&*start).into(),
-                end: Some((&*end).into()),
-                reverse: false,
-                pattern: None,
-                with_values: false,
-                keys_max: PAGE_KEYS,
-                partial: true,
-            })?;
-            let keys: Vec<Vec<u8>> = page.pairs.into_iter().map(|(key, _)| key).collect();
-            let tokens = self.versions(&keys)?;
-            let found = keys.into_iter().zip(tokens).filter(|(_, token)| *token > 0);
-            line.extend(found.map(|(key, token)| Candidate { key, token }));
-            index.get_or_insert(page.index);
-            match page.next {
-                Some(next) => start = next,
-                None => break,
-            }
+        let (mut start, mut all, mut first_index) = (Some(queue::prefix(name)), Vec::new(), None);
+        while let Some(from) = start {
+            let index;
+            (start, index) = self.page_of_candidates(name, &from, &mut all)?;
+            first_index.get_or_insert(index);
         }
-        line.sort_by_key(|one| one.token);
-        Ok((line, index.expect("there was a page")))
+        all.sort_by_key(|one| one.token);
+        Ok((all, first_index.expect("there was a page")))
+    }
+
+    /// Adds some candidates from the key `start` on. Returns where to go on, and the index of the state.
+    fn page_of_candidates(
+        &mut self,
+        name: &[u8],
+        start: &[u8],
+        all: &mut Vec<Candidate>,
+    ) -> Result<(Option<Vec<u8>>, Index), ClientError> {
+        if let Some((page, index)) = self.read_queue(queue::page(name, start, PAGE_KEYS.into()))? {
+            let found = queue::entries(&page);
+            all.extend(found.map(|it| Candidate { key: it.key.to_vec(), token: it.created }));
+            let last = queue::entries(&page).last().filter(|_| queue::has_more(&page));
+            return Ok((last.map(|last| [last.key, &[0]].concat()), index));
+        }
+        // Until the cluster counts versions, a key counts as created by its last change. Clients of etcd
+        // cannot take part then, and they see the same order once they can.
+        let page = self.range(Range {
+            start: start.into(),
+            end: Some(queue::end(name).into()),
+            reverse: false,
+            pattern: None,
+            with_values: false,
+            keys_max: PAGE_KEYS,
+            partial: true,
+        })?;
+        let keys: Vec<Vec<u8>> = page.pairs.into_iter().map(|(key, _)| key).collect();
+        let tokens = self.versions(&keys)?;
+        let found = keys.into_iter().zip(tokens).filter(|(_, token)| *token > 0);
+        all.extend(found.map(|(key, token)| Candidate { key, token }));
+        Ok((page.next, page.index))
     }
 
     /// The index of the last entry that changed each key; 0 if it does not exist.
@@ -218,14 +320,25 @@ impl Client {
         }
     }
 
-    /// Waits until this key is deleted after `index`.
-    fn wait_for_end(&mut self, key: &[u8], index: Index) -> Result<(), ClientError> {
-        let is_end = |change: &Change| match change {
-            Change::Deleted { key: deleted } => **deleted == *key,
-            Change::Flushed => true,
-            Change::Set { .. } => false,
-        };
-        self.wait_for(key, index, is_end)
+    /// Waits until a key with this prefix may have changed after `index`. The caller looks again.
+    pub(crate) fn wait_for_queue(
+        &mut self,
+        prefix: &[u8],
+        index: Index,
+    ) -> Result<(), ClientError> {
+        let waited = self.changes(prefix, Some(Place::from(index + 1)), |event| match event {
+            StreamEvent::Changes { .. } => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        });
+        match waited.as_ref().map_err(ClientError::why) {
+            // The user may not follow changes, or the nodes remember too few of them.
+            Err(ErrorCause::Rejected(_) | ErrorCause::Compacted(_)) => {
+                // The next request asks again whether to stop.
+                let _ = (self.pause)(POLL_INTERVAL);
+                Ok(())
+            }
+            _ => waited,
+        }
     }
 
     /// Waits until a change of a key with this prefix, after `index`, is the wanted one.
@@ -246,90 +359,5 @@ impl Client {
             Err(error) if matches!(error.why(), ErrorCause::Compacted(_)) => Ok(()),
             waited => waited,
         }
-    }
-}
-
-/// Renews a lease from a thread of its own, until it is dropped.
-struct LeaseKeeper {
-    id: LeaseId,
-    state: Arc<SharedLease>,
-    thread: Option<JoinHandle<()>>,
-}
-
-struct LeaseState {
-    /// Until then, the lease cannot have ended.
-    safe_until: Instant,
-    /// The servers say that it has ended.
-    has_ended: bool,
-    is_stopped: bool,
-}
-
-impl LeaseState {
-    fn is_lost(&self, now: Instant) -> bool {
-        self.has_ended || self.safe_until <= now
-    }
-}
-
-struct SharedLease {
-    state: Mutex<LeaseState>,
-    stopped: Condvar,
-}
-
-impl SharedLease {
-    fn lock(&self) -> MutexGuard<'_, LeaseState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Waits for `duration`, or until nobody needs the lease any more.
-    fn pause(&self, duration: Duration) -> ControlFlow<()> {
-        let state = self.stopped.wait_timeout_while(self.lock(), duration, |it| !it.is_stopped);
-        let (state, _) = state.unwrap_or_else(PoisonError::into_inner);
-        if state.is_stopped { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    }
-}
-
-impl LeaseKeeper {
-    /// `asked`: when the client asked for the lease.
-    fn start(config: &ClientConfig, id: LeaseId, ttl: Duration, asked: Instant) -> Self {
-        let state = LeaseState { safe_until: asked + ttl, has_ended: false, is_stopped: false };
-        let state = Arc::new(SharedLease { state: Mutex::new(state), stopped: Condvar::new() });
-        let pause = ttl / RENEWALS;
-        let config = ClientConfig { total_timeout: Some(pause), ..config.clone() };
-        let shared = Arc::clone(&state);
-        let thread = std::thread::spawn(move || {
-            let waiting = Arc::clone(&shared);
-            let mut client = Client::new(config).pause_with(move |it| waiting.pause(it));
-            while shared.pause(pause).is_continue() {
-                let asked = Instant::now();
-                match client.keep_lease(id) {
-                    Ok(true) => shared.lock().safe_until = asked + ttl,
-                    Ok(false) => shared.lock().has_ended = true,
-                    // The next attempt comes soon enough, or the time is over.
-                    Err(_) => {}
-                }
-                if shared.lock().is_lost(Instant::now()) {
-                    break;
-                }
-            }
-        });
-        LeaseKeeper { id, state, thread: Some(thread) }
-    }
-
-    fn is_lost(&self) -> bool {
-        self.state.lock().is_lost(Instant::now())
-    }
-
-    fn stop(&mut self) {
-        self.state.lock().is_stopped = true;
-        self.state.stopped.notify_all();
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
-    }
-}
-
-impl Drop for LeaseKeeper {
-    fn drop(&mut self) {
-        self.stop();
     }
 }

@@ -1,5 +1,8 @@
 //! `cltraft lock`, `elect`, `observe` and `lease`.
 
+mod descendants;
+pub mod guard;
+
 use super::commands::{To, Trouble, no};
 use super::signals::Signals;
 use super::{Exit, complain, no_signals, until};
@@ -8,47 +11,38 @@ use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::locks::{ElectPlan, LeaseCommand, LockPlan};
 use crate::json::Object;
 use crate::kv::LeaseId;
-use rustix::process::{Pid, Signal, kill_process};
+use crate::protocol::etcd::queue;
+use descendants::{Descendant, descendants};
+use rustix::process::{Pid, Signal};
+use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
+use signal_hook::iterator::SignalsInfo;
+use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 use std::io;
-use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, Command, ExitCode, ExitStatus};
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The command is told to end when this part of the lock's time is left, and killed when this one is.
-const TERM_FRACTION: u32 = 4;
-const KILL_FRACTION: u32 = 20;
-
-/// As the shell does.
-const CANNOT_START: u8 = 127;
-const KILLED_BY: i32 = 128;
+/// The `si_code` of a signal that the kernel has sent, as it does for Ctrl-C.
+const SI_KERNEL: i32 = 0x80;
 
 /// Runs a command while this process has the lock. The exit status is that of the command.
 pub fn lock(config: &ClientConfig, plan: &LockPlan) -> ExitCode {
-    let LockPlan { name, ttl, wait, command } = plan;
-    let (lock, signals) = match acquire(config, name, whoami().as_bytes(), (*ttl, *wait)) {
-        Ok(held) => held,
-        Err(exit) => return exit.into(),
-    };
-    let child = Command::new(&command[0])
-        .args(&command[1..])
-        .env("RAFTKV_LOCK_TOKEN", lock.token().to_string())
-        .spawn();
-    let exit = match child {
-        Ok(mut child) => match run(&mut child, &lock, *ttl, &signals) {
-            Ok(status) => ExitCode::from(exit_code(status)),
-            Err(error) => {
-                complain(&format!("cannot wait for the command: {error}"));
-                Exit::OutcomeUnknown.into()
-            }
-        },
-        Err(error) => {
-            complain(&format!("{}: cannot be started: {error}", command[0].display()));
-            ExitCode::from(CANNOT_START)
-        }
-    };
+    // A shell that has replaced itself by this program may have left children to it.
+    let inherited = descendants(&[]);
+    let (lock, signals) =
+        match acquire(config, &plan.name, whoami().as_bytes(), (plan.ttl, plan.wait)) {
+            Ok(held) => held,
+            Err(exit) => return exit.into(),
+        };
+    let exit = run(plan, &lock, &signals, &inherited).unwrap_or_else(|error| {
+        complain(&format!("{}: cannot be started: {error}", plan.command[0].display()));
+        guard::CANNOT_START
+    });
+    if lock.is_revoked() {
+        complain(&format!("{}: {}", String::from_utf8_lossy(&plan.name), LockError::Lost));
+    }
     release(lock);
-    exit
+    exit.into()
 }
 
 /// Names this process, for people who ask for the holder of the lock.
@@ -83,47 +77,42 @@ fn acquire(
     }
 }
 
-/// Waits for the end of the command. Ends it before somebody else can have the lock.
-fn run(child: &mut Child, lock: &Lock, ttl: Duration, signals: &Signals) -> io::Result<ExitStatus> {
-    let (mut is_told, mut is_killed) = (false, false);
-    loop {
-        if let Some(status) = child.try_wait()? {
-            return Ok(status);
-        }
-        let left = lock.safe_until().saturating_duration_since(Instant::now());
-        let (term, kill) = (ttl / TERM_FRACTION, ttl / KILL_FRACTION);
-        if !is_told && (left <= term || signals.wait(Duration::ZERO).is_break()) {
-            if left <= term {
-                complain("the lock cannot be renewed: the command is told to end");
-            }
-            send(child, Signal::TERM);
-            is_told = true;
-        }
-        if !is_killed && left <= kill {
-            complain("the command is killed, because others may soon have the lock");
-            send(child, Signal::KILL);
-            is_killed = true;
-        }
-        let until = if is_told { kill } else { term };
-        signals.nap(left.saturating_sub(until).max(Duration::from_millis(1)));
+/// Runs the command below a [`guard`], and returns the exit status when nothing is left of it.
+fn run(plan: &LockPlan, lock: &Lock, stop: &Signals, inherited: &[Descendant]) -> io::Result<u8> {
+    let mut signals = SignalsInfo::<WithRawSiginfo>::new([SIGINT, SIGTERM, SIGCHLD])?;
+    if stop.wait(Duration::ZERO).is_break() {
+        complain(&LockError::Interrupted.to_string());
+        return Ok(Exit::NotDone as u8);
     }
-}
-
-/// It has not been waited for, so its number belongs to nobody else.
-fn send(child: &Child, signal: Signal) {
-    let _ = kill_process(Pid::from_child(child), signal);
-}
-
-fn exit_code(status: ExitStatus) -> u8 {
-    let code = status.code().unwrap_or_else(|| KILLED_BY + status.signal().unwrap_or(0));
-    u8::try_from(code).unwrap_or(u8::MAX)
+    descendants::adopt_orphans();
+    let (mut guard, tell_guard) = guard::start(&plan.command, lock.token(), plan.ttl)?;
+    lock.on_change(tell_guard);
+    loop {
+        match guard.try_wait().map(|status| status.map(|status| status.code())) {
+            Ok(None) => {}
+            Ok(Some(Some(code))) => return Ok(code as u8),
+            Ok(Some(None)) | Err(_) => break,
+        }
+        // The terminal sends Ctrl-C to the command, too, which decides what it means.
+        if signals.wait().any(|info| info.si_signo != SIGCHLD && info.si_code != SI_KERNEL) {
+            descendants::signal([Pid::from_child(&guard)], Signal::TERM);
+        }
+    }
+    // The guard's children are those of this process now.
+    while descendants::signal(descendants(inherited).iter().map(|one| one.pid), Signal::KILL) {
+        std::thread::sleep(guard::SCAN_INTERVAL);
+        descendants::reap(|_, _| {});
+    }
+    complain("the command is killed, because the process that guarded it was killed");
+    Ok(Exit::OutcomeUnknown as u8)
 }
 
 fn release(lock: Lock) {
-    if lock.safe_until() <= Instant::now() {
-        return;
-    }
-    if let Err(error) = lock.release() {
+    let is_held = Instant::now() < lock.safe_until();
+    // Also a lock whose key was deleted has a lease to end.
+    if let Err(error) = lock.release()
+        && is_held
+    {
         complain(&format!("the lock is not released, and ends by itself: {error}"));
     }
 }
@@ -139,10 +128,15 @@ pub fn elect(config: &ClientConfig, plan: &ElectPlan, output: Output) -> Result<
         to.say(|| format!("{}\n", lock.token()), || Object::default().with("token", lock.token()));
     let told = told.and_then(|()| to.out.flush());
     let mut exit = Exit::Done;
+    let woken = Arc::clone(&signals);
+    lock.on_change(move |_| woken.wake());
     while told.is_ok() && signals.wait(Duration::ZERO).is_continue() {
         let left = lock.safe_until().saturating_duration_since(Instant::now());
         if left.is_zero() {
-            complain("the leadership could not be renewed, and is lost");
+            complain(&match lock.is_revoked() {
+                true => format!("the leadership is lost: {}", LockError::Lost),
+                false => "the leadership could not be renewed, and is lost".to_owned(),
+            });
             exit = Exit::NotDone;
             break;
         }
@@ -153,7 +147,7 @@ pub fn elect(config: &ClientConfig, plan: &ElectPlan, output: Output) -> Result<
     Ok(exit)
 }
 
-/// Prints a line for each holder, until a signal comes.
+/// Prints a line for each holder and each new value of a holder, until a signal comes.
 pub fn observe(config: &ClientConfig, name: &[u8], output: Output) -> Result<Exit, Trouble> {
     let signals = Arc::new(Signals::install().map_err(no_signals)?);
     let config = ClientConfig { total_timeout: None, ..config.clone() };
@@ -170,24 +164,20 @@ fn follow(
     name: &[u8],
     output: Output,
 ) -> Result<std::convert::Infallible, Trouble> {
-    let prefix = [name, b"/"].concat();
     let mut told = None;
     loop {
-        let (line, index) = client.candidates(name)?;
-        if let Some(first) = line.first()
-            && told != Some(first.token)
-            && let Some(value) = client.get(&first.key)?.value
-        {
-            told = Some(first.token);
+        let (holder, index) = client.holder(name)?;
+        if let Some(holder) = holder.filter(|holder| told.as_ref() != Some(holder)) {
             let mut to = To { output, out: &mut io::stdout().lock() };
-            let text = String::from_utf8_lossy(&value);
+            let text = String::from_utf8_lossy(&holder.value);
             to.say(
-                || format!("{} {}\n", first.token, text.escape_debug()),
-                || Object::default().with("token", first.token).bytes("value", &value),
+                || format!("{} {}\n", holder.token, text.escape_debug()),
+                || Object::default().with("token", holder.token).bytes("value", &holder.value),
             )?;
             to.out.flush()?;
+            told = Some(holder);
         }
-        client.wait_for(&prefix, index, |_| true)?;
+        client.wait_for_queue(&queue::prefix(name), index)?;
     }
 }
 

@@ -78,6 +78,9 @@ pub fn main() -> ExitCode {
     lines::set_panic_hook(clean);
     // Like other tools, it waits until its messages are read.
     lines::stderr().set_patience(Duration::MAX);
+    if let Some(exit) = locks::guard::main() {
+        return exit;
+    }
     let env = |name: &str| std::env::var(name).ok();
     let args = environment::check(std::env::vars_os())
         .and_then(|()| args::parse(std::env::args_os().skip(1), &env));

@@ -1,8 +1,11 @@
 //! SIGTERM and SIGINT end a wait.
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::net::{RecvFlags, SendFlags, recv, send};
 use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM, SIGXFSZ};
 use std::io::{self, ErrorKind, Read};
 use std::ops::ControlFlow;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,6 +21,7 @@ pub fn let_long_files_fail() {
 pub struct Signals {
     stop: Arc<AtomicBool>,
     woken: UnixStream,
+    wake: UnixStream,
 }
 
 impl Signals {
@@ -30,8 +34,24 @@ impl Signals {
             signal_hook::low_level::pipe::register(signal, wake.try_clone()?)?;
         }
         // The end of a child only wakes.
-        signal_hook::low_level::pipe::register(SIGCHLD, wake)?;
-        Ok(Signals { stop, woken })
+        signal_hook::low_level::pipe::register(SIGCHLD, wake.try_clone()?)?;
+        Ok(Signals { stop, woken, wake })
+    }
+
+    /// Ends a nap, from any thread.
+    pub fn wake(&self) {
+        // If the socket is full, the nap ends anyway.
+        let _ = send(&self.wake, &[0], SendFlags::DONTWAIT);
+    }
+
+    /// Like [`Signals::nap`], but it also ends when `other` can be read.
+    pub fn nap_or_read(&self, other: Option<BorrowedFd<'_>>, duration: Duration) {
+        let awaited = [self.woken.as_fd()].into_iter().chain(other);
+        let mut awaited: Vec<_> =
+            awaited.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
+        // The caller checks what has happened, also after an interruption.
+        let _ = poll(&mut awaited, Timespec::try_from(duration).ok().as_ref());
+        let _ = recv(&self.woken, &mut [0; 64], RecvFlags::DONTWAIT);
     }
 
     /// Waits for `duration`, or until a signal comes. From then on, always returns `Break`.

@@ -9,15 +9,19 @@ pub const LOCK: CommandRow = CommandRow {
     name: "lock",
     synonyms: &["flock", "mutex"],
     forms: &[("NAME -- COMMAND [ARGUMENT ...]", "run COMMAND while nobody else has the lock NAME")],
-    options: &[TTL, option("wait", "TIME", "give up after this time (else it waits)")],
+    options: &[
+        TTL,
+        option("wait", "TIME", "give up if others have it for so long (else it waits)"),
+    ],
     about: "\
 Waits until nobody else has the lock, and runs COMMAND. Those who wait get it in order. The
 exit status is that of COMMAND; 1 if the time of --wait is over, and 127 if it cannot be
 started.
 
-The lock is renewed while COMMAND runs. If that fails for too long, COMMAND gets SIGTERM,
-and then SIGKILL, before anybody else can have the lock. A process that was paused may still
-go on later. So give RAFTKV_LOCK_TOKEN to whatever COMMAND writes to: the number rises with
+The lock is renewed while COMMAND runs. If that fails for too long, COMMAND and all that it
+has started get SIGTERM, and then SIGKILL, before anybody else can have the lock. Background
+processes that COMMAND leaves behind are ended, too. A machine that was paused may still go
+on later. So give RAFTKV_LOCK_TOKEN to whatever COMMAND writes to: the number rises with
 each holder, and an older one can be refused. docs/locks.md says more.
 ",
     examples: &[
@@ -33,7 +37,7 @@ pub const ELECT: CommandRow = CommandRow {
     options: &[TTL],
     about: "\
 Waits until this process leads the election, prints the token of its leadership, and leads
-until you stop it. The exit status is 3 if it could not renew its leadership.
+until you stop it. The exit status is 3 if it loses its leadership.
 ",
     examples: &["cltraft elect scheduler host-1"],
 };
