@@ -3,6 +3,7 @@
 mod backup;
 mod bench;
 mod cltraft;
+mod locks;
 mod port;
 mod run_sh;
 mod verify;

@@ -1,6 +1,9 @@
 //! etcd's API at real nodes. Small clients here speak JSON and gRPC with plain sockets. Those that others
 //! have written need Python and etcdctl, which `cargo test` does not.
 
+mod locks;
+mod mixed_locks;
+
 use crate::support::processes::{Cluster, QUICK, await_condition, run};
 use crate::support::resp::Resp;
 use raftkv::protobuf::{Fields, put_bytes, put_message, put_number};
