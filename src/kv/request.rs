@@ -253,6 +253,11 @@ impl Failure {
         self.code == FailureCode::Overloaded && self.message.starts_with(STORE_IS_FULL)
     }
 
+    /// Whether the user may not do it. The message is a whole error of Redis.
+    pub(crate) fn is_denial(&self) -> bool {
+        self.code == FailureCode::NotPossible && self.message.starts_with("NOPERM ")
+    }
+
     /// Whether the node that the client asked is behind with the users.
     pub fn is_about_users(&self) -> bool {
         self.code == FailureCode::Overloaded && self.message.starts_with(USERS_HAVE_CHANGED)

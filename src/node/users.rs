@@ -36,6 +36,12 @@ impl Node {
         self.machine.applied() > 0 && self.divergence.is_none() && self.knows_users()
     }
 
+    /// Whether this node leads, and has applied every write that any client has had an answer to.
+    pub(crate) fn has_applied_all_answered(&self) -> bool {
+        let is_applied = |index| index <= self.machine.applied();
+        self.term_in_charge().is_some() && self.raft.read_index().is_some_and(is_applied)
+    }
+
     /// At the leader: whether the users that allowed a request are not older than the present ones. A
     /// node that is behind may always ask how far it is.
     pub(super) fn is_allowed_still(&self, origin: Origin, request: &Request) -> bool {

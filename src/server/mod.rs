@@ -281,6 +281,9 @@ impl<D: Disk> Server<D> {
     /// The node has answered a request.
     fn answer(&mut self, ticket: Ticket, answer: Answer, now: Instant) {
         let (node, net, admission) = (self.replica.inputs(), &mut self.net, &mut self.admission);
+        let Some(answer) = self.conversations.resume_deferred(ticket, answer, node, net) else {
+            return;
+        };
         let asked = self.conversations.answer(ticket, answer, node, net, admission);
         let took = now.saturating_duration_since(asked.arrived);
         self.records.meters.answered(took);

@@ -67,7 +67,22 @@ pub fn touched(txn: &[u8], visit: &mut dyn FnMut(Touch<'_>)) {
     });
 }
 
-/// The same for a `RangeRequest`; `None` if it cannot be read.
+/// Shows the key and the lease of every put with a lease, in all branches of a `TxnRequest`.
+pub(crate) fn leased_puts(txn: &[u8], visit: &mut dyn FnMut(&[u8], u64)) {
+    // What cannot be read is refused for that.
+    let _ = TxnRequest(txn).visit(TXN_OPS_MAX, &mut |part| {
+        if let TxnPart::Op(EtcdOp::Put(put @ PutRequest { lease: 1.., .. })) = part {
+            visit(put.key, put.lease);
+        }
+    });
+}
+
+/// Whether a `TxnRequest` has a single part, and so does no more than a call outside of a transaction.
+pub(crate) fn is_one_operation(txn: &[u8]) -> bool {
+    matches!(TxnRequest(txn).count_parts(), Ok(1))
+}
+
+/// As [`touched`], for a `RangeRequest`; `None` if it cannot be read.
 pub fn touched_by_range(range: &[u8]) -> Option<Touch<'_>> {
     let KeyRange { key, range_end } = RangeRequest::read(range).ok()?.keys;
     Some(Touch { key, range_end, kind: TouchKind::Read })

@@ -128,6 +128,15 @@ impl Store {
         self.contents.keys_of_lease(id).map_or(0, |keys| keys.len())
     }
 
+    /// The keys of a lease, without a copy. `None`: it has none.
+    pub(crate) fn leased(&self, id: LeaseId) -> Option<&std::collections::BTreeSet<Key>> {
+        self.contents.keys_of_lease(id)
+    }
+
+    pub(crate) fn lease_of(&self, key: &[u8]) -> Option<LeaseId> {
+        self.item(key)?.stay.lease()
+    }
+
     /// The keys of a lease, in order.
     pub fn keys_of_lease(&self, id: LeaseId) -> Vec<Key> {
         self.contents.keys_of_lease(id).into_iter().flatten().cloned().collect()

@@ -204,6 +204,11 @@ impl Node {
         }
     }
 
+    /// What [`Node::request`] would return for a request other than [`Request::Get`].
+    pub(crate) fn expected_answer_bytes(&self, request: &Request) -> usize {
+        self.check(request).map_or(0, |checked| checked.answer_bytes)
+    }
+
     /// The length in bytes of the requested key's value, at this node and now.
     fn value_bytes(&self, request: &Request) -> usize {
         match request {

@@ -12,6 +12,7 @@
 
 mod categories;
 mod commands;
+mod leases;
 mod permissions;
 mod requests;
 mod tokens;
@@ -21,9 +22,12 @@ pub use commands::{
     put_users, user_of,
 };
 pub(super) use commands::{credentials, parse};
+pub(crate) use leases::LeaseUse;
+pub(crate) use permissions::admit_command;
 pub use permissions::{
     Audited, Denial, audited_command, check_command, check_sets, is_free, names_in,
 };
+pub(crate) use requests::{admit_request, check_lock};
 pub use requests::{
     audited_request, check_changes, check_lease_end, check_leased, check_request, check_status,
     check_users, check_watch,

@@ -120,7 +120,20 @@ pub fn check_sets(user: &User, check: impl Fn(&User) -> Result<(), Denial>) -> R
     checked
 }
 
-/// Whether the user may run the command. `args` begins with its name.
+/// [`check_command`] for a caller that goes on to check the keys of leases ([`super::LeaseUse`]).
+pub(crate) fn admit_command(
+    user: &User,
+    spec: &'static Spec,
+    args: &[&[u8]],
+) -> Result<(), Denial> {
+    match (spec.verb == Verb::Lease).then(|| Called::new(spec, args.get(1).copied())).flatten() {
+        Some(called) => called.check(user),
+        None => check_command(user, spec, args),
+    }
+}
+
+/// Whether the user may run the command. `args` begins with its name. The keys of a lease are unknown
+/// here, so `LEASE REVOKE` needs all keys.
 pub fn check_command(user: &User, spec: &'static Spec, args: &[&[u8]]) -> Result<(), Denial> {
     let word = args.get(1).copied();
     match Called::new(spec, word) {

@@ -2,13 +2,42 @@
 //! same.
 
 use super::permissions::{Audited, BACKUP, Called, Denial, check_all_keys};
-use crate::kv::etcd::{Touch, TouchKind, touched, touched_by_range};
+use crate::kv::etcd::{Touch, TouchKind, is_one_operation, touched, touched_by_range};
 use crate::kv::{
     BackupRequest, Command, Condition, Key, KeyAccess, LeaseChange, LeaseRequest, MemberRequest,
     Range, ReadOp, Request, TimedOp, Transaction, TransactionStep, User, UsersChange, WriteOp,
 };
 use crate::protocol::text::look_up_name;
 
+/// What a node checks when a request arrives, in every protocol. It goes on to check the keys of leases
+/// ([`super::LeaseUse`]). Three kinds of request need less than [`check_request`] demands.
+pub(crate) fn admit_request(user: &User, request: &Request) -> Result<(), Denial> {
+    match request {
+        Request::Write { command } => match Command::decode(command) {
+            Ok(Command::Lease(LeaseChange::End(_))) => check_subcommand(user, "lease", "revoke"),
+            // The Put and DeleteRange of etcd's API come as transactions, and need no `EXEC`.
+            Ok(Command::Txn(txn)) if is_one_operation(txn.request) => {
+                check_touched(user, txn.request)
+            }
+            command => command.map_or(Ok(()), |command| check_write(user, command)),
+        },
+        // Whoever may read the values of a range may read its keys, without `SCAN`.
+        Request::Read(op @ ReadOp::Range(range)) => {
+            check_read(user, op).or_else(|denial| check_range(user, range).map_err(|_| denial))
+        }
+        _ => check_request(user, request),
+    }
+}
+
+/// What taking the lock or entering the election `name` needs besides writing the own key with a lease:
+/// to read and watch the queue, and to leave it. Clients that queue by themselves send these requests.
+pub(crate) fn check_lock(user: &User, name: &[u8]) -> Result<(), Denial> {
+    check_name(user, "range")?;
+    check_changes(user, &[name, b"/"].concat())?;
+    check_name(user, "del")
+}
+
+/// Whether the user may send the request, whatever keys leases have.
 pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
     match request {
         Request::Get { key } => check(user, "get", [&**key], KeyAccess::READ),
@@ -128,7 +157,7 @@ fn called(name: &str, subcommand: &str) -> Called<'static> {
     called.expect("it is in the list of subcommands")
 }
 
-fn check_subcommand(user: &User, name: &str, subcommand: &str) -> Result<(), Denial> {
+pub(super) fn check_subcommand(user: &User, name: &str, subcommand: &str) -> Result<(), Denial> {
     called(name, subcommand).check(user)
 }
 
@@ -169,18 +198,23 @@ fn check_write(user: &User, command: Command<'_>) -> Result<(), Denial> {
             check_all_keys(user)
         }
         Command::Txn(txn) => {
-            let mut checked = check_name(user, "exec");
-            touched(txn.request, &mut |touch| {
-                if checked.is_ok() {
-                    checked = check_touch(user, touch);
-                }
-            });
-            checked
+            check_name(user, "exec")?;
+            check_touched(user, txn.request)
         }
         // It takes old values from all readers.
         Command::Compact { .. } => check_all_keys(user),
         Command::Write { op, .. } => check_op(user, op),
     }
+}
+
+fn check_touched(user: &User, txn: &[u8]) -> Result<(), Denial> {
+    let mut checked = Ok(());
+    touched(txn, &mut |touch| {
+        if checked.is_ok() {
+            checked = check_touch(user, touch);
+        }
+    });
+    checked
 }
 
 /// Etcd's reads count as `GET` and `RANGE`, and its writes as `SET` and `DEL`.
@@ -221,7 +255,7 @@ fn name_of(op: &WriteOp<'_>) -> &'static str {
     }
 }
 
-fn name_of_timed(op: &TimedOp<'_>) -> &'static str {
+pub(super) fn name_of_timed(op: &TimedOp<'_>) -> &'static str {
     match op {
         TimedOp::Set { .. } => "set",
         TimedOp::Expire { get: true, .. } => "getex",
@@ -307,10 +341,12 @@ fn check_read(user: &User, op: &ReadOp) -> Result<(), Denial> {
         ReadOp::RandomKey => check_name(user, "randomkey"),
         ReadOp::Digest => check_name(user, "digest"),
         ReadOp::Range(Range { with_values: false, .. }) => check_name(user, "scan"),
-        ReadOp::Range(Range { start, end, .. }) => {
-            check_name(user, "range")?;
-            let may_read = user.may_use_range(start, end.as_deref(), KeyAccess::READ);
-            if may_read { Ok(()) } else { Err(Denial::Key(start.to_vec())) }
-        }
+        ReadOp::Range(range) => check_range(user, range),
     }
+}
+
+fn check_range(user: &User, Range { start, end, .. }: &Range) -> Result<(), Denial> {
+    check_name(user, "range")?;
+    let may_read = user.may_use_range(start, end.as_deref(), KeyAccess::READ);
+    if may_read { Ok(()) } else { Err(Denial::Key(start.to_vec())) }
 }

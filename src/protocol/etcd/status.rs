@@ -245,6 +245,7 @@ pub fn status_of_failure(failure: &Failure) -> RpcStatus {
         FailureCode::Overloaded if failure.is_about_users() => RpcStatus::NOT_DONE,
         FailureCode::Overloaded => RpcStatus::TOO_MANY_REQUESTS,
         FailureCode::ShuttingDown => RpcStatus::STOPPED,
+        FailureCode::NotPossible if failure.is_denial() => RpcStatus::PERMISSION_DENIED,
         FailureCode::NotPossible => described(Code::FailedPrecondition),
         FailureCode::Compacted => RpcStatus::COMPACTED,
         FailureCode::OutcomeUnknown | FailureCode::TimedOut => RpcStatus::TIMED_OUT,

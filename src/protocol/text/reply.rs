@@ -348,6 +348,9 @@ fn put_failure(out: &mut Vec<u8>, failure: &Failure) {
             format!("OOM command not allowed when used memory > 'maxmemory'. {}", failure.message);
         return put_error(out, &error);
     }
+    if failure.is_denial() {
+        return put_error(out, &failure.message);
+    }
     let word = match failure.code {
         FailureCode::OutcomeUnknown | FailureCode::TimedOut => "INDETERMINATE",
         FailureCode::NoLeader => "CLUSTERDOWN",

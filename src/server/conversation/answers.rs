@@ -107,7 +107,7 @@ impl Conversations {
         let routing = client.sequence.routing(client.info.id);
         let place = (asked.conn, ReplyTo::Slot(slot, form));
         let origin = (asked.arrived, asked.is_silent);
-        let bytes = requests.ask(node, place, request, routing, origin);
+        let bytes = requests.ask(node, &mut client.info.login, place, request, routing, origin);
         client.awaited_bytes = client.awaited_bytes - asked.bytes() + bytes;
         None
     }

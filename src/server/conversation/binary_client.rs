@@ -89,7 +89,7 @@ impl Context<'_> {
     fn check_body(&self, login: &mut Login, body: &RequestBody) -> Result<(), NotAllowed> {
         let users = self.node.machine().users();
         login.check(users, |user| match body {
-            RequestBody::Ask(request) => acl::check_request(user, request),
+            RequestBody::Ask(request) => acl::admit_request(user, request),
             RequestBody::Status => acl::check_status(user),
             RequestBody::Changes { prefix, .. } => acl::check_changes(user, prefix),
             RequestBody::LogIn { .. } => Ok(()),
@@ -126,7 +126,8 @@ impl Context<'_> {
                     return self.reply(id, ReplyBody::Answer(answer));
                 }
                 client.owed.answers += 1;
-                client.owed.bytes += self.ask(ReplyTo::Request(id), request, Routing::Redirect);
+                let reply = ReplyTo::Request(id);
+                client.owed.bytes += self.ask(&mut client.login, reply, request, Routing::Redirect);
                 Ok(())
             }
             RequestBody::Status => {

@@ -1,11 +1,8 @@
 //! Users, roles and tokens. Each call first waits until this node knows all that any node had answered
 //! before. So a client may make its calls at several nodes, one after the other.
-//!
-//! So does the end of a lease, unless the user may write all keys: then it depends on the keys of the
-//! lease.
 
 use super::{CallId, EtcdClient, HeardResult, responder};
-use crate::kv::{Answer, Command, EndedLeases, LeaseChange, LeaseId, ReadOp, Request, Users};
+use crate::kv::{Answer, ReadOp, Request, Users};
 use crate::net::ConnId;
 use crate::node::Node;
 use crate::protocol::acl::{self, Credentials};
@@ -99,10 +96,7 @@ impl Conversations {
             }
             _ => {}
         }
-        let change = match method {
-            Method::LeaseRevoke => Ok(Some(end_lease(requests::requested_number(message)?))),
-            _ => auth::change(method, message),
-        };
+        let change = auth::change(method, message);
         let change = change.map(|it| it.map(|command| Request::Write { command: command.into() }));
         let login = call.login.as_mut().unwrap_or(&mut client.login);
         let checked = check(login, node, (method, message), change.as_ref().unwrap_or(&None));
@@ -151,11 +145,6 @@ pub(super) fn status_of_login(error: &str) -> RpcStatus {
     }
 }
 
-pub(super) fn end_lease(lease: LeaseId) -> Vec<u8> {
-    let ended = EndedLeases::to_bytes([(lease, 0)]);
-    Command::Lease(LeaseChange::End(EndedLeases::new(&ended))).to_bytes()
-}
-
 /// A user that changes others has to see them. Every user may ask about itself and its roles.
 fn check(
     login: &mut Login,
@@ -163,7 +152,7 @@ fn check(
     (method, message): (Method, &[u8]),
     change: &Option<Request>,
 ) -> Result<(), NotAllowed> {
-    let (users, store) = (node.machine().users(), node.machine().store());
+    let users = node.machine().users();
     let wanted = auth::requested_name(message).unwrap_or_default();
     let is_own = match method {
         Method::UserGet => wanted == login.name(),
@@ -173,10 +162,6 @@ fn check(
     login.check(users, |user| match change {
         _ if is_own => Ok(()),
         None => acl::check_users(user),
-        Some(_) if method == Method::LeaseRevoke => {
-            let lease = requests::requested_number(message).unwrap_or(0);
-            acl::check_lease_end(user, &store.keys_of_lease(lease))
-        }
         Some(change) => acl::check_users(user).and(acl::check_request(user, change)),
     })
 }

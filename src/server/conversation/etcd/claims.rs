@@ -357,7 +357,8 @@ impl Conversations {
         let Some(call) = client.calls.get_mut(&id) else { return };
         let routing = Routing::Forward { client: client.number, after: 0 };
         let place = (conn, ReplyTo::Call(id, 0));
-        client.owed.bytes += self.requests.ask(node, place, request, routing, (now, false));
+        let login = call.login.as_mut().unwrap_or(&mut client.login);
+        client.owed.bytes += self.requests.ask(node, login, place, request, routing, (now, false));
         client.owed.answers += 1;
         call.asked += 1;
     }

@@ -162,7 +162,7 @@ impl EtcdClient {
     fn may_still(&self, id: CallId, request: &Request, users: &Users) -> bool {
         let named = self.calls.get(&id).and_then(|call| call.login.as_ref());
         let user = named.unwrap_or(&self.login).user(users);
-        let check = |user: &User| acl::check_request(user, request);
+        let check = |user: &User| acl::admit_request(user, request);
         user.is_some_and(|user| acl::check_sets(user, check).is_ok())
     }
 
@@ -344,6 +344,10 @@ impl Conversations {
             Conversation::Etcd(client) => Some(client),
             _ => None,
         }
+    }
+
+    pub(super) fn has_call(&mut self, conn: ConnId, id: CallId) -> bool {
+        self.etcd_client(conn).is_some_and(|client| client.calls.contains_key(&id))
     }
 
     /// The node stops: clients over HTTP/2 make their next calls at another one.

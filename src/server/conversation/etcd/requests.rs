@@ -1,12 +1,12 @@
 //! Messages of calls to requests for the node.
 
 use super::answers::answer_of;
-use super::auth::{end_lease, status_of_login};
+use super::auth::status_of_login;
 use super::claims::{end_or_change, read_leader};
 use super::{CallId, EtcdClient, Heard, HeardResult, responder};
 use crate::kv::{
-    Command, KeyAccess, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest, ReadOp, Request, Store, User,
-    etcd as store,
+    Command, EndedLeases, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest, ReadOp, Request, Store,
+    User, etcd as store,
 };
 use crate::node::Routing;
 use crate::protobuf::{FieldValue, Fields};
@@ -75,6 +75,10 @@ impl Context<'_> {
             }
             Method::Watch => self.hear_watch(client, id, message),
             Method::Lock | Method::Campaign | Method::Observe => {
+                if method != Method::Observe {
+                    let name = requested_bytes(message)?;
+                    self.check_user(client, id, |user, _| acl::check_lock(user, name))?;
+                }
                 self.hear_claim(client, id, method, message)
             }
             Method::Unlock | Method::Resign | Method::Proclaim => {
@@ -143,12 +147,9 @@ impl Context<'_> {
                 self.ask_to_write(client, id, ttl, grant)
             }
             Method::LeaseRevoke => {
-                let request = Request::Write { command: end_lease(lease).into() };
-                let (login, users) = (client.login_of(id), self.node.machine().users());
-                match login.check(users, |user| acl::check_request(user, &request)) {
-                    Ok(()) => self.ask_node(client, id, lease, request),
-                    Err(_) => self.hear_later(client, id, message),
-                }
+                let ended = EndedLeases::to_bytes([(lease, 0)]);
+                let end = Command::Lease(LeaseChange::End(EndedLeases::new(&ended)));
+                self.ask_to_write(client, id, lease, end)
             }
             _ => {
                 let request = match method {
@@ -159,33 +160,9 @@ impl Context<'_> {
                         LeaseRequest::Find { id: lease, with_keys }
                     }
                 };
-                self.may_use_leases(client, id, &request)?;
                 self.ask_node(client, id, lease, Request::Lease(request))
             }
         }
-    }
-
-    /// Whether the user may use the keys of these leases, as far as this node knows them.
-    fn may_use_leases(
-        &mut self,
-        client: &mut EtcdClient,
-        id: CallId,
-        request: &LeaseRequest,
-    ) -> Result<(), RpcStatus> {
-        self.check_user(client, id, |user, store| {
-            let may_use =
-                |lease, access| acl::check_leased(user, &store.keys_of_lease(lease), access);
-            match request {
-                LeaseRequest::KeepAlive { ids } => {
-                    ids.iter().try_for_each(|id| may_use(*id, KeyAccess::WRITE))
-                }
-                LeaseRequest::Find { id, with_keys: true } => may_use(*id, KeyAccess::READ),
-                LeaseRequest::Find { .. } => Ok(()),
-                LeaseRequest::List => {
-                    store.leases().iter().try_for_each(|(id, _)| may_use(id, KeyAccess::READ))
-                }
-            }
-        })
     }
 
     pub(super) fn ask_to_write(
@@ -226,7 +203,8 @@ impl Context<'_> {
             };
         }
         let routing = Routing::Forward { client: client.number, after: 0 };
-        client.owed.bytes += self.ask(ReplyTo::Call(id, about), request, routing);
+        let bytes = self.ask(client.login_of(id), ReplyTo::Call(id, about), request, routing);
+        client.owed.bytes += bytes;
         client.owed.answers += 1;
         if let Some(call) = client.calls.get_mut(&id) {
             call.asked += 1;
@@ -241,7 +219,7 @@ impl Context<'_> {
         id: CallId,
         request: &Request,
     ) -> Result<(), RpcStatus> {
-        self.check_user(client, id, |user, _| acl::check_request(user, request))?;
+        self.check_user(client, id, |user, _| acl::admit_request(user, request))?;
         self.audit(client.login_of(id).name(), || acl::audited_request(request));
         Ok(())
     }

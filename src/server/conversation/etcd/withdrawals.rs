@@ -19,6 +19,7 @@ use crate::raft::{Index, Payload};
 use crate::server::admission::memory::{Charge, Total};
 use crate::server::conversation::Conversations;
 use crate::server::conversation::requests::ReplyTo;
+use crate::server::conversation::users::Login;
 use slab::Slab;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -217,7 +218,8 @@ impl Conversations {
         let request = removal.as_deref().map_or_else(|| write(&queued.reads()), write);
         let (conn, client) = queued.origin;
         let routing = Routing::Forward { client, after: 0 };
-        self.requests.ask(node, (conn, ReplyTo::Withdrawal(id)), request, routing, (now, false));
+        let (login, place) = (&mut Login::of_operator(), (conn, ReplyTo::Withdrawal(id)));
+        self.requests.ask(node, login, place, request, routing, (now, false));
     }
 
     pub(in crate::server::conversation) fn withdrawal_answered(

@@ -4,7 +4,7 @@ use crate::kv::{
     Found, Outcome, Request, SESSION_VALUE_BYTES_MAX, StepBuffer, StepOutcome, Users, WatchedBuffer,
 };
 use crate::node::Node;
-use crate::protocol::acl::{self, Denial};
+use crate::protocol::acl::{self, Denial, LeaseUse};
 use crate::protocol::resp::{Version, error_reply};
 use crate::protocol::scripts::Call;
 use crate::protocol::text::{Published, Spec, transaction_once};
@@ -13,6 +13,7 @@ use crate::script::{
     Done, Host, Inputs, KnownKeys, Ran, Script, Scripts, Unapplied, WrittenItem, convert_reply,
 };
 use crate::server::conversation::subscriptions::PubSub;
+use crate::server::conversation::users::leases::lease_error;
 use crate::server::conversation::users::{Login, NotAllowed};
 use std::rc::Rc;
 
@@ -91,13 +92,34 @@ impl Attempt {
         Some(match scripts.run_in(call.version, &script, &inputs, known, &mut host) {
             Ok(Ran::Done(Done { reply, seen, steps, written, published })) => {
                 let end = ScriptEnd { reply, published, denials: host.denials };
-                Attempt { end, seen, written, steps }
+                Attempt { end, seen, written, steps }.with_leases_checked(
+                    call,
+                    &mut host.login,
+                    node,
+                )
             }
             Ok(Ran::Needs(_)) => unreachable!("all keys are known"),
             Err(error) => {
                 Attempt { end: ScriptEnd::of_reply(error_reply(&error)), ..Attempt::default() }
             }
         })
+    }
+
+    /// A script that attaches a key to a lease that its user may not use writes nothing.
+    fn with_leases_checked(mut self, call: &Call<'_>, login: &mut Login, node: &Node) -> Self {
+        if self.steps.steps().count() == 0 || login.is_unrestricted(node.machine().users()) {
+            return self;
+        }
+        let request =
+            Request::Write { command: self.command(call, AttemptId::default(), &[], node) };
+        let used = LeaseUse::of(&request, node.machine().store());
+        let Some(Err(denial)) = used.map(|used| login.check_leases(&used, node, &mut 0)) else {
+            return self;
+        };
+        let reply = error_reply(&lease_error(&denial, login.name()));
+        self.end.denials.push(denial);
+        let end = ScriptEnd { reply, published: Vec::new(), denials: self.end.denials };
+        Attempt { end, seen: self.seen, ..Attempt::default() }
     }
 
     /// In a session, the reply has to be in the log, whatever the script does.

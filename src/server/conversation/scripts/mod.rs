@@ -9,6 +9,7 @@ use super::clients::ClientInfo;
 use super::context::Context;
 use super::requests::{Asked, ReplyTo};
 use super::text_client::TextClient;
+use super::users::Login;
 use super::users::denials::Asker;
 use crate::kv::{Answer, Failure, FailureCode, Request};
 use crate::node::{Node, RequestKind, Ticket};
@@ -180,7 +181,14 @@ impl Conversations {
             client.running = Some(running);
             let routing = client.sequence.routing(client.info.id);
             let (place, origin) = ((asked.conn, asked.reply), (asked.arrived, asked.is_silent));
-            let bytes = self.requests.ask(node, place, Request::Write { command }, routing, origin);
+            let bytes = self.requests.ask(
+                node,
+                &mut Login::of_operator(),
+                place,
+                Request::Write { command },
+                routing,
+                origin,
+            );
             let client = self.text_client(asked.conn)?;
             client.awaited_bytes = client.awaited_bytes - asked.bytes() + bytes;
             return None;

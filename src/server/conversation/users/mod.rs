@@ -3,6 +3,7 @@
 
 pub mod audit_trail;
 pub mod denials;
+pub mod leases;
 pub mod penalties;
 mod queries;
 mod revoke;
@@ -28,7 +29,7 @@ const NO_PASSWORD: &str = "ERR AUTH <password> called without any password confi
     default user. Are you sure your configuration is correct?";
 
 /// The user of a connection.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct Login {
     /// `None`: nobody has said who it is. Then it is `default`, as long as that needs no password.
     named: Option<NamedUser>,
@@ -234,7 +235,7 @@ impl Context<'_> {
         let login = &mut client.info.login;
         let checked = match acl::is_free(spec) {
             true => Ok(()),
-            false => login.check(users, |user| acl::check_command(user, spec, args)),
+            false => login.check(users, |user| acl::admit_command(user, spec, args)),
         };
         if let Err(refused) = checked {
             let error = refused.error(login.name());

@@ -1,9 +1,9 @@
 //! `ACL`, as far as this node answers it from its own state.
 
 use crate::kv::hex;
-use crate::protocol::acl::{self, ACL_HELP, AclQuery};
+use crate::protocol::acl::{self, ACL_HELP, AclQuery, LeaseUse};
 use crate::protocol::resp;
-use crate::protocol::text;
+use crate::protocol::text::{self, TextCommand};
 use crate::server::admission::Step;
 use crate::server::conversation::context::Context;
 use crate::server::conversation::text_client::TextClient;
@@ -53,7 +53,13 @@ impl Context<'_> {
             return Err(format!("ERR Command '{}' not found", String::from_utf8_lossy(args[0])));
         }
         let spec = text::look_up(&args)?;
-        let checked = acl::check_sets(user, |user| acl::check_command(user, spec, &args));
+        let checked = acl::check_sets(user, |user| acl::admit_command(user, spec, &args));
+        let checked = checked.and_then(|()| {
+            let command = text::parse_as(spec, &args, &self.node.cluster_limits().limits);
+            let TextCommand::Ask { request, .. } = command else { return Ok(()) };
+            let store = self.node.machine().store();
+            LeaseUse::of(&request, store).map_or(Ok(()), |used| used.check(user, store, &mut 0))
+        });
         Ok(checked.err().map(|denial| denial.in_words(name)))
     }
 }

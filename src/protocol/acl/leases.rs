@@ -1,0 +1,135 @@
+//! Who may use a lease. A lease has no owner: as in etcd, it belongs to whoever may use all its keys.
+//!
+//! | operation | needs, for every key of the lease |
+//! |---|---|
+//! | renew it, revoke it, attach another key to it | write access |
+//! | list its keys | read access |
+//! | list all leases | read access, for every lease |
+//! | grant one, ask how long one stays | nothing |
+//!
+//! These rules look at a [`Request`], which every protocol produces, so they cannot differ between
+//! protocols.
+
+use super::permissions::Denial;
+use super::requests::{check_subcommand, name_of_timed};
+use crate::kv::etcd::leased_puts;
+use crate::kv::{
+    Command, Expiry, KeyAccess, LeaseChange, LeaseId, LeaseRequest, Request, Store, TimedOp,
+    TransactionStep, User, WriteOp,
+};
+use std::collections::BTreeSet;
+
+/// What a request does with leases that may have keys.
+#[derive(Debug)]
+pub(crate) struct LeaseUse {
+    /// The command and subcommand under which the user needs access to the keys.
+    command: (&'static str, &'static str),
+    access: KeyAccess,
+    /// `None`: all leases.
+    ids: Option<BTreeSet<LeaseId>>,
+}
+
+impl LeaseUse {
+    /// `None`: the keys of leases do not matter to this request.
+    pub(crate) fn of(request: &Request, store: &Store) -> Option<Self> {
+        let (subcommand, access, ids) = match request {
+            Request::Lease(LeaseRequest::KeepAlive { ids }) => {
+                ("keepalive", KeyAccess::WRITE, Some(ids.iter().copied().collect()))
+            }
+            Request::Lease(LeaseRequest::Find { id, with_keys: true }) => {
+                ("ttl", KeyAccess::READ, Some([*id].into()))
+            }
+            Request::Lease(LeaseRequest::List) => ("list", KeyAccess::READ, None),
+            Request::Write { command } => match Command::decode(command).ok()? {
+                Command::Lease(LeaseChange::End(ended)) => {
+                    ("revoke", KeyAccess::WRITE, Some(ended.iter().map(|(id, _)| id).collect()))
+                }
+                command => return Self::of_attaching(command, store),
+            },
+            _ => return None,
+        };
+        Some(LeaseUse { command: ("lease", subcommand), access, ids })
+    }
+
+    fn of_attaching(command: Command<'_>, store: &Store) -> Option<Self> {
+        let (mut name, mut ids) = ("set", BTreeSet::new());
+        // A script writes a key back with the lease that it has, which attaches nothing.
+        let mut attach = |command, key: &[u8], id| {
+            if store.lease_of(key) != Some(id) {
+                name = command;
+                ids.insert(id);
+            }
+        };
+        match command {
+            Command::Txn(txn) => leased_puts(txn.request, &mut |key, id| attach("set", key, id)),
+            Command::Write { op: WriteOp::Timed { op, .. }, .. } => attached_by(op, &mut attach),
+            _ => {}
+        }
+        let (command, access) = ((name, ""), KeyAccess::WRITE);
+        (!ids.is_empty()).then_some(LeaseUse { command, access, ids: Some(ids) })
+    }
+
+    /// Adds the number of keys and ranges that it has compared with rules to `steps`.
+    pub(crate) fn check(&self, user: &User, store: &Store, steps: &mut u64) -> Result<(), Denial> {
+        // A key counts as allowed under the rules that also allow the command. `COPY` and scripts attach
+        // keys under other names than `SET`, and were checked under those.
+        let (name, subcommand) = self.command;
+        let may_run = |rules: &&User| check_subcommand(rules, name, subcommand).is_ok();
+        let mut sets: Vec<&User> = user.rule_sets().filter(may_run).collect();
+        if sets.is_empty() {
+            sets.extend(user.rule_sets());
+        }
+        if sets.iter().any(|rules| rules.may_use_range(b"", None, self.access)) {
+            return Ok(());
+        }
+        let check = |id| self.check_keys(&sets, store, id, steps);
+        match &self.ids {
+            Some(ids) => ids.iter().copied().try_for_each(check),
+            None => store.leases().iter().map(|(id, _)| id).try_for_each(check),
+        }
+    }
+
+    fn check_keys(
+        &self,
+        sets: &[&User],
+        store: &Store,
+        id: LeaseId,
+        steps: &mut u64,
+    ) -> Result<(), Denial> {
+        let Some(keys) = store.leased(id) else { return Ok(()) };
+        *steps += 1;
+        // Usually one prefix covers all keys, however many there are.
+        if let (Some(first), Some(last)) = (keys.first(), keys.last()) {
+            let end = [&**last, &[0]].concat();
+            if sets.iter().any(|rules| rules.may_use_range(first, Some(&end), self.access)) {
+                return Ok(());
+            }
+        }
+        let denied = keys.iter().find(|key| {
+            *steps += 1;
+            !sets.iter().any(|rules| rules.may_use_key(key, self.access))
+        });
+        denied.map_or(Ok(()), |key| Err(Denial::Key(key.to_vec())))
+    }
+}
+
+/// Visits each key that gets a lease, after the name of the command that does the same.
+fn attached_by(op: TimedOp<'_>, visit: &mut dyn FnMut(&'static str, &[u8], LeaseId)) {
+    match op {
+        TimedOp::Set { key, expiry, .. } | TimedOp::Expire { key, expiry, .. } => {
+            if let Expiry::Lease(id) = expiry {
+                visit(name_of_timed(&op), key, id);
+            }
+        }
+        TimedOp::Transaction(transaction) => {
+            for step in transaction.steps.iter() {
+                if let TransactionStep::Timed(op)
+                | TransactionStep::Write(WriteOp::Timed { op, .. }) = step
+                {
+                    attached_by(op, visit);
+                }
+            }
+        }
+        TimedOp::RemoveExpired { .. } => {}
+    }
+}
