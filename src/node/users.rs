@@ -36,6 +36,12 @@ impl Node {
         self.machine.applied() > 0 && self.divergence.is_none() && self.knows_users()
     }
 
+    /// Whether a connected member speaks only protocol versions before this one.
+    pub(crate) fn has_member_before(&self, version: u16) -> bool {
+        let mut peers = self.connected.values().map(|connected| &connected.peer);
+        peers.any(|peer| peer.version < version && self.raft.membership().contains(peer.id))
+    }
+
     /// Whether this node leads, and has applied every write that any client has had an answer to.
     pub(crate) fn has_applied_all_answered(&self) -> bool {
         let is_applied = |index| index <= self.machine.applied();

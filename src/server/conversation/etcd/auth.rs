@@ -2,7 +2,7 @@
 //! before. So a client may make its calls at several nodes, one after the other.
 
 use super::{CallId, EtcdClient, HeardResult, responder};
-use crate::kv::{Answer, ReadOp, Request, Users};
+use crate::kv::{Answer, ReadOp, Request};
 use crate::net::ConnId;
 use crate::node::Node;
 use crate::protocol::acl::{self, Credentials};
@@ -11,7 +11,7 @@ use crate::raft::Index;
 use crate::server::conversation::Conversations;
 use crate::server::conversation::context::Context;
 use crate::server::conversation::users::denials::Asker;
-use crate::server::conversation::users::{Login, NEEDS_TLS, NotAllowed, WRONG_PASSWORD};
+use crate::server::conversation::users::{Login, NEEDS_TLS, NotAllowed, WRONG_PASSWORD, uses_legacy_tokens};
 use std::net::SocketAddr;
 use std::time::Instant;
 
@@ -90,7 +90,7 @@ impl Conversations {
                 return Ok(AuthStep::Answer(answer));
             }
             Method::Authenticate => {
-                let token = self.authenticate(conn, message, users, (remote, now))?;
+                let token = self.authenticate(conn, message, node, (remote, now))?;
                 answers::put_token(&mut answer, &token);
                 return Ok(AuthStep::Answer(answer));
             }
@@ -116,9 +116,10 @@ impl Conversations {
         &mut self,
         conn: ConnId,
         message: &[u8],
-        users: &Users,
+        node: &Node,
         (remote, at): (SocketAddr, Instant),
     ) -> Result<String, RpcStatus> {
+        let users = node.machine().users();
         // Clients go on without a token then.
         if users.are_open() {
             return Err(RpcStatus::AUTH_NOT_ENABLED);
@@ -132,8 +133,14 @@ impl Conversations {
             }
             return Err(status_of_login(error));
         }
-        let token = users.get(user).and_then(|known| acl::token_of(user, known));
-        Ok(token.unwrap_or_default())
+        let known = users.get(user).ok_or(RpcStatus::AUTH_FAILED)?;
+        let legacy = acl::token_of(user, known).filter(|_| uses_legacy_tokens(node));
+        legacy.or_else(|| acl::seal_token(user, known, password.as_bytes())).ok_or_else(|| {
+            RpcStatus::invalid(format!(
+                "a token holds a password of at most {} bytes: give the user a shorter one",
+                acl::TOKEN_PASSWORD_BYTES_MAX
+            ))
+        })
     }
 }
 

@@ -42,7 +42,7 @@ impl Context<'_> {
                 status_of_login(error)
             });
         }
-        match token.map(|token| Login::of_token(token, users)) {
+        match token.map(|token| Login::of_token(token, self.node)) {
             Some(None) if !users.are_open() => Err(RpcStatus::INVALID_TOKEN),
             login => Ok(login.flatten()),
         }

@@ -12,6 +12,8 @@ use super::clients::ClientInfo;
 use super::context::Context;
 use super::text_client::TextClient;
 use crate::kv::{DEFAULT_USER, User, Users};
+use crate::node::Node;
+use crate::protocol::hello::VERSION_MAX;
 use crate::protocol::acl::{self, Credentials, Denial};
 use crate::protocol::scripts::Caller;
 use crate::protocol::text::Spec;
@@ -72,8 +74,10 @@ impl Login {
     }
 
     /// `None`: the token is not valid, or no longer.
-    pub fn of_token(token: &str, users: &Users) -> Option<Self> {
-        let (name, user) = acl::user_of_token(users, token)?;
+    pub fn of_token(token: &str, node: &Node) -> Option<Self> {
+        let users = node.machine().users();
+        let legacy = || acl::user_of_token(users, token).filter(|_| uses_legacy_tokens(node));
+        let (name, user) = acl::open_token(users, token).or_else(legacy)?;
         let named = Some(NamedUser::new(name, user));
         Some(Login { named, is_of_etcd: true, ..Login::default() })
     }
@@ -205,6 +209,12 @@ impl Login {
         *self = Login { named: (!is_open).then_some(named), certified, ..Login::default() };
         Ok(())
     }
+}
+
+/// Clients take a token from one node to the others, so all use the old kind while an older member runs.
+/// That member would accept a forged one anyway.
+pub fn uses_legacy_tokens(node: &Node) -> bool {
+    node.has_member_before(acl::SEALED_TOKENS_VERSION.min(VERSION_MAX))
 }
 
 /// Why a request is refused.
