@@ -77,9 +77,15 @@ pub(crate) fn leased_puts(txn: &[u8], visit: &mut dyn FnMut(&[u8], u64)) {
     });
 }
 
-/// Whether a `TxnRequest` has a single part, and so does no more than a call outside of a transaction.
-pub(crate) fn is_one_operation(txn: &[u8]) -> bool {
-    matches!(TxnRequest(txn).count_parts(), Ok(1))
+/// Whether a `TxnRequest` has no condition and at most one write, as those of Put, DeleteRange and Lock.
+pub(crate) fn is_single_write(txn: &[u8]) -> bool {
+    let (mut compares, mut writes) = (0, 0);
+    let read = TxnRequest(txn).visit(TXN_OPS_MAX, &mut |part| match part {
+        TxnPart::Compare(_) => compares += 1,
+        TxnPart::Op(EtcdOp::Put(_) | EtcdOp::Delete(_)) => writes += 1,
+        TxnPart::Op(_) => {}
+    });
+    read.is_ok() && compares == 0 && writes <= 1
 }
 
 /// As [`touched`], for a `RangeRequest`; `None` if it cannot be read.

@@ -15,7 +15,7 @@ mod request;
 mod transaction;
 
 pub use check::{Touch, TouchKind, check_range, check_txn, touched, touched_by_range};
-pub(crate) use check::{is_one_operation, leased_puts};
+pub(crate) use check::{is_single_write, leased_puts};
 pub use event::{Event, KeyValue};
 pub use range::ETCD_ANSWER_BYTES_MAX;
 pub(super) use request::RangeRequest;

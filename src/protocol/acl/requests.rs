@@ -2,7 +2,7 @@
 //! same.
 
 use super::permissions::{Audited, BACKUP, Called, Denial, check_all_keys};
-use crate::kv::etcd::{Touch, TouchKind, is_one_operation, touched, touched_by_range};
+use crate::kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_range};
 use crate::kv::{
     BackupRequest, Command, Condition, Key, KeyAccess, LeaseChange, LeaseRequest, MemberRequest,
     Range, ReadOp, Request, TimedOp, Transaction, TransactionStep, User, UsersChange, WriteOp,
@@ -15,8 +15,8 @@ pub(crate) fn admit_request(user: &User, request: &Request) -> Result<(), Denial
     match request {
         Request::Write { command } => match Command::decode(command) {
             Ok(Command::Lease(LeaseChange::End(_))) => check_subcommand(user, "lease", "revoke"),
-            // The Put and DeleteRange of etcd's API come as transactions, and need no `EXEC`.
-            Ok(Command::Txn(txn)) if is_one_operation(txn.request) => {
+            // Put, DeleteRange and Lock of etcd's API come as transactions, and need no `EXEC`.
+            Ok(Command::Txn(txn)) if is_single_write(txn.request) => {
                 check_touched(user, txn.request)
             }
             command => command.map_or(Ok(()), |command| check_write(user, command)),
@@ -29,12 +29,11 @@ pub(crate) fn admit_request(user: &User, request: &Request) -> Result<(), Denial
     }
 }
 
-/// What taking the lock or entering the election `name` needs besides writing the own key with a lease:
-/// to read and watch the queue, and to leave it. Clients that queue by themselves send these requests.
+/// What taking the lock or entering the election `name` needs besides writing the own key: to read the
+/// queue, as clients do that queue by themselves.
 pub(crate) fn check_lock(user: &User, name: &[u8]) -> Result<(), Denial> {
     check_name(user, "range")?;
-    check_changes(user, &[name, b"/"].concat())?;
-    check_name(user, "del")
+    check_prefix(user, &[name, b"/"].concat())
 }
 
 /// Whether the user may send the request, whatever keys leases have.
