@@ -59,6 +59,7 @@ pub mod script;
 pub mod server;
 pub mod stamp;
 pub mod suggest;
+mod text_file;
 pub mod version;
 pub mod wal;
 pub mod watched_files;

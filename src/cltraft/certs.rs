@@ -3,6 +3,7 @@
 use super::Exit;
 use super::command_line::tls::CertsPlan;
 use super::commands::Trouble;
+use crate::text_file::plain_string;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
@@ -51,7 +52,7 @@ fn open_ca(folder: &Path, out: &mut dyn Write) -> Result<Issuer<'static, KeyPair
     let path = folder.join("ca-key.pem");
     let wrong = |error: &rcgen::Error| Trouble::Input(format!("{}: {error}", path.display()));
     let params = ca_params();
-    match fs::read_to_string(&path) {
+    match fs::read(&path).map(|bytes| plain_string(&bytes)) {
         Ok(key) => Ok(Issuer::new(params, KeyPair::from_pem(&key).map_err(|error| wrong(&error))?)),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             if folder.join("ca.pem").exists() {

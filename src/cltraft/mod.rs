@@ -30,6 +30,7 @@ use crate::client::{Client, ClientConfig, ClientError, LeaderChange, joined};
 use crate::kubernetes::Api;
 use crate::lines::{self, clean};
 use crate::net::tls::{Pem, TlsCredentials};
+use crate::text_file::plain_string;
 use crate::watched_files::read_file;
 use crate::{environment, version};
 use bench::Bench;
@@ -161,8 +162,8 @@ fn login(user: &CliUser) -> Result<(String, String), String> {
         PasswordFrom::Variable(password) => password.clone(),
         PasswordFrom::File(path) => {
             let bytes = read_file(path).map_err(|error| format!("--password-file {error}"))?;
-            let text = String::from_utf8_lossy(&bytes);
-            let line = text.lines().next().map(str::trim).filter(|line| !line.is_empty());
+            let text = plain_string(&bytes);
+            let line = text.lines().map(str::trim).find(|line| !line.is_empty());
             line.ok_or_else(|| format!("--password-file {}: it is empty", path.display()))?
                 .to_owned()
         }

@@ -10,6 +10,7 @@ pub use leave::leave_if_scaled_down;
 use crate::json::Json;
 use crate::net::tls::{Pem, TlsCredentials, TlsStream};
 use crate::net::{ResolverConfig, resolve_blocking};
+use crate::text_file::plain_string;
 use crate::watched_files::read_file;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -73,7 +74,7 @@ impl Api {
     /// The files change while the pod runs.
     fn file(&self, name: &str) -> Result<String, String> {
         let bytes = read_file(&self.account.join(name))?;
-        Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
+        Ok(plain_string(&bytes).trim().to_owned())
     }
 
     fn ask(&self, method: &str, path: &str, body: &str) -> Result<String, String> {

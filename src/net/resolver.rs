@@ -5,6 +5,7 @@
 //! which would otherwise look like silence.
 
 use super::dns::{Hosts, Lookup, LookupStep, NAMESERVERS_MAX, PACKET_MAX, ResolvConf};
+use crate::text_file::plain_string;
 use mio::net::UdpSocket;
 use mio::{Interest, Registry, Token};
 use rustix::fs::OFlags;
@@ -162,5 +163,5 @@ fn read_config(path: &Path) -> String {
     {
         let _ = file.take(CONFIG_FILE_MAX).read_to_end(&mut bytes);
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    plain_string(&bytes)
 }

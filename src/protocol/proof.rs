@@ -61,8 +61,18 @@ impl Proof {
 }
 
 /// The secrets of the cluster that this node knows. One, or two while one replaces the other.
-#[derive(Debug, Clone)]
-pub struct Secrets(Vec<hmac::Key>);
+#[derive(Clone)]
+pub struct Secrets {
+    keys: Vec<hmac::Key>,
+    /// The secrets as text. `keys` may have an alias besides.
+    lines: Vec<String>,
+}
+
+impl std::fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Secrets").finish_non_exhaustive()
+    }
+}
 
 impl Secrets {
     /// One secret in each line. An error never shows the text.
@@ -80,11 +90,23 @@ impl Secrets {
             ));
         }
         let key = |secret: &&str| hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
-        Ok(Secrets(secrets.iter().map(key).collect()))
+        let keys = secrets.iter().map(key).collect();
+        Ok(Secrets { keys, lines: secrets.into_iter().map(str::to_owned).collect() })
+    }
+
+    /// Also proves and accepts the first secret of `text`, if that is another one and a proof has space.
+    pub(crate) fn with_alias(mut self, text: &str) -> Self {
+        if let Ok(mut alias) = Secrets::parse(text)
+            && self.keys.len() < SECRETS_MAX
+            && alias.lines[0] != self.lines[0]
+        {
+            self.keys.push(alias.keys.swap_remove(0));
+        }
+        self
     }
 
     pub fn count(&self) -> usize {
-        self.0.len()
+        self.lines.len()
     }
 
     /// This node's proof.
@@ -93,13 +115,14 @@ impl Secrets {
         let tag = |key: &hmac::Key| {
             hmac::sign(key, &said).as_ref().try_into().expect("SHA-256 has 32 bytes")
         };
-        Proof(self.0.iter().map(tag).collect())
+        Proof(self.keys.iter().map(tag).collect())
     }
 
     /// Whether the other side knows one of these secrets. Takes the same time for every wrong proof.
     pub fn accept(&self, greetings: &Greetings, proof: &Proof) -> bool {
         let said = greetings.authenticated(!greetings.has_dialled);
-        let is_right = |tag: &Tag| self.0.iter().any(|key| hmac::verify(key, &said, tag).is_ok());
+        let is_right =
+            |tag: &Tag| self.keys.iter().any(|key| hmac::verify(key, &said, tag).is_ok());
         proof.0.iter().any(is_right)
     }
 }

@@ -10,6 +10,7 @@ use crate::protocol::hello::{HELLO_BYTES_MAX, HelloReply, Refused, RefusedCode};
 use crate::protocol::proof::{Greetings, NONCE_BYTES, Nonce, Proof, Secrets};
 use crate::raft::number;
 use crate::server::admission::Pause;
+use crate::text_file::plain_string;
 use crate::watched_files::WatchedFiles;
 use log::{info, warn};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -55,8 +56,11 @@ impl SecretFile {
 }
 
 fn parse(file: &WatchedFiles, path: &Path) -> Result<Secrets, String> {
-    let text = String::from_utf8_lossy(&file.contents()?[0]);
-    Secrets::parse(&text).map_err(|what| format!("{}: {what}", path.display()))
+    let bytes = &file.contents()?[0];
+    let secrets = Secrets::parse(&plain_string(bytes));
+    let secrets = secrets.map_err(|what| format!("{}: {what}", path.display()))?;
+    // Nodes of earlier releases take a byte order mark for a part of the secret.
+    Ok(secrets.with_alias(&String::from_utf8_lossy(bytes)))
 }
 
 fn new_nonce() -> Nonce {
