@@ -5,9 +5,13 @@
 //! nothing for long. What it has encrypted goes into a buffer of ours, which is counted.
 
 mod credentials;
+mod der;
+mod expiry;
 mod names;
+mod pem_files;
 
 pub use credentials::{Pem, TlsCredentials};
+pub(crate) use expiry::ChainEnd;
 
 use super::buffer::{Flushed, Outbox};
 use super::connection::Connection;
@@ -65,6 +69,12 @@ impl Net {
         let stream = self.tls_of(conn).ok_or("it does not speak TLS")?;
         let (credentials, _) = self.tls.as_ref().ok_or("this node has no CA")?;
         credentials.judge_node(stream.certificates(), name)
+    }
+
+    /// Whether the other side's certificate says what it is for. Without the extension it passes for a
+    /// server's and for a client's.
+    pub(crate) fn has_extended_key_usage(&self, conn: ConnId) -> bool {
+        self.tls_of(conn).is_some_and(|tls| credentials::has_extended_key_usage(tls.certificates()))
     }
 
     /// Begins TLS on a connection that this node has dialled, if the peer is to speak it.

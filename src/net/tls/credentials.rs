@@ -1,16 +1,19 @@
 //! Certificate, key and CA of this program, checked against each other.
 //!
 //! Nodes and clients have certificates of the same CA. What tells them apart is the purpose in the
-//! certificate (extended key usage): a node's is good for servers. So a client can never act as a node,
-//! whatever its name is.
+//! certificate (extended key usage): a node's is good for servers. A certificate without that extension
+//! is good for everything here, and `server/peers/certificates.rs` limits where it counts as a node's.
 
+use super::der::CertificateFields;
+use super::expiry::{ChainEnd, end_of_chain};
+use super::pem_files::{self, certificates};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::ring::cipher_suite::{TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384};
 use rustls::crypto::ring::kx_group::{SECP256R1, X25519};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
@@ -32,7 +35,9 @@ pub struct TlsCredentials {
     /// `None`: without a certificate, this program accepts no connections.
     pub(super) server: Option<Arc<ServerConfig>>,
     nodes: Arc<WebPkiServerVerifier>,
+    clients: Arc<dyn ClientCertVerifier>,
     own: Vec<CertificateDer<'static>>,
+    cas: Vec<CertificateDer<'static>>,
 }
 
 impl TlsCredentials {
@@ -41,34 +46,34 @@ impl TlsCredentials {
     /// Says which of the files is wrong, or that they do not fit each other.
     pub fn new(pem: &Pem<'_>) -> Result<Self, String> {
         let provider = Arc::new(provider());
-        let roots = Arc::new(roots(pem.ca)?);
+        let cas = certificates("the CA", pem.ca)?;
+        let roots = Arc::new(roots(&cas)?);
         let nodes = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
+            .build()
+            .map_err(|error| format!("the CA: {error}"))?;
+        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
+            .allow_unauthenticated()
             .build()
             .map_err(|error| format!("the CA: {error}"))?;
         let client = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])
             .map_err(in_words)?
-            .with_root_certificates(roots.clone());
+            .with_root_certificates(roots);
         let Some((certificate, key)) = pem.own else {
             let mut client = client.with_no_client_auth();
             client.resumption = Resumption::disabled();
-            return Ok(TlsCredentials {
-                client: Arc::new(client),
-                server: None,
-                nodes,
-                own: vec![],
-            });
+            let client = Arc::new(client);
+            return Ok(TlsCredentials { client, server: None, nodes, clients, own: vec![], cas });
         };
         let own = certificates("the certificate", certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(key)
-            .map_err(|error| format!("the key: {}", pem_error(&error)))?;
+        let key = pem_files::key(key, &provider)?;
         let unfit = |error| format!("certificate and key do not fit: {}", in_words(error));
         let mut client =
             client.with_client_auth_cert(own.clone(), key.clone_key()).map_err(unfit)?;
         client.resumption = Resumption::disabled();
-        let server = server(roots, provider, own.clone(), key).map_err(unfit)?;
+        let server = server(clients.clone(), provider, own.clone(), key).map_err(unfit)?;
         let (client, server) = (Arc::new(client), Some(Arc::new(server)));
-        Ok(TlsCredentials { client, server, nodes, own })
+        Ok(TlsCredentials { client, server, nodes, clients, own, cas })
     }
 
     /// Whether the own certificate is that of the node with this name, and valid now.
@@ -89,26 +94,35 @@ impl TlsCredentials {
         judged.map(|_| ()).map_err(in_words)
     }
 
-    /// When the own certificate ends, since the Unix epoch.
-    pub fn expires_at(&self) -> Option<Duration> {
-        let (own, others) = self.own.split_first()?;
-        // At the end of all time, the verifier refuses each certificate, and says when it ended.
-        let never = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
-        let any_name = server_name("any").expect("a valid name");
-        match self.nodes.verify_server_cert(own, others, &any_name, &[], never) {
-            Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
-                not_after,
-                ..
-            })) => Some(Duration::from_secs(not_after.as_secs())),
-            _ => None,
-        }
+    /// Whether others accept the own certificate when this program dials them.
+    pub(crate) fn check_own_as_client(&self) -> Result<(), String> {
+        let (own, others) = self.own.split_first().ok_or("it has no certificate")?;
+        self.clients.verify_client_cert(own, others, UnixTime::now()).map(|_| ()).map_err(in_words)
     }
+
+    pub(crate) fn has_extended_key_usage(&self) -> bool {
+        has_extended_key_usage(&self.own)
+    }
+
+    /// When the own certificate ends, or a CA that it depends on, since the Unix epoch.
+    pub fn expires_at(&self) -> Option<Duration> {
+        self.end_of_chain().map(|end| end.at)
+    }
+
+    pub(crate) fn end_of_chain(&self) -> Option<ChainEnd> {
+        end_of_chain(&self.own, &self.cas)
+    }
+}
+
+pub(super) fn has_extended_key_usage(chain: &[CertificateDer<'_>]) -> bool {
+    let fields = chain.first().and_then(|own| CertificateFields::read(own));
+    fields.is_some_and(|fields| fields.has_extended_key_usage)
 }
 
 /// AES is in every TLS 1.3, and in the hardware of servers. The curve P-384 is left out: rustls would
 /// always take it, and then each handshake would cost six times as much.
 #[expect(deprecated, reason = "its successor does not use ring")]
-fn provider() -> CryptoProvider {
+pub(super) fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![TLS13_AES_256_GCM_SHA384, TLS13_AES_128_GCM_SHA256],
         kx_groups: vec![X25519, SECP256R1],
@@ -117,15 +131,11 @@ fn provider() -> CryptoProvider {
 }
 
 fn server(
-    roots: Arc<RootCertStore>,
+    clients: Arc<dyn ClientCertVerifier>,
     provider: Arc<CryptoProvider>,
     own: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ServerConfig, rustls::Error> {
-    let clients = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
-        .allow_unauthenticated()
-        .build()
-        .map_err(|error| rustls::Error::General(error.to_string()))?;
     let mut server = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(clients)
@@ -138,28 +148,12 @@ fn server(
     Ok(server)
 }
 
-fn roots(pem: &[u8]) -> Result<RootCertStore, String> {
+fn roots(cas: &[CertificateDer<'static>]) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates("the CA", pem)? {
-        roots.add(certificate).map_err(|error| format!("the CA: {}", in_words(error)))?;
+    for certificate in cas {
+        roots.add(certificate.clone()).map_err(|error| format!("the CA: {}", in_words(error)))?;
     }
     Ok(roots)
-}
-
-fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let found = found.map_err(|error| format!("{what}: {}", pem_error(&error)))?;
-    if found.is_empty() {
-        return Err(format!("{what}: {}", pem_error(&pem::Error::NoItemsFound)));
-    }
-    Ok(found)
-}
-
-fn pem_error(error: &pem::Error) -> String {
-    match error {
-        pem::Error::NoItemsFound => "it has no such part in PEM (-----BEGIN ...)".to_owned(),
-        other => other.to_string(),
-    }
 }
 
 /// The name that the other side's certificate must have: a node's name, a host name or an address.
@@ -176,7 +170,7 @@ pub(super) fn in_words(error: rustls::Error) -> String {
     };
     let rustls::Error::InvalidCertificate(wrong) = &error else { return error.to_string() };
     match wrong {
-        Expired | ExpiredContext { .. } => "the certificate has expired".to_owned(),
+        Expired | ExpiredContext { .. } => "the certificate has expired, or an intermediate CA has".to_owned(),
         NotValidYet | NotValidYetContext { .. } => {
             "the certificate is not valid yet: compare the clocks".to_owned()
         }
@@ -185,12 +179,33 @@ pub(super) fn in_words(error: rustls::Error) -> String {
         InvalidPurpose | InvalidPurposeContext { .. } => {
             "the certificate is not made for this purpose (extended key usage)".to_owned()
         }
+        NotValidForNameContext { expected, presented } if presented.is_empty() => format!(
+            "the certificate is not for {}: it has no subject alternative names, and a common name does \
+             not count",
+            expected.to_str()
+        ),
         NotValidForNameContext { expected, presented } => format!(
             "the certificate is not for {}, but for {}",
             expected.to_str(),
             presented.join(", ")
         ),
         NotValidForName => "the certificate is for another name".to_owned(),
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "a certificate is signed in a way that is not supported, such as with SHA-1 or by a CA with \
+             a P-521 key"
+                .to_owned()
+        }
+        CertificateError::Other(other) => match other.0.downcast_ref() {
+            Some(webpki::Error::CaUsedAsEndEntity) => {
+                "the certificate is that of a CA (basic constraints): a node or client needs its own"
+                    .to_owned()
+            }
+            Some(webpki::Error::UnsupportedCertVersion) => {
+                "the certificate has no extensions (X.509 version 1): make it with some".to_owned()
+            }
+            _ => format!("the certificate is refused: {other}"),
+        },
         other => format!("the certificate is refused: {other:?}"),
     }
 }

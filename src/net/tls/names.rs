@@ -1,12 +1,10 @@
 //! Whom a client's certificate names.
 
+use super::der::{OBJECT_IDENTIFIER, SEQUENCE, SET, next, next_of};
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
-// Tags of DER (X.690, 8.1.2), and the type of a common name (RFC 5280, appendix A: id-at-commonName).
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
-const OBJECT_IDENTIFIER: u8 = 0x06;
+/// The type of a common name (RFC 5280, appendix A: id-at-commonName).
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 
 /// The first URI among its alternative names, such as a SPIFFE id, else its common name.
@@ -17,7 +15,7 @@ pub(super) fn user_of(certificate: &CertificateDer<'_>) -> Option<String> {
 }
 
 /// The subject is a list of sets, and each set one of pairs of type and value (RFC 5280, 4.1.2.4).
-fn common_name(mut subject: &[u8]) -> Option<String> {
+pub(super) fn common_name(mut subject: &[u8]) -> Option<String> {
     while !subject.is_empty() {
         let (mut pairs, rest) = next_of(subject, SET)?;
         subject = rest;
@@ -32,23 +30,6 @@ fn common_name(mut subject: &[u8]) -> Option<String> {
         }
     }
     None
-}
-
-/// The content of the next element, which must have this tag, and what follows it.
-fn next_of(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
-    next(bytes).filter(|(found, ..)| *found == tag).map(|(_, content, rest)| (content, rest))
-}
-
-/// The tag and content of the next element, and what follows it. No element here is longer than 64 KiB.
-fn next(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (length, rest) = match *bytes {
-        [_, length @ ..=0x7f, ref rest @ ..] => (usize::from(length), rest),
-        [_, 0x81, length, ref rest @ ..] => (usize::from(length), rest),
-        [_, 0x82, high, low, ref rest @ ..] => (usize::from(high) << 8 | usize::from(low), rest),
-        _ => return None,
-    };
-    let (content, rest) = rest.split_at_checked(length)?;
-    Some((bytes[0], content, rest))
 }
 
 #[cfg(test)]

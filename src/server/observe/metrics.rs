@@ -33,7 +33,7 @@ fn put_process(view: &View<'_>, out: &mut Exposition) {
     let uptime = Decimal::seconds(view.now - view.records.started);
     out.gauge("raftkv_uptime_seconds", "Time since the log was read back.", uptime);
     if let Some(certificates) = view.peers.certificates() {
-        let help = "When the node's certificate ends, since the Unix epoch.";
+        let help = "When the node's certificate or one of its CAs ends, since the Unix epoch.";
         let expires_at = certificates.expires_at().as_secs();
         out.gauge("raftkv_certificate_expires_timestamp_seconds", help, expires_at);
     }

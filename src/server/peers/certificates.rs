@@ -2,19 +2,26 @@
 //!
 //! The files are read again when they change. They replace the old ones only together, if they fit each
 //! other and the node.
+//!
+//! A certificate without extended key usage may be a client's, so it brings no new node into a cluster.
+//! Clusters that run with such certificates keep their members, also while they replace them one by one.
 
 use super::Peers;
 use crate::config::{Config, TlsConfig};
-use crate::net::tls::{Pem, TlsCredentials, TlsMode};
+use crate::net::tls::{ChainEnd, Pem, TlsCredentials, TlsMode};
 use crate::net::{ConnId, Net};
 use crate::protocol::hello::{Refused, RefusedCode};
+use crate::raft::{NodeId, node_id, number};
 use crate::watched_files::WatchedFiles;
-use log::info;
+use log::{info, warn};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// From here on, the node warns of the end of its certificate.
 const WARNS_BEFORE_END: Duration = Duration::from_secs(14 * DAY_SECONDS);
+const LACKS_KEY_USAGE: &str =
+    "has no extended key usage, and a node's needs serverAuth and clientAuth";
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 
 pub struct Certificates {
@@ -22,8 +29,13 @@ pub struct Certificates {
     /// The node's name, which the certificate must have.
     name: String,
     files: WatchedFiles,
-    /// When the certificate ends, since the Unix epoch.
-    expires_at: Duration,
+    end: ChainEnd,
+    /// Whether the certificate in use has the extension.
+    has_extended_key_usage: bool,
+    /// Why other nodes would refuse the certificate in use when this node dials them.
+    unfit_to_dial: Option<String>,
+    /// The numbers of the nodes that have shown a certificate with extended key usage to this process.
+    with_key_usage: BTreeSet<u64>,
     /// Why the newest files are not in use.
     trouble: Option<String>,
 }
@@ -41,7 +53,11 @@ impl Certificates {
             files: WatchedFiles::open(paths, now),
             config: tls,
             name: config.name.clone(),
-            expires_at: Duration::ZERO,
+            end: ChainEnd { at: Duration::ZERO, ca: None },
+            has_extended_key_usage: false,
+            // A node without peers may start with such a certificate, and warns.
+            unfit_to_dial: (config.members.len() <= 1).then(String::new),
+            with_key_usage: BTreeSet::new(),
             trouble: None,
         };
         certificates.use_them(net)?;
@@ -59,20 +75,36 @@ impl Certificates {
         }
     }
 
+    /// Refuses files that are good for less than those in use.
     fn use_them(&mut self, net: &mut Net) -> Result<(), String> {
         let [ca, certificate, key] = self.files.contents()? else {
             unreachable!("there are three files");
         };
         let credentials = TlsCredentials::new(&Pem { ca, own: Some((certificate, key)) })?;
         credentials.judge_own(&self.name)?;
-        self.expires_at = credentials.expires_at().ok_or("the certificate has no end")?;
+        let as_client = credentials.check_own_as_client().err();
+        let unfit_to_dial = as_client.filter(|_| self.config.peers != TlsMode::Off).map(|why| {
+            format!("{why}: a node needs clientAuth besides serverAuth to connect to other nodes")
+        });
+        if let (Some(why), None) = (&unfit_to_dial, &self.unfit_to_dial) {
+            return Err(why.clone());
+        }
+        let has_extended_key_usage = credentials.has_extended_key_usage();
+        if !has_extended_key_usage && self.config.peers != TlsMode::Off {
+            if self.has_extended_key_usage {
+                return Err(format!("the certificate {LACKS_KEY_USAGE}"));
+            }
+            warn!("this node's certificate {LACKS_KEY_USAGE}; without them no new node can join");
+        }
+        self.end = credentials.end_of_chain().ok_or("the certificate has no end")?;
+        (self.has_extended_key_usage, self.unfit_to_dial) = (has_extended_key_usage, unfit_to_dial);
         net.use_tls(Arc::new(credentials), self.config.peers);
         Ok(())
     }
 
-    /// When the certificate ends, since the Unix epoch.
+    /// When the certificate ends, or a CA that it depends on, since the Unix epoch.
     pub fn expires_at(&self) -> Duration {
-        self.expires_at
+        self.end.at
     }
 
     /// What an operator has to do something about. `unix_time`: now.
@@ -82,12 +114,17 @@ impl Certificates {
                 "its new certificates are not used, the old ones stay in use: {what}"
             ));
         }
-        let left = self.expires_at.saturating_sub(unix_time);
-        (left < WARNS_BEFORE_END).then(|| match left.as_secs() / DAY_SECONDS {
-            _ if left.is_zero() => {
-                "its certificate has expired: others refuse new connections".to_owned()
-            }
-            days => format!("its certificate expires in {days} days: renew it"),
+        let left = self.end.at.saturating_sub(unix_time);
+        if left >= WARNS_BEFORE_END {
+            return self.unfit_to_dial.clone();
+        }
+        let what = match &self.end.ca {
+            Some(name) => format!("the CA {name:?}, on which its certificate depends,"),
+            None => "its certificate".to_owned(),
+        };
+        Some(match left.as_secs() / DAY_SECONDS {
+            _ if left.is_zero() => format!("{what} has expired: others refuse new connections"),
+            days => format!("{what} expires in {days} days: renew it"),
         })
     }
 }
@@ -103,20 +140,43 @@ impl Peers {
         modes == Some(TlsMode::Required)
     }
 
-    /// Whether the node that has dialled has the certificate of the name that it says, if it needs one.
+    /// Whether the other side has the certificate of the node that it claims to be, if it needs one.
     pub(super) fn judge_certificate(
-        &self,
+        &mut self,
         net: &Net,
         conn: ConnId,
-        name: &str,
+        (id, name): (NodeId, &str),
     ) -> Result<(), Refused> {
         if !self.demands_certificates() {
             return Ok(());
         }
-        net.judge_node(conn, name).map_err(|what| Refused {
+        let judged = net.judge_node(conn, name).and_then(|()| {
+            if net.has_extended_key_usage(conn) {
+                // A stranger may claim any number, so only those of known nodes are kept.
+                let is_known = self.names.get(&number(id)).is_some_and(|known| known == name);
+                let certificates = self.certificates.as_mut().expect("it demands them");
+                certificates.with_key_usage.extend(is_known.then_some(number(id)));
+            } else if !self.may_lack_key_usage(id, name) {
+                return Err(format!("its certificate {LACKS_KEY_USAGE}"));
+            }
+            Ok(())
+        });
+        judged.map_err(|what| Refused {
             code: RefusedCode::Tls,
             reason: format!("{} demands a certificate for {name}: {what}", self.identity.name),
         })
+    }
+
+    /// Whether a certificate without extended key usage is enough for this node.
+    fn may_lack_key_usage(&self, id: NodeId, name: &str) -> bool {
+        let Some(own) = &self.certificates else { return false };
+        let is_known = self.names.get(&number(id)).is_some_and(|known| known == name);
+        // A node that is still joining cannot know the members yet. A known name with an empty disk is
+        // taken only where such certificates are the rule.
+        let is_voter =
+            self.membership.is_voter(node_id(self.identity.node, self.identity.incarnation));
+        let belongs = self.membership.contains(id) || !is_voter || !own.has_extended_key_usage;
+        is_known && belongs && !own.with_key_usage.contains(&number(id))
     }
 
     /// Whether a client may talk on this connection, plain or encrypted as it is.

@@ -173,7 +173,9 @@ impl Peers {
                 return Err(Pause::Close(refused.to_string()));
             }
         };
-        if let Err(refused) = self.judge_welcome(peer, &welcome, now) {
+        let claimed = (node_id(peer, welcome.incarnation), &*welcome.name);
+        let judged = self.judge_welcome(peer, &welcome, now);
+        if let Err(refused) = judged.and_then(|()| self.judge_certificate(net, conn, claimed)) {
             self.note_refusal(peer, &format!("its welcome is refused: {refused}"));
             return Err(Pause::Close(refused.to_string()));
         }
@@ -213,7 +215,9 @@ impl Peers {
         let judged = match (&hello.speaker, judged) {
             (Speaker::Peer { node, incarnation, name, standing, nonce, .. }, Ok(version)) => self
                 .judge_secret(nonce.as_ref())
-                .and_then(|()| self.judge_certificate(net, conn, name))
+                .and_then(|()| {
+                    self.judge_certificate(net, conn, (node_id(*node, *incarnation), name))
+                })
                 .and_then(|()| self.judge_place(*node, *incarnation, *standing, now))
                 .map(|()| (version, nonce.and_then(|_| self.nonce()))),
             (Speaker::Client { .. }, judged) => judged

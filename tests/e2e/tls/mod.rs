@@ -1,5 +1,7 @@
 //! Real processes that speak TLS with each other and with clients.
 
+mod unusual;
+
 use crate::support::certificates::Certificates;
 use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
