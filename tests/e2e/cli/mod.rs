@@ -3,6 +3,7 @@
 mod backup;
 mod bench;
 mod cltraft;
+mod examples;
 mod locks;
 mod port;
 mod run_sh;

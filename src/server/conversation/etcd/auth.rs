@@ -11,7 +11,9 @@ use crate::raft::Index;
 use crate::server::conversation::Conversations;
 use crate::server::conversation::context::Context;
 use crate::server::conversation::users::denials::Asker;
-use crate::server::conversation::users::{Login, NEEDS_TLS, NotAllowed, WRONG_PASSWORD, uses_legacy_tokens};
+use crate::server::conversation::users::{
+    Login, NEEDS_TLS, NotAllowed, WRONG_PASSWORD, uses_legacy_tokens,
+};
 use std::net::SocketAddr;
 use std::time::Instant;
 
