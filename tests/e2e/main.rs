@@ -15,6 +15,7 @@ mod support {
 #[path = "../interop/mod.rs"]
 mod interop;
 
+mod access;
 mod cli;
 mod client;
 mod cluster;
