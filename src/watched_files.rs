@@ -29,6 +29,11 @@ impl WatchedFiles {
         self.seen.as_deref().map_err(Clone::clone)
     }
 
+    /// Makes the next look report a change, so that the same contents are tried again.
+    pub(crate) fn forget(&mut self) {
+        self.seen = Err(String::new());
+    }
+
     /// Looks at the files if it is time, and says whether anything has changed.
     pub fn have_changed(&mut self, now: Instant) -> bool {
         if now < self.next_look {

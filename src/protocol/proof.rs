@@ -168,6 +168,19 @@ mod tests {
     }
 
     #[test]
+    fn an_alias_is_proved_and_accepted_beside_the_secret() {
+        let marked = format!("\u{feff}{OLD}");
+        let ours = secrets(&[OLD]).with_alias(&marked);
+        assert_eq!(ours.count(), 1);
+        for theirs in [secrets(&[OLD]), secrets(&[&marked])] {
+            assert!(theirs.accept(&greetings(false), &ours.prove(&greetings(true))));
+            assert!(ours.accept(&greetings(false), &theirs.prove(&greetings(true))));
+        }
+        let full = secrets(&[OLD, NEW]).with_alias(&marked);
+        assert_eq!(full.prove(&greetings(true)).0.len(), SECRETS_MAX);
+    }
+
+    #[test]
     fn a_proof_is_the_hmac_that_the_document_describes() {
         // printf '\0\0\0\041%s\0\0\0\005hello\0\0\0\007welcome' 'raftkv: the node that has dialled' |
         //     openssl dgst -sha256 -hmac 0123456789abcdef0123456789abcdef

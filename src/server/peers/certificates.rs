@@ -49,14 +49,15 @@ impl Certificates {
     pub fn open(config: &Config, net: &mut Net, now: Instant) -> Result<Option<Self>, String> {
         let Some(tls) = config.tls.clone() else { return Ok(None) };
         let paths = vec![tls.ca.clone(), tls.certificate.clone(), tls.key.clone()];
+        // A node that need not dial with TLS may start with a certificate for servers only, and warns.
+        let may_start_unfit = config.members.len() <= 1 || tls.peers != TlsMode::Required;
         let mut certificates = Certificates {
             files: WatchedFiles::open(paths, now),
             config: tls,
             name: config.name.clone(),
             end: ChainEnd { at: Duration::ZERO, ca: None },
             has_extended_key_usage: false,
-            // A node without peers may start with such a certificate, and warns.
-            unfit_to_dial: (config.members.len() <= 1).then(String::new),
+            unfit_to_dial: may_start_unfit.then(String::new),
             with_key_usage: BTreeSet::new(),
             trouble: None,
         };
@@ -70,8 +71,10 @@ impl Certificates {
             return;
         }
         self.trouble = self.use_them(net).err();
-        if self.trouble.is_none() {
-            info!("new certificates are in use for new connections");
+        match self.trouble {
+            None => info!("new certificates are in use for new connections"),
+            // A certificate that is not valid yet becomes so without a change of its file.
+            Some(_) => self.files.forget(),
         }
     }
 
@@ -109,14 +112,17 @@ impl Certificates {
 
     /// What an operator has to do something about. `unix_time`: now.
     pub fn trouble(&self, unix_time: Duration) -> Option<String> {
-        if let Some(what) = &self.trouble {
-            return Some(format!(
-                "its new certificates are not used, the old ones stay in use: {what}"
-            ));
-        }
+        let refused = self.trouble.as_ref().map(|what| {
+            format!("its new certificates are not used, the old ones stay in use: {what}")
+        });
+        let all = [refused, self.expiry_warning(unix_time), self.unfit_to_dial.clone()];
+        all.into_iter().flatten().reduce(|first, next| format!("{first}; {next}"))
+    }
+
+    fn expiry_warning(&self, unix_time: Duration) -> Option<String> {
         let left = self.end.at.saturating_sub(unix_time);
         if left >= WARNS_BEFORE_END {
-            return self.unfit_to_dial.clone();
+            return None;
         }
         let what = match &self.end.ca {
             Some(name) => format!("the CA {name:?}, on which its certificate depends,"),

@@ -104,6 +104,23 @@ fn a_certificate_with_which_a_node_could_not_come_back_is_refused() {
 }
 
 #[test]
+fn a_renewed_certificate_that_is_not_valid_yet_is_used_once_it_is() {
+    let (files, ca, mut cluster) =
+        (Certificates::new(), ca("root", 900, None), Cluster::stopped(1, &[]));
+    renew(&files, 0, BOTH, &ca);
+    start(&mut cluster, 0, &files, "required", "optional");
+    cluster.await_log(0, "leads term");
+    let key =
+        KeyPair::from_pem(&fs::read_to_string(files.file("raft-0-key.pem")).unwrap()).unwrap();
+    let mut params = params("raft-0", 90);
+    params.extended_key_usages = BOTH.to_vec();
+    // Later than the node's next look at its files.
+    params.not_before = (SystemTime::now() + Duration::from_secs(13)).into();
+    fs::write(files.file("raft-0.pem"), params.signed_by(&key, &ca).unwrap().pem()).unwrap();
+    cluster.await_log(0, "new certificates are in use");
+}
+
+#[test]
 fn a_certificate_ends_with_the_first_ca_that_it_depends_on() {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
     for (root_days, between_days, expected) in [(900, 2, 2), (3, 900, 3), (900, 900, 90)] {
