@@ -170,7 +170,9 @@ pub(super) fn in_words(error: rustls::Error) -> String {
     };
     let rustls::Error::InvalidCertificate(wrong) = &error else { return error.to_string() };
     match wrong {
-        Expired | ExpiredContext { .. } => "the certificate has expired, or an intermediate CA has".to_owned(),
+        Expired | ExpiredContext { .. } => {
+            "the certificate has expired, or an intermediate CA has".to_owned()
+        }
         NotValidYet | NotValidYetContext { .. } => {
             "the certificate is not valid yet: compare the clocks".to_owned()
         }

@@ -14,8 +14,8 @@ pub(crate) struct ChainEnd {
     pub ca: Option<String>,
 }
 
-/// `chain` begins with the certificate, and `cas` are those of the CA file. CAs that the certificate does
-/// not depend on do not count. Of several ways to a root, the one that lasts longest does.
+/// `chain` begins with the certificate, and `cas` are those of the CA file. CAs that it does not
+/// depend on do not count. Of several ways to a root, the one that lasts longest does.
 pub(super) fn end_of_chain(
     chain: &[CertificateDer<'_>],
     cas: &[CertificateDer<'_>],
@@ -45,7 +45,7 @@ fn first_to_end(
     let path = verify(KeyUsage::server_auth()).or_else(|| verify(KeyUsage::client_auth()))?;
     let path: Vec<_> = path.intermediate_certificates().map(|it| it.der()).collect();
     let mut used: Vec<_> = path.iter().filter_map(|it| CertificateFields::read(it)).collect();
-    // Nodes trust whatever is in the CA file. OpenSSL's clients follow it up to a root, and check all dates.
+    // Nodes trust whatever is in the CA file. OpenSSL goes on up to a root, and checks all dates.
     let mut next = CertificateFields::read(anchor);
     while let Some(ca) = next.take() {
         let issuer = ca.issuer;

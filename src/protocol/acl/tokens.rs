@@ -2,8 +2,8 @@
 //!
 //! A token is the user's password, encrypted with a key that follows from the password's hash. A node
 //! decrypts it and compares hashes, so it is valid at every node until that password is removed. The
-//! cluster stores only the hash, so nothing that it shows or puts into a backup is enough to make a token.
-//! A token alone does not give the password away either.
+//! cluster stores only the hash, so nothing that it shows or backs up is enough to make a token. A
+//! token alone does not give the password away either.
 //!
 //! Nodes before protocol version 5 only know legacy tokens, which anybody can compute from the hash.
 

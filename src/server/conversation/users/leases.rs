@@ -54,7 +54,7 @@ impl Login {
 }
 
 impl Conversations {
-    /// Returns the answer for the client. `None`: it was the answer to the barrier of a deferred request,
+    /// Returns the answer for the client. `None`: it answered the barrier of a deferred request,
     /// which the node now has under the same ticket.
     pub fn resume_deferred(
         &mut self,
