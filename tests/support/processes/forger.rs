@@ -22,10 +22,19 @@ pub struct Forger {
 impl Forger {
     /// Says hello, and returns the reply too.
     pub fn connect(cluster: &Cluster, to: usize, speaker: Speaker) -> (Forger, HelloReply) {
+        Self::connect_up_to(VERSION_MAX, cluster, to, speaker)
+    }
+
+    /// The same as a node that speaks no version after `version_max`.
+    pub fn connect_up_to(
+        version_max: u16,
+        cluster: &Cluster,
+        to: usize,
+        speaker: Speaker,
+    ) -> (Forger, HelloReply) {
         let info = cluster.info(to).expect("it answers");
         let cluster_id = hex(&info["cluster_id"]);
-        let hello =
-            Hello { version_min: VERSION_MIN, version_max: VERSION_MAX, cluster_id, speaker };
+        let hello = Hello { version_min: VERSION_MIN, version_max, cluster_id, speaker };
         let mut said = Vec::new();
         hello.encode(&mut said);
         let mut bytes = frame::MAGIC.to_vec();

@@ -44,7 +44,7 @@ impl Login {
         !node.has_applied_all_answered() || self.check_leases(&used, node, work).is_err()
     }
 
-    fn check_leases(&self, used: &LeaseUse, node: &Node, work: &mut u64) -> Result<(), Denial> {
+    pub fn check_leases(&self, used: &LeaseUse, node: &Node, work: &mut u64) -> Result<(), Denial> {
         let user = self.user(node.machine().users()).ok_or(Denial::Command("lease".to_owned()))?;
         let mut steps = 0;
         let checked = used.check(user, node.machine().store(), &mut steps);
@@ -85,13 +85,17 @@ impl Conversations {
                 };
                 let asker = Asker { user: login.name(), client: None, remote, at: asked.arrived };
                 self.note_denial(asker, &denial, "toplevel");
-                let message =
-                    format!("{} of the lease; nothing was done", denial.error(asker.user));
+                let message = lease_error(&denial, asker.user);
                 Failure { code: FailureCode::NotPossible, message, leader: None }
             }
         };
         Some(Answer::Failed(failure))
     }
+}
+
+/// The error for a user who may not use a key of a lease.
+pub fn lease_error(denial: &Denial, user: &str) -> String {
+    format!("{} of the lease; nothing was done", denial.error(user))
 }
 
 fn try_again(why: &str) -> Failure {

@@ -14,7 +14,6 @@ use super::text_client::TextClient;
 use crate::kv::{DEFAULT_USER, User, Users};
 use crate::node::Node;
 use crate::protocol::acl::{self, Credentials, Denial};
-use crate::protocol::hello::VERSION_MAX;
 use crate::protocol::scripts::Caller;
 use crate::protocol::text::Spec;
 use crate::raft::Index;
@@ -214,7 +213,7 @@ impl Login {
 /// Clients take a token from one node to the others, so all use the old kind while an older member runs.
 /// That member would accept a forged one anyway.
 pub fn uses_legacy_tokens(node: &Node) -> bool {
-    node.has_member_before(acl::SEALED_TOKENS_VERSION.min(VERSION_MAX))
+    node.has_member_before(acl::SEALED_TOKENS_VERSION)
 }
 
 /// Why a request is refused.
