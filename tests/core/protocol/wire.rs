@@ -695,7 +695,7 @@ fn a_client_cannot_send_the_call_of_a_script() {
     else {
         panic!("the first one is the call")
     };
-    let frame = Example::Request(RequestFrame { id: 1, body: RequestBody::Request(request) });
+    let frame = Example::Request(RequestFrame { id: 1, body: RequestBody::Ask(request) });
     assert!(RequestFrame::decode(payload_of(&frame.encode())).is_err());
 }
 
