@@ -16,7 +16,7 @@
 //! Messages need no level: both sides of a connection speak the newest version that both know.
 
 use super::Node;
-use super::requests::failure;
+use super::requests::{failure, overloaded};
 use crate::kv::{
     FIRST_LEVEL, Failure, FailureCode, FeatureLevel, NEWEST_LEVEL, versions_not_counted,
 };
@@ -75,7 +75,8 @@ impl Node {
 
     /// Refuses what a member could not apply.
     pub(super) fn check_level(&self, level: FeatureLevel) -> Result<(), Failure> {
-        if level <= self.level() {
+        // A node that has just started may not have applied the members that its log has.
+        if level <= self.level().max(self.raft.membership().level) {
             return Ok(());
         }
         let others = self.raft.membership().members.iter().filter(|(id, _)| **id != self.raft.id());
@@ -88,6 +89,10 @@ impl Node {
                 }
                 // The leader looks at all of them.
                 None if !self.raft.is_leader() => continue,
+                // An entry that is not applied yet may have raised the level.
+                None if !self.has_applied_all_answered() => {
+                    return Err(overloaded("the leader is still applying its log".to_owned()));
+                }
                 None => format!(
                     "{name} is not connected, and no older version can do this: start it, or remove it"
                 ),

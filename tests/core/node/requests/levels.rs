@@ -95,3 +95,17 @@ pub fn leader_at_newest_level() -> Node {
     assert_eq!(commit(&mut node).len(), 1);
     node
 }
+
+/// Its state may lack entries that have raised the level, so it cannot tell whether the member matters.
+#[test]
+fn a_new_leader_that_misses_a_member_does_not_refuse_newer_entries_for_good() {
+    let change = UsersChange::Set { name: "default", rules: b"off" };
+    let change = || Request::Write { command: Command::Users(change).to_bytes().into() };
+    let code = |node: &mut Node| refusal(node, change()).map(|failure| failure.code);
+    let mut node = node();
+    win(&mut node, 1);
+    node.peer_connected(Peer { version: NEWEST_LEVEL, ..peer(2) });
+    assert_eq!(code(&mut node), Some(FailureCode::Overloaded));
+    commit(&mut node);
+    assert_eq!(code(&mut node), Some(FailureCode::NotPossible));
+}
