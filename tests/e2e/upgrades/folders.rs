@@ -34,8 +34,14 @@ fn opened(release: Release, state: &str) -> Cluster {
         unpack(&kept(release, &format!("{state}/raft-{node}")), &cluster.data_dir(node));
         cluster.start_node(node);
     }
-    cluster.await_voters(&ALL);
+    await_replayed(&cluster);
     cluster
+}
+
+/// A node refuses requests that arrive before it has applied the changes of users in its log.
+fn await_replayed(cluster: &Cluster) {
+    cluster.await_voters(&ALL);
+    cluster.await_same_applied();
 }
 
 /// What was in the cluster when it was stopped.
@@ -121,7 +127,7 @@ fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
     cluster.await_same_applied();
     ALL.iter().for_each(|node| cluster.kill(*node));
     ALL.iter().for_each(|node| cluster.start_node(*node));
-    cluster.await_voters(&ALL);
+    await_replayed(&cluster);
     let mut client = Resp::connect(&cluster, 1);
     client.expect(&[("GET colour", "green"), ("GET counter", "43")]);
 }
