@@ -6,7 +6,7 @@
 source .ci/tools.sh
 
 step "tools"
-need_debian docker-registry iproute2 netcat-openbsd
+need_debian docker-registry iproute2 netcat-openbsd procps
 timeout 30 docker info >/dev/null || fail "This stage needs a running Docker Engine."
 
 step "containers"

@@ -6,7 +6,7 @@ source .ci/tools.sh
 
 step "tools"
 need_debian chromium curl etcd-client etcd-server golang-go golang-gopkg-redis.v5-dev iproute2 mount \
-    nghttp2-client openssl php-cli php-redis prometheus python3 redis-tools ruby ruby-redis util-linux
+    nghttp2-client openssl php-cli php-redis procps prometheus python3 redis-tools ruby ruby-redis util-linux
 need_conda kubernetes kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0
 need_conda valkey valkey-server=9.1.0
 for subject in etcd kubernetes redis; do
@@ -28,8 +28,9 @@ step "Kubernetes manifests, chart, alerts and dashboard"
 "$TOOLS/python-kubernetes/bin/python" tests/interop/kubernetes/manifests.py
 
 step "the commands of docs/kubernetes.md"
-"$TOOLS/python-kubernetes/bin/python" tests/interop/kubernetes/kubernetes_commands.py
+RAFTKV_BIN=${CARGO_TARGET_DIR:-target}/debug \
+    "$TOOLS/python-kubernetes/bin/python" tests/interop/kubernetes/kubernetes_commands.py
 
 # A browser or an API server keeps a core busy. With more of them at once, nodes would miss their heartbeats.
 step "clients, tools and peers"
-ignored_tests --skip upgrades:: --test-threads 2
+e2e_tests --ignored --skip upgrades:: --test-threads 2

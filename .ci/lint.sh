@@ -40,8 +40,8 @@ RUSTDOCFLAGS="-D warnings" cargo doc --no-deps
 step "cargo deny"
 cargo deny check licenses bans sources
 # This database is on GitHub, which a machine that only reaches package registries cannot ask.
-if timeout 30 cargo deny fetch db 2>/dev/null; then
-    cargo deny check --disable-fetch advisories
+if timeout 30 cargo deny fetch db; then
+    cargo deny check advisories
 else
     printf 'SKIPPED: the advisory database cannot be fetched\n'
 fi

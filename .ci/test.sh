@@ -5,10 +5,10 @@
 source .ci/tools.sh
 
 step "tools"
-need_debian netcat-openbsd iproute2 util-linux
+need_debian git iproute2 procps util-linux
 cargo --version
 
 # The simulator gets fixed seeds here, so that a failure is the fault of the change under test.
-# scripts/nightly.sh tries new ones.
+# scripts/nightly.sh tries new ones. With CI set, a test fails if the machine lacks what it needs.
 step "cargo test"
-SIM_SEED=1 SIM_RUNS=500 cargo test
+CI=true SIM_SEED=1 SIM_RUNS=500 cargo test

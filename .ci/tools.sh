@@ -28,8 +28,16 @@ need_debian() {
         "Install them, or set CI=1 to have them installed."
     ((EUID == 0)) || as_root=(sudo)
     "${as_root[@]}" apt-get update -qq
+    # Some packages would start a service, unless a policy forbids it. A machine's own policy stays.
+    local policy=/usr/sbin/policy-rc.d is_ours='' status=0
+    if [[ ! -e $policy ]]; then
+        is_ours=1
+        printf '#!/bin/sh\nexit 101\n' | "${as_root[@]}" install -m 755 /dev/stdin "$policy"
+    fi
     "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
-        apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+        apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null || status=$?
+    [[ -z $is_ours ]] || "${as_root[@]}" rm "$policy"
+    return "$status"
 }
 
 # is_installed DIRECTORY PACKAGE...: whether an earlier run has installed exactly these packages there.
@@ -57,10 +65,9 @@ need_conda() {
     printf '%s\n' "$*" >"$directory/packages"
 }
 
-# ignored_tests ARGUMENT...: runs the end-to-end tests that need more than cargo and that match the
-# arguments. A filter that matches nothing must not pass for a check.
-ignored_tests() {
-    cargo test --test e2e -- --ignored --list "$@" | grep ': test$' >/dev/null ||
-        fail "No ignored test matches: $*"
-    cargo test --test e2e -- --ignored "$@"
+# e2e_tests ARGUMENT...: runs the end-to-end tests that match. A filter that matches nothing must not pass
+# for a check.
+e2e_tests() {
+    cargo test --test e2e -- --list "$@" | grep ': test$' >/dev/null || fail "No test matches: $*"
+    cargo test --test e2e -- "$@"
 }

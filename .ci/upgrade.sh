@@ -9,7 +9,7 @@ RAFTKV_RELEASES=$(scripts/releases.sh)
 export RAFTKV_RELEASES
 
 step "data directories and backups"
-cargo test --test e2e upgrades::folders::
+e2e_tests upgrades::folders::release_
 
 step "mixed clusters"
-ignored_tests upgrades::mixed::
+e2e_tests --ignored upgrades::mixed::

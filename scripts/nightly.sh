@@ -9,6 +9,8 @@
 # `mutants` needs cargo-mutants, and `fuzz` needs cargo-fuzz: cargo install --locked cargo-mutants cargo-fuzz
 # A search that fails does not stop the others. The exit status is 1 if any has failed.
 
+# shellcheck disable=SC2317 # The searches are called by name.
+
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -16,17 +18,23 @@ SEARCHES=(seeds explore liars load planted mutants fuzz soak)
 DURATION_SECONDS=$((${NIGHTLY_MINUTES:-30} * 60))
 LOAD_RUNS=10
 
+# tests ARGUMENT...: cargo test, which must match a test. The last arguments are those after `--`.
+tests() {
+    cargo test "$@" --list | grep ': test$' >/dev/null
+    cargo test "$@"
+}
+
 # Simulated clusters from a random seed, which the test prints.
 search_seeds() {
     SIM_SECONDS=$DURATION_SECONDS SIM_THREADS=$(nproc) \
-        cargo test --profile sim --test sim -- --exact clusters_keep_every_promise_under_every_fault
+        tests --profile sim --test sim -- --exact clusters_keep_every_promise_under_every_fault
 }
 
 # Every order of events in the larger worlds of docs/reliability.md.
 search_explore() {
     local test bounds
     while read -r test bounds; do
-        EXPLORE=$bounds cargo test --profile sim --test sim -- --exact "explore::$test" </dev/null
+        EXPLORE=$bounds tests --profile sim --test sim -- --exact "explore::$test" </dev/null
     done <<'WORLDS'
 three_voters terms=3 writes=2
 a_node_joins terms=3 writes=1
@@ -41,7 +49,7 @@ WORLDS
 }
 
 # A replica among Byzantine nodes.
-search_liars() { LIARS_RUNS=200000 cargo test --test core replica::liars; }
+search_liars() { LIARS_RUNS=200000 tests --test core -- replica::liars; }
 
 # The end-to-end tests beside a busy loop on each core, which exposes the ones that depend on timing.
 search_load() {
@@ -50,7 +58,8 @@ search_load() {
     LOOPS=()
     trap 'kill "${LOOPS[@]}"' EXIT
     for _ in $(seq "$(nproc)"); do
-        while :; do :; done &
+        # A loop also ends by itself if this script is killed.
+        while kill -0 "$$" 2>/dev/null; do :; done &
         LOOPS+=("$!")
     done
     for run in $(seq "$LOAD_RUNS"); do

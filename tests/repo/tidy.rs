@@ -7,6 +7,8 @@ use std::process::Command;
 
 const FUNCTION_LINES_MAX: usize = 70;
 const COLUMNS_MAX: usize = 105;
+/// Each patch has to be repaired when its lines change.
+const PLANTED_BUGS_MAX: usize = 40;
 const README_WORDS_MAX: usize = 900;
 const ARCHITECTURE_WORDS_MAX: usize = 2500;
 
@@ -64,8 +66,10 @@ fn planted_bugs_fit_the_source() {
     let check = |patch: &Path| Command::new("git").args(["apply", "--check"]).arg(patch).output();
     let patches = fs::read_dir("tools/planted").expect("a folder").flatten();
     let patches = patches.map(|entry| entry.path());
-    let broken = patches.filter(|path| path.extension().is_some_and(|it| it == "patch"));
-    let broken = broken.filter(|path| check(path).is_ok_and(|it| !it.status.success()));
+    let patches: Vec<_> =
+        patches.filter(|path| path.extension().is_some_and(|it| it == "patch")).collect();
+    assert!((1..=PLANTED_BUGS_MAX).contains(&patches.len()), "{} planted bugs", patches.len());
+    let broken = patches.iter().filter(|path| !check(path).expect("git runs").status.success());
     none("write it anew", &broken.map(|path| path.display().to_string()).collect::<Vec<_>>());
 }
 

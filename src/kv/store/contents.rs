@@ -424,7 +424,7 @@ impl fmt::Debug for Contents {
     }
 }
 
-/// The hash of a key. Not inlined: that would add 700 bytes of code in each of eight places.
+/// The hash of a key.
 fn hash_of(key: &[u8]) -> u64 {
     xxh3_64(key)
 }

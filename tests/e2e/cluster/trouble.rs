@@ -97,11 +97,12 @@ fn half_requests_of_many_clients_need_bounded_memory() {
         assert!(unserved() <= UNSERVED_MAX, "{}", unserved());
     }
     drop(go_on);
-    let answers = clients.into_iter().map(|client| client.join().expect("it was answered"));
-    let (served, shed): (Vec<_>, Vec<_>) = answers.partition(|answer| answer == "+OK\r\n");
-    // A node that cannot write 100 MiB in time sheds the rest of the load, and says so.
-    assert!(shed.iter().all(|answer| answer.starts_with("-TRYAGAIN more is asked")), "{shed:?}");
-    assert!(!served.is_empty());
+    let answers: Vec<_> = clients.into_iter().map(|it| it.join().expect("an answer")).collect();
+    // A node that cannot write 100 MiB in time sheds load. Only that may keep a client from being served.
+    let shed =
+        answers.iter().filter(|answer| answer.starts_with("-TRYAGAIN more is asked")).count();
+    let served = answers.iter().filter(|answer| *answer == "+OK\r\n").count();
+    assert!(served > 0 && served + shed == CLIENTS, "{answers:?}");
     assert_eq!(cluster.info(node).expect("it answers")["unserved_clients_closed"], "0");
     await_condition("nothing to be left", || unserved() < 100);
     // 8 MiB of values, as much log, and the requests that wait.

@@ -173,6 +173,7 @@ states_are_equal() {
         first=${first:-$line}
         [[ $line == "$first" ]] || return 1
     done
+    # shellcheck disable=SC2034 # docker.sh prints it.
     EQUAL_STATE=$first
 }
 

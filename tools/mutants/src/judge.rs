@@ -110,12 +110,17 @@ pub fn judge(
             Ok(Instant::now() < until)
         });
     }
-    report(&verdicts(&results), asked.iter().map(|number| &mutants[*number]));
-    Ok(())
+    match report(&verdicts(&results), asked.iter().map(|number| &mutants[*number])) {
+        0 => Ok(()),
+        missed => Err(format!("{missed} mutants were missed").into()),
+    }
 }
 
-/// Prints the share of each room, and every mutant that no test has noticed.
-fn report<'a>(verdicts: &BTreeMap<String, String>, mutants: impl Iterator<Item = &'a Mutant>) {
+/// Prints the share of each room, and every mutant that no test has noticed. Returns how many those are.
+fn report<'a>(
+    verdicts: &BTreeMap<String, String>,
+    mutants: impl Iterator<Item = &'a Mutant>,
+) -> u32 {
     let mut rooms: BTreeMap<&str, (u32, u32)> = BTreeMap::new();
     for mutant in mutants {
         let verdict = verdicts.get(&mutant.name).filter(|verdict| *verdict != "unviable");
@@ -127,10 +132,11 @@ fn report<'a>(verdicts: &BTreeMap<String, String>, mutants: impl Iterator<Item =
             println!("missed: {} (line {})", mutant.name, mutant.line);
         }
     }
-    for (room, (caught, all)) in rooms {
+    for (room, &(caught, all)) in &rooms {
         println!(
             "{room:10} {caught:5} of {all:5} caught, {:.1} %",
             100.0 * f64::from(caught) / f64::from(all)
         );
     }
+    rooms.values().map(|(caught, all)| all - caught).sum()
 }
