@@ -62,9 +62,12 @@ impl Interpreter {
         let (xpcall, environment, globals, redis) =
             ours(include_str!("prelude.lua"))?.call(arguments)?;
         let failed_at = Rc::new(Cell::new(None));
-        let line = Rc::clone(&failed_at);
+        let (line, counter) = (Rc::clone(&failed_at), Rc::clone(&meter));
         let note_line = lua.create_function(move |lua, error: Value| {
             line.set(native::script_line(lua));
+            if let Value::Error(error) = &error {
+                counter.count_error(lua, error)?;
+            }
             Ok(error)
         })?;
         Ok(Interpreter {
@@ -84,18 +87,18 @@ impl Interpreter {
     }
 
     pub fn bytes(&self) -> usize {
-        self.lua.used_memory()
+        self.lua.used_memory() + self.meter.error_bytes()
     }
 
     /// Removes garbage if there is much. Returns false if the compiled scripts take too much memory.
     pub fn tidy(&self) -> bool {
         // If the next script freed a large object, the meter could miss that it makes another.
-        if self.bytes() > self.live_bytes.get() + TIDY_BYTES || self.meter.has_seen_large_objects()
-        {
+        let has_garbage = self.lua.used_memory() > self.live_bytes.get() + TIDY_BYTES;
+        if has_garbage || self.meter.has_seen_large_objects() {
             if self.lua.gc_collect().is_err() {
                 return false;
             }
-            self.live_bytes.set(self.bytes());
+            self.live_bytes.set(self.lua.used_memory());
         }
         self.live_bytes.get() <= COMPILED_BYTES_MAX
     }

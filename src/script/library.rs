@@ -79,7 +79,10 @@ pub fn natives(lua: &Lua, meter: &Rc<Meter>, settings: &Rc<Settings>) -> Result<
         "is_over" => |call, _| Ok(call.meter.is_over()),
         "fail" => |call, _| Err::<(), _>(call.error(call.text(1)?.display())),
         "describe" => |call, _| Ok(match call.get(1) {
-            Some(Value::Error(error)) => Some(describe(error)),
+            Some(Value::Error(error)) => {
+                call.meter.count_error(call.lua, error)?;
+                Some(describe(error))
+            }
             _ => None,
         }.unzip()),
     }

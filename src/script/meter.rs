@@ -28,6 +28,8 @@ const WORK_PER_LOOK: usize = 4096;
 const UNMEASURED: Duration = Duration::from_micros(500);
 /// Near the limit of memory, garbage is not collected more often than once in so many bytes.
 const COLLECTION_GAP: usize = 256 * 1024;
+/// With this many bytes in errors, garbage is collected.
+const ERRORS_BYTES_MAX: usize = 1024 * 1024;
 
 pub struct Meter {
     /// Before this moment, the script cannot have used up its time.
@@ -42,6 +44,8 @@ pub struct Meter {
     memory: Cell<usize>,
     collect_at: Cell<usize>,
     memory_max: Cell<usize>,
+    /// What the errors since the last collection hold, also those of earlier scripts.
+    error_bytes: Cell<usize>,
 }
 
 impl Meter {
@@ -55,6 +59,7 @@ impl Meter {
             memory: Cell::new(0),
             collect_at: Cell::new(0),
             memory_max: Cell::new(0),
+            error_bytes: Cell::new(0),
         })
     }
 
@@ -86,6 +91,22 @@ impl Meter {
 
     pub fn has_seen_large_objects(&self) -> bool {
         self.stride.get() < STRIDE
+    }
+
+    /// An error of a function in Rust is a small object for Lua's collector. But its text and its
+    /// traceback, which both can quote long names, lie outside of the interpreter until it is collected.
+    pub fn count_error(&self, lua: &Lua, error: &Error) -> Result<()> {
+        self.error_bytes.set(self.error_bytes.get() + bytes_of(error));
+        if self.error_bytes.get() > ERRORS_BYTES_MAX {
+            self.error_bytes.set(0);
+            lua.gc_collect()?;
+            self.memory.set(lua.used_memory());
+        }
+        Ok(())
+    }
+
+    pub fn error_bytes(&self) -> usize {
+        self.error_bytes.get()
     }
 
     /// Counts work of a library function.
@@ -136,6 +157,14 @@ impl Meter {
         let meter = Rc::clone(self);
         let triggers = HookTriggers::new().every_nth_instruction(stride as u32);
         lua.set_global_hook(triggers, move |lua, _| meter.look(lua).map(|()| VmState::Continue))
+    }
+}
+
+fn bytes_of(error: &Error) -> usize {
+    match error {
+        Error::CallbackError { traceback, cause } => traceback.len() + bytes_of(cause),
+        Error::RuntimeError(text) => text.len(),
+        other => other.to_string().len(),
     }
 }
 

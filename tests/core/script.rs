@@ -179,6 +179,22 @@ fn garbage_does_not_count_against_a_script_or_stay_behind() {
 }
 
 #[test]
+fn errors_that_quote_long_names_do_not_pile_up() {
+    // The weak table loses its item when garbage is collected.
+    let caught = "local name = ('x'):rep(3e4) local function read() return _G[name] end \
+        local weak = setmetatable({{}}, {__mode = 'v'}) \
+        for _ = 1, 40 do pcall(read) end return weak[1] == nil";
+    assert_eq!(reply(caught), ":1");
+    let mut scripts = Scripts::default();
+    let sizes = [(); 100].map(|()| {
+        reply_in(&mut scripts, "return _G[('x'):rep(3e4)]", Version::Resp2);
+        scripts.bytes()
+    });
+    let largest = sizes.into_iter().max().expect("there are sizes");
+    assert!((1_000_000..SCRIPT_MEMORY_MAX / 8).contains(&largest), "{largest}");
+}
+
+#[test]
 fn a_script_leaves_nothing_for_the_next_one() {
     let mut scripts = Scripts::default();
     let before = survey(&mut scripts);
