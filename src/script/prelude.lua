@@ -51,6 +51,7 @@ end
 local function rawget(...)
     local front, key = ...
     if type(front) ~= 'table' then wrong_type('rawget', 1, 'table', ...) end
+    if select('#', ...) < 2 then fail("bad argument #2 to 'rawget' (value expected)") end
     return raw_get(contents_of[front] or front, key)
 end
 

@@ -132,7 +132,10 @@ impl<'a> Scratch<'a> {
                 put_integer(&mut reply, self.publish(channel, message)? as i64);
             }
             TextCommand::Ping(None) => put_simple(&mut reply, "PONG"),
-            TextCommand::Echo(message) => put_bulk(&mut reply, &message),
+            TextCommand::Ping(Some(message)) | TextCommand::Echo(message) => {
+                put_bulk(&mut reply, &message);
+            }
+            TextCommand::Ok if spec.name == "select" => put_simple(&mut reply, "OK"),
             TextCommand::Time => {
                 let now_ms = self.inputs.now_ms;
                 put_array(&mut reply, 2);

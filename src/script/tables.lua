@@ -1,7 +1,7 @@
 -- The functions that loop over a table. They are written in Lua, so the meter's hook runs between their
 -- steps. Lua's own ones loop in C up to a length that a script chooses: `#t` can be half a billion for a
 -- table of 30 items.
-local native, is_read_only = ...
+local native, contents_of = ...
 local fail, to_int = native.fail, native.int
 local getmetatable, next, rawget, rawset = getmetatable, next, rawget, rawset
 local select, tonumber, type, raw_unpack = select, tonumber, type, unpack
@@ -25,7 +25,7 @@ end
 local function check_writable(name, ...)
     local list = ...
     if type(list) ~= 'table' then wrong_type(name, 1, 'table', ...) end
-    if is_read_only[list] then fail('Attempt to modify a readonly table') end
+    if contents_of[list] then fail('Attempt to modify a readonly table') end
 end
 
 -- Copies the items from `first` to `last` to the place `offset` further on, without metamethods.
@@ -41,7 +41,7 @@ local tables = {}
 
 function tables.insert(...)
     local list, item, inserted = ...
-    if type(list) ~= 'table' or is_read_only[list] then check_writable('insert', ...) end
+    if type(list) ~= 'table' or contents_of[list] then check_writable('insert', ...) end
     local count = select('#', ...)
     if count == 2 then
         rawset(list, #list + 1, item)
@@ -133,7 +133,7 @@ end
 
 function tables.foreach(...)
     local list, visit = table_and_function('foreach', ...)
-    for key, item in next, list do
+    for key, item in next, contents_of[list] or list do
         local result = visit(key, item)
         if result ~= nil then return result end
     end

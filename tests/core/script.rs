@@ -286,3 +286,13 @@ fn an_error_names_the_script_and_its_line() {
     assert_eq!(reply(text), expected);
     assert_eq!(reply("return type(select(2, pcall(redis.call, 'incr')))"), "$6 string");
 }
+
+#[test]
+fn ping_select_foreach_and_rawget_answer_as_in_redis() {
+    assert_eq!(reply("return redis.call('ping', 'x')"), "$1 x");
+    assert_eq!(reply("return redis.call('select', 0)"), "+OK");
+    check_errors("DB index is out of range", &["redis.call('select', 1)"]);
+    let search = "return table.foreach(math, function(name) if name == 'pi' then return 1 end end)";
+    assert_eq!(reply(search), ":1");
+    check_errors("bad argument #2 to 'rawget' (value expected)", &["rawget({})"]);
+}
