@@ -33,6 +33,8 @@ pub(crate) struct QueueEntry<'a> {
     pub value: &'a [u8],
     pub created: Index,
     pub modified: Index,
+    /// How often it was written since it was created.
+    pub version: u64,
 }
 
 /// Where a candidate stands.
@@ -126,6 +128,7 @@ pub(crate) fn entries(response: &[u8]) -> impl Iterator<Item = QueueEntry<'_>> {
         value: parts(pair, 5).next().unwrap_or_default(),
         created: number_in(pair, 2),
         modified: number_in(pair, 3),
+        version: number_in(pair, 4),
     })
 }
 

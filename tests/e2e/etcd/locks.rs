@@ -99,6 +99,21 @@ fn a_key_that_is_committed_after_its_call_has_failed_is_removed() {
 }
 
 #[test]
+fn a_key_that_two_failed_calls_have_written_is_removed() {
+    let (mut cluster, _) = with_leases(3, &STEADY);
+    let leader = cluster.await_leader();
+    cluster.await_same_applied();
+    others(leader).into_iter().for_each(|other| cluster.kill(other));
+    for call in [begin_lock(&cluster, leader, 1), begin_lock(&cluster, leader, 1)] {
+        let failed = answer(call);
+        assert!(failed.contains("request timed out"), "{failed}");
+    }
+    cluster.start_node(others(leader)[0]);
+    assert_eq!(cluster.await_leader(), leader);
+    await_queue(&cluster, &[]);
+}
+
+#[test]
 fn a_failed_call_leaves_the_key_with_which_its_retry_holds_the_lock() {
     let (mut cluster, former) = fail_with_unknown_outcome();
     cluster.pause(former);

@@ -7,7 +7,8 @@
 //! It may come late, and meanwhile the client may have called again with the same lease, at any node,
 //! and hold the lock with the same key. So a call only removes a key that no other call has written
 //! since. A call whose write had an unknown outcome recognises it in the log: a revision is the index of
-//! a log entry, and the entry has a random mark of the call.
+//! a log entry, and the entry has a random mark of the call. A key that several calls have written is also
+//! removed once all of them have ended here without the lock ([`AbandonedWrites`]).
 
 use crate::kv::{Answer, Command, FailureCode, Outcome, Request};
 use crate::net::ConnId;
@@ -22,6 +23,7 @@ use crate::server::conversation::requests::ReplyTo;
 use crate::server::conversation::users::Login;
 use slab::Slab;
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -32,6 +34,8 @@ const MARK: u64 = 1000;
 const ANSWER_BYTES_MAX: u32 = 1 << 20;
 /// The memory of a withdrawal besides its name and key.
 const WITHDRAWAL_BYTES: usize = 256;
+/// How many writes [`AbandonedWrites`] remembers. Forgetting one can only leave a key to its lease.
+const ABANDONED_WRITES_MAX: usize = 16 * 1024;
 
 /// Targets of a `Compare`, and the fields that have their numbers.
 pub const CREATED: (u64, u64) = (1, 5);
@@ -51,6 +55,29 @@ pub struct QueuedKey {
 
 /// Where calls leave their keys when they end, whatever ends them.
 pub type AbandonedKeys = Rc<RefCell<Vec<QueuedKey>>>;
+
+/// The writes of calls that have ended here without the lock: the revision that created the key, and the
+/// revision of the write.
+#[derive(Default)]
+struct AbandonedWrites(BTreeSet<(Index, Index)>);
+
+impl AbandonedWrites {
+    fn note(&mut self, write: (Index, Index)) {
+        self.0.insert(write);
+        if self.0.len() > ABANDONED_WRITES_MAX {
+            self.0.pop_first();
+        }
+    }
+
+    /// Whether nothing else has written this key, so that nobody can have been given the lock with it.
+    fn are_all_of(&self, key: QueueEntry) -> bool {
+        let (first, last) = ((key.created, key.created), (key.created, key.modified));
+        // A call creates one key, so the creation revision stands for that key.
+        self.0.contains(&first)
+            && self.0.contains(&last)
+            && self.0.range(first..=last).count() as u64 == key.version
+    }
+}
 
 /// What wrote a key last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -165,6 +192,9 @@ struct Withdrawal {
     /// The conditional delete to send next. `None`: the key is read first. That read is a transaction,
     /// so that it follows the call's write in the log.
     removal: Option<Vec<u8>>,
+    /// The revisions of the key when it was first read. A later call may overwrite them before this node
+    /// has applied the entry that tells who wrote them.
+    first_seen: Option<(Index, Index)>,
     _kept: Charge,
 }
 
@@ -173,6 +203,7 @@ pub struct Withdrawals {
     all: Slab<Withdrawal>,
     /// Those whose last request has failed.
     failed: Vec<usize>,
+    writes: AbandonedWrites,
     kept: Total,
     /// When the node was told to stop. No call enters a queue after that.
     pub(super) stopping_since: Option<Instant>,
@@ -181,7 +212,8 @@ pub struct Withdrawals {
 impl Withdrawals {
     pub fn new(kept: &Total) -> Self {
         let (abandoned, kept) = (AbandonedKeys::default(), kept.clone());
-        Withdrawals { abandoned, all: Slab::new(), failed: Vec::new(), kept, stopping_since: None }
+        let (all, writes) = (Slab::new(), AbandonedWrites::default());
+        Withdrawals { abandoned, all, failed: Vec::new(), writes, kept, stopping_since: None }
     }
 
     /// Whether a node that stops still waits for some, which it does for `timeout` at most.
@@ -202,7 +234,9 @@ impl Conversations {
             kept.set(WITHDRAWAL_BYTES + queued.name.len() + queued.key.len());
             let created = queued.written.filter(|(created, modified)| created == modified);
             let removal = created.map(|(_, modified)| queued.delete(modified));
-            let id = self.withdrawals.all.insert(Withdrawal { queued, removal, _kept: kept });
+            queued.written.into_iter().for_each(|write| self.withdrawals.writes.note(write));
+            let withdrawal = Withdrawal { queued, removal, first_seen: None, _kept: kept };
+            let id = self.withdrawals.all.insert(withdrawal);
             self.ask_to_withdraw(id, node, now);
         }
     }
@@ -250,11 +284,21 @@ impl Conversations {
             (Some(_), _) => number_in(&response, 2) != 0,
             (None, None) => true,
             (None, Some((own, _))) if node.machine().applied() < own.modified => {
+                withdrawal.first_seen.get_or_insert((own.created, own.modified));
                 return self.withdrawals.failed.push(id);
             }
             (None, Some((own, holder))) => {
-                let writer = last_writer(node, own.modified);
-                withdrawal.removal = withdrawal.queued.removal(own, holder, writer);
+                let (queued, writes) = (&withdrawal.queued, &mut self.withdrawals.writes);
+                let seen = [(own.created, own.created), (own.created, own.modified)];
+                for write in seen.into_iter().chain(withdrawal.first_seen) {
+                    if last_writer(node, write.1) == LastWriter::Call(queued.mark) {
+                        writes.note(write);
+                    }
+                }
+                withdrawal.removal = match writes.are_all_of(own) {
+                    true => Some(queued.delete(own.modified)),
+                    false => queued.removal(own, holder, last_writer(node, own.modified)),
+                };
                 withdrawal.removal.is_none()
             }
         };
