@@ -13,8 +13,9 @@ use crate::json::Object;
 use crate::kv::LeaseId;
 use crate::protocol::etcd::queue;
 use descendants::{Descendant, descendants};
-use rustix::process::{Pid, Signal};
-use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
+use rustix::io::retry_on_intr;
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
+use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 use std::io;
@@ -79,7 +80,7 @@ fn acquire(
 
 /// Runs the command below a [`guard`], and returns the exit status when nothing is left of it.
 fn run(plan: &LockPlan, lock: &Lock, stop: &Signals, inherited: &[Descendant]) -> io::Result<u8> {
-    let mut signals = SignalsInfo::<WithRawSiginfo>::new([SIGINT, SIGTERM, SIGCHLD])?;
+    let mut signals = SignalsInfo::<WithRawSiginfo>::new([SIGINT, SIGTERM])?;
     if stop.wait(Duration::ZERO).is_break() {
         complain(&LockError::Interrupted.to_string());
         return Ok(Exit::NotDone as u8);
@@ -87,16 +88,20 @@ fn run(plan: &LockPlan, lock: &Lock, stop: &Signals, inherited: &[Descendant]) -
     descendants::adopt_orphans();
     let (mut guard, tell_guard) = guard::start(&plan.command, lock.token(), plan.ttl)?;
     lock.on_change(tell_guard);
-    loop {
-        match guard.try_wait().map(|status| status.map(|status| status.code())) {
-            Ok(None) => {}
-            Ok(Some(Some(code))) => return Ok(code as u8),
-            Ok(Some(None)) | Err(_) => break,
-        }
-        // The terminal sends Ctrl-C to the command, too, which decides what it means.
-        if signals.wait().any(|info| info.si_signo != SIGCHLD && info.si_code != SI_KERNEL) {
-            descendants::signal([Pid::from_child(&guard)], Signal::TERM);
-        }
+    let (pid, handle) = (Pid::from_child(&guard), signals.handle());
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for info in signals.forever() {
+                if info.si_code != SI_KERNEL || !gets_ctrl_c(inherited) {
+                    descendants::signal([pid], Signal::TERM);
+                }
+            }
+        });
+        await_exit(pid);
+        handle.close();
+    });
+    if let Ok(Some(code)) = guard.wait().map(|status| status.code()) {
+        return Ok(code as u8);
     }
     // The guard's children are those of this process now.
     while descendants::signal(descendants(inherited).iter().map(|one| one.pid), Signal::KILL) {
@@ -105,6 +110,24 @@ fn run(plan: &LockPlan, lock: &Lock, stop: &Signals, inherited: &[Descendant]) -
     }
     complain("the command is killed, because the process that guarded it was killed");
     Ok(Exit::OutcomeUnknown as u8)
+}
+
+/// Whether the terminal sends Ctrl-C to the command, too, which then decides what it means. It does not if
+/// the command has left this process group, as `timeout` does.
+fn gets_ctrl_c(inherited: &[Descendant]) -> bool {
+    let Some(this) = descendants::this_process() else { return true };
+    descendants(inherited).iter().any(|one| one.group == this.group)
+}
+
+/// Waits without SIGCHLD, which the parent of this process may have blocked. The guard is not collected,
+/// so its number stays its own. A stopped guard is continued, because it could not end the command.
+fn await_exit(guard: Pid) {
+    let options = WaitIdOptions::EXITED | WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT;
+    while let Ok(Some(status)) = retry_on_intr(|| waitid(WaitId::Pid(guard), options))
+        && status.stopped()
+    {
+        descendants::signal([guard], Signal::CONT);
+    }
 }
 
 fn release(lock: Lock) {

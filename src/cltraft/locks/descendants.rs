@@ -15,6 +15,7 @@ use std::fs;
 pub struct Descendant {
     pub pid: Pid,
     parent: i32,
+    pub group: i32,
     pub session: i32,
 }
 
@@ -29,7 +30,12 @@ fn parse(stat: &[u8]) -> Option<Descendant> {
     let pid = str::from_utf8(stat.split(|byte| *byte == b' ').next()?).ok()?.parse().ok()?;
     let after_name = str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?;
     let number = |at| after_name.split_ascii_whitespace().nth(at)?.parse().ok();
-    Some(Descendant { pid: Pid::from_raw(pid)?, parent: number(1)?, session: number(3)? })
+    Some(Descendant {
+        pid: Pid::from_raw(pid)?,
+        parent: number(1)?,
+        group: number(2)?,
+        session: number(3)?,
+    })
 }
 
 /// `None` if `/proc` is missing, or numbers the processes of another PID namespace.
@@ -83,5 +89,6 @@ mod tests {
     fn the_name_of_a_program_cannot_pass_for_other_fields() {
         let found = parse(b"71 (a) S 1 1 1 \xff) R 70 69 68 0 -1 4194304\n").expect("a process");
         assert_eq!((found.pid.as_raw_pid(), found.parent, found.session), (71, 70, 68));
+        assert_eq!(found.group, 69);
     }
 }

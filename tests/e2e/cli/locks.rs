@@ -49,6 +49,12 @@ fn is_running(pid: &i32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
 
+/// Whether it is stopped, or SIGSTOP is on its way.
+fn is_stopped(pid: i32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
+    status.contains("(stopped)") || status.contains("ShdPnd:\t0000000000040000")
+}
+
 fn signal(pid: i32, signal: Signal) {
     kill_process(Pid::from_raw(pid).expect("a process"), signal).expect("it runs");
 }
@@ -127,12 +133,17 @@ fn holders_and_waiters_end_when_their_lease_or_key_is_removed() {
 
 #[test]
 fn nothing_of_a_command_is_left_for_the_next_holder_whatever_happens_to_cltraft() {
-    let faults: [fn(Pid, i32); 5] = [
+    let faults: [fn(Pid, i32); 6] = [
         |holder, _| kill_process(holder, Signal::KILL).unwrap(),
         |holder, _| kill_process(holder, Signal::STOP).unwrap(),
         |holder, _| kill_process_group(holder, Signal::KILL).unwrap(),
         |holder, _| kill_process_group(holder, Signal::STOP).unwrap(),
         |_, guard| signal(guard, Signal::KILL),
+        |holder, guard| {
+            signal(guard, Signal::STOP);
+            await_condition("the guard to be continued", || !is_stopped(guard));
+            kill_process(holder, Signal::KILL).unwrap();
+        },
     ];
     std::thread::scope(|scope| {
         for (number, fault) in faults.into_iter().enumerate() {
@@ -166,6 +177,16 @@ fn background_processes_end_before_the_lock_is_released_and_daemons_stay() {
     assert_eq!(left.iter().map(is_running).collect::<Vec<_>>(), [false, true]);
     signal(left[1], Signal::KILL);
     assert_eq!(wait_for_exit(&mut holder).code(), Some(7));
+}
+
+#[test]
+fn the_lock_is_released_although_sigchld_is_blocked() {
+    let (cluster, mut redis) = one_node();
+    let mut command = Command::new("env");
+    command.args(["--block-signal=CHLD", CLTRAFT, "lock", "job", "--", "true"]);
+    command.env("RAFTKV_SERVERS", cluster.address(0));
+    assert_eq!(wait_for_exit(&mut start(command, 0).0).code(), Some(0));
+    assert_eq!(redis.ask("DBSIZE"), ":0");
 }
 
 /// An interactive shell with job control, at a terminal of its own.
@@ -224,6 +245,15 @@ fn a_command_at_a_terminal_reads_from_it_and_gets_its_keys() {
     shell.type_and_await("fg; echo status $?\n", "lock job");
     shell.type_and_await("end\n", "status 5");
     assert_eq!(redis.ask("DBSIZE"), ":0");
+}
+
+#[test]
+fn ctrl_c_ends_a_command_that_has_left_the_process_group() {
+    let (cluster, _) = one_node();
+    let mut shell = ShellAtTerminal::start(&cluster);
+    let command = "timeout 600 sh -c 'echo ready$((1)); sleep 600'";
+    shell.type_and_await(&format!("$CLTRAFT lock job -- {command}; echo status $?\n"), "ready1");
+    shell.type_and_await("\x03", "status 143");
 }
 
 /// The shell blocks of `docs/locks.md` that run this program.
