@@ -200,9 +200,14 @@ impl Lock {
         let left = self.keeper.stop().saturating_duration_since(Instant::now());
         let timeout = &mut self.client.config.total_timeout;
         *timeout = Some(timeout.map_or(left, |timeout| timeout.min(left)));
-        // Not every user may end a lease.
-        self.client.delete(&self.key)?;
-        let _ = self.client.end_lease(self.keeper.id());
+        // Either one removes the key, and not every user may do both.
+        match self.client.delete(&self.key) {
+            Ok(_) => drop(self.client.end_lease(self.keeper.id())),
+            Err(error) if matches!(error.why(), ErrorCause::Rejected(_)) => {
+                self.client.end_lease(self.keeper.id()).map_err(|_| error)?;
+            }
+            Err(error) => return Err(error),
+        }
         Ok(())
     }
 }

@@ -106,6 +106,14 @@ fn a_user_that_may_not_follow_changes_can_wait_for_a_lock() {
     a_short_wait_only_fails_for_a_lock_that_is_held(&cluster);
 }
 
+#[test]
+fn a_name_that_is_too_long_leaves_no_lease() {
+    let (cluster, mut redis) = one_node();
+    let words = ["lock", &"n".repeat(5000), "--ttl", "600s", "--", "true"];
+    assert_eq!(run(&mut cltraft(&cluster, &words)).0, Some(3));
+    assert_eq!(redis.ask("LEASE LIST"), "[]");
+}
+
 /// No renewal is due during the test, so only the watch of the key can tell them.
 #[test]
 fn holders_and_waiters_end_when_their_lease_or_key_is_removed() {
