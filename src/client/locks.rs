@@ -87,10 +87,11 @@ pub struct Candidate {
 }
 
 /// The first of a queue.
-#[derive(PartialEq, Eq)]
 pub(crate) struct LockHolder {
     pub token: Index,
     pub value: Vec<u8>,
+    /// Its key, if writing to that does not move it in the queue.
+    pub key: Option<Vec<u8>>,
 }
 
 impl Lock {
@@ -257,13 +258,17 @@ impl Client {
     ) -> Result<(Option<LockHolder>, Index), ClientError> {
         if let Some((response, index)) = self.read_queue(queue::holder(name))? {
             let first = queue::entries(&response).next();
-            let first = first.map(|it| LockHolder { token: it.created, value: it.value.to_vec() });
+            let first = first.map(|it| LockHolder {
+                token: it.created,
+                value: it.value.to_vec(),
+                key: Some(it.key.to_vec()),
+            });
             return Ok((first, index));
         }
         let (all, index) = self.candidates(name)?;
         let Some(first) = all.first() else { return Ok((None, index)) };
         let value = self.get(&first.key)?.value;
-        Ok((value.map(|value| LockHolder { token: first.token, value }), index))
+        Ok((value.map(|value| LockHolder { token: first.token, value, key: None }), index))
     }
 
     /// All who want this lock, the holder first, and the index of the state in which it was so.
@@ -331,8 +336,18 @@ impl Client {
         prefix: &[u8],
         index: Index,
     ) -> Result<(), ClientError> {
+        self.follow_queue(prefix, index, |_| ControlFlow::Break(()))
+    }
+
+    /// The same, but the wait goes on past the changes for which `told` returns `Continue`.
+    pub(crate) fn follow_queue(
+        &mut self,
+        prefix: &[u8],
+        index: Index,
+        mut told: impl FnMut(&Change) -> ControlFlow<()>,
+    ) -> Result<(), ClientError> {
         let waited = self.changes(prefix, Some(Place::from(index + 1)), |event| match event {
-            StreamEvent::Changes { .. } => ControlFlow::Break(()),
+            StreamEvent::Changes { changes, .. } => changes.iter().try_for_each(&mut told),
             _ => ControlFlow::Continue(()),
         });
         match waited.as_ref().map_err(ClientError::why) {

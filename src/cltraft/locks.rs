@@ -10,7 +10,7 @@ use crate::client::{Client, ClientConfig, Lock, LockError, LockRequest};
 use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::locks::{ElectPlan, LeaseCommand, LockPlan};
 use crate::json::Object;
-use crate::kv::LeaseId;
+use crate::kv::{Change, LeaseId};
 use crate::protocol::etcd::queue;
 use descendants::{Descendant, descendants};
 use rustix::io::retry_on_intr;
@@ -19,6 +19,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 use std::io;
+use std::ops::ControlFlow;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -188,19 +189,34 @@ fn follow(
     output: Output,
 ) -> Result<std::convert::Infallible, Trouble> {
     let mut told = None;
+    let mut tell = |token: u64, value: &[u8]| -> io::Result<()> {
+        if told.replace((token, value.to_vec())) == told {
+            return Ok(());
+        }
+        let mut to = To { output, out: &mut io::stdout().lock() };
+        to.say(
+            || format!("{token} {}\n", String::from_utf8_lossy(value).escape_debug()),
+            || Object::default().with("token", token).bytes("value", value),
+        )?;
+        to.out.flush()
+    };
     loop {
         let (holder, index) = client.holder(name)?;
-        if let Some(holder) = holder.filter(|holder| told.as_ref() != Some(holder)) {
-            let mut to = To { output, out: &mut io::stdout().lock() };
-            let text = String::from_utf8_lossy(&holder.value);
-            to.say(
-                || format!("{} {}\n", holder.token, text.escape_debug()),
-                || Object::default().with("token", holder.token).bytes("value", &holder.value),
-            )?;
-            to.out.flush()?;
-            told = Some(holder);
-        }
-        client.wait_for_queue(&queue::prefix(name), index)?;
+        holder.iter().try_for_each(|holder| tell(holder.token, &holder.value))?;
+        let Some((token, key)) = holder.and_then(|holder| Some((holder.token, holder.key?))) else {
+            client.wait_for_queue(&queue::prefix(name), index)?;
+            continue;
+        };
+        // Reading the key again would skip values that follow each other quickly.
+        let mut printed = Ok(());
+        client.follow_queue(&key, index, |change| match change {
+            Change::Set { key: written, value } if **written == *key => {
+                printed = tell(token, value);
+                if printed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            }
+            _ => ControlFlow::Break(()),
+        })?;
+        printed?;
     }
 }
 

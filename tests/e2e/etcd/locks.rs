@@ -234,6 +234,10 @@ fn writing_a_key_again_moves_nobody_in_an_election() {
     assert_eq!(post(&cluster, 0, "/v3/election/proclaim", JSON, &proclaim).0, 200);
     assert!(redis.ask("STAT l/1").contains("lease :1"), "a Proclaim without a lease keeps it");
     assert_eq!(seen.next(), Some(format!("{token} new")));
+    kill_process(Pid::from_child(&observer), Signal::STOP).expect("it runs");
+    (0..5).for_each(|value| drop(redis.ask(&format!("SET l/1 {value} LEASE 1"))));
+    kill_process(Pid::from_child(&observer), Signal::CONT).expect("it runs");
+    (0..5).for_each(|value| assert_eq!(seen.next(), Some(format!("{token} {value}"))));
     redis.ask(&format!("APPEND {} !", String::from_utf8_lossy(&queue[1].key)));
     assert_eq!(queue_of(3), queue);
     call(&cluster, 0, "/v3/election/resign", &format!("{{{leader}}}"));
