@@ -113,8 +113,8 @@ fn run(plan: &LockPlan, lock: &Lock, stop: &Signals, inherited: &[Descendant]) -
     Ok(Exit::OutcomeUnknown as u8)
 }
 
-/// Whether the terminal sends Ctrl-C to the command, too, which then decides what it means. It does not if
-/// the command has left this process group, as `timeout` does.
+/// Whether the terminal sends Ctrl-C to the command, too, which then decides what it means. It does not
+/// if the command has left this process group, as `timeout` does.
 fn gets_ctrl_c(inherited: &[Descendant]) -> bool {
     let Some(this) = descendants::this_process() else { return true };
     descendants(inherited).iter().any(|one| one.group == this.group)

@@ -7,8 +7,8 @@
 //! It may come late, and meanwhile the client may have called again with the same lease, at any node,
 //! and hold the lock with the same key. So a call only removes a key that no other call has written
 //! since. A call whose write had an unknown outcome recognises it in the log: a revision is the index of
-//! a log entry, and the entry has a random mark of the call. A key that several calls have written is also
-//! removed once all of them have ended here without the lock ([`AbandonedWrites`]).
+//! a log entry, and the entry has a random mark of the call. A key that several calls have written
+//! is also removed once all of them have ended here without the lock ([`AbandonedWrites`]).
 
 use crate::kv::{Answer, Command, FailureCode, Outcome, Request};
 use crate::net::ConnId;
