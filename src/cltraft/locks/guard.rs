@@ -36,7 +36,7 @@ const LAUNCHER_FLAG: &str = "--lock-launcher";
 /// The command gets SIGTERM when this part of the lock's time is left, and SIGKILL when this one is.
 const TERM_FRACTION: u32 = 4;
 const KILL_FRACTION: u32 = 20;
-/// How long background processes may outlive the command before they get SIGTERM.
+/// How long background processes may outlive a command that was cut short before they get SIGTERM.
 const LINGER: Duration = Duration::from_secs(1);
 /// The time from SIGTERM to SIGKILL once the command or `cltraft` has exited, if the lock lasts so long.
 const GRACE: Duration = Duration::from_secs(3);
@@ -210,7 +210,7 @@ impl Guard {
         })
     }
 
-    /// Returns when the command and what it has left behind are gone.
+    /// Returns when the command has exited and, if it was cut short, what it has left behind is gone.
     fn run(mut self) -> u8 {
         loop {
             let has_children = descendants::reap(|pid, status| {
@@ -220,7 +220,7 @@ impl Guard {
                 }
             });
             if let Some((code, _)) = self.exited
-                && (!has_children || self.has_only_daemons())
+                && (!has_children || !self.was_cut_short() || self.has_only_daemons())
             {
                 // A command that was cut short has not succeeded, whatever it says.
                 return if self.is_losing && code == 0 { Exit::OutcomeUnknown as u8 } else { code };
@@ -276,6 +276,11 @@ impl Guard {
         }
         let next = if self.is_losing { kill_at } else { term_at }.saturating_sub(monotonic());
         if self.exited.is_some() { next.min(SCAN_INTERVAL) } else { next }
+    }
+
+    /// A command that exits by itself may leave background processes on purpose, as with `nohup`.
+    fn was_cut_short(&self) -> bool {
+        self.is_losing || self.was_signalled || self.has_passed_on_term
     }
 
     fn spares_daemons(&self) -> bool {

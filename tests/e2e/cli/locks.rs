@@ -177,14 +177,26 @@ fn a_command_that_is_cut_short_does_not_count_as_a_success() {
 }
 
 #[test]
-fn background_processes_end_before_the_lock_is_released_and_daemons_stay() {
+fn sigterm_ends_background_processes_before_the_lock_is_released_and_daemons_stay() {
     let (cluster, mut redis) = one_node();
-    let script = "trap '' TERM; sleep 100 & echo $!; setsid sleep 100 & echo $!; exit 7";
+    let script = r#"trap 'exit 7' TERM
+        sh -c 'trap "" TERM; echo $$; setsid sh -c "echo \$\$; exec sleep 100" & exec sleep 100' & wait"#;
     let (mut holder, left) = hold(&cluster, "600s", script, 2);
+    signal(holder.id() as i32, Signal::TERM);
     await_condition("the lock to be free", || redis.ask("DBSIZE") == ":0");
     assert_eq!(left.iter().map(is_running).collect::<Vec<_>>(), [false, true]);
     signal(left[1], Signal::KILL);
     assert_eq!(wait_for_exit(&mut holder).code(), Some(7));
+}
+
+#[test]
+fn a_command_that_exits_by_itself_keeps_its_background_processes() {
+    let (cluster, mut redis) = one_node();
+    let (mut holder, left) = hold(&cluster, "600s", "sleep 100 & echo $!; exit 7", 1);
+    assert_eq!(wait_for_exit(&mut holder).code(), Some(7));
+    assert_eq!(redis.ask("DBSIZE"), ":0");
+    assert!(is_running(&left[0]));
+    signal(left[0], Signal::KILL);
 }
 
 #[test]
