@@ -73,7 +73,8 @@ impl<D: Disk> Server<D> {
         config.connections_max =
             admission::open_files::connections_possible(&config).map_err(ServerError::Files)?;
         let (mut net, http_port) = sockets::open(&config, now).map_err(ServerError::Listen)?;
-        let mut peers = Peers::new(&config, identity, http_port, &mut net, now)
+        let standing = replica.node().standing();
+        let mut peers = Peers::new(&config, identity, standing, http_port, &mut net, now)
             .map_err(ServerError::Credentials)?;
         // Before the first hello: a node that has data must never say that it has none.
         peers.follow(&mut net, replica.node(), now);

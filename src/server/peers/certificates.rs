@@ -41,16 +41,23 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// `None`: this node speaks no TLS.
+    /// `None`: this node speaks no TLS. `is_member`: its disk says that it belongs to a cluster.
     ///
     /// # Errors
     ///
     /// Says which file is wrong, or that they do not fit each other.
-    pub fn open(config: &Config, net: &mut Net, now: Instant) -> Result<Option<Self>, String> {
+    pub fn open(
+        config: &Config,
+        is_member: bool,
+        net: &mut Net,
+        now: Instant,
+    ) -> Result<Option<Self>, String> {
         let Some(tls) = config.tls.clone() else { return Ok(None) };
         let paths = vec![tls.ca.clone(), tls.certificate.clone(), tls.key.clone()];
         // A node that need not dial with TLS may start with a certificate for servers only, and warns.
-        let may_start_unfit = config.members.len() <= 1 || tls.peers != TlsMode::Required;
+        // So may a member: others dial it, and it may have run with that certificate for a long time.
+        let may_start_unfit =
+            is_member || config.members.len() <= 1 || tls.peers != TlsMode::Required;
         let mut certificates = Certificates {
             files: WatchedFiles::open(paths, now),
             config: tls,

@@ -107,12 +107,14 @@ impl Peers {
     pub fn new(
         config: &Config,
         identity: Identity,
+        standing: Standing,
         http_port: u16,
         net: &mut Net,
         now: Instant,
     ) -> Result<Self, String> {
         let secret = SecretFile::open(config, now)?;
-        let certificates = Certificates::open(config, net, now)?;
+        let is_member = matches!(standing, Standing::Member { .. });
+        let certificates = Certificates::open(config, is_member, net, now)?;
         let others = || config.members.iter().filter(|(number, _)| **number != config.number);
         for (number, member) in others() {
             net.know_peer(PeerAddress {

@@ -104,6 +104,23 @@ fn a_certificate_with_which_a_node_could_not_come_back_is_refused() {
 }
 
 #[test]
+fn a_member_with_a_certificate_for_servers_only_starts_and_warns() {
+    let (files, ca) = (Certificates::new(), ca("root", 900, None));
+    let mut cluster = Cluster::stopped(3, &STEADY);
+    for node in ALL {
+        renew(&files, node, BOTH, &ca);
+        start(&mut cluster, node, &files, "required", "optional");
+    }
+    cluster.await_voters(&ALL);
+    cluster.terminate(0);
+    renew(&files, 0, &[ServerAuth], &ca);
+    start(&mut cluster, 0, &files, "required", "optional");
+    cluster.await_voters(&ALL);
+    await_condition("a write through it", || cluster.nc(0, "SET a 1\n") == "+OK\r\n");
+    await_condition("the warning", || cluster.nc(0, "WHY\n").contains("needs clientAuth"));
+}
+
+#[test]
 fn a_renewed_certificate_that_is_not_valid_yet_is_used_once_it_is() {
     let (files, ca, mut cluster) =
         (Certificates::new(), ca("root", 900, None), Cluster::stopped(1, &[]));
