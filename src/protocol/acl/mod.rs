@@ -27,7 +27,7 @@ pub(crate) use permissions::admit_command;
 pub use permissions::{
     Audited, Denial, audited_command, check_command, check_sets, is_free, names_in,
 };
-pub(crate) use requests::{admit_request, check_lock};
+pub(crate) use requests::{admit_request, check_leader_change, check_lock};
 pub use requests::{
     audited_request, check_changes, check_lease_end, check_leased, check_request, check_status,
     check_users, check_watch,

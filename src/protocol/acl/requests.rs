@@ -36,6 +36,17 @@ pub(crate) fn check_lock(user: &User, name: &[u8]) -> Result<(), Denial> {
     check_prefix(user, &[name, b"/"].concat())
 }
 
+/// What `Proclaim` and `Resign` need. Their transaction compares one key of the queue and writes it, so
+/// whoever may campaign needs neither `EXEC` nor `GET` for it.
+pub(crate) fn check_leader_change(user: &User, txn: &[u8]) -> Result<(), Denial> {
+    check_each_touch(txn, |touch| match touch.kind {
+        TouchKind::Read => {
+            check_touch(user, touch).or_else(|_| check(user, "range", [touch.key], KeyAccess::READ))
+        }
+        TouchKind::Put | TouchKind::Delete => check_touch(user, touch),
+    })
+}
+
 /// Whether the user may send the request, whatever keys leases have.
 pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
     match request {
@@ -207,10 +218,17 @@ fn check_write(user: &User, command: Command<'_>) -> Result<(), Denial> {
 }
 
 fn check_touched(user: &User, txn: &[u8]) -> Result<(), Denial> {
+    check_each_touch(txn, |touch| check_touch(user, touch))
+}
+
+fn check_each_touch(
+    txn: &[u8],
+    check: impl Fn(Touch<'_>) -> Result<(), Denial>,
+) -> Result<(), Denial> {
     let mut checked = Ok(());
     touched(txn, &mut |touch| {
         if checked.is_ok() {
-            checked = check_touch(user, touch);
+            checked = check(touch);
         }
     });
     checked

@@ -164,3 +164,33 @@ fn commands_do_not_overtake_one_whose_lease_is_being_checked() {
         assert_eq!(replies, [&format!(":{lease}"), "+OK", ":2", "12", ":1", "(nil2)"]);
     }
 }
+
+#[test]
+fn whoever_may_campaign_may_proclaim_and_resign() {
+    let (cluster, leader) = start_with_users(&[
+        ("least", "~mine/* +lease +set +del +range"),
+        ("stranger", "~theirs/* +@all"),
+        ("reader", "%R~mine/* +@all"),
+        ("writer", "%W~mine/* +@all"),
+    ]);
+    let node = (leader + 1) % 3;
+    let ask = |user, path: &str, body: &str| {
+        call(&cluster, node, &token(&cluster, node, user), &format!("election/{path}"), body)
+    };
+    let name = encoded("mine/e");
+    let won = ask("least", "campaign", &format!(r#"{{"name":"{name}"}}"#));
+    let (_, rest) = won.split_once(r#""leader":"#).unwrap_or_else(|| panic!("{won}"));
+    let key = &rest[..=rest.find('}').expect("the object ends")];
+    let value = encoded("new");
+    for (path, body, leader_shows) in [
+        ("proclaim", format!(r#"{{"leader":{key},"value":"{value}"}}"#), &*value),
+        ("resign", format!(r#"{{"leader":{key}}}"#), "no leader"),
+    ] {
+        for user in ["stranger", "reader", "writer"] {
+            assert!(ask(user, path, &body).contains("permission denied"), "{user} {path}");
+        }
+        assert!(ask("least", path, &body).contains("header"), "{path}");
+        let shown = ask("least", "leader", &format!(r#"{{"name":"{name}"}}"#));
+        assert!(shown.contains(leader_shows), "{path}: {shown}");
+    }
+}

@@ -81,8 +81,9 @@ impl Context<'_> {
                 }
                 self.hear_claim(client, id, method, message)
             }
-            Method::Unlock | Method::Resign | Method::Proclaim => {
-                self.ask_txn(client, id, &end_or_change(method, message)?)
+            Method::Unlock => self.ask_txn(client, id, &end_or_change(method, message)?),
+            Method::Resign | Method::Proclaim => {
+                self.ask_leader_change(client, id, &end_or_change(method, message)?)
             }
             Method::Leader => self.ask_node(client, id, 0, read_leader(requested_bytes(message)?)),
             Method::LeaseGrant
@@ -121,10 +122,26 @@ impl Context<'_> {
     }
 
     fn ask_txn(&mut self, client: &mut EtcdClient, id: CallId, txn: &[u8]) -> HeardResult {
+        let request = self.request_of_txn(txn)?;
+        self.ask_when_read(client, id, request)
+    }
+
+    fn ask_leader_change(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        txn: &[u8],
+    ) -> HeardResult {
+        let request = self.request_of_txn(txn)?;
+        self.check_user(client, id, |user, _| acl::check_leader_change(user, txn))?;
+        self.audit(client.login_of(id).name(), || acl::audited_request(&request));
+        self.pass_on(client, id, 0, request)
+    }
+
+    fn request_of_txn(&self, txn: &[u8]) -> Result<Request, RpcStatus> {
         store::check_txn(txn).map_err(status_of)?;
         let bytes_max = self.config.limits.answer_bytes_max() as u32;
-        let command = Command::txn_bytes(txn, bytes_max).into();
-        self.ask_when_read(client, id, Request::Write { command })
+        Ok(Request::Write { command: Command::txn_bytes(txn, bytes_max).into() })
     }
 
     fn hear_lease(
