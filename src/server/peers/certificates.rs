@@ -34,8 +34,8 @@ pub struct Certificates {
     has_extended_key_usage: bool,
     /// Why other nodes would refuse the certificate in use when this node dials them.
     unfit_to_dial: Option<String>,
-    /// The numbers of the nodes that have shown a certificate with extended key usage to this process.
-    with_key_usage: BTreeSet<u64>,
+    /// The names of the nodes that have shown a certificate with extended key usage to this process.
+    with_key_usage: BTreeSet<String>,
     /// Why the newest files are not in use.
     trouble: Option<String>,
 }
@@ -165,10 +165,9 @@ impl Peers {
         }
         let judged = net.judge_node(conn, name).and_then(|()| {
             if net.has_extended_key_usage(conn) {
-                // A stranger may claim any number, so only those of known nodes are kept.
-                let is_known = self.names.get(&number(id)).is_some_and(|known| known == name);
+                // The certificate proves the name, also of a node that is only about to join.
                 let certificates = self.certificates.as_mut().expect("it demands them");
-                certificates.with_key_usage.extend(is_known.then_some(number(id)));
+                certificates.with_key_usage.insert(name.to_owned());
             } else if !self.may_lack_key_usage(id, name) {
                 return Err(format!("its certificate {LACKS_KEY_USAGE}"));
             }
@@ -189,7 +188,7 @@ impl Peers {
         let is_voter =
             self.membership.is_voter(node_id(self.identity.node, self.identity.incarnation));
         let belongs = self.membership.contains(id) || !is_voter || !own.has_extended_key_usage;
-        is_known && belongs && !own.with_key_usage.contains(&number(id))
+        is_known && belongs && !own.with_key_usage.contains(name)
     }
 
     /// Whether a client may talk on this connection, plain or encrypted as it is.

@@ -82,6 +82,21 @@ fn certificates_without_key_usage_keep_their_members_and_bring_no_new_one() {
 }
 
 #[test]
+fn a_node_that_has_joined_with_key_usage_is_refused_without_it() {
+    let (files, ca) = (Certificates::new(), ca("root", 900, None));
+    let mut cluster = Cluster::with_joiners(4, 3, &STEADY);
+    for node in 0..4 {
+        renew(&files, node, BOTH, &ca);
+        start(&mut cluster, node, &files, "required", "optional");
+    }
+    let leader = cluster.await_voters(&[0, 1, 2, 3]);
+    cluster.kill(3);
+    renew(&files, 3, &[], &ca);
+    start(&mut cluster, 3, &files, "required", "optional");
+    cluster.await_log(leader, "for raft-3: its certificate has no extended key");
+}
+
+#[test]
 fn a_certificate_with_which_a_node_could_not_come_back_is_refused() {
     let (files, ca) = (Certificates::new(), ca("root", 900, None));
     let mut cluster = Cluster::stopped(3, &STEADY);
