@@ -253,14 +253,19 @@ fn a_command_at_a_terminal_reads_from_it_and_gets_its_keys() {
     let (cluster, mut redis) = one_node();
     let mut shell = ShellAtTerminal::start(&cluster);
     // The terminal echoes what is typed, so the awaited words are put together by the shell.
-    let script = "trap \"echo int$((1))\" INT; echo ready$((1)); \
+    let script = "trap \"echo int$((1))\" INT; echo pid $$ ready$((1)); \
         until [ \"$x\" = end ]; do read x </dev/tty && echo \"<$x>\"; done; exit 5";
     let line = format!("$CLTRAFT lock job --ttl 600s -- sh -c '{script}'\n");
     shell.type_and_await(&line, "ready1");
+    let shown = String::from_utf8_lossy(&shell.shown);
+    let pid = shown.rsplit("pid ").next().and_then(|rest| rest.split(' ').next());
+    let pid: i32 = pid.and_then(|pid| pid.parse().ok()).expect("it has printed its id");
     shell.type_and_await("one\n", "<one>");
     shell.type_and_await("\x03", "int1");
     shell.type_and_await("two\n", "<two>");
     shell.type_and_await("\x1a", "Stopped");
+    // The shell only waits for `cltraft`. Until the command has stopped too, it can still read a key.
+    await_condition("the command to stop", || is_stopped(pid));
     assert_eq!(redis.ask("DBSIZE"), ":1");
     shell.type_and_await("fg; echo status $?\n", "lock job");
     shell.type_and_await("end\n", "status 5");
