@@ -185,14 +185,17 @@ fn the_commands_of_a_connection_keep_their_order_around_scripts() {
     ];
     with_clients(others, other, |_| {
         for node in 0..3 {
+            // Messages of the round before may still be on their way, so each has its own channel.
+            let own = |text: &str| text.replace("news", &format!("news{node}"));
             let mut subscriber = Resp::connect(&cluster, node);
-            subscriber.expect(&[("SUBSCRIBE news", "[subscribe news :1]")]);
+            subscriber.expect(&[(&own("SUBSCRIBE news"), &own("[subscribe news :1]"))]);
             let mut client = Resp::connect(&cluster, node);
-            let commands = pipeline.repeat(10);
+            let commands = pipeline.repeat(10).into_iter().map(|(line, reply)| (own(line), reply));
+            let commands: Vec<_> = commands.collect();
             commands.iter().for_each(|(line, _)| client.send(&line.split(' ').collect::<Vec<_>>()));
             commands.iter().for_each(|(line, reply)| assert_eq!(client.hear(), *reply, "{line}"));
             for message in ["[message news 5]", "[message news after]"].repeat(10) {
-                assert_eq!(subscriber.hear(), message);
+                assert_eq!(subscriber.hear(), own(message));
             }
         }
     });
