@@ -73,7 +73,7 @@ impl Client {
     ) -> Result<Answer, ClientError> {
         let body = RequestBody::Ask(request);
         self.route.begin_round();
-        let began = Instant::now();
+        let (began, mut has_asked_all) = (Instant::now(), false);
         loop {
             let now = Instant::now();
             if (self.pause)(Duration::ZERO).is_break() {
@@ -85,6 +85,7 @@ impl Client {
             }
             let Some(server) = self.route.next(now) else {
                 self.end_of_round(now - began, call);
+                has_asked_all = true;
                 continue;
             };
             match self.attempt(&server, &body, call) {
@@ -101,6 +102,10 @@ impl Client {
                     call.may_be_done |= call.matters && lost.sent;
                     if (self.pause)(Duration::ZERO).is_break() {
                         return Err(self.give_up(ErrorCause::Interrupted, call.may_be_done));
+                    }
+                    // An attempt that the deadline cuts short says less than the round before it.
+                    if has_asked_all && !call.may_be_done {
+                        self.check_time(call)?;
                     }
                     self.lost(&server, lost);
                 }

@@ -205,6 +205,9 @@ impl ServerSocket {
         for address in addresses {
             let left = patience.until(timeout).saturating_duration_since(Instant::now());
             if left.is_zero() {
+                if *address == addresses[0] {
+                    last = Lost::new("no time was left to connect");
+                }
                 break;
             }
             match TcpStream::connect_timeout(address, left) {

@@ -192,6 +192,19 @@ fn sessions_that_never_live_end_the_write_undone() {
 }
 
 #[test]
+fn an_attempt_that_the_deadline_cuts_short_does_not_replace_what_the_server_said() {
+    let mut has_answered = false;
+    let server = Mock::start(move |_, _| match std::mem::replace(&mut has_answered, true) {
+        false => failed(FailureCode::NoLeader, None),
+        true => Step::Silence,
+    });
+    let total_timeout = Some(Duration::from_secs(3));
+    let mut client = Client::new(ClientConfig { total_timeout, ..config(&[server.address()]) });
+    let error = client.get(b"k").unwrap_err();
+    assert_eq!(error.servers()[0].reason, "no leader known");
+}
+
+#[test]
 fn a_refused_increment_is_certainly_not_done() {
     let leader = Mock::start(|seen, _| match seen {
         Seen::OpenSession => opened(5),
