@@ -4,7 +4,6 @@
 
 use log::{Log, Metadata, Record};
 use raftkv::config::{self, Config, Invocation, LeaveRequest, RecoverRequest, UsageError};
-use raftkv::environment;
 use raftkv::kubernetes::{Api, leave_if_scaled_down};
 use raftkv::lines::{self, clean, clean_line, count_note};
 use raftkv::net::catch_early_signals;
@@ -13,8 +12,9 @@ use raftkv::raft::node_id;
 use raftkv::recover::{self, RecoverError, while_running};
 use raftkv::replica::{Opened, Replica};
 use raftkv::server::{Server, ServerError, Syncs, TimedDisk, limit_store};
-use raftkv::stamp;
-use raftkv::version;
+use raftkv::util::environment;
+use raftkv::util::stamp;
+use raftkv::util::version;
 use raftkv::wal::{FileDisk, Identity, WalConfig, WalError};
 use simple_logger::SimpleLogger;
 use std::io::{ErrorKind, Write};

@@ -4,10 +4,10 @@ use super::connection::{Dial, Lost, Patience, ServerConnection};
 use super::{
     CONNECTIONS_MAX, Client, ClientError, ErrorCause, LeaderChange, ToldLeader, parse_address,
 };
-use crate::characters::is_harmful;
 use crate::kv::{Answer, BackupPart, Failure, FailureCode, Outcome, Refusal, Request};
-use crate::protocol::client::{ReplyBody, RequestBody};
+use crate::protocol::binary::client::{ReplyBody, RequestBody};
 use crate::raft::NodeId;
+use crate::util::characters::is_harmful;
 use std::time::{Duration, Instant};
 
 /// Shortest and longest pause between rounds.

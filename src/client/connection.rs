@@ -4,17 +4,17 @@
 //! because a machine that is paused or gone never closes a connection.
 
 use super::login::UserPassword;
-use crate::address::parse_address;
-use crate::codec::Malformed;
 use crate::net::tls::TlsCredentials;
 use crate::net::transport::Transport;
 use crate::net::{ResolverConfig, resolve_unless};
 use crate::node::Standing;
 use crate::protocol::Limits;
-use crate::protocol::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use crate::protocol::frame::{FrameStep, MAGIC, SKIP_BYTES_MAX, next_frame, put_frame};
-use crate::protocol::hello::{HELLO_BYTES_MAX, VERSION_MAX, VERSION_MIN};
-use crate::protocol::hello::{Hello, HelloReply, Speaker, Welcome};
+use crate::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use crate::protocol::binary::frame::{FrameStep, MAGIC, SKIP_BYTES_MAX, next_frame, put_frame};
+use crate::protocol::binary::hello::{HELLO_BYTES_MAX, VERSION_MAX, VERSION_MIN};
+use crate::protocol::binary::hello::{Hello, HelloReply, Speaker, Welcome};
+use crate::util::address::parse_address;
+use crate::util::codec::Malformed;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};

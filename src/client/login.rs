@@ -2,8 +2,8 @@
 
 use super::connection::{Lost, Patience, ServerConnection};
 use crate::kv::Answer;
-use crate::protocol::client::{ReplyBody, RequestBody};
-use crate::protocol::hello::USERS_VERSION;
+use crate::protocol::binary::client::{ReplyBody, RequestBody};
+use crate::protocol::binary::hello::USERS_VERSION;
 use std::time::Duration;
 
 /// A name and its password.

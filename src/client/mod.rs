@@ -33,7 +33,7 @@ mod route;
 mod session;
 mod status;
 
-pub use crate::address::parse_address;
+pub use crate::util::address::parse_address;
 pub use backup::BackupSource;
 pub use changes::{Place, StreamEvent};
 pub use error::{ClientError, ErrorCause, ServerReason, joined};

@@ -5,8 +5,8 @@ use super::connection::{Dial, Lost, Patience, ServerConnection};
 use super::{Client, ClientError, UserPassword};
 use crate::kv::{Answer, Request};
 use crate::node::Standing;
-use crate::protocol::client::{ReplyBody, RequestBody};
-use crate::protocol::hello::Welcome;
+use crate::protocol::binary::client::{ReplyBody, RequestBody};
+use crate::protocol::binary::hello::Welcome;
 use std::time::{Duration, Instant};
 
 /// What a server says of itself to everybody.

@@ -3,7 +3,7 @@
 use super::Exit;
 use super::command_line::tls::CertsPlan;
 use super::commands::Trouble;
-use crate::text_file::plain_string;
+use crate::util::text_file::plain_string;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,

@@ -6,7 +6,7 @@ use crate::client::{self, Client, ClientError, Digest, Lifetime, MemberChanged, 
 use crate::cltraft::command_line::args::{Args, CliCommand, Input, Output, expiry_after};
 use crate::json::Object;
 use crate::kv::{Expiry, MemberRequest, Outcome, Stay};
-use crate::protocol::frame::SKIP_BYTES_MAX;
+use crate::protocol::binary::frame::SKIP_BYTES_MAX;
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;
 

@@ -18,9 +18,9 @@ pub use recover::RecoverRequest;
 pub use tls::TlsConfig;
 
 use crate::kv::Limits;
-use crate::protocol::{PEER_BATCH_BYTES_MAX, peer_frame_bytes_max};
+use crate::protocol::binary::{PEER_BATCH_BYTES_MAX, peer_frame_bytes_max};
 use crate::raft::{self, NodeId};
-use crate::suggest::closest;
+use crate::util::suggest::closest;
 use flags::{FLAGS, Flag, Raw};
 use members::NodePlace;
 use std::collections::BTreeMap;

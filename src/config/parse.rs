@@ -1,9 +1,9 @@
 //! Single values: turns a text into a number, time, size, address or path, or says what is wrong.
 
 use super::PORT;
-use crate::address::parse_address;
-use crate::duration;
 use crate::net::tls::TlsMode;
+use crate::util::address::parse_address;
+use crate::util::duration;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;

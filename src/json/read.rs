@@ -1,7 +1,7 @@
 //! Reads JSON (RFC 8259) from front to back, without building a tree. What is skipped is not checked in
 //! full. No text panics, and the depth of what is skipped costs no stack.
 
-use crate::codec::Malformed;
+use crate::util::codec::Malformed;
 use std::borrow::Cow;
 
 /// A place in a text: whatever is read moves it on.

@@ -1,6 +1,6 @@
 //! Several keys, or keys and values in turn, in the bytes of a command.
 
-use crate::codec::{Malformed, Reader, put_blob, put_u32};
+use crate::util::codec::{Malformed, Reader, put_blob, put_u32};
 use std::fmt;
 
 /// One or more blobs in their encoding: their number, then each with its length. Reading checks them,

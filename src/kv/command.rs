@@ -6,10 +6,10 @@ use super::lifetime::leases::{END, GRANT};
 use super::lifetime::timed::is_timed;
 use super::users::{CHANGE_AUTH, DELETE_USERS, SET_USER};
 use super::{Blobs, EtcdTxn, LeaseChange, Outcome, TimedOp, Transaction, UsersChange};
-use crate::codec::{
+use crate::raft::Index;
+use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_option, put_u8, put_u32, put_u64,
 };
-use crate::raft::Index;
 
 /// Names one request of one client for exactly-once execution (Raft thesis 6.3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,8 +10,8 @@ use super::lifetime::timed::{
 };
 use super::users::{CHANGE_AUTH, DELETE_USERS, SET_USER};
 use super::{Command, EtcdTxn, FIRST_LEVEL, FeatureLevel, USERS_LEVEL};
-use crate::codec::Reader;
 use crate::raft::Bytes;
+use crate::util::codec::Reader;
 use std::ops::Range;
 
 impl<'a> Command<'a> {

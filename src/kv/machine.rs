@@ -7,8 +7,8 @@ use super::{
     Command, EntryMoment, FIRST_LEVEL, FeatureLevel, FreeBudget, History, NEWEST_LEVEL, Outcome,
     Refusal, RequestId, USERS_LEVEL, Users, WriteOp, snapshot,
 };
-use crate::codec::Malformed;
 use crate::raft::{Entry, Index, Membership, Payload};
+use crate::util::codec::Malformed;
 use std::rc::Rc;
 
 /// Whether this program knows the level on which the members have agreed.

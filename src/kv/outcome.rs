@@ -3,8 +3,10 @@
 use super::etcd::{EtcdResult, put_result, read_result};
 use super::transaction::STEP_ANSWER_BYTES;
 use super::{Found, UserError, Value};
-use crate::codec::{Malformed, Reader, put_blob, put_bool, put_i64, put_option, put_u8, put_u64};
-use crate::codec::{put_list, read_list};
+use crate::util::codec::{
+    Malformed, Reader, put_blob, put_bool, put_i64, put_option, put_u8, put_u64,
+};
+use crate::util::codec::{put_list, read_list};
 
 /// The outcome of a committed write.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use super::etcd::{put_result, read_result};
 use super::lifetime::leases::read_lease_id;
 use super::{Found, FoundLease, KeyStat, Range, ReadOp, Stay};
-use crate::codec::{
+use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u32, put_u64,
     read_list,
 };

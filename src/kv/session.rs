@@ -5,8 +5,8 @@
 //! forgotten in log order, the least recently used first, so that every node forgets the same ones.
 
 use super::{Outcome, Refusal, RequestId};
-use crate::codec::{Malformed, Reader, put_option, put_u32, put_u64};
 use crate::raft::Index;
+use crate::util::codec::{Malformed, Reader, put_option, put_u32, put_u64};
 use std::collections::BTreeMap;
 
 /// How many sessions every node remembers. At the limit, opening one forgets the least recently used

@@ -29,9 +29,9 @@ use super::machine::{check_members, members_count_versions};
 use super::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::store::Revisions;
 use super::{FIRST_LEVEL, Item, Leases, Machine, Stay, Store, Users};
-use crate::codec::{Malformed, Reader, put_sized, put_u8, put_u64};
-use crate::payload::{put_membership, read_membership};
 use crate::raft::{INDEX_MAX, Index, Membership, NodeId};
+use crate::util::codec::{Malformed, Reader, put_sized, put_u8, put_u64};
+use crate::util::payload::{put_membership, read_membership};
 use std::rc::Rc;
 
 /// The format version of the state in snapshots and backups.

@@ -6,8 +6,8 @@
 
 use super::lifetime::timed::{EXPIRE, REMOVE_EXPIRED, SET, TRANSACTION};
 use super::{ReadOp, TimedOp, WriteOp};
-use crate::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
 use crate::raft::Index;
+use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
 use std::fmt;
 
 /// The most operations in one transaction.

@@ -5,7 +5,7 @@
 //! which would otherwise look like silence.
 
 use super::dns::{Hosts, Lookup, LookupStep, NAMESERVERS_MAX, PACKET_MAX, ResolvConf};
-use crate::text_file::plain_string;
+use crate::util::text_file::plain_string;
 use mio::net::UdpSocket;
 use mio::{Interest, Registry, Token};
 use rustix::fs::OFlags;

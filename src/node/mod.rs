@@ -38,12 +38,12 @@ pub(crate) use requests::scripts::{SCRIPT_CALL, ScriptRequest, ScriptSite};
 pub use requests::sequence::{RequestKind, Sequence};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 
-use crate::codec::Malformed;
 use crate::kv::{self, Answer, Limits, Machine, Request};
 use crate::raft::{
     self, Distrust, Entry, Index, Membership, Message, NodeId, Position, Raft, ReadId, Restored,
     Term,
 };
+use crate::util::codec::Malformed;
 use audit::{Audit, Point};
 use backups::Backups;
 use departure::Departure;

@@ -5,9 +5,9 @@
 
 use super::snapshot::entry_at;
 use super::{Node, Outgoing, PeerMessage, Unreadable};
-use crate::codec::Malformed;
 use crate::kv::{Command, Executed, FreeBudget, LOOK_AHEAD_KEYS, Outcome, check_members};
 use crate::raft::{Distrust, Entry, Index, Message, NodeId, Payload, Ready, Waits};
+use crate::util::codec::Malformed;
 
 /// Log bytes applied per turn, so that catching up does not delay heartbeats.
 const APPLY_BYTES_PER_TURN: usize = 4 * 1024 * 1024;

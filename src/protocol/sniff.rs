@@ -4,9 +4,9 @@
 //! typed line or an HTTP request, and the end of the line shows which. Anything else is refused at once,
 //! with a reason for the log. So a wrong port or an unexpected TLS hello causes no puzzling error later.
 
-use super::frame::MAGIC;
-use super::http;
-use super::resp::INLINE_BYTES_MAX;
+use super::binary::frame::MAGIC;
+use super::http1;
+use super::redis::resp::INLINE_BYTES_MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sniffed {
@@ -36,7 +36,7 @@ pub fn sniff(first_bytes: &[u8]) -> Sniffed {
         Some(b'*' | b'\r' | b'\n') => Sniffed::Text,
         Some(_) if first_bytes.starts_with(HTTP2_LINE) => Sniffed::Http2,
         Some(byte) if byte.is_ascii_alphabetic() => {
-            match http::is_request(first_bytes, INLINE_BYTES_MAX) {
+            match http1::is_request(first_bytes, INLINE_BYTES_MAX) {
                 None => Sniffed::NeedMore,
                 Some(true) => Sniffed::Http,
                 Some(false) => Sniffed::Text,

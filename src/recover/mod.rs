@@ -16,7 +16,6 @@
 
 pub mod while_running;
 
-use crate::codec::Malformed;
 use crate::config::RecoverRequest;
 use crate::kv::Machine;
 use crate::node::{REREAD_BYTES, SNAPSHOT_PIECE_BYTES};
@@ -25,6 +24,7 @@ use crate::raft::{
     REMOVED_MAX, TERM_MAX, node_id, quorum,
 };
 use crate::replica::{self, write_first_snapshot};
+use crate::util::codec::Malformed;
 use crate::wal::{
     Disk, Identity, LOG_BEGINS_ANEW, Recovered, SnapshotKind, Wal, WalConfig, WalError,
 };

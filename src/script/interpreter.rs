@@ -10,7 +10,7 @@ use super::replies::{ReplyWriter, take_line};
 use super::scratch::Scratch;
 use super::values::{self, Words};
 use super::{Inputs, Script};
-use crate::protocol::resp::{Version, error_reply, put_error};
+use crate::protocol::redis::resp::{Version, error_reply, put_error};
 use mlua::state::{GcIncParams, GcMode};
 use mlua::{Function, Lua, LuaOptions, MultiValue, StdLib, Table, Value};
 use std::cell::{Cell, RefCell};

@@ -5,7 +5,7 @@ use super::meter::Meter;
 use super::native::{self, Call, ErrorReply, as_number, describe};
 use super::{format, json, strings};
 use crate::kv::hex;
-use crate::protocol::resp::Version;
+use crate::protocol::redis::resp::Version;
 use mlua::{Lua, Result, Table, Value};
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, digest};
 use std::cell::Cell;

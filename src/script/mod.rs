@@ -29,8 +29,8 @@ pub use scratch::{Host, KnownKeys};
 pub use unapplied::{Unapplied, WrittenItem};
 
 use crate::kv::{Limits, StepBuffer, Store};
-use crate::protocol::resp::Version;
-use crate::protocol::text::Published;
+use crate::protocol::redis::Published;
+use crate::protocol::redis::resp::Version;
 use crate::raft::Index;
 use interpreter::Interpreter;
 use mlua::Function;

@@ -60,8 +60,8 @@ impl<'a> Iterator for Tokens<'a> {
 mod tests {
     use super::*;
     use crate::kv::{Command, EntryMoment, Item, Limits, Request, Stay, Store, WriteOp};
-    use crate::protocol::resp::Version;
-    use crate::protocol::text::{self, Published, Reply, Spec, TextCommand};
+    use crate::protocol::redis::resp::Version;
+    use crate::protocol::redis::{self, Published, Reply, Spec, TextCommand};
     use crate::script::{Host, Inputs, KnownKeys, Ran, Script, Scripts};
     use std::collections::BTreeMap;
     use std::rc::Rc;
@@ -101,7 +101,7 @@ mod tests {
         value.map(|value| store.apply(WriteOp::Put { key: b"lock", value }, at));
         let words = [b"DELIFEQ", &b"lock"[..], expected];
         let TextCommand::Ask { request: Request::Write { command }, shape } =
-            text::parse(&words, &Limits::default())
+            redis::parse(&words, &Limits::default())
         else {
             panic!("it writes")
         };
@@ -111,7 +111,7 @@ mod tests {
         let outcome = store.apply(op, EntryMoment { index: 8, now_ms: 1 });
         let answer = crate::kv::Answer::Written { outcome, index: 8, leader: 0 };
         let mut reply = Vec::new();
-        text::answer_to_resp(&answer, Reply { shape, version: Version::Resp2 }, &mut reply);
+        redis::answer_to_resp(&answer, Reply { shape, version: Version::Resp2 }, &mut reply);
         (reply, value.is_some() && store.get(b"lock").is_none())
     }
 

@@ -7,7 +7,7 @@ use super::meter::Meter;
 use super::native::as_number;
 use super::numbers::{redis_text, truncate};
 use crate::kv::parse_integer;
-use crate::protocol::resp::{
+use crate::protocol::redis::resp::{
     CRLF, Version, put_array, put_bulk, put_integer, put_map, put_null, put_set,
 };
 use mlua::{Error, Result, Table, Value};

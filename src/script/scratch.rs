@@ -6,8 +6,10 @@ use crate::kv::{
     Answer, Budget, Command, ENTRY_COPIES_BYTES_MAX, EntryMoment, Item, Outcome, ReadOp, Refusal,
     Request, STEPS_MAX, StepBuffer, Store, TimedOp, TransactionStep, WriteOp,
 };
-use crate::protocol::resp::{Version, error_reply, put_array, put_bulk, put_integer, put_simple};
-use crate::protocol::text::{self, Edited, Published, Reply, Spec, TextCommand};
+use crate::protocol::redis::resp::{
+    Version, error_reply, put_array, put_bulk, put_integer, put_simple,
+};
+use crate::protocol::redis::{self, Edited, Published, Reply, Spec, TextCommand};
 use crate::raft::Index;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -114,9 +116,9 @@ impl<'a> Scratch<'a> {
     }
 
     fn try_to(&mut self, words: &[&[u8]]) -> Result<Vec<u8>, String> {
-        let spec = text::look_up(words)?;
+        let spec = redis::look_up(words)?;
         self.host.permit(spec, words)?;
-        let command = text::parse_as(spec, words, &self.inputs.limits);
+        let command = redis::parse_as(spec, words, &self.inputs.limits);
         for key in spec.keys_in(&words[1..]) {
             self.see(key)?;
         }
@@ -125,7 +127,7 @@ impl<'a> Scratch<'a> {
             // Only keys that it names: others may change, and nobody would notice.
             TextCommand::Ask { request, shape } if spec.keys.0 > 0 => {
                 let reply_to = Reply { shape, version: Version::Resp2 };
-                text::answer_to_resp(&self.ask(request)?, reply_to, &mut reply);
+                redis::answer_to_resp(&self.ask(request)?, reply_to, &mut reply);
             }
             TextCommand::Edit(edit) => return self.edit(&edit),
             TextCommand::Publish { channel, message } => {
@@ -215,7 +217,7 @@ impl<'a> Scratch<'a> {
     }
 
     /// A command that reads first, and then writes what follows from that.
-    fn edit(&mut self, edit: &text::Edit) -> Result<Vec<u8>, String> {
+    fn edit(&mut self, edit: &redis::Edit) -> Result<Vec<u8>, String> {
         let limits = &self.inputs.limits;
         let Request::Write { command } = edit.read(limits) else {
             unreachable!("it reads in a transaction")

@@ -5,7 +5,7 @@ use super::native::{Call, as_number};
 use super::numbers::redis_text;
 use super::replies::take_line;
 use crate::kv::{Limits, parse_integer};
-use crate::protocol::resp::{CRLF, TextLimits, Version};
+use crate::protocol::redis::resp::{CRLF, TextLimits, Version};
 use mlua::{MultiValue, Value};
 
 /// The words of a command, one after the other.

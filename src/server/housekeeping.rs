@@ -4,14 +4,14 @@
 use super::Server;
 use super::admission::greediest::Holder;
 use super::admission::memory::{CONNECTION_BYTES, OnlyStrangers};
-use super::conversation::Conversation;
-use super::conversation::etcd::ELECTIONS_WITHOUT_LEADER;
+use super::handlers::Conversation;
+use super::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
 use super::observe::View;
 use super::observe::events::EventKind;
 use super::observe::page::{Sample, Totals};
 use crate::net::{ConnId, ask_this_process_to_stop};
 use crate::recover::while_running::{self, Decision};
-use crate::stamp::unix_ms;
+use crate::util::stamp::unix_ms;
 use crate::wal::Disk;
 use log::{info, warn};
 use std::time::{Duration, Instant};
@@ -213,7 +213,7 @@ fn holders(
     OnlyStrangers(only_strangers): OnlyStrangers,
     net: &crate::net::Net,
     peers: &super::peers::Peers,
-    conversations: &super::conversation::Conversations,
+    conversations: &super::handlers::Conversations,
 ) -> Vec<Holder> {
     let strangers: Vec<(ConnId, usize)> = peers.strangers().collect();
     if only_strangers && strangers.is_empty() {

@@ -9,9 +9,9 @@
 
 mod admission;
 mod connections;
-mod conversation;
 mod error;
 mod group_commit;
+mod handlers;
 mod housekeeping;
 mod leaving;
 mod observe;
@@ -26,13 +26,13 @@ use crate::kv::Answer;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
 use crate::node::{Outgoing, Ticket};
 use crate::replica::{Replica, Speech};
-use crate::stamp::unix_ms;
+use crate::util::stamp::unix_ms;
 use crate::wal::{Disk, Identity};
 use admission::Admission;
-use conversation::scripts::runner::ScriptRunner;
-use conversation::users::audit_trail::AuditTrail;
-use conversation::{Conversation, Conversations};
 use group_commit::GroupCommit;
+use handlers::redis::scripts::runner::ScriptRunner;
+use handlers::users::audit_trail::AuditTrail;
+use handlers::{Conversation, Conversations};
 use leaving::LeaveStage;
 use log::{info, warn};
 use observe::Records;

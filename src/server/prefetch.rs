@@ -4,7 +4,7 @@
 use super::Server;
 use crate::kv::LOOK_AHEAD_KEYS;
 use crate::net::NetEvent;
-use crate::protocol::resp::keys_to_get;
+use crate::protocol::redis::resp::keys_to_get;
 use crate::wal::Disk;
 
 /// The most keys of one turn. Their values must still be in the cache when the answers are written.

@@ -4,8 +4,8 @@
 use super::record::{put_hard_state, put_position, read_hard_state, read_position};
 use super::sector::{DATA_BYTES, SECTOR_BYTES};
 use super::{MAX_SEGMENT_BYTES, WalConfig};
-use crate::codec::{Malformed, Reader, put_u32, put_u64};
 use crate::raft::{HardState, Position};
+use crate::util::codec::{Malformed, Reader, put_u32, put_u64};
 
 /// One sector, so that writing the first batch does not touch the header's sector again.
 pub const HEADER_BYTES: usize = SECTOR_BYTES;

@@ -2,7 +2,7 @@
 //! with Redis is tested against a real server, in `tests/interop/redis/scripts.rs`.
 
 use crate::targets::scripts::{eval, survey};
-use raftkv::protocol::resp::Version;
+use raftkv::protocol::redis::resp::Version;
 use raftkv::script::{SCRIPT_MEMORY_MAX, Script, Scripts, convert_reply};
 use std::rc::Rc;
 

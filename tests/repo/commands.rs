@@ -1,8 +1,8 @@
 //! `COMMANDS.md` lists the commands of the code, with the same text and in the same order.
 
 use raftkv::kv::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use raftkv::protocol::resp::ARGUMENTS_MAX;
-use raftkv::protocol::text::SPECS;
+use raftkv::protocol::redis::SPECS;
+use raftkv::protocol::redis::resp::ARGUMENTS_MAX;
 
 const DOCUMENT: &str = include_str!("../../COMMANDS.md");
 

@@ -9,7 +9,7 @@
 use super::network::ConnId;
 use super::world::{Input, Number, World};
 use raftkv::node::Routing;
-use raftkv::protocol::peer;
+use raftkv::protocol::binary::peer;
 use raftkv::raft::number;
 
 /// If there is much to read, one turn out of this many leaves something unread.

@@ -10,7 +10,7 @@ use super::faults::Fault;
 use super::world::{Input, Number, World};
 use raftkv::kv::Request;
 use raftkv::node::{DiskSpace, PeerMessage, Standing};
-use raftkv::protocol::peer;
+use raftkv::protocol::binary::peer;
 use raftkv::raft::{
     AppendOutcome, Entry, INDEX_JUMP_MAX, Index, Message, NodeId, Payload, Raft, TERM_MAX, Term,
     number,

@@ -11,10 +11,10 @@ use super::turn::{CLUSTER_ID, address, name};
 use super::world::{Event, Input, MS, Micros, Number, World};
 use raftkv::kv::Limits;
 use raftkv::node::{Peer, PeerMessage, Standing};
-use raftkv::protocol::hello::{
+use raftkv::protocol::binary::hello::{
     self, Hello, RefusedCode, Speaker, VERSION_MAX, VERSION_MIN, Welcome,
 };
-use raftkv::protocol::peer;
+use raftkv::protocol::binary::peer;
 use raftkv::raft::{NodeId, node_id, number};
 use raftkv::wal::Identity;
 use std::collections::{BTreeMap, BTreeSet};

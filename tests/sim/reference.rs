@@ -5,8 +5,8 @@ use super::revisions::without_header;
 use raftkv::kv::EtcdError;
 use raftkv::kv::etcd::Event;
 use raftkv::kv::{Budget, Failure, Found, Machine, Outcome, ReadOp, Store};
-use raftkv::protobuf::put_number;
 use raftkv::raft::{Entry, Index, NodeId, Position, Term};
+use raftkv::util::protobuf::put_number;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 

@@ -1,8 +1,8 @@
 //! Transactions of etcd's clients: a key gets a value if nobody has changed it since the client looked.
 
 use raftkv::kv::{Command, Outcome};
-use raftkv::protobuf::{Fields, put_bytes, put_message, put_nested, put_number};
 use raftkv::raft::Index;
+use raftkv::util::protobuf::{Fields, put_bytes, put_message, put_nested, put_number};
 
 /// The answers have only numbers.
 const ANSWER_BYTES_MAX: u32 = 1000;

@@ -11,7 +11,7 @@ use super::world::{
 };
 use raftkv::kv::Limits;
 use raftkv::node::{self, DiskSpace, Outgoing, PeerMessage};
-use raftkv::protocol::peer;
+use raftkv::protocol::binary::peer;
 use raftkv::raft::{self, Distrust, Index, Message, NodeId, Waits, node_id};
 use raftkv::replica::{Replica, ReplicaError, Speech};
 use raftkv::wal::{Disk, Identity, Recovered, Wal, WalConfig, WalError};

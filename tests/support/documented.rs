@@ -1,7 +1,7 @@
 //! The examples of `wire-protocol.md`, `docs/wire-examples.md` and `docs/peer-protocol.md` as bytes.
 
-use raftkv::protocol::frame::{FrameStep, MAGIC, next_frame};
-use raftkv::protocol::hello::HELLO_BYTES_MAX;
+use raftkv::protocol::binary::frame::{FrameStep, MAGIC, next_frame};
+use raftkv::protocol::binary::hello::HELLO_BYTES_MAX;
 
 /// Between clients and nodes.
 pub const CLIENTS: &str = include_str!("../../wire-protocol.md");

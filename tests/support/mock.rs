@@ -5,9 +5,11 @@ use raftkv::kv::{
     ReadOp, Request, WriteOp,
 };
 use raftkv::node::Standing;
-use raftkv::protocol::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::frame::{FrameStep, MAGIC, next_frame, put_frame};
-use raftkv::protocol::hello::{Hello, HelloReply, Refused, RefusedCode, VERSION_MAX, Welcome};
+use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv::protocol::binary::frame::{FrameStep, MAGIC, next_frame, put_frame};
+use raftkv::protocol::binary::hello::{
+    Hello, HelloReply, Refused, RefusedCode, VERSION_MAX, Welcome,
+};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -1,9 +1,11 @@
 //! Cuts a stream as a connection does: it keeps bytes in an inbox, and takes messages from its front.
 //! The limits are small, so that short streams exceed them.
 
-use raftkv::protocol::frame::{FrameError, FrameStep, HEADER_BYTES, Skip, next_frame};
-use raftkv::protocol::http::{self, HttpStep};
-use raftkv::protocol::resp::{ProtocolError, SkipCommand, TextLimits, TextStep, next_command};
+use raftkv::protocol::binary::frame::{FrameError, FrameStep, HEADER_BYTES, Skip, next_frame};
+use raftkv::protocol::http1::{self, HttpStep};
+use raftkv::protocol::redis::resp::{
+    ProtocolError, SkipCommand, TextLimits, TextStep, next_command,
+};
 
 /// The longest payload of a frame, in bytes.
 pub const FRAME_LIMIT: usize = 256;
@@ -172,9 +174,9 @@ fn drain_commands(
 /// The requests on an HTTP connection, and how it ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Asked {
-    Request(http::HttpRequest),
+    Request(http1::HttpRequest),
     /// The connection ends with this.
-    Error(http::Status),
+    Error(http1::Status),
 }
 
 /// The requests of a stream that arrives in these pieces.
@@ -183,9 +185,9 @@ pub fn cut_requests<'a>(received: impl IntoIterator<Item = &'a [u8]>) -> Vec<Ask
     for piece in received {
         inbox.bytes.extend_from_slice(piece);
         loop {
-            match http::next_request(&inbox.bytes) {
+            match http1::next_request(&inbox.bytes) {
                 HttpStep::NeedMore { at_least } => {
-                    inbox.wait(at_least, 2 * http::HEAD_BYTES_MAX);
+                    inbox.wait(at_least, 2 * http1::HEAD_BYTES_MAX);
                     break;
                 }
                 HttpStep::Request { request, consumed } => {

@@ -2,8 +2,10 @@
 //! frame.
 
 use super::reply::check_reply;
-use raftkv::protocol::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame, request_id};
-use raftkv::protocol::{Limits, text};
+use raftkv::protocol::binary::client::{
+    ReplyBody, ReplyFrame, RequestBody, RequestFrame, request_id,
+};
+use raftkv::protocol::{Limits, redis};
 
 /// A message has one encoding, so what was decoded is encoded to the same bytes.
 pub fn run(payload: &[u8]) {
@@ -26,7 +28,7 @@ pub fn run(payload: &[u8]) {
         assert_eq!(encoded, payload, "{reply:?}");
         if let ReplyBody::Answer(answer) = &reply.body {
             encoded.clear();
-            text::answer_to_resp(answer, text::Reply::default(), &mut encoded);
+            redis::answer_to_resp(answer, redis::Reply::default(), &mut encoded);
             check_reply(&encoded);
         }
     }

@@ -4,7 +4,7 @@
 
 use super::input::{Input, Pieces};
 use crate::support::streams::{FRAME_LIMIT, cut_frames};
-use raftkv::protocol::frame::{HEADER_BYTES, MAGIC};
+use raftkv::protocol::binary::frame::{HEADER_BYTES, MAGIC};
 use raftkv::protocol::sniff::{Sniffed, sniff};
 
 pub fn run(input: &[u8]) {

@@ -1,7 +1,7 @@
 //! The first message of each side, and whether the other accepts it. Input: the payload of a frame.
 
 use raftkv::node::Standing;
-use raftkv::protocol::hello::{
+use raftkv::protocol::binary::hello::{
     HELLO_BYTES_MAX, Hello, HelloReply, REASON_BYTES_MAX, VERSION_MAX, VERSION_MIN, WelcomingNode,
     judge, judge_welcome,
 };

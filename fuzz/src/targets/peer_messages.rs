@@ -1,6 +1,6 @@
 //! Messages from other nodes. Input: the payload of a frame.
 
-use raftkv::protocol::peer;
+use raftkv::protocol::binary::peer;
 
 /// A message has one encoding, so what was decoded is encoded to the same bytes.
 pub fn run(payload: &[u8]) {

@@ -7,8 +7,8 @@
 use super::input::Input;
 use super::reply::check_reply;
 use raftkv::kv::Limits;
-use raftkv::protocol::resp::Version;
-use raftkv::protocol::text::Spec;
+use raftkv::protocol::redis::Spec;
+use raftkv::protocol::redis::resp::Version;
 use raftkv::script::{
     Host, Inputs, KnownKeys, Ran, SCRIPT_MEMORY_MAX, SCRIPT_TIME_MAX, Script, Scripts,
     convert_reply,
@@ -265,7 +265,7 @@ pub fn eval(scripts: &mut Scripts, text: Vec<u8>, version: Version) -> Vec<u8> {
     match scripts.run_in(version, &Rc::new(Script::new(text)), &inputs, known, &mut Anybody) {
         Ok(Ran::Done(done)) => done.reply,
         Ok(Ran::Needs(keys)) => panic!("all keys are known, but it needs {keys:?}"),
-        Err(error) => raftkv::protocol::resp::error_reply(&error),
+        Err(error) => raftkv::protocol::redis::resp::error_reply(&error),
     }
 }
 

@@ -8,8 +8,8 @@ use super::reply::check_reply;
 use crate::support::streams::{Said, TEXT_LIMITS, cut_commands};
 use raftkv::kv::{Command, Request};
 use raftkv::protocol::Limits;
-use raftkv::protocol::resp::{TextStep, next_command, put_array, put_bulk, put_error};
-use raftkv::protocol::text::{self, TextCommand};
+use raftkv::protocol::redis::resp::{TextStep, next_command, put_array, put_bulk, put_error};
+use raftkv::protocol::redis::{self, TextCommand};
 
 pub fn run(input: &[u8]) {
     let mut input = Input::new(input);
@@ -31,7 +31,7 @@ pub fn run(input: &[u8]) {
 
 fn check_command(args: &[&[u8]]) {
     check_array(args);
-    match text::parse(args, &Limits::default()) {
+    match redis::parse(args, &Limits::default()) {
         TextCommand::Ask { request, .. } => {
             let _ = Limits::default().check(&request);
             if let Request::Write { command } = &request {

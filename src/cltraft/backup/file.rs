@@ -1,11 +1,11 @@
-//! Reads and writes the file of a backup. `protocol/backup.rs` has its format.
+//! Reads and writes the file of a backup. `protocol/binary/backup.rs` has its format.
 
-use crate::codec::Malformed;
 use crate::kv::{Loader, Machine};
-use crate::protocol::backup::{
+use crate::protocol::binary::backup::{
     BackupFile, BackupHeader, END, MAGIC, PLAIN, SEALED, SNAPSHOT, Seal, read_end,
 };
-use crate::protocol::frame::{FrameStep, next_frame};
+use crate::protocol::binary::frame::{FrameStep, next_frame};
+use crate::util::codec::Malformed;
 use std::io::{self, Read, Write};
 use xxhash_rust::xxh3::Xxh3;
 

@@ -9,7 +9,7 @@ use super::super::complain;
 use super::{tell, to_file};
 use crate::client::Client;
 use crate::cltraft::command_line::args::Output;
-use crate::stamp::utc;
+use crate::util::stamp::utc;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;

@@ -12,9 +12,9 @@ use super::tls::{CertsPlan, TlsFiles, certs, tls_files};
 use super::typed::Given;
 use crate::client::Place;
 use crate::cltraft::main_job::lang::Lang;
-use crate::duration::parse_duration;
 use crate::kv::{Expiry, MemberRequest};
-use crate::payload::NAME_BYTES_MAX;
+use crate::util::duration::parse_duration;
+use crate::util::payload::NAME_BYTES_MAX;
 use std::ffi::OsString;
 use std::time::Duration;
 

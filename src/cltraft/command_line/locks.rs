@@ -1,8 +1,8 @@
 //! The arguments of `lock`, `elect` and `lease`.
 
 use super::typed::Given;
-use crate::duration::parse_duration;
 use crate::kv::{LEASE_ID_MAX, LeaseId};
+use crate::util::duration::parse_duration;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Suggestions for commands and options that do not exist.
 
 use super::table::{self, COMMANDS};
-use crate::suggest::closest;
+use crate::util::suggest::closest;
 
 /// The message for a command that does not exist.
 pub fn unknown_command(name: &str) -> String {

@@ -2,7 +2,7 @@
 
 use super::suggest::unknown_option;
 use super::table::{BYTES, CommandRow, options};
-use crate::duration::parse_duration;
+use crate::util::duration::parse_duration;
 use lexopt::prelude::*;
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -5,8 +5,8 @@
 
 use crate::client::{Client, Counts};
 use crate::lines;
-use crate::protocol::exposition::{Decimal, Exposition};
-use crate::protocol::histogram::{Histogram, SECONDS};
+use crate::protocol::http1::exposition::{Decimal, Exposition};
+use crate::protocol::http1::histogram::{Histogram, SECONDS};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 

@@ -5,8 +5,8 @@
 //! of them. They share only [`Health`] with the job.
 
 use super::health::Health;
-use crate::protocol::exposition;
-use crate::protocol::http::{
+use crate::protocol::http1::exposition;
+use crate::protocol::http1::{
     self, AfterAnswer, HEAD_BYTES_MAX, HttpStep, PLAIN_TEXT, Response, Status, put_error,
 };
 use std::io::{self, ErrorKind, Read, Write};
@@ -82,7 +82,7 @@ fn serve(mut stream: TcpStream, health: &Health) -> io::Result<()> {
 }
 
 enum ProbeRequest {
-    Http(http::HttpRequest),
+    Http(http1::HttpRequest),
     Wrong(Status),
     Line,
 }
@@ -103,13 +103,13 @@ fn listen_to(stream: &mut TcpStream) -> io::Result<ProbeRequest> {
         };
         inbox.extend_from_slice(&chunk[..count]);
         let is_over = count == 0 || inbox.contains(&b'\n');
-        match http::is_request(&inbox, LINE_BYTES_MAX) {
+        match http1::is_request(&inbox, LINE_BYTES_MAX) {
             Some(false) if is_over || inbox.len() > LINE_BYTES_MAX => {
                 return Ok(ProbeRequest::Line);
             }
             None if count == 0 => return Ok(ProbeRequest::Line),
             Some(false) | None => {}
-            Some(true) => match http::next_request(&inbox) {
+            Some(true) => match http1::next_request(&inbox) {
                 HttpStep::Request { request, .. } => return Ok(ProbeRequest::Http(request)),
                 HttpStep::Error(status) => return Ok(ProbeRequest::Wrong(status)),
                 HttpStep::NeedMore { .. } if count == 0 => {
@@ -130,7 +130,7 @@ fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
-fn respond(request: &http::HttpRequest, health: &Health) -> Vec<u8> {
+fn respond(request: &http1::HttpRequest, health: &Health) -> Vec<u8> {
     let now = Instant::now();
     let judged = |trouble: Option<String>, well: &str| match trouble {
         None => (Status::Ok, PLAIN_TEXT, format!("{well}\n").into_bytes()),

@@ -3,8 +3,8 @@
 use super::range::PAIR_BYTES;
 use crate::kv::history::{Effect, KeptAt, KeptChange, KeptItem, KeptValue};
 use crate::kv::{Compacted, Item, KeyStat, LeaseId, Store};
-use crate::protobuf::{put_bytes, put_nested, put_number};
 use crate::raft::Index;
+use crate::util::protobuf::{put_bytes, put_nested, put_number};
 
 /// A key at some revision.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

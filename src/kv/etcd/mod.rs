@@ -21,10 +21,10 @@ pub use range::ETCD_ANSWER_BYTES_MAX;
 pub(super) use request::RangeRequest;
 pub use transaction::{EtcdTxn, NAMED_DELETES_MAX, TXN_OPS_MAX, TXN_PARTS_MAX};
 
-use crate::codec::{Malformed, Reader, put_blob, put_u8};
 use crate::kv::Store;
-use crate::protobuf::{put_message, put_number};
 use crate::raft::Index;
+use crate::util::codec::{Malformed, Reader, put_blob, put_u8};
+use crate::util::protobuf::{put_message, put_number};
 
 /// A `RangeResponse`, a `TxnResponse` or a `CompactionResponse`. It begins with its header (field 1), in
 /// which only the revision is set.

@@ -6,8 +6,8 @@
 use super::request::{KeyRange, RangeRequest, SortTarget};
 use super::{EtcdError, EtcdResult, KeyValue, put_header};
 use crate::kv::{Budget, Item, Key, Range, Store};
-use crate::protobuf::{put_nested, put_number};
 use crate::raft::Index;
+use crate::util::protobuf::{put_nested, put_number};
 use std::collections::BTreeMap;
 
 /// The longest answer to a range or a transaction, in bytes.

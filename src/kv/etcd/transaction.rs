@@ -9,11 +9,11 @@ use super::request::{
     Compare, DeleteRequest, EtcdOp, KeyRange, PutRequest, RangeRequest, TxnRequest,
 };
 use super::{EtcdError, EtcdResult, HEADER_BYTES_MAX, KeyValue, put_header};
-use crate::codec::{Malformed, Reader, put_u32};
 use crate::kv::work::OP_WORK;
 use crate::kv::{Budget, Key, Range, Refusal, Stay, Store};
-use crate::protobuf::{put_message, put_nested, put_number};
 use crate::raft::Index;
+use crate::util::codec::{Malformed, Reader, put_u32};
+use crate::util::protobuf::{put_message, put_nested, put_number};
 use std::cmp::Ordering;
 use std::fmt;
 

@@ -1,9 +1,9 @@
 //! The form of a change in the history: the new state of a key, and the one that it replaced.
 
-use crate::codec::{Malformed, Reader, put_u8, put_u32, put_u64};
 use crate::kv::store::BufferId;
 use crate::kv::{BUFFER_BYTES_MIN, Item, KeyStat, Stay, Value};
 use crate::raft::Index;
+use crate::util::codec::{Malformed, Reader, put_u8, put_u32, put_u64};
 
 /// The history shares a value of at least this many bytes with the store. It copies a shorter one.
 pub(in crate::kv) const SHARED_BYTES_MIN: usize = BUFFER_BYTES_MIN;

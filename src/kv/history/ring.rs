@@ -2,10 +2,10 @@
 //! the oldest ones does not read them, which would be slow as they are no longer in the cache.
 
 use super::record::{Effect, KeptChange};
-use crate::codec::Reader;
 use crate::kv::Value;
 use crate::kv::store::BufferId;
 use crate::raft::Index;
+use crate::util::codec::Reader;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 

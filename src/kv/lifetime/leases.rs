@@ -5,10 +5,10 @@
 //! was last renewed, because a renewal is no entry of the log. `node/leases.rs` ends those that nobody
 //! renews.
 
-use crate::codec::{Malformed, Reader, put_u32, put_u64};
 use crate::kv::work::OP_WORK;
 use crate::kv::{Outcome, Refusal, Store};
 use crate::raft::Index;
+use crate::util::codec::{Malformed, Reader, put_u32, put_u64};
 use std::collections::BTreeMap;
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;

@@ -7,8 +7,10 @@
 
 use super::leases::read_lease_id;
 use super::{LeaseId, Stay};
-use crate::codec::{Malformed, Reader, put_blob, put_bool, put_i64, put_u8, put_u32, put_u64};
 use crate::kv::{Condition, Transaction};
+use crate::util::codec::{
+    Malformed, Reader, put_blob, put_bool, put_i64, put_u8, put_u32, put_u64,
+};
 
 /// The most expired keys that one entry removes. The next entry removes more.
 pub const EXPIRED_PER_ENTRY_MAX: u32 = 1024;

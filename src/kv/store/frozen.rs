@@ -2,8 +2,8 @@
 
 use super::contents::{Contents, Item, Key};
 use super::garbage::FreeBudget;
-use crate::codec::{put_blob, put_u64};
 use crate::raft::Index;
+use crate::util::codec::{put_blob, put_u64};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 

@@ -1,9 +1,9 @@
 //! Changes of users in log entries, and their encoding. An entry has hashes in place of passwords.
 
 use super::{AuthChange, Rule, USER_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX, Users};
-use crate::codec::{Malformed, Reader, put_blob};
 use crate::kv::{Outcome, Refusal};
 use crate::raft::Index;
+use crate::util::codec::{Malformed, Reader, put_blob};
 
 /// The longest change, in bytes.
 const CHANGE_BYTES_MAX: usize = 4 * USER_BYTES_MAX;

@@ -2,7 +2,7 @@
 //! so all nodes have the same users, and snapshots and backups have them too.
 //!
 //! A user is the result of its rules ([`rule`]), in Redis's words. The state machine knows no command by
-//! name. So an entry means the same on nodes with different commands, and `protocol/text/permissions.rs`
+//! name. So an entry means the same on nodes with different commands, and `protocol/redis/permissions.rs`
 //! decides what a name stands for.
 //!
 //! Clients of etcd give users roles, and roles permissions for keys ([`role`], [`auth`]).
@@ -24,8 +24,8 @@ pub use user::User;
 
 use role::ROOT;
 
-use crate::codec::{Malformed, Reader, put_blob, put_u32, put_u64};
 use crate::raft::Index;
+use crate::util::codec::{Malformed, Reader, put_blob, put_u32, put_u64};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;

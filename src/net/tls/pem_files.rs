@@ -1,7 +1,7 @@
 //! Certificates and keys in PEM files, and what is wrong with those that cannot be used.
 
 use super::der::SEQUENCE;
-use crate::text_file::plain_string;
+use crate::util::text_file::plain_string;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

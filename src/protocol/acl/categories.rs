@@ -5,7 +5,7 @@
 //! and `flushdb` are `@admin` too. So `+@all -@admin` is a user who cannot lose everybody's data.
 
 use crate::kv::KeyAccess;
-use crate::protocol::text::{Spec, Verb, Word};
+use crate::protocol::redis::{Spec, Verb, Word};
 
 /// All categories of Redis 7, in its order. Some have no command here.
 pub const CATEGORIES: [&str; 21] = [

@@ -6,8 +6,8 @@ use super::{CATEGORIES, names_in};
 use crate::kv::{
     Command, DEFAULT_USER, PasswordHash, Rule, User, Users, UsersChange, hex, is_user_name,
 };
-use crate::protocol::resp::{Version, put_array, put_bulk, put_map, put_set};
-use crate::protocol::text::{
+use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_map, put_set};
+use crate::protocol::redis::{
     SYNTAX_ERROR, TextCommand, integer, owned, write_command, wrong_number,
 };
 

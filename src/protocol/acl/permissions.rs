@@ -3,7 +3,7 @@
 use super::categories::{CATEGORIES, categories, key_access, subcommands};
 use super::requests::check_prefix;
 use crate::kv::{KeyAccess, User};
-use crate::protocol::text::{SPECS, Spec, Verb, look_up};
+use crate::protocol::redis::{SPECS, Spec, Verb, look_up};
 
 /// A backup, which has no text command. Rules may name it all the same.
 pub(super) const BACKUP: Called<'static> = Called {

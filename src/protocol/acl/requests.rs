@@ -7,7 +7,7 @@ use crate::kv::{
     BackupRequest, Command, Condition, Key, KeyAccess, LeaseChange, LeaseRequest, MemberRequest,
     Range, ReadOp, Request, TimedOp, Transaction, TransactionStep, User, UsersChange, WriteOp,
 };
-use crate::protocol::text::look_up_name;
+use crate::protocol::redis::look_up_name;
 
 /// What a node checks when a request arrives, in every protocol. It goes on to check the keys of leases
 /// ([`super::LeaseUse`]). Three kinds of request need less than [`check_request`] demands.

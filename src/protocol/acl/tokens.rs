@@ -8,8 +8,8 @@
 //! Nodes before protocol version 5 only know legacy tokens, which anybody can compute from the hash.
 
 use super::hash_password;
-use crate::base64;
 use crate::kv::{User, Users, hex};
+use crate::util::base64;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 

@@ -5,13 +5,13 @@
 
 use super::requests::Plain;
 use super::{Method, RpcStatus, status_of_users};
-use crate::codec::Malformed;
 use crate::kv::{
     AuthAction, AuthChange, Command, DEFAULT_USER, KeyAccess, Permission, UserError, Users,
     UsersChange, hex, is_user_name,
 };
-use crate::protobuf::put_message;
 use crate::protocol::acl::{PASSWORD_CHARS_MIN, hash_password};
+use crate::util::codec::Malformed;
+use crate::util::protobuf::put_message;
 
 /// The command for the log, with a hash in place of a password. `None`: the call changes nothing.
 pub fn change(method: Method, request: &[u8]) -> Result<Option<Vec<u8>>, RpcStatus> {

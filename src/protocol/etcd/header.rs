@@ -1,7 +1,7 @@
 //! Every answer begins with a header: who answered, and at which revision. The store only knows the
 //! revision, so the node completes it.
 
-use crate::protobuf::{FieldValue, Fields, put_message, put_number};
+use crate::util::protobuf::{FieldValue, Fields, put_message, put_number};
 
 /// Fields of `ResponseHeader`, and where an answer has it.
 const HEADER: u64 = 1;

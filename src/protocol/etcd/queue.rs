@@ -10,8 +10,8 @@
 
 use super::number_in;
 use crate::kv::LeaseId;
-use crate::protobuf::{Fields, put_bytes, put_number};
 use crate::raft::Index;
+use crate::util::protobuf::{Fields, put_bytes, put_number};
 
 /// Fields of `RangeRequest`.
 const KEY: u64 = 1;

@@ -22,7 +22,7 @@ pub mod stalled;
 use crate::config::Config;
 use crate::kv::{Answer, Command, Failure, FailureCode, Request};
 use crate::net::{ConnId, Net};
-use crate::protocol::hello::Refused;
+use crate::protocol::binary::hello::Refused;
 use fair_queue::{Cost, FairQueue};
 use memory::{Memory, Total};
 use reply_backlog::ReplyBacklog;

@@ -3,11 +3,11 @@
 use super::View;
 use crate::lines::clean;
 use crate::net::ConnId;
-use crate::protocol::resp::Version;
-use crate::protocol::text::Clients;
+use crate::protocol::redis::Clients;
+use crate::protocol::redis::resp::Version;
 use crate::server::admission::memory::CONNECTION_BYTES;
-use crate::server::conversation::context::Moment;
-use crate::server::conversation::text_client::TextClient;
+use crate::server::handlers::context::Moment;
+use crate::server::handlers::redis::TextClient;
 
 impl View<'_> {
     /// The clients that `clients` selects, oldest first.

@@ -2,7 +2,7 @@
 
 use super::View;
 use super::info::fields;
-use crate::protocol::text::Word;
+use crate::protocol::redis::Word;
 
 impl View<'_> {
     pub fn word(&self, word: Word) -> String {

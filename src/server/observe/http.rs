@@ -4,9 +4,9 @@
 use super::{View, metrics, page};
 use crate::json::Object;
 use crate::lines::{clean, clean_quoted};
-use crate::protocol::exposition;
-use crate::protocol::http::{HttpRequest, PLAIN_TEXT, Response, Status};
-use crate::server::conversation::etcd::ETCD_VERSION;
+use crate::protocol::http1::exposition;
+use crate::protocol::http1::{HttpRequest, PLAIN_TEXT, Response, Status};
+use crate::server::handlers::etcd::ETCD_VERSION;
 use std::borrow::Cow;
 
 const NOT_FOUND: &str = "404 Not Found. There is:\n\n\

@@ -3,10 +3,10 @@
 
 use super::{View, why};
 use crate::lines::clean;
-use crate::protocol::resp::{
+use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_integer, put_map, put_null, put_text,
 };
-use crate::protocol::text::{self, RaftQuery};
+use crate::protocol::redis::{self, RaftQuery};
 use crate::raft::{Index, NodeId, number};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -118,7 +118,7 @@ impl View<'_> {
     /// `RAFT`, as far as this node can answer it by itself.
     pub fn put_raft(&self, query: RaftQuery, out: &mut Vec<u8>, version: Version) {
         match query {
-            RaftQuery::Help => put_text(out, version, &text::raft_help()),
+            RaftQuery::Help => put_text(out, version, &redis::raft_help()),
             RaftQuery::Status => {
                 let fields = self.raft_section();
                 put_map(out, version, fields.len());

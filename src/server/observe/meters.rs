@@ -2,10 +2,10 @@
 
 use super::info::Lately;
 use super::timed_disk::Syncs;
-use crate::protocol::exposition::Decimal;
-use crate::protocol::histogram::{BYTES, ENTRIES, Histogram, SECONDS};
+use crate::protocol::http1::exposition::Decimal;
+use crate::protocol::http1::histogram::{BYTES, ENTRIES, Histogram, SECONDS};
 use crate::raft::{NodeId, Term};
-use crate::stamp::unix_time;
+use crate::util::stamp::unix_time;
 use std::time::Duration;
 
 #[derive(Debug)]

@@ -5,10 +5,10 @@ use super::View;
 use super::problems::ProblemKind;
 use crate::lines;
 use crate::node::NoGrowth;
-use crate::protocol::exposition::{Decimal, Exposition};
+use crate::protocol::http1::exposition::{Decimal, Exposition};
 use crate::raft::{NodeId, Role};
 use crate::server::admission::memory;
-use crate::server::conversation::Conversation;
+use crate::server::handlers::Conversation;
 
 pub fn exposed(view: &View<'_>) -> Vec<u8> {
     let mut out = Exposition::default();

@@ -8,7 +8,7 @@ use crate::node::{DiskSpace, NoGrowth};
 use crate::raft::{Index, NodeId};
 use crate::replica::Room;
 use crate::server::observe::why::{self, Level};
-use crate::stamp::unix_time;
+use crate::util::stamp::unix_time;
 use std::time::Duration;
 
 /// The log's time may be so far ahead of the clock: clocks of different machines never agree completely.

@@ -6,10 +6,10 @@ use super::info::fields;
 use super::{View, log_lines};
 use crate::config::parse_host_port;
 use crate::node::Node;
-use crate::protocol::resp::{
+use crate::protocol::redis::SentinelQuery;
+use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_error, put_integer, put_map, put_simple,
 };
-use crate::protocol::text::SentinelQuery;
 use crate::raft::{Index, Member, NodeId, quorum};
 use std::fmt;
 

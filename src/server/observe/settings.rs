@@ -2,8 +2,8 @@
 
 use super::View;
 use crate::kv::glob;
-use crate::protocol::resp::{Version, put_bulk, put_map};
-use crate::protocol::text::ConfigQuery;
+use crate::protocol::redis::ConfigQuery;
+use crate::protocol::redis::resp::{Version, put_bulk, put_map};
 
 /// The longest pattern, in bytes.
 const CONFIG_PATTERN_BYTES_MAX: usize = 256;

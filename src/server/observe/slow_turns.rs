@@ -1,8 +1,8 @@
 //! How long the turns of the loop take, and what is slow in a slow one. It may be the disk, or work
 //! that this program should have cut into pieces.
 
-use crate::protocol::exposition::Decimal;
-use crate::protocol::histogram::{Histogram, SECONDS};
+use crate::protocol::http1::exposition::Decimal;
+use crate::protocol::http1::histogram::{Histogram, SECONDS};
 use crate::server::observe::timed_disk::DiskTime;
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,7 @@
 //! A disk whose syncs are timed, for the metrics and for slow turns.
 
-use crate::protocol::exposition::Decimal;
-use crate::protocol::histogram::{Histogram, SECONDS};
+use crate::protocol::http1::exposition::Decimal;
+use crate::protocol::http1::histogram::{Histogram, SECONDS};
 use crate::server::observe::page::Times;
 use crate::wal::Disk;
 use std::cell::RefCell;

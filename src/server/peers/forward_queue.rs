@@ -6,7 +6,7 @@
 //! leader carries out no more for a follower than [`PEER_ANSWERS_BYTES_MAX`]. This bounds the queue.
 
 use crate::node::PeerMessage;
-use crate::protocol::{frame, peer};
+use crate::protocol::binary::{frame, peer};
 use std::collections::VecDeque;
 use std::time::Instant;
 

@@ -4,11 +4,11 @@ use super::Peers;
 use crate::kv::Limits;
 use crate::net::{ConnId, Net};
 use crate::node::{self, Standing};
-use crate::protocol::frame::{self, FrameStep};
-use crate::protocol::hello::{
+use crate::protocol::binary::frame::{self, FrameStep};
+use crate::protocol::binary::hello::{
     self, HELLO_BYTES_MAX, Hello, HelloReply, Refused, RefusedCode, Speaker, VERSION_MAX, Welcome,
 };
-use crate::protocol::proof::Greetings;
+use crate::protocol::binary::proof::Greetings;
 use crate::protocol::sniff::{Sniffed, sniff};
 use crate::raft::node_id;
 use crate::server::admission::{Pause, Step};

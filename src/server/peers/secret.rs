@@ -1,4 +1,4 @@
-//! Nodes prove to each other that they know the cluster's secret ([`proof`](crate::protocol::proof)). It
+//! Nodes prove to each other that they know the cluster's secret ([`proof`](crate::protocol::binary::proof)). It
 //! is in a file, which is read again when it changes. So a new secret needs no restart.
 
 use super::Peers;
@@ -6,12 +6,12 @@ use super::handshake::{Met, put_hello, take_frame};
 use crate::config::Config;
 use crate::net::{ConnId, Net};
 use crate::node;
-use crate::protocol::hello::{HELLO_BYTES_MAX, HelloReply, Refused, RefusedCode};
-use crate::protocol::proof::{Greetings, NONCE_BYTES, Nonce, Proof, Secrets};
+use crate::protocol::binary::hello::{HELLO_BYTES_MAX, HelloReply, Refused, RefusedCode};
+use crate::protocol::binary::proof::{Greetings, NONCE_BYTES, Nonce, Proof, Secrets};
 use crate::raft::number;
 use crate::server::admission::Pause;
-use crate::text_file::plain_string;
-use crate::watched_files::WatchedFiles;
+use crate::util::text_file::plain_string;
+use crate::util::watched_files::WatchedFiles;
 use log::{info, warn};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::path::{Path, PathBuf};

@@ -5,7 +5,7 @@ use super::forward_queue::{IN_OUTBOX_BYTES, PEER_ANSWERS_BYTES_MAX};
 use super::link::Link;
 use crate::net::Net;
 use crate::node::{DiskSpace, PeerMessage};
-use crate::protocol::{frame, peer};
+use crate::protocol::binary::{frame, peer};
 use crate::raft::{NodeId, number};
 use std::time::{Duration, Instant};
 

@@ -1,8 +1,8 @@
-//! Which nodes get a connection, besides what [`hello`](crate::protocol::hello) demands of them.
+//! Which nodes get a connection, besides what [`hello`](crate::protocol::binary::hello) demands of them.
 
 use super::Peers;
 use crate::node::Standing;
-use crate::protocol::hello::{Refused, RefusedCode};
+use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::raft::{NodeId, node_id};
 use std::time::{Duration, Instant};
 

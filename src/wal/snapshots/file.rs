@@ -22,8 +22,8 @@
 //! equally long, so the block that holds a given byte is found by arithmetic. The header is written when
 //! the payload is complete; until then its place is zero, and the file has a temporary name.
 
-use crate::codec::{Malformed, Reader, put_u32, put_u64};
 use crate::raft::Position;
+use crate::util::codec::{Malformed, Reader, put_u32, put_u64};
 use crate::wal::{Disk, WalError};
 
 /// Bytes of payload in each block but the last.

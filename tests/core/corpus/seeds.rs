@@ -7,8 +7,8 @@ use raftkv::kv::{
     Command, Condition, Expiry, ReadOp, RequestId, StepBuffer, TimeCondition, TimedOp, Transaction,
     TransactionStep, WatchedBuffer, WriteOp,
 };
-use raftkv::protocol::MessageKind;
-use raftkv::protocol::frame::{HEADER_BYTES, MAGIC};
+use raftkv::protocol::binary::MessageKind;
+use raftkv::protocol::binary::frame::{HEADER_BYTES, MAGIC};
 
 pub type Seed = (String, Vec<u8>);
 
@@ -75,8 +75,8 @@ pub fn frames() -> Vec<Seed> {
 pub fn text_commands() -> Vec<Seed> {
     let array = |args: &[&[u8]]| {
         let mut out = Vec::new();
-        raftkv::protocol::resp::put_array(&mut out, args.len());
-        args.iter().for_each(|arg| raftkv::protocol::resp::put_bulk(&mut out, arg));
+        raftkv::protocol::redis::resp::put_array(&mut out, args.len());
+        args.iter().for_each(|arg| raftkv::protocol::redis::resp::put_bulk(&mut out, arg));
         out
     };
     let long = [b'v'; 101];
@@ -272,10 +272,10 @@ pub fn wal_recovery() -> Vec<Seed> {
 
 pub fn snapshot_loading() -> Vec<Seed> {
     let put = |out: &mut Vec<u8>, key: &[u8], expires_at: u64, value: &[u8]| {
-        raftkv::codec::put_blob(out, key);
-        raftkv::codec::put_u64(out, 5);
-        raftkv::codec::put_u64(out, expires_at);
-        raftkv::codec::put_blob(out, value);
+        raftkv::util::codec::put_blob(out, key);
+        raftkv::util::codec::put_u64(out, 5);
+        raftkv::util::codec::put_u64(out, expires_at);
+        raftkv::util::codec::put_blob(out, value);
     };
     let mut pairs = Vec::new();
     put(&mut pairs, b"a", 0, b"1");

@@ -1,8 +1,8 @@
 //! Commands as bytes.
 
 use super::*;
-use raftkv::codec::Malformed;
 use raftkv::kv::{EndedLeases, LEASE_ID_MAX, LEASE_TTL_MS_MAX, LeaseChange, UsersChange};
+use raftkv::util::codec::Malformed;
 
 proptest! {
     #[test]

@@ -230,7 +230,7 @@ fn what_was_read_is_the_same_after_its_way_to_the_client() {
     ] {
         let mut bytes = Vec::new();
         found.encode(&mut bytes);
-        assert_eq!(Found::read(&mut raftkv::codec::Reader::new(&bytes)), Ok(found));
+        assert_eq!(Found::read(&mut raftkv::util::codec::Reader::new(&bytes)), Ok(found));
     }
 }
 

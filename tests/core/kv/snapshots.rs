@@ -18,7 +18,7 @@ fn take(machine: &mut Machine, piece_bytes: usize) -> Vec<u8> {
     }
 }
 
-fn load(bytes: &[u8], piece_bytes: usize) -> Result<Machine, raftkv::codec::Malformed> {
+fn load(bytes: &[u8], piece_bytes: usize) -> Result<Machine, raftkv::util::codec::Malformed> {
     let mut loader = Loader::default();
     for piece in bytes.chunks(piece_bytes) {
         loader.feed(piece)?;

@@ -412,9 +412,9 @@ fn a_watch_may_ask_to_hear_of_progress() {
 fn fields_that_a_request_does_not_have_are_ignored() {
     for field in 2..20 {
         let mut request = Vec::new();
-        raftkv::protobuf::put_number(&mut request, 1, 77);
-        raftkv::protobuf::put_number(&mut request, field, 5);
-        raftkv::protobuf::put_bytes(&mut request, field, b"x");
+        raftkv::util::protobuf::put_number(&mut request, 1, 77);
+        raftkv::util::protobuf::put_number(&mut request, field, 5);
+        raftkv::util::protobuf::put_bytes(&mut request, field, b"x");
         assert_eq!(requested_number(&request), Ok(77), "field {field}");
     }
 }

@@ -6,5 +6,5 @@ mod http2;
 mod http_parser;
 mod messages;
 mod parsers;
-mod text;
+mod redis;
 mod wire;

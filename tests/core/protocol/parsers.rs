@@ -6,17 +6,17 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use raftkv::kv::Request;
 use raftkv::protocol::Limits;
-use raftkv::protocol::client::{RequestBody, RequestFrame, request_id};
-use raftkv::protocol::frame::{
+use raftkv::protocol::binary::client::{RequestBody, RequestFrame, request_id};
+use raftkv::protocol::binary::frame::{
     FrameError, FrameStep, HEADER_BYTES, MAGIC, OVERSIZED_HEAD_BYTES, SKIP_BYTES_MAX, next_frame,
     put_frame,
 };
-use raftkv::protocol::resp::{
+use raftkv::protocol::redis::resp::{
     self, ARGUMENTS_MAX, MULTIBULK_COUNT_MAX, TextLimits, TextStep, Version, keys_to_get,
     next_command, put_array, put_bulk,
 };
+use raftkv::protocol::redis::{self, TextCommand};
 use raftkv::protocol::sniff::{Sniffed, sniff};
-use raftkv::protocol::text::{self, TextCommand};
 
 // ---------------------------------------------------------------- keys of the next GETs
 
@@ -392,7 +392,7 @@ fn the_default_limits_let_the_longest_command_through() {
         panic!("the longest command is taken");
     };
     assert_eq!(consumed, longest.len());
-    let TextCommand::Ask { request, .. } = text::parse(&args, &limits) else {
+    let TextCommand::Ask { request, .. } = redis::parse(&args, &limits) else {
         panic!("a compare-and-set");
     };
     assert_eq!(limits.check(&request), Ok(()));
@@ -477,7 +477,7 @@ proptest! {
         for said in whole {
             if let Said::Command(args) = said {
                 let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-                text::parse(&args, &Limits::default());
+                redis::parse(&args, &Limits::default());
             }
         }
     }

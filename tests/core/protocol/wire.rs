@@ -11,18 +11,20 @@ use raftkv::kv::{
     UsersChange, WATCHED_KEYS_MAX, WatchedBuffer, WriteOp,
 };
 use raftkv::node::{Applicant, DiskSpace, PeerMessage, Standing};
-use raftkv::protocol::changes::Streamed;
-use raftkv::protocol::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::frame::{MAGIC, SKIP_BYTES_MAX, put_frame};
-use raftkv::protocol::hello::{
+use raftkv::protocol::Limits;
+use raftkv::protocol::binary::changes::Streamed;
+use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv::protocol::binary::frame::{MAGIC, SKIP_BYTES_MAX, put_frame};
+use raftkv::protocol::binary::hello::{
     HELLO_BYTES_MAX, Hello, HelloReply, NAME_BYTES_MAX, REASON_BYTES_MAX, Refused, RefusedCode,
     Speaker, Welcome,
 };
-use raftkv::protocol::proof::{Greetings, Proof, Secrets};
-use raftkv::protocol::resp::{ARGUMENTS_MAX, INLINE_BYTES_MAX, MULTIBULK_COUNT_MAX};
-use raftkv::protocol::{
-    Limits, MessageKind, PEER_BATCH_BYTES_MAX, PEER_FRAME_BYTES_MAX, client_frame_bytes_max, peer,
+use raftkv::protocol::binary::proof::{Greetings, Proof, Secrets};
+use raftkv::protocol::binary::{MessageKind, peer};
+use raftkv::protocol::binary::{
+    PEER_BATCH_BYTES_MAX, PEER_FRAME_BYTES_MAX, client_frame_bytes_max,
 };
+use raftkv::protocol::redis::resp::{ARGUMENTS_MAX, INLINE_BYTES_MAX, MULTIBULK_COUNT_MAX};
 use raftkv::raft::{AppendOutcome, Entry, Member, Membership, Message, Payload, node_id};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -671,7 +673,7 @@ fn peer_examples() -> Vec<(&'static str, Example)> {
     ]
 }
 
-/// The frames. A unit test of `protocol/scripts.rs` checks the call and the outcome in them.
+/// The frames. A unit test of `protocol/binary/scripts.rs` checks the call and the outcome in them.
 fn script_examples() -> Vec<(&'static str, Example)> {
     let call = [
         &b"\x3f\0\x01\0\x01\0\0\0\x03app\0\0\0\0\0\0\0\x0c"[..],

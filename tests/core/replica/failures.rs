@@ -3,9 +3,9 @@
 use super::snapshots::{Source, piece};
 use super::*;
 use crate::support::mem_disk::DISK_FAILS;
-use raftkv::codec::Malformed;
 use raftkv::node::Unreadable;
 use raftkv::replica::ReplicaError;
+use raftkv::util::codec::Malformed;
 use raftkv::wal::WalError;
 
 /// The replica ends with the first error of the disk. Returns its text.

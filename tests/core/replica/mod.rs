@@ -19,7 +19,7 @@ use crate::support::common::core::{append, config, pre_vote, vote};
 use crate::support::mem_disk::MemDisk;
 use raftkv::kv::{Answer, Command, FailureCode, Limits, Request, WriteOp};
 use raftkv::node::{self, Outgoing, Peer, PeerMessage, Routing, Standing};
-use raftkv::protocol::hello::VERSION_MAX;
+use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::raft::Waits;
 use raftkv::raft::{Message, NodeId};
 use raftkv::replica::Replica;

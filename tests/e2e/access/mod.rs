@@ -12,7 +12,7 @@ use std::io::{Read, Write};
 const PASSWORD: &str = "0123456789abcdef0123456789abcdef";
 
 fn encoded(text: &str) -> String {
-    raftkv::base64::encode(text.as_bytes())
+    raftkv::util::base64::encode(text.as_bytes())
 }
 
 /// One call of etcd's API, as JSON. Returns the whole response. An empty token is not sent.

@@ -6,7 +6,7 @@ use crate::support::mock::{
 use raftkv::client::{Client, ClientConfig, ClientError, ErrorCause, LeaderChange};
 use raftkv::kv::{Answer, FailureCode, Outcome, Refusal};
 use raftkv::net::ResolverConfig;
-use raftkv::protocol::client::ReplyBody;
+use raftkv::protocol::binary::client::ReplyBody;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -426,7 +426,9 @@ fn garbage() -> Vec<(&'static str, Vec<u8>)> {
     let mut endless = good.clone();
     endless[..4].copy_from_slice(&u32::MAX.to_be_bytes());
     let mut unknown = Vec::new();
-    raftkv::protocol::frame::put_frame(&mut unknown, |out| out.extend_from_slice(&[0x7f; 20]));
+    raftkv::protocol::binary::frame::put_frame(&mut unknown, |out| {
+        out.extend_from_slice(&[0x7f; 20])
+    });
     vec![
         ("checksum", flipped),
         ("beyond", endless),
@@ -453,7 +455,10 @@ fn garbage_instead_of_a_hello_is_an_error() {
     for (word, bytes) in [
         ("no raftkv server", b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec()),
         ("no raftkv server", b"-ERR unknown command\r\n".to_vec()),
-        ("checksum", [&raftkv::protocol::frame::MAGIC[..], &[0, 0, 0, 1, 0, 0, 0, 0, 9]].concat()),
+        (
+            "checksum",
+            [&raftkv::protocol::binary::frame::MAGIC[..], &[0, 0, 0, 1, 0, 0, 0, 0, 9]].concat(),
+        ),
     ] {
         let other = Mock::greeting(Greeting::Raw(bytes), |_, _| Step::Close);
         let error = hasty(&[other.address()]).get(b"k").unwrap_err();

@@ -4,8 +4,8 @@ use crate::support::mock;
 use crate::support::mock::{CLUSTER, Greeting, Mock, Seen, Step};
 use raftkv::client::{Client, ClientConfig, ClientError, ErrorCause, Place, StreamEvent};
 use raftkv::kv::{Answer, Change, Failure, FailureCode};
-use raftkv::protocol::changes::Streamed;
-use raftkv::protocol::client::ReplyBody;
+use raftkv::protocol::binary::changes::Streamed;
+use raftkv::protocol::binary::client::ReplyBody;
 use std::ops::ControlFlow;
 use std::time::Duration;
 

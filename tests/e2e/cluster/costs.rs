@@ -6,9 +6,9 @@ use raftkv::kv::{
     Answer, Command, FailureCode, Range, ReadOp, Request, StepBuffer, TimedOp, Transaction,
     TransactionStep, WatchedBuffer, WriteOp,
 };
-use raftkv::protocol::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::frame::{self, FrameStep};
-use raftkv::protocol::hello::{Hello, Speaker, VERSION_MAX, VERSION_MIN};
+use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv::protocol::binary::frame::{self, FrameStep};
+use raftkv::protocol::binary::hello::{Hello, Speaker, VERSION_MAX, VERSION_MIN};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::thread;

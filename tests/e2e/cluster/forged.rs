@@ -4,7 +4,7 @@ use crate::support::processes::forger::{Forger, member, standing_of_a_member, st
 use crate::support::processes::{Cluster, Info, STEADY};
 use raftkv::kv::Machine;
 use raftkv::node::{PeerMessage, Standing};
-use raftkv::protocol::hello::{HelloReply, RefusedCode};
+use raftkv::protocol::binary::hello::{HelloReply, RefusedCode};
 use raftkv::raft::{
     AppendOutcome, Entry, Index, Member, Membership, Message, Payload, TERM_MAX, Term,
 };

@@ -5,8 +5,8 @@ use crate::support::processes::{Cluster, QUICK, await_condition, free_ports, run
 use raftkv::config::cluster_id;
 use raftkv::lines;
 use raftkv::node::Standing;
-use raftkv::protocol::frame::{MAGIC, put_frame};
-use raftkv::protocol::hello::{Hello, Speaker};
+use raftkv::protocol::binary::frame::{MAGIC, put_frame};
+use raftkv::protocol::binary::hello::{Hello, Speaker};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;

@@ -5,8 +5,8 @@ use crate::support::processes::forger::{Forger, member, standing_of_a_member, st
 use crate::support::processes::{Cluster, Info, PATIENCE, QUICK, STEADY, await_condition};
 use raftkv::kv::{Answer, FailureCode, Request};
 use raftkv::node::PeerMessage;
-use raftkv::protocol::hello::{HelloReply, RefusedCode};
-use raftkv::protocol::peer;
+use raftkv::protocol::binary::hello::{HelloReply, RefusedCode};
+use raftkv::protocol::binary::peer;
 use raftkv::raft::MEMBERS_MAX;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};

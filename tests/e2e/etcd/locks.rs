@@ -3,8 +3,8 @@
 use super::{Grpc, JSON, RST_STREAM, begin_post, call, field, number, post, with_alice};
 use crate::support::processes::{Cluster, QUICK, STEADY, await_condition, wait_for_exit};
 use crate::support::resp::Resp;
-use raftkv::base64;
-use raftkv::protobuf::{put_bytes, put_number};
+use raftkv::util::base64;
+use raftkv::util::protobuf::{put_bytes, put_number};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpStream;

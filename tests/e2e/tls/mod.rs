@@ -241,7 +241,7 @@ fn a_clients_certificate_names_its_user_and_no_password_goes_over_a_plain_connec
     let said = ask(&cluster, &certificates, Some("shop"), &again);
     assert_eq!(said, "+OK\r\n+RESET\r\n$4\r\nshop\r\n", "as at the start of the connection");
     assert!(cluster.nc(0, &login).starts_with("-ERR AUTH needs TLS here"));
-    let credentials = raftkv::base64::encode(format!("admin:{PASSWORD}").as_bytes());
+    let credentials = raftkv::util::base64::encode(format!("admin:{PASSWORD}").as_bytes());
     let call = format!(
         "POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
          Connection: close\r\nContent-Length: 2\r\nAuthorization: Basic {credentials}\r\n\r\n{{}}"

@@ -6,7 +6,7 @@ use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::{Cluster, await_condition, run, wait_for_exit};
 use crate::support::resp::Resp;
 use raftkv::kv::{FIRST_LEVEL, MemberRequest, USERS_LEVEL};
-use raftkv::protocol::hello::VERSION_MAX;
+use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::wal::LEAVE_FILE;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::Read;

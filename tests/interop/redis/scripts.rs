@@ -3,7 +3,7 @@
 
 use crate::support::processes::{Cluster, PATIENCE, QUICK};
 use crate::support::valkey::Valkey;
-use raftkv::protocol::resp::{put_array, put_bulk};
+use raftkv::protocol::redis::resp::{put_array, put_bulk};
 use raftkv::script::Script;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

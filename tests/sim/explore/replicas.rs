@@ -11,7 +11,7 @@ use super::rules::{View, check_promises};
 use crate::support::mem_disk::{Files, MemDisk};
 use raftkv::kv::{Command, Limits, WriteOp};
 use raftkv::node::{NodeConfig, Peer, PeerMessage};
-use raftkv::protocol::hello::VERSION_MAX;
+use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::raft::{
     Entry, FOUNDING_TERM, HardState, Index, Member, Membership, Message, NodeId, Payload,
     RaftConfig, Role, Term, node_id, number,

@@ -20,8 +20,8 @@ use raftkv::kv::{
     BackupRequest, Command, Limits, MemberRequest, Range, ReadOp, Request, RequestId, WriteOp,
 };
 use raftkv::node::{self, Peer, PeerMessage, Routing, Standing};
-use raftkv::protocol::hello::VERSION_MAX;
-use raftkv::protocol::peer;
+use raftkv::protocol::binary::hello::VERSION_MAX;
+use raftkv::protocol::binary::peer;
 use raftkv::raft::{NodeId, RaftConfig, Waits, node_id, number};
 use raftkv::replica::{Replica, Speech};
 use raftkv::wal::WalConfig;

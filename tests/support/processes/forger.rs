@@ -2,9 +2,9 @@
 
 use super::{Cluster, Info};
 use raftkv::node::{PeerMessage, Standing};
-use raftkv::protocol::frame::{self, FrameStep};
-use raftkv::protocol::hello::{Hello, HelloReply, Speaker, VERSION_MAX, VERSION_MIN};
-use raftkv::protocol::peer;
+use raftkv::protocol::binary::frame::{self, FrameStep};
+use raftkv::protocol::binary::hello::{Hello, HelloReply, Speaker, VERSION_MAX, VERSION_MIN};
+use raftkv::protocol::binary::peer;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 

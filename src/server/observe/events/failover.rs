@@ -1,7 +1,7 @@
 //! Changes of leadership, published in the words of Redis Sentinel.
 
 use crate::node::Node;
-use crate::protocol::text::SENTINEL_CHANNELS;
+use crate::protocol::redis::SENTINEL_CHANNELS;
 use crate::raft::{Index, NodeId, quorum};
 use crate::server::observe::sentinel::{MasterAddress, leader_place, master_names};
 

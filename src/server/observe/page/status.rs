@@ -7,7 +7,7 @@ use crate::lines::clean_quoted;
 use crate::raft::{Entry, Payload};
 use crate::server::admission::memory;
 use crate::server::observe::View;
-use crate::stamp::unix_ms;
+use crate::util::stamp::unix_ms;
 
 /// Entries of the log's end that are listed.
 const TAIL_MAX: u64 = 32;

@@ -7,7 +7,7 @@ mod standing;
 use crate::support::common::core::config;
 use raftkv::kv::{Limits, Machine};
 use raftkv::node::{DiskSpace, Node, NodeConfig, Peer, PeerMessage, Standing};
-use raftkv::protocol::hello::VERSION_MAX;
+use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::raft::{
     Entry, FOUNDING_TERM, HardState, Member, Membership, Message, NodeId, Payload, RaftConfig,
     Restored, Waits, node_id, number,

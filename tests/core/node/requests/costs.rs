@@ -3,8 +3,8 @@
 use super::levels::leader_at_newest_level;
 use super::*;
 use raftkv::kv::LeaseChange;
-use raftkv::protobuf::put_message;
 use raftkv::raft::{Position, SnapshotChunk};
+use raftkv::util::protobuf::put_message;
 
 /// Looks at as many keys as a search may.
 fn search() -> Request {

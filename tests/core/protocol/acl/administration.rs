@@ -6,12 +6,12 @@ use raftkv::protocol::acl::{
     AclQuery, Credentials, PASSWORD_CHARS_MIN, hash_password, names_in, put_rules, put_user,
     put_users, token_of, user_of, user_of_token,
 };
-use raftkv::protocol::resp::Version;
-use raftkv::protocol::text::{self, Shape, TextCommand};
+use raftkv::protocol::redis::resp::Version;
+use raftkv::protocol::redis::{self, Shape, TextCommand};
 use std::collections::BTreeSet;
 
 fn parse(line: &str) -> TextCommand {
-    text::parse(&words(line), &Limits::default())
+    redis::parse(&words(line), &Limits::default())
 }
 
 /// A rule with the hash of a password.
@@ -227,12 +227,12 @@ fn one_user_is_shown_with_the_fields_of_redis() {
 /// A user with rules about commands can use no other, and an audit shows no other.
 #[test]
 fn each_subcommand_that_exists_can_stand_in_a_rule() {
-    let texts = [text::help(), text::raft_help(), text::CLIENT_HELP.concat()];
+    let texts = [redis::help(), redis::raft_help(), redis::CLIENT_HELP.concat()];
     let texts = texts.concat().to_ascii_lowercase();
     let words: BTreeSet<&str> =
         texts.split(|c: char| !c.is_ascii_alphabetic() && c != '-').collect();
     let mut found = 0;
-    for name in text::SPECS.iter().filter(|spec| spec.has_subcommands()).map(|spec| spec.name) {
+    for name in redis::SPECS.iter().filter(|spec| spec.has_subcommands()).map(|spec| spec.name) {
         for word in words.iter().filter(|word| !word.is_empty()) {
             let exists = match parse(&format!("{name} {word}")) {
                 TextCommand::Error(error) => error.contains("wrong number of arguments"),

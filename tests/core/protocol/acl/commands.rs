@@ -4,7 +4,7 @@ use super::{is_enough, user, words};
 use raftkv::protocol::acl::{
     Audited, Denial, audited_command, check_command, check_sets, is_free, names_in,
 };
-use raftkv::protocol::text::{look_up, names};
+use raftkv::protocol::redis::{look_up, names};
 use std::collections::BTreeSet;
 
 const CATEGORIES: [&str; 21] = [

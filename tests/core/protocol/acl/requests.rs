@@ -7,11 +7,11 @@ use raftkv::kv::{
     KeyAccess, LeaseChange, LeaseRequest, MemberRequest, Range, ReadOp, Request, StepBuffer,
     TimeCondition, TimedOp, Transaction, TransactionStep, UsersChange, WatchedBuffer, WriteOp,
 };
-use raftkv::protobuf::{put_bytes, put_message, put_number};
 use raftkv::protocol::acl::{
     Audited, Denial, audited_request, check_changes, check_lease_end, check_leased, check_request,
     check_status, check_users, check_watch,
 };
+use raftkv::util::protobuf::{put_bytes, put_message, put_number};
 
 const KEY: &[u8] = b"a";
 const VALUE: &[u8] = b"1";

@@ -9,12 +9,12 @@ use raftkv::kv::{
 };
 use raftkv::node::{Applicant, DiskSpace, PeerMessage, Standing};
 use raftkv::protocol::Limits;
-use raftkv::protocol::changes::Streamed;
-use raftkv::protocol::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::hello::{Hello, HelloReply, Refused, RefusedCode, Speaker, Welcome};
-use raftkv::protocol::peer::NUMBER_MAX;
-use raftkv::protocol::proof::Nonce;
-use raftkv::protocol::text::CHANNEL_BYTES_MAX;
+use raftkv::protocol::binary::changes::Streamed;
+use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv::protocol::binary::hello::{Hello, HelloReply, Refused, RefusedCode, Speaker, Welcome};
+use raftkv::protocol::binary::peer::NUMBER_MAX;
+use raftkv::protocol::binary::proof::Nonce;
+use raftkv::protocol::redis::CHANNEL_BYTES_MAX;
 use raftkv::raft::{AppendOutcome, Entry, INDEX_MAX, Member, Membership, Message, Payload};
 use std::rc::Rc;
 

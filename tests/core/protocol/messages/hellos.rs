@@ -2,11 +2,11 @@
 
 use super::payload_of;
 use raftkv::node::Standing;
-use raftkv::protocol::hello::{
+use raftkv::protocol::binary::hello::{
     HELLO_BYTES_MAX, Hello, HelloReply, NAME_BYTES_MAX, Refused, RefusedCode, Speaker, VERSION_MAX,
     VERSION_MIN, Welcome, WelcomingNode, judge, judge_welcome,
 };
-use raftkv::protocol::proof::{Greetings, Secrets};
+use raftkv::protocol::binary::proof::{Greetings, Secrets};
 use raftkv::raft::{Membership, node_id};
 use std::collections::BTreeMap;
 

@@ -4,9 +4,10 @@ use super::payload_of;
 use super::peers::append;
 use raftkv::kv::{Command, FailureCode, Request, RequestId, WriteOp};
 use raftkv::node::PeerMessage;
-use raftkv::protocol::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::peer;
-use raftkv::protocol::{Limits, client_frame_bytes_max, peer_frame_bytes_max};
+use raftkv::protocol::Limits;
+use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv::protocol::binary::peer;
+use raftkv::protocol::binary::{client_frame_bytes_max, peer_frame_bytes_max};
 use raftkv::raft::{Entry, Payload};
 
 fn write(op: WriteOp<'_>) -> Request {
@@ -60,8 +61,9 @@ fn a_full_batch_and_one_longest_entry_fit_a_frame_between_nodes() {
     let longest = client_frame_bytes_max(&limits) - 1024 + 60;
     let mut entries = Vec::new();
     let mut cost = 0;
-    while cost < raftkv::protocol::PEER_BATCH_BYTES_MAX {
-        let last = cost + Entry::OVERHEAD_BYTES + 1 >= raftkv::protocol::PEER_BATCH_BYTES_MAX;
+    while cost < raftkv::protocol::binary::PEER_BATCH_BYTES_MAX {
+        let last =
+            cost + Entry::OVERHEAD_BYTES + 1 >= raftkv::protocol::binary::PEER_BATCH_BYTES_MAX;
         let command = vec![7; if last { longest } else { 1 }];
         let index = entries.len() as u64 + 1;
         let entry = Entry { term: 1, index, payload: Payload::Command(command.into()) };

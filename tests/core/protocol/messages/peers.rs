@@ -2,8 +2,8 @@
 
 use super::payload_of;
 use raftkv::node::{PeerMessage, Standing};
-use raftkv::protocol::peer::{self, NUMBER_MAX};
-use raftkv::protocol::text::CHANNEL_BYTES_MAX;
+use raftkv::protocol::binary::peer::{self, NUMBER_MAX};
+use raftkv::protocol::redis::CHANNEL_BYTES_MAX;
 use raftkv::raft::{Entry, Message, Payload};
 use std::rc::Rc;
 

@@ -4,10 +4,12 @@ use super::arbitrary::{bytes, hello, hello_reply, peer_message, reply_frame, req
 use super::payload_of;
 use proptest::prelude::*;
 use raftkv::kv::{MemberRequest, Request};
-use raftkv::protocol::MessageKind;
-use raftkv::protocol::client::{BadRequest, ReplyFrame, RequestBody, RequestFrame, request_id};
-use raftkv::protocol::hello::{Hello, HelloReply};
-use raftkv::protocol::peer;
+use raftkv::protocol::binary::MessageKind;
+use raftkv::protocol::binary::client::{
+    BadRequest, ReplyFrame, RequestBody, RequestFrame, request_id,
+};
+use raftkv::protocol::binary::hello::{Hello, HelloReply};
+use raftkv::protocol::binary::peer;
 
 proptest! {
     #[test]

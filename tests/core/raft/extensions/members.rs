@@ -2,13 +2,13 @@
 //! learners. A change is in force as soon as it is in the log.
 
 use super::*;
-use raftkv::codec::Reader;
-use raftkv::payload::{put_membership, read_membership};
 use raftkv::raft::Waits;
 use raftkv::raft::{
     ChangeError, HardState, MEMBERS_MAX, Membership, MembershipChange, Position, REMOVED_MAX,
     RaftConfig, Restored,
 };
+use raftkv::util::codec::Reader;
+use raftkv::util::payload::{put_membership, read_membership};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 

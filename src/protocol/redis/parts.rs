@@ -1,0 +1,166 @@
+//! Questions about a part of a value: `GETRANGE`, `GETBIT`, `BITCOUNT` and `OBJECT ENCODING`.
+
+use super::{SYNTAX_ERROR, integer};
+use crate::kv::parse_integer;
+use crate::protocol::redis::resp::{Version, put_bulk, put_integer, put_null};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    /// From the first to the last byte. Negative numbers count from the end.
+    Bytes(i64, i64),
+    Bit(u32),
+    /// The number of bits that are set.
+    BitCount(Option<BitRange>),
+    Encoding,
+}
+
+/// With both ends. Negative numbers count from the end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BitRange {
+    first: i64,
+    last: i64,
+    /// In bits, not in bytes.
+    in_bits: bool,
+}
+
+const BITS_PER_BYTE: i64 = 8;
+/// In Redis, longer strings have an allocation of their own.
+const EMBEDDED_BYTES_MAX: usize = 44;
+
+pub(super) const NOT_A_BIT_OFFSET: &str = "ERR bit offset is not an integer or out of range";
+
+pub(super) fn bit_offset(text: &[u8]) -> Result<u32, String> {
+    let offset = parse_integer(text).and_then(|offset| u32::try_from(offset).ok());
+    offset.ok_or_else(|| NOT_A_BIT_OFFSET.to_owned())
+}
+
+/// The arguments of `BITCOUNT` after the key. As in Redis, the numbers are checked before the unit.
+pub(super) fn bit_range(words: &[&[u8]]) -> Result<Option<BitRange>, String> {
+    let (first, last, unit) = match words {
+        [] => return Ok(None),
+        [first, last] => (integer(first)?, integer(last)?, &b"byte"[..]),
+        [first, last, unit] => (integer(first)?, integer(last)?, *unit),
+        _ => return Err(SYNTAX_ERROR.to_owned()),
+    };
+    let in_bits = unit.eq_ignore_ascii_case(b"bit");
+    if !in_bits && !unit.eq_ignore_ascii_case(b"byte") {
+        return Err(SYNTAX_ERROR.to_owned());
+    }
+    Ok(Some(BitRange { first, last, in_bits }))
+}
+
+/// The places from `first` to `last`, out of `count`. `None`: there are none.
+fn places(first: i64, last: i64, count: i64) -> Option<(i64, i64)> {
+    let place = |place: i64| if place < 0 { count.saturating_add(place).max(0) } else { place };
+    // Both are before the first place, and in the wrong order.
+    let is_backwards = first < 0 && last < 0 && first > last;
+    let (first, last) = (place(first), place(last).min(count - 1));
+    (!is_backwards && first <= last).then_some((first, last))
+}
+
+pub(super) fn bytes(value: &[u8], first: i64, last: i64) -> &[u8] {
+    match places(first, last, value.len() as i64) {
+        Some((first, last)) => &value[first as usize..=last as usize],
+        None => &[],
+    }
+}
+
+/// The first bit of a byte is the highest one.
+pub(super) fn mask(offset: u32) -> u8 {
+    0x80 >> (i64::from(offset) % BITS_PER_BYTE)
+}
+
+pub(super) fn byte_of(offset: u32) -> usize {
+    offset as usize / BITS_PER_BYTE as usize
+}
+
+pub(super) fn bit(value: &[u8], offset: u32) -> bool {
+    value.get(byte_of(offset)).is_some_and(|byte| byte & mask(offset) != 0)
+}
+
+fn bit_count(value: &[u8], range: Option<BitRange>) -> u64 {
+    let ones = |bytes: &[u8]| bytes.iter().map(|byte| u64::from(byte.count_ones())).sum();
+    let Some(BitRange { first, last, in_bits }) = range else { return ones(value) };
+    if !in_bits {
+        return ones(bytes(value, first, last));
+    }
+    let Some((first, last)) = places(first, last, value.len() as i64 * BITS_PER_BYTE) else {
+        return 0;
+    };
+    let (first_byte, last_byte) = (first / BITS_PER_BYTE, last / BITS_PER_BYTE);
+    let whole: u64 = ones(&value[first_byte as usize..=last_byte as usize]);
+    let before = value[first_byte as usize] & !(0xff >> (first % BITS_PER_BYTE));
+    let after = value[last_byte as usize] & (0x7f >> (last % BITS_PER_BYTE));
+    whole - u64::from(before.count_ones() + after.count_ones())
+}
+
+fn encoding(value: &[u8]) -> &'static [u8] {
+    match value {
+        number if parse_integer(number).is_some() => b"int",
+        short if short.len() <= EMBEDDED_BYTES_MAX => b"embstr",
+        _ => b"raw",
+    }
+}
+
+impl Part {
+    pub(super) fn put(self, out: &mut Vec<u8>, version: Version, value: Option<&[u8]>) {
+        let there = value.unwrap_or_default();
+        match self {
+            Part::Bytes(first, last) => put_bulk(out, bytes(there, first, last)),
+            Part::Bit(offset) => put_integer(out, i64::from(bit(there, offset))),
+            Part::BitCount(range) => put_integer(out, bit_count(there, range) as i64),
+            Part::Encoding if value.is_none() => put_null(out, version),
+            Part::Encoding => put_bulk(out, encoding(there)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Redis gives the same results.
+    #[test]
+    fn a_range_of_bytes_is_cut_to_what_is_there() {
+        let value = b"Hello World";
+        for (first, last, expected) in [
+            (0, 3, &b"Hell"[..]),
+            (0, -1, b"Hello World"),
+            (-4, -1, b"orld"),
+            (5, 3, b""),
+            (5, 5000, b" World"),
+            (-5000, 10_000, b"Hello World"),
+            (-1, -5, b""),
+            (i64::MIN, i64::MAX, b"Hello World"),
+            (11, 12, b""),
+        ] {
+            assert_eq!(bytes(value, first, last), expected, "{first} to {last}");
+        }
+        assert_eq!(bytes(b"", 0, -1), b"");
+    }
+
+    #[test]
+    fn bits_are_counted_one_by_one() {
+        let value = b"foobar";
+        let slow = |first: i64, last: i64| {
+            let bits = value.len() as i64 * 8;
+            let place = |place: i64| if place < 0 { (bits + place).max(0) } else { place };
+            (0..bits)
+                .filter(|at| (place(first)..=place(last)).contains(at))
+                .filter(|at| bit(value, *at as u32))
+                .count() as u64
+        };
+        assert_eq!(bit_count(value, None), 26);
+        for first in -50..50 {
+            for last in first.max(-48)..50 {
+                if first < 0 && last >= 0 && first + 48 > last {
+                    continue;
+                }
+                let range = BitRange { first, last, in_bits: true };
+                assert_eq!(bit_count(value, Some(range)), slow(first, last), "{first} to {last}");
+            }
+        }
+        let range = BitRange { first: 1, last: 1, in_bits: false };
+        assert_eq!(bit_count(value, Some(range)), 6);
+    }
+}

@@ -1,0 +1,362 @@
+//! Replies to text commands, in RESP.
+
+use super::lcs::{LCS_PAIRS_MAX, Lcs};
+use super::leases::{LeaseReply, UNKNOWN_LEASE, put_lease, put_leases, put_renewed};
+use super::parts::Part;
+use super::{NOT_AN_INTEGER, Time};
+use crate::kv::{
+    Answer, Failure, FailureCode, Found, ITEM_BYTES, KeyStat, Outcome, Refusal, Stay, StepOutcome,
+    UserError,
+};
+use crate::protocol::redis::resp::{
+    Version, put_array, put_bulk, put_error, put_integer, put_map, put_null, put_simple,
+};
+use crate::raft::Index;
+
+/// How to write a reply. Several commands ask the store the same thing, but have different replies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Reply {
+    pub shape: Shape,
+    pub version: Version,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Shape {
+    /// As the kind of the answer suggests.
+    #[default]
+    Plain,
+    /// `OK` if it was done, otherwise nothing.
+    OkOrNull,
+    /// 1 if it was done, otherwise 0.
+    Flag,
+    /// The old value.
+    Old,
+    /// How many keys exist.
+    Count,
+    /// The length of the only value.
+    Length,
+    /// The type of the only value.
+    Type,
+    /// The only value.
+    First,
+    /// A page of keys. The server still has to find a cursor for the next page.
+    Scan,
+    /// A page of keys with this cursor. 0: it is the last page.
+    Page(u64),
+    /// The number of keys in a digest.
+    KeyCount,
+    /// When a key expires.
+    Time(Time),
+    Lease(LeaseReply),
+    /// A part of the only value.
+    Part(Part),
+    /// What the only two values have in common.
+    Lcs(Lcs),
+    /// This number, whatever the answer is.
+    Number(u32),
+    /// The memory that the only key takes. The number is the length of the key.
+    Memory(u32),
+    /// 1 if a transaction was carried out, otherwise 0.
+    Committed,
+}
+
+impl Shape {
+    /// Steps of work that writing the reply takes, if they are many.
+    pub fn work(self) -> usize {
+        if matches!(self, Shape::Lcs(_)) { LCS_PAIRS_MAX } else { 0 }
+    }
+}
+
+/// Appends the reply to a [`super::TextCommand::Ask`].
+pub fn answer_to_resp(answer: &Answer, reply: Reply, out: &mut Vec<u8>) {
+    match answer {
+        Answer::Value { value: Some(value), .. } => put_bulk(out, value),
+        Answer::Value { value: None, .. } => put_null(out, reply.version),
+        Answer::Written { outcome, .. } => put_outcome(out, reply, outcome),
+        Answer::Digest { digest, keys, index, .. } => match reply.shape {
+            Shape::KeyCount => put_integer(out, *keys as i64),
+            Shape::Number(number) => put_integer(out, i64::from(number)),
+            _ => put_digest(out, reply.version, *digest, *keys, Some(*index)),
+        },
+        Answer::Found { found, .. } => put_found(out, reply, found),
+        Answer::Member { .. } => put_simple(out, "OK"),
+        // No text command asks for a backup, so another node has made a mistake.
+        Answer::Backup { .. } => put_error(out, "ERR a part of a backup came instead of an answer"),
+        Answer::Failed(failure) => put_failure(out, failure),
+    }
+}
+
+/// One part of the reply to a transaction.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Planned {
+    /// Known before the transaction.
+    Ready(Vec<u8>),
+    /// The outcome of the next step.
+    Step(Shape),
+}
+
+impl Planned {
+    pub fn put_ready(&self, out: &mut Vec<u8>) {
+        if let Planned::Ready(reply) = self {
+            out.extend_from_slice(reply);
+        }
+    }
+}
+
+/// Appends the reply to `EXEC`.
+pub fn transaction_to_resp(answer: &Answer, planned: &[Planned], reply: Reply, out: &mut Vec<u8>) {
+    let queued = planned.iter().filter(|part| matches!(part, Planned::Step(_))).count();
+    match answer {
+        // Another node has answered, and has made a mistake.
+        Answer::Written { outcome: Outcome::Transaction(Some(steps)), .. }
+            if steps.len() != queued =>
+        {
+            put_error(out, "INDETERMINATE the leader has answered another transaction");
+        }
+        Answer::Written { outcome: Outcome::Transaction(Some(steps)), .. } => {
+            let mut steps = steps.iter();
+            put_array(out, planned.len());
+            for part in planned {
+                match part {
+                    Planned::Ready(_) => part.put_ready(out),
+                    Planned::Step(shape) => {
+                        let reply = Reply { shape: *shape, ..reply };
+                        steps.next().into_iter().for_each(|step| put_step(out, reply, step));
+                    }
+                }
+            }
+        }
+        Answer::Written { outcome: Outcome::Transaction(None), .. } => {
+            put_null_array(out, reply.version);
+        }
+        other => answer_to_resp(other, reply, out),
+    }
+}
+
+fn put_step(out: &mut Vec<u8>, reply: Reply, step: &StepOutcome) {
+    match step {
+        StepOutcome::Written(outcome) => put_outcome(out, reply, outcome),
+        StepOutcome::Found(found) => put_found(out, reply, found),
+    }
+}
+
+fn put_null_array(out: &mut Vec<u8>, version: Version) {
+    match version {
+        Version::Resp2 => out.extend_from_slice(b"*-1\r\n"),
+        Version::Resp3 => put_null(out, version),
+    }
+}
+
+fn put_digest(out: &mut Vec<u8>, version: Version, digest: u64, keys: u64, index: Option<Index>) {
+    put_map(out, version, 2 + usize::from(index.is_some()));
+    put_bulk(out, b"digest");
+    put_bulk(out, format!("{digest:016x}").as_bytes());
+    put_bulk(out, b"keys");
+    put_bulk(out, keys.to_string().as_bytes());
+    if let Some(index) = index {
+        put_bulk(out, b"index");
+        put_bulk(out, index.to_string().as_bytes());
+    }
+}
+
+fn put_found(out: &mut Vec<u8>, reply: Reply, found: &Found) {
+    match (found, reply.shape) {
+        (Found::Values(values), Shape::First) => match values.first() {
+            Some(Some(value)) => put_bulk(out, value),
+            _ => put_null(out, reply.version),
+        },
+        (Found::Values(values), Shape::Part(part)) => {
+            let value = values.first().and_then(|value| value.as_deref());
+            part.put(out, reply.version, value);
+        }
+        (Found::Values(values), Shape::Lcs(lcs)) => {
+            let mut values = values.iter().map(|value| value.as_deref().unwrap_or_default());
+            let (a, b) = (values.next().unwrap_or_default(), values.next().unwrap_or_default());
+            lcs.put(out, reply.version, a, b);
+        }
+        (Found::Keys { items, .. }, shape) => {
+            if let Shape::Page(cursor) = shape {
+                put_array(out, 2);
+                put_bulk(out, cursor.to_string().as_bytes());
+            }
+            put_array(out, items.len());
+            items.iter().for_each(|item| put_bulk(out, item));
+        }
+        (Found::Values(values), _) => {
+            put_array(out, values.len());
+            for value in values {
+                match value {
+                    Some(value) => put_bulk(out, value),
+                    None => put_null(out, reply.version),
+                }
+            }
+        }
+        (Found::Lengths(lengths), Shape::Length) => {
+            let length = lengths.first().copied().flatten().unwrap_or(0);
+            put_integer(out, i64::from(length));
+        }
+        (Found::Lengths(lengths), Shape::Memory(key_bytes)) => match lengths.first() {
+            Some(Some(length)) => {
+                put_integer(out, ITEM_BYTES as i64 + i64::from(key_bytes) + i64::from(*length));
+            }
+            _ => put_null(out, reply.version),
+        },
+        (Found::Lengths(lengths), Shape::Type) => {
+            let exists = lengths.first().is_some_and(Option::is_some);
+            put_simple(out, if exists { "string" } else { "none" });
+        }
+        (Found::Expiry { stay, now }, shape) => {
+            let time = match shape {
+                Shape::Time(time) => time,
+                _ => Time { is_left: true, in_seconds: false },
+            };
+            put_integer(out, time.number(stay.map(Stay::expires_at), *now));
+        }
+        (Found::Digest { keys, .. }, Shape::KeyCount) => put_integer(out, *keys as i64),
+        (Found::Digest { digest, keys }, _) => put_digest(out, reply.version, *digest, *keys, None),
+        (Found::Versions(versions), _) => {
+            put_array(out, versions.len());
+            versions.iter().for_each(|version| put_integer(out, *version as i64));
+        }
+        (Found::Lease(lease), shape) => put_lease(out, reply.version, shape, lease.as_ref()),
+        (Found::Leases(ids), _) => put_leases(out, ids),
+        (Found::Renewed(ttls_ms), _) => put_renewed(out, ttls_ms),
+        (Found::Stat(Some(stat)), _) => put_stat(out, reply.version, stat),
+        // No text command asks for the second.
+        (Found::Stat(None) | Found::Etcd(_), _) => put_null(out, reply.version),
+        (Found::Lengths(lengths), _) => {
+            put_integer(out, lengths.iter().flatten().count() as i64);
+        }
+    }
+}
+
+/// The names are etcd's, where it has them.
+fn put_stat(out: &mut Vec<u8>, version: Version, stat: &KeyStat) {
+    let fields = [
+        ("create_revision", stat.create_revision),
+        ("mod_revision", stat.mod_revision),
+        ("version", stat.version),
+        ("lease", stat.stay.lease().unwrap_or(0)),
+        ("expires_at_ms", stat.stay.expires_at()),
+        ("value_bytes", u64::from(stat.value_bytes)),
+    ];
+    put_map(out, version, fields.len());
+    for (name, number) in fields {
+        put_bulk(out, name.as_bytes());
+        put_integer(out, number as i64);
+    }
+}
+
+fn put_outcome(out: &mut Vec<u8>, reply: Reply, outcome: &Outcome) {
+    match outcome {
+        Outcome::Put => put_simple(out, "OK"),
+        Outcome::Deleted(done) | Outcome::Swapped(done) => put_integer(out, i64::from(*done)),
+        Outcome::Counter(value) => put_integer(out, *value),
+        Outcome::Changed { done, old } => match (reply.shape, done, old) {
+            (Shape::Old, _, Some(old)) => put_bulk(out, old),
+            (Shape::Old, _, None) => put_null(out, reply.version),
+            (Shape::OkOrNull, true, _) => put_simple(out, "OK"),
+            (Shape::OkOrNull, false, _) => put_null(out, reply.version),
+            _ => put_integer(out, i64::from(*done)),
+        },
+        Outcome::Transaction(steps) if reply.shape == Shape::Committed => {
+            put_integer(out, i64::from(steps.is_some()));
+        }
+        // Only the caller knows how to write the replies to the steps.
+        Outcome::Transaction(steps) => match steps {
+            None => put_null_array(out, reply.version),
+            Some(steps) => {
+                put_array(out, steps.len());
+                let reply = Reply { shape: Shape::Plain, ..reply };
+                steps.iter().for_each(|step| put_step(out, reply, step));
+            }
+        },
+        // No text command leads to it.
+        Outcome::Etcd(_) => put_null(out, reply.version),
+        Outcome::SessionOpened { session } => put_bulk(out, session.to_string().as_bytes()),
+        Outcome::Refused(refusal) => put_error(
+            out,
+            match refusal {
+                Refusal::NotAnInteger => NOT_AN_INTEGER,
+                Refusal::Overflow => "ERR increment or decrement would overflow",
+                Refusal::UnknownSession => "ERR unknown session",
+                Refusal::StaleSequence => "ERR a newer request of this session was executed",
+                Refusal::TooLong => "ERR string exceeds maximum allowed size (proto-max-bulk-len)",
+                Refusal::TransactionTooLarge => {
+                    "ERR the answers of the transaction would be longer than allowed; nothing was done"
+                }
+                Refusal::AnswerForgotten => {
+                    "ERR this request was executed, its answer was too long to be remembered"
+                }
+                Refusal::User(error) => user_error(*error),
+                Refusal::LeaseExists => "ERR there is a lease with this id already",
+                Refusal::UnknownLease => UNKNOWN_LEASE,
+                Refusal::TooManyLeases => {
+                    "ERR there are as many leases as there may be; nothing was done"
+                }
+                Refusal::LeaseIsFull => {
+                    "ERR the lease has as many keys as it may have; nothing was done"
+                }
+            },
+        ),
+    }
+}
+
+/// In the words of Redis, where it has them. The user is as it was.
+fn user_error(error: UserError) -> &'static str {
+    match error {
+        UserError::KeysAfterAll => {
+            "ERR Error in ACL SETUSER modifier '~': Adding a pattern after the * pattern (or the \
+             'allkeys' flag) is not valid and does not have any effect. Try 'resetkeys' to start \
+             with an empty list of patterns"
+        }
+        UserError::ChannelsAfterAll => {
+            "ERR Error in ACL SETUSER modifier '&': Adding a pattern after the * pattern (or the \
+             'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to \
+             start with an empty list of channels"
+        }
+        UserError::UnknownPassword => {
+            "ERR Error in ACL SETUSER modifier '<': The password you are trying to remove from the \
+             user does not exist"
+        }
+        UserError::TooLong => {
+            "ERR the rules of the user would be longer than allowed; nothing was done"
+        }
+        UserError::TooMany => "ERR there are as many users as there may be; nothing was done",
+        UserError::UnknownRole => {
+            "ERR Error in ACL SETUSER modifier '+role:': there is no such role. Clients of etcd make \
+             roles: 'etcdctl role add'"
+        }
+        UserError::RoleNotGranted => {
+            "ERR Error in ACL SETUSER modifier '-role:': the user does not have the role"
+        }
+        // Only clients of etcd hear these.
+        UserError::UnknownUser
+        | UserError::UserExists
+        | UserError::RoleExists
+        | UserError::PermissionNotGranted
+        | UserError::NoRoot
+        | UserError::NoRootRole
+        | UserError::Needed => "ERR the users are not so; nothing was done",
+    }
+}
+
+fn put_failure(out: &mut Vec<u8>, failure: &Failure) {
+    if failure.is_store_full() {
+        // Libraries know this text from Redis.
+        let error =
+            format!("OOM command not allowed when used memory > 'maxmemory'. {}", failure.message);
+        return put_error(out, &error);
+    }
+    if failure.is_denial() {
+        return put_error(out, &failure.message);
+    }
+    let word = match failure.code {
+        FailureCode::OutcomeUnknown | FailureCode::TimedOut => "INDETERMINATE",
+        FailureCode::NoLeader => "CLUSTERDOWN",
+        FailureCode::NotLeader | FailureCode::Overloaded | FailureCode::ShuttingDown => "TRYAGAIN",
+        FailureCode::Compacted => "COMPACTED",
+        FailureCode::TooLarge | FailureCode::Malformed | FailureCode::NotPossible => "ERR",
+    };
+    put_error(out, &format!("{word} {}", failure.message));
+}

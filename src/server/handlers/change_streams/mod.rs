@@ -1,0 +1,433 @@
+//! Change streams: clients that ask for changes get them as soon as this node has applied them.
+//!
+//! A stream is a position in the state machine's history. It has no queue of its own, so a client
+//! that does not read costs no memory beyond a small outbox. When the history forgets what such a
+//! client has not read, it is told so, and its stream ends.
+//!
+//! The changes of one log entry go out as a whole. So a client that has seen an index can continue
+//! at the next one, here or at any other node.
+
+mod form;
+pub mod queue;
+
+use crate::config::Config;
+use crate::kv::{Answer, ChangeRef, Compacted, EntryChanges, Failure, FailureCode, Machine};
+use crate::net::{ConnId, Net};
+use crate::node::Node;
+use crate::protocol::binary::changes::Streamed;
+use crate::protocol::binary::client::{ReplyBody, ReplyFrame};
+use crate::protocol::binary::client_frame_bytes_max;
+use crate::protocol::binary::frame;
+use crate::protocol::redis;
+use crate::protocol::redis::resp::{self, Version};
+use crate::raft::Index;
+use crate::server::admission::Step;
+use crate::server::handlers::binary::BinaryClient;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::TextClient;
+use crate::server::handlers::{Conversation, Conversations};
+use form::{put_frame, put_index};
+use queue::WaitsFor;
+use std::time::{Duration, Instant};
+
+/// The most unread bytes of one stream. More waits in the history. The changes of one entry may go
+/// beyond it.
+const STREAM_OUTBOX_BYTES: usize = 256 * 1024;
+/// The work that one turn does for all streams together, in bytes written to sockets. It takes some
+/// milliseconds.
+const STREAMS_WORK_PER_TURN: usize = 2 * 1024 * 1024;
+/// The price of other work, in the same unit. Such work is a look at a stream, a change that it does
+/// not want, and the system call that sends.
+const LOOK_WORK: usize = 128;
+const PASSED_CHANGE_WORK: usize = 128;
+const SEND_WORK: usize = 8 * 1024;
+/// How often a client is told how far the log is, if no change tells it.
+const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
+/// The same for a client that sends no more. Nothing else would find out that it has gone.
+const HALF_CLOSED_PERIOD: Duration = Duration::from_secs(10);
+/// The most bytes of changes in one frame. The next frame has the rest of an index.
+const FRAME_CHANGES_BYTES: usize = 256 * 1024;
+
+/// What a stream takes besides its prefix.
+const STREAM_BYTES: usize = 128;
+
+/// A place in the log, and what is wanted from there on.
+#[derive(Debug)]
+pub struct ChangeStream {
+    prefix: Vec<u8>,
+    form: Form,
+    /// The index of the next change to send.
+    next: Index,
+    /// What the client has been told of last, and when.
+    told: Index,
+    told_at: Instant,
+    /// Its client says no more, and is told at once how far the log is.
+    is_mark_wanted: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Form {
+    Resp(Version),
+    /// The id of a binary request, and the most changes of one frame, in bytes.
+    Frames(u64, usize),
+}
+
+impl Context<'_> {
+    /// `CHANGES` of a text client.
+    pub fn stream_to_text(
+        &mut self,
+        client: &mut TextClient,
+        prefix: Vec<u8>,
+        from: Option<Index>,
+    ) -> Step {
+        match self.begin_stream(prefix, from, Form::Resp(client.version())) {
+            Ok(stream) => {
+                self.say(client, |out, _| stream.put_begun(out))?;
+                client.stream = Some(stream);
+                self.shared.streams.insert(self.conn);
+                Ok(())
+            }
+            Err(failure) => self.say_failed(client, failure),
+        }
+    }
+
+    /// The same of a binary client.
+    pub fn stream_to_binary(
+        &mut self,
+        client: &mut BinaryClient,
+        id: u64,
+        prefix: Vec<u8>,
+        from: Option<Index>,
+    ) -> Step {
+        let frame_bytes = FRAME_CHANGES_BYTES.min(client_frame_bytes_max(&self.config.limits));
+        let form = Form::Frames(id, frame_bytes);
+        let begun = match &client.stream {
+            Some(_) => Err(second_stream()),
+            None => self.begin_stream(prefix, from, form),
+        };
+        match begun {
+            Ok(stream) => {
+                stream.put_begun(self.out);
+                client.kept.set(stream.kept_bytes());
+                client.stream = Some(stream);
+                self.shared.streams.insert(self.conn);
+            }
+            Err(failure) => form.put_end(self.out, failure),
+        }
+        Ok(())
+    }
+
+    fn begin_stream(
+        &mut self,
+        prefix: Vec<u8>,
+        from: Option<Index>,
+        form: Form,
+    ) -> Result<ChangeStream, Failure> {
+        can_stream(self.node, self.config)?;
+        self.admission.may_keep(STREAM_BYTES + prefix.len())?;
+        let max = self.config.limits.key_bytes_max;
+        if prefix.len() > max as usize {
+            let message = format!("prefix of {} bytes, keys have up to {max}", prefix.len());
+            return Err(failure(FailureCode::TooLarge, message));
+        }
+        let machine = self.node.machine();
+        let next = from.map_or(machine.applied() + 1, |from| from.max(1));
+        let first = machine.history().first();
+        if next < first {
+            return Err(compacted(Compacted { first }, machine));
+        }
+        let (told, told_at) = (next - 1, self.now);
+        Ok(ChangeStream { prefix, form, next, told, told_at, is_mark_wanted: false })
+    }
+}
+
+/// Whether this node may show what it has applied.
+fn can_stream(node: &Node, config: &Config) -> Result<(), Failure> {
+    if node.has_state() {
+        return Ok(());
+    }
+    let message = format!("{} has no state to read from; ask another", config.name);
+    Err(failure(FailureCode::NoLeader, message))
+}
+
+impl Conversation {
+    fn stream(&mut self) -> Option<&mut ChangeStream> {
+        match self {
+            Conversation::Text(client) => client.stream.as_mut(),
+            Conversation::Binary(client) => client.stream.as_mut(),
+            _ => None,
+        }
+    }
+
+    /// The prefix of the keys whose changes the client gets, if it does.
+    pub fn stream_prefix(&self) -> Option<&[u8]> {
+        let stream = match self {
+            Conversation::Text(client) => client.stream.as_ref(),
+            Conversation::Binary(client) => client.stream.as_ref(),
+            _ => None,
+        };
+        stream.map(|stream| &*stream.prefix)
+    }
+
+    fn take_stream(&mut self) -> Option<ChangeStream> {
+        match self {
+            Conversation::Text(client) => {
+                let stream = client.stream.take();
+                client.recount();
+                stream
+            }
+            Conversation::Binary(client) => {
+                client.kept.set(0);
+                client.stream.take()
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Conversations {
+    /// The client of a stream sends no more. It listens, as `echo CHANGES | nc` does, or it has
+    /// gone. The next message to it tells which.
+    pub fn stream_to_half_closed(&mut self, conn: ConnId) {
+        if let Some(stream) = self.all.get_mut(&conn).and_then(Conversation::stream) {
+            stream.is_mark_wanted = true;
+            self.streams.note(conn);
+        }
+    }
+
+    /// Once a turn: streams get what they lack, as far as their clients read and the turn goes.
+    /// Returns the connections whose streams have ended.
+    pub fn feed_streams(
+        &mut self,
+        node: &Node,
+        net: &mut Net,
+        config: &Config,
+        now: Instant,
+    ) -> Vec<ConnId> {
+        let mut ended = Vec::new();
+        if self.streams.len() == 0 {
+            return ended;
+        }
+        let machine = node.machine();
+        self.streams.look(machine.applied(), machine.history().first(), now);
+        let state = can_stream(node, config);
+        if state.is_err() {
+            self.streams.look_at_all();
+        }
+        let mut left = STREAMS_WORK_PER_TURN;
+        for _ in 0..self.streams.ready_len() {
+            if left == 0 {
+                break;
+            }
+            let Some(conn) = self.streams.next() else { break };
+            let fed = match &state {
+                Ok(()) => self.feed_stream(conn, machine, net, config, left, now),
+                Err(failure) => Fed { ended: Some(failure.clone()), ..Fed::default() },
+            };
+            left = left.saturating_sub(LOOK_WORK + fed.work);
+            if let Some(failure) = fed.ended {
+                left = left.saturating_sub(SEND_WORK);
+                self.end_stream(conn, failure, net);
+                ended.push(conn);
+            }
+        }
+        ended
+    }
+
+    fn feed_stream(
+        &mut self,
+        conn: ConnId,
+        machine: &Machine,
+        net: &mut Net,
+        config: &Config,
+        work_max: usize,
+        now: Instant,
+    ) -> Fed {
+        let outbox_max = config.client_outbox_bytes_max;
+        let conversation = self.all.get_mut(&conn);
+        if let Some(Conversation::Text(client)) = &conversation
+            && client.owed().answers > 0
+        {
+            // What came before the stream is answered first.
+            self.streams.put_back(conn, WaitsFor::Answers, None);
+            return Fed::default();
+        }
+        let Some(stream) = conversation.and_then(Conversation::stream) else {
+            self.streams.forget(conn);
+            return Fed::default();
+        };
+        let unread_max = STREAM_OUTBOX_BYTES.min(outbox_max / 2);
+        let room = unread_max.saturating_sub(net.outbox_len(conn));
+        let half_closed = net.half_closed(conn);
+        let first = machine.history().first();
+        if stream.next < first {
+            return Fed { ended: Some(compacted(Compacted { first }, machine)), ..Fed::default() };
+        }
+        let mut fed = Fed::default();
+        if room > 0
+            && stream.is_due(machine.applied(), half_closed, now)
+            && let Some(outbox) = net.outbox(conn)
+        {
+            let before = outbox.len();
+            let batch_bytes_max = outbox_max + client_frame_bytes_max(&config.limits);
+            let limits =
+                FeedLimits { room, work: work_max.min(STREAM_OUTBOX_BYTES), batch_bytes_max };
+            fed = stream.feed(machine, outbox, limits, half_closed, now);
+            let written = outbox.len() - before;
+            fed.work += written + if written > 0 { SEND_WORK } else { 0 };
+        }
+        let is_full = net.outbox_len(conn) >= unread_max;
+        let waits_for = match stream.is_due(machine.applied(), half_closed, now) {
+            true if is_full => WaitsFor::Room(stream.next),
+            true => WaitsFor::Turn,
+            false => WaitsFor::Entries,
+        };
+        if let WaitsFor::Room(_) = waits_for {
+            net.tell_when_drained(conn);
+        }
+        self.streams.put_back(conn, waits_for, stream.mark_at(half_closed));
+        fed
+    }
+
+    fn end_stream(&mut self, conn: ConnId, failure: Failure, net: &mut Net) {
+        self.streams.forget(conn);
+        let stream = self.all.get_mut(&conn).and_then(Conversation::take_stream);
+        if let (Some(stream), Some(outbox)) = (stream, net.outbox(conn)) {
+            stream.form.put_end(outbox, failure);
+        }
+    }
+}
+
+/// What became of an attempt to feed a stream.
+#[derive(Default)]
+struct Fed {
+    /// In bytes that are written to sockets.
+    work: usize,
+    ended: Option<Failure>,
+}
+
+/// In bytes.
+struct FeedLimits {
+    /// What its client may have unread.
+    room: usize,
+    /// For changes that are passed, also those that nobody asked for.
+    work: usize,
+    batch_bytes_max: usize,
+}
+
+impl ChangeStream {
+    /// What it takes.
+    pub fn kept_bytes(&self) -> usize {
+        STREAM_BYTES + self.prefix.capacity()
+    }
+
+    fn is_due(&self, applied: Index, half_closed: bool, now: Instant) -> bool {
+        self.next <= applied || self.is_worth_a_mark(half_closed, now)
+    }
+
+    /// Everything before `next` is out.
+    fn is_worth_a_mark(&self, half_closed: bool, now: Instant) -> bool {
+        self.is_mark_wanted || self.mark_at(half_closed).is_some_and(|at| now >= at)
+    }
+
+    /// When a mark is due, if nothing else is told until then.
+    fn mark_at(&self, half_closed: bool) -> Option<Instant> {
+        if self.next - 1 > self.told {
+            return Some(self.told_at + PROGRESS_PERIOD);
+        }
+        half_closed.then_some(self.told_at + HALF_CLOSED_PERIOD)
+    }
+
+    fn feed(
+        &mut self,
+        machine: &Machine,
+        out: &mut Vec<u8>,
+        limits: FeedLimits,
+        half_closed: bool,
+        now: Instant,
+    ) -> Fed {
+        let FeedLimits { room, work, batch_bytes_max } = limits;
+        let (mut fed, begin) = (Fed::default(), out.len());
+        let batches = match machine.store().changes_since(self.next) {
+            Ok(batches) => batches,
+            Err(forgotten) => {
+                return Fed { ended: Some(compacted(forgotten, machine)), ..fed };
+            }
+        };
+        let mut is_level = true;
+        for batch in batches {
+            if out.len() - begin >= room || fed.work >= work {
+                is_level = false;
+                break;
+            }
+            let (mut passed, mut count, mut bytes) = (0, 0, 0);
+            for change in batch.changes() {
+                passed += 1;
+                if change.concerns(&self.prefix) {
+                    (count, bytes) = (count + 1, bytes + change.cost_bytes());
+                }
+            }
+            fed.work += passed * PASSED_CHANGE_WORK;
+            if count > 1 && bytes > batch_bytes_max {
+                let index = batch.index;
+                let message = format!(
+                    "changes of index {index} are too long for one answer; {}",
+                    advice(index + 1)
+                );
+                fed.ended = Some(failure(FailureCode::Compacted, message));
+                return fed;
+            }
+            if count > 0 {
+                let wanted = batch.changes().filter(|change| change.concerns(&self.prefix));
+                self.form.put_batch(out, &batch, count, wanted);
+                (self.told, self.told_at) = (batch.index, now);
+            }
+            self.next = batch.index + 1;
+        }
+        if is_level {
+            self.next = self.next.max(machine.applied() + 1);
+            if self.is_worth_a_mark(half_closed, now) {
+                (self.told, self.told_at) = (self.next - 1, now);
+                self.is_mark_wanted = false;
+                self.form.put_progress(out, self.told);
+            }
+        }
+        fed
+    }
+
+    fn put_begun(&self, out: &mut Vec<u8>) {
+        match self.form {
+            Form::Resp(version) => {
+                resp::put_push(out, version, 2);
+                resp::put_bulk(out, b"changes");
+                put_index(out, self.next);
+            }
+            Form::Frames(id, _) => put_frame(out, id, Streamed::Begun { from: self.next }),
+        }
+    }
+}
+
+fn compacted(forgotten: Compacted, machine: &Machine) -> Failure {
+    let message = format!(
+        "changes up to index {} are forgotten; {}",
+        forgotten.first - 1,
+        advice(machine.applied() + 1)
+    );
+    failure(FailureCode::Compacted, message)
+}
+
+/// What is read after this answer has every change before `from`; what it has of later ones comes twice,
+/// which changes nothing.
+fn advice(from: Index) -> String {
+    format!("read the keys again and go on from {from}")
+}
+
+fn second_stream() -> Failure {
+    let message = "this connection has a change stream already, and takes one; open another \
+                   connection, nothing was done";
+    failure(FailureCode::Overloaded, message.to_string())
+}
+
+fn failure(code: FailureCode, message: String) -> Failure {
+    Failure { code, message, leader: None }
+}

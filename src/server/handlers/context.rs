@@ -1,0 +1,217 @@
+//! What a conversation may see and touch while it takes in one message.
+
+use super::Conversations;
+use super::redis::TextClient;
+use super::users::Login;
+use crate::config::Config;
+use crate::kv::Failure;
+use crate::net::ConnId;
+use crate::node::Node;
+use crate::protocol::binary::hello::{Refused, RefusedCode};
+use crate::protocol::http1;
+use crate::protocol::redis::resp::{self, Version};
+use crate::protocol::redis::{self, Clients, ConfigQuery, RaftQuery, SentinelQuery, Word};
+use crate::server::admission::{Admission, Load, Owed, Step};
+use std::net::SocketAddr;
+use std::time::Instant;
+
+/// What a client asks about this node. [`About`] knows the answers.
+#[derive(Debug)]
+pub enum Question<'a> {
+    Info {
+        sections: &'a [String],
+    },
+    Why,
+    Raft(RaftQuery),
+    Config(&'a ConfigQuery),
+    /// One of ZooKeeper's four-letter words, as a reply in RESP or as the text alone.
+    Word(Word),
+    RawWord(Word),
+    Sentinel(&'a SentinelQuery),
+    /// `ROLE`, also of a client that takes this node for a sentinel.
+    Role {
+        as_sentinel: bool,
+    },
+    /// `CLIENT LIST`
+    Clients(&'a Clients),
+    /// `CLIENT INFO`
+    Client,
+    /// The status request of binary clients, with its id.
+    Status(u64),
+    Http(&'a http1::HttpRequest),
+    /// Whether a request over HTTP is for another name than this node's. The answer is empty if it is
+    /// not.
+    IsForeign(&'a http1::HttpRequest),
+}
+
+/// The state at the moment of a question.
+pub struct Moment<'a> {
+    pub node: &'a Node,
+    pub conversations: &'a Conversations,
+    pub admission: &'a Admission,
+    /// The client that asks, if it speaks text. It is not among the conversations meanwhile.
+    pub asking: Option<(ConnId, &'a TextClient)>,
+    /// Its unread bytes.
+    pub unread: usize,
+    pub now: Instant,
+}
+
+/// Answers questions about this node as a whole. So conversations do not depend on all that it shows.
+pub trait About {
+    /// Appends the answer: RESP for text commands, a frame or a response for others.
+    fn answer(
+        &self,
+        question: &Question<'_>,
+        moment: &Moment<'_>,
+        version: Version,
+        out: &mut Vec<u8>,
+    );
+}
+
+/// The rest of the server, as one conversation sees it.
+pub struct Context<'a> {
+    pub conn: ConnId,
+    pub remote: SocketAddr,
+    /// Bytes that have arrived and wait.
+    pub unread: &'a [u8],
+    /// How many of them the conversation has used.
+    pub consumed: usize,
+    /// Bytes for the other side.
+    pub out: &'a mut Vec<u8>,
+    /// Bytes that wait in its outbox already.
+    pub unsent: usize,
+    /// It has come to the listener for HTTP.
+    pub is_http_only: bool,
+    /// There are too many clients.
+    pub is_crowded: bool,
+    /// Whether clients may talk on this connection, plain or encrypted as it is.
+    pub encryption: Result<(), Refused>,
+    /// Who it is as long as it does not say so.
+    pub login: Login,
+    /// The other side has said something valid, so it may be silent from now on.
+    pub has_spoken: bool,
+    /// It has to speak again soon.
+    pub must_speak: bool,
+    /// More waits for it than its outbox takes.
+    pub has_more: bool,
+    /// The client wants no reply to the present command.
+    pub is_silent: bool,
+    pub config: &'a Config,
+    pub node: &'a mut Node,
+    pub shared: &'a mut Conversations,
+    pub admission: &'a mut Admission,
+    pub about: &'a dyn About,
+    pub now: Instant,
+}
+
+impl Context<'_> {
+    #[inline]
+    pub fn consume(&mut self, bytes: usize) {
+        self.unread = &self.unread[bytes..];
+        self.consumed += bytes;
+    }
+
+    pub fn new_text_client(&mut self) -> TextClient {
+        self.has_spoken = true;
+        let mut info = self.shared.new_client_info(self.remote, self.now);
+        info.login = match self.config.local_admin && self.remote.ip().is_loopback() {
+            true => Login::of_operator(),
+            false => std::mem::take(&mut self.login),
+        };
+        let Admission { backlog, memory, .. } = &*self.admission;
+        TextClient::new(info, &backlog.held, &memory.kept)
+    }
+
+    /// Why a new client that speaks text has to go.
+    pub fn refusal(&self) -> Option<Refused> {
+        let reason = "max number of clients reached".to_owned();
+        let crowd = self.is_crowded.then_some(Refused { code: RefusedCode::Busy, reason });
+        self.encryption.clone().err().or(crowd)
+    }
+
+    /// Whether to take in nothing more from a client for now.
+    #[inline]
+    pub fn is_full(&self, owed: Owed) -> bool {
+        let (unsent, unread) = (self.unsent + self.out.len(), self.unread.len());
+        self.admission.is_full(&Load { owed, unsent, unread, is_blocked: false })
+    }
+
+    /// The answer to a question about this node. `client`: a text client that asks.
+    pub fn answer_about(&self, question: &Question<'_>, client: Option<&TextClient>) -> Vec<u8> {
+        let moment = Moment {
+            node: self.node,
+            conversations: self.shared,
+            admission: self.admission,
+            asking: client.map(|client| (self.conn, client)),
+            unread: self.unread.len(),
+            now: self.now,
+        };
+        let version = client.map_or(Version::Resp2, TextClient::version);
+        let mut answer = Vec::new();
+        self.about.answer(question, &moment, version, &mut answer);
+        answer
+    }
+
+    /// Answers a text client at once, after its earlier commands.
+    pub fn say(
+        &mut self,
+        client: &mut TextClient,
+        write: impl FnOnce(&mut Vec<u8>, Version),
+    ) -> Step {
+        let mut reply = Vec::new();
+        write(&mut reply, client.version());
+        self.said(client, reply)
+    }
+
+    pub(super) fn said(&mut self, client: &mut TextClient, reply: Vec<u8>) -> Step {
+        self.shared.counts.errors += u64::from(resp::is_error(&reply));
+        if self.is_silent && client.aside.is_none() {
+            return Ok(());
+        }
+        client.answer_at_once(reply);
+        client.write_ready(self.out);
+        Ok(())
+    }
+
+    pub fn say_ok(&mut self, client: &mut TextClient) -> Step {
+        self.say(client, |out, _| resp::put_simple(out, "OK"))
+    }
+
+    pub fn say_number(&mut self, client: &mut TextClient, number: i64) -> Step {
+        self.say(client, |out, _| resp::put_integer(out, number))
+    }
+
+    pub fn say_error(&mut self, client: &mut TextClient, error: &str) -> Step {
+        self.say(client, |out, _| resp::put_error(out, error))
+    }
+
+    /// The same in the words that text clients expect of the store.
+    pub fn say_failed(&mut self, client: &mut TextClient, failure: Failure) -> Step {
+        let answer = crate::kv::Answer::Failed(failure);
+        self.say(client, |out, _| redis::answer_to_resp(&answer, redis::Reply::default(), out))
+    }
+
+    pub fn say_about(&mut self, client: &mut TextClient, question: &Question<'_>) -> Step {
+        let reply = self.answer_about(question, Some(client));
+        self.said(client, reply)
+    }
+
+    /// Ends the change stream and the subscriptions of a client.
+    pub fn stop_listening(&mut self, client: &mut TextClient) {
+        client.stop_listening();
+        self.shared.streams.forget(self.conn);
+        self.shared.pubsub.forget(self.conn);
+    }
+
+    /// Reads nothing more. The connection closes after the answers to what came before.
+    pub fn leave(&mut self, client: &mut TextClient) {
+        client.leave();
+        self.stop_listening(client);
+    }
+
+    /// The bytes make no sense from here on: says so and leaves.
+    pub fn last_words(&mut self, client: &mut TextClient, error: &str) -> Step {
+        self.leave(client);
+        self.say_error(client, error)
+    }
+}

@@ -1,0 +1,176 @@
+//! Users, roles and tokens. Each call first waits until this node knows all that any node had answered
+//! before. So a client may make its calls at several nodes, one after the other.
+
+use super::{CallId, EtcdClient, HeardResult, responder};
+use crate::kv::{Answer, ReadOp, Request};
+use crate::net::ConnId;
+use crate::node::Node;
+use crate::protocol::acl::{self, Credentials};
+use crate::protocol::etcd::{self, Method, RpcStatus, answers, auth, requests, status_of_failure};
+use crate::raft::Index;
+use crate::server::handlers::Conversations;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::users::denials::Asker;
+use crate::server::handlers::users::{
+    Login, NEEDS_TLS, NotAllowed, WRONG_PASSWORD, uses_legacy_tokens,
+};
+use std::net::SocketAddr;
+use std::time::Instant;
+
+/// What follows when this node knows enough.
+enum AuthStep {
+    Answer(Vec<u8>),
+    /// A change of users.
+    Ask(Request),
+}
+
+impl Context<'_> {
+    pub(super) fn hear_later(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        message: &[u8],
+    ) -> HeardResult {
+        if let Some(call) = client.calls.get_mut(&id) {
+            let known = self.node.machine().users().version();
+            call.later = Some((known, message.into()));
+        }
+        // A read of no keys. Its answer names the entry that this node needs.
+        self.pass_on(client, id, 0, Request::Read(ReadOp::Versions(Vec::new())))
+    }
+}
+
+impl Conversations {
+    /// The leader has told which entry this node needs for this call.
+    pub(super) fn go_on_with(
+        &mut self,
+        (conn, id): (ConnId, CallId),
+        (known, message): (Index, &[u8]),
+        answer: Answer,
+        node: &mut Node,
+        out: &mut Vec<u8>,
+        now: Instant,
+    ) {
+        let next = match answer {
+            Answer::Found { index, .. } if index <= node.machine().applied() => {
+                let next = self.carry_out_auth((conn, id), message, node, now);
+                // Its token may belong to a user that was new to this node.
+                let is_late = known != node.machine().users().version();
+                next.map_err(|status| match status == RpcStatus::NO_USER && is_late {
+                    true => RpcStatus::NOT_DONE,
+                    false => status,
+                })
+            }
+            Answer::Failed(failure) => Err(status_of_failure(&failure).for_write()),
+            // This node is far behind, so the leader has read in its place.
+            _ => Err(RpcStatus::NOT_DONE),
+        };
+        match (next, self.etcd_client(conn)) {
+            (Ok(AuthStep::Ask(request)), _) => self.ask_for_call((conn, id), request, node, now),
+            (Ok(AuthStep::Answer(message)), Some(client)) => client.say(id, message, out),
+            (Err(status), Some(client)) => client.end(id, &status, out),
+            (_, None) => {}
+        }
+    }
+
+    fn carry_out_auth(
+        &mut self,
+        (conn, id): (ConnId, CallId),
+        message: &[u8],
+        node: &Node,
+        now: Instant,
+    ) -> Result<AuthStep, RpcStatus> {
+        let users = node.machine().users();
+        let client = self.etcd_client(conn).ok_or(RpcStatus::STOPPED)?;
+        let (remote, call) = (client.remote, client.calls.get_mut(&id).ok_or(RpcStatus::STOPPED)?);
+        let method = call.method;
+        let mut answer = Vec::new();
+        etcd::put_header(&mut answer, &responder(node), node.machine().store().revision());
+        match method {
+            Method::AuthStatus => {
+                answers::put_auth_status(&mut answer, !users.are_open(), users.version());
+                return Ok(AuthStep::Answer(answer));
+            }
+            Method::Authenticate => {
+                let token = self.authenticate(conn, message, node, (remote, now))?;
+                answers::put_token(&mut answer, &token);
+                return Ok(AuthStep::Answer(answer));
+            }
+            _ => {}
+        }
+        let change = auth::change(method, message);
+        let change = change.map(|it| it.map(|command| Request::Write { command: command.into() }));
+        let login = call.login.as_mut().unwrap_or(&mut client.login);
+        let checked = check(login, node, (method, message), change.as_ref().unwrap_or(&None));
+        let name = login.name().to_owned();
+        let asker = Asker { user: &name, client: None, remote, at: now };
+        checked.map_err(|refused| self.refuse(asker, refused))?;
+        let Some(change) = change? else {
+            auth::put_users(method, message, users, &mut answer)?;
+            return Ok(AuthStep::Answer(answer));
+        };
+        self.audit_allowed(asker, || acl::audited_request(&change));
+        Ok(AuthStep::Ask(change))
+    }
+
+    /// A token for a name and a password.
+    fn authenticate(
+        &mut self,
+        conn: ConnId,
+        message: &[u8],
+        node: &Node,
+        (remote, at): (SocketAddr, Instant),
+    ) -> Result<String, RpcStatus> {
+        let users = node.machine().users();
+        // Clients go on without a token then.
+        if users.are_open() {
+            return Err(RpcStatus::AUTH_NOT_ENABLED);
+        }
+        let (user, password) = requests::login(message)?;
+        let wanted = Credentials::new(Some(user.as_bytes()), password.as_bytes());
+        let login = self.etcd_client(conn).map(|client| client.login.with_password(users, &wanted));
+        if let Some(Err(error)) = login {
+            if error == WRONG_PASSWORD {
+                self.note_wrong_password(conn, Asker { user, client: None, remote, at });
+            }
+            return Err(status_of_login(error));
+        }
+        let known = users.get(user).ok_or(RpcStatus::AUTH_FAILED)?;
+        let legacy = acl::token_of(user, known).filter(|_| uses_legacy_tokens(node));
+        legacy.or_else(|| acl::seal_token(user, known, password.as_bytes())).ok_or_else(|| {
+            RpcStatus::invalid(format!(
+                "a token holds a password of at most {} bytes: give the user a shorter one",
+                acl::TOKEN_PASSWORD_BYTES_MAX
+            ))
+        })
+    }
+}
+
+pub(super) fn status_of_login(error: &str) -> RpcStatus {
+    match error {
+        // Only Redis's clients know its codes of errors.
+        NEEDS_TLS => RpcStatus::invalid(NEEDS_TLS.trim_start_matches("ERR ").to_owned()),
+        _ => RpcStatus::AUTH_FAILED,
+    }
+}
+
+/// A user that changes others has to see them. Every user may ask about itself and its roles.
+fn check(
+    login: &mut Login,
+    node: &Node,
+    (method, message): (Method, &[u8]),
+    change: &Option<Request>,
+) -> Result<(), NotAllowed> {
+    let users = node.machine().users();
+    let wanted = auth::requested_name(message).unwrap_or_default();
+    let is_own = match method {
+        Method::UserGet => wanted == login.name(),
+        Method::RoleGet => login.user(users).is_some_and(|user| user.has_role(wanted)),
+        _ => false,
+    };
+    login.check(users, |user| match change {
+        _ if is_own => Ok(()),
+        None => acl::check_users(user),
+        Some(change) => acl::check_users(user).and(acl::check_request(user, change)),
+    })
+}

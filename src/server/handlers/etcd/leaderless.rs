@@ -1,0 +1,60 @@
+//! Clients that ask for a leader (`hasleader`) leave a node that has none for long. Otherwise their
+//! watches would wait at a node that is cut off, and would not know it.
+
+use super::{CallId, EtcdClient};
+use crate::net::{ConnId, Net};
+use crate::protocol::etcd::RpcStatus;
+use crate::server::handlers::Conversations;
+use std::time::{Duration, Instant};
+
+/// After so many of the shortest election timeouts, which are three of the longest, as in etcd.
+pub const ELECTIONS_WITHOUT_LEADER: u32 = 6;
+
+#[derive(Debug, Default)]
+pub struct Leaderless {
+    since: Option<Instant>,
+    pub is_long: bool,
+}
+
+impl EtcdClient {
+    /// Its streams that need a leader.
+    fn streams_with_leader(&self) -> Vec<CallId> {
+        let calls = self.calls.iter();
+        let chosen = calls.filter(|(_, call)| call.needs_leader && call.method.answers_many());
+        chosen.map(|(id, _)| *id).collect()
+    }
+}
+
+impl Conversations {
+    /// Ends streams that need a leader, if there was none for `patience`.
+    pub fn look_at_leader(
+        &mut self,
+        has_leader: bool,
+        patience: Duration,
+        (net, outbox_max): (&mut Net, usize),
+        now: Instant,
+    ) {
+        if has_leader {
+            self.leaderless = Leaderless::default();
+            return;
+        }
+        let since = *self.leaderless.since.get_or_insert(now);
+        if self.leaderless.is_long || now < since + patience {
+            return;
+        }
+        self.leaderless.is_long = true;
+        for conn in self.all.keys() {
+            self.end_streams(conn, net, outbox_max);
+        }
+    }
+
+    fn end_streams(&mut self, conn: ConnId, net: &mut Net, outbox_max: usize) {
+        let Some(client) = self.etcd_client(conn) else { return };
+        let ended = client.streams_with_leader();
+        if let Some(outbox) = net.outbox(conn) {
+            ended.iter().for_each(|id| client.end(*id, &RpcStatus::NO_LEADER, outbox));
+        }
+        client.push(conn, net, outbox_max);
+        ended.into_iter().for_each(|id| self.watches.end_call((conn, id)));
+    }
+}

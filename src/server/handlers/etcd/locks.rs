@@ -1,0 +1,408 @@
+//! Locks and elections for clients that leave the work to the node (`v3lock` and `v3election` of etcd).
+//!
+//! A call writes its key to the [`queue`], and waits until that key is the first. It keeps its place
+//! while the cluster has no leader. If it ends in any other way than with the lock, its key is removed
+//! ([`super::withdrawals`]).
+
+use super::watches::{Watch, WatchedKeys};
+use super::withdrawals::{
+    AbandonedKeys, CREATED, QueuedKey, compare, is_transient, own_and_holder,
+};
+use super::{CallId, EtcdClient, HeardResult, responder};
+use crate::kv::{Answer, Command, Found, LeaseChange, Outcome, ReadOp, Request};
+use crate::net::{ConnId, Net};
+use crate::node::{Node, Routing};
+use crate::protocol::etcd::queue::{self, QueuePosition};
+use crate::protocol::etcd::requests::{Claim, LeaderKey, requested_bytes};
+use crate::protocol::etcd::{
+    Code, Method, RpcStatus, answers, number_in, put_header, revision_in, status_of, txn_of_delete,
+    txn_of_put,
+};
+use crate::raft::Index;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::requests::ReplyTo;
+use crate::server::handlers::{Conversation, Conversations};
+use crate::util::protobuf::{put_bytes, put_number};
+use std::time::Instant;
+
+/// The time to live of a lease for a client that brings none, in seconds, as in etcd.
+const TTL_SECONDS: u64 = 60;
+/// The ids of the watches that wake a waiting call: one for the key ahead, one for its own. Their events
+/// are not sent to the client.
+pub const WAKING_WATCHES: [i64; 2] = [i64::MIN, i64::MIN + 1];
+
+/// A call that waits for a lock or an election, or for news of one.
+#[derive(Debug)]
+pub struct Claiming {
+    stage: ClaimStage,
+    /// Of the lock or the election.
+    name: Vec<u8>,
+    value: Vec<u8>,
+    lease: u64,
+    /// When the key was made; or what an observer was told last.
+    revision: Index,
+    /// Its key, from the moment it may exist until the client is given the lock.
+    queued: Option<QueuedKey>,
+    abandoned: AbandonedKeys,
+}
+
+impl Drop for Claiming {
+    fn drop(&mut self) {
+        self.abandoned.borrow_mut().extend(self.queued.take());
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ClaimStage {
+    /// A lease is granted.
+    Granting,
+    /// The key is written.
+    Entering,
+    /// Which key is before it?
+    Looking,
+    /// The call only wants to know who leads.
+    Observing,
+}
+
+/// What follows an answer of the node.
+enum ClaimStep {
+    /// The request of the next stage.
+    Ask,
+    /// The same request again, once there is a leader.
+    Repeat,
+    /// Nothing, until one of these keys changes after this revision.
+    Wait(Vec<WatchedKeys>, Index),
+    Done(Vec<u8>),
+}
+
+impl Claiming {
+    fn new(method: Method, message: &[u8], abandoned: AbandonedKeys) -> Result<Self, RpcStatus> {
+        let (stage, claim) = match method {
+            Method::Observe => {
+                let claim = Claim { name: requested_bytes(message)?, lease: 0, value: b"" };
+                (ClaimStage::Observing, claim)
+            }
+            _ => match Claim::read(message)? {
+                claim @ Claim { lease: 0, .. } => (ClaimStage::Granting, claim),
+                claim => (ClaimStage::Entering, claim),
+            },
+        };
+        let (name, value, lease) = (claim.name.to_vec(), claim.value.to_vec(), claim.lease as u64);
+        Ok(Claiming { stage, name, value, lease, revision: 0, queued: None, abandoned })
+    }
+
+    /// The request that belongs to its stage. `origin`: the connection, and the number of its client.
+    fn request(&mut self, origin: (ConnId, u64)) -> Request {
+        match self.stage {
+            ClaimStage::Granting => {
+                let ttl_ms = TTL_SECONDS * 1000;
+                let grant = Command::Lease(LeaseChange::Grant { id: 0, ttl_ms });
+                Request::Write { command: grant.to_bytes().into() }
+            }
+            ClaimStage::Entering => {
+                let queued = self.queued.insert(QueuedKey::new(&self.name, self.lease, origin));
+                queued.enter(&std::mem::take(&mut self.value), self.lease)
+            }
+            ClaimStage::Looking => {
+                Request::Read(ReadOp::Etcd(queue::up_to(&self.name, self.revision).into()))
+            }
+            ClaimStage::Observing => read_leader(&self.name),
+        }
+    }
+
+    /// What the node has answered, and what comes next.
+    fn go_on(
+        &mut self,
+        answer: Answer,
+        method: Method,
+        node: &Node,
+    ) -> Result<ClaimStep, RpcStatus> {
+        let response = match answer {
+            Answer::Written { outcome: Outcome::Counter(lease), .. } => {
+                (self.lease, self.stage) = (lease as u64, ClaimStage::Entering);
+                return Ok(ClaimStep::Ask);
+            }
+            Answer::Written { outcome: Outcome::Etcd(Err(error)), .. } => {
+                self.queued = None;
+                return Err(status_of(error));
+            }
+            Answer::Written { outcome: Outcome::Etcd(Ok(response)), .. } => response,
+            Answer::Found { found: Found::Etcd(found), .. } => found.map_err(status_of)?,
+            Answer::Failed(failure)
+                if self.stage == ClaimStage::Looking && is_transient(failure.code) =>
+            {
+                return Ok(ClaimStep::Repeat);
+            }
+            other => {
+                if self.stage == ClaimStage::Entering
+                    && matches!(&other, Answer::Failed(it) if !it.code.outcome_is_unknown())
+                {
+                    self.queued = None;
+                }
+                return super::answers::answer_of(method, 0, other, node, false)
+                    .map(ClaimStep::Done);
+            }
+        };
+        let seen = revision_in(&response);
+        let mut message = Vec::new();
+        put_header(&mut message, &responder(node), seen);
+        if self.stage == ClaimStage::Observing {
+            return Ok(self.observed(&response, message));
+        }
+        let key = queue::key(&self.name, self.lease);
+        let position = match own_and_holder(&response) {
+            Some((own, holder)) if self.stage == ClaimStage::Entering => {
+                (self.revision, self.stage) = (own.created, ClaimStage::Looking);
+                if let Some(queued) = &mut self.queued {
+                    queued.written = Some((own.created, own.modified));
+                }
+                if own.key != holder.key {
+                    return Ok(ClaimStep::Ask);
+                }
+                QueuePosition::First
+            }
+            _ => {
+                let found = queue::entries(&response).map(|entry| (entry.key, entry.created));
+                queue::position((&key, self.revision), found)
+            }
+        };
+        self.stands_at(position, method, &key, message)
+    }
+
+    /// `message` has the header of an answer.
+    fn stands_at(
+        &mut self,
+        position: QueuePosition,
+        method: Method,
+        key: &[u8],
+        mut message: Vec<u8>,
+    ) -> Result<ClaimStep, RpcStatus> {
+        match position {
+            QueuePosition::Gone => {
+                self.queued = None;
+                // Clients of etcd compare the text.
+                Err(RpcStatus { code: Code::Unknown, message: "mutex: session is expired".into() })
+            }
+            QueuePosition::Behind(ahead) => {
+                let keys = [&ahead[..], key].map(|key| WatchedKeys::new(key, b""));
+                Ok(ClaimStep::Wait(keys.into(), revision_in(&message)))
+            }
+            QueuePosition::First => {
+                let (name, revision, lease) = (&self.name[..], self.revision, self.lease as i64);
+                let leader = LeaderKey { name, key, revision, lease };
+                match method {
+                    Method::Lock => answers::put_lock(&mut message, key),
+                    _ => answers::put_leader_key(&mut message, &leader),
+                }
+                Ok(ClaimStep::Done(message))
+            }
+        }
+    }
+
+    /// An observer is told of each leader, and of each value that a leader proclaims.
+    fn observed(&mut self, response: &[u8], mut message: Vec<u8>) -> ClaimStep {
+        let leader = part(response, &[2]);
+        let revision = leader.map_or(0, |leader| number_in(leader, 3));
+        if revision == 0 || revision == self.revision {
+            let keys = WatchedKeys::new(&queue::prefix(&self.name), &queue::end(&self.name));
+            return ClaimStep::Wait(vec![keys], revision_in(response));
+        }
+        self.revision = revision;
+        answers::put_leader(&mut message, leader.unwrap_or_default());
+        ClaimStep::Done(message)
+    }
+}
+
+/// Asks for the key of an election that was made first.
+pub fn read_leader(name: &[u8]) -> Request {
+    Request::Read(ReadOp::Etcd(queue::holder(name).into()))
+}
+
+/// Unlock, Resign and Proclaim: a `TxnRequest`. The last two only count for the leader that they name.
+pub fn end_or_change(method: Method, message: &[u8]) -> Result<Vec<u8>, RpcStatus> {
+    const IGNORE_LEASE: u64 = 6;
+    if method == Method::Unlock {
+        return Ok(txn_of_delete(message));
+    }
+    part(message, &[1]).ok_or(RpcStatus::LEADER_NOT_PROVIDED)?;
+    let (leader, value) = LeaderKey::read(message)?;
+    let (mut change, mut whole) = (Vec::new(), compare(leader.key, CREATED, leader.revision));
+    put_bytes(&mut change, 1, leader.key);
+    if method == Method::Resign {
+        whole.extend(txn_of_delete(&change));
+    } else {
+        put_bytes(&mut change, 2, value);
+        put_number(&mut change, 3, leader.lease as u64);
+        // A key without a lease would lead for ever.
+        put_number(&mut change, IGNORE_LEASE, u64::from(leader.lease == 0));
+        whole.extend(txn_of_put(&change));
+    }
+    Ok(whole)
+}
+
+/// The first field of a message in a message.
+pub fn part<'a>(message: &'a [u8], path: &[u64]) -> Option<&'a [u8]> {
+    path.iter().try_fold(message, |message, wanted| queue::parts(message, *wanted).next())
+}
+
+impl Context<'_> {
+    pub(super) fn hear_claim(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        method: Method,
+        message: &[u8],
+    ) -> HeardResult {
+        if method != Method::Observe && self.shared.withdrawals.stopping_since.is_some() {
+            return Err(RpcStatus::STOPPED.for_write());
+        }
+        // A client that cancels a call and makes the next one finds the old key gone.
+        self.shared.withdraw_abandoned(self.node, self.now);
+        let abandoned = self.shared.withdrawals.abandoned.clone();
+        let mut claiming = Claiming::new(method, message, abandoned)?;
+        let origin = (self.conn, client.number);
+        // It needs what a client needs that queues by itself: to read the queue, and to write its key.
+        self.may(client, id, &read_leader(&claiming.name))?;
+        if claiming.stage != ClaimStage::Observing {
+            self.may(client, id, &QueuedKey::new(&claiming.name, claiming.lease, origin).put())?;
+        }
+        let request = claiming.request(origin);
+        let heard = match claiming.stage {
+            ClaimStage::Granting => self.ask_node(client, id, 0, request),
+            _ => self.pass_on(client, id, 0, request),
+        };
+        match client.calls.get_mut(&id) {
+            Some(call) if heard.is_ok() => call.claiming = Some(Box::new(claiming)),
+            _ => claiming.queued = None,
+        }
+        heard
+    }
+}
+
+impl Conversations {
+    /// The node has answered a call that waits for a lock, or for news of an election. `is_closed`: the
+    /// client has closed its side of the connection.
+    pub(super) fn claim_answered(
+        &mut self,
+        (conn, id): (ConnId, CallId),
+        answer: Answer,
+        node: &mut Node,
+        (out, is_closed): (&mut Vec<u8>, bool),
+    ) {
+        let Some(Conversation::Etcd(client)) = self.all.get_mut(&conn) else { return };
+        let name = client.calls.get(&id).and_then(|call| Some(&call.claiming.as_ref()?.name));
+        let may_hear = name
+            .is_some_and(|name| client.may_still(id, &read_leader(name), node.machine().users()));
+        let Some(call) = client.calls.get_mut(&id) else { return };
+        let Some(claiming) = &mut call.claiming else { return };
+        let now = Instant::now();
+        let ended = |code, message: &'static str| Err(RpcStatus { code, message: message.into() });
+        let step = match claiming.go_on(answer, call.method, node) {
+            Err(status) => Err(status),
+            // It may have lost the permission while it waited.
+            _ if !may_hear => Err(RpcStatus::PERMISSION_DENIED),
+            step if call.method == Method::Observe => step,
+            // Nobody would release a lock that is given to a client that has stopped waiting.
+            _ if is_closed => ended(Code::Canceled, "context canceled"),
+            _ if call.deadline.is_some_and(|deadline| deadline <= now) => {
+                ended(Code::DeadlineExceeded, "context deadline exceeded")
+            }
+            step => step,
+        };
+        if let (Ok(ClaimStep::Wait(..) | ClaimStep::Repeat), Some(deadline)) =
+            (&step, call.deadline)
+            && call.method != Method::Observe
+        {
+            self.claim_deadlines.insert((conn, id), deadline);
+        }
+        match step {
+            Err(status) => client.end(id, &status, out),
+            Ok(ClaimStep::Ask) => self.ask_for_claim((conn, id), node, now),
+            Ok(ClaimStep::Repeat) => drop(self.leaderless_claims.insert((conn, id))),
+            Ok(ClaimStep::Wait(keys, seen)) => {
+                for (keys, watch_id) in keys.into_iter().zip(WAKING_WATCHES) {
+                    let watch = Watch::waking(keys, seen + 1, now);
+                    self.watches.insert((conn, id, watch_id), watch, node.machine().store());
+                }
+            }
+            Ok(ClaimStep::Done(message)) => {
+                claiming.queued = None;
+                client.say(id, message, out);
+                // An observer goes on.
+                self.woken.push((conn, id));
+            }
+        }
+    }
+
+    /// Sends the request of the call's stage, unless one is in flight.
+    fn ask_for_claim(&mut self, (conn, id): (ConnId, CallId), node: &mut Node, now: Instant) {
+        let Some(client) = self.etcd_client(conn) else { return };
+        let origin = (conn, client.number);
+        let call = client.calls.get_mut(&id).filter(|call| call.asked == 0);
+        if let Some(request) = call.and_then(|call| Some(call.claiming.as_mut()?.request(origin))) {
+            self.watches.end_call((conn, id));
+            self.ask_for_call((conn, id), request, node, now);
+        }
+    }
+
+    /// The next request of a call that needs several.
+    pub(super) fn ask_for_call(
+        &mut self,
+        (conn, id): (ConnId, CallId),
+        request: Request,
+        node: &mut Node,
+        now: Instant,
+    ) {
+        let Some(Conversation::Etcd(client)) = self.all.get_mut(&conn) else { return };
+        let Some(call) = client.calls.get_mut(&id) else { return };
+        let routing = Routing::Forward { client: client.number, after: 0 };
+        let place = (conn, ReplyTo::Call(id, 0));
+        let login = call.login.as_mut().unwrap_or(&mut client.login);
+        client.owed.bytes += self.requests.ask(node, login, place, request, routing, (now, false));
+        client.owed.answers += 1;
+        call.asked += 1;
+    }
+
+    /// Once a turn: calls whose keys have changed look again, and calls that have ended leave their
+    /// queues.
+    pub fn wake_claims(&mut self, node: &mut Node, now: Instant) {
+        for place in std::mem::take(&mut self.woken) {
+            self.ask_for_claim(place, node, now);
+        }
+        self.withdraw_abandoned(node, now);
+    }
+
+    /// Once a tick: wakes the calls whose deadlines have passed, and repeats the requests that have
+    /// failed, if there is a leader to answer them.
+    pub fn tick_claims(&mut self, node: &mut Node, now: Instant) {
+        let Conversations { all, claim_deadlines, woken, .. } = self;
+        claim_deadlines.retain(|(conn, id), deadline| {
+            let Some(Conversation::Etcd(client)) = all.get(conn) else { return false };
+            woken.extend((*deadline <= now).then_some((*conn, *id)));
+            now < *deadline && client.calls.contains_key(id)
+        });
+        if node.raft().leader().is_some() {
+            self.woken.extend(std::mem::take(&mut self.leaderless_claims));
+            self.repeat_withdrawals(node, now);
+        }
+    }
+
+    /// The node is about to stop: Lock and Campaign calls fail now, while it can remove their keys.
+    pub fn end_claims(&mut self, node: &mut Node, net: &mut Net, outbox_max: usize, now: Instant) {
+        self.withdrawals.stopping_since = Some(now);
+        for conn in self.all.keys() {
+            let Some(Conversation::Etcd(client)) = self.all.get_mut(&conn) else { continue };
+            let Some(outbox) = net.outbox(conn) else { continue };
+            let waiting = client
+                .calls
+                .iter()
+                .filter(|(_, call)| matches!(call.method, Method::Lock | Method::Campaign));
+            for id in waiting.map(|(id, _)| *id).collect::<Vec<_>>() {
+                client.end(id, &RpcStatus::STOPPED.for_write(), outbox);
+                self.watches.end_call((conn, id));
+            }
+            client.push(conn, net, outbox_max);
+        }
+        self.withdraw_abandoned(node, now);
+    }
+}

@@ -1,0 +1,201 @@
+//! Calls about the cluster and this node. What etcd's operators do by hand, a node does by itself, so
+//! some calls have nothing to do.
+
+use super::{CallId, EtcdClient, Heard, HeardResult};
+use crate::kv::{MemberRequest, Request};
+use crate::node::Node;
+use crate::protocol::acl;
+use crate::protocol::etcd::answers::{self, EtcdMember, StatusAnswer};
+use crate::protocol::etcd::requests::{self, AlarmRequest};
+use crate::protocol::etcd::{self, Method, RpcStatus};
+use crate::raft::{Member, NodeId};
+use crate::server::handlers::context::Context;
+
+/// The version of etcd whose API this is. Clients decide by it what they may ask.
+pub const ETCD_VERSION: &str = "3.5.21";
+
+impl Context<'_> {
+    pub(super) fn maintain(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        method: Method,
+        message: &[u8],
+    ) -> HeardResult {
+        self.may_maintain(client, id, method, message)?;
+        let mut answer = self.header_only();
+        match method {
+            // Space is used again by itself. This answer has no header.
+            Method::Defragment => answer.clear(),
+            Method::Alarm => match AlarmRequest::read(message)? {
+                AlarmRequest::List { of_space: true } => {
+                    let members = self.node.members_without_room();
+                    members.for_each(|id| answers::put_alarm(&mut answer, id));
+                }
+                // They end when there is room again.
+                AlarmRequest::List { .. } | AlarmRequest::End => {}
+                AlarmRequest::Begin => return Err(RpcStatus::unimplemented("to raise an alarm")),
+            },
+            Method::MemberList => put_members(self.node, client.has_tls, 2, &mut answer),
+            Method::MemberAdd => return self.add_member(client, id, message, answer),
+            Method::MemberUpdate => {
+                self.check_new_address(message)?;
+                put_members(self.node, client.has_tls, 2, &mut answer);
+            }
+            Method::Status => self.put_status(&mut answer),
+            Method::Hash | Method::HashKv => {
+                let machine = self.node.machine();
+                let digest = machine.digest();
+                let hash = digest as u32 ^ (digest >> 32) as u32;
+                let (first, last) =
+                    (machine.store().compact_revision(), machine.store().revision());
+                answers::put_hash(&mut answer, hash, first, last);
+            }
+            Method::MemberRemove | Method::MemberPromote | Method::MoveLeader => {
+                let wanted = requests::requested_number(message)?;
+                let request = Request::Member(self.member_request(method, wanted)?);
+                return self.ask_node(client, id, 0, request);
+            }
+            Method::Snapshot => return self.begin_snapshot(client, id),
+            _ => return Err(RpcStatus::unimplemented("this call")),
+        }
+        Ok(Heard::Answered(answer))
+    }
+
+    /// Every user may see members, status and alarms, but nobody without a name. The rest is for those
+    /// who may change the members.
+    fn may_maintain(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        method: Method,
+        message: &[u8],
+    ) -> Result<(), RpcStatus> {
+        let is_for_all = match method {
+            Method::Defragment | Method::Hash | Method::HashKv | Method::MemberUpdate => false,
+            Method::Alarm => matches!(AlarmRequest::read(message)?, AlarmRequest::List { .. }),
+            _ => true,
+        };
+        let change = Request::Member(MemberRequest::Add { name: String::new() });
+        self.check_user(client, id, |user, _| match is_for_all {
+            true => Ok(()),
+            false => acl::check_request(user, &change),
+        })
+    }
+
+    fn member_request(&self, method: Method, id: NodeId) -> Result<MemberRequest, RpcStatus> {
+        let members = &self.node.raft().membership().members;
+        let member = members.get(&id).ok_or(match method {
+            Method::MoveLeader => RpcStatus::BAD_TRANSFEREE,
+            _ => RpcStatus::MEMBER_NOT_FOUND,
+        })?;
+        let name = member.name.clone();
+        Ok(match method {
+            Method::MemberRemove => MemberRequest::Remove { name },
+            Method::MemberPromote => MemberRequest::Promote { name },
+            _ => MemberRequest::Transfer { to: Some(name) },
+        })
+    }
+
+    /// Nodes join by themselves, so there is nothing to prepare. If an operator has to admit them, the
+    /// node must wait already.
+    fn add_member(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        message: &[u8],
+        mut answer: Vec<u8>,
+    ) -> HeardResult {
+        let address = requests::peer_address(message, 1)?;
+        let members = &self.node.raft().membership().members;
+        if members.values().any(|member| member.address == address) {
+            return Err(RpcStatus::PEER_URL_EXISTS);
+        }
+        let waiting = self.node.waiting_at(address).map(|peer| (peer.id, peer.name.clone()));
+        let (new, name) = waiting.unwrap_or_default();
+        let request = Request::Member(MemberRequest::Add { name });
+        if self.config.auto_members {
+            self.may(client, id, &request)?;
+            const IS_LEARNER: u64 = 2;
+            let is_learner = etcd::number_in(message, IS_LEARNER) != 0;
+            put_new_member(self.node, client.has_tls, (new, address, is_learner), &mut answer);
+            return Ok(Heard::Answered(answer));
+        }
+        if new == 0 {
+            let what = format!("no node at {address} waits to join: start it first, then add it");
+            return Err(RpcStatus::refused(what));
+        }
+        self.ask_node(client, id, new, request)
+    }
+
+    /// A member has the address with which it has joined.
+    fn check_new_address(&self, message: &[u8]) -> Result<(), RpcStatus> {
+        let members = &self.node.raft().membership().members;
+        let member = members.get(&requests::requested_number(message)?);
+        let Member { name, address, .. } = member.ok_or(RpcStatus::MEMBER_NOT_FOUND)?;
+        if requests::peer_address(message, 2)? == address {
+            return Ok(());
+        }
+        Err(RpcStatus::refused(format!(
+            "{name} stays at {address}: nothing was done. To move it, let the name lead elsewhere, or \
+             remove the member and start it there with an empty folder"
+        )))
+    }
+
+    fn put_status(&self, out: &mut Vec<u8>) {
+        let raft = self.node.raft();
+        // In the words of etcd.
+        let no_leader = raft.leader().is_none().then(|| "etcdserver: no leader".to_owned());
+        let alarms = self.node.members_without_room();
+        let alarms = alarms.map(|id| format!("memberID:{id} alarm:NOSPACE"));
+        let errors: Vec<String> = no_leader.into_iter().chain(alarms).collect();
+        let store = self.node.machine().store();
+        let bytes = store.stored_bytes() as u64;
+        StatusAnswer {
+            version: ETCD_VERSION,
+            db_bytes: bytes,
+            db_bytes_in_use: bytes,
+            db_bytes_max: self.config.store_bytes_max.unwrap_or(0) as u64,
+            leader: raft.leader().unwrap_or(0),
+            commit_index: raft.commit_index(),
+            applied_index: self.node.machine().applied(),
+            term: raft.term(),
+            errors: &errors,
+            is_learner: !raft.membership().is_voter(raft.id()),
+        }
+        .put(out);
+    }
+}
+
+/// The answer to MemberAdd: the new member, and all of them.
+pub(super) fn put_new_member(
+    node: &Node,
+    has_tls: bool,
+    (id, address, is_learner): (NodeId, &str, bool),
+    out: &mut Vec<u8>,
+) {
+    let members = &node.raft().membership().members;
+    let address = members.get(&id).map_or(address, |member| &member.address);
+    let url = &url_of(address, has_tls);
+    let new = EtcdMember { id, name: "", peer_url: url, client_url: "", is_learner };
+    new.put(2, out);
+    put_members(node, has_tls, 3, out);
+    if !members.contains_key(&id) {
+        new.put(3, out);
+    }
+}
+
+fn url_of(address: &str, has_tls: bool) -> String {
+    format!("{}://{address}", if has_tls { "https" } else { "http" })
+}
+
+/// `field`: their place in the answer.
+pub(super) fn put_members(node: &Node, has_tls: bool, field: u64, out: &mut Vec<u8>) {
+    for (id, member) in &node.raft().membership().members {
+        let url = url_of(&member.address, has_tls);
+        let is_learner = !member.is_voter;
+        let (peer_url, client_url) = (&url, &url);
+        let member = EtcdMember { id: *id, name: &member.name, peer_url, client_url, is_learner };
+        member.put(field, out);
+    }
+}

@@ -1,0 +1,371 @@
+//! Clients of etcd: calls over gRPC, or as JSON over HTTP/1 ([`wire`]).
+//!
+//! A call brings a message, or several. Each becomes a request to the node ([`requests`]), or is
+//! answered at once. Calls do not wait for each other. [`watches`] last as long as their call.
+//!
+//! Messages stay the bytes that they were: the store understands them, and so does every other member.
+
+mod answers;
+mod auth;
+mod deferred;
+mod gateway;
+mod grpc;
+mod leaderless;
+mod locks;
+mod maintenance;
+mod pings;
+mod requests;
+pub mod snapshots;
+mod watch_calls;
+mod watch_feed;
+#[cfg(test)]
+mod watch_tests;
+pub mod watches;
+mod wire;
+mod withdrawals;
+
+use super::context::Context;
+use super::users::Login;
+use super::{Conversation, Conversations};
+use crate::kv::{Request, User, Users};
+use crate::net::{ConnId, Net};
+use crate::node::{Node, request_bytes};
+use crate::protocol::acl;
+use crate::protocol::etcd::{Method, Responder, RpcStatus, status_of_failure};
+use crate::protocol::http2::StreamId;
+use crate::raft::Index;
+use crate::server::admission::memory::Charge;
+use crate::server::admission::{Owed, Pause, Step};
+use locks::Claiming;
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::net::SocketAddr;
+use std::time::Instant;
+use watches::Watches;
+use wire::{AnswerPlace, CallWire};
+
+pub use leaderless::{ELECTIONS_WITHOUT_LEADER, Leaderless};
+pub use maintenance::ETCD_VERSION;
+pub use pings::Pings;
+pub use withdrawals::Withdrawals;
+
+/// The stream of HTTP/2. HTTP/1 has one call at a time.
+pub type CallId = StreamId;
+
+/// What a call takes besides its bytes.
+const CALL_BYTES: usize = 256;
+/// Bytes of answers that a client may leave unread on one call. Then the watches of this call wait, but
+/// not those that share the connection with long answers.
+const UNREAD_ANSWERS_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// How far answers fill the outbox of a connection, if it may have as much.
+const OUTBOX_BYTES: usize = 256 * 1024;
+
+pub struct EtcdClient {
+    wire: CallWire,
+    /// Boxed, as most clients have one at a time, and the map makes room for several.
+    calls: BTreeMap<CallId, Box<EtcdCall>>,
+    /// Requests that wait until it has read more, with their calls.
+    put_off: VecDeque<(CallId, Request)>,
+    /// As the connection says. A call may have a token of another user.
+    login: Login,
+    /// Requests without an answer, and their bytes with those of the expected answers.
+    owed: Owed,
+    /// Calls, with the messages that are not complete.
+    kept: Charge,
+    /// Answers that wait for the client's windows.
+    held: Charge,
+    /// Tells it apart from other clients that have requests forwarded.
+    number: u64,
+    /// It closes once its answers are out.
+    is_leaving: bool,
+    /// Whether members have TLS.
+    has_tls: bool,
+    remote: SocketAddr,
+}
+
+struct EtcdCall {
+    method: Method,
+    /// The beginning of the next message.
+    unread: Vec<u8>,
+    /// The user of its token.
+    login: Option<Login>,
+    /// It ends if this node loses its leader.
+    needs_leader: bool,
+    /// When its client stops waiting, if it has said so.
+    deadline: Option<Instant>,
+    /// A message has come.
+    is_heard: bool,
+    /// Requests that the node has not answered.
+    asked: usize,
+    /// The client sends no more messages.
+    is_said: bool,
+    /// A message of the answer is out.
+    has_begun: bool,
+    /// The id of its next watch.
+    next_watch: i64,
+    /// What it waits for, if that is a lock or an election.
+    claiming: Option<Box<Claiming>>,
+    /// Its request, if that waits until this node knows enough. Before it, the version of the users when
+    /// the call came.
+    later: Option<(Index, Box<[u8]>)>,
+}
+
+impl fmt::Debug for EtcdClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EtcdClient").field("owed", &self.owed).finish_non_exhaustive()
+    }
+}
+
+/// What becomes of a message.
+enum Heard {
+    /// The node, or something that happens later, answers.
+    Waits,
+    Answered(Vec<u8>),
+}
+
+type HeardResult = Result<Heard, RpcStatus>;
+
+impl EtcdClient {
+    /// Over HTTP/2, long answers do not keep other requests waiting ([`put_off`]).
+    pub fn owed(&self) -> Owed {
+        match self.wire {
+            CallWire::Grpc(_) => Owed { bytes: 0, ..self.owed },
+            CallWire::Json(_) => self.owed,
+        }
+    }
+
+    /// Over HTTP/1, the next request waits for the answer to the one before.
+    pub fn is_blocked(&self) -> bool {
+        let is_answered =
+            self.calls.is_empty() && self.owed.answers == 0 && self.wire.unsent() == 0;
+        matches!(self.wire, CallWire::Json(_)) && !is_answered
+    }
+
+    /// Whether it waits for nothing.
+    pub fn is_idle(&self) -> bool {
+        self.calls.is_empty()
+    }
+
+    /// Whether its users may still see what its watches tell.
+    pub fn may_go_on(&self, conn: ConnId, watches: &Watches, users: &Users) -> bool {
+        watches.of(conn).all(|(call, keys)| {
+            let named = self.calls.get(&call).and_then(|call| call.login.as_ref());
+            let user = named.unwrap_or(&self.login).user(users);
+            let end = keys.end();
+            let check = |user: &User| acl::check_watch(user, keys.start(), end.as_deref());
+            user.is_some_and(|user| acl::check_sets(user, check).is_ok())
+        })
+    }
+
+    /// Whether the user of a call may ask that, now that some time has passed.
+    fn may_still(&self, id: CallId, request: &Request, users: &Users) -> bool {
+        let named = self.calls.get(&id).and_then(|call| call.login.as_ref());
+        let user = named.unwrap_or(&self.login).user(users);
+        let check = |user: &User| acl::admit_request(user, request);
+        user.is_some_and(|user| acl::check_sets(user, check).is_ok())
+    }
+
+    /// Whether it still gets something after its last byte. Watches end with it.
+    pub fn owes_answers(&self) -> bool {
+        let fetches = || self.calls.values().any(|call| call.method == Method::Snapshot);
+        self.owed.answers > 0 || self.wire.unsent() > 0 || fetches()
+    }
+
+    /// Whether the connection ends once all answers are out. A watch keeps it open.
+    pub fn is_leaving(&self) -> bool {
+        self.is_leaving && self.calls.is_empty()
+    }
+
+    pub fn held_and_kept_bytes(&self) -> (usize, usize) {
+        (self.held.bytes(), self.kept.bytes())
+    }
+
+    fn recount(&mut self) {
+        let calls = self.calls.values().map(|call| CALL_BYTES + call.unread.capacity());
+        let put_off = self.put_off.iter().map(|(_, request)| request_bytes(request));
+        self.kept.set(calls.chain(put_off).sum());
+        self.held.set(self.wire.unsent());
+    }
+
+    fn place(&self, id: CallId) -> Option<AnswerPlace> {
+        let call = self.calls.get(&id)?;
+        Some(AnswerPlace { call: id, method: call.method, is_first: !call.has_begun })
+    }
+
+    /// A message for the client. It is the whole answer, unless the method has many.
+    fn say(&mut self, id: CallId, message: Vec<u8>, out: &mut Vec<u8>) {
+        let Some(place) = self.place(id) else { return };
+        self.wire.say(place, message, out);
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.has_begun = true;
+        }
+        if !place.method.answers_many() {
+            self.end(id, &RpcStatus::OK, out);
+        }
+    }
+
+    fn end(&mut self, id: CallId, status: &RpcStatus, out: &mut Vec<u8>) {
+        let Some(place) = self.place(id) else { return };
+        self.wire.end(place, status, out);
+        self.calls.remove(&id);
+    }
+
+    /// Ends a call whose client has said all, and has all answers. If a call has one request, the answer
+    /// ends it, and that may come much later: a lock waits for others.
+    fn end_if_done(&mut self, id: CallId, out: &mut Vec<u8>) {
+        if let Some(call) = self.calls.get(&id)
+            && call.is_said
+            && call.asked == 0
+            && (call.method == Method::LeaseKeepAlive || !call.is_heard)
+            && self.put_off.iter().all(|(waiting, _)| *waiting != id)
+        {
+            self.end(id, &RpcStatus::OK, out);
+        }
+    }
+
+    fn heard(&mut self, id: CallId, heard: HeardResult, out: &mut Vec<u8>) {
+        match heard {
+            Ok(Heard::Waits) => {}
+            Ok(Heard::Answered(message)) => self.say(id, message, out),
+            Err(status) => self.end(id, &status, out),
+        }
+    }
+
+    /// Sends what the client has room for.
+    fn push(&mut self, conn: ConnId, net: &mut Net, outbox_max: usize) {
+        let room = filled_to(outbox_max).saturating_sub(net.outbox_len(conn));
+        if let Some(outbox) = net.outbox(conn) {
+            self.wire.push(outbox, room);
+        }
+        if self.wire.unsent() > 0 || net.outbox_len(conn) >= outbox_max {
+            net.tell_when_drained(conn);
+        }
+        self.recount();
+    }
+}
+
+/// How far answers fill an outbox, in bytes. What is there already can no longer take turns.
+fn filled_to(outbox_max: usize) -> usize {
+    OUTBOX_BYTES.min(outbox_max / 2)
+}
+
+/// Whether the next request over HTTP/1 is a call, on a port that has them.
+pub fn is_call(context: &Context<'_>) -> bool {
+    !context.is_http_only && gateway::is_call(context.unread)
+}
+
+impl Context<'_> {
+    fn new_etcd_client(&mut self, wire: CallWire) -> EtcdClient {
+        self.has_spoken = true;
+        let number = self.shared.new_client_info(self.remote, self.now).id;
+        EtcdClient {
+            wire,
+            calls: BTreeMap::new(),
+            put_off: VecDeque::new(),
+            login: std::mem::take(&mut self.login).for_etcd(),
+            owed: Owed::default(),
+            kept: Charge::new(&self.admission.memory.kept),
+            held: Charge::new(&self.admission.backlog.held),
+            number,
+            is_leaving: false,
+            has_tls: self.config.tls.is_some(),
+            remote: self.remote,
+        }
+    }
+
+    pub fn new_grpc_client(&mut self) -> EtcdClient {
+        self.new_etcd_client(CallWire::Grpc(Box::default()))
+    }
+
+    pub fn new_gateway_client(&mut self) -> EtcdClient {
+        self.new_etcd_client(CallWire::json())
+    }
+
+    /// Takes in the next frame or request.
+    pub fn take_etcd(&mut self, client: &mut EtcdClient) -> Step {
+        if client.is_blocked() || self.is_full(client.owed()) {
+            return Err(Pause::Stalled);
+        }
+        let step = match &client.wire {
+            CallWire::Grpc(_) => self.take_grpc(client),
+            CallWire::Json(_) => self.take_gateway(client),
+        };
+        let outbox_max = filled_to(self.admission.unread_bytes_max());
+        let room = outbox_max.saturating_sub(self.unsent + self.out.len());
+        client.wire.push(self.out, room);
+        client.recount();
+        self.has_more = client.wire.unsent() > 0 || self.out.len() >= room;
+        match step {
+            Ok(()) if client.is_leaving() && !client.owes_answers() => Err(Pause::CloseAfterFlush),
+            step => step,
+        }
+    }
+
+    /// Begins a call. `login`: whose it is, if it says so.
+    fn begin_call(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        method: Method,
+        login: Result<Option<Login>, RpcStatus>,
+    ) -> Result<(), RpcStatus> {
+        let login = login?;
+        self.admission.may_keep(CALL_BYTES).map_err(|failure| status_of_failure(&failure))?;
+        let call = EtcdCall {
+            method,
+            unread: Vec::new(),
+            login,
+            needs_leader: false,
+            deadline: None,
+            is_heard: false,
+            asked: 0,
+            is_said: false,
+            has_begun: false,
+            next_watch: 0,
+            claiming: None,
+            later: None,
+        };
+        client.calls.insert(id, Box::new(call));
+        Ok(())
+    }
+}
+
+/// What this node says of itself in each answer.
+fn responder(node: &Node) -> Responder {
+    let raft = node.raft();
+    let cluster_id = raft.membership().cluster_id;
+    Responder { cluster_id, member_id: raft.id(), raft_term: raft.term() }
+}
+
+impl Conversations {
+    fn etcd_client(&mut self, conn: ConnId) -> Option<&mut EtcdClient> {
+        match self.all.get_mut(&conn)? {
+            Conversation::Etcd(client) => Some(client),
+            _ => None,
+        }
+    }
+
+    pub(super) fn has_call(&mut self, conn: ConnId, id: CallId) -> bool {
+        self.etcd_client(conn).is_some_and(|client| client.calls.contains_key(&id))
+    }
+
+    /// The node stops: clients over HTTP/2 make their next calls at another one.
+    pub fn go_away(&mut self, net: &mut Net) {
+        for conn in self.all.keys() {
+            if let Some(Conversation::Etcd(client)) = self.all.get_mut(&conn)
+                && let CallWire::Grpc(http2) = &mut client.wire
+                && let Some(outbox) = net.outbox(conn)
+            {
+                http2.go_away(outbox);
+            }
+        }
+    }
+
+    /// The socket of this connection has taken some bytes.
+    pub fn send_more(&mut self, conn: ConnId, net: &mut Net, outbox_max: usize) {
+        let Some(client) = self.etcd_client(conn) else { return };
+        client.push(conn, net, outbox_max);
+        self.watches.has_room(conn);
+    }
+}

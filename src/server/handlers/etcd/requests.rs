@@ -1,0 +1,306 @@
+//! Messages of calls to requests for the node.
+
+use super::answers::answer_of;
+use super::auth::status_of_login;
+use super::locks::{end_or_change, read_leader};
+use super::{CallId, EtcdClient, Heard, HeardResult, responder};
+use crate::kv::{
+    Command, EndedLeases, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest, ReadOp, Request, Store,
+    User, etcd as store,
+};
+use crate::node::Routing;
+use crate::protocol::acl::{self, Credentials, Denial};
+use crate::protocol::etcd::requests::{
+    CompactRequest, LeaseGrant, LeaseTimeToLive, requested_bytes, requested_number,
+};
+use crate::protocol::etcd::{self, Method, RpcStatus, status_of, status_of_failure};
+use crate::raft::Index;
+use crate::server::handlers::Conversations;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::requests::ReplyTo;
+use crate::server::handlers::users::denials::Asker;
+use crate::server::handlers::users::{Login, NotAllowed, WRONG_PASSWORD};
+use crate::util::protobuf::{FieldValue, Fields};
+
+/// Milliseconds of a second: etcd counts the time to live of leases in seconds.
+const MS_PER_SECOND: u64 = 1000;
+
+impl Context<'_> {
+    /// Who makes a call, if it says so: by a token, or by name and password.
+    pub(super) fn caller(
+        &mut self,
+        client: &EtcdClient,
+        token: Option<&str>,
+        credentials: Option<&Credentials>,
+    ) -> Result<Option<Login>, RpcStatus> {
+        let users = self.node.machine().users();
+        if let Some(wanted) = credentials {
+            return client.login.with_password(users, wanted).map(Some).map_err(|error| {
+                if error == WRONG_PASSWORD {
+                    self.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
+                }
+                status_of_login(error)
+            });
+        }
+        match token.map(|token| Login::of_token(token, self.node)) {
+            Some(None) if !users.are_open() => Err(RpcStatus::INVALID_TOKEN),
+            login => Ok(login.flatten()),
+        }
+    }
+
+    /// Takes in a whole message.
+    pub(super) fn hear(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        message: &[u8],
+    ) -> HeardResult {
+        let Some(call) = client.calls.get_mut(&id) else { return Ok(Heard::Waits) };
+        let method = call.method;
+        if call.is_heard && !method.hears_many() {
+            return Err(RpcStatus::invalid("one message was expected".to_owned()));
+        }
+        call.is_heard = true;
+        match method {
+            Method::Range => self.hear_range(client, id, method, message),
+            Method::Put => self.ask_txn(client, id, &etcd::txn_of_put(message)),
+            Method::DeleteRange => self.ask_txn(client, id, &etcd::txn_of_delete(message)),
+            Method::Txn => match etcd::only_range(message) {
+                Some(range) => self.hear_range(client, id, method, range),
+                None => self.ask_txn(client, id, message),
+            },
+            Method::Compact => {
+                let revision = CompactRequest::read(message)?.revision.max(0) as u64;
+                self.ask_to_write(client, id, revision, Command::Compact { revision })
+            }
+            Method::Watch => self.hear_watch(client, id, message),
+            Method::Lock | Method::Campaign | Method::Observe => {
+                if method != Method::Observe {
+                    let name = requested_bytes(message)?;
+                    self.check_user(client, id, |user, _| acl::check_lock(user, name))?;
+                }
+                self.hear_claim(client, id, method, message)
+            }
+            Method::Unlock => self.ask_txn(client, id, &end_or_change(method, message)?),
+            Method::Resign | Method::Proclaim => {
+                self.ask_leader_change(client, id, &end_or_change(method, message)?)
+            }
+            Method::Leader => self.ask_node(client, id, 0, read_leader(requested_bytes(message)?)),
+            Method::LeaseGrant
+            | Method::LeaseRevoke
+            | Method::LeaseKeepAlive
+            | Method::LeaseTimeToLive
+            | Method::LeaseLeases => self.hear_lease(client, id, method, message),
+            _ if method.is_about_users() => self.hear_later(client, id, message),
+            _ => self.maintain(client, id, method, message),
+        }
+    }
+
+    /// A range, or a transaction that is nothing else. The Go client's software transactional memory
+    /// reads so, at the revision of its first read.
+    fn hear_range(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        method: Method,
+        message: &[u8],
+    ) -> HeardResult {
+        store::check_range(message).map_err(status_of)?;
+        let request = Request::Read(ReadOp::Etcd(message.into()));
+        if !is_serializable(message) || self.has_told_more() {
+            return self.ask_when_read(client, id, request);
+        }
+        self.may(client, id, &request)?;
+        let answer = self.node.read_locally(&request);
+        match answer_of(method, 0, answer, self.node, client.has_tls) {
+            // Another node has told the client of it.
+            Err(status) if status == RpcStatus::FUTURE_REVISION => {
+                self.ask_when_read(client, id, request)
+            }
+            answer => answer.map(Heard::Answered),
+        }
+    }
+
+    fn ask_txn(&mut self, client: &mut EtcdClient, id: CallId, txn: &[u8]) -> HeardResult {
+        let request = self.request_of_txn(txn)?;
+        self.ask_when_read(client, id, request)
+    }
+
+    fn ask_leader_change(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        txn: &[u8],
+    ) -> HeardResult {
+        let request = self.request_of_txn(txn)?;
+        self.check_user(client, id, |user, _| acl::check_leader_change(user, txn))?;
+        self.audit(client.login_of(id).name(), || acl::audited_request(&request));
+        self.pass_on(client, id, 0, request)
+    }
+
+    fn request_of_txn(&self, txn: &[u8]) -> Result<Request, RpcStatus> {
+        store::check_txn(txn).map_err(status_of)?;
+        let bytes_max = self.config.limits.answer_bytes_max() as u32;
+        Ok(Request::Write { command: Command::txn_bytes(txn, bytes_max).into() })
+    }
+
+    fn hear_lease(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        method: Method,
+        message: &[u8],
+    ) -> HeardResult {
+        let lease = requested_number(message)?;
+        match method {
+            Method::LeaseGrant => {
+                let LeaseGrant { ttl, id: lease } = LeaseGrant::read(message)?;
+                let ttl = ttl.max(1) as u64;
+                let ttl_ms = ttl.saturating_mul(MS_PER_SECOND);
+                if ttl_ms > LEASE_TTL_MS_MAX {
+                    return Err(RpcStatus::LEASE_TTL_TOO_LARGE);
+                }
+                let grant = Command::Lease(LeaseChange::Grant { id: lease as u64, ttl_ms });
+                self.ask_to_write(client, id, ttl, grant)
+            }
+            Method::LeaseRevoke => {
+                let ended = EndedLeases::to_bytes([(lease, 0)]);
+                let end = Command::Lease(LeaseChange::End(EndedLeases::new(&ended)));
+                self.ask_to_write(client, id, lease, end)
+            }
+            _ => {
+                let request = match method {
+                    Method::LeaseKeepAlive => LeaseRequest::KeepAlive { ids: vec![lease] },
+                    Method::LeaseLeases => LeaseRequest::List,
+                    _ => {
+                        let with_keys = LeaseTimeToLive::read(message)?.keys;
+                        LeaseRequest::Find { id: lease, with_keys }
+                    }
+                };
+                self.ask_node(client, id, lease, Request::Lease(request))
+            }
+        }
+    }
+
+    pub(super) fn ask_to_write(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        about: u64,
+        command: Command<'_>,
+    ) -> HeardResult {
+        self.ask_node(client, id, about, Request::Write { command: command.to_bytes().into() })
+    }
+
+    /// Passes a request on to the node. `about`: what its answer does not say, but its client wants to
+    /// hear.
+    pub(super) fn ask_node(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        about: u64,
+        request: Request,
+    ) -> HeardResult {
+        self.may(client, id, &request)?;
+        self.pass_on(client, id, about, request)
+    }
+
+    /// The same for a request that needs no permission.
+    pub(super) fn pass_on(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        about: u64,
+        request: Request,
+    ) -> HeardResult {
+        if self.admission.is_late() {
+            return match self.admission.refuse_late() {
+                crate::kv::Answer::Failed(failure) => Err(status_of_failure(&failure)),
+                _ => unreachable!("it is refused"),
+            };
+        }
+        let routing = Routing::Forward { client: client.number, after: 0 };
+        let bytes = self.ask(client.login_of(id), ReplyTo::Call(id, about), request, routing);
+        client.owed.bytes += bytes;
+        client.owed.answers += 1;
+        if let Some(call) = client.calls.get_mut(&id) {
+            call.asked += 1;
+        }
+        Ok(Heard::Waits)
+    }
+
+    /// Whether the user of this call may do that.
+    pub(super) fn may(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        request: &Request,
+    ) -> Result<(), RpcStatus> {
+        self.check_user(client, id, |user, _| acl::admit_request(user, request))?;
+        self.audit(client.login_of(id).name(), || acl::audited_request(request));
+        Ok(())
+    }
+
+    /// Refuses a call whose user does not pass this check.
+    pub(super) fn check_user(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        check: impl Fn(&User, &Store) -> Result<(), Denial>,
+    ) -> Result<(), RpcStatus> {
+        let (machine, login) = (self.node.machine(), client.login_of(id));
+        let checked = login.check(machine.users(), |user| check(user, machine.store()));
+        checked.map_err(|refused| {
+            let user = login.name();
+            let asker = Asker { user, client: None, remote: self.remote, at: self.now };
+            self.shared.refuse(asker, refused)
+        })
+    }
+
+    /// The newest revision that this node knows of. The leader's answers may be ahead of its state.
+    pub(super) fn newest_revision(&self) -> Index {
+        self.node.machine().store().revision().max(self.shared.told_revision)
+    }
+
+    /// Whether clients have heard here of something that this node applies a moment later. Without a
+    /// leader, it may take long.
+    fn has_told_more(&self) -> bool {
+        let store = self.node.machine().store();
+        let is_behind = self.newest_revision() > store.revision()
+            || self.shared.watches.compacted > store.compact_revision();
+        is_behind && self.node.raft().leader().is_some()
+    }
+
+    /// The beginning of an answer that says nothing but the revision.
+    pub(super) fn header_only(&self) -> Vec<u8> {
+        let mut message = Vec::new();
+        etcd::put_header(&mut message, &responder(self.node), self.newest_revision());
+        message
+    }
+}
+
+impl Conversations {
+    pub(super) fn refuse(&mut self, asker: Asker<'_>, refused: NotAllowed) -> RpcStatus {
+        match refused {
+            NotAllowed::NotLoggedIn => RpcStatus::NO_USER,
+            NotAllowed::Denied(denial) => {
+                self.note_denial(asker, &denial, "toplevel");
+                RpcStatus::PERMISSION_DENIED
+            }
+        }
+    }
+}
+
+/// Whether a `RangeRequest` may be answered from this node's state, however old that is.
+fn is_serializable(message: &[u8]) -> bool {
+    const SERIALIZABLE: u64 = 7;
+    let mut fields = Fields::new(message).flatten();
+    fields.any(|(number, value)| number == SERIALIZABLE && value != FieldValue::Number(0))
+}
+
+impl EtcdClient {
+    pub(super) fn login_of(&mut self, id: CallId) -> &mut Login {
+        let named = self.calls.get_mut(&id).and_then(|call| call.login.as_mut());
+        named.unwrap_or(&mut self.login)
+    }
+}

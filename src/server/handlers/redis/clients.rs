@@ -1,0 +1,312 @@
+//! `CLIENT`: what a text client has said of itself, how it wants to be answered, and how others
+//! close it. `observe/client_list.rs` shows all clients.
+
+use super::TextClient;
+use crate::protocol::redis::resp::{self, Version};
+use crate::protocol::redis::{
+    CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies, Spec,
+};
+use crate::server::admission::Step;
+use crate::server::handlers::Conversations;
+use crate::server::handlers::context::{Context, Question};
+use crate::server::handlers::users::Login;
+use std::fmt::{self, Display, Formatter};
+use std::net::SocketAddr;
+use std::time::Instant;
+
+/// Bytes of a subcommand that are remembered.
+const SUBCOMMAND_BYTES_MAX: usize = 24;
+
+/// What this node knows about a text client.
+#[derive(Debug)]
+pub struct ClientInfo {
+    /// Rises with every text client of this process.
+    pub id: u64,
+    pub remote: SocketAddr,
+    pub since: Instant,
+    /// When its last command came.
+    pub heard: Instant,
+    pub command: CommandName,
+    pub version: Version,
+    pub name: String,
+    pub library_name: String,
+    pub library_version: String,
+    /// `READONLY`: this node answers reads from its own state.
+    pub read_only: bool,
+    pub no_evict: bool,
+    pub no_touch: bool,
+    pub login: Login,
+    /// It takes this node for a sentinel.
+    pub asks_sentinel: bool,
+    /// Whether it is told when keys change that it has read.
+    pub caching: Option<Caching>,
+    replies: Replies,
+    /// `CLIENT CACHING` was said for the next command.
+    caching_differs: bool,
+}
+
+/// Displayed in lower case, as `CLIENT LIST` shows it: `client|list`.
+#[derive(Debug, Default)]
+pub struct CommandName {
+    /// `None`: there is no such command.
+    spec: Option<&'static Spec>,
+    subcommand: Option<Box<str>>,
+}
+
+impl CommandName {
+    /// `args` begins with the name.
+    pub fn new(spec: Option<&'static Spec>, args: &[&[u8]]) -> Self {
+        let has_subcommand = spec.is_some_and(Spec::has_subcommands);
+        let subcommand = args.get(1).filter(|_| has_subcommand).map(|word| {
+            let start = &word[..word.len().min(SUBCOMMAND_BYTES_MAX)];
+            String::from_utf8_lossy(start).to_ascii_lowercase().into()
+        });
+        CommandName { spec, subcommand }
+    }
+}
+
+impl Display for CommandName {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        // Redis writes the same when a client has sent nothing.
+        f.write_str(self.spec.map_or("NULL", |spec| spec.name))?;
+        match &self.subcommand {
+            Some(subcommand) => write!(f, "|{subcommand}"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl ClientInfo {
+    pub fn new(id: u64, remote: SocketAddr, now: Instant) -> Self {
+        ClientInfo {
+            id,
+            remote,
+            since: now,
+            heard: now,
+            command: CommandName::default(),
+            version: Version::default(),
+            name: String::new(),
+            library_name: String::new(),
+            library_version: String::new(),
+            read_only: false,
+            no_evict: false,
+            no_touch: false,
+            login: Login::default(),
+            asks_sentinel: false,
+            caching: None,
+            replies: Replies::On,
+            caching_differs: false,
+        }
+    }
+
+    /// `RESET`: as at the start of the connection. Its library stays the same.
+    pub fn reset(&mut self) {
+        self.login.reset();
+        *self = ClientInfo {
+            login: std::mem::take(&mut self.login),
+            heard: self.heard,
+            library_name: std::mem::take(&mut self.library_name),
+            library_version: std::mem::take(&mut self.library_version),
+            ..ClientInfo::new(self.id, self.remote, self.since)
+        };
+    }
+
+    /// The memory of its names.
+    pub fn bytes(&self) -> usize {
+        let names = [&self.name, &self.library_name, &self.library_version];
+        names.iter().map(|name| name.capacity()).sum::<usize>() + self.login.bytes()
+    }
+
+    /// Takes note of a command. Returns whether the client wants no reply to it.
+    pub fn heard(&mut self, command: CommandName, now: Instant) -> bool {
+        (self.heard, self.command) = (now, command);
+        let is_silent = self.replies != Replies::On;
+        if self.replies == Replies::SkipNext {
+            self.replies = Replies::On;
+        }
+        is_silent
+    }
+
+    /// Whether the keys of its present command are tracked.
+    pub fn is_tracked(&self) -> bool {
+        match self.caching {
+            None => false,
+            Some(Caching::All) => true,
+            Some(Caching::OptIn) => self.caching_differs,
+            Some(Caching::OptOut) => !self.caching_differs,
+        }
+    }
+
+    /// `CLIENT CACHING` is valid for one command, or one transaction.
+    pub fn end_caching(&mut self) {
+        self.caching_differs = false;
+    }
+}
+
+impl TextClient {
+    /// Whether it is one of those that `CLIENT LIST` or `CLIENT KILL` name.
+    pub fn is_one_of(&self, clients: &Clients, local: SocketAddr, now: Instant) -> bool {
+        let Clients { ids, address, local_address, kind, user, age_min, not_me: _ } = clients;
+        let kind_of = match self.subscriptions.is_empty() {
+            true => ClientKind::Normal,
+            false => ClientKind::PubSub,
+        };
+        let age = (now - self.info.since).as_secs();
+        let is = |wanted: &Option<String>, address: SocketAddr| {
+            wanted.as_ref().is_none_or(|wanted| *wanted == address.to_string())
+        };
+        (ids.is_empty() || ids.contains(&self.info.id))
+            && kind.is_none_or(|kind| kind == kind_of)
+            && user.as_ref().is_none_or(|wanted| wanted == self.info.login.name())
+            && age_min.is_none_or(|least| age >= least)
+            && is(address, self.info.remote)
+            && is(local_address, local)
+    }
+}
+
+impl Conversations {
+    pub fn local_address(&self) -> SocketAddr {
+        self.local_address
+    }
+}
+
+impl Context<'_> {
+    pub fn client_command(&mut self, client: &mut TextClient, command: ClientCommand) -> Step {
+        let info = &mut client.info;
+        match command {
+            ClientCommand::Id => {
+                let id = info.id as i64;
+                return self.say_number(client, id);
+            }
+            ClientCommand::Info => return self.say_about(client, &Question::Client),
+            ClientCommand::List(clients) => {
+                return self.say_about(client, &Question::Clients(&clients));
+            }
+            ClientCommand::Kill(clients) => {
+                let closed = self.kill(client, &clients);
+                return self.say_number(client, closed as i64);
+            }
+            ClientCommand::KillAt(address) => {
+                let clients = Clients { address: Some(address), ..Clients::default() };
+                if self.kill(client, &clients) == 0 {
+                    return self.say_error(client, "ERR No such client");
+                }
+            }
+            ClientCommand::Unblock => return self.say_number(client, 0),
+            ClientCommand::GetName => {
+                let name = info.name.clone();
+                return self.say(client, |out, version| match name.as_str() {
+                    "" => resp::put_null(out, version),
+                    name => resp::put_bulk(out, name.as_bytes()),
+                });
+            }
+            ClientCommand::Help => {
+                return self.say(client, |out, _| resp::put_lines(out, CLIENT_HELP));
+            }
+            ClientCommand::SetName(name) => info.name = name,
+            ClientCommand::SetLibraryName(name) => info.library_name = name,
+            ClientCommand::SetLibraryVersion(version) => info.library_version = version,
+            ClientCommand::NoEvict(is_on) => info.no_evict = is_on,
+            ClientCommand::NoTouch(is_on) => info.no_touch = is_on,
+            ClientCommand::Replies(replies) => {
+                info.replies = replies;
+                // Only ON is answered.
+                self.is_silent = replies != Replies::On;
+            }
+            ClientCommand::Tracking(wanted) => return self.set_tracking(client, wanted),
+            ClientCommand::Cache(is_cached) => return self.set_caching(client, is_cached),
+            ClientCommand::TrackingInfo => {
+                let (caching, differs) = (info.caching, info.caching_differs);
+                return self
+                    .say(client, |out, version| put_tracking(out, version, caching, differs));
+            }
+            ClientCommand::GetRedirection => {
+                let redirection = if info.caching.is_some() { 0 } else { -1 };
+                return self.say_number(client, redirection);
+            }
+        }
+        self.say_ok(client)
+    }
+
+    fn set_tracking(&mut self, client: &mut TextClient, wanted: Option<Caching>) -> Step {
+        let info = &mut client.info;
+        match (wanted, info.caching) {
+            (None, _) => {
+                (info.caching, info.caching_differs) = (None, false);
+                self.shared.tracking.forget(self.conn);
+            }
+            (Some(_), _) if info.version == Version::Resp2 => {
+                let error =
+                    "ERR tracking needs RESP3, in which a client is told of changes: HELLO 3";
+                return self.say_error(client, error);
+            }
+            (Some(wanted), Some(caching))
+                if wanted != caching && wanted != Caching::All && caching != Caching::All =>
+            {
+                let error = "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this \
+                             client, and then re-enabling it with a different mode.";
+                return self.say_error(client, error);
+            }
+            (Some(wanted), _) => {
+                info.caching = Some(wanted);
+                self.shared.tracking.insert(self.conn, self.node.machine().applied());
+            }
+        }
+        self.say_ok(client)
+    }
+
+    fn set_caching(&mut self, client: &mut TextClient, is_cached: bool) -> Step {
+        let error = match (is_cached, client.info.caching) {
+            (true, Some(Caching::OptIn)) | (false, Some(Caching::OptOut)) => {
+                client.info.caching_differs = true;
+                return self.say_ok(client);
+            }
+            (true, Some(Caching::OptOut)) => {
+                "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."
+            }
+            (false, Some(Caching::OptIn)) => {
+                "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode."
+            }
+            _ => {
+                "ERR CLIENT CACHING can be called only when the client is in tracking mode with \
+                 OPTIN or OPTOUT mode enabled"
+            }
+        };
+        self.say_error(client, error)
+    }
+
+    /// Closes the connections that are meant. Returns how many they are.
+    fn kill(&mut self, client: &mut TextClient, clients: &Clients) -> usize {
+        let (local, now) = (self.shared.local_address, self.now);
+        let others = self.shared.text_clients();
+        let others = others.filter(|(_, other)| other.is_one_of(clients, local, now));
+        let others: Vec<_> =
+            others.map(|(conn, _)| (conn, "a client has said CLIENT KILL")).collect();
+        let count = others.len();
+        self.shared.unwanted.extend(others);
+        let is_me = !clients.not_me && client.is_one_of(clients, local, now);
+        if is_me {
+            self.leave(client);
+        }
+        count + usize::from(is_me)
+    }
+}
+
+fn put_tracking(out: &mut Vec<u8>, version: Version, caching: Option<Caching>, differs: bool) {
+    let flags: &[&str] = match (caching, differs) {
+        (None, _) => &["off"],
+        (Some(Caching::All), _) => &["on"],
+        (Some(Caching::OptIn), false) => &["on", "optin"],
+        (Some(Caching::OptIn), true) => &["on", "optin", "caching-yes"],
+        (Some(Caching::OptOut), false) => &["on", "optout"],
+        (Some(Caching::OptOut), true) => &["on", "optout", "caching-no"],
+    };
+    resp::put_map(out, version, 3);
+    resp::put_bulk(out, b"flags");
+    resp::put_array(out, flags.len());
+    flags.iter().for_each(|flag| resp::put_bulk(out, flag.as_bytes()));
+    resp::put_bulk(out, b"redirect");
+    resp::put_integer(out, if caching.is_some() { 0 } else { -1 });
+    resp::put_bulk(out, b"prefixes");
+    resp::put_array(out, 0);
+}

@@ -1,0 +1,103 @@
+//! Commands that read a value, compute another one from it, and write that if nothing has changed
+//! meanwhile ([`Edit`]). A connection has one of them at a time, and nothing else beside it.
+
+use super::TextClient;
+use crate::kv::{Answer, Limits, Outcome, Request};
+use crate::node::RequestKind;
+use crate::protocol::redis::resp::error_reply;
+use crate::protocol::redis::{Edit, Edited, Reply, answer_to_resp};
+use crate::server::admission::Step;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::requests::ReplyTo;
+
+/// Attempts before the command gives up.
+const TRIES_MAX: u32 = 16;
+const CHANGED: &str =
+    "TRYAGAIN the key is being changed by others all the time; nothing was done, try again";
+
+/// An edit under way.
+#[derive(Debug)]
+pub struct Editing {
+    edit: Edit,
+    tries: u32,
+    /// The reply, once the value was read, if the new value is written.
+    reply: Option<Vec<u8>>,
+}
+
+impl Editing {
+    pub fn bytes(&self) -> usize {
+        self.edit.bytes() + self.reply.as_ref().map_or(0, Vec::capacity)
+    }
+}
+
+/// What comes next.
+enum EditStep {
+    Ask(Request),
+    Reply(Vec<u8>),
+}
+
+impl Editing {
+    /// `None`: the answer says why it was not done.
+    fn go_on(&mut self, answer: &Answer, limits: &Limits) -> Option<EditStep> {
+        let Answer::Written { outcome: Outcome::Transaction(steps), .. } = answer else {
+            return None;
+        };
+        let Some(steps) = steps else {
+            self.tries += 1;
+            self.reply = None;
+            return Some(match self.tries > TRIES_MAX {
+                true => EditStep::Reply(error_reply(CHANGED)),
+                false => EditStep::Ask(self.edit.read(limits)),
+            });
+        };
+        if let Some(reply) = self.reply.take() {
+            return Some(EditStep::Reply(reply));
+        }
+        Some(match self.edit.go_on(steps, limits) {
+            Ok(Edited::Reply(reply)) => EditStep::Reply(reply),
+            Ok(Edited::Write { request, reply }) => {
+                self.reply = Some(reply);
+                EditStep::Ask(request)
+            }
+            Err(error) => EditStep::Reply(error_reply(&error)),
+        })
+    }
+}
+
+impl Context<'_> {
+    pub fn begin_edit(&mut self, client: &mut TextClient, edit: Edit) -> Step {
+        let request = edit.read(&self.node.cluster_limits().limits);
+        client.editing = Some(Box::new(Editing { edit, tries: 1, reply: None }));
+        let slot = client.next_slot();
+        let reply = Reply { version: client.version(), ..Reply::default() };
+        self.ask_for(client, ReplyTo::Slot(slot, reply), RequestKind::Alone, request);
+        Ok(())
+    }
+}
+
+impl TextClient {
+    /// Takes the answer to one step of an edit. Returns the next request, or the reply.
+    pub fn go_on_with_edit(
+        &mut self,
+        answer: &Answer,
+        form: Reply,
+        limits: &Limits,
+    ) -> Result<Request, Vec<u8>> {
+        let mut editing = self.editing.take().expect("whoever calls this has looked");
+        let next = editing.go_on(answer, limits);
+        let result = match next {
+            Some(EditStep::Ask(request)) => {
+                self.editing = Some(editing);
+                Ok(request)
+            }
+            Some(EditStep::Reply(reply)) => Err(reply),
+            None => {
+                let mut reply = Vec::new();
+                answer_to_resp(answer, form, &mut reply);
+                Err(reply)
+            }
+        };
+        self.recount();
+        result
+    }
+}

@@ -1,0 +1,466 @@
+//! The subscriptions of this node's clients, and the messages that wait for them.
+//!
+//! One message may be for ten thousand clients. So messages wait here in their order, and a turn
+//! delivers only so much.
+
+pub mod pubsub;
+
+use crate::kv::glob;
+use crate::net::ConnId;
+use crate::protocol::redis::resp::{self, Version};
+use crate::protocol::redis::{PUBSUB_HELP, PubSubQuery, Subscribe};
+use crate::server::admission::memory::{Charge, Total};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+
+/// The most channels and patterns of one connection.
+const SUBSCRIPTIONS_MAX: usize = 1024;
+/// Different patterns of all connections together, in bytes: each message is compared with all of
+/// them, which takes no more steps than one `KEYS` may.
+const PATTERNS_BYTES_MAX: usize = 256 * 1024;
+/// Messages that wait to be delivered, with the lists of their receivers, in bytes.
+const WAITING_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// What each receiver costs besides, in bytes.
+pub const DELIVERY_BYTES: usize = 1024;
+
+/// What comparing a channel with a byte of a pattern costs. Stars may have it compared more often.
+const PATTERN_WORK: usize = 16;
+
+/// What a name takes besides its bytes, here and with its connection.
+pub const NAME_BYTES: usize = 192;
+/// What a message takes besides its bytes.
+const POST_BYTES: usize = 128;
+
+/// A channel or a pattern.
+pub type Name = Rc<[u8]>;
+
+/// How much a connection has subscribed to.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Subscriptions {
+    pub channels: usize,
+    pub patterns: usize,
+    kept_bytes: usize,
+}
+
+impl Subscriptions {
+    pub fn is_empty(&self) -> bool {
+        self.channels + self.patterns == 0
+    }
+
+    /// What they take.
+    pub fn kept_bytes(&self) -> usize {
+        self.kept_bytes
+    }
+}
+
+/// The subscriptions of this node's clients, and the messages that wait for them.
+#[derive(Debug, Default)]
+pub struct PubSub {
+    clients: BTreeMap<ConnId, Names>,
+    channels: BTreeMap<Name, BTreeSet<ConnId>>,
+    patterns: BTreeMap<Name, BTreeSet<ConnId>>,
+    patterns_bytes: usize,
+    waiting: VecDeque<Post>,
+    kept: Charge,
+    /// Messages from other nodes for which there was no room.
+    dropped: u64,
+}
+
+#[derive(Debug, Default)]
+struct Names {
+    channels: BTreeSet<Name>,
+    patterns: BTreeSet<Name>,
+}
+
+/// A message on its way.
+#[derive(Debug)]
+pub struct Post {
+    pub channel: Name,
+    pub message: Rc<[u8]>,
+    /// Those that are still to be told, and the pattern that fits if it is one; `None`: nobody has
+    /// looked yet.
+    pub receivers: Option<Vec<Receiver>>,
+}
+
+pub type Receiver = (ConnId, Option<Name>);
+
+/// A step of delivering.
+pub enum Delivery {
+    Tell {
+        receiver: Receiver,
+        channel: Name,
+        message: Rc<[u8]>,
+    },
+    /// Somebody had to be found first.
+    Looked {
+        cost_bytes: usize,
+    },
+}
+
+impl Post {
+    pub fn bytes(&self) -> usize {
+        let receivers = self.receivers.as_ref().map_or(0, Vec::capacity);
+        POST_BYTES + self.channel.len() + self.message.len() + receivers * size_of::<Receiver>()
+    }
+}
+
+impl PubSub {
+    pub fn new(all_kept: &Total) -> Self {
+        PubSub { kept: Charge::new(all_kept), ..PubSub::default() }
+    }
+
+    pub fn clients(&self) -> usize {
+        self.clients.len()
+    }
+
+    pub fn channels(&self) -> usize {
+        self.channels.len()
+    }
+
+    pub fn patterns(&self) -> usize {
+        self.patterns.len()
+    }
+
+    /// A message from another node finds no room.
+    pub fn drop_one(&mut self) {
+        self.dropped += 1;
+    }
+
+    pub fn dropped(&self) -> u64 {
+        self.dropped
+    }
+
+    /// Whether the next turn has something to deliver.
+    pub fn has_work(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    pub fn forget(&mut self, conn: ConnId) {
+        let Some(names) = self.clients.remove(&conn) else { return };
+        names.channels.iter().for_each(|name| leave(&mut self.channels, name, conn));
+        for name in &names.patterns {
+            leave(&mut self.patterns, name, conn);
+            self.patterns_bytes -= if self.patterns.contains_key(name) { 0 } else { name.len() };
+        }
+    }
+
+    pub fn subscriptions(&self, conn: ConnId) -> Subscriptions {
+        let Some(names) = self.clients.get(&conn) else { return Subscriptions::default() };
+        let all = names.channels.iter().chain(&names.patterns);
+        Subscriptions {
+            channels: names.channels.len(),
+            patterns: names.patterns.len(),
+            kept_bytes: all.map(|name| NAME_BYTES + name.len()).sum(),
+        }
+    }
+
+    /// What a connection has subscribed to, and whether each name is a pattern.
+    pub fn names(&self, conn: ConnId) -> impl Iterator<Item = (&Name, bool)> {
+        self.clients.get(&conn).into_iter().flat_map(|own| {
+            let channels = own.channels.iter().map(|name| (name, false));
+            channels.chain(own.patterns.iter().map(|name| (name, true)))
+        })
+    }
+
+    /// Carries out a command, and writes a reply for each name.
+    pub fn change(
+        &mut self,
+        conn: ConnId,
+        command: Subscribe,
+        out: &mut Vec<u8>,
+        version: Version,
+    ) {
+        let verb = command.verb();
+        let Subscribe { by_pattern, wanted, mut names } = command;
+        let own = self.clients.entry(conn).or_default();
+        let own_of_kind = if by_pattern { &own.patterns } else { &own.channels };
+        let lets_go_of_all = !wanted && names.is_empty();
+        if lets_go_of_all {
+            names = own_of_kind.iter().map(|name| name.to_vec()).collect();
+        }
+        let new = names.iter().filter(|name| !own_of_kind.contains(name.as_slice()));
+        let new: BTreeMap<_, _> = new.map(|name| (name, ())).collect();
+        let count = own.channels.len() + own.patterns.len();
+        let error = if wanted && count + new.len() > SUBSCRIPTIONS_MAX {
+            Some(format!("a connection has up to {SUBSCRIPTIONS_MAX} channels and patterns"))
+        } else if wanted && by_pattern {
+            let new = new.keys().filter(|name| !self.patterns.contains_key(name.as_slice()));
+            let bytes = self.patterns_bytes + new.map(|name| name.len()).sum::<usize>();
+            (bytes > PATTERNS_BYTES_MAX).then(|| {
+                format!(
+                    "all clients of this node have up to {PATTERNS_BYTES_MAX} bytes of patterns"
+                )
+            })
+        } else {
+            None
+        };
+        if let Some(error) = error {
+            self.forget_if_empty(conn);
+            return resp::put_error(out, &format!("ERR {error}; nothing was done"));
+        }
+        let put = |out: &mut Vec<u8>, name: Option<&[u8]>, count: usize| {
+            resp::put_push(out, version, 3);
+            resp::put_bulk(out, verb.as_bytes());
+            match name {
+                Some(name) => resp::put_bulk(out, name),
+                None => resp::put_null(out, version),
+            }
+            resp::put_integer(out, count as i64);
+        };
+        if lets_go_of_all && names.is_empty() {
+            put(out, None, count);
+        }
+        for name in names {
+            match wanted {
+                true => self.join(conn, name.as_slice().into(), by_pattern),
+                false => self.part(conn, &name, by_pattern),
+            }
+            let own = self.clients.get(&conn);
+            let count = own.map_or(0, |own| own.channels.len() + own.patterns.len());
+            put(out, Some(&name), count);
+        }
+        self.forget_if_empty(conn);
+    }
+
+    fn forget_if_empty(&mut self, conn: ConnId) {
+        if self.subscriptions(conn).is_empty() {
+            self.clients.remove(&conn);
+        }
+    }
+
+    fn join(&mut self, conn: ConnId, name: Name, by_pattern: bool) {
+        let own = self.clients.entry(conn).or_default();
+        let (all, own) = match by_pattern {
+            true => (&mut self.patterns, &mut own.patterns),
+            false => (&mut self.channels, &mut own.channels),
+        };
+        // One name for all who have subscribed to it.
+        let name = all.get_key_value(&name).map_or(name, |(known, _)| Rc::clone(known));
+        if by_pattern && !all.contains_key(&name) {
+            self.patterns_bytes += name.len();
+        }
+        all.entry(Rc::clone(&name)).or_default().insert(conn);
+        own.insert(name);
+    }
+
+    fn part(&mut self, conn: ConnId, name: &[u8], by_pattern: bool) {
+        let Some(own) = self.clients.get_mut(&conn) else { return };
+        let (all, own) = match by_pattern {
+            true => (&mut self.patterns, &mut own.patterns),
+            false => (&mut self.channels, &mut own.channels),
+        };
+        if !own.remove(name) {
+            return;
+        }
+        leave(all, name, conn);
+        if by_pattern && !all.contains_key(name) {
+            self.patterns_bytes -= name.len();
+        }
+    }
+
+    /// Those that have subscribed to the channel, and then once more for each pattern that fits, as
+    /// in Redis.
+    pub fn receivers(&self, channel: &[u8]) -> Vec<Receiver> {
+        let by_name = self.channels.get(channel).into_iter().flatten().map(|conn| (*conn, None));
+        let fitting = self.patterns.iter().filter(|(pattern, _)| glob::matches(pattern, channel));
+        let by_pattern = fitting.flat_map(|(pattern, conns)| {
+            conns.iter().map(|conn| (*conn, Some(Rc::clone(pattern))))
+        });
+        // The next one is taken from the end.
+        let mut receivers: Vec<Receiver> = by_name.chain(by_pattern).collect();
+        receivers.reverse();
+        receivers
+    }
+
+    pub fn has_room(&self, bytes: usize) -> bool {
+        self.kept.bytes() + bytes <= WAITING_BYTES_MAX
+    }
+
+    pub fn push(&mut self, post: Post) {
+        self.kept.add(post.bytes());
+        self.waiting.push_back(post);
+    }
+
+    /// The next step of delivering, if a message waits.
+    pub fn next(&mut self) -> Option<Delivery> {
+        let channel = match self.waiting.front()? {
+            post if post.receivers.is_none() => Rc::clone(&post.channel),
+            _ => return Some(self.next_receiver()),
+        };
+        let receivers = self.receivers(&channel);
+        let post = self.waiting.front_mut().expect("it was just there");
+        let before = post.bytes();
+        post.receivers = Some(receivers);
+        self.kept.add(post.bytes() - before);
+        Some(Delivery::Looked { cost_bytes: DELIVERY_BYTES + self.look_work() })
+    }
+
+    fn next_receiver(&mut self) -> Delivery {
+        let post = self.waiting.front_mut().expect("whoever calls this has looked");
+        if let Some(receiver) = post.receivers.as_mut().and_then(Vec::pop) {
+            let (channel, message) = (Rc::clone(&post.channel), Rc::clone(&post.message));
+            return Delivery::Tell { receiver, channel, message };
+        }
+        self.kept.take(post.bytes());
+        self.waiting.pop_front();
+        Delivery::Looked { cost_bytes: POST_BYTES }
+    }
+
+    /// What comparing a channel with all patterns costs.
+    pub fn look_work(&self) -> usize {
+        self.patterns_bytes * PATTERN_WORK
+    }
+
+    /// Whether the client still wants it.
+    pub fn is_wanted(&self, (conn, pattern): &Receiver, channel: &[u8]) -> bool {
+        self.clients.get(conn).is_some_and(|names| match pattern {
+            Some(pattern) => names.patterns.contains(pattern),
+            None => names.channels.contains(channel),
+        })
+    }
+
+    pub fn put_reply(&self, query: &PubSubQuery, bytes_max: usize, out: &mut Vec<u8>) {
+        match query {
+            PubSubQuery::Channels(pattern) => {
+                let fits = |name: &&Name| {
+                    pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name))
+                };
+                let names: Vec<&Name> = self.channels.keys().filter(fits).collect();
+                if names.iter().map(|name| name.len()).sum::<usize>() > bytes_max {
+                    let error =
+                        "ERR the names would be longer than an answer may be: ask for fewer";
+                    return resp::put_error(out, error);
+                }
+                resp::put_array(out, names.len());
+                names.iter().for_each(|name| resp::put_bulk(out, name));
+            }
+            PubSubQuery::Counts(names) => {
+                resp::put_array(out, 2 * names.len());
+                for name in names {
+                    resp::put_bulk(out, name);
+                    let count = self.channels.get(name.as_slice()).map_or(0, BTreeSet::len);
+                    resp::put_integer(out, count as i64);
+                }
+            }
+            PubSubQuery::Patterns => resp::put_integer(out, self.patterns.len() as i64),
+            PubSubQuery::Help => resp::put_lines(out, PUBSUB_HELP),
+        }
+    }
+}
+
+fn leave(all: &mut BTreeMap<Name, BTreeSet<ConnId>>, name: &[u8], conn: ConnId) {
+    if let Some(conns) = all.get_mut(name) {
+        conns.remove(&conn);
+        if conns.is_empty() {
+            all.remove(name);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn subscribe(
+        pubsub: &mut PubSub,
+        slot: u32,
+        by_pattern: bool,
+        wanted: bool,
+        names: &[&[u8]],
+    ) -> String {
+        let names = names.iter().map(|name| name.to_vec()).collect();
+        let mut out = Vec::new();
+        let command = Subscribe { by_pattern, wanted, names };
+        pubsub.change(ConnId::for_test(slot), command, &mut out, Version::Resp2);
+        String::from_utf8(out).expect("text")
+    }
+
+    /// The slots of the receivers, in order.
+    fn told(pubsub: &PubSub, channel: &[u8]) -> Vec<usize> {
+        pubsub.receivers(channel).iter().rev().map(|(conn, _)| conn.slot()).collect()
+    }
+
+    #[test]
+    fn subscriptions_are_bounded_and_one_too_many_changes_nothing() {
+        let mut pubsub = PubSub::default();
+        let names: Vec<Vec<u8>> =
+            (0..=SUBSCRIPTIONS_MAX).map(|name| name.to_string().into_bytes()).collect();
+        let names: Vec<&[u8]> = names.iter().map(Vec::as_slice).collect();
+        subscribe(&mut pubsub, 0, false, true, &names[1..]);
+        assert_eq!(pubsub.channels(), SUBSCRIPTIONS_MAX);
+        let reply = subscribe(&mut pubsub, 0, false, true, &names);
+        assert!(reply.starts_with("-ERR a connection has up to 1024"), "{reply}");
+        assert_eq!(pubsub.channels(), SUBSCRIPTIONS_MAX);
+        // Names that are there already take no place.
+        let reply = subscribe(&mut pubsub, 0, false, true, &names[1..3]);
+        assert!(reply.starts_with("*3\r\n$9\r\nsubscribe\r\n$1\r\n1\r\n:1024\r\n"), "{reply}");
+        subscribe(&mut pubsub, 0, false, false, &[]);
+        assert_eq!((pubsub.channels(), pubsub.clients()), (0, 0));
+        let reply = subscribe(&mut pubsub, 0, false, false, &[]);
+        assert_eq!(reply, "*3\r\n$11\r\nunsubscribe\r\n$-1\r\n:0\r\n");
+    }
+
+    #[test]
+    fn patterns_of_all_clients_are_bounded_together_and_equal_ones_count_once() {
+        let mut pubsub = PubSub::default();
+        let pattern = |number: usize| format!("{number:0256}").into_bytes();
+        let fit = PATTERNS_BYTES_MAX / 256;
+        for number in 0..fit {
+            let reply = subscribe(&mut pubsub, number as u32, true, true, &[&pattern(number)]);
+            assert!(reply.starts_with('*'), "{reply}");
+        }
+        let reply = subscribe(&mut pubsub, 0, true, true, &[b"x"]);
+        assert!(reply.starts_with("-ERR all clients of this node have up to 262144"), "{reply}");
+        let reply = subscribe(&mut pubsub, 1, true, true, &[&pattern(0)]);
+        assert!(reply.starts_with('*'), "another one has it: {reply}");
+        pubsub.forget(ConnId::for_test(0));
+        let reply = subscribe(&mut pubsub, 0, true, true, &[b"x"]);
+        assert!(reply.starts_with("-ERR"), "it is still another one's: {reply}");
+        pubsub.forget(ConnId::for_test(1));
+        assert!(subscribe(&mut pubsub, 0, true, true, &[b"x"]).starts_with('*'));
+        (0..fit as u32).for_each(|slot| pubsub.forget(ConnId::for_test(slot)));
+        assert_eq!((pubsub.patterns(), pubsub.patterns_bytes, pubsub.clients()), (0, 0, 0));
+    }
+
+    #[test]
+    fn a_message_is_for_the_channel_and_once_more_for_each_pattern_that_fits() {
+        let mut pubsub = PubSub::default();
+        subscribe(&mut pubsub, 1, false, true, &[b"news", b"other"]);
+        subscribe(&mut pubsub, 2, true, true, &[b"n*", b"*s", b"x*"]);
+        subscribe(&mut pubsub, 3, false, true, &[b"news"]);
+        subscribe(&mut pubsub, 3, true, true, &[b"n*"]);
+        assert_eq!(told(&pubsub, b"news"), [1, 3, 2, 2, 3]);
+        assert_eq!(told(&pubsub, b"other"), [1]);
+        subscribe(&mut pubsub, 3, false, false, &[b"news"]);
+        pubsub.forget(ConnId::for_test(2));
+        assert_eq!(told(&pubsub, b"news"), [1, 3]);
+        assert_eq!(told(&pubsub, b"zero"), [0; 0]);
+    }
+
+    #[test]
+    fn what_waits_is_counted_until_all_are_told() {
+        let total = Total::default();
+        let mut pubsub = PubSub::new(&total);
+        (0..5).for_each(|slot| drop(subscribe(&mut pubsub, slot, false, true, &[b"a"])));
+        for message in [&b"one"[..], b"two"] {
+            let post = Post { channel: b"a"[..].into(), message: message.into(), receivers: None };
+            pubsub.push(post);
+        }
+        assert!(total.get() > 0 && pubsub.has_work());
+        let mut told = Vec::new();
+        while let Some(next) = pubsub.next() {
+            if let Delivery::Tell { receiver: (conn, None), message, .. } = next {
+                told.push((message.len(), conn.slot()));
+            }
+        }
+        assert_eq!(
+            told,
+            [3, 3]
+                .map(|len| (0..5).map(move |slot| (len, slot)))
+                .into_iter()
+                .flatten()
+                .collect::<Vec<_>>()
+        );
+        assert_eq!((total.get(), pubsub.has_work()), (0, false));
+    }
+}

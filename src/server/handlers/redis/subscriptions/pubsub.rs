@@ -1,0 +1,169 @@
+//! Publish and subscribe. A published message goes to all members, and each tells the clients that
+//! have subscribed there: at most once, and nobody who comes later. The log does not have it.
+//!
+//! If a message finds no room, its publisher gets an error. If it comes from another node, it is lost.
+
+use super::{DELIVERY_BYTES, Delivery, NAME_BYTES, Name, Post, Receiver};
+use crate::kv::{Failure, FailureCode};
+use crate::net::{ConnId, Net};
+use crate::node::PeerMessage;
+use crate::protocol::redis::resp::{self, Version};
+use crate::protocol::redis::{PubSubQuery, Subscribe};
+use crate::server::admission::{Admission, Step};
+use crate::server::handlers::Conversations;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::TextClient;
+use std::rc::Rc;
+
+pub use super::PubSub;
+
+/// Bytes that one turn delivers. The last message may go beyond it.
+const DELIVERED_PER_TURN: usize = 2 * 1024 * 1024;
+/// A subscriber may leave so many times `--client-outbox-bytes-max` unread. Nothing slows its
+/// messages down, as backpressure does with answers, so beyond it the connection is closed.
+pub const UNREAD_OUTBOXES: usize = 8;
+/// Work that a publisher pays for each receiver.
+const DELIVERY_WORK: u64 = 1024;
+
+impl Context<'_> {
+    pub fn subscribe(&mut self, client: &mut TextClient, command: Subscribe) -> Step {
+        let bytes = command.names.iter().map(|name| NAME_BYTES + name.len()).sum();
+        if command.wanted
+            && let Err(failure) = self.admission.may_keep(bytes)
+        {
+            return self.say_failed(client, failure);
+        }
+        let mut reply = Vec::new();
+        self.shared.pubsub.change(self.conn, command, &mut reply, client.version());
+        client.subscriptions = self.shared.pubsub.subscriptions(self.conn);
+        // It is a message, so a client that wants no replies gets it as well.
+        self.is_silent = false;
+        self.say(client, |out, _| out.extend_from_slice(&reply))
+    }
+
+    pub fn ask_pubsub(&mut self, client: &mut TextClient, query: &PubSubQuery) -> Step {
+        let mut reply = Vec::new();
+        self.shared.requests.work += self.shared.pubsub.channels() as u64;
+        self.shared.pubsub.put_reply(query, self.config.limits.answer_bytes_max(), &mut reply);
+        self.say(client, |out, _| out.extend_from_slice(&reply))
+    }
+
+    /// `PUBLISH`. The reply is the number of receivers at this node, as in a Redis cluster.
+    pub fn publish(&mut self, client: &mut TextClient, channel: Name, message: Rc<[u8]>) -> Step {
+        match self.shared.announce(channel, message, self.admission) {
+            Ok(count) => self.say_number(client, count as i64),
+            Err(failure) => self.say_failed(client, failure),
+        }
+    }
+}
+
+impl Conversations {
+    /// How many would get a message at this node.
+    pub fn listeners(&mut self, channel: &[u8]) -> usize {
+        let count = self.pubsub.receivers(channel).len();
+        self.requests.work += self.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
+        count
+    }
+
+    /// Sends a message to the subscribers of all members. Returns how many they are here. If there
+    /// is no room for it, nobody gets it.
+    pub fn announce(
+        &mut self,
+        channel: Name,
+        message: Rc<[u8]>,
+        admission: &mut Admission,
+    ) -> Result<usize, Failure> {
+        let receivers = self.pubsub.receivers(&channel);
+        let count = receivers.len();
+        self.requests.work += self.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
+        let post = Post {
+            channel: Rc::clone(&channel),
+            message: Rc::clone(&message),
+            receivers: Some(receivers),
+        };
+        if count > 0 {
+            admission.may_keep(post.bytes())?;
+            if !self.pubsub.has_room(post.bytes()) {
+                let message =
+                    "too many messages wait to be delivered; nothing was done, try again later";
+                let (code, message) = (FailureCode::Overloaded, message.to_string());
+                return Err(Failure { code, message, leader: None });
+            }
+            self.pubsub.push(post);
+        }
+        self.published.push(PeerMessage::Published { channel, message });
+        Ok(count)
+    }
+
+    /// A client of another member has published this.
+    pub fn hear_published(&mut self, channel: Name, message: Rc<[u8]>, admission: &Admission) {
+        if self.pubsub.clients() == 0 {
+            return;
+        }
+        let post = Post { channel, message, receivers: None };
+        match self.pubsub.has_room(post.bytes()) && !admission.is_memory_refused() {
+            true => self.pubsub.push(post),
+            false => self.pubsub.drop_one(),
+        }
+    }
+
+    /// A message of this node for its own subscribers.
+    pub fn tell_here(&mut self, channel: &str, message: &str) {
+        let (channel, message) = (channel.as_bytes().into(), message.as_bytes().into());
+        self.pubsub.push(Post { channel, message, receivers: None });
+    }
+
+    /// Once a turn: messages reach their subscribers, as far as a turn goes.
+    pub fn deliver_published(&mut self, net: &mut Net) {
+        let mut delivered = 0;
+        while delivered < DELIVERED_PER_TURN
+            && let Some(next) = self.pubsub.next()
+        {
+            delivered += match next {
+                Delivery::Looked { cost_bytes } => cost_bytes,
+                Delivery::Tell { receiver, channel, message } => {
+                    if self.pubsub.is_wanted(&receiver, &channel) {
+                        self.tell_published(receiver, &channel, &message, net);
+                    }
+                    DELIVERY_BYTES + message.len()
+                }
+            };
+        }
+    }
+
+    fn tell_published(
+        &mut self,
+        (conn, pattern): Receiver,
+        channel: &[u8],
+        message: &[u8],
+        net: &mut Net,
+    ) {
+        let Some(client) = self.text_client(conn) else { return };
+        let (mut push, version) = (Vec::new(), client.version());
+        match &pattern {
+            None => put_push(&mut push, version, &[b"message", channel, message]),
+            Some(pattern) => {
+                put_push(&mut push, version, &[b"pmessage", pattern, channel, message]);
+            }
+        }
+        self.push_to(conn, push, net);
+    }
+
+    /// Sends a message that answers no command. It waits behind the answers to earlier commands.
+    pub fn push_to(&mut self, conn: ConnId, message: Vec<u8>, net: &mut Net) {
+        let pushed_max = self.pushed_bytes_max;
+        let Some(client) = self.text_client(conn) else { return };
+        client.answer_at_once(message);
+        if let Some(outbox) = net.outbox(conn) {
+            client.write_ready(outbox);
+        }
+        if net.outbox_len(conn) + client.held_bytes() > pushed_max {
+            self.unwanted.push((conn, "it does not read what it is told"));
+        }
+    }
+}
+
+fn put_push(out: &mut Vec<u8>, version: Version, parts: &[&[u8]]) {
+    resp::put_push(out, version, parts.len());
+    parts.iter().for_each(|part| resp::put_bulk(out, part));
+}

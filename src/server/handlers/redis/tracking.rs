@@ -1,0 +1,174 @@
+//! `CLIENT TRACKING`, for clients that cache what they read. Each is told once when such a key
+//! changes, and reads it again when it needs it.
+//!
+//! The node notes a key when a client asks for it. News of a change waits behind the answers to
+//! everything that the client has asked before. So a client never caches a value after it was told
+//! that the value is old.
+
+use crate::kv::{ChangeRef, Machine, ReadOp, Request};
+use crate::net::{ConnId, Net};
+use crate::protocol::redis::resp::{self, Version};
+use crate::raft::Index;
+use crate::server::admission::memory::{Charge, Total};
+use crate::server::handlers::Conversations;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+/// The most bytes of tracked keys of all clients. Beyond it all clients are told that everything is old.
+const TRACKED_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// What a key takes besides its bytes, and for each client.
+const KEY_BYTES: usize = 96;
+const READER_BYTES: usize = 32;
+
+#[derive(Debug, Default)]
+pub struct Tracking {
+    /// The clients that want to be told.
+    clients: BTreeSet<ConnId>,
+    /// The clients that have read each key since it changed.
+    readers: BTreeMap<Rc<[u8]>, BTreeSet<ConnId>>,
+    kept: Charge,
+    /// Changes up to this index are told.
+    told: Index,
+    /// There was no room for a key, so all keys were forgotten.
+    is_overflown: bool,
+}
+
+impl Tracking {
+    pub fn new(all_kept: &Total) -> Self {
+        Tracking { kept: Charge::new(all_kept), ..Tracking::default() }
+    }
+
+    pub fn clients(&self) -> usize {
+        self.clients.len()
+    }
+
+    pub fn keys(&self) -> usize {
+        self.readers.len()
+    }
+
+    /// `applied`: the newest change, of which nobody is told.
+    pub fn insert(&mut self, conn: ConnId, applied: Index) {
+        if self.clients.is_empty() {
+            self.told = applied;
+        }
+        self.clients.insert(conn);
+    }
+
+    /// Its keys stay until they change.
+    pub fn forget(&mut self, conn: ConnId) {
+        self.clients.remove(&conn);
+        if self.clients.is_empty() {
+            self.forget_keys();
+        }
+    }
+
+    fn forget_keys(&mut self) {
+        self.readers = BTreeMap::new();
+        self.kept.set(0);
+    }
+
+    /// Returns whether there is room for it.
+    fn note(&mut self, conn: ConnId, key: &Rc<[u8]>) -> bool {
+        let key_bytes = if self.readers.contains_key(key) { 0 } else { KEY_BYTES + key.len() };
+        if self.kept.bytes() + key_bytes + READER_BYTES > TRACKED_BYTES_MAX {
+            return false;
+        }
+        if self.readers.entry(Rc::clone(key)).or_default().insert(conn) {
+            self.kept.add(key_bytes + READER_BYTES);
+        }
+        true
+    }
+
+    /// The clients that have read the key since it changed last.
+    fn take(&mut self, key: &[u8]) -> BTreeSet<ConnId> {
+        let Some(readers) = self.readers.remove(key) else { return BTreeSet::new() };
+        self.kept.take(KEY_BYTES + key.len() + READER_BYTES * readers.len());
+        readers
+    }
+
+    /// A client that caches what it reads asks for this.
+    pub fn track_read(&mut self, conn: ConnId, request: &Request) {
+        let keys = match request {
+            Request::Get { key } | Request::Read(ReadOp::Expiry(key) | ReadOp::Stat(key)) => {
+                std::slice::from_ref(key)
+            }
+            Request::Read(ReadOp::Values(keys) | ReadOp::Lengths(keys)) => keys,
+            _ => return,
+        };
+        for key in keys {
+            if !self.note(conn, key) {
+                self.forget_keys();
+                self.is_overflown = true;
+                self.note(conn, key);
+            }
+        }
+    }
+
+    /// What has become old since the last call, for each client.
+    fn take_old(&mut self, machine: &Machine) -> Vec<(ConnId, Old)> {
+        let applied = machine.applied();
+        let from = std::mem::replace(&mut self.told, applied) + 1;
+        if std::mem::take(&mut self.is_overflown) {
+            return self.everything();
+        }
+        if self.readers.is_empty() || from > applied {
+            return Vec::new();
+        }
+        let Ok(batches) = machine.store().changes_since(from) else { return self.everything() };
+        let mut old: BTreeMap<ConnId, Vec<Vec<u8>>> = BTreeMap::new();
+        for change in batches.flat_map(|batch| batch.changes()) {
+            match change {
+                ChangeRef::Set { key, .. } | ChangeRef::Deleted { key } => {
+                    for conn in self.take(key) {
+                        old.entry(conn).or_default().push(key.to_vec());
+                    }
+                }
+                ChangeRef::Flushed => return self.everything(),
+            }
+        }
+        old.into_iter().map(|(conn, keys)| (conn, Old::Keys(keys))).collect()
+    }
+
+    fn everything(&mut self) -> Vec<(ConnId, Old)> {
+        self.forget_keys();
+        self.clients.iter().map(|conn| (*conn, Old::Everything)).collect()
+    }
+}
+
+/// What a client has cached in vain.
+#[derive(Debug, PartialEq, Eq)]
+enum Old {
+    Keys(Vec<Vec<u8>>),
+    Everything,
+}
+
+impl Old {
+    fn message(&self) -> Vec<u8> {
+        let mut message = Vec::new();
+        resp::put_push(&mut message, Version::Resp3, 2);
+        resp::put_bulk(&mut message, b"invalidate");
+        match self {
+            Old::Everything => resp::put_null(&mut message, Version::Resp3),
+            Old::Keys(keys) => {
+                resp::put_array(&mut message, keys.len());
+                keys.iter().for_each(|key| resp::put_bulk(&mut message, key));
+            }
+        }
+        message
+    }
+}
+
+impl Conversations {
+    /// Once a turn: tells clients which of their cached keys have changed.
+    pub fn tell_old_keys(&mut self, machine: &Machine, net: &mut Net) {
+        if self.tracking.clients.is_empty() {
+            return;
+        }
+        for (conn, old) in self.tracking.take_old(machine) {
+            let version = self.text_client(conn).map(|client| client.version());
+            if version == Some(Version::Resp3) && self.tracking.clients.contains(&conn) {
+                self.push_to(conn, old.message(), net);
+            }
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! What a connection collects until it becomes one entry of the log: watched keys, and commands
+//! after `MULTI`.
+
+use crate::kv::{
+    Answer, Command, Found, Outcome, ReadOp, Request, StepBuffer, TransactionStep, WatchedBuffer,
+};
+use crate::node::RequestKind;
+use crate::protocol::redis::resp::put_simple;
+use crate::protocol::redis::{self, Greeting, Planned, Published, Reply, Shape, TextCommand};
+use crate::raft::Index;
+use crate::server::handlers::redis::TextClient;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// What a queued command takes besides its bytes.
+const COMMAND_BYTES: usize = size_of::<Queued>();
+/// What a plan takes, and a key that is being looked up, besides its bytes.
+const PLAN_BYTES: usize = 64;
+pub(super) const KEY_BYTES: usize = 32;
+/// Lists that grow have room for twice what is in them.
+pub(super) const HELD_TIMES: usize = 2;
+
+/// What a connection has collected.
+#[derive(Debug, Default)]
+pub struct Collected {
+    pub(super) queue: Option<Queue>,
+    pub(super) watched: WatchedBuffer,
+    /// Somebody wanted to watch keys, and could not: what comes is not protected.
+    pub(super) watch_has_failed: bool,
+    /// What answers are still to become, by their slots.
+    pub(super) plans: BTreeMap<u64, Plan>,
+    /// What these take.
+    pub(super) plans_bytes: usize,
+    /// How many of them are to watch keys.
+    pub(super) watches_asked: usize,
+    /// What a transaction that was carried out has published.
+    pub(super) published: Vec<Published>,
+}
+
+#[derive(Debug)]
+pub(super) enum Plan {
+    /// These keys are watched from then on, unless all are forgotten meanwhile.
+    Watch(Vec<Rc<[u8]>>),
+    Exec {
+        planned: Vec<Planned>,
+        held_bytes: usize,
+        /// What goes to subscribers once it is done.
+        published: Vec<Published>,
+    },
+}
+
+impl Plan {
+    pub(super) fn bytes(&self) -> usize {
+        PLAN_BYTES
+            + match self {
+                Plan::Watch(keys) => keys.iter().map(|key| KEY_BYTES + key.len()).sum(),
+                // Answers that are known already count as waiting replies.
+                Plan::Exec { planned, published, .. } => {
+                    let messages = published.iter().map(|(channel, message)| {
+                        size_of::<Published>() + channel.len() + message.len()
+                    });
+                    planned.capacity() * size_of::<Planned>() + messages.sum::<usize>()
+                }
+            }
+    }
+}
+
+/// What came after `MULTI`.
+#[derive(Debug)]
+pub(super) struct Queue {
+    pub(super) commands: Vec<Queued>,
+    pub(super) steps: StepBuffer,
+    /// One was refused: nothing will be done.
+    pub(super) has_failed: bool,
+    /// The size of all commands.
+    pub(super) bytes: usize,
+    /// The version of the users that allowed them.
+    pub(super) users: Index,
+}
+
+#[derive(Debug)]
+pub(super) enum Queued {
+    /// The next of the steps, and how its answer is written.
+    Step(Shape),
+    /// What the node need not be asked.
+    Local(Box<TextCommand>),
+}
+
+impl Collected {
+    pub fn is_queueing(&self) -> bool {
+        self.queue.is_some()
+    }
+
+    /// How many commands are queued, after `MULTI`.
+    pub fn queued(&self) -> Option<usize> {
+        self.queue.as_ref().map(|queue| queue.commands.len())
+    }
+
+    /// How many keys are watched.
+    pub fn watches(&self) -> usize {
+        self.watched.watched().count()
+    }
+
+    /// Messages of transactions that were carried out, for subscribers.
+    pub fn take_published(&mut self) -> Vec<Published> {
+        std::mem::take(&mut self.published)
+    }
+
+    /// A command after `MULTI` could not be understood.
+    pub fn fail(&mut self) {
+        if let Some(queue) = &mut self.queue {
+            queue.has_failed = true;
+        }
+    }
+
+    /// As at the start of the connection. Keys that are still being looked up are not watched either.
+    pub fn forget(&mut self) {
+        self.queue = None;
+        self.watched = WatchedBuffer::default();
+        self.watch_has_failed = false;
+        for plan in self.plans.values_mut() {
+            let bytes = plan.bytes();
+            if let Plan::Watch(keys) = plan {
+                *keys = Vec::new();
+            }
+            self.plans_bytes -= bytes - plan.bytes();
+        }
+    }
+
+    /// Whether `EXEC` goes to the log.
+    fn is_for_the_log(&self) -> bool {
+        let watches = self.watched.watched().count() > 0;
+        self.queue
+            .as_ref()
+            .is_some_and(|queue| !queue.has_failed && (watches || queue.steps.steps().count() > 0))
+    }
+
+    /// What kind of request to the store the command is, if it is one: it may have to wait for earlier
+    /// ones.
+    #[inline]
+    pub fn kind(&self, command: &TextCommand) -> Option<RequestKind> {
+        match command {
+            // What it depends on is not known yet.
+            TextCommand::Exec(_) if self.watches_asked > 0 => Some(RequestKind::Alone),
+            TextCommand::Exec(_) => self.is_for_the_log().then_some(RequestKind::Write),
+            TextCommand::Watch(_) => (!self.is_queueing()).then_some(RequestKind::Read),
+            TextCommand::Ask { request, .. } => {
+                (!self.is_queueing()).then(|| RequestKind::of(request))
+            }
+            // Earlier commands may change what it depends on.
+            TextCommand::Edit(_)
+            | TextCommand::Script(_)
+            | TextCommand::Acl(_)
+            | TextCommand::Auth(_)
+            | TextCommand::Hello(Greeting { credentials: Some(_), .. }) => {
+                (!self.is_queueing()).then_some(RequestKind::Alone)
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn insert_plan(&mut self, slot: u64, plan: Plan) {
+        self.plans_bytes += plan.bytes();
+        self.watches_asked += usize::from(matches!(plan, Plan::Watch(_)));
+        self.plans.insert(slot, plan);
+    }
+
+    fn remove_plan(&mut self, slot: u64) -> Option<Plan> {
+        let plan = self.plans.remove(&slot)?;
+        self.plans_bytes -= plan.bytes();
+        self.watches_asked -= usize::from(matches!(plan, Plan::Watch(_)));
+        Some(plan)
+    }
+
+    /// What all of it takes.
+    pub fn kept_bytes(&self) -> usize {
+        HELD_TIMES * self.bytes() + self.plans_bytes
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.watched.bytes() + self.queue.as_ref().map_or(0, |queue| queue.bytes)
+    }
+
+    fn watch(&mut self, keys: &[Rc<[u8]>], versions: &[u64]) {
+        for (key, version) in keys.iter().zip(versions) {
+            // The first look counts.
+            if !self.watched.contains(key) {
+                self.watched.push(key, *version);
+            }
+        }
+    }
+}
+
+impl TextClient {
+    /// The reply to what was collected, if this answer is one to it.
+    pub fn collected_reply(&mut self, slot: u64, answer: &Answer, form: Reply) -> Option<Vec<u8>> {
+        let mut reply = Vec::new();
+        match self.collected.remove_plan(slot)? {
+            Plan::Watch(keys) => match answer {
+                Answer::Found { found: Found::Versions(versions), .. } => {
+                    self.collected.watch(&keys, versions);
+                    put_simple(&mut reply, "OK");
+                }
+                answer => {
+                    self.collected.watch_has_failed |= !keys.is_empty();
+                    redis::answer_to_resp(answer, form, &mut reply);
+                }
+            },
+            Plan::Exec { planned, held_bytes, published } => {
+                self.release(held_bytes);
+                let is_done = matches!(
+                    answer,
+                    Answer::Written { outcome: Outcome::Transaction(Some(_)), .. }
+                );
+                if is_done {
+                    self.collected.published = published;
+                }
+                redis::transaction_to_resp(answer, &planned, form, &mut reply);
+            }
+        }
+        Some(reply)
+    }
+}
+
+/// What a command takes while it is queued. `words_bytes`: see [`Words::bytes_if_kept`].
+pub(super) fn command_bytes(command: &TextCommand, words_bytes: usize) -> usize {
+    // Steps lie in one buffer, and everything else has a place of its own.
+    let bytes = match command {
+        TextCommand::Ask { request: Request::Write { command }, .. } => command.len(),
+        TextCommand::Ask { request: Request::Get { key }, .. } => key.len(),
+        TextCommand::Ask { request: Request::Read(op), .. } => {
+            let mut encoded = Vec::new();
+            op.encode(&mut encoded);
+            encoded.len()
+        }
+        TextCommand::Ask { .. } => 0,
+        _ => size_of::<TextCommand>() + words_bytes,
+    };
+    COMMAND_BYTES + bytes
+}
+
+pub(super) fn push_step(steps: &mut StepBuffer, request: Request) {
+    match request {
+        Request::Get { key } => {
+            steps.push(&TransactionStep::Read(ReadOp::Values(vec![key])));
+        }
+        Request::Read(op) => steps.push(&TransactionStep::Read(op)),
+        Request::Digest => steps.push(&TransactionStep::Read(ReadOp::Digest)),
+        Request::Write { command } => match Command::decode(&command) {
+            Ok(Command::Write { op, .. }) => steps.push(&op.into()),
+            _ => unreachable!("it was looked at before"),
+        },
+        Request::Member(_) | Request::Backup(_) | Request::Lease(_) => {
+            unreachable!("it was looked at before")
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Requests of clients that the node has not answered yet.
+
+use super::Conversations;
+use super::context::Context;
+use super::etcd::CallId;
+use super::redis::TextClient;
+use super::users::Login;
+use super::users::leases::DeferredRequest;
+use crate::kv::{Command, Request};
+use crate::net::ConnId;
+use crate::node::{self, Node, RequestKind, Routing, Ticket};
+use crate::protocol::redis;
+use crate::server::admission::memory::Total;
+use slab::Slab;
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+/// A write whose work is more than this pays for its work, others for their bytes alone.
+const HEAVY_WORK: u64 = 64 * 1024;
+/// What an answer takes besides a value.
+const ANSWER_BYTES: usize = 64;
+
+/// A request, and who waits for its answer.
+#[derive(Debug, Clone, Copy)]
+pub struct Asked {
+    pub conn: ConnId,
+    pub reply: ReplyTo,
+    pub is_write: bool,
+    /// The client wants no reply.
+    pub is_silent: bool,
+    /// When it arrived.
+    pub arrived: Instant,
+    answer_bytes: usize,
+    request_bytes: usize,
+}
+
+/// The place of the answer on its connection.
+#[derive(Debug, Clone, Copy)]
+pub enum ReplyTo {
+    /// The id of a binary request.
+    Request(u64),
+    /// The slot of a text command, and the form of its reply.
+    Slot(u64, redis::Reply),
+    /// The call of a client of etcd, and what its answer is about.
+    Call(CallId, u64),
+    /// Nobody: the node removes the key of a Lock or Campaign call that has ended.
+    Withdrawal(usize),
+}
+
+impl Asked {
+    /// The request with its expected answer.
+    pub fn bytes(&self) -> usize {
+        self.request_bytes + self.answer_bytes
+    }
+}
+
+#[derive(Debug)]
+pub struct Requests {
+    /// By ticket.
+    asked: Slab<Asked>,
+    /// The requests among them that the node does not have yet.
+    deferred: BTreeMap<Ticket, DeferredRequest>,
+    /// Expected bytes of all answers.
+    pub awaited_bytes: usize,
+    /// The same with the requests.
+    under_way: Total,
+    /// Work of all commands that cost more than their bytes. It only grows.
+    pub work: u64,
+}
+
+impl Requests {
+    pub fn new(under_way: &Total) -> Self {
+        let (asked, deferred) = (Slab::new(), BTreeMap::new());
+        Requests { asked, deferred, awaited_bytes: 0, under_way: under_way.clone(), work: 0 }
+    }
+
+    pub fn len(&self) -> usize {
+        self.asked.len()
+    }
+
+    /// Tickets of all requests, and whether each is a write.
+    pub fn tickets(&self) -> Vec<(Ticket, bool)> {
+        self.asked.iter().map(|(ticket, asked)| (ticket as Ticket, asked.is_write)).collect()
+    }
+
+    /// Passes a request on to the node. Returns the bytes that it has under way. Its command and its
+    /// keys were checked before. The leases that it uses are checked here, for all protocols.
+    #[inline]
+    pub fn ask(
+        &mut self,
+        node: &mut Node,
+        login: &mut Login,
+        (conn, reply): (ConnId, ReplyTo),
+        request: Request,
+        routing: Routing,
+        (arrived, is_silent): (Instant, bool),
+    ) -> usize {
+        let request_bytes = node::request_bytes(&request);
+        self.work += heavy_work(&request, node);
+        let is_write = request.is_write();
+        let asked =
+            Asked { conn, reply, is_write, is_silent, arrived, answer_bytes: 0, request_bytes };
+        let ticket = self.asked.insert(asked);
+        let answer_bytes = ANSWER_BYTES
+            + match login.must_defer(&request, node, &mut self.work) {
+                true => self.defer(node, ticket as Ticket, login.clone(), request, routing),
+                false => node.request(ticket as Ticket, request, routing),
+            };
+        self.asked[ticket].answer_bytes = answer_bytes;
+        self.awaited_bytes += answer_bytes;
+        self.under_way.set(self.under_way.get() + request_bytes + answer_bytes);
+        request_bytes + answer_bytes
+    }
+
+    /// Returns the expected length of the answer, in bytes.
+    fn defer(
+        &mut self,
+        node: &mut Node,
+        ticket: Ticket,
+        login: Login,
+        request: Request,
+        routing: Routing,
+    ) -> usize {
+        let answer_bytes = node.expected_answer_bytes(&request);
+        let users_version = node.machine().users().version();
+        self.deferred.insert(ticket, DeferredRequest { request, routing, login, users_version });
+        node.request(ticket, DeferredRequest::barrier(), routing);
+        answer_bytes
+    }
+
+    /// The request with this ticket, if it was deferred. It stays unanswered.
+    #[inline]
+    pub fn take_deferred(&mut self, ticket: Ticket) -> Option<(Asked, DeferredRequest)> {
+        let deferred = self.deferred.remove(&ticket)?;
+        Some((self.asked[ticket as usize], deferred))
+    }
+
+    /// The node has answered.
+    pub fn take(&mut self, ticket: Ticket) -> Asked {
+        let asked = self.asked.remove(usize::try_from(ticket).expect("tickets are slab keys"));
+        self.awaited_bytes -= asked.answer_bytes;
+        self.under_way.set(self.under_way.get() - asked.bytes());
+        asked
+    }
+}
+
+/// The work of a write, if it is much more than its bytes tell. It depends on the present state of
+/// this node.
+fn heavy_work(request: &Request, node: &Node) -> u64 {
+    let Request::Write { command } = request else { return 0 };
+    if !Command::may_be_heavy(command) {
+        return 0;
+    }
+    let Ok(command) = Command::decode(command) else { return 0 };
+    let work = command.needs(node.machine().store()).work;
+    if work > HEAVY_WORK { work } else { 0 }
+}
+
+impl Conversations {
+    /// Whether the connection, or the call, that sent this request still exists.
+    pub(super) fn is_awaited(&mut self, asked: &Asked) -> bool {
+        match asked.reply {
+            ReplyTo::Call(id, _) => self.has_call(asked.conn, id),
+            _ => self.all.get_mut(&asked.conn).is_some(),
+        }
+    }
+}
+
+impl Context<'_> {
+    /// Passes a request of a text client on to the node, after its earlier ones.
+    pub fn ask_for(
+        &mut self,
+        client: &mut TextClient,
+        reply: ReplyTo,
+        kind: RequestKind,
+        request: Request,
+    ) {
+        let led_term = self.node.term_in_charge();
+        let routing = client.sequence.routing(client.info.id);
+        let deferred = self.shared.requests.deferred.len();
+        client.awaited_bytes += self.ask(&mut client.info.login, reply, request, routing);
+        let last_index = self.node.raft().log().last().index;
+        match self.shared.requests.deferred.len() > deferred {
+            // Later commands must not overtake it.
+            true => client.sequence.asked(RequestKind::Alone, None, last_index),
+            false => client.sequence.asked(kind, led_term, last_index),
+        }
+    }
+
+    /// Passes a request on to the node. Returns the bytes that it has under way.
+    #[inline]
+    pub fn ask(
+        &mut self,
+        login: &mut Login,
+        reply: ReplyTo,
+        request: Request,
+        routing: Routing,
+    ) -> usize {
+        let (place, origin) = ((self.conn, reply), (self.now, self.is_silent));
+        self.shared.requests.ask(self.node, login, place, request, routing, origin)
+    }
+}

@@ -1,0 +1,177 @@
+//! Conversations without a socket: bytes in, a node of one member, bytes out.
+
+use super::context::{About, Context, Moment, Question};
+use super::users::Login;
+use super::*;
+use crate::config::Invocation;
+use crate::kv::Machine;
+use crate::node::{self, Node};
+use crate::protocol::redis::resp::Version;
+use crate::raft::{self, Restored, Waits};
+use crate::server::admission::memory::CONNECTION_BYTES;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Answers with the name of the question.
+struct Stub;
+
+impl About for Stub {
+    fn answer(&self, question: &Question<'_>, _: &Moment<'_>, _: Version, out: &mut Vec<u8>) {
+        let name = format!("{question:?}");
+        let name = name.split([' ', '{', '(']).next().unwrap_or_default();
+        out.extend_from_slice(format!("+{name}\r\n").as_bytes());
+    }
+}
+
+struct Scene {
+    config: Config,
+    node: Node,
+    admission: Admission,
+    conversations: Conversations,
+    conversation: Conversation,
+    now: Instant,
+}
+
+impl Scene {
+    fn new() -> Scene {
+        let args = ["raft-0", "--peers", "raft-0=127.0.0.1:6000"].map(Into::into);
+        let config = match Config::from_args(args, |_| None) {
+            Ok(Invocation::Run(config)) => *config,
+            other => panic!("{other:?}"),
+        };
+        let node = node::NodeConfig {
+            raft: raft::RaftConfig { voters: BTreeSet::from([1]), ..config.raft(1, 1) },
+            name: config.name.clone(),
+            address: String::new(),
+            initial: BTreeMap::from([(1, config.name.clone())]),
+            auto_members: true,
+            limits: config.limits,
+            forward_timeout_ticks: 100,
+            tick: std::time::Duration::from_millis(10),
+            snapshot_log_bytes: 1 << 20,
+            snapshot_piece_bytes: 1 << 10,
+        };
+        let admission = Admission::new(&config);
+        let local = SocketAddr::from(([127, 0, 0, 1], 6000));
+        let mut stage = Scene {
+            conversations: Conversations::new(&config, &admission, local),
+            admission,
+            node: Node::new(node, Restored::default(), Machine::default()),
+            conversation: Conversation::Undecided,
+            now: Instant::now(),
+            config,
+        };
+        for _ in 0..1000 {
+            stage.node.tick();
+            stage.turn();
+        }
+        assert!(stage.node.raft().is_leader());
+        stage
+    }
+
+    /// The node does its work. Returns its answers.
+    fn turn(&mut self) -> Vec<(node::Ticket, crate::kv::Answer)> {
+        let mut answers = Vec::new();
+        while self.node.has_work(Waits::default()) {
+            let (ready, _) = self.node.take_ready(Waits::default());
+            self.node.persisted(ready);
+            answers.extend(self.node.carry_out().expect("entries can be applied").answers);
+        }
+        answers
+    }
+
+    /// Takes in as much as the conversation takes. Returns how many bytes that is, and what it says
+    /// at once.
+    fn hear(&mut self, bytes: &[u8]) -> (usize, String) {
+        let (mut out, mut heard) = (Vec::new(), 0);
+        self.admission.begin_turn();
+        loop {
+            let mut context = Context {
+                conn: ConnId::for_test(1),
+                remote: SocketAddr::from(([127, 0, 0, 1], 1)),
+                unread: &bytes[heard..],
+                consumed: 0,
+                out: &mut out,
+                unsent: 0,
+                is_http_only: false,
+                is_crowded: false,
+                encryption: Ok(()),
+                login: Login::default(),
+                has_spoken: false,
+                must_speak: false,
+                has_more: false,
+                is_silent: false,
+                config: &self.config,
+                node: &mut self.node,
+                shared: &mut self.conversations,
+                admission: &mut self.admission,
+                about: &Stub,
+                now: self.now,
+            };
+            let step = self.conversation.take_in(&mut context);
+            heard += context.consumed;
+            if step.is_err() {
+                return (heard, String::from_utf8(out).expect("text"));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_conversation_needs_no_socket() {
+    let mut stage = Scene::new();
+    let text = b"PING\r\nECHO hi\r\nINFO\r\nPI";
+    assert_eq!(stage.hear(text), (text.len() - 2, "+PONG\r\n$2\r\nhi\r\n+Info\r\n".to_string()));
+    assert!(matches!(stage.conversation, Conversation::Text(_)));
+}
+
+#[test]
+fn a_reply_waits_for_the_answers_to_earlier_commands() {
+    let mut stage = Scene::new();
+    let text = b"SET a 1\r\nPING\r\n";
+    assert_eq!(stage.hear(text), (text.len(), String::new()));
+    assert_eq!(stage.conversation.owed().answers, 2);
+    let [(ticket, answer)] = &stage.turn()[..] else { panic!("one answer") };
+    let asked = stage.conversations.requests.take(*ticket);
+    let requests::ReplyTo::Slot(slot, form) = asked.reply else { panic!("a text command") };
+    let Conversation::Text(client) = &mut stage.conversation else { panic!("a text client") };
+    let mut out = Vec::new();
+    client.answer(&asked, slot, form, answer, &mut out);
+    assert_eq!(String::from_utf8(out).unwrap(), "+OK\r\n+PONG\r\n");
+}
+
+#[test]
+fn a_connection_takes_no_more_than_is_counted() {
+    let here = size_of::<Option<(ConnId, Conversation)>>() + size_of::<TextClient>();
+    let collected = size_of::<redis::transactions::queue::Collected>();
+    let sum = here + collected + crate::net::CONNECTION_BYTES;
+    // Its place in half a dozen sets and maps, and in the lists of the loop.
+    assert!(sum + 6 * 64 <= CONNECTION_BYTES, "{sum}");
+}
+
+/// Or one connection could fill the memory with commands that seem to be small.
+#[test]
+fn a_command_after_multi_counts_with_all_its_words() {
+    let (long, many) = ("x".repeat(10_000), " x".repeat(400));
+    for command in [
+        "ECHO",
+        "PUBLISH news",
+        "SENTINEL MASTER",
+        "PUBSUB NUMSUB",
+        "CONFIG GET",
+        "INFO",
+        "ACL DRYRUN default GET",
+        "CLIENT SETNAME",
+    ] {
+        let takes = |words: &str| {
+            let mut stage = Scene::new();
+            let text = format!("MULTI\r\n{command} {words}\r\n");
+            assert_eq!(stage.hear(text.as_bytes()).1, "+OK\r\n+QUEUED\r\n", "{command}");
+            let Conversation::Text(client) = &stage.conversation else { panic!("a text client") };
+            client.collected.kept_bytes()
+        };
+        assert!(takes(&long) >= long.len(), "{command}");
+        if ["PUBSUB NUMSUB", "CONFIG GET", "INFO"].contains(&command) {
+            assert!(takes(&many) >= 400 * size_of::<Vec<u8>>(), "{command} with many words");
+        }
+    }
+}

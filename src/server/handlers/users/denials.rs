@@ -1,0 +1,180 @@
+//! `ACL LOG`: what this node has lately refused to users. Equal refusals count as one entry, so that
+//! nobody floods it.
+
+use crate::lines::clean;
+use crate::net::ConnId;
+use crate::protocol::acl::Denial;
+use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_integer, put_map};
+use crate::server::handlers::Conversations;
+use crate::server::handlers::context::Context;
+use log::warn;
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+/// The most entries. The oldest one goes first.
+const DENIALS_MAX: usize = 128;
+/// The longest name in an entry, in bytes.
+const DENIED_NAME_BYTES_MAX: usize = 128;
+/// Equal refusals within this time are one entry, and wrong passwords one line of the log.
+const SAME_WITHIN: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default)]
+pub struct Denials {
+    /// The newest first.
+    entries: VecDeque<DenialEntry>,
+    /// When the log was told of a wrong password.
+    told_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct DenialEntry {
+    count: u64,
+    reason: &'static str,
+    context: &'static str,
+    /// The command, key or channel.
+    object: String,
+    user: String,
+    client: String,
+    at: Instant,
+}
+
+impl Denials {
+    fn note(&mut self, new: DenialEntry) {
+        let is_same = |known: &DenialEntry| {
+            (known.reason, known.context) == (new.reason, new.context)
+                && (&known.object, &known.user) == (&new.object, &new.user)
+                && new.at.saturating_duration_since(known.at) < SAME_WITHIN
+        };
+        let same = self.entries.iter().position(is_same).and_then(|at| self.entries.remove(at));
+        let count = new.count + same.map_or(0, |same| same.count);
+        self.entries.truncate(DENIALS_MAX - 1);
+        self.entries.push_front(DenialEntry { count, ..new });
+    }
+
+    fn note_entry(
+        &mut self,
+        Asker { user, client, remote, at }: Asker<'_>,
+        reason: &'static str,
+        context: &'static str,
+        object: &str,
+    ) {
+        let short = |name: &str| {
+            clean(name).chars().take(DENIED_NAME_BYTES_MAX / char::MAX.len_utf8()).collect()
+        };
+        let number = client.map(|id| format!("id={id} ")).unwrap_or_default();
+        let (object, user) = (short(object), short(user));
+        let client = format!("{number}addr={remote}");
+        self.note(DenialEntry { count: 1, reason, context, object, user, client, at });
+    }
+
+    pub fn clear(&mut self) {
+        self.entries.clear();
+    }
+
+    /// The fields of Redis 7.0.
+    pub fn put(&self, out: &mut Vec<u8>, version: Version, entries_max: usize, now: Instant) {
+        put_array(out, self.entries.len().min(entries_max));
+        for entry in self.entries.iter().take(entries_max) {
+            put_map(out, version, 7);
+            put_bulk(out, b"count");
+            put_integer(out, entry.count as i64);
+            let age = now.saturating_duration_since(entry.at).as_secs_f64();
+            let fields = [
+                ("reason", entry.reason),
+                ("context", entry.context),
+                ("object", &entry.object),
+                ("username", &entry.user),
+                ("age-seconds", &format!("{age:.3}")),
+                ("client-info", &entry.client),
+            ];
+            for (name, value) in fields {
+                put_bulk(out, name.as_bytes());
+                put_bulk(out, value.as_bytes());
+            }
+        }
+    }
+}
+
+/// Who wanted something.
+#[derive(Debug, Clone, Copy)]
+pub struct Asker<'a> {
+    pub user: &'a str,
+    /// The number of a client that has one.
+    pub client: Option<u64>,
+    pub remote: SocketAddr,
+    pub at: Instant,
+}
+
+impl Conversations {
+    /// Something was refused to a user.
+    pub fn note_denial(&mut self, asker: Asker<'_>, denial: &Denial, context: &'static str) {
+        self.counts.denied += 1;
+        let (reason, object) = (denial.reason(), denial.object());
+        self.audit_event(asker.remote, "denied", asker.user, reason, Some(object.as_bytes()));
+        self.denials.note_entry(asker, reason, context, &object);
+    }
+
+    /// The connection is not read for a while. The log hears of it once a minute at most, so that
+    /// nobody fills it.
+    pub fn note_wrong_password(&mut self, conn: ConnId, asker: Asker<'_>) {
+        let Asker { user, remote, at, .. } = asker;
+        self.counts.wrong_passwords += 1;
+        self.penalties.begin(conn, at);
+        let told_at = &mut self.denials.told_at;
+        if told_at.is_none_or(|told| at.saturating_duration_since(told) >= SAME_WITHIN) {
+            *told_at = Some(at);
+            warn!(
+                "wrong password for user {} from {remote}, {} since the start; ACL LOG shows the last \
+                 ones",
+                clean(user),
+                self.counts.wrong_passwords
+            );
+        }
+        self.audit_event(remote, "wrong password", user, "auth", None);
+        self.denials.note_entry(asker, "auth", "toplevel", "AUTH");
+    }
+}
+
+impl Context<'_> {
+    /// The same for the client of this connection. `client`: its number, if it has one.
+    pub fn note_denial(
+        &mut self,
+        user: &str,
+        client: Option<u64>,
+        denial: &Denial,
+        context: &'static str,
+    ) {
+        let asker = Asker { user, client, remote: self.remote, at: self.now };
+        self.shared.note_denial(asker, denial, context);
+    }
+
+    /// The same for a wrong password.
+    pub fn note_wrong_password(&mut self, user: &str, client: Option<u64>) {
+        let asker = Asker { user, client, remote: self.remote, at: self.now };
+        self.shared.note_wrong_password(self.conn, asker);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(object: usize, at: Instant) -> DenialEntry {
+        let (object, user, client) = (object.to_string(), String::new(), String::new());
+        DenialEntry { count: 1, reason: "key", context: "toplevel", object, user, client, at }
+    }
+
+    #[test]
+    fn equal_refusals_are_one_entry_and_the_oldest_goes_first() {
+        let (mut denials, now) = (Denials::default(), Instant::now());
+        denials.note(entry(0, now));
+        denials.note(entry(0, now));
+        assert_eq!((denials.entries.len(), denials.entries[0].count), (1, 2));
+        denials.note(entry(0, now + SAME_WITHIN));
+        assert_eq!((denials.entries.len(), denials.entries[0].count), (2, 1));
+        (1..=DENIALS_MAX).for_each(|object| denials.note(entry(object, now)));
+        assert_eq!(denials.entries.len(), DENIALS_MAX);
+        assert_eq!(denials.entries.back().unwrap().object, "1");
+    }
+}

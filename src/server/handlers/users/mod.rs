@@ -1,0 +1,327 @@
+//! Who a connection is, and what it may do. This node checks each request against the users as of the
+//! newest entry that it has applied. So a change concerns open connections too.
+
+pub mod audit_trail;
+pub mod denials;
+pub mod leases;
+pub mod penalties;
+mod queries;
+mod revoke;
+
+use super::context::Context;
+use super::redis::TextClient;
+use super::redis::clients::ClientInfo;
+use crate::kv::{DEFAULT_USER, User, Users};
+use crate::node::Node;
+use crate::protocol::acl::{self, Credentials, Denial};
+use crate::protocol::binary::scripts::Caller;
+use crate::protocol::redis::Spec;
+use crate::raft::Index;
+use crate::server::admission::Step;
+
+/// With this name, a client takes the node for a Redis Sentinel, and gets a sentinel's answers.
+const SENTINEL_USER: &str = "sentinel";
+
+const NOT_LOGGED_IN: &str = "NOAUTH Authentication required.";
+pub const NEEDS_TLS: &str =
+    "ERR AUTH needs TLS here, because others could read the password on its way";
+pub const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \
+    default user. Are you sure your configuration is correct?";
+
+/// The user of a connection.
+#[derive(Debug, Default, Clone)]
+pub struct Login {
+    /// `None`: nobody has said who it is. Then it is `default`, as long as that needs no password.
+    named: Option<NamedUser>,
+    /// Whom its certificate names. It need not say who it is.
+    certified: Option<NamedUser>,
+    /// A password could be read on its way, although this node speaks TLS.
+    is_exposed: bool,
+    /// It comes from this machine, where the operator has lost a password (`--local-admin`).
+    is_operator: bool,
+    /// It calls etcd's API. There, nobody is checked as long as nobody needs a password, whatever token
+    /// or certificate a client has.
+    is_of_etcd: bool,
+    /// The version of the users at which it was allowed to do everything.
+    unrestricted_at: Option<Index>,
+}
+
+#[derive(Debug, Clone)]
+struct NamedUser {
+    name: Box<str>,
+    /// A user that was deleted and made again is another one.
+    created_at: Index,
+}
+
+impl NamedUser {
+    fn new(name: &str, user: &User) -> Self {
+        NamedUser { name: name.into(), created_at: user.created_at() }
+    }
+}
+
+impl Login {
+    pub fn of_operator() -> Self {
+        Login { is_operator: true, ..Login::default() }
+    }
+
+    /// The user that a client certificate names. It needs no password. If there is no such user, the
+    /// certificate only says that the client may connect.
+    pub fn of_certificate(name: &str, users: &Users) -> Self {
+        let named = users.get(name).map(|user| NamedUser::new(name, user));
+        Login { certified: named.clone(), named, ..Login::default() }
+    }
+
+    /// `None`: the token is not valid, or no longer.
+    pub fn of_token(token: &str, node: &Node) -> Option<Self> {
+        let users = node.machine().users();
+        let legacy = || acl::user_of_token(users, token).filter(|_| uses_legacy_tokens(node));
+        let (name, user) = acl::open_token(users, token).or_else(legacy)?;
+        let named = Some(NamedUser::new(name, user));
+        Some(Login { named, is_of_etcd: true, ..Login::default() })
+    }
+
+    /// For one call on this connection.
+    pub fn with_password(&self, users: &Users, wanted: &Credentials) -> Result<Self, &'static str> {
+        let mut login = Login { is_exposed: self.is_exposed, ..Login::default() };
+        login.log_in(users, wanted).map(|()| login)
+    }
+
+    /// The same for calls of etcd's API.
+    pub fn for_etcd(self) -> Self {
+        Login { is_of_etcd: true, ..self }
+    }
+
+    /// For a plain connection to a node that speaks TLS, too.
+    pub fn exposed() -> Self {
+        Login { is_exposed: true, ..Login::default() }
+    }
+
+    /// Who it is, for the node that runs its script.
+    pub fn caller(&self) -> Caller {
+        match &self.named {
+            _ if self.is_operator => Caller::Operator,
+            Some(NamedUser { name, created_at }) => {
+                Caller::User { name: name.to_string(), created_at: *created_at }
+            }
+            None => Caller::Anonymous,
+        }
+    }
+
+    pub fn of_caller(caller: &Caller) -> Self {
+        match caller {
+            Caller::Anonymous => Login::default(),
+            Caller::User { name, created_at } => {
+                let named = NamedUser { name: name.as_str().into(), created_at: *created_at };
+                Login { named: Some(named), ..Login::default() }
+            }
+            Caller::Operator => Login::of_operator(),
+        }
+    }
+
+    /// `RESET`: as at the start of the connection.
+    pub fn reset(&mut self) {
+        let certified = self.certified.take();
+        let is_exposed = self.is_exposed;
+        *self = Login { named: certified.clone(), certified, is_exposed, ..Login::default() };
+    }
+
+    /// Whether passwords that it sends count.
+    pub fn may_send_passwords(&self) -> bool {
+        !self.is_exposed
+    }
+
+    pub fn name(&self) -> &str {
+        self.named.as_ref().map_or(DEFAULT_USER, |named| &named.name)
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.named.as_ref().map_or(0, |named| named.name.len())
+    }
+
+    /// `None`: it has to log in first.
+    pub fn user<'a>(&self, users: &'a Users) -> Option<&'a User> {
+        if self.is_of_etcd && users.are_open() {
+            return users.get(DEFAULT_USER);
+        }
+        let user = users.get(self.name()).filter(|user| user.is_on())?;
+        let is_same = match &self.named {
+            Some(named) => user.created_at() == named.created_at,
+            None => user.needs_no_password(),
+        };
+        is_same.then_some(user)
+    }
+
+    /// Whether it may send anything but its password.
+    pub fn is_known(&self, users: &Users) -> bool {
+        self.is_operator || self.user(users).is_some()
+    }
+
+    /// Whether it may do everything. That is the usual case, and costs one comparison.
+    pub fn is_unrestricted(&mut self, users: &Users) -> bool {
+        let version = users.version();
+        if self.is_operator || self.unrestricted_at == Some(version) {
+            return true;
+        }
+        let may = self.user(users).is_some_and(User::may_do_everything);
+        self.unrestricted_at = may.then_some(version);
+        may
+    }
+
+    /// `check` looks at what it wants to do, with each of the user's sets of rules.
+    pub fn check(
+        &mut self,
+        users: &Users,
+        check: impl Fn(&User) -> Result<(), Denial>,
+    ) -> Result<(), NotAllowed> {
+        if self.is_unrestricted(users) {
+            return Ok(());
+        }
+        let user = self.user(users).ok_or(NotAllowed::NotLoggedIn)?;
+        acl::check_sets(user, check).map_err(NotAllowed::Denied)
+    }
+
+    /// Becomes another user, if the password is right. Otherwise it stays the same.
+    pub fn log_in(&mut self, users: &Users, wanted: &Credentials) -> Result<(), &'static str> {
+        if self.is_exposed {
+            return Err(NEEDS_TLS);
+        }
+        let name = wanted.name.as_deref().unwrap_or(DEFAULT_USER);
+        let user = match users.get(name) {
+            // Libraries for sentinels need a name, and nothing is gained by it.
+            None if name == SENTINEL_USER => {
+                users.get(DEFAULT_USER).filter(|user| user.needs_no_password())
+            }
+            user => user,
+        };
+        let user = user.filter(|user| user.is_on()).ok_or(WRONG_PASSWORD)?;
+        if wanted.name.is_none() && user.needs_no_password() {
+            return Err(NO_PASSWORD);
+        }
+        if !user.needs_no_password() && !user.has_password(&wanted.password) {
+            return Err(WRONG_PASSWORD);
+        }
+        // A client that is `default` without a password must log in once that has one.
+        let is_open = user.needs_no_password() && users.get(DEFAULT_USER) == Some(user);
+        let named = NamedUser::new(name, user);
+        let certified = self.certified.take();
+        *self = Login { named: (!is_open).then_some(named), certified, ..Login::default() };
+        Ok(())
+    }
+}
+
+/// Clients take a token from one node to the others, so all use the old kind while an older member runs.
+/// That member would accept a forged one anyway.
+pub fn uses_legacy_tokens(node: &Node) -> bool {
+    node.has_member_before(acl::SEALED_TOKENS_VERSION)
+}
+
+/// Why a request is refused.
+#[derive(Debug, PartialEq, Eq)]
+pub enum NotAllowed {
+    NotLoggedIn,
+    Denied(Denial),
+}
+
+impl NotAllowed {
+    pub fn error(&self, user: &str) -> String {
+        match self {
+            NotAllowed::NotLoggedIn => NOT_LOGGED_IN.to_owned(),
+            NotAllowed::Denied(denial) => denial.error(user),
+        }
+    }
+}
+
+impl Context<'_> {
+    /// Whether a text client may send this command now.
+    pub fn check_command(
+        &mut self,
+        client: &mut TextClient,
+        spec: &'static Spec,
+        args: &[&[u8]],
+    ) -> Result<(), String> {
+        let users = self.node.machine().users();
+        let login = &mut client.info.login;
+        let checked = match acl::is_free(spec) {
+            true => Ok(()),
+            false => login.check(users, |user| acl::admit_command(user, spec, args)),
+        };
+        if let Err(refused) = checked {
+            let error = refused.error(login.name());
+            if let NotAllowed::Denied(denial) = refused {
+                let context = if client.collected.is_queueing() { "multi" } else { "toplevel" };
+                let ClientInfo { login, id, .. } = &client.info;
+                self.note_denial(login.name(), Some(*id), &denial, context);
+            }
+            return Err(error);
+        }
+        if self.shared.audit.is_some() {
+            self.audit(client.info.login.name(), || acl::audited_command(spec, args));
+        }
+        client.context().map_or(Ok(()), |context| context.check(spec))
+    }
+
+    /// `AUTH`.
+    pub fn authenticate(&mut self, client: &mut TextClient, wanted: &Credentials) -> Step {
+        match self.log_in(client, wanted) {
+            Ok(()) => self.say_ok(client),
+            Err(error) => self.say_error(client, error),
+        }
+    }
+
+    pub fn log_in(
+        &mut self,
+        client: &mut TextClient,
+        wanted: &Credentials,
+    ) -> Result<(), &'static str> {
+        let info = &mut client.info;
+        let result = info.login.log_in(self.node.machine().users(), wanted);
+        match result {
+            Ok(()) => info.asks_sentinel |= wanted.name.as_deref() == Some(SENTINEL_USER),
+            Err(WRONG_PASSWORD) => {
+                let name = wanted.name.as_deref().unwrap_or(DEFAULT_USER);
+                self.note_wrong_password(name, Some(client.info.id));
+            }
+            Err(_) => {}
+        }
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::{Command, Machine, UsersChange};
+    use crate::raft::{Entry, Payload};
+
+    /// So nobody locks himself out who makes his own user first.
+    #[test]
+    fn certificates_mean_nothing_to_etcds_api_while_everybody_may_do_everything() {
+        let mut machine = Machine::default();
+        let mut change = |index, name, rules| {
+            let change = UsersChange::Set { name, rules };
+            let payload = Payload::Command(Command::Users(change).to_bytes().into());
+            machine.apply(&Entry { term: 1, index, payload }).expect("a command");
+            let users = machine.users();
+            let user = |login: Login| login.user(users).is_some_and(User::may_do_everything);
+            let login = || Login::of_certificate("root", users);
+            (user(login()), user(login().for_etcd()))
+        };
+        assert_eq!(change(1, "root", b"on +get"), (false, true));
+        assert_eq!(change(2, "default", b"off"), (false, false));
+    }
+
+    #[test]
+    fn a_user_without_a_password_is_taken_by_certificate_only() {
+        let mut machine = Machine::default();
+        let change = UsersChange::Set { name: "shop", rules: b"on +get" };
+        let payload = Payload::Command(Command::Users(change).to_bytes().into());
+        machine.apply(&Entry { term: 1, index: 1, payload }).expect("a command");
+        let users = machine.users();
+        let login = Login::of_certificate("shop", users);
+        assert!(login.user(users).is_some_and(|user| !user.may_do_everything()));
+        assert_eq!(Login::of_certificate("nobody", users).name(), DEFAULT_USER);
+        let guess = Credentials::new(Some(b"shop"), b"");
+        assert_eq!(Login::default().log_in(users, &guess), Err(WRONG_PASSWORD));
+    }
+}

@@ -1,0 +1,73 @@
+//! `ACL`, as far as this node answers it from its own state.
+
+use crate::kv::hex;
+use crate::protocol::acl::{self, ACL_HELP, AclQuery, LeaseUse};
+use crate::protocol::redis::resp;
+use crate::protocol::redis::{self, TextCommand};
+use crate::server::admission::Step;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::TextClient;
+use ring::rand::{SecureRandom, SystemRandom};
+
+impl Context<'_> {
+    pub fn answer_acl(&mut self, client: &mut TextClient, query: AclQuery) -> Step {
+        let users = self.node.machine().users();
+        let (mut reply, version) = (Vec::new(), client.version());
+        let out = &mut reply;
+        match query {
+            AclQuery::Cat(names) => {
+                resp::put_array(out, names.len());
+                names.iter().for_each(|name| resp::put_bulk(out, name.as_bytes()));
+            }
+            AclQuery::DryRun { user, args } => match self.try_command(&user, &args) {
+                Ok(None) => resp::put_simple(out, "OK"),
+                Ok(Some(denied)) => resp::put_bulk(out, denied.as_bytes()),
+                Err(error) => resp::put_error(out, &error),
+            },
+            AclQuery::GenPass { digits } => resp::put_bulk(out, new_password(digits).as_bytes()),
+            AclQuery::GetUser(name) => match users.get(&name) {
+                Some(user) => acl::put_user(out, version, user),
+                None => resp::put_null(out, version),
+            },
+            AclQuery::Help => resp::put_lines(out, ACL_HELP),
+            AclQuery::List => acl::put_rules(out, users),
+            AclQuery::Log(entries_max) => {
+                self.shared.denials.put(out, version, entries_max, self.now);
+            }
+            AclQuery::ResetLog => {
+                self.shared.denials.clear();
+                resp::put_simple(out, "OK");
+            }
+            AclQuery::Users => acl::put_users(out, users),
+            AclQuery::WhoAmI => resp::put_bulk(out, client.info.login.name().as_bytes()),
+        }
+        self.say(client, |out, _| *out = reply)
+    }
+
+    /// `ACL DRYRUN`: why the user may not run the command, if so.
+    fn try_command(&self, name: &str, args: &[Vec<u8>]) -> Result<Option<String>, String> {
+        let user = self.node.machine().users().get(name);
+        let user = user.ok_or_else(|| format!("ERR User '{name}' not found"))?;
+        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        if !redis::names().any(|known| args[0].eq_ignore_ascii_case(known.as_bytes())) {
+            return Err(format!("ERR Command '{}' not found", String::from_utf8_lossy(args[0])));
+        }
+        let spec = redis::look_up(&args)?;
+        let checked = acl::check_sets(user, |user| acl::admit_command(user, spec, &args));
+        let checked = checked.and_then(|()| {
+            let command = redis::parse_as(spec, &args, &self.node.cluster_limits().limits);
+            let TextCommand::Ask { request, .. } = command else { return Ok(()) };
+            let store = self.node.machine().store();
+            LeaseUse::of(&request, store).map_or(Ok(()), |used| used.check(user, store, &mut 0))
+        });
+        Ok(checked.err().map(|denial| denial.in_words(name)))
+    }
+}
+
+fn new_password(digits: usize) -> String {
+    let mut random = vec![0; digits.div_ceil(2)];
+    SystemRandom::new().fill(&mut random).expect("the kernel has random numbers");
+    let mut password = hex(&random);
+    password.truncate(digits);
+    password
+}

@@ -1,0 +1,22 @@
+//! The text of `--version`, for both programs.
+
+use crate::kv::STATE_VERSION;
+use crate::protocol::binary::hello::{VERSION_MAX, VERSION_MIN};
+use crate::wal::{LOG_VERSION, SNAPSHOT_VERSION};
+
+/// The commit of a release build. `build.rs` finds it.
+const COMMIT: Option<&str> = option_env!("RAFTKV_COMMIT");
+
+/// The version, the commit, and the versions of the formats. Two nodes can form a cluster if both speak
+/// a version of the protocol. A node reads a folder if its formats are not newer than the node's own.
+pub fn of(program: &str) -> String {
+    let commit = match COMMIT {
+        Some(commit) if !commit.is_empty() => commit,
+        _ => "unknown",
+    };
+    format!(
+        "{program} {} (commit {commit})\nformats: log {LOG_VERSION}, snapshot {SNAPSHOT_VERSION}, state \
+         {STATE_VERSION}, protocol {VERSION_MIN} to {VERSION_MAX}\n",
+        env!("CARGO_PKG_VERSION")
+    )
+}

@@ -1,0 +1,135 @@
+//! The table of all commands, and what clients ask about it.
+
+use super::*;
+
+#[test]
+fn help_has_a_line_for_every_command() {
+    let help = redis::help();
+    for line in help.lines().filter(|line| line.contains("  ")) {
+        let name = line.split(' ').next().unwrap().as_bytes();
+        let unknown = matches!(parse(std::str::from_utf8(name).unwrap()), TextCommand::Error(text)
+            if text.contains("unknown command"));
+        assert!(!unknown, "{line}");
+    }
+    for name in redis::names() {
+        let lines = help.lines().filter(|line| {
+            line.split(' ').next().is_some_and(|word| word.eq_ignore_ascii_case(name))
+        });
+        assert_eq!(lines.count(), 1, "{name}");
+    }
+}
+
+/// A row without a branch would answer "wrong number of arguments", whatever the user types.
+#[test]
+fn every_command_of_the_table_has_a_meaning() {
+    for spec in redis::SPECS {
+        let (fewest, most) = spec.arguments;
+        let is_understood = (fewest..=most.min(fewest + 3)).any(|count| {
+            // Some take a word, and some a number.
+            ["1", "help", "get", "usage", "encoding", "flush", "list", "0"].iter().any(|word| {
+                let mut args = vec![spec.name.as_bytes()];
+                args.extend((0..count).map(|_| word.as_bytes()));
+                let command = redis::parse(&args, &Limits::default());
+                !matches!(command, TextCommand::Error(error) if error.contains("wrong number"))
+            })
+        });
+        assert!(is_understood, "{} has no branch in src/protocol/redis/", spec.name);
+    }
+}
+
+/// The reply, in RESP2 and RESP3.
+fn replies(line: &str) -> [String; 2] {
+    let TextCommand::Commands(query) = parse(line) else { panic!("{line} asks for commands") };
+    [Version::Resp2, Version::Resp3].map(|version| {
+        let mut reply = Vec::new();
+        query.put_reply(&mut reply, version);
+        said(&reply)
+    })
+}
+
+/// Libraries decide by it where a command goes. Names, numbers and keys are those of Redis.
+#[test]
+fn clients_learn_how_many_arguments_a_command_has_and_which_are_keys() {
+    for (name, arity, flags, keys) in [
+        ("get", 2, "*1 +readonly", ":1 :1 :1"),
+        ("set", -3, "*2 +write +denyoom", ":1 :1 :1"),
+        ("mset", -3, "*2 +write +denyoom", ":1 :-1 :2"),
+        ("expire", -3, "*2 +write +fast", ":1 :1 :1"),
+        ("rename", 3, "*2 +write +fast", ":1 :2 :1"),
+        ("watch", -2, "*0", ":1 :-1 :1"),
+        ("dbsize", 1, "*0", ":0 :0 :0"),
+        ("eval", -3, "*2 +noscript +movablekeys", ":0 :0 :0"),
+        ("ping", -1, "*1 +fast", ":0 :0 :0"),
+        ("publish", 3, "*4 +pubsub +noscript +loading +stale", ":0 :0 :0"),
+    ] {
+        let head = format!("*10 ${} {name} :{arity}", name.len());
+        let expected = format!("*1 {head} {flags} {keys} *0 *0 *0 *0");
+        assert_eq!(replies(&format!("COMMAND INFO {name}")), [expected.clone(), expected]);
+    }
+}
+
+#[test]
+fn clients_ask_about_all_commands_or_about_some() {
+    let all = redis::SPECS.len();
+    let both = |reply: &str| [reply.to_owned(), reply.to_owned()];
+    assert_eq!(replies("COMMAND COUNT"), both(&format!(":{all}")));
+    assert_eq!(replies("COMMAND INFO nothing"), ["*1 *-1", "*1 _"]);
+    assert_eq!(replies("COMMAND LIST FILTERBY PATTERN *GETE?"), both("*1 $5 getex"));
+    for line in ["COMMAND", "COMMAND INFO", "COMMAND LIST"] {
+        let [reply, _] = replies(line);
+        assert!(reply.starts_with(&format!("*{all} ")), "{line}");
+    }
+    let [two, three] = replies("COMMAND DOCS");
+    assert!(two.starts_with(&format!("*{} $3 set *6 ", 2 * all)));
+    assert!(three.starts_with(&format!("%{all} $3 set %3 ")));
+    for (name, group) in [
+        ("get", "string"),
+        ("set", "string"),
+        ("expire", "generic"),
+        ("multi", "transactions"),
+        ("eval", "scripting"),
+        ("info", "server"),
+        ("ping", "connection"),
+        ("publish", "pubsub"),
+    ] {
+        let [reply, _] = replies(&format!("COMMAND DOCS {name} nothing"));
+        assert!(reply.starts_with(&format!("*2 ${} {name} *6 $7 summary $", name.len())));
+        assert!(reply.ends_with(&format!(" $5 group ${} {group}", group.len())), "{reply}");
+    }
+}
+
+#[test]
+fn the_keys_among_the_words_of_a_command_are_found() {
+    for (line, keys) in [
+        ("GET a", "*1 $1 a"),
+        ("SET a 1 EX 1", "*1 $1 a"),
+        ("MSET a 1 b 2", "*2 $1 a $1 b"),
+        ("DEL a b c", "*3 $1 a $1 b $1 c"),
+        ("COPY a b REPLACE", "*2 $1 a $1 b"),
+        ("OBJECT ENCODING a", "*1 $1 a"),
+    ] {
+        assert_eq!(replies(&format!("COMMAND GETKEYS {line}"))[0], keys, "{line}");
+    }
+    for (line, expected) in [
+        ("GETKEYS", "ERR wrong number of arguments for 'command|getkeys' command"),
+        ("GETKEYS nothing a", "ERR Invalid command specified"),
+        ("GETKEYS GET", "ERR Invalid number of arguments specified for command"),
+        ("GETKEYS PING", "ERR The command has no key arguments"),
+        ("COUNT x", "ERR wrong number of arguments for 'command|count' command"),
+        ("LIST FILTERBY MODULE x", "ERR syntax error"),
+        ("LIST SORTBY PATTERN x", "ERR syntax error"),
+    ] {
+        assert_eq!(error(&format!("COMMAND {line}")), expected, "{line}");
+    }
+}
+
+/// `CLIENT LIST` shows it.
+#[test]
+fn the_second_word_of_some_commands_is_a_part_of_their_name() {
+    let has_subcommands = |name: &&str| {
+        let spec = redis::SPECS.iter().find(|spec| spec.name == *name).expect("a command");
+        spec.has_subcommands()
+    };
+    assert!(["acl", "client", "command", "config", "pubsub", "script"].iter().all(has_subcommands));
+    assert!(!["get", "set", "info", "session", "subscribe"].iter().any(has_subcommands));
+}

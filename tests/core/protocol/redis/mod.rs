@@ -1,0 +1,81 @@
+//! What the arguments of text commands mean, and the replies, by Redis's rules.
+
+mod bits;
+mod catalogue;
+mod client;
+mod clients;
+mod cluster;
+mod commands;
+mod connection;
+mod edits;
+mod errors;
+mod lcs;
+mod leases;
+mod replies;
+mod scripts;
+mod streams;
+mod times;
+mod users;
+mod waiting;
+
+use client::{Client, said};
+use raftkv::kv::{
+    Answer, Blobs, Command, Condition, Failure, FailureCode, Found, KeyStat, LeaderHint, Limits,
+    MemberRequest, Outcome, Range, ReadOp, Refusal, Request, RequestId, Stay, StepOutcome,
+    UserError, UsersChange, WriteOp, parse_integer,
+};
+use raftkv::protocol::acl::{self, AclQuery, Credentials, hash_password};
+use raftkv::protocol::redis::resp::{ARGUMENTS_MAX, Version};
+use raftkv::protocol::redis::{
+    self, ClientCommand, CommandQuery, ConfigQuery, Greeting, Planned, Reply, Shape, TextCommand,
+    Word, answer_to_resp, transaction_to_resp,
+};
+use std::rc::Rc;
+
+fn parse(line: &str) -> TextCommand {
+    let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    redis::parse(&args, &Limits::default())
+}
+
+/// What is wrong with the command.
+fn error(line: &str) -> String {
+    match parse(line) {
+        TextCommand::Error(error) => error,
+        other => panic!("{line}: {other:?}"),
+    }
+}
+
+fn write(op: WriteOp<'_>) -> TextCommand {
+    write_as(op, Shape::Plain)
+}
+
+fn write_as(op: WriteOp<'_>, shape: Shape) -> TextCommand {
+    ask(command_request(&Command::Write { request: None, op }), shape)
+}
+
+fn command_request(command: &Command<'_>) -> Request {
+    Request::Write { command: command.to_bytes().into() }
+}
+
+/// A name, and the password `x`.
+fn credentials(name: &str) -> Credentials {
+    Credentials { name: Some(name.to_owned()), password: hash_password(b"x") }
+}
+
+fn ask(request: Request, shape: Shape) -> TextCommand {
+    TextCommand::Ask { request, shape }
+}
+
+fn reply_to(answer: &Answer, reply: Reply) -> Vec<u8> {
+    let mut out = Vec::new();
+    answer_to_resp(answer, reply, &mut out);
+    out
+}
+
+fn written(outcome: Outcome) -> Answer {
+    Answer::Written { outcome, index: 7, leader: 2 }
+}
+
+fn found(found: Found) -> Answer {
+    Answer::Found { found, index: 7, leader: 2 }
+}

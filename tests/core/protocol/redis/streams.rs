@@ -1,0 +1,110 @@
+//! Commands after which the server speaks by itself, and those with which libraries find the leader.
+
+use super::*;
+use raftkv::kv::KEY_BYTES_MAX;
+use raftkv::protocol::redis::{PubSubQuery, SENTINEL_CHANNELS, SentinelQuery, Subscribe};
+
+#[test]
+fn a_stream_of_changes_has_a_prefix_and_a_beginning() {
+    let changes = |prefix: &str, from| TextCommand::Changes { prefix: prefix.into(), from };
+    let longest = "x".repeat(KEY_BYTES_MAX);
+    for (line, expected) in [
+        ("CHANGES", changes("", None)),
+        ("CHANGES PREFIX user:", changes("user:", None)),
+        ("CHANGES from 15 prefix user:", changes("user:", Some(15))),
+        ("CHANGES FROM 0", changes("", Some(0))),
+        (&format!("CHANGES PREFIX {longest}"), changes(&longest, None)),
+    ] {
+        assert_eq!(parse(line), expected, "{line}");
+    }
+    for (line, expected) in [
+        ("CHANGES FROM", "ERR syntax error"),
+        ("CHANGES SINCE 15", "ERR syntax error"),
+        ("CHANGES FROM -1", "ERR FROM is a log index, which is never negative"),
+        ("CHANGES FROM now", "ERR value is not an integer or out of range"),
+        (&format!("CHANGES PREFIX {longest}x"), "ERR prefix of 4097 bytes, keys have up to 4096"),
+    ] {
+        assert_eq!(error(line), expected, "{line}");
+    }
+}
+
+#[test]
+fn subscriptions_begin_and_end_by_name_or_by_pattern() {
+    for (verb, by_pattern, wanted) in [
+        ("subscribe", false, true),
+        ("unsubscribe", false, false),
+        ("psubscribe", true, true),
+        ("punsubscribe", true, false),
+    ] {
+        let names = vec![b"a".to_vec(), b"b".to_vec()];
+        let expected = Subscribe { by_pattern, wanted, names };
+        // The reply repeats the name of the command.
+        assert_eq!(expected.verb(), verb);
+        assert_eq!(parse(&format!("{verb} a b")), TextCommand::Subscribe(expected));
+    }
+    let all = Subscribe { by_pattern: false, wanted: false, names: vec![] };
+    assert_eq!(parse("UNSUBSCRIBE"), TextCommand::Subscribe(all));
+}
+
+#[test]
+fn the_name_of_a_channel_has_up_to_256_bytes() {
+    let (longest, too_long) = ("x".repeat(256), "x".repeat(257));
+    for command in ["SUBSCRIBE a", "PSUBSCRIBE", "UNSUBSCRIBE", "PUBSUB CHANNELS"] {
+        let taken = parse(&format!("{command} {longest}"));
+        assert!(!matches!(taken, TextCommand::Error(_)), "{command}");
+        let error = error(&format!("{command} {too_long}"));
+        assert_eq!(error, "ERR channel of 257 bytes, the limit is 256", "{command}");
+    }
+    assert_eq!(
+        error(&format!("PUBLISH {too_long} x")),
+        "ERR channel of 257 bytes, the limit is 256"
+    );
+}
+
+/// Otherwise a client could send other clients to its own server.
+#[test]
+fn only_nodes_publish_who_leads() {
+    let published = TextCommand::Publish { channel: b"news"[..].into(), message: b"x"[..].into() };
+    assert_eq!(parse("PUBLISH news x"), published);
+    for channel in SENTINEL_CHANNELS {
+        let error = error(&format!("PUBLISH {channel} x"));
+        assert_eq!(error, "ERR only the nodes themselves publish on this channel");
+    }
+}
+
+#[test]
+fn a_node_is_asked_about_its_subscribers_and_its_leader() {
+    use SentinelQuery::*;
+    let name = || b"mymaster".to_vec();
+    let pubsub = TextCommand::PubSub;
+    for (line, expected) in [
+        ("PUBSUB CHANNELS", pubsub(PubSubQuery::Channels(None))),
+        ("PUBSUB channels a*", pubsub(PubSubQuery::Channels(Some(b"a*".to_vec())))),
+        ("PUBSUB NUMSUB", pubsub(PubSubQuery::Counts(vec![]))),
+        ("PUBSUB NUMSUB a b", pubsub(PubSubQuery::Counts(vec![b"a".to_vec(), b"b".to_vec()]))),
+        ("PUBSUB NUMPAT", pubsub(PubSubQuery::Patterns)),
+        ("PUBSUB HELP", pubsub(PubSubQuery::Help)),
+        ("SENTINEL MASTERS", TextCommand::Sentinel(Masters)),
+        ("SENTINEL master mymaster", TextCommand::Sentinel(Master(name()))),
+        ("SENTINEL get-master-addr-by-name mymaster", TextCommand::Sentinel(MasterAddress(name()))),
+        ("SENTINEL REPLICAS mymaster", TextCommand::Sentinel(Replicas(name()))),
+        ("SENTINEL SLAVES mymaster", TextCommand::Sentinel(Replicas(name()))),
+        ("SENTINEL SENTINELS mymaster", TextCommand::Sentinel(Sentinels(name()))),
+        ("SENTINEL CKQUORUM mymaster", TextCommand::Sentinel(CheckQuorum(name()))),
+        ("SENTINEL MYID", TextCommand::Sentinel(MyId)),
+        ("ROLE", TextCommand::Role),
+    ] {
+        assert_eq!(parse(line), expected, "{line}");
+    }
+    let wrong_number = |name| format!("ERR wrong number of arguments for '{name}' command");
+    for (line, name) in [
+        ("PUBSUB CHANNELS a b", "pubsub|channels"),
+        ("PUBSUB HELP a", "pubsub|help"),
+        ("SENTINEL MASTERS mymaster", "sentinel|masters"),
+        ("SENTINEL Master", "sentinel|master"),
+        ("SENTINEL MYID mymaster", "sentinel|myid"),
+    ] {
+        assert_eq!(error(line), wrong_number(name), "{line}");
+    }
+    assert!(error("SENTINEL FAILOVER a").starts_with("ERR unknown subcommand 'FAILOVER'. "));
+}
