@@ -1,11 +1,11 @@
 //! Reading from one connection, and its end.
 //!
-//! A conversation gets the parts of the server that it needs, and no more.
+//! A handler gets the parts of the server that it needs, and no more.
 
 use super::Server;
 use super::admission::fair_queue::Cost;
 use super::admission::{Load, Pause, Step};
-use super::handlers::Conversation;
+use super::handlers::Handler;
 use super::handlers::binary::BinaryClient;
 use super::handlers::context::Context;
 use super::handlers::users::Login;
@@ -33,32 +33,29 @@ impl<D: Disk> Server<D> {
             return;
         }
         // It is not among the others while it is read, so that it can look at them.
-        let conversation = self.conversations.all.remove(&conn);
+        let handler = self.handlers.all.remove(&conn);
         // Nobody can tell any more whether it was encrypted, and who it was.
-        if conversation.is_none() && self.peers.certificates().is_some() && self.net.is_closed(conn)
-        {
+        if handler.is_none() && self.peers.certificates().is_some() && self.net.is_closed(conn) {
             return;
         }
-        let mut conversation = conversation.unwrap_or(Conversation::Undecided);
+        let mut handler = handler.unwrap_or(Handler::Undecided);
         self.admission.serve(conn, now);
         let pause = loop {
             if self.unread(conn) == 0 {
                 break Pause::NeedMore;
             }
-            let step = match conversation {
-                Conversation::Peer { .. }
-                | Conversation::AwaitingHello
-                | Conversation::AwaitingWelcome { .. }
-                | Conversation::AwaitingProof { .. } => {
-                    self.hear_node(conn, &mut conversation, now)
-                }
-                _ => self.hear_client(conn, &mut conversation, now),
+            let step = match handler {
+                Handler::Peer { .. }
+                | Handler::AwaitingHello
+                | Handler::AwaitingWelcome { .. }
+                | Handler::AwaitingProof { .. } => self.hear_node(conn, &mut handler, now),
+                _ => self.hear_client(conn, &mut handler, now),
             };
             if let Err(pause) = step {
                 break pause;
             }
         };
-        self.conversations.all.insert(conn, conversation);
+        self.handlers.all.insert(conn, handler);
         match pause {
             Pause::NeedMore => self.close_if_done(conn),
             Pause::TurnIsOver => {
@@ -67,7 +64,7 @@ impl<D: Disk> Server<D> {
             }
             Pause::Stalled => self.admission.stall(conn, &mut self.net),
             Pause::Refused(refused) => {
-                self.conversations.counts.rejected += 1;
+                self.handlers.counts.rejected += 1;
                 self.peers.note_refused(&self.net, conn, None, &refused, now);
                 if let Some(outbox) = self.net.outbox(conn) {
                     resp::put_error(outbox, &format!("ERR {}", refused.reason));
@@ -89,25 +86,24 @@ impl<D: Disk> Server<D> {
     }
 
     /// The next message of a client, if it has a share of the turn left.
-    fn hear_client(&mut self, conn: ConnId, conversation: &mut Conversation, now: Instant) -> Step {
-        let Server { config, replica, net, peers, conversations, admission, records, .. } = self;
+    fn hear_client(&mut self, conn: ConnId, handler: &mut Handler, now: Instant) -> Step {
+        let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
         let unread = net.inbox(conn).unwrap_or_default();
         if !unread.is_empty() && !admission.has_share() {
             return Err(Pause::TurnIsOver);
         }
         let is_stopping = self.stopping.is_some();
-        let (encryption, login) = match conversation {
-            Conversation::Undecided => {
+        let (encryption, login) = match handler {
+            Handler::Undecided => {
                 (peers.judge_encryption(net, conn), first_login(replica.node(), net, peers, conn))
             }
-            Conversation::Http => (Ok(()), first_login(replica.node(), net, peers, conn)),
+            Handler::Http => (Ok(()), first_login(replica.node(), net, peers, conn)),
             _ => (Ok(()), Login::default()),
         };
         let about = Surroundings { config, net, peers, records, is_stopping };
-        let (searched, awaited) =
-            (replica.node().search_steps(), conversations.requests.awaited_bytes);
-        let work = conversations.requests.work;
-        let mut out = std::mem::take(&mut conversations.scratch);
+        let (searched, awaited) = (replica.node().search_steps(), handlers.requests.awaited_bytes);
+        let work = handlers.requests.work;
+        let mut out = std::mem::take(&mut handlers.scratch);
         let mut context = Context {
             conn,
             remote: net.remote_addr(conn).expect("the connection is open"),
@@ -125,12 +121,12 @@ impl<D: Disk> Server<D> {
             is_silent: false,
             config,
             node: replica.inputs(),
-            shared: conversations,
+            shared: handlers,
             admission,
             about: &about,
             now,
         };
-        let step = conversation.take_in(&mut context);
+        let step = handler.take_in(&mut context);
         let Context { consumed, has_spoken, must_speak, has_more, .. } = context;
         let said = out.len();
         if said > 0
@@ -139,7 +135,7 @@ impl<D: Disk> Server<D> {
             outbox.append(&mut out);
         }
         out.clear();
-        conversations.scratch = out;
+        handlers.scratch = out;
         net.consume(conn, consumed);
         if has_spoken {
             net.mark_spoken(conn);
@@ -152,62 +148,56 @@ impl<D: Disk> Server<D> {
         }
         step?;
         let searched = replica.node().search_steps() - searched;
-        let search_steps = (searched + conversations.requests.work - work) as usize;
-        let awaited = conversations.requests.awaited_bytes.saturating_sub(awaited);
+        let search_steps = (searched + handlers.requests.work - work) as usize;
+        let awaited = handlers.requests.awaited_bytes.saturating_sub(awaited);
         admission.served(consumed, Cost { bytes: consumed + said, awaited, search_steps });
         Ok(())
     }
 
     /// The next message on a connection to another node. The cluster depends on it, so it has no share.
-    fn hear_node(&mut self, conn: ConnId, conversation: &mut Conversation, now: Instant) -> Step {
-        let met = match conversation {
-            Conversation::AwaitingHello => {
+    fn hear_node(&mut self, conn: ConnId, handler: &mut Handler, now: Instant) -> Step {
+        let met = match handler {
+            Handler::AwaitingHello => {
                 let crowd = self.admission.is_crowded(self.net.accepted()).then(|| self.crowd());
                 let is_crowded = crowd.is_some();
                 self.peers.tell_clients(self.replica.node().standing_to_tell());
                 let met = self.peers.take_hello(&mut self.net, conn, crowd, now);
                 if is_crowded && matches!(met, Err(Pause::CloseAfterFlush)) {
-                    self.conversations.counts.rejected += 1;
+                    self.handlers.counts.rejected += 1;
                 }
                 met?
             }
-            Conversation::AwaitingWelcome { magic_seen, .. } if !*magic_seen => {
+            Handler::AwaitingWelcome { magic_seen, .. } if !*magic_seen => {
                 take_magic(&mut self.net, conn)?;
                 *magic_seen = true;
                 return Ok(());
             }
-            Conversation::AwaitingWelcome { peer, hello, .. } => {
+            Handler::AwaitingWelcome { peer, hello, .. } => {
                 self.peers.take_welcome(&mut self.net, conn, *peer, hello, now)?
             }
-            Conversation::AwaitingProof { peer, greetings } => {
+            Handler::AwaitingProof { peer, greetings } => {
                 self.peers.take_proof(&mut self.net, conn, peer, greetings, now)?;
                 Met::Peer(node::Peer::clone(peer))
             }
-            Conversation::Peer { peer } => return self.hear_peer(conn, *peer, now),
+            Handler::Peer { peer } => return self.hear_peer(conn, *peer, now),
             _ => unreachable!("clients are heard elsewhere"),
         };
         match met {
             Met::Client => {
                 let login = first_login(self.replica.node(), &self.net, &self.peers, conn);
                 let client = BinaryClient::new(&self.admission.memory.kept, login);
-                *conversation = Conversation::Binary(Box::new(client));
+                *handler = Handler::Binary(Box::new(client));
             }
-            Met::Peer(peer) => self.meet_peer(conn, conversation, peer, now),
+            Met::Peer(peer) => self.meet_peer(conn, handler, peer, now),
             Met::Unproved(peer, greetings) => {
-                *conversation = Conversation::AwaitingProof { peer, greetings };
+                *handler = Handler::AwaitingProof { peer, greetings };
             }
         }
         Ok(())
     }
 
-    fn meet_peer(
-        &mut self,
-        conn: ConnId,
-        conversation: &mut Conversation,
-        peer: node::Peer,
-        now: Instant,
-    ) {
-        *conversation = Conversation::Peer { peer: peer.id };
+    fn meet_peer(&mut self, conn: ConnId, handler: &mut Handler, peer: node::Peer, now: Instant) {
+        *handler = Handler::Peer { peer: peer.id };
         if let Some((replaced, before)) = self.peers.attach(&mut self.net, conn, &peer, now) {
             self.close(replaced, "replaced by a newer connection", now);
             self.drop_not_sent();
@@ -233,7 +223,7 @@ impl<D: Disk> Server<D> {
             }
             PeerMessage::Published { channel, message } => {
                 if self.peers.is_member(from) {
-                    self.conversations.hear_published(channel, message, &self.admission);
+                    self.handlers.hear_published(channel, message, &self.admission);
                 }
             }
             message => {
@@ -292,14 +282,14 @@ impl<D: Disk> Server<D> {
     fn resume_stalled(&mut self, now: Instant) {
         for conn in self.net.take_drained() {
             self.admission.note(conn);
-            self.conversations.streams.note(conn);
+            self.handlers.streams.note(conn);
             let outbox_max = self.admission.unread_bytes_max();
-            self.conversations.send_more(conn, &mut self.net, outbox_max);
+            self.handlers.send_more(conn, &mut self.net, outbox_max);
         }
-        let (net, conversations) = (&self.net, &self.conversations);
+        let (net, handlers) = (&self.net, &self.handlers);
         let load_of = |conn| -> Load {
             let unread = net.inbox(conn).map_or(0, <[u8]>::len);
-            conversations.load(conn, net.outbox_len(conn), unread)
+            handlers.load(conn, net.outbox_len(conn), unread)
         };
         for conn in self.admission.resumable(load_of) {
             if self.admission.resume(conn, &mut self.net) {
@@ -310,15 +300,15 @@ impl<D: Disk> Server<D> {
 
     /// Closes a connection whose client sends no more, once it has all its answers.
     pub(super) fn close_if_done(&mut self, conn: ConnId) {
-        let Some(conversation) = self.conversations.all.get(&conn) else { return };
+        let Some(handler) = self.handlers.all.get(&conn) else { return };
         let half_closed = self.net.half_closed(conn);
-        if conversation.has_stream() && half_closed {
-            return self.conversations.stream_to_half_closed(conn);
+        if handler.has_stream() && half_closed {
+            return self.handlers.stream_to_half_closed(conn);
         }
-        if conversation.owes_answers() || !self.admission.admits(conn) {
+        if handler.owes_answers() || !self.admission.admits(conn) {
             return;
         }
-        if conversation.is_leaving() || half_closed {
+        if handler.is_leaving() || half_closed {
             self.let_go(conn);
         }
     }
@@ -326,13 +316,13 @@ impl<D: Disk> Server<D> {
     /// Passes on what clients have published, and closes the connections that they or their
     /// behaviour end.
     pub(super) fn do_what_clients_want(&mut self, now: Instant) {
-        if self.conversations.want_nothing() {
+        if self.handlers.want_nothing() {
             return;
         }
-        for message in self.conversations.take_published() {
+        for message in self.handlers.take_published() {
             self.peers.publish(&mut self.net, &message, now);
         }
-        for (conn, reason) in self.conversations.take_unwanted() {
+        for (conn, reason) in self.handlers.take_unwanted() {
             self.close(conn, reason, now);
         }
     }
@@ -357,8 +347,7 @@ impl<D: Disk> Server<D> {
 
     /// One side does not accept the certificate of the other.
     fn note_failed_handshake(&mut self, conn: ConnId, what: &str, now: Instant) {
-        if let Some(Conversation::AwaitingWelcome { peer, .. }) = self.conversations.all.get(&conn)
-        {
+        if let Some(Handler::AwaitingWelcome { peer, .. }) = self.handlers.all.get(&conn) {
             return self.peers.note_refusal(*peer, &format!("TLS fails: {what}"));
         }
         let refused = Refused { code: RefusedCode::Tls, reason: what.to_owned() };
@@ -366,7 +355,7 @@ impl<D: Disk> Server<D> {
     }
 
     fn forget(&mut self, conn: ConnId) {
-        self.conversations.forget(conn);
+        self.handlers.forget(conn);
         self.admission.forget(conn);
     }
 

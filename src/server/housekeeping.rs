@@ -4,7 +4,7 @@
 use super::Server;
 use super::admission::greediest::Holder;
 use super::admission::memory::{CONNECTION_BYTES, OnlyStrangers};
-use super::handlers::Conversation;
+use super::handlers::Handler;
 use super::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
 use super::observe::View;
 use super::observe::events::EventKind;
@@ -32,7 +32,7 @@ impl<D: Disk> Server<D> {
             node: self.replica.node(),
             net: &self.net,
             peers: &self.peers,
-            conversations: &self.conversations,
+            handlers: &self.handlers,
             admission: &self.admission,
             records: &self.records,
             is_stopping: self.stopping.is_some(),
@@ -78,7 +78,7 @@ impl<D: Disk> Server<D> {
         for (conn, reason) in self.peers.take_unwanted() {
             self.close(conn, reason, now);
         }
-        let Server { config, replica, net, peers, conversations, admission, records, .. } = self;
+        let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
         let (node, storage) = (replica.node(), replica.storage());
         let raft = node.raft();
         records.storage = storage;
@@ -88,14 +88,14 @@ impl<D: Disk> Server<D> {
         records.meters.look_at_leader(raft.term(), raft.leader());
         let patience = config.election * ELECTIONS_WITHOUT_LEADER;
         let room = (&mut *net, admission.unread_bytes_max());
-        conversations.look_at_leader(raft.leader().is_some(), patience, room, now);
+        handlers.look_at_leader(raft.leader().is_some(), patience, room, now);
         for what in peers.take_news() {
             records.log_lines.events.note(EventKind::Connection, what);
         }
         let newest = replica.wal().snapshots().last().map_or(0, |file| file.position.index);
         records.log_lines.look_at_snapshot(newest, node.machine().applied());
         for (channel, message) in records.failover_events.look(node, &config.cluster) {
-            conversations.tell_here(channel, &message);
+            handlers.tell_here(channel, &message);
         }
         if self.records.samples.is_due(now) {
             self.sample(now);
@@ -108,16 +108,16 @@ impl<D: Disk> Server<D> {
     /// Closes clients that do not finish a request, or ask nothing for `--client-idle-timeout`. A client
     /// that has to wait for this node is not silent.
     fn close_silent(&mut self, now: Instant) {
-        let Server { config, net, conversations, .. } = self;
+        let Server { config, net, handlers, .. } = self;
         let idle_timeout = Some(config.client_idle_timeout).filter(|timeout| !timeout.is_zero());
-        let reason = |(conn, conversation): (ConnId, &Conversation)| {
-            let silence = net.silence(conn).filter(|_| conversation.has_answered())?;
+        let reason = |(conn, handler): (ConnId, &Handler)| {
+            let silence = net.silence(conn).filter(|_| handler.has_answered())?;
             let is_asking = net.inbox(conn).is_some_and(|inbox| !inbox.is_empty());
-            let is_idle = !conversation.has_listener() && net.outbox_len(conn) == 0;
+            let is_idle = !handler.has_listener() && net.outbox_len(conn) == 0;
             let idle_timeout = idle_timeout.filter(|_| is_idle);
             Some((conn, silent_for_too_long(silence, is_asking, idle_timeout)?))
         };
-        let silent: Vec<(ConnId, &str)> = conversations.all.iter().filter_map(reason).collect();
+        let silent: Vec<(ConnId, &str)> = handlers.all.iter().filter_map(reason).collect();
         for (conn, reason) in silent {
             self.close(conn, reason, now);
         }
@@ -129,7 +129,7 @@ impl<D: Disk> Server<D> {
         let view = self.view(now);
         let (problems, used_memory) = (view.problems(), view.used_memory());
         let reasons = view.unready().into_iter().map(|(_, what)| what).collect::<Vec<_>>();
-        let Server { config, replica, net, peers, conversations, admission, records, .. } = self;
+        let Server { config, replica, net, peers, handlers, admission, records, .. } = self;
         let (node, raft) = (replica.node(), replica.node().raft());
         records.log_lines.look_at_readiness(config, &reasons);
         records.log_lines.look_at_problems(&problems, (raft, peers), now);
@@ -140,7 +140,7 @@ impl<D: Disk> Server<D> {
             log_bytes: records.storage.log_bytes,
             ..Sample::default()
         };
-        let counts = &conversations.counts;
+        let counts = &handlers.counts;
         let totals = Totals {
             writes: raft.known_commit(),
             led_reads: node.tally().reads + counts.local_reads,
@@ -173,11 +173,10 @@ impl<D: Disk> Server<D> {
 
     /// Closes the connections that make this node hold most, if all together hold too much.
     fn close_greediest(&mut self, now: Instant) {
-        let Server { net, conversations, admission, .. } = self;
+        let Server { net, handlers, admission, .. } = self;
         let unread_of_each = || {
             let unread = net.unsent_by_client().map(|(conn, unsent)| {
-                let held =
-                    conversations.all.get(&conn).map_or(0, |one| one.held_and_kept_bytes().0);
+                let held = handlers.all.get(&conn).map_or(0, |one| one.held_and_kept_bytes().0);
                 Holder { conn, bytes: unsent + held }
             });
             unread.filter(|one| one.bytes > 0).collect()
@@ -186,8 +185,8 @@ impl<D: Disk> Server<D> {
             self.close(conn, &format!("{bytes} bytes of answers are unread"), now);
         }
         let buffers = self.view(now).buffers();
-        let Server { net, peers, conversations, admission, .. } = self;
-        let holders = |only_strangers| holders(only_strangers, net, peers, conversations);
+        let Server { net, peers, handlers, admission, .. } = self;
+        let holders = |only_strangers| holders(only_strangers, net, peers, handlers);
         for Holder { conn, bytes } in admission.look_at_memory(&buffers, holders, now) {
             self.close(conn, &format!("it makes this node hold {bytes} bytes"), now);
         }
@@ -213,17 +212,17 @@ fn holders(
     OnlyStrangers(only_strangers): OnlyStrangers,
     net: &crate::net::Net,
     peers: &super::peers::Peers,
-    conversations: &super::handlers::Conversations,
+    handlers: &super::handlers::Handlers,
 ) -> Vec<Holder> {
     let strangers: Vec<(ConnId, usize)> = peers.strangers().collect();
     if only_strangers && strangers.is_empty() {
         return Vec::new();
     }
     let holder = |(conn, buffers): (ConnId, usize)| {
-        let conversation = conversations.all.get(&conn);
+        let handler = handlers.all.get(&conn);
         let stranger = strangers.iter().find(|(stranger, _)| *stranger == conn);
-        let is_client = !conversation.is_some_and(|one| one.is_with_node());
-        let (held, kept) = conversation.map_or((0, 0), |one| one.held_and_kept_bytes());
+        let is_client = !handler.is_some_and(|one| one.is_with_node());
+        let (held, kept) = handler.map_or((0, 0), |one| one.held_and_kept_bytes());
         let forwarded = stranger.map_or(0, |(_, bytes)| *bytes);
         let bytes = CONNECTION_BYTES + buffers + held + kept + forwarded;
         (stranger.is_some() || (is_client && !only_strangers)).then_some(Holder { conn, bytes })

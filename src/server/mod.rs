@@ -4,7 +4,7 @@
 //! (persist, then speak), and sends. Time passes by one tick at most, and after the input, so that
 //! a slow disk does not look like a dead leader.
 //!
-//! The rooms do the work, and none of them knows this file: `conversation` talks to clients,
+//! The rooms do the work, and none of them knows this file: `handler` talks to clients,
 //! `peers` to other nodes, `admission` decides who is read from, `observe` shows what happens.
 
 mod admission;
@@ -32,7 +32,7 @@ use admission::Admission;
 use group_commit::GroupCommit;
 use handlers::redis::scripts::runner::ScriptRunner;
 use handlers::users::audit_trail::AuditTrail;
-use handlers::{Conversation, Conversations};
+use handlers::{Handler, Handlers};
 use leaving::LeaveStage;
 use log::{info, warn};
 use observe::Records;
@@ -50,7 +50,7 @@ pub struct Server<D: Disk> {
     replica: Replica<D>,
     net: Net,
     peers: Peers,
-    conversations: Conversations,
+    handlers: Handlers,
     admission: Admission,
     group_commit: GroupCommit,
     read_rounds: ReadRounds,
@@ -100,10 +100,10 @@ impl<D: Disk> Server<D> {
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
         replica.inputs().enable_scripts();
         let admission = Admission::new(&config);
-        let mut conversations = Conversations::new(&config, &admission, net.local_addr());
-        conversations.audit = AuditTrail::open(&config).map_err(ServerError::Audit)?;
+        let mut handlers = Handlers::new(&config, &admission, net.local_addr());
+        handlers.audit = AuditTrail::open(&config).map_err(ServerError::Audit)?;
         Ok(Server {
-            conversations,
+            handlers,
             admission,
             next_tick: now + config.tick(),
             next_look: now,
@@ -160,12 +160,12 @@ impl<D: Disk> Server<D> {
     fn deadline(&self, now: Instant) -> Instant {
         let is_backlogged = |peer| self.peers.is_backlogged(peer);
         let has_work = self.replica.has_work()
-            || self.conversations.streams.has_work()
-            || self.conversations.watches.has_work()
-            || self.conversations.withdrawals.has_work()
-            || self.conversations.pubsub.has_work()
+            || self.handlers.streams.has_work()
+            || self.handlers.watches.has_work()
+            || self.handlers.withdrawals.has_work()
+            || self.handlers.pubsub.has_work()
             || self.admission.has_work()
-            || self.conversations.script_runner.has_work(self.replica.node(), &is_backlogged);
+            || self.handlers.script_runner.has_work(self.replica.node(), &is_backlogged);
         let waits = [self.group_commit.deadline(), self.read_rounds.deadline()];
         let timer = waits.into_iter().flatten().fold(self.next_tick, Instant::min);
         if has_work { now } else { timer.max(now) }
@@ -176,8 +176,8 @@ impl<D: Disk> Server<D> {
             NetEvent::Readable(conn) => self.read(conn, now),
             NetEvent::Dialed { conn, peer } => {
                 let hello = self.peers.say_hello(&mut self.net, conn).into();
-                let awaiting = Conversation::AwaitingWelcome { peer, magic_seen: false, hello };
-                self.conversations.all.insert(conn, awaiting);
+                let awaiting = Handler::AwaitingWelcome { peer, magic_seen: false, hello };
+                self.handlers.all.insert(conn, awaiting);
             }
             NetEvent::DialFailed { peer, refused, reason } => {
                 if let Some(ended) = self.peers.dial_failed(peer, refused, &reason) {
@@ -199,10 +199,10 @@ impl<D: Disk> Server<D> {
         self.peers.tick(&mut self.net, now);
         self.peers.tell_status(&mut self.net, self.records.storage.space, now);
         self.drop_not_sent();
-        self.conversations.all.tidy();
-        self.conversations.answer_pings(&mut self.net, now);
-        self.conversations.tick_claims(self.replica.inputs(), now);
-        while let Some(conn) = self.conversations.penalties.next_ended(now) {
+        self.handlers.all.tidy();
+        self.handlers.answer_pings(&mut self.net, now);
+        self.handlers.tick_claims(self.replica.inputs(), now);
+        while let Some(conn) = self.handlers.penalties.next_ended(now) {
             self.admission.note(conn);
         }
         // Lines that standard error did not take, and how many they were.
@@ -211,10 +211,10 @@ impl<D: Disk> Server<D> {
     }
 
     fn run_scripts(&mut self) {
-        let Server { conversations, replica, peers, admission, .. } = self;
-        if !conversations.script_runner.is_idle(replica.node()) {
+        let Server { handlers, replica, peers, admission, .. } = self;
+        if !handlers.script_runner.is_idle(replica.node()) {
             let is_backlogged = |peer| peers.is_backlogged(peer);
-            conversations.run_scripts(replica.inputs(), &is_backlogged, admission);
+            handlers.run_scripts(replica.inputs(), &is_backlogged, admission);
         }
     }
 
@@ -264,7 +264,7 @@ impl<D: Disk> Server<D> {
         for (ticket, answer) in answers {
             if ScriptRunner::owns(ticket) {
                 let (node, admission) = (self.replica.inputs(), &mut self.admission);
-                self.conversations.answer_runner(ticket, answer, node, admission);
+                self.handlers.answer_runner(ticket, answer, node, admission);
                 has_scripts = true;
             } else {
                 self.answer(ticket, answer, now);
@@ -282,10 +282,10 @@ impl<D: Disk> Server<D> {
     /// The node has answered a request.
     fn answer(&mut self, ticket: Ticket, answer: Answer, now: Instant) {
         let (node, net, admission) = (self.replica.inputs(), &mut self.net, &mut self.admission);
-        let Some(answer) = self.conversations.resume_deferred(ticket, answer, node, net) else {
+        let Some(answer) = self.handlers.resume_deferred(ticket, answer, node, net) else {
             return;
         };
-        let asked = self.conversations.answer(ticket, answer, node, net, admission);
+        let asked = self.handlers.answer(ticket, answer, node, net, admission);
         let took = now.saturating_duration_since(asked.arrived);
         self.records.meters.answered(took);
         self.records.samples.requests.observe(took);
@@ -295,18 +295,18 @@ impl<D: Disk> Server<D> {
 
     /// Sends what clients get without asking: changes, messages, news of old keys.
     fn send_unasked(&mut self, now: Instant) {
-        self.conversations.apply_users(self.replica.node().machine().users());
+        self.handlers.apply_users(self.replica.node().machine().users());
         // Users who have lost a permission get nothing more.
         self.do_what_clients_want(now);
-        let Server { conversations, replica, net, config, admission, .. } = self;
-        let ended = conversations.feed_streams(replica.node(), net, config, now);
+        let Server { handlers, replica, net, config, admission, .. } = self;
+        let ended = handlers.feed_streams(replica.node(), net, config, now);
         let outbox_max = admission.unread_bytes_max();
-        conversations.feed_watches(replica.node(), net, outbox_max, now);
-        conversations.wake_claims(replica.inputs(), now);
-        conversations.go_on_with_put_off(replica.inputs(), net, outbox_max, now);
-        conversations.go_on_with_snapshots(replica.inputs(), net, outbox_max, now);
-        conversations.tell_old_keys(replica.node().machine(), net);
-        conversations.deliver_published(net);
+        handlers.feed_watches(replica.node(), net, outbox_max, now);
+        handlers.wake_claims(replica.inputs(), now);
+        handlers.go_on_with_put_off(replica.inputs(), net, outbox_max, now);
+        handlers.go_on_with_snapshots(replica.inputs(), net, outbox_max, now);
+        handlers.tell_old_keys(replica.node().machine(), net);
+        handlers.deliver_published(net);
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.do_what_clients_want(now);
         // Before anybody else is served: answers must not wait for other clients' commands.

@@ -53,7 +53,7 @@ impl<D: Disk> Server<D> {
     fn begin_to_stop(&mut self, signal: i32, now: Instant) {
         let why = signal_name(signal);
         let outbox_max = self.admission.unread_bytes_max();
-        self.conversations.end_claims(self.replica.inputs(), &mut self.net, outbox_max, now);
+        self.handlers.end_claims(self.replica.inputs(), &mut self.net, outbox_max, now);
         if self.begin_to_leave(now) {
             info!("{} leaves the cluster for good, and then stops: {why}", self.config.name);
             self.stopping = Some(Stopping { why, until: None });
@@ -67,7 +67,7 @@ impl<D: Disk> Server<D> {
     /// Whether keys of waiters for locks are still being removed. After the handover, this node sends no
     /// more requests.
     fn is_withdrawing(&self, now: Instant) -> bool {
-        self.conversations.withdrawals.delay_stop(self.config.election * 2, now)
+        self.handlers.withdrawals.delay_stop(self.config.election * 2, now)
     }
 
     /// Returns when the node ends at the latest.
@@ -80,7 +80,7 @@ impl<D: Disk> Server<D> {
         // One longest election timeout for the successor, and one for its first answers.
         let until = now + self.config.election * 4;
         self.stopping = Some(Stopping { why, until: Some(until) });
-        self.conversations.go_away(&mut self.net);
+        self.handlers.go_away(&mut self.net);
         until
     }
 
@@ -94,7 +94,7 @@ impl<D: Disk> Server<D> {
             None => self.stop_soon(why, now),
         };
         let is_settled = !self.replica.node().raft().is_handing_over();
-        now >= until || (is_settled && self.conversations.requests.len() == 0)
+        now >= until || (is_settled && self.handlers.requests.len() == 0)
     }
 
     /// What still waits is answered with what is known, and the process ends.
@@ -103,9 +103,9 @@ impl<D: Disk> Server<D> {
         info!(
             "{} ends: {why}; {} requests are unanswered",
             self.config.name,
-            self.conversations.requests.len()
+            self.handlers.requests.len()
         );
-        for (ticket, is_write) in self.conversations.requests.tickets() {
+        for (ticket, is_write) in self.handlers.requests.tickets() {
             let (code, message) = if is_write {
                 let what =
                     "the node stops before the write was committed; it may or may not take effect";

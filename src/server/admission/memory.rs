@@ -21,7 +21,7 @@ use std::fs;
 use std::rc::Rc;
 use std::time::Instant;
 
-/// What a silent connection takes: its place here and in `net`, and its conversation.
+/// What a silent connection takes: its place here and in `net`, and its handler.
 pub const CONNECTION_BYTES: usize = 2 * 1024;
 /// What a connection to another node takes besides its buffers: names, addresses, its place in
 /// several maps.

@@ -9,7 +9,7 @@
 //! [`memory`] and [`reply_backlog`] say what happens when all clients together have this node keep
 //! too much.
 //!
-//! Admission sees a connection only as a [`Load`]. It never looks into a conversation.
+//! Admission sees a connection only as a [`Load`]. It never looks into a handler.
 
 pub mod fair_queue;
 pub mod greediest;

@@ -2,7 +2,7 @@
 
 use super::redis::TextClient;
 use super::requests::{Asked, ReplyTo};
-use super::{Conversation, Conversations};
+use super::{Handler, Handlers};
 use crate::kv::Answer;
 use crate::net::Net;
 use crate::node::{Node, Ticket};
@@ -12,7 +12,7 @@ use crate::protocol::redis::resp;
 use crate::protocol::redis::{self, Published, Reply};
 use crate::server::admission::Admission;
 
-impl Conversations {
+impl Handlers {
     /// Brings an answer to its connection, if that still exists. Returns the request.
     pub fn answer(
         &mut self,
@@ -42,13 +42,13 @@ impl Conversations {
         let Some(outbox) = net.outbox(asked.conn) else { return asked };
         match (asked.reply, self.all.get_mut(&asked.conn)) {
             (_, None) => return asked,
-            (ReplyTo::Request(id), Some(Conversation::Binary(client))) => {
+            (ReplyTo::Request(id), Some(Handler::Binary(client))) => {
                 client.owed.answers -= 1;
                 client.owed.bytes -= asked.bytes();
                 let reply = ReplyFrame { id, body: ReplyBody::Answer(answer) };
                 frame::put_frame(outbox, |out| reply.encode(out));
             }
-            (ReplyTo::Slot(slot, _), Some(Conversation::Text(client))) => {
+            (ReplyTo::Slot(slot, _), Some(Handler::Text(client))) => {
                 match client.editing.is_some() || client.running.is_some() {
                     true => {
                         self.answer_step(&asked, (slot, form), &answer, node, outbox);
@@ -98,8 +98,8 @@ impl Conversations {
         (slot, form): (u64, Reply),
         node: &mut Node,
     ) -> Option<Vec<u8>> {
-        let Conversations { all, requests, .. } = self;
-        let Some(Conversation::Text(client)) = all.get_mut(&asked.conn) else { return None };
+        let Handlers { all, requests, .. } = self;
+        let Some(Handler::Text(client)) = all.get_mut(&asked.conn) else { return None };
         let request = match client.go_on_with_edit(answer, form, &node.cluster_limits().limits) {
             Ok(request) => request,
             Err(reply) => return Some(reply),

@@ -1,6 +1,6 @@
-//! What a conversation may see and touch while it takes in one message.
+//! What a handler may see and touch while it takes in one message.
 
-use super::Conversations;
+use super::Handlers;
 use super::redis::TextClient;
 use super::users::Login;
 use crate::config::Config;
@@ -47,16 +47,16 @@ pub enum Question<'a> {
 /// The state at the moment of a question.
 pub struct Moment<'a> {
     pub node: &'a Node,
-    pub conversations: &'a Conversations,
+    pub handlers: &'a Handlers,
     pub admission: &'a Admission,
-    /// The client that asks, if it speaks text. It is not among the conversations meanwhile.
+    /// The client that asks, if it speaks text. It is not among the handlers meanwhile.
     pub asking: Option<(ConnId, &'a TextClient)>,
     /// Its unread bytes.
     pub unread: usize,
     pub now: Instant,
 }
 
-/// Answers questions about this node as a whole. So conversations do not depend on all that it shows.
+/// Answers questions about this node as a whole. So handlers do not depend on all that it shows.
 pub trait About {
     /// Appends the answer: RESP for text commands, a frame or a response for others.
     fn answer(
@@ -68,13 +68,13 @@ pub trait About {
     );
 }
 
-/// The rest of the server, as one conversation sees it.
+/// The rest of the server, as one handler sees it.
 pub struct Context<'a> {
     pub conn: ConnId,
     pub remote: SocketAddr,
     /// Bytes that have arrived and wait.
     pub unread: &'a [u8],
-    /// How many of them the conversation has used.
+    /// How many of them the handler has used.
     pub consumed: usize,
     /// Bytes for the other side.
     pub out: &'a mut Vec<u8>,
@@ -98,7 +98,7 @@ pub struct Context<'a> {
     pub is_silent: bool,
     pub config: &'a Config,
     pub node: &'a mut Node,
-    pub shared: &'a mut Conversations,
+    pub shared: &'a mut Handlers,
     pub admission: &'a mut Admission,
     pub about: &'a dyn About,
     pub now: Instant,
@@ -140,7 +140,7 @@ impl Context<'_> {
     pub fn answer_about(&self, question: &Question<'_>, client: Option<&TextClient>) -> Vec<u8> {
         let moment = Moment {
             node: self.node,
-            conversations: self.shared,
+            handlers: self.shared,
             admission: self.admission,
             asking: client.map(|client| (self.conn, client)),
             unread: self.unread.len(),

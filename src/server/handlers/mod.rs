@@ -1,13 +1,13 @@
-//! The conversation on one connection: bytes in, requests to the node, replies out.
+//! The handler on one connection: bytes in, requests to the node, replies out.
 //!
-//! [`Conversation::take_in`] takes in one message at a time. It sees the rest of the server only
-//! through a [`Context`]: the unread bytes, the node, what all conversations share, and a buffer
-//! for replies. So a test can run a conversation without a socket.
+//! [`Handler::take_in`] takes in one message at a time. It sees the rest of the server only
+//! through a [`Context`]: the unread bytes, the node, what all handlers share, and a buffer
+//! for replies. So a test can run a handler without a socket.
 //!
 //! An incomplete message is left where it is, and tried again when more bytes have come. A wrong
 //! one ends its connection, with a reason, and nothing more.
 //!
-//! The node answers later. [`Conversations::answer`] brings its answers to the clients.
+//! The node answers later. [`Handlers::answer`] brings its answers to the clients.
 
 mod answers;
 pub mod binary;
@@ -57,7 +57,7 @@ use users::penalties::Penalties;
 
 /// What both sides have agreed on so far.
 #[derive(Debug)]
-pub enum Conversation {
+pub enum Handler {
     /// Nothing has come yet that tells the protocol.
     Undecided,
     /// The other side has dialled, and its hello comes first.
@@ -83,9 +83,9 @@ pub enum Conversation {
     Etcd(Box<EtcdClient>),
 }
 
-/// All conversations of a node, and what they share.
-pub struct Conversations {
-    pub all: ByConnection<Conversation>,
+/// All handlers of a node, and what they share.
+pub struct Handlers {
+    pub all: ByConnection<Handler>,
     pub requests: Requests,
     pub cursors: ScanCursors,
     pub streams: StreamQueue,
@@ -130,56 +130,56 @@ pub struct Conversations {
     pub scratch: Vec<u8>,
 }
 
-impl Conversation {
+impl Handler {
     /// Takes in the next message of a client.
     pub fn take_in(&mut self, context: &mut Context<'_>) -> Step {
         if context.shared.penalties.holds(context.conn) {
             return Err(Pause::Stalled);
         }
         match self {
-            Conversation::Undecided => self.decide(context),
-            Conversation::Binary(client) => context.take_binary(client),
-            Conversation::Text(client) => context.take_text(client),
-            Conversation::Http if etcd::is_call(context) => {
-                *self = Conversation::Etcd(Box::new(context.new_gateway_client()));
+            Handler::Undecided => self.decide(context),
+            Handler::Binary(client) => context.take_binary(client),
+            Handler::Text(client) => context.take_text(client),
+            Handler::Http if etcd::is_call(context) => {
+                *self = Handler::Etcd(Box::new(context.new_gateway_client()));
                 Ok(())
             }
-            Conversation::Http => context.take_http(),
-            Conversation::Etcd(client) => context.take_etcd(client),
-            Conversation::AwaitingHello
-            | Conversation::AwaitingWelcome { .. }
-            | Conversation::AwaitingProof { .. }
-            | Conversation::Peer { .. } => unreachable!("nodes talk to the room `peers`"),
+            Handler::Http => context.take_http(),
+            Handler::Etcd(client) => context.take_etcd(client),
+            Handler::AwaitingHello
+            | Handler::AwaitingWelcome { .. }
+            | Handler::AwaitingProof { .. }
+            | Handler::Peer { .. } => unreachable!("nodes talk to the room `peers`"),
         }
     }
 
     /// The first bytes tell the protocol.
     fn decide(&mut self, context: &mut Context<'_>) -> Step {
         match sniff(context.unread) {
-            _ if context.is_http_only => *self = Conversation::Http,
+            _ if context.is_http_only => *self = Handler::Http,
             Sniffed::NeedMore => return Err(Pause::NeedMore),
             Sniffed::Refused(reason) => return Err(Pause::Close(reason.to_string())),
             Sniffed::Text => {
                 if let Some(refused) = context.refusal() {
                     return Err(Pause::Refused(refused));
                 }
-                *self = Conversation::Text(Box::new(context.new_text_client()));
+                *self = Handler::Text(Box::new(context.new_text_client()));
             }
             Sniffed::Http if context.encryption.is_err() => {
                 put_error(Status::UpgradeRequired, context.out);
                 return Err(Pause::CloseAfterFlush);
             }
             // It is not heard yet: each request has to come in time, the first as well.
-            Sniffed::Http => *self = Conversation::Http,
+            Sniffed::Http => *self = Handler::Http,
             Sniffed::Http2 => {
                 if let Some(refused) = context.refusal() {
                     return Err(Pause::Close(refused.reason));
                 }
-                *self = Conversation::Etcd(Box::new(context.new_grpc_client()));
+                *self = Handler::Etcd(Box::new(context.new_grpc_client()));
             }
             Sniffed::Binary => {
                 context.consume(MAGIC.len());
-                *self = Conversation::AwaitingHello;
+                *self = Handler::AwaitingHello;
             }
         }
         Ok(())
@@ -187,9 +187,9 @@ impl Conversation {
 
     pub fn owed(&self) -> Owed {
         match self {
-            Conversation::Binary(client) => client.owed(),
-            Conversation::Text(client) => client.owed(),
-            Conversation::Etcd(client) => client.owed(),
+            Handler::Binary(client) => client.owed(),
+            Handler::Text(client) => client.owed(),
+            Handler::Etcd(client) => client.owed(),
             _ => Owed::default(),
         }
     }
@@ -198,15 +198,15 @@ impl Conversation {
     /// | nc` do. A subscriber does not, as in Redis: messages are so rare that nobody would notice
     /// that it has gone.
     pub fn owes_answers(&self) -> bool {
-        matches!(self, Conversation::Etcd(client) if client.owes_answers())
+        matches!(self, Handler::Etcd(client) if client.owes_answers())
             || self.owed().answers > 0
             || self.has_stream()
     }
 
     pub fn has_stream(&self) -> bool {
         match self {
-            Conversation::Binary(client) => client.stream.is_some(),
-            Conversation::Text(client) => client.stream.is_some(),
+            Handler::Binary(client) => client.stream.is_some(),
+            Handler::Text(client) => client.stream.is_some(),
             _ => false,
         }
     }
@@ -214,32 +214,31 @@ impl Conversation {
     /// Whether it is with a client that has all its answers.
     pub fn has_answered(&self) -> bool {
         match self {
-            Conversation::Binary(_) | Conversation::Text(_) => self.owed().answers == 0,
-            Conversation::Etcd(client) => client.is_idle(),
+            Handler::Binary(_) | Handler::Text(_) => self.owed().answers == 0,
+            Handler::Etcd(client) => client.is_idle(),
             _ => false,
         }
     }
 
     /// Whether the client waits for changes or messages.
     pub fn has_listener(&self) -> bool {
-        let subscribes =
-            matches!(self, Conversation::Text(client) if !client.subscriptions.is_empty());
+        let subscribes = matches!(self, Handler::Text(client) if !client.subscriptions.is_empty());
         subscribes || self.has_stream()
     }
 
     /// Whether the next command would overtake an earlier one.
     fn is_blocked(&self) -> bool {
         match self {
-            Conversation::Text(client) => client.is_blocked,
-            Conversation::Etcd(client) => client.is_blocked(),
+            Handler::Text(client) => client.is_blocked,
+            Handler::Etcd(client) => client.is_blocked(),
             _ => false,
         }
     }
 
     pub fn is_leaving(&self) -> bool {
         match self {
-            Conversation::Text(client) => client.is_leaving(),
-            Conversation::Etcd(client) => client.is_leaving(),
+            Handler::Text(client) => client.is_leaving(),
+            Handler::Etcd(client) => client.is_leaving(),
             _ => false,
         }
     }
@@ -247,23 +246,23 @@ impl Conversation {
     /// Bytes of replies that wait for an earlier one, and of what else is kept for the client.
     pub fn held_and_kept_bytes(&self) -> (usize, usize) {
         match self {
-            Conversation::Text(client) => (client.held_bytes(), client.kept_bytes()),
-            Conversation::Binary(client) => (0, client.kept_bytes()),
-            Conversation::Etcd(client) => client.held_and_kept_bytes(),
+            Handler::Text(client) => (client.held_bytes(), client.kept_bytes()),
+            Handler::Binary(client) => (0, client.kept_bytes()),
+            Handler::Etcd(client) => client.held_and_kept_bytes(),
             _ => (0, 0),
         }
     }
 
     /// Whether the other side is a node, or was dialled as one.
     pub fn is_with_node(&self) -> bool {
-        matches!(self, Conversation::Peer { .. } | Conversation::AwaitingWelcome { .. })
+        matches!(self, Handler::Peer { .. } | Handler::AwaitingWelcome { .. })
     }
 }
 
-impl Conversations {
+impl Handlers {
     pub fn new(config: &Config, admission: &Admission, local_address: SocketAddr) -> Self {
         let kept = &admission.memory.kept;
-        Conversations {
+        Handlers {
             all: ByConnection::default(),
             requests: Requests::new(&admission.under_way),
             cursors: ScanCursors::new(kept),
@@ -298,21 +297,21 @@ impl Conversations {
 
     /// What a client has this node keep. `unsent`, `unread`: bytes in its outbox and inbox.
     pub fn load(&self, conn: ConnId, unsent: usize, unread: usize) -> Load {
-        let Some(conversation) = self.all.get(&conn) else { return Load::default() };
-        let is_blocked = conversation.is_blocked() || self.penalties.holds(conn);
-        Load { owed: conversation.owed(), unsent, unread, is_blocked }
+        let Some(handler) = self.all.get(&conn) else { return Load::default() };
+        let is_blocked = handler.is_blocked() || self.penalties.holds(conn);
+        Load { owed: handler.owed(), unsent, unread, is_blocked }
     }
 
     pub fn text_clients(&self) -> impl Iterator<Item = (ConnId, &TextClient)> {
-        self.all.iter().filter_map(|(conn, conversation)| match conversation {
-            Conversation::Text(client) => Some((conn, &**client)),
+        self.all.iter().filter_map(|(conn, handler)| match handler {
+            Handler::Text(client) => Some((conn, &**client)),
             _ => None,
         })
     }
 
     fn text_client(&mut self, conn: ConnId) -> Option<&mut TextClient> {
         match self.all.get_mut(&conn)? {
-            Conversation::Text(client) => Some(client),
+            Handler::Text(client) => Some(client),
             _ => None,
         }
     }
@@ -340,7 +339,7 @@ impl Conversations {
     /// The connection has ended. All fields are named, so that the compiler asks the author of a
     /// new one whether it keeps something for a connection.
     pub fn forget(&mut self, conn: ConnId) {
-        let Conversations {
+        let Handlers {
             all,
             streams,
             watches,

@@ -1,6 +1,6 @@
 //! Requests of clients that the node has not answered yet.
 
-use super::Conversations;
+use super::Handlers;
 use super::context::Context;
 use super::etcd::CallId;
 use super::redis::TextClient;
@@ -156,7 +156,7 @@ fn heavy_work(request: &Request, node: &Node) -> u64 {
     if work > HEAVY_WORK { work } else { 0 }
 }
 
-impl Conversations {
+impl Handlers {
     /// Whether the connection, or the call, that sent this request still exists.
     pub(super) fn is_awaited(&mut self, asked: &Asked) -> bool {
         match asked.reply {

@@ -1,4 +1,4 @@
-//! Conversations without a socket: bytes in, a node of one member, bytes out.
+//! Handlers without a socket: bytes in, a node of one member, bytes out.
 
 use super::context::{About, Context, Moment, Question};
 use super::users::Login;
@@ -26,8 +26,8 @@ struct Scene {
     config: Config,
     node: Node,
     admission: Admission,
-    conversations: Conversations,
-    conversation: Conversation,
+    handlers: Handlers,
+    handler: Handler,
     now: Instant,
 }
 
@@ -53,10 +53,10 @@ impl Scene {
         let admission = Admission::new(&config);
         let local = SocketAddr::from(([127, 0, 0, 1], 6000));
         let mut stage = Scene {
-            conversations: Conversations::new(&config, &admission, local),
+            handlers: Handlers::new(&config, &admission, local),
             admission,
             node: Node::new(node, Restored::default(), Machine::default()),
-            conversation: Conversation::Undecided,
+            handler: Handler::Undecided,
             now: Instant::now(),
             config,
         };
@@ -79,7 +79,7 @@ impl Scene {
         answers
     }
 
-    /// Takes in as much as the conversation takes. Returns how many bytes that is, and what it says
+    /// Takes in as much as the handler takes. Returns how many bytes that is, and what it says
     /// at once.
     fn hear(&mut self, bytes: &[u8]) -> (usize, String) {
         let (mut out, mut heard) = (Vec::new(), 0);
@@ -102,12 +102,12 @@ impl Scene {
                 is_silent: false,
                 config: &self.config,
                 node: &mut self.node,
-                shared: &mut self.conversations,
+                shared: &mut self.handlers,
                 admission: &mut self.admission,
                 about: &Stub,
                 now: self.now,
             };
-            let step = self.conversation.take_in(&mut context);
+            let step = self.handler.take_in(&mut context);
             heard += context.consumed;
             if step.is_err() {
                 return (heard, String::from_utf8(out).expect("text"));
@@ -117,11 +117,11 @@ impl Scene {
 }
 
 #[test]
-fn a_conversation_needs_no_socket() {
+fn a_handler_needs_no_socket() {
     let mut stage = Scene::new();
     let text = b"PING\r\nECHO hi\r\nINFO\r\nPI";
     assert_eq!(stage.hear(text), (text.len() - 2, "+PONG\r\n$2\r\nhi\r\n+Info\r\n".to_string()));
-    assert!(matches!(stage.conversation, Conversation::Text(_)));
+    assert!(matches!(stage.handler, Handler::Text(_)));
 }
 
 #[test]
@@ -129,11 +129,11 @@ fn a_reply_waits_for_the_answers_to_earlier_commands() {
     let mut stage = Scene::new();
     let text = b"SET a 1\r\nPING\r\n";
     assert_eq!(stage.hear(text), (text.len(), String::new()));
-    assert_eq!(stage.conversation.owed().answers, 2);
+    assert_eq!(stage.handler.owed().answers, 2);
     let [(ticket, answer)] = &stage.turn()[..] else { panic!("one answer") };
-    let asked = stage.conversations.requests.take(*ticket);
+    let asked = stage.handlers.requests.take(*ticket);
     let requests::ReplyTo::Slot(slot, form) = asked.reply else { panic!("a text command") };
-    let Conversation::Text(client) = &mut stage.conversation else { panic!("a text client") };
+    let Handler::Text(client) = &mut stage.handler else { panic!("a text client") };
     let mut out = Vec::new();
     client.answer(&asked, slot, form, answer, &mut out);
     assert_eq!(String::from_utf8(out).unwrap(), "+OK\r\n+PONG\r\n");
@@ -141,7 +141,7 @@ fn a_reply_waits_for_the_answers_to_earlier_commands() {
 
 #[test]
 fn a_connection_takes_no_more_than_is_counted() {
-    let here = size_of::<Option<(ConnId, Conversation)>>() + size_of::<TextClient>();
+    let here = size_of::<Option<(ConnId, Handler)>>() + size_of::<TextClient>();
     let collected = size_of::<redis::transactions::queue::Collected>();
     let sum = here + collected + crate::net::CONNECTION_BYTES;
     // Its place in half a dozen sets and maps, and in the lists of the loop.
@@ -166,7 +166,7 @@ fn a_command_after_multi_counts_with_all_its_words() {
             let mut stage = Scene::new();
             let text = format!("MULTI\r\n{command} {words}\r\n");
             assert_eq!(stage.hear(text.as_bytes()).1, "+OK\r\n+QUEUED\r\n", "{command}");
-            let Conversation::Text(client) = &stage.conversation else { panic!("a text client") };
+            let Handler::Text(client) = &stage.handler else { panic!("a text client") };
             client.collected.kept_bytes()
         };
         assert!(takes(&long) >= long.len(), "{command}");

@@ -12,8 +12,8 @@ use crate::server::handlers::redis::TextClient;
 impl View<'_> {
     /// The clients that `clients` selects, oldest first.
     pub fn client_list(&self, clients: &Clients, moment: &Moment<'_>) -> String {
-        let local = self.conversations.local_address();
-        let all = self.conversations.text_clients().chain(moment.asking);
+        let local = self.handlers.local_address();
+        let all = self.handlers.text_clients().chain(moment.asking);
         let mut wanted: Vec<_> =
             all.filter(|(_, client)| client.is_one_of(clients, local, self.now)).collect();
         wanted.sort_unstable_by_key(|(_, client)| client.info.id);
@@ -53,7 +53,7 @@ impl View<'_> {
              user={} redir={} resp={} lib-name={} lib-ver={}\n",
             info.id,
             info.remote,
-            self.conversations.local_address(),
+            self.handlers.local_address(),
             info.name,
             (self.now - info.since).as_secs(),
             self.now.saturating_duration_since(info.heard).as_secs(),

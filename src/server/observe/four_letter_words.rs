@@ -23,7 +23,7 @@ impl View<'_> {
             "raftkv version: {}\nReceived: {}\nConnections: {}\nOutstanding: {}\nZxid: 0x{:x}\n\
              Mode: {}\nNode count: {}\n",
             env!("CARGO_PKG_VERSION"),
-            self.conversations.counts.requests,
+            self.handlers.counts.requests,
             self.net.connections(),
             node.requests_pending(),
             node.machine().applied(),
@@ -39,7 +39,7 @@ impl View<'_> {
         let mut fields = fields(&[
             ("zk_version", &env!("CARGO_PKG_VERSION")),
             ("zk_server_state", &node.raft().role().name()),
-            ("zk_packets_received", &self.conversations.counts.requests),
+            ("zk_packets_received", &self.handlers.counts.requests),
             ("zk_num_alive_connections", &self.net.connections()),
             ("zk_outstanding_requests", &node.requests_pending()),
             ("zk_znode_count", &store.len()),

@@ -88,15 +88,15 @@ impl View<'_> {
             ("maxclients", &self.config.connections_max),
             // No command waits for what another client does.
             ("blocked_clients", &0),
-            ("requests_received", &self.conversations.counts.requests),
+            ("requests_received", &self.handlers.counts.requests),
             ("requests_pending", &self.node.requests_pending()),
             ("unread_bytes", &self.admission.backlog.bytes()),
             ("unread_clients_closed", &self.admission.backlog.closed.count),
             ("unserved_bytes", &self.net.clients_unserved()),
             ("unserved_clients_closed", &self.net.unserved_closed()),
-            ("change_streams", &self.conversations.streams.len()),
-            ("pubsub_clients", &self.conversations.pubsub.clients()),
-            ("tracking_clients", &self.conversations.tracking.clients()),
+            ("change_streams", &self.handlers.streams.len()),
+            ("pubsub_clients", &self.handlers.pubsub.clients()),
+            ("tracking_clients", &self.handlers.tracking.clients()),
         ])
     }
 
@@ -160,7 +160,7 @@ impl View<'_> {
     pub fn used_memory(&self) -> usize {
         let store = self.node.machine().store();
         let data = store.stored_bytes() + store.garbage_bytes() + store.history().bytes();
-        let scripts = self.conversations.scripts.bytes() + self.conversations.script_runner.bytes();
+        let scripts = self.handlers.scripts.bytes() + self.handlers.script_runner.bytes();
         data + self.buffers().total() + scripts
     }
 
@@ -170,26 +170,26 @@ impl View<'_> {
         let kib = |bytes: u64| format!("{:.2}", bytes as f64 / 1024.0);
         fields(&[
             ("total_connections_received", &net.accepted_ever()),
-            ("total_commands_processed", &self.conversations.counts.requests),
+            ("total_commands_processed", &self.handlers.counts.requests),
             ("instantaneous_ops_per_sec", &commands),
             ("total_net_input_bytes", &net.received_bytes()),
             ("total_net_output_bytes", &net.sent_bytes()),
             ("instantaneous_input_kbps", &kib(received)),
             ("instantaneous_output_kbps", &kib(sent)),
-            ("rejected_connections", &self.conversations.counts.rejected),
+            ("rejected_connections", &self.handlers.counts.rejected),
             ("expired_keys", &self.node.tally().expired),
             // A full store refuses writes.
             ("evicted_keys", &0),
-            ("keyspace_hits", &self.conversations.counts.hits),
-            ("keyspace_misses", &self.conversations.counts.misses),
-            ("total_error_replies", &self.conversations.counts.errors),
+            ("keyspace_hits", &self.handlers.counts.hits),
+            ("keyspace_misses", &self.handlers.counts.misses),
+            ("total_error_replies", &self.handlers.counts.errors),
             ("rejected_peer_messages", &self.peers.rejected),
-            ("acl_access_denied_auth", &self.conversations.counts.wrong_passwords),
-            ("acl_access_denied", &self.conversations.counts.denied),
-            ("pubsub_channels", &self.conversations.pubsub.channels()),
-            ("pubsub_patterns", &self.conversations.pubsub.patterns()),
-            ("pubsub_messages_dropped", &self.conversations.pubsub.dropped()),
-            ("tracking_total_keys", &self.conversations.tracking.keys()),
+            ("acl_access_denied_auth", &self.handlers.counts.wrong_passwords),
+            ("acl_access_denied", &self.handlers.counts.denied),
+            ("pubsub_channels", &self.handlers.pubsub.channels()),
+            ("pubsub_patterns", &self.handlers.pubsub.patterns()),
+            ("pubsub_messages_dropped", &self.handlers.pubsub.dropped()),
+            ("tracking_total_keys", &self.handlers.tracking.keys()),
         ])
     }
 

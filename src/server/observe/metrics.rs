@@ -8,7 +8,7 @@ use crate::node::NoGrowth;
 use crate::protocol::http1::exposition::{Decimal, Exposition};
 use crate::raft::{NodeId, Role};
 use crate::server::admission::memory;
-use crate::server::handlers::Conversation;
+use crate::server::handlers::Handler;
 
 pub fn exposed(view: &View<'_>) -> Vec<u8> {
     let mut out = Exposition::default();
@@ -100,19 +100,19 @@ fn put_requests(view: &View<'_>, out: &mut Exposition) {
     let node = view.node;
     let tally = node.tally();
     let help = "Requests of clients, binary and text.";
-    out.counter("raftkv_requests_total", help, view.conversations.counts.requests);
+    out.counter("raftkv_requests_total", help, view.handlers.counts.requests);
     let help =
         "Requests refused because they had waited while more was asked than the node can take.";
     out.counter("raftkv_late_requests_total", help, view.admission.late);
     out.counter(
         "raftkv_http_requests_total",
         "Requests over HTTP.",
-        view.conversations.counts.http_requests,
+        view.handlers.counts.http_requests,
     );
     let help = "Wrong passwords of clients.";
-    out.counter("raftkv_wrong_passwords_total", help, view.conversations.counts.wrong_passwords);
+    out.counter("raftkv_wrong_passwords_total", help, view.handlers.counts.wrong_passwords);
     let help = "Requests that were refused because of the client's user.";
-    out.counter("raftkv_denied_requests_total", help, view.conversations.counts.denied);
+    out.counter("raftkv_denied_requests_total", help, view.handlers.counts.denied);
     let pending = node.requests_pending();
     out.gauge("raftkv_requests_pending", "Requests that have no answer yet.", pending);
     let help = "Writes that this node, leading, has put into the log.";
@@ -126,24 +126,24 @@ fn put_requests(view: &View<'_>, out: &mut Exposition) {
 fn put_connections(view: &View<'_>, out: &mut Exposition) {
     let mut of =
         [("peer", 0), ("client", 0), ("text", 0), ("http", 0), ("unknown", 0), ("etcd", 0)];
-    let all = &view.conversations.all;
-    for conversation in all.values() {
-        let at = match conversation {
-            Conversation::Peer { .. } => 0,
-            Conversation::Binary(_) => 1,
-            Conversation::Text(_) => 2,
-            Conversation::Http => 3,
-            Conversation::Etcd(_) => 5,
-            Conversation::Undecided
-            | Conversation::AwaitingHello
-            | Conversation::AwaitingWelcome { .. }
-            | Conversation::AwaitingProof { .. } => 4,
+    let all = &view.handlers.all;
+    for handler in all.values() {
+        let at = match handler {
+            Handler::Peer { .. } => 0,
+            Handler::Binary(_) => 1,
+            Handler::Text(_) => 2,
+            Handler::Http => 3,
+            Handler::Etcd(_) => 5,
+            Handler::Undecided
+            | Handler::AwaitingHello
+            | Handler::AwaitingWelcome { .. }
+            | Handler::AwaitingProof { .. } => 4,
         };
         of[at].1 += 1;
     }
-    // The conversation that asks is not among them while it is being answered.
+    // The handler that asks is not among them while it is being answered.
     of[3].1 += 1;
-    // Those that have not said anything yet are no conversations.
+    // Those that have not said anything yet are no handlers.
     let silent = view.net.connections().saturating_sub(all.len() + 1);
     of[4].1 += silent;
     out.gauges("raftkv_connections", "Open connections.", "protocol", of);

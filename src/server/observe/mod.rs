@@ -31,7 +31,7 @@ use crate::protocol::binary::frame;
 use crate::protocol::redis::resp::{self, Version};
 use crate::replica::Storage;
 use crate::server::admission::Admission;
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::context::{About, Moment, Question};
 use crate::server::peers::Peers;
 use events::failover::FailoverEvents;
@@ -68,14 +68,14 @@ pub struct View<'a> {
     pub node: &'a Node,
     pub net: &'a Net,
     pub peers: &'a Peers,
-    pub conversations: &'a Conversations,
+    pub handlers: &'a Handlers,
     pub admission: &'a Admission,
     pub records: &'a Records,
     pub is_stopping: bool,
     pub now: Instant,
 }
 
-/// The part of a [`View`] that no conversation changes. The rest comes with each question.
+/// The part of a [`View`] that no handler changes. The rest comes with each question.
 pub struct Surroundings<'a> {
     pub config: &'a Config,
     pub net: &'a Net,
@@ -130,9 +130,9 @@ impl About for Surroundings<'_> {
         out: &mut Vec<u8>,
     ) {
         let Surroundings { config, net, peers, records, is_stopping } = *self;
-        let Moment { node, conversations, admission, now, .. } = *moment;
+        let Moment { node, handlers, admission, now, .. } = *moment;
         let view =
-            View { config, node, net, peers, conversations, admission, records, is_stopping, now };
+            View { config, node, net, peers, handlers, admission, records, is_stopping, now };
         let mut text = |text: &str| resp::put_text(out, version, text);
         match question {
             Question::Info { sections } => text(&info::text(&view.sections(), sections)),

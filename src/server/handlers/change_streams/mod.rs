@@ -25,7 +25,7 @@ use crate::server::admission::Step;
 use crate::server::handlers::binary::BinaryClient;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::TextClient;
-use crate::server::handlers::{Conversation, Conversations};
+use crate::server::handlers::{Handler, Handlers};
 use form::{put_frame, put_index};
 use queue::WaitsFor;
 use std::time::{Duration, Instant};
@@ -150,11 +150,11 @@ fn can_stream(node: &Node, config: &Config) -> Result<(), Failure> {
     Err(failure(FailureCode::NoLeader, message))
 }
 
-impl Conversation {
+impl Handler {
     fn stream(&mut self) -> Option<&mut ChangeStream> {
         match self {
-            Conversation::Text(client) => client.stream.as_mut(),
-            Conversation::Binary(client) => client.stream.as_mut(),
+            Handler::Text(client) => client.stream.as_mut(),
+            Handler::Binary(client) => client.stream.as_mut(),
             _ => None,
         }
     }
@@ -162,8 +162,8 @@ impl Conversation {
     /// The prefix of the keys whose changes the client gets, if it does.
     pub fn stream_prefix(&self) -> Option<&[u8]> {
         let stream = match self {
-            Conversation::Text(client) => client.stream.as_ref(),
-            Conversation::Binary(client) => client.stream.as_ref(),
+            Handler::Text(client) => client.stream.as_ref(),
+            Handler::Binary(client) => client.stream.as_ref(),
             _ => None,
         };
         stream.map(|stream| &*stream.prefix)
@@ -171,12 +171,12 @@ impl Conversation {
 
     fn take_stream(&mut self) -> Option<ChangeStream> {
         match self {
-            Conversation::Text(client) => {
+            Handler::Text(client) => {
                 let stream = client.stream.take();
                 client.recount();
                 stream
             }
-            Conversation::Binary(client) => {
+            Handler::Binary(client) => {
                 client.kept.set(0);
                 client.stream.take()
             }
@@ -185,11 +185,11 @@ impl Conversation {
     }
 }
 
-impl Conversations {
+impl Handlers {
     /// The client of a stream sends no more. It listens, as `echo CHANGES | nc` does, or it has
     /// gone. The next message to it tells which.
     pub fn stream_to_half_closed(&mut self, conn: ConnId) {
-        if let Some(stream) = self.all.get_mut(&conn).and_then(Conversation::stream) {
+        if let Some(stream) = self.all.get_mut(&conn).and_then(Handler::stream) {
             stream.is_mark_wanted = true;
             self.streams.note(conn);
         }
@@ -244,15 +244,15 @@ impl Conversations {
         now: Instant,
     ) -> Fed {
         let outbox_max = config.client_outbox_bytes_max;
-        let conversation = self.all.get_mut(&conn);
-        if let Some(Conversation::Text(client)) = &conversation
+        let handler = self.all.get_mut(&conn);
+        if let Some(Handler::Text(client)) = &handler
             && client.owed().answers > 0
         {
             // What came before the stream is answered first.
             self.streams.put_back(conn, WaitsFor::Answers, None);
             return Fed::default();
         }
-        let Some(stream) = conversation.and_then(Conversation::stream) else {
+        let Some(stream) = handler.and_then(Handler::stream) else {
             self.streams.forget(conn);
             return Fed::default();
         };
@@ -291,7 +291,7 @@ impl Conversations {
 
     fn end_stream(&mut self, conn: ConnId, failure: Failure, net: &mut Net) {
         self.streams.forget(conn);
-        let stream = self.all.get_mut(&conn).and_then(Conversation::take_stream);
+        let stream = self.all.get_mut(&conn).and_then(Handler::take_stream);
         if let (Some(stream), Some(outbox)) = (stream, net.outbox(conn)) {
             stream.form.put_end(outbox, failure);
         }

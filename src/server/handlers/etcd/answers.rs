@@ -11,12 +11,12 @@ use crate::protocol::etcd::{
     status_of_users,
 };
 use crate::raft::Index;
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::requests::Asked;
 
 const MS_PER_SECOND: u64 = 1000;
 
-impl Conversations {
+impl Handlers {
     /// Brings an answer to the call that has asked.
     pub(in crate::server::handlers) fn answer_call(
         &mut self,

@@ -8,7 +8,7 @@ use crate::node::Node;
 use crate::protocol::acl::{self, Credentials};
 use crate::protocol::etcd::{self, Method, RpcStatus, answers, auth, requests, status_of_failure};
 use crate::raft::Index;
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::users::denials::Asker;
 use crate::server::handlers::users::{
@@ -40,7 +40,7 @@ impl Context<'_> {
     }
 }
 
-impl Conversations {
+impl Handlers {
     /// The leader has told which entry this node needs for this call.
     pub(super) fn go_on_with(
         &mut self,

@@ -6,7 +6,7 @@ use crate::kv::{Command, Request};
 use crate::net::Net;
 use crate::node::Node;
 use crate::protocol::etcd::RpcStatus;
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use std::time::Instant;
 
@@ -54,7 +54,7 @@ impl Context<'_> {
     }
 }
 
-impl Conversations {
+impl Handlers {
     /// Once a turn: asks for what was put off, as far as its clients have read.
     pub fn go_on_with_put_off(
         &mut self,

@@ -4,7 +4,7 @@
 use super::{CallId, EtcdClient};
 use crate::net::{ConnId, Net};
 use crate::protocol::etcd::RpcStatus;
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use std::time::{Duration, Instant};
 
 /// After so many of the shortest election timeouts, which are three of the longest, as in etcd.
@@ -25,7 +25,7 @@ impl EtcdClient {
     }
 }
 
-impl Conversations {
+impl Handlers {
     /// Ends streams that need a leader, if there was none for `patience`.
     pub fn look_at_leader(
         &mut self,

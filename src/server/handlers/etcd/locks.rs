@@ -21,7 +21,7 @@ use crate::protocol::etcd::{
 use crate::raft::Index;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::requests::ReplyTo;
-use crate::server::handlers::{Conversation, Conversations};
+use crate::server::handlers::{Handler, Handlers};
 use crate::util::protobuf::{put_bytes, put_number};
 use std::time::Instant;
 
@@ -279,7 +279,7 @@ impl Context<'_> {
     }
 }
 
-impl Conversations {
+impl Handlers {
     /// The node has answered a call that waits for a lock, or for news of an election. `is_closed`: the
     /// client has closed its side of the connection.
     pub(super) fn claim_answered(
@@ -289,7 +289,7 @@ impl Conversations {
         node: &mut Node,
         (out, is_closed): (&mut Vec<u8>, bool),
     ) {
-        let Some(Conversation::Etcd(client)) = self.all.get_mut(&conn) else { return };
+        let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return };
         let name = client.calls.get(&id).and_then(|call| Some(&call.claiming.as_ref()?.name));
         let may_hear = name
             .is_some_and(|name| client.may_still(id, &read_leader(name), node.machine().users()));
@@ -353,7 +353,7 @@ impl Conversations {
         node: &mut Node,
         now: Instant,
     ) {
-        let Some(Conversation::Etcd(client)) = self.all.get_mut(&conn) else { return };
+        let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return };
         let Some(call) = client.calls.get_mut(&id) else { return };
         let routing = Routing::Forward { client: client.number, after: 0 };
         let place = (conn, ReplyTo::Call(id, 0));
@@ -375,9 +375,9 @@ impl Conversations {
     /// Once a tick: wakes the calls whose deadlines have passed, and repeats the requests that have
     /// failed, if there is a leader to answer them.
     pub fn tick_claims(&mut self, node: &mut Node, now: Instant) {
-        let Conversations { all, claim_deadlines, woken, .. } = self;
+        let Handlers { all, claim_deadlines, woken, .. } = self;
         claim_deadlines.retain(|(conn, id), deadline| {
-            let Some(Conversation::Etcd(client)) = all.get(conn) else { return false };
+            let Some(Handler::Etcd(client)) = all.get(conn) else { return false };
             woken.extend((*deadline <= now).then_some((*conn, *id)));
             now < *deadline && client.calls.contains_key(id)
         });
@@ -391,7 +391,7 @@ impl Conversations {
     pub fn end_claims(&mut self, node: &mut Node, net: &mut Net, outbox_max: usize, now: Instant) {
         self.withdrawals.stopping_since = Some(now);
         for conn in self.all.keys() {
-            let Some(Conversation::Etcd(client)) = self.all.get_mut(&conn) else { continue };
+            let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { continue };
             let Some(outbox) = net.outbox(conn) else { continue };
             let waiting = client
                 .calls

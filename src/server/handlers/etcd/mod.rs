@@ -26,7 +26,7 @@ mod withdrawals;
 
 use super::context::Context;
 use super::users::Login;
-use super::{Conversation, Conversations};
+use super::{Handler, Handlers};
 use crate::kv::{Request, User, Users};
 use crate::net::{ConnId, Net};
 use crate::node::{Node, request_bytes};
@@ -338,10 +338,10 @@ fn responder(node: &Node) -> Responder {
     Responder { cluster_id, member_id: raft.id(), raft_term: raft.term() }
 }
 
-impl Conversations {
+impl Handlers {
     fn etcd_client(&mut self, conn: ConnId) -> Option<&mut EtcdClient> {
         match self.all.get_mut(&conn)? {
-            Conversation::Etcd(client) => Some(client),
+            Handler::Etcd(client) => Some(client),
             _ => None,
         }
     }
@@ -353,7 +353,7 @@ impl Conversations {
     /// The node stops: clients over HTTP/2 make their next calls at another one.
     pub fn go_away(&mut self, net: &mut Net) {
         for conn in self.all.keys() {
-            if let Some(Conversation::Etcd(client)) = self.all.get_mut(&conn)
+            if let Some(Handler::Etcd(client)) = self.all.get_mut(&conn)
                 && let CallWire::Grpc(http2) = &mut client.wire
                 && let Some(outbox) = net.outbox(conn)
             {

@@ -4,7 +4,7 @@
 
 use super::wire::CallWire;
 use crate::net::{ConnId, Net};
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ impl Pings {
     }
 }
 
-impl Conversations {
+impl Handlers {
     pub fn answer_pings(&mut self, net: &mut Net, now: Instant) {
         while let Some((due, conn)) = self.pings.0.front().copied()
             && due <= now

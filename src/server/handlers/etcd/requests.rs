@@ -15,7 +15,7 @@ use crate::protocol::etcd::requests::{
 };
 use crate::protocol::etcd::{self, Method, RpcStatus, status_of, status_of_failure};
 use crate::raft::Index;
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::requests::ReplyTo;
 use crate::server::handlers::users::denials::Asker;
@@ -279,7 +279,7 @@ impl Context<'_> {
     }
 }
 
-impl Conversations {
+impl Handlers {
     pub(super) fn refuse(&mut self, asker: Asker<'_>, refused: NotAllowed) -> RpcStatus {
         match refused {
             NotAllowed::NotLoggedIn => RpcStatus::NO_USER,

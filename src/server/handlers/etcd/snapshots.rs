@@ -12,7 +12,7 @@ use crate::protocol::etcd::answers::put_snapshot;
 use crate::protocol::etcd::{Code, status_of_failure};
 use crate::raft::{Index, Term};
 use crate::server::handlers::context::Context;
-use crate::server::handlers::{Conversation, Conversations};
+use crate::server::handlers::{Handler, Handlers};
 use std::time::{Duration, Instant};
 
 /// Clients of etcd that fetch a snapshot at the same time.
@@ -123,7 +123,7 @@ impl Context<'_> {
     }
 }
 
-impl Conversations {
+impl Handlers {
     pub(super) fn snapshot_answered(
         &mut self,
         place @ (conn, id): (ConnId, CallId),
@@ -131,7 +131,7 @@ impl Conversations {
         node: &Node,
         outbox: &mut Vec<u8>,
     ) {
-        let Some(Conversation::Etcd(client)) = self.all.get_mut(&conn) else { return };
+        let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return };
         let Some(call) = self.snapshots.get_mut(&place) else { return };
         let end = match call.hear(answer, node) {
             Ok(message) => {
@@ -156,9 +156,9 @@ impl Conversations {
         outbox_max: usize,
         now: Instant,
     ) {
-        let Conversations { all, snapshots, .. } = self;
+        let Handlers { all, snapshots, .. } = self;
         let is_there = |(conn, id): &(ConnId, CallId)| match all.get(conn) {
-            Some(Conversation::Etcd(client)) => client.calls.contains_key(id),
+            Some(Handler::Etcd(client)) => client.calls.contains_key(id),
             _ => false,
         };
         snapshots.retain(|place, _| is_there(place));
@@ -187,7 +187,7 @@ impl Conversations {
         net: &mut Net,
         now: Instant,
     ) -> Result<Option<BackupRequest>, RpcStatus> {
-        let Some(Conversation::Etcd(client)) = self.all.get(&conn) else { return Ok(None) };
+        let Some(Handler::Etcd(client)) = self.all.get(&conn) else { return Ok(None) };
         let Some(call) = self.snapshots.get_mut(&place) else { return Ok(None) };
         if client.calls.get(&id).is_none_or(|call| call.asked > 0) || now < call.next_at {
             return Ok(None);

@@ -2,7 +2,7 @@
 
 use super::locks::WAKING_WATCHES;
 use super::watches::{MARK_PERIOD, WORK_PER_TURN, Watch, WatchBatch, WatchPlace};
-use super::{Conversations, UNREAD_ANSWERS_BYTES_MAX, responder};
+use super::{Handlers, UNREAD_ANSWERS_BYTES_MAX, responder};
 use crate::kv::Store;
 use crate::net::Net;
 use crate::node::Node;
@@ -22,7 +22,7 @@ struct Sending<'a> {
     now: Instant,
 }
 
-impl Conversations {
+impl Handlers {
     /// Once a turn: watches get what is new, as far as their clients read and the turn goes.
     pub fn feed_watches(&mut self, node: &Node, net: &mut Net, outbox_max: usize, now: Instant) {
         if self.watches.len() == 0 && self.watches.marks.is_empty() {

@@ -17,7 +17,7 @@ use crate::protocol::etcd::queue::{self, QueueEntry};
 use crate::protocol::etcd::{number_in, txn_of_delete, txn_of_put};
 use crate::raft::{Index, Payload};
 use crate::server::admission::memory::{Charge, Total};
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::requests::ReplyTo;
 use crate::server::handlers::users::Login;
 use crate::util::protobuf::{put_bytes, put_message, put_number};
@@ -226,7 +226,7 @@ impl Withdrawals {
     }
 }
 
-impl Conversations {
+impl Handlers {
     /// Begins to remove the keys of the calls that have ended since the last time.
     pub(super) fn withdraw_abandoned(&mut self, node: &mut Node, now: Instant) {
         for queued in self.withdrawals.abandoned.take() {

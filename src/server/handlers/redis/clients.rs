@@ -7,7 +7,7 @@ use crate::protocol::redis::{
     CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies, Spec,
 };
 use crate::server::admission::Step;
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::context::{Context, Question};
 use crate::server::handlers::users::Login;
 use std::fmt::{self, Display, Formatter};
@@ -164,7 +164,7 @@ impl TextClient {
     }
 }
 
-impl Conversations {
+impl Handlers {
     pub fn local_address(&self) -> SocketAddr {
         self.local_address
     }

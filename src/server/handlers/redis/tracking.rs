@@ -10,7 +10,7 @@ use crate::net::{ConnId, Net};
 use crate::protocol::redis::resp::{self, Version};
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -158,7 +158,7 @@ impl Old {
     }
 }
 
-impl Conversations {
+impl Handlers {
     /// Once a turn: tells clients which of their cached keys have changed.
     pub fn tell_old_keys(&mut self, machine: &Machine, net: &mut Net) {
         if self.tracking.clients.is_empty() {

@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::json::Object;
 use crate::lines::{self, Lines, Stream};
 use crate::protocol::acl::Audited;
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::users::denials::Asker;
 use crate::util::stamp::unix_ms;
@@ -59,7 +59,7 @@ impl Context<'_> {
     }
 }
 
-impl Conversations {
+impl Handlers {
     pub fn audit_allowed(&mut self, asker: Asker<'_>, find: impl FnOnce() -> Option<Audited>) {
         let Some(trail) = &self.audit else { return };
         let has_writes = trail.has_writes;

@@ -5,7 +5,7 @@ use crate::lines::clean;
 use crate::net::ConnId;
 use crate::protocol::acl::Denial;
 use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_integer, put_map};
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use log::warn;
 use std::collections::VecDeque;
@@ -106,7 +106,7 @@ pub struct Asker<'a> {
     pub at: Instant,
 }
 
-impl Conversations {
+impl Handlers {
     /// Something was refused to a user.
     pub fn note_denial(&mut self, asker: Asker<'_>, denial: &Denial, context: &'static str) {
         self.counts.denied += 1;

@@ -11,7 +11,7 @@ use crate::net::Net;
 use crate::node::{Node, Routing, Ticket};
 use crate::protocol::acl::{Denial, LeaseUse};
 use crate::raft::Index;
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 
 /// The work of comparing one key with a user's rules, in the unit of `kv/work.rs`.
 const KEY_CHECK_WORK: u64 = 128;
@@ -53,7 +53,7 @@ impl Login {
     }
 }
 
-impl Conversations {
+impl Handlers {
     /// Returns the answer for the client. `None`: it answered the barrier of a deferred request,
     /// which the node now has under the same ticket.
     pub fn resume_deferred(

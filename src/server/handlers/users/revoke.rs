@@ -4,24 +4,24 @@
 
 use crate::kv::{User, Users};
 use crate::protocol::acl;
-use crate::server::handlers::{Conversation, Conversations};
+use crate::server::handlers::{Handler, Handlers};
 
 const NO_LONGER: &str = "its user may no longer do what it does";
 
-impl Conversations {
+impl Handlers {
     /// Once a turn: closes connections that have lost their user, or what they listen to.
     pub fn apply_users(&mut self, users: &Users) {
         if users.version() == std::mem::replace(&mut self.users_version, users.version()) {
             return;
         }
-        let lost = self.all.iter().filter_map(|(conn, conversation)| {
-            let (login, is_listening) = match conversation {
-                Conversation::Text(client) => (
+        let lost = self.all.iter().filter_map(|(conn, handler)| {
+            let (login, is_listening) = match handler {
+                Handler::Text(client) => (
                     &client.info.login,
                     client.stream.is_some() || !client.subscriptions.is_empty(),
                 ),
-                Conversation::Binary(client) => (&client.login, client.stream.is_some()),
-                Conversation::Etcd(client) if !client.may_go_on(conn, &self.watches, users) => {
+                Handler::Binary(client) => (&client.login, client.stream.is_some()),
+                Handler::Etcd(client) if !client.may_go_on(conn, &self.watches, users) => {
                     return Some((conn, NO_LONGER));
                 }
                 _ => return None,
@@ -30,7 +30,7 @@ impl Conversations {
                 return None;
             }
             let may_stay = match login.user(users) {
-                Some(user) => !is_listening || self.may_listen(conn, conversation, user),
+                Some(user) => !is_listening || self.may_listen(conn, handler, user),
                 // It may log in, if its user was not deleted.
                 None => !is_listening && users.get(login.name()).is_some(),
             };
@@ -40,13 +40,8 @@ impl Conversations {
         self.unwanted.extend(lost);
     }
 
-    fn may_listen(
-        &self,
-        conn: crate::net::ConnId,
-        conversation: &Conversation,
-        user: &User,
-    ) -> bool {
-        let prefix = conversation.stream_prefix();
+    fn may_listen(&self, conn: crate::net::ConnId, handler: &Handler, user: &User) -> bool {
+        let prefix = handler.stream_prefix();
         let may = |check: &dyn Fn(&User) -> bool| user.rule_sets().any(check);
         prefix.is_none_or(|prefix| may(&|user| acl::check_changes(user, prefix).is_ok()))
             && self.pubsub.names(conn).all(|(name, is_pattern)| match is_pattern {

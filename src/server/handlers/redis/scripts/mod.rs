@@ -17,7 +17,7 @@ use crate::protocol::redis::{
 use crate::raft::{Bytes, NodeId};
 use crate::script::{Script, is_release};
 use crate::server::admission::{Admission, Step};
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::requests::{Asked, ReplyTo};
 use crate::server::handlers::users::Login;
@@ -134,7 +134,7 @@ impl Context<'_> {
     }
 }
 
-impl Conversations {
+impl Handlers {
     /// Once per turn: runs scripts, if this is the node for that.
     pub fn run_scripts(
         &mut self,
@@ -142,7 +142,7 @@ impl Conversations {
         is_backlogged: &dyn Fn(NodeId) -> bool,
         admission: &mut Admission,
     ) {
-        let Conversations { script_runner, scripts, pubsub, .. } = self;
+        let Handlers { script_runner, scripts, pubsub, .. } = self;
         let published =
             script_runner.run(&mut RunnerContext { node, scripts, pubsub, is_backlogged });
         self.publish_all(published, admission);

@@ -10,7 +10,7 @@ use crate::node::PeerMessage;
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::{PubSubQuery, Subscribe};
 use crate::server::admission::{Admission, Step};
-use crate::server::handlers::Conversations;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::TextClient;
 use std::rc::Rc;
@@ -57,7 +57,7 @@ impl Context<'_> {
     }
 }
 
-impl Conversations {
+impl Handlers {
     /// How many would get a message at this node.
     pub fn listeners(&mut self, channel: &[u8]) -> usize {
         let count = self.pubsub.receivers(channel).len();
