@@ -1,15 +1,15 @@
 //! The commands in log entries, and their encoding. A client's request, the log and the followers all
 //! use the same bytes, so nobody encodes them again.
 
-use super::command_bytes::kind_in;
-use super::lifetime::leases::{END, GRANT};
-use super::lifetime::timed::is_timed;
-use super::users::{CHANGE_AUTH, DELETE_USERS, SET_USER};
+#![warn(clippy::wildcard_enum_match_arm)]
+
+use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits};
 use super::{Blobs, EtcdTxn, LeaseChange, Outcome, TimedOp, Transaction, UsersChange};
-use crate::raft::Index;
+use crate::raft::{Bytes, Index};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_option, put_u8, put_u32, put_u64,
 };
+use std::ops::Range;
 
 /// Names one request of one client for exactly-once execution (Raft thesis 6.3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -120,28 +120,6 @@ pub const USERS_LEVEL: FeatureLevel = 4;
 /// This program knows them all.
 pub const NEWEST_LEVEL: FeatureLevel = USERS_LEVEL;
 
-pub(super) const OPEN_SESSION: u8 = 0;
-pub(super) const PUT: u8 = 1;
-pub(super) const DELETE: u8 = 2;
-pub(super) const COMPARE_AND_SET: u8 = 3;
-pub(super) const INCREMENT: u8 = 4;
-pub(super) const SET: u8 = 5;
-pub(super) const REMOVE: u8 = 6;
-const PUT_MANY: u8 = 7;
-const DELETE_MANY: u8 = 8;
-pub(super) const APPEND: u8 = 9;
-// 10 to 13 are the timed ones.
-const FLUSH: u8 = 14;
-// 15 and 16 change users, 17 and 18 leases.
-pub(super) const TXN: u8 = 19;
-pub(super) const COMPACT: u8 = 20;
-// 21 is a timed one, and 22 changes users and roles.
-
-/// A flag in the first byte of a command, beside its kind: session and sequence follow.
-pub(super) const OF_SESSION: u8 = 0x40;
-/// The same: it gives a lease to a key, which not all releases know.
-pub(super) const NAMES_LEASE: u8 = 0x80;
-
 const ALWAYS: u8 = 0;
 const ABSENT: u8 = 1;
 const PRESENT: u8 = 2;
@@ -154,7 +132,14 @@ impl<'a> WriteOp<'a> {
             WriteOp::PutMany { pairs } => longest(pairs.pairs().map(|(key, _)| key)),
             WriteOp::DeleteMany { keys } => longest(keys.iter()),
             WriteOp::Timed { op, .. } => op.key_bytes(),
-            _ => self.first_key().map_or(0, <[u8]>::len),
+            WriteOp::Put { key, .. }
+            | WriteOp::Delete { key }
+            | WriteOp::CompareAndSet { key, .. }
+            | WriteOp::Increment { key, .. }
+            | WriteOp::Set { key, .. }
+            | WriteOp::Remove { key, .. }
+            | WriteOp::Append { key, .. } => key.len(),
+            WriteOp::Flush => 0,
         }
     }
 
@@ -173,7 +158,10 @@ impl<'a> WriteOp<'a> {
             } => Some(key),
             WriteOp::PutMany { pairs } => pairs.pairs().next().map(|(key, _)| key),
             WriteOp::DeleteMany { keys } => keys.iter().next(),
-            WriteOp::Timed { .. } | WriteOp::Flush => None,
+            WriteOp::Timed {
+                op: TimedOp::RemoveExpired { .. } | TimedOp::Transaction(_), ..
+            }
+            | WriteOp::Flush => None,
         }
     }
 
@@ -196,7 +184,8 @@ impl<'a> WriteOp<'a> {
         }
     }
 
-    /// Whether this outcome is none: the script runs again, with the same number in its session.
+    /// True if a script lost a `WATCH` conflict. It runs again with the same sequence number, so the
+    /// session must not cache this outcome.
     pub(super) fn is_tried_again(&self, outcome: &Outcome) -> bool {
         let has_reply = matches!(
             self,
@@ -213,7 +202,12 @@ impl<'a> WriteOp<'a> {
             | WriteOp::Remove { .. }
             | WriteOp::Flush => false,
             WriteOp::Timed { op, .. } => op.grows(),
-            _ => true,
+            WriteOp::Put { .. }
+            | WriteOp::CompareAndSet { .. }
+            | WriteOp::Increment { .. }
+            | WriteOp::Set { .. }
+            | WriteOp::PutMany { .. }
+            | WriteOp::Append { .. } => true,
         }
     }
 
@@ -222,19 +216,19 @@ impl<'a> WriteOp<'a> {
     }
 
     #[inline]
-    pub(super) fn kind(&self) -> u8 {
+    pub(super) fn opcode(&self) -> Opcode {
         match self {
-            WriteOp::Put { .. } => PUT,
-            WriteOp::Delete { .. } => DELETE,
-            WriteOp::CompareAndSet { .. } => COMPARE_AND_SET,
-            WriteOp::Increment { .. } => INCREMENT,
-            WriteOp::Set { .. } => SET,
-            WriteOp::Remove { .. } => REMOVE,
-            WriteOp::PutMany { .. } => PUT_MANY,
-            WriteOp::DeleteMany { .. } => DELETE_MANY,
-            WriteOp::Append { .. } => APPEND,
-            WriteOp::Flush => FLUSH,
-            WriteOp::Timed { op, .. } => op.kind(),
+            WriteOp::Put { .. } => Opcode::Put,
+            WriteOp::Delete { .. } => Opcode::Delete,
+            WriteOp::CompareAndSet { .. } => Opcode::CompareAndSet,
+            WriteOp::Increment { .. } => Opcode::Increment,
+            WriteOp::Set { .. } => Opcode::Set,
+            WriteOp::Remove { .. } => Opcode::Remove,
+            WriteOp::PutMany { .. } => Opcode::PutMany,
+            WriteOp::DeleteMany { .. } => Opcode::DeleteMany,
+            WriteOp::Append { .. } => Opcode::Append,
+            WriteOp::Flush => Opcode::Flush,
+            WriteOp::Timed { op, .. } => op.opcode(),
         }
     }
 
@@ -281,52 +275,60 @@ impl<'a> WriteOp<'a> {
         }
     }
 
-    /// Reads an operation that is not timed.
-    pub(super) fn read(kind: u8, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
-        match kind {
-            FLUSH => return Ok(WriteOp::Flush),
-            PUT_MANY => {
-                let pairs = Blobs::read(reader)?;
-                let is_even = pairs.count().is_multiple_of(2);
-                return if is_even {
-                    Ok(WriteOp::PutMany { pairs })
-                } else {
-                    Err(Malformed("number of keys: the last one has no value"))
-                };
-            }
-            DELETE_MANY => return Ok(WriteOp::DeleteMany { keys: Blobs::read(reader)? }),
-            _ => {}
-        }
-        let key = reader.blob("key")?;
+    /// Reads an operation that has no timestamp.
+    pub(super) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let expected = |reader: &mut Reader<'a>| {
             reader.option("expected value", |reader| reader.blob("expected value"))
         };
-        Ok(match kind {
-            PUT => WriteOp::Put { key, value: reader.blob("value")? },
-            DELETE => WriteOp::Delete { key },
-            COMPARE_AND_SET => WriteOp::CompareAndSet {
-                key,
+        Ok(match opcode {
+            Opcode::Put => WriteOp::Put { key: reader.blob("key")?, value: reader.blob("value")? },
+            Opcode::Delete => WriteOp::Delete { key: reader.blob("key")? },
+            Opcode::CompareAndSet => WriteOp::CompareAndSet {
+                key: reader.blob("key")?,
                 expected: expected(reader)?,
                 value: reader.blob("value")?,
             },
-            INCREMENT => WriteOp::Increment { key, delta: reader.i64("delta")? },
-            SET => WriteOp::Set {
-                key,
+            Opcode::Increment => {
+                WriteOp::Increment { key: reader.blob("key")?, delta: reader.i64("delta")? }
+            }
+            Opcode::Set => WriteOp::Set {
+                key: reader.blob("key")?,
                 condition: Condition::read(reader)?,
                 get: reader.bool("whether the old value is wanted")?,
                 value: reader.blob("value")?,
             },
-            REMOVE => WriteOp::Remove {
-                key,
+            Opcode::Remove => WriteOp::Remove {
+                key: reader.blob("key")?,
                 expected: expected(reader)?,
                 get: reader.bool("whether the old value is wanted")?,
             },
-            APPEND => WriteOp::Append {
-                key,
+            Opcode::PutMany => {
+                let pairs = Blobs::read(reader)?;
+                if !pairs.count().is_multiple_of(2) {
+                    return Err(Malformed("number of keys: the last one has no value"));
+                }
+                WriteOp::PutMany { pairs }
+            }
+            Opcode::DeleteMany => WriteOp::DeleteMany { keys: Blobs::read(reader)? },
+            Opcode::Append => WriteOp::Append {
+                key: reader.blob("key")?,
                 bytes_max: reader.u32("longest value")?,
                 value: reader.blob("value")?,
             },
-            _ => return Err(Malformed("command kind")),
+            Opcode::Flush => WriteOp::Flush,
+            Opcode::OpenSession
+            | Opcode::TimedSet
+            | Opcode::Expire
+            | Opcode::RemoveExpired
+            | Opcode::Transaction
+            | Opcode::SetUser
+            | Opcode::DeleteUsers
+            | Opcode::GrantLease
+            | Opcode::EndLeases
+            | Opcode::EtcdTxn
+            | Opcode::Compact
+            | Opcode::Script
+            | Opcode::ChangeAuth => return Err(Malformed("command kind")),
         })
     }
 }
@@ -377,34 +379,34 @@ impl<'a> Condition<'a> {
 }
 
 impl<'a> Command<'a> {
-    /// Kind, session and sequence if there is a session, the stamp of a timed command, then the
-    /// fields of the kind.
+    /// The opcode, the session and sequence number if there is a session, the timestamp of a timed
+    /// command, and then the fields.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let (request, op) = match self {
-            Command::OpenSession => return put_u8(out, OPEN_SESSION),
+            Command::OpenSession => return put_u8(out, Opcode::OpenSession as u8),
             Command::Users(change) => {
-                put_u8(out, change.kind());
+                put_u8(out, change.opcode() as u8);
                 return change.encode(out);
             }
             Command::Lease(change) => {
-                put_u8(out, change.kind());
+                put_u8(out, change.opcode() as u8);
                 return change.encode(out);
             }
             Command::Txn(txn) => {
-                put_u8(out, TXN);
+                put_u8(out, Opcode::EtcdTxn as u8);
                 return txn.encode(out);
             }
             Command::Compact { revision } => {
-                put_u8(out, COMPACT);
+                put_u8(out, Opcode::Compact as u8);
                 return put_u64(out, *revision);
             }
             Command::Write { request, op } => (request, op),
         };
-        let kind = op.kind() | if op.names_lease() { NAMES_LEASE } else { 0 };
+        let first = op.opcode() as u8 | if op.names_lease() { NAMES_LEASE } else { 0 };
         match request {
-            None => put_u8(out, kind),
+            None => put_u8(out, first),
             Some(RequestId { session, sequence }) => {
-                put_u8(out, kind | OF_SESSION);
+                put_u8(out, first | OF_SESSION);
                 put_u64(out, *session);
                 put_u64(out, *sequence);
             }
@@ -427,31 +429,113 @@ impl<'a> Command<'a> {
 
     fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let first = reader.u8("command kind")?;
-        if first == OPEN_SESSION {
-            return Ok(Command::OpenSession);
-        }
-        match first {
-            SET_USER | DELETE_USERS | CHANGE_AUTH => {
-                return UsersChange::read(first, reader).map(Command::Users);
+        let opcode = Opcode::of(&[first]).ok_or(Malformed("command kind"))?;
+        let mut request = || (first & OF_SESSION != 0).then(|| RequestId::read(reader)).transpose();
+        let (request, op) = match opcode.traits().family {
+            Family::Write => (request()?, WriteOp::read(opcode, reader)?),
+            Family::TimedWrite => {
+                let (request, stamp) = (request()?, reader.u64("stamp")?);
+                (request, WriteOp::Timed { stamp, op: TimedOp::read(opcode, reader)? })
             }
-            GRANT | END => return LeaseChange::read(first, reader).map(Command::Lease),
-            TXN => return EtcdTxn::read(reader).map(Command::Txn),
-            COMPACT => return Ok(Command::Compact { revision: reader.u64("revision")? }),
-            _ => {}
-        }
-        let (kind, is_of_session) = kind_in(first);
-        let request = is_of_session.then(|| RequestId::read(reader)).transpose()?;
-        let op = if is_timed(kind) {
-            let stamp = reader.u64("stamp")?;
-            WriteOp::Timed { stamp, op: TimedOp::read(kind, reader)? }
-        } else {
-            WriteOp::read(kind, reader)?
+            // Only writes have flags.
+            _ if first != opcode as u8 => return Err(Malformed("command kind")),
+            Family::OpenSession => return Ok(Command::OpenSession),
+            Family::Users => return UsersChange::read(opcode, reader).map(Command::Users),
+            Family::Lease => return LeaseChange::read(opcode, reader).map(Command::Lease),
+            Family::EtcdTxn => return EtcdTxn::read(reader).map(Command::Txn),
+            Family::Compact => return Ok(Command::Compact { revision: reader.u64("revision")? }),
         };
         if op.names_lease() != (first & NAMES_LEASE != 0) {
             return Err(Malformed("command kind: whether it names a lease"));
         }
         Ok(Command::Write { request, op })
     }
+}
+
+/// What the bytes of a command tell without being decoded.
+impl<'a> Command<'a> {
+    /// The key of a command that has exactly one. Does not look at the bytes after the key.
+    #[inline]
+    pub fn key(bytes: &'a [u8]) -> Option<&'a [u8]> {
+        traits(bytes).filter(|traits| traits.keys == Keys::One)?;
+        let at = stamp_at(bytes).map_or(head_bytes(bytes[0]), |stamp| stamp.end);
+        Reader::new(bytes.get(at..)?).blob("key").ok()
+    }
+
+    /// Whether commands of this kind may cost much more than their length suggests ([`Command::needs`]).
+    pub fn may_be_heavy(bytes: &[u8]) -> bool {
+        traits(bytes).is_some_and(|traits| traits.cost == Cost::ByState)
+    }
+
+    pub fn opens_session(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&(Opcode::OpenSession as u8))
+    }
+
+    /// Whether it removes expired keys.
+    pub fn removes_expired(bytes: &[u8]) -> bool {
+        Opcode::of(bytes) == Some(Opcode::RemoveExpired)
+    }
+
+    /// The oldest version of the protocol whose nodes can apply it.
+    pub fn level(bytes: &[u8]) -> FeatureLevel {
+        let Some(first) = bytes.first() else { return FIRST_LEVEL };
+        let of_flags = if first & NAMES_LEASE != 0 { USERS_LEVEL } else { FIRST_LEVEL };
+        traits(bytes).map_or(NEWEST_LEVEL, |traits| traits.level.max(of_flags))
+    }
+
+    /// Whether it changes users.
+    pub fn changes_users(bytes: &[u8]) -> bool {
+        traits(bytes).is_some_and(|traits| traits.family == Family::Users)
+    }
+
+    /// Whether it grants or ends leases.
+    pub fn changes_leases(bytes: &[u8]) -> bool {
+        traits(bytes).is_some_and(|traits| traits.family == Family::Lease)
+    }
+
+    /// Whether it needs the versions of keys.
+    pub fn needs_versions(bytes: &[u8]) -> bool {
+        traits(bytes).is_some_and(|traits| match traits.family {
+            Family::EtcdTxn | Family::Compact => true,
+            Family::OpenSession
+            | Family::Write
+            | Family::TimedWrite
+            | Family::Users
+            | Family::Lease => false,
+        })
+    }
+
+    /// The command for a `TxnRequest` of etcd's. If its answer would be longer than `answer_bytes_max`,
+    /// nothing is done.
+    pub fn txn_bytes(request: &[u8], answer_bytes_max: u32) -> Vec<u8> {
+        Command::Txn(EtcdTxn { answer_bytes_max, request }).to_bytes()
+    }
+
+    /// Writes the time, in milliseconds of Unix time, into a command that needs it.
+    pub fn stamp(bytes: &mut Bytes, now_ms: u64) {
+        let Some(at) = stamp_at(bytes) else { return };
+        if bytes.len() >= at.end {
+            bytes.make_mut()[at].copy_from_slice(&now_ms.to_be_bytes());
+        }
+    }
+}
+
+#[inline]
+fn traits(command: &[u8]) -> Option<Traits> {
+    Opcode::of(command).map(Opcode::traits)
+}
+
+/// The length in bytes of the opcode, session and sequence number of a command with this first byte.
+fn head_bytes(first: u8) -> usize {
+    if first & OF_SESSION != 0 { 1 + 8 + 8 } else { 1 }
+}
+
+/// Where the timestamp of a command is, if it has one.
+#[inline]
+fn stamp_at(command: &[u8]) -> Option<Range<usize>> {
+    traits(command).filter(|traits| traits.family == Family::TimedWrite)?;
+    let start = head_bytes(command[0]);
+    Some(start..start + 8)
 }
 
 impl RequestId {

@@ -3,7 +3,6 @@
 
 mod blobs;
 mod command;
-mod command_bytes;
 pub mod etcd;
 mod execute;
 pub mod glob;
@@ -12,6 +11,7 @@ mod history;
 mod lifetime;
 mod limits;
 mod machine;
+mod opcode;
 mod outcome;
 mod read;
 mod read_codec;

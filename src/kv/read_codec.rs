@@ -1,41 +1,30 @@
 //! The encoding of reads and their results, in requests, in answers and in the steps of a transaction.
 
+#![warn(clippy::wildcard_enum_match_arm)]
+
 use super::etcd::{put_result, read_result};
 use super::lifetime::leases::read_lease_id;
+use super::opcode::ReadOpcode;
 use super::{Found, FoundLease, KeyStat, Range, ReadOp, Stay};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u32, put_u64,
     read_list,
 };
 
-const VALUES: u8 = 0;
-const LENGTHS: u8 = 1;
-const RANGE: u8 = 2;
-const RANDOM_KEY: u8 = 3;
-const EXPIRY: u8 = 4;
-const VERSIONS: u8 = 5;
-const DIGEST: u8 = 6;
-// Only in answers about leases.
-const LEASE: u8 = 7;
-const LEASES: u8 = 8;
-const STAT: u8 = 9;
-const RENEWED: u8 = 10;
-const ETCD: u8 = 11;
-
 impl ReadOp {
     /// Encodes the kind, then its fields.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             ReadOp::Values(keys) => {
-                put_u8(out, VALUES);
+                put_u8(out, ReadOpcode::Values as u8);
                 put_list(out, keys, |out, key| put_blob(out, key));
             }
             ReadOp::Lengths(keys) => {
-                put_u8(out, LENGTHS);
+                put_u8(out, ReadOpcode::Lengths as u8);
                 put_list(out, keys, |out, key| put_blob(out, key));
             }
             ReadOp::Range(range) => {
-                put_u8(out, RANGE);
+                put_u8(out, ReadOpcode::Range as u8);
                 put_blob(out, &range.start);
                 put_option(out, range.end.as_deref(), put_blob);
                 put_bool(out, range.reverse);
@@ -44,43 +33,49 @@ impl ReadOp {
                 put_u32(out, range.keys_max);
                 put_bool(out, range.partial);
             }
-            ReadOp::RandomKey => put_u8(out, RANDOM_KEY),
+            ReadOp::RandomKey => put_u8(out, ReadOpcode::RandomKey as u8),
             ReadOp::Expiry(key) => {
-                put_u8(out, EXPIRY);
+                put_u8(out, ReadOpcode::Expiry as u8);
                 put_blob(out, key);
             }
             ReadOp::Versions(keys) => {
-                put_u8(out, VERSIONS);
+                put_u8(out, ReadOpcode::Versions as u8);
                 put_list(out, keys, |out, key| put_blob(out, key));
             }
-            ReadOp::Digest => put_u8(out, DIGEST),
+            ReadOp::Digest => put_u8(out, ReadOpcode::Digest as u8),
             ReadOp::Stat(key) => {
-                put_u8(out, STAT);
+                put_u8(out, ReadOpcode::Stat as u8);
                 put_blob(out, key);
             }
             ReadOp::Etcd(request) => {
-                put_u8(out, ETCD);
+                put_u8(out, ReadOpcode::Etcd as u8);
                 put_blob(out, request);
             }
         }
     }
 
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        let what = reader.u8("what to read")?;
+        let opcode = read_opcode(reader, "what to read")?;
         let keys = |reader: &mut Reader<'_>| read_list(reader, |r| Ok(r.blob("key")?.into()));
-        match what {
-            VALUES => keys(reader).map(ReadOp::Values),
-            LENGTHS => keys(reader).map(ReadOp::Lengths),
-            RANGE => read_range(reader).map(ReadOp::Range),
-            RANDOM_KEY => Ok(ReadOp::RandomKey),
-            EXPIRY => Ok(ReadOp::Expiry(reader.blob("key")?.into())),
-            VERSIONS => keys(reader).map(ReadOp::Versions),
-            DIGEST => Ok(ReadOp::Digest),
-            STAT => Ok(ReadOp::Stat(reader.blob("key")?.into())),
-            ETCD => Ok(ReadOp::Etcd(reader.blob("range")?.into())),
-            _ => Err(Malformed("what to read")),
+        match opcode {
+            ReadOpcode::Values => keys(reader).map(ReadOp::Values),
+            ReadOpcode::Lengths => keys(reader).map(ReadOp::Lengths),
+            ReadOpcode::Range => read_range(reader).map(ReadOp::Range),
+            ReadOpcode::RandomKey => Ok(ReadOp::RandomKey),
+            ReadOpcode::Expiry => Ok(ReadOp::Expiry(reader.blob("key")?.into())),
+            ReadOpcode::Versions => keys(reader).map(ReadOp::Versions),
+            ReadOpcode::Digest => Ok(ReadOp::Digest),
+            ReadOpcode::Stat => Ok(ReadOp::Stat(reader.blob("key")?.into())),
+            ReadOpcode::Etcd => Ok(ReadOp::Etcd(reader.blob("range")?.into())),
+            ReadOpcode::Lease | ReadOpcode::Leases | ReadOpcode::Renewed => {
+                Err(Malformed("what to read"))
+            }
         }
     }
+}
+
+fn read_opcode(reader: &mut Reader<'_>, what: &'static str) -> Result<ReadOpcode, Malformed> {
+    ReadOpcode::from_byte(reader.u8(what)?).ok_or(Malformed(what))
 }
 
 fn read_range(reader: &mut Reader<'_>) -> Result<Range, Malformed> {
@@ -104,34 +99,34 @@ impl Found {
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Found::Values(values) => {
-                put_u8(out, VALUES);
+                put_u8(out, ReadOpcode::Values as u8);
                 put_list(out, values, |out, value| put_option(out, value.as_deref(), put_blob));
             }
             Found::Lengths(lengths) => {
-                put_u8(out, LENGTHS);
+                put_u8(out, ReadOpcode::Lengths as u8);
                 put_list(out, lengths, |out, length| put_option(out, *length, put_u32));
             }
             Found::Keys { items, next } => {
-                put_u8(out, RANGE);
+                put_u8(out, ReadOpcode::Range as u8);
                 put_list(out, items, |out, item| put_blob(out, item));
                 put_option(out, next.as_deref(), put_blob);
             }
             Found::Expiry { stay, now } => {
-                put_u8(out, EXPIRY);
+                put_u8(out, ReadOpcode::Expiry as u8);
                 put_option(out, stay.map(Stay::number), put_u64);
                 put_u64(out, *now);
             }
             Found::Versions(versions) => {
-                put_u8(out, VERSIONS);
+                put_u8(out, ReadOpcode::Versions as u8);
                 put_list(out, versions, |out, version| put_u64(out, *version));
             }
             Found::Digest { digest, keys } => {
-                put_u8(out, DIGEST);
+                put_u8(out, ReadOpcode::Digest as u8);
                 put_u64(out, *digest);
                 put_u64(out, *keys);
             }
             Found::Lease(lease) => {
-                put_u8(out, LEASE);
+                put_u8(out, ReadOpcode::Lease as u8);
                 put_option(out, lease.as_ref(), |out, lease| {
                     put_u64(out, lease.ttl_ms);
                     put_u64(out, lease.left_ms);
@@ -139,15 +134,15 @@ impl Found {
                 });
             }
             Found::Leases(ids) => {
-                put_u8(out, LEASES);
+                put_u8(out, ReadOpcode::Leases as u8);
                 put_list(out, ids, |out, id| put_u64(out, *id));
             }
             Found::Renewed(ttls) => {
-                put_u8(out, RENEWED);
+                put_u8(out, ReadOpcode::Renewed as u8);
                 put_list(out, ttls, |out, ttl_ms| put_u64(out, *ttl_ms));
             }
             Found::Stat(stat) => {
-                put_u8(out, STAT);
+                put_u8(out, ReadOpcode::Stat as u8);
                 put_option(out, stat.as_ref(), |out, stat| {
                     put_u64(out, stat.create_revision);
                     put_u64(out, stat.mod_revision);
@@ -157,7 +152,7 @@ impl Found {
                 });
             }
             Found::Etcd(result) => {
-                put_u8(out, ETCD);
+                put_u8(out, ReadOpcode::Etcd as u8);
                 put_result(out, result);
             }
         }
@@ -189,28 +184,30 @@ impl Found {
     }
 
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        match reader.u8("what was read")? {
-            VALUES => {
+        match read_opcode(reader, "what was read")? {
+            ReadOpcode::Values => {
                 let value = |r: &mut Reader<'_>| r.option("value", |r| Ok(r.blob("value")?.into()));
                 read_list(reader, value).map(Found::Values)
             }
-            LENGTHS => {
+            ReadOpcode::Lengths => {
                 read_list(reader, |r| r.option("length", |r| r.u32("length"))).map(Found::Lengths)
             }
-            RANGE => Ok(Found::Keys {
+            ReadOpcode::Range => Ok(Found::Keys {
                 items: read_list(reader, |r| Ok(r.blob("key or value")?.into()))?,
                 next: reader.option("next key", |r| r.blob("next key"))?.map(Into::into),
             }),
-            EXPIRY => Ok(Found::Expiry {
+            ReadOpcode::Expiry => Ok(Found::Expiry {
                 stay: reader.option("expiry", |r| r.u64("expiry"))?.map(Stay::from_number),
                 now: reader.u64("time of a read")?,
             }),
-            VERSIONS => read_list(reader, |r| r.u64("index of a key")).map(Found::Versions),
-            DIGEST => Ok(Found::Digest {
+            ReadOpcode::Versions => {
+                read_list(reader, |r| r.u64("index of a key")).map(Found::Versions)
+            }
+            ReadOpcode::Digest => Ok(Found::Digest {
                 digest: reader.u64("digest")?,
                 keys: reader.u64("number of keys")?,
             }),
-            LEASE => {
+            ReadOpcode::Lease => {
                 let lease = reader.option("lease", |r| {
                     Ok(FoundLease {
                         ttl_ms: r.u64("time to live")?,
@@ -220,9 +217,9 @@ impl Found {
                 });
                 lease.map(Found::Lease)
             }
-            LEASES => read_list(reader, read_lease_id).map(Found::Leases),
-            RENEWED => read_list(reader, |r| r.u64("time to live")).map(Found::Renewed),
-            STAT => {
+            ReadOpcode::Leases => read_list(reader, read_lease_id).map(Found::Leases),
+            ReadOpcode::Renewed => read_list(reader, |r| r.u64("time to live")).map(Found::Renewed),
+            ReadOpcode::Stat => {
                 let stat = reader.option("what is known of a key", |r| {
                     Ok(KeyStat {
                         create_revision: r.u64("index that made a key")?,
@@ -234,8 +231,8 @@ impl Found {
                 });
                 stat.map(Found::Stat)
             }
-            ETCD => read_result(reader).map(Found::Etcd),
-            _ => Err(Malformed("what was read")),
+            ReadOpcode::Etcd => read_result(reader).map(Found::Etcd),
+            ReadOpcode::RandomKey => Err(Malformed("what was read")),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! each was last changed. So it means the same, whichever node forwards it and however often the client
 //! retries it.
 
-use super::lifetime::timed::{EXPIRE, REMOVE_EXPIRED, SET, TRANSACTION};
+use super::opcode::{Family, Keys, Opcode};
 use super::{ReadOp, TimedOp, WriteOp};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
@@ -206,11 +206,11 @@ impl<'a> TransactionStep<'a> {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
             TransactionStep::Write(op) => {
-                put_u8(out, op.kind());
+                put_u8(out, op.opcode() as u8);
                 op.encode(out);
             }
             TransactionStep::Timed(op) => {
-                put_u8(out, op.kind());
+                put_u8(out, op.opcode() as u8);
                 op.encode(out);
             }
             TransactionStep::Read(op) => {
@@ -221,14 +221,41 @@ impl<'a> TransactionStep<'a> {
     }
 
     fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
-        match reader.u8("kind of a step")? {
-            READ => match ReadOp::read(reader)? {
-                ReadOp::Stat(_) | ReadOp::Etcd(_) => Err(Malformed("kind of a step")),
-                op => Ok(TransactionStep::Read(op)),
-            },
-            kind @ (SET | EXPIRE) => TimedOp::read(kind, reader).map(TransactionStep::Timed),
-            REMOVE_EXPIRED | TRANSACTION => Err(Malformed("kind of a step")),
-            kind => WriteOp::read(kind, reader).map(TransactionStep::Write),
+        const REFUSED: Malformed = Malformed("kind of a step");
+        let first = reader.u8("kind of a step")?;
+        if first == READ {
+            let op = ReadOp::read(reader)?;
+            return op.may_be_step().then_some(TransactionStep::Read(op)).ok_or(REFUSED);
+        }
+        let opcode = Opcode::from_byte(first).ok_or(REFUSED)?;
+        match opcode.traits().family {
+            Family::Write => WriteOp::read(opcode, reader).map(TransactionStep::Write),
+            // A nested transaction is refused before it is read, so that decoding never recurses.
+            Family::TimedWrite if opcode.traits().keys == Keys::One => {
+                TimedOp::read(opcode, reader).map(TransactionStep::Timed)
+            }
+            Family::TimedWrite
+            | Family::OpenSession
+            | Family::Users
+            | Family::Lease
+            | Family::EtcdTxn
+            | Family::Compact => Err(REFUSED),
+        }
+    }
+}
+
+impl ReadOp {
+    /// Whether a transaction may contain this read.
+    pub(crate) fn may_be_step(&self) -> bool {
+        match self {
+            ReadOp::Values(_)
+            | ReadOp::Lengths(_)
+            | ReadOp::Range(_)
+            | ReadOp::RandomKey
+            | ReadOp::Expiry(_)
+            | ReadOp::Versions(_)
+            | ReadOp::Digest => true,
+            ReadOp::Stat(_) | ReadOp::Etcd(_) => false,
         }
     }
 }

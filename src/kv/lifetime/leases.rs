@@ -5,6 +5,7 @@
 //! was last renewed, because a renewal is no entry of the log. `node/leases.rs` ends those that nobody
 //! renews.
 
+use crate::kv::opcode::Opcode;
 use crate::kv::work::OP_WORK;
 use crate::kv::{Outcome, Refusal, Store};
 use crate::raft::Index;
@@ -57,9 +58,6 @@ pub enum LeaseChange<'a> {
 pub struct EndedLeases<'a>(&'a [u8]);
 
 const ENDED_BYTES: usize = 16;
-
-pub(in crate::kv) const GRANT: u8 = 17;
-pub(in crate::kv) const END: u8 = 18;
 
 impl Leases {
     pub fn get(&self, id: LeaseId) -> Option<Lease> {
@@ -143,10 +141,10 @@ fn read_ttl(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
 }
 
 impl<'a> LeaseChange<'a> {
-    pub(in crate::kv) fn kind(&self) -> u8 {
+    pub(in crate::kv) fn opcode(&self) -> Opcode {
         match self {
-            LeaseChange::Grant { .. } => GRANT,
-            LeaseChange::End(_) => END,
+            LeaseChange::Grant { .. } => Opcode::GrantLease,
+            LeaseChange::End(_) => Opcode::EndLeases,
         }
     }
 
@@ -160,8 +158,8 @@ impl<'a> LeaseChange<'a> {
         }
     }
 
-    pub(in crate::kv) fn read(kind: u8, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
-        if kind == GRANT {
+    pub(in crate::kv) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+        if opcode == Opcode::GrantLease {
             let id = reader.u64("id of a lease")?;
             if id > LEASE_ID_MAX {
                 return Err(Malformed("id of a lease"));

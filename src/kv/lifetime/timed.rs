@@ -7,6 +7,7 @@
 
 use super::leases::read_lease_id;
 use super::{LeaseId, Stay};
+use crate::kv::opcode::Opcode;
 use crate::kv::{Condition, Transaction};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_u8, put_u32, put_u64,
@@ -76,13 +77,6 @@ pub enum TimeCondition {
     XxLt,
 }
 
-pub(in crate::kv) const SET: u8 = 10;
-pub(in crate::kv) const EXPIRE: u8 = 11;
-pub(in crate::kv) const REMOVE_EXPIRED: u8 = 12;
-pub(in crate::kv) const TRANSACTION: u8 = 13;
-/// A transaction with a reply.
-pub(in crate::kv) const SCRIPT: u8 = 21;
-
 const NEVER: u8 = 0;
 const KEEP: u8 = 1;
 const AFTER: u8 = 2;
@@ -98,19 +92,14 @@ const CONDITIONS: [TimeCondition; 6] = [
     TimeCondition::XxLt,
 ];
 
-/// Whether commands of this kind have a stamp.
-pub(in crate::kv) fn is_timed(kind: u8) -> bool {
-    (SET..=TRANSACTION).contains(&kind) || kind == SCRIPT
-}
-
 impl<'a> TimedOp<'a> {
-    pub(in crate::kv) fn kind(&self) -> u8 {
+    pub(in crate::kv) fn opcode(&self) -> Opcode {
         match self {
-            TimedOp::Set { .. } => SET,
-            TimedOp::Expire { .. } => EXPIRE,
-            TimedOp::RemoveExpired { .. } => REMOVE_EXPIRED,
-            TimedOp::Transaction(Transaction { reply: None, .. }) => TRANSACTION,
-            TimedOp::Transaction(_) => SCRIPT,
+            TimedOp::Set { .. } => Opcode::TimedSet,
+            TimedOp::Expire { .. } => Opcode::Expire,
+            TimedOp::RemoveExpired { .. } => Opcode::RemoveExpired,
+            TimedOp::Transaction(Transaction { reply: None, .. }) => Opcode::Transaction,
+            TimedOp::Transaction(_) => Opcode::Script,
         }
     }
 
@@ -134,28 +123,45 @@ impl<'a> TimedOp<'a> {
         }
     }
 
-    pub(in crate::kv) fn read(kind: u8, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
-        Ok(match kind {
-            SET => TimedOp::Set {
+    pub(in crate::kv) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+        Ok(match opcode {
+            Opcode::TimedSet => TimedOp::Set {
                 key: reader.blob("key")?,
                 condition: Condition::read(reader)?,
                 get: reader.bool("whether the old value is wanted")?,
                 expiry: Expiry::read(reader)?,
                 value: reader.blob("value")?,
             },
-            EXPIRE => TimedOp::Expire {
+            Opcode::Expire => TimedOp::Expire {
                 key: reader.blob("key")?,
                 expiry: Expiry::read(reader)?,
                 condition: TimeCondition::read(reader)?,
                 get: reader.bool("whether the value is wanted")?,
             },
-            REMOVE_EXPIRED => {
+            Opcode::RemoveExpired => {
                 TimedOp::RemoveExpired { keys_max: reader.u32("most keys to remove")? }
             }
-            TRANSACTION | SCRIPT => {
-                TimedOp::Transaction(Transaction::read(reader, kind == SCRIPT)?)
+            Opcode::Transaction | Opcode::Script => {
+                TimedOp::Transaction(Transaction::read(reader, opcode == Opcode::Script)?)
             }
-            _ => return Err(Malformed("command kind")),
+            Opcode::OpenSession
+            | Opcode::Put
+            | Opcode::Delete
+            | Opcode::CompareAndSet
+            | Opcode::Increment
+            | Opcode::Set
+            | Opcode::Remove
+            | Opcode::PutMany
+            | Opcode::DeleteMany
+            | Opcode::Append
+            | Opcode::Flush
+            | Opcode::SetUser
+            | Opcode::DeleteUsers
+            | Opcode::GrantLease
+            | Opcode::EndLeases
+            | Opcode::EtcdTxn
+            | Opcode::Compact
+            | Opcode::ChangeAuth => return Err(Malformed("command kind")),
         })
     }
 

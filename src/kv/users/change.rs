@@ -1,6 +1,7 @@
 //! Changes of users in log entries, and their encoding. An entry has hashes in place of passwords.
 
 use super::{AuthChange, Rule, USER_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX, Users};
+use crate::kv::opcode::Opcode;
 use crate::kv::{Outcome, Refusal};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob};
@@ -18,16 +19,12 @@ pub enum UsersChange<'a> {
     Auth(AuthChange<'a>),
 }
 
-pub(in crate::kv) const SET_USER: u8 = 15;
-pub(in crate::kv) const DELETE_USERS: u8 = 16;
-pub(in crate::kv) const CHANGE_AUTH: u8 = 22;
-
 impl<'a> UsersChange<'a> {
-    pub(in crate::kv) fn kind(&self) -> u8 {
+    pub(in crate::kv) fn opcode(&self) -> Opcode {
         match self {
-            UsersChange::Set { .. } => SET_USER,
-            UsersChange::Delete { .. } => DELETE_USERS,
-            UsersChange::Auth(_) => CHANGE_AUTH,
+            UsersChange::Set { .. } => Opcode::SetUser,
+            UsersChange::Delete { .. } => Opcode::DeleteUsers,
+            UsersChange::Auth(_) => Opcode::ChangeAuth,
         }
     }
 
@@ -42,16 +39,19 @@ impl<'a> UsersChange<'a> {
         }
     }
 
-    pub(in crate::kv) fn read(kind: u8, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
-        if kind == SET_USER {
+    pub(in crate::kv) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+        if opcode == Opcode::SetUser {
             let name = read_name(reader.text("name of a user")?)?;
             return Ok(UsersChange::Set {
                 name,
                 rules: read_rules(reader.blob("rules of a user")?)?,
             });
         }
-        if kind == CHANGE_AUTH {
+        if opcode == Opcode::ChangeAuth {
             return AuthChange::read(reader).map(UsersChange::Auth);
+        }
+        if opcode != Opcode::DeleteUsers {
+            return Err(Malformed("command kind"));
         }
         let names = reader.text("names of users")?;
         names.split(' ').try_for_each(|name| read_name(name).map(|_| ()))?;

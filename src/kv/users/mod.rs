@@ -16,7 +16,6 @@ mod rule;
 mod user;
 
 pub use auth::{AuthAction, AuthChange};
-pub(super) use change::{CHANGE_AUTH, DELETE_USERS, SET_USER};
 pub use change::{UsersChange, is_user_name};
 pub use role::{Permission, UserRole};
 pub use rule::{KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Rule, hex};
