@@ -3,7 +3,7 @@
 use super::status::{self, ServerReport};
 use super::{Exit, colour, complain, locks, members, scan, streams, why};
 use crate::client::{self, Client, ClientError, Digest, Lifetime, MemberChanged, Written};
-use crate::cltraft::command_line::args::{Args, CliCommand, Input, Output, expiry_after};
+use crate::cltraft::command_line::args::{CliCommand, Input, Options, Output, expiry_after};
 use crate::json::Object;
 use crate::kv::{Expiry, MemberRequest, Outcome, Stay};
 use crate::protocol::binary::frame::SKIP_BYTES_MAX;
@@ -32,9 +32,14 @@ impl From<io::Error> for Trouble {
 }
 
 /// Carries out a command. Flushes `out`.
-pub fn run(client: &mut Client, args: &Args, out: &mut dyn Write) -> Result<Exit, Trouble> {
+pub fn run(
+    client: &mut Client,
+    args: &Options,
+    command: &CliCommand,
+    out: &mut dyn Write,
+) -> Result<Exit, Trouble> {
     let mut to = To { output: args.output, out };
-    let exit = match &args.command {
+    let exit = match command {
         CliCommand::Get { key, raw } => get(client, key, *raw, &mut to)?,
         CliCommand::Put { key, value, expiry } => put(client, key, value, *expiry, &mut to)?,
         CliCommand::Lease(command) => locks::lease(client, command, &mut to)?,

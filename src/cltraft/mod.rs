@@ -34,7 +34,7 @@ use crate::util::text_file::plain_string;
 use crate::util::watched_files::read_file;
 use crate::util::{environment, version};
 use bench::Bench;
-use command_line::args::{self, Args, CliCommand};
+use command_line::args::{self, Action, CliCommand, Options};
 use command_line::backups::{BackupTo, RestoreTo};
 use command_line::login::{CliUser, PasswordFrom};
 use command_line::servers::Listen;
@@ -83,51 +83,51 @@ pub fn main() -> ExitCode {
         return exit;
     }
     let env = |name: &str| std::env::var(name).ok();
-    let args = environment::check(std::env::vars_os())
-        .and_then(|()| args::parse(std::env::args_os().skip(1), &env));
-    let args = match args {
-        Ok(args) => args,
+    let read = environment::check(std::env::vars_os())
+        .and_then(|()| args::read(std::env::args_os().skip(1), &env));
+    let (options, action) = match read {
+        Ok(read) => read,
         Err(message) => {
             complain(&format!("{message}\nTry 'cltraft --help'."));
             return Exit::Usage.into();
         }
     };
-    if goes_on_for_long(&args.command) {
+    let config = match client_config(&options) {
+        Ok(config) => config,
+        Err(message) => {
+            complain(&message);
+            return Exit::NotDone.into();
+        }
+    };
+    match action {
+        Action::Command(command) => run(&options, &command, config),
+        Action::Print(text) => print(&text).into(),
+    }
+}
+
+fn run(options: &Options, command: &CliCommand, config: ClientConfig) -> ExitCode {
+    if goes_on_for_long(command) {
         lines::stderr().set_patience(PATIENCE);
     }
-    let exit: Exit = match args.command {
+    let exit = match *command {
         CliCommand::Help(topic) => print(&topic.map_or_else(help::overview, help::of)),
         CliCommand::Completion(shell) => print(&completion::script(shell)),
         CliCommand::Man => print(&man::page()),
         CliCommand::Version => print(&version::of("cltraft")),
-        _ => match client_config(&args) {
-            Ok(config) => match &args.command {
-                CliCommand::Lock(plan) => return locks::lock(&config, plan),
-                _ => ask_servers(&args, config),
-            },
-            Err(message) => {
-                complain(&message);
-                Exit::NotDone
-            }
-        },
-    };
-    exit.into()
-}
-
-fn ask_servers(args: &Args, config: ClientConfig) -> Exit {
-    match args.command {
+        CliCommand::Lock(ref plan) => return locks::lock(&config, plan),
         CliCommand::MainJob { interval, count, ref prefix, listen } => {
-            let (prefix, lang) = (prefix.clone(), args.lang);
+            let (prefix, lang) = (prefix.clone(), options.lang);
             let job = Job { interval, count, prefix, lang, answers_probes: false };
             main_job(config, job, listen)
         }
         CliCommand::Changes { ref prefix, from } => {
-            let client = Client::new(config).on_change(tell_no_leader(args.lang));
+            let client = Client::new(config).on_change(tell_no_leader(options.lang));
             changes::run(client, prefix, from)
         }
         CliCommand::LabelLeader => label_leader(config),
-        _ => one_request(args, &config),
-    }
+        _ => exit_of(one_request(options, command, &config), command.changes_something()),
+    };
+    exit.into()
 }
 
 fn goes_on_for_long(command: &CliCommand) -> bool {
@@ -146,7 +146,7 @@ fn goes_on_for_long(command: &CliCommand) -> bool {
     )
 }
 
-fn client_config(args: &Args) -> Result<ClientConfig, String> {
+fn client_config(args: &Options) -> Result<ClientConfig, String> {
     Ok(ClientConfig {
         user: args.user.as_ref().map(login).transpose()?,
         total_timeout: args.timeout,
@@ -181,10 +181,14 @@ fn credentials(files: &TlsFiles) -> Result<Arc<TlsCredentials>, String> {
     Ok(Arc::new(TlsCredentials::new(&Pem { ca: &ca, own })?))
 }
 
-fn one_request(args: &Args, config: &ClientConfig) -> Exit {
+fn one_request(
+    args: &Options,
+    command: &CliCommand,
+    config: &ClientConfig,
+) -> Result<Exit, commands::Trouble> {
     let mut client = Client::new(config.clone()).on_change(tell_no_leader(args.lang));
     let mut out = io::stdout();
-    let result = match &args.command {
+    match command {
         CliCommand::Bench(plan) => Signals::install().map_err(no_signals).and_then(|signals| {
             let (servers, timeout, signals) = (&args.servers, args.timeout, Arc::new(signals));
             let (tls, user) = (config.tls.clone(), config.user.clone());
@@ -214,8 +218,12 @@ fn one_request(args: &Args, config: &ClientConfig) -> Exit {
         CliCommand::Certs(plan) => certs::make(plan, &mut out),
         CliCommand::Elect(plan) => locks::elect(config, plan, args.output),
         CliCommand::Observe { name } => locks::observe(config, name, args.output),
-        _ => commands::run(&mut client, args, &mut out),
-    };
+        _ => commands::run(&mut client, args, command, &mut out),
+    }
+}
+
+/// Reports the error of a command, if any. `is_write`: the command may have changed something.
+fn exit_of(result: Result<Exit, commands::Trouble>, is_write: bool) -> Exit {
     match result {
         Ok(exit) => exit,
         Err(commands::Trouble::Client(error)) => {
@@ -233,9 +241,7 @@ fn one_request(args: &Args, config: &ClientConfig) -> Exit {
             complain(&message);
             Exit::OutcomeUnknown
         }
-        Err(commands::Trouble::Output(error)) => {
-            output_failed(&error, args.command.changes_something())
-        }
+        Err(commands::Trouble::Output(error)) => output_failed(&error, is_write),
     }
 }
 

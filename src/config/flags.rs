@@ -70,6 +70,14 @@ pub struct Flag {
 }
 
 impl Flag {
+    /// Its help and its default.
+    pub fn described(&self) -> String {
+        match self.default {
+            "" => self.help.to_owned(),
+            default => format!("{} [{default}]", self.help),
+        }
+    }
+
     /// Whether the environment may set it, too. A forgotten variable must never give up data.
     pub fn has_variable(&self) -> bool {
         self.name != ACCEPT_LOSS_OF.name
@@ -90,7 +98,7 @@ pub const ACCEPT_LOSS_OF: Flag = Flag {
     name: "accept-loss-of",
     value: "NAME,...",
     default: "",
-    help: "",
+    help: "all other members, whose data is given up",
     set: |raw, text| {
         let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
         raw.accept_loss_of.extend(names.map(str::to_owned));

@@ -19,12 +19,15 @@ pub struct LeaveRequest {
     pub data_dir: PathBuf,
 }
 
+pub fn flags() -> Vec<&'static Flag> {
+    FLAGS.iter().filter(|flag| flag.name == "data-dir").collect()
+}
+
 pub fn parse(
     args: impl IntoIterator<Item = OsString>,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Invocation, UsageError> {
-    let flags: Vec<&Flag> = FLAGS.iter().filter(|flag| flag.name == "data-dir").collect();
-    let (raw, words) = match typed::read(&flags, args, env, unknown_flag)? {
+    let (raw, words) = match typed::read(&flags(), args, env, unknown_flag)? {
         Typed::Help => return Ok(Invocation::Help),
         Typed::Version => return Ok(Invocation::Version),
         Typed::Values(raw, words) => (raw, words),

@@ -4,6 +4,7 @@
 //! the same row. So flag, default and help cannot disagree.
 
 mod flags;
+mod help;
 mod leave;
 mod members;
 mod parse;
@@ -11,6 +12,8 @@ mod recover;
 mod tls;
 mod typed;
 
+pub(crate) use flags::{FLAGS, Flag};
+pub(crate) use help::{CHAPTERS, INTRODUCTION, SUMMARY, USAGE, commands};
 pub use leave::LeaveRequest;
 pub use members::{InitialMember, split_name};
 pub use parse::{parse_duration, parse_host_port, parse_size};
@@ -21,7 +24,7 @@ use crate::kv::Limits;
 use crate::protocol::binary::{PEER_BATCH_BYTES_MAX, peer_frame_bytes_max};
 use crate::raft::{self, NodeId};
 use crate::util::suggest::closest;
-use flags::{FLAGS, Flag, Raw};
+use flags::Raw;
 use members::NodePlace;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -33,42 +36,8 @@ use typed::Typed;
 /// The prefix of all variables.
 const VARIABLE_PREFIX: &str = "RAFTKV_";
 
-/// The port of the practical and of `raft-service`, and the default everywhere.
+/// The default port of a node.
 pub const PORT: u16 = 6000;
-
-/// What `--help` says after the flags.
-const HELP_AFTER_FLAGS: &str = "
-  -h, --help                     this text
-  -V, --version                  version, commit, and versions of the formats
-
-A node alone:   srvraft raft-0 --peers raft-0=127.0.0.1:6000
-One of three:   srvraft raft-0 --peers raft-0=a:6000,raft-1=b:6000,raft-2=c:6000
-In Kubernetes:  srvraft raft-0, with MISUBDOMINIODNS=raft-service.default.svc.cluster.local
-
-leave-if-scaled-down is the preStop hook of a StatefulSet. If the set has shrunk, the node
-leaves the cluster for good when it is stopped, and can join again later.
-
-recover helps if a majority of the disks is lost. It makes a cluster out of the folder of one
-node, and gives up what only the others had acknowledged. --accept-loss-of must name all of
-them. Then nodes with empty folders join by themselves. If the node runs, it stops, and recovers
-when it starts again. So this also works in its container.
-
-Signals: SIGTERM, SIGINT, SIGQUIT, SIGALRM, SIGXCPU and SIGPWR stop the node; a leader hands
-over first. A second one ends it at once. SIGUSR1 and SIGUSR2 write its state into the log.
-SIGHUP reloads nothing. If the terminal was closed, it stops the node, but not under nohup.
-
-The log goes to standard error. The node never waits for it: it drops and counts lines that
-cannot be written (INFO: log_lines_dropped), and logs the count as soon as it can.
-
-Memory: beside its data, a node needs at most --buffers-bytes-max, --uncommitted-bytes-max,
---history-bytes and 144 MiB, and an eighth of the sum for the allocator. INFO shows it as
-memory_needed_max_bytes: 558 MiB with the defaults. The data need keyspace_bytes and about 150
-bytes for each key. While a snapshot is taken, values that change need their room twice. With
---memory-limit, the store is full before a node with all of that would need more.
-
-Exit status: 0 after a signal to stop, 1 if it cannot start or continue, 2 for a wrong command
-line.
-";
 
 /// A checked configuration of one server.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -182,25 +151,7 @@ impl Config {
 
     /// The text of `--help`.
     pub fn help() -> String {
-        let mut text = String::from(
-            "srvraft: one node of a replicated key/value store.\n\n\
-             Usage: srvraft NAME [--FLAG VALUE]...\n       \
-             srvraft recover NAME [--data-dir DIR] --accept-loss-of NAME,...\n       \
-             srvraft leave-if-scaled-down [NAME] [--data-dir DIR]\n\n\
-             NAME ends in the node's number, such as raft-0; it may also come from MINOMBREPOD.\n\
-             Every flag may also be given in the environment: RAFTKV_LISTEN for --listen.\n\
-             TIME is a number with ms, s or m; SIZE a number of bytes, or with KiB, MiB or GiB.\n\n",
-        );
-        for flag in FLAGS {
-            let default = match flag.default {
-                "" => String::new(),
-                default => format!(" [{default}]"),
-            };
-            let usage = format!("--{} {}", flag.name, flag.value);
-            text.push_str(&format!("  {usage:<30} {}{default}\n", flag.help));
-        }
-        text.push_str(HELP_AFTER_FLAGS);
-        text
+        help::text()
     }
 
     /// The settings of the consensus core, in ticks of `self.tick()`.

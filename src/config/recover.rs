@@ -28,13 +28,15 @@ pub struct RecoverRequest {
     pub accept_loss_of: BTreeSet<String>,
 }
 
+pub fn flags() -> Vec<&'static Flag> {
+    FLAGS.iter().filter(|flag| SHARED.contains(&flag.name)).chain([&ACCEPT_LOSS_OF]).collect()
+}
+
 pub fn parse(
     args: impl IntoIterator<Item = OsString>,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Invocation, UsageError> {
-    let shared = FLAGS.iter().filter(|flag| SHARED.contains(&flag.name));
-    let flags: Vec<&Flag> = shared.chain([&ACCEPT_LOSS_OF]).collect();
-    let (raw, words) = match typed::read(&flags, args, env, not_here)? {
+    let (raw, words) = match typed::read(&flags(), args, env, not_here)? {
         Typed::Help => return Ok(Invocation::Help),
         Typed::Version => return Ok(Invocation::Version),
         Typed::Values(raw, words) => (raw, words),

@@ -1,13 +1,15 @@
 //! Takes arguments and environment, and returns checked [`Args`].
 
 use super::backups::{BackupTo, FileName, RestoreTo, backup_to, file_of, restore_to};
-use super::completion::Shell;
+use super::completion::{self, Shell};
 use super::locks::{self, ElectPlan, LeaseCommand, LockPlan};
 use super::login::{self, CliUser};
+use super::man;
 use super::plans::{BenchPlan, Scan, VerifyPlan, bench, scan, verify};
 use super::servers::{self, Listen};
+use super::spec::Program;
 use super::suggest::unknown_command;
-use super::table::{self, COMMANDS, CommandRow, MAIN_JOB};
+use super::table::{self, CommandRow, DEMO_CLIENT};
 use super::tls::{CertsPlan, TlsFiles, certs, tls_files};
 use super::typed::Given;
 use crate::client::Place;
@@ -20,10 +22,44 @@ use std::time::Duration;
 
 /// For commands that are one request.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-/// For the main job, as in the practical.
+/// For the demo client.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
-/// Goes before the keys of the main job, so that a `SET a 1` by hand disturbs nothing.
+/// Goes before the keys of the demo client, so that a `SET a 1` by hand disturbs nothing.
 pub const DEMO_PREFIX: &str = "demo/";
+
+/// The options that all commands have, checked. See [`Args`] for the fields.
+#[derive(Debug)]
+pub(crate) struct Options {
+    pub servers: Vec<String>,
+    pub tls: Option<TlsFiles>,
+    pub timeout: Option<Duration>,
+    pub lang: Lang,
+    pub output: Output,
+    pub user: Option<CliUser>,
+}
+
+/// What a command line asks for. Programs match on [`CliCommand`], so it is frozen, and a new command is
+/// a variant here.
+#[derive(Debug)]
+pub(crate) enum Action {
+    Command(CliCommand),
+    /// Prints this text.
+    Print(String),
+}
+
+impl Action {
+    fn needs_servers(&self) -> bool {
+        use CliCommand::{Certs, Check, Completion, Help, Man, Version};
+        !matches!(
+            self,
+            Action::Print(_)
+                | Action::Command(
+                    Help(_) | Completion(_) | Man | Version | Certs(_) | Check { .. }
+                )
+        )
+    }
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub struct Args {
     pub servers: Vec<String>,
@@ -138,24 +174,38 @@ pub enum Input {
     Stdin,
 }
 
-/// Reads the arguments after the program's name. An error is a complete message for people.
+/// Reads the arguments after the program's name. An error is a complete message for people. A command
+/// that [`CliCommand`] has no variant for is an error, too: see [`check`].
 pub fn parse(
     words: impl IntoIterator<Item = OsString>,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Args, String> {
-    let given = Given::read(lexopt::Parser::from_args(words))?;
-    let command = command(&given, env)?;
-    let (servers, tls, user) = match &command {
-        CliCommand::Help(_)
-        | CliCommand::Completion(_)
-        | CliCommand::Man
-        | CliCommand::Version
-        | CliCommand::Certs(_)
-        | CliCommand::Check { .. } => (Vec::new(), None, None),
-        _ => {
-            let servers = servers::servers(given.text("servers"), env)?;
-            (servers, tls_files(&given, env)?, login::user(&given, env)?)
-        }
+    let (Options { servers, tls, timeout, lang, output, user }, action) = read(words, env)?;
+    let Action::Command(command) = action else {
+        return Err("only the program cltraft runs this command".to_owned());
+    };
+    Ok(Args { servers, tls, timeout, lang, output, user, command })
+}
+
+/// Whether `cltraft` accepts these arguments.
+pub fn check(
+    words: impl IntoIterator<Item = OsString>,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Result<(), String> {
+    read(words, env).map(drop)
+}
+
+pub(crate) fn read(
+    words: impl IntoIterator<Item = OsString>,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Result<(Options, Action), String> {
+    let given = Given::read(words)?;
+    let action = action(&given, env)?;
+    let (servers, tls, user) = if action.needs_servers() {
+        let servers = servers::servers(given.text("servers"), env)?;
+        (servers, tls_files(&given, env)?, login::user(&given, env)?)
+    } else {
+        (Vec::new(), None, None)
     };
     let lang = match given.text("lang") {
         None => Lang::from_env(env),
@@ -173,23 +223,33 @@ pub fn parse(
     }
     let timeout = given.duration("timeout")?.unwrap_or(DEFAULT_TIMEOUT);
     let timeout = (!timeout.is_zero()).then_some(timeout);
-    Ok(Args { servers, tls, timeout, lang, output, user, command })
+    Ok((Options { servers, tls, timeout, lang, output, user }, action))
 }
 
-fn command(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<CliCommand, String> {
+fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action, String> {
     let Some((name, rest)) = given.words.split_first() else {
-        return without_command(given, env);
+        return without_command(given, env).map(Action::Command);
     };
     let name = String::from_utf8_lossy(name);
     let known = table::find(&name).ok_or_else(|| unknown_command(&name))?;
     if given.has("help") {
-        return Ok(CliCommand::Help(Some(known)));
+        return Ok(Action::Command(CliCommand::Help(Some(known))));
     }
-    if let Some(option) = given.stranger(known) {
+    if let Some(option) = given.misplaced(known) {
         return Err(format!("--{option} does not belong to '{name}': write {}", known.usage()));
     }
-    let wrong = |what: &str| format!("'{name}' {what}: write {}", known.usage());
-    build(known.name, rest, given, env)?.map_err(|what| wrong(&what))
+    let action = match (known.name, rest) {
+        ("man", [program]) => Program::named(program).map(man::page_of).map(Action::Print),
+        ("completion", [shell, program]) => shell_named(shell).and_then(|shell| {
+            Ok(Action::Print(completion::script_of(Program::named(program)?, shell)))
+        }),
+        _ => build(known.name, rest, given, env)?.map(Action::Command),
+    };
+    action.map_err(|what| format!("'{name}' {what}: write {}", known.usage()))
+}
+
+fn shell_named(word: &[u8]) -> Result<Shell, String> {
+    Shell::named(word).ok_or("knows bash, zsh and fish".to_owned())
 }
 
 fn without_command(
@@ -205,8 +265,8 @@ fn without_command(
     if given.has("timeout") {
         return Err("--timeout needs a command; without one cltraft runs for ever".to_owned());
     }
-    if let Some(option) = given.stranger(&MAIN_JOB) {
-        let owner = COMMANDS.into_iter().find(|command| command.has(option));
+    if let Some(option) = given.misplaced(&DEMO_CLIENT) {
+        let owner = table::commands().find(|command| command.has(option));
         let owner = owner.expect("an option that is known belongs to a command");
         let (name, usage) = (owner.name, owner.usage());
         return Err(format!("--{option} belongs to '{name}': write {usage}"));
@@ -331,9 +391,7 @@ fn build_from_words(name: &str, words: &[Vec<u8>], absent: bool) -> Result<CliCo
                 None => Err(format!("knows no '{topic}'")),
             }
         }
-        ("completion", [shell]) => Shell::named(shell)
-            .map(CliCommand::Completion)
-            .ok_or("knows bash, zsh and fish".to_owned()),
+        ("completion", [shell]) => shell_named(shell).map(CliCommand::Completion),
         ("man", []) => Ok(CliCommand::Man),
         _ => Err(wrong_number(words.len())),
     }

@@ -71,7 +71,7 @@ pub(super) fn backup_to(word: &[u8], given: &Given) -> Result<BackupTo, String> 
     let (file, force) = (file_of(word), given.has("force"));
     match (given.number("keep", 1..=BACKUPS_MAX)?, file) {
         (None, file) => Ok(BackupTo::File { file, force }),
-        (Some(_), FileName::Standard) => Err("--keep needs a folder, not '-'".to_owned()),
+        (Some(_), FileName::Standard) => Err("--keep needs a directory, not '-'".to_owned()),
         (Some(_), _) if force => Err("--keep, --force: every backup has its own name".to_owned()),
         (Some(keep), FileName::Path(folder)) => {
             Ok(BackupTo::Folder { folder, keep: keep as usize })

@@ -1,91 +1,98 @@
-//! `cltraft man`: the manual page, in the language of man(7).
+//! `cltraft man`: the manual pages of both programs, in the language of man(7).
+//!
+//! clap_mangen would write one page for each command. Here its sections are joined into one page.
 
-use super::table::{CHAPTERS, COMMANDS, COMMON, MAIN_JOB, OptionRow};
+use super::spec::{self, Program};
+use super::table::{self, CHAPTERS};
+use crate::config;
+use clap::Command;
+use clap_mangen::Man;
+use std::io::{self, Write};
 
+type Section = fn(&Man, &mut dyn Write) -> io::Result<()>;
+
+/// The page of `cltraft`.
 pub fn page() -> String {
-    let mut page = format!(
-        ".TH CLTRAFT 1 \"\" \"raftkv {}\" \"User Commands\"\n\
-         .SH NAME\ncltraft \\- a client of raftkv that verifies what it reads\n\
-         .SH SYNOPSIS\n.nf\ncltraft [OPTIONS]\ncltraft [OPTIONS] COMMAND ARGUMENTS\n.fi\n\
-         .SH DESCRIPTION\n\
-         Without a command, cltraft writes, reads back and verifies for ever. With a command, it \
-         sends one request.\n",
-        env!("CARGO_PKG_VERSION")
-    );
-    page.push_str(".SH OPTIONS\n");
-    put_options(&mut page, COMMON);
-    page.push_str("The main job has these, too:\n");
-    put_options(&mut page, MAIN_JOB.options);
-    page.push_str(".SH COMMANDS\n");
-    for command in COMMANDS {
-        for (arguments, _) in command.forms {
-            let form = command.written(arguments);
-            page.push_str(&format!(".SS {}\n", escaped(form.trim_start_matches("cltraft "))));
+    page_of(Program::Cltraft)
+}
+
+pub(super) fn page_of(program: Program) -> String {
+    match program {
+        Program::Cltraft => {
+            let about = "With a command, cltraft sends one request or does one job. Without one, it is \
+                         the demo client, which writes, reads back and verifies in a loop.";
+            let mut page = head(spec::cltraft().long_about(about)) + ".SH COMMANDS\n";
+            for row in table::commands() {
+                let man = Man::new(spec::command(row));
+                page += &format!(".SS {}\n", row.name);
+                page += &body(&man, Man::render_synopsis_section);
+                page += ".PP\n";
+                page += &body(&man, Man::render_description_section);
+                page += &body(&man, Man::render_options_section);
+            }
+            page.extend(CHAPTERS.iter().map(|(title, text)| chapter(title, text)));
+            page + &chapter("See also", "srvraft(1)")
         }
-        put_text(&mut page, command.about);
-        put_options(&mut page, command.options);
-        if !command.examples.is_empty() {
-            page.push_str(".PP\n.nf\n");
-            command.examples.iter().for_each(|line| page.push_str(&escaped_line(line)));
-            page.push_str(".fi\n");
+        Program::Srvraft => {
+            let mut page = head(spec::srvraft());
+            page.extend(config::CHAPTERS.iter().map(|(title, text)| chapter(title, text)));
+            page + &chapter("See also", "cltraft(1)")
         }
     }
-    for (title, chapter) in CHAPTERS {
-        page.push_str(&format!(".SH {}\n", title.to_uppercase()));
-        put_text(&mut page, chapter);
-    }
-    page
 }
 
-fn put_options(page: &mut String, options: &[OptionRow]) {
-    for option in options {
-        page.push_str(&format!(".TP\n\\fB{}\\fR\n", escaped(&option.written())));
-        page.push_str(&escaped_line(option.help));
-    }
-    if !options.is_empty() {
-        page.push_str(".PP\n");
-    }
+/// The title and the sections up to the options.
+fn head(command: Command) -> String {
+    let (title, version) = (command.get_name().to_uppercase(), env!("CARGO_PKG_VERSION"));
+    let mut page = format!(".TH {title} 1 \"\" \"raftkv {version}\" \"User Commands\"\n");
+    let man = Man::new(command);
+    page += &rendered(&man, Man::render_name_section);
+    page += &format!(".SH SYNOPSIS\n{}", body(&man, Man::render_synopsis_section));
+    page += &format!(".SH DESCRIPTION\n{}", body(&man, Man::render_description_section));
+    page + &format!(".SH OPTIONS\n{}", body(&man, Man::render_options_section))
 }
 
-/// Paragraphs with columns stay as they are. The others are filled.
-fn put_text(page: &mut String, text: &str) {
-    for paragraph in text.trim_end().split("\n\n") {
-        let has_columns = paragraph.lines().any(|line| line.contains("  "));
-        page.push_str(if has_columns { ".PP\n.nf\n" } else { ".PP\n" });
-        paragraph.lines().for_each(|line| page.push_str(&escaped_line(line)));
-        page.push_str(if has_columns { ".fi\n" } else { "" });
-    }
+fn chapter(title: &str, text: &'static str) -> String {
+    let man = Man::new(spec::bare(title).long_about(text));
+    format!(".SH {}\n{}", title.to_uppercase(), body(&man, Man::render_description_section))
 }
 
-/// A dot or an apostrophe at the beginning of a line would make a request of it.
-fn escaped_line(line: &str) -> String {
-    let guard = if line.starts_with(['.', '\'']) { "\\&" } else { "" };
-    format!("{guard}{}\n", escaped(line))
+fn rendered(man: &Man, section: Section) -> String {
+    let mut bytes = Vec::new();
+    section(man, &mut bytes).expect("a Vec accepts every write");
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn escaped(text: &str) -> String {
-    text.replace('\\', "\\e").replace('-', "\\-")
+/// A section without its heading, and without the definitions that clap_mangen puts before each one.
+fn body(man: &Man, section: Section) -> String {
+    let text = rendered(man, section);
+    text.split_inclusive('\n').skip_while(|line| !line.starts_with(".SH")).skip(1).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn what_is_special_in_man_is_escaped() {
-        assert_eq!(escaped_line(".a -b \\n"), "\\&.a \\-b \\en\n");
-        assert_eq!(escaped_line("'x'"), "\\&'x'\n");
+    fn has_option(page: &str, name: &str) -> bool {
+        page.contains(&format!("\\fB--{name}\\fR").replace('-', "\\-"))
     }
 
     #[test]
     fn every_command_and_option_is_on_the_page() {
         let page = page();
-        for command in COMMANDS {
-            let title = format!("\n.SS {}", escaped(command.name));
-            assert!(page.contains(&title), "{}", command.name);
+        for command in table::commands() {
+            assert!(page.contains(&format!("\n.SS {}\n", command.name)), "{}", command.name);
         }
-        for option in super::super::table::options() {
-            assert!(page.contains(&escaped(&option.written())), "--{}", option.name);
+        for option in table::options() {
+            assert!(has_option(&page, option.name), "--{}", option.name);
+        }
+    }
+
+    #[test]
+    fn every_flag_of_the_server_is_on_its_page() {
+        let page = page_of(Program::Srvraft);
+        for flag in config::FLAGS {
+            assert!(has_option(&page, flag.name), "--{}", flag.name);
         }
     }
 }

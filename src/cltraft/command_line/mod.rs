@@ -1,7 +1,8 @@
 //! The command line of `cltraft`. Pure.
 //!
-//! [`table`] describes all commands and options once. The parser, the help, the suggestions, the
-//! completion for shells and the manual page come from it.
+//! [`table`] describes all commands and options once. `spec` turns its rows into clap's types, from
+//! which clap parses the arguments and writes the help, the completions and the manual pages. [`args`]
+//! checks the parsed values and builds the command.
 
 pub mod args;
 pub mod backups;
@@ -12,6 +13,7 @@ pub mod login;
 pub mod man;
 pub mod plans;
 pub mod servers;
+mod spec;
 pub mod suggest;
 pub mod table;
 pub mod tls;

@@ -4,7 +4,7 @@ use super::typed::Given;
 use crate::kv::VALUE_BYTES_MAX;
 use std::time::Duration;
 
-/// The most connections of `bench`, and requests under way on each. A node allows as many by default.
+/// The most connections of `bench`, and requests in flight on each. A node allows as many by default.
 const BENCH_CLIENTS_MAX: u64 = 10_000;
 const PIPELINE_MAX: u64 = 1024;
 /// The highest `--rate` of `bench`, in requests a second.
@@ -28,7 +28,7 @@ pub struct Scan {
 pub struct BenchPlan {
     /// Connections.
     pub clients: usize,
-    /// Requests under way on each connection.
+    /// Requests in flight on each connection.
     pub pipeline: usize,
     pub duration: Duration,
     /// Not measured.

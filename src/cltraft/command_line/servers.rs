@@ -1,4 +1,4 @@
-//! The addresses of the cluster, and the address of the main job, from the command line or the
+//! The addresses of the cluster, and the address of the demo client, from the command line or the
 //! environment. Pure.
 
 use crate::client::parse_address;
@@ -9,7 +9,7 @@ const DEFAULT_SERVERS: &str = "127.0.0.1:6000,127.0.0.1:6001,127.0.0.1:6002";
 /// The port of nodes in Kubernetes, and of addresses without one.
 const CLUSTER_PORT: u16 = 6000;
 const REPLICAS_MAX: u64 = 99;
-/// The address of the main job in Kubernetes.
+/// The address of the demo client in Kubernetes.
 const DEFAULT_LISTEN: &str = "0.0.0.0:7000";
 
 /// The addresses of the nodes: from the option, from the environment, or three on this machine.
@@ -53,7 +53,7 @@ fn address_list(source: &str, list: &str) -> Result<Vec<String>, String> {
     Ok(servers)
 }
 
-/// Where the main job answers probes.
+/// Where the demo client answers probes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Listen {
     pub address: SocketAddr,

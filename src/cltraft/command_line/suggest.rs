@@ -1,13 +1,27 @@
 //! Suggestions for commands and options that do not exist.
 
-use super::table::{self, COMMANDS};
+use super::table;
 use crate::util::suggest::closest;
+
+/// Options of etcdctl, redis-cli and kubectl, and what to write instead.
+const FOREIGN_OPTIONS: &[(&[&str], &str)] = &[
+    (&["endpoints", "endpoint", "host", "port", "url"], "--servers"),
+    (&["json", "write-out", "format"], "--output json"),
+    (&["cacert"], "--tls-ca"),
+    (&["cert"], "--tls-cert"),
+    (&["command-timeout", "dial-timeout", "request-timeout"], "--timeout"),
+    (&["pass"], "--password-file"),
+    (&["print-value-only"], "--raw"),
+];
 
 /// The message for a command that does not exist.
 pub fn unknown_command(name: &str) -> String {
     let lower = name.to_lowercase();
-    let synonym = COMMANDS.into_iter().find(|known| known.synonyms.contains(&lower.as_str()));
-    let names = COMMANDS.iter().map(|known| known.name);
+    if lower == "version" {
+        return format!("there is no command '{lower}', did you mean --version?");
+    }
+    let synonym = table::commands().find(|known| known.synonyms.contains(&lower.as_str()));
+    let names = table::commands().map(|known| known.name);
     let near = synonym.or_else(|| closest(&lower, names).and_then(table::find));
     let name: String = name.chars().filter(|c| !c.is_control()).take(40).collect();
     match near {
@@ -21,8 +35,11 @@ pub fn unknown_command(name: &str) -> String {
 
 /// The message for an option that does not exist.
 pub fn unknown_option(name: &str) -> String {
-    let hint = closest(name, table::options().map(|option| option.name));
-    let hint = hint.map_or(String::new(), |near| format!(", did you mean --{near}?"));
+    let foreign = FOREIGN_OPTIONS.iter().find(|(names, _)| names.contains(&name));
+    let near = || closest(name, table::options().map(|option| option.name));
+    let meant =
+        foreign.map(|(_, ours)| ours.to_string()).or_else(|| Some(format!("--{}", near()?)));
+    let hint = meant.map_or(String::new(), |meant| format!(", did you mean {meant}?"));
     format!("there is no option --{name}{hint}")
 }
 

@@ -1,14 +1,19 @@
 //! What the user has typed: words and options.
 
+use super::spec;
 use super::suggest::unknown_option;
-use super::table::{BYTES, CommandRow, options};
+use super::table::{BYTES, CommandRow, OptionRow, options};
 use crate::util::duration::parse_duration;
-use lexopt::prelude::*;
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Arg, ArgAction, Command, value_parser};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::ops::RangeInclusive;
 use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
+
+/// clap's id for the arguments that are not options.
+const WORDS: &str = "WORDS";
 
 /// The arguments as typed. They may not make sense.
 #[derive(Debug, Default)]
@@ -19,41 +24,24 @@ pub struct Given {
 }
 
 impl Given {
-    pub fn read(mut parser: lexopt::Parser) -> Result<Self, String> {
-        let mut given = Given::default();
-        loop {
-            if let Some(number) = negative_number(&mut parser) {
-                given.words.push(number);
-                continue;
-            }
-            let name = match parser.next().map_err(|error| error.to_string())? {
-                None => return Ok(given),
-                Some(Value(word)) => {
-                    given.words.push(word.into_vec());
-                    continue;
-                }
-                Some(Short('h')) => "help".to_owned(),
-                Some(Short('V')) => "version".to_owned(),
-                Some(Short(letter)) => {
-                    let dash = "if it is a key or value, put -- before it";
-                    return Err(format!("there is no option -{letter} ({dash})"));
-                }
-                Some(Long(name)) => name.to_owned(),
+    pub fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, String> {
+        let rows: BTreeMap<&str, &OptionRow> = options().map(|row| (row.name, row)).collect();
+        let parsed = parser(rows.values().copied()).try_get_matches_from(arguments);
+        let mut matches = parsed.map_err(|error| explain(&error))?;
+        let words = matches.remove_many(WORDS).into_iter().flatten().map(OsString::into_vec);
+        let mut given = Given { words: words.collect(), options: BTreeMap::new() };
+        for OptionRow { name, value: kind, .. } in rows.into_values() {
+            let value = match *kind {
+                "" => matches.get_flag(name).then(Vec::new),
+                _ => matches.remove_one(name).map(OsString::into_vec),
             };
-            let option = options().find(|option| option.name == name);
-            let option = option.ok_or_else(|| unknown_option(&name))?;
-            let value = match option.value {
-                "" => Vec::new(),
-                _ => {
-                    let value = parser.value();
-                    value.map_err(|_| format!("--{name} needs a value"))?.into_vec()
-                }
-            };
-            if option.value != BYTES && std::str::from_utf8(&value).is_err() {
+            let Some(value) = value else { continue };
+            if *kind != BYTES && std::str::from_utf8(&value).is_err() {
                 return Err(format!("--{name}: the value is not UTF-8 text"));
             }
-            given.options.insert(option.name, value);
+            given.options.insert(name, value);
         }
+        Ok(given)
     }
 
     pub fn has(&self, name: &str) -> bool {
@@ -61,7 +49,7 @@ impl Given {
     }
 
     /// An option that does not belong to the command.
-    pub fn stranger(&self, command: &CommandRow) -> Option<&'static str> {
+    pub fn misplaced(&self, command: &CommandRow) -> Option<&'static str> {
         self.options.keys().copied().find(|name| !command.has(name))
     }
 
@@ -91,13 +79,33 @@ impl Given {
     }
 }
 
-/// `-5` is a number, because no option is a digit.
-fn negative_number(parser: &mut lexopt::Parser) -> Option<Vec<u8>> {
-    let mut words = parser.try_raw_args()?;
-    let word = words.peek()?.to_str()?;
-    let digits = word.strip_prefix('-')?;
-    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
+/// Knows the options of all commands at once, because an option may stand before its command, which
+/// clap's subcommands do not allow. The value of an option may begin with a dash, and `-5` is a word.
+fn parser<'a>(rows: impl Iterator<Item = &'a OptionRow>) -> Command {
+    let option = |row: &OptionRow| match row.value {
+        "" => spec::option(row),
+        _ => spec::option(row).value_parser(value_parser!(OsString)).allow_hyphen_values(true),
+    };
+    let words = Arg::new(WORDS).action(ArgAction::Append).value_parser(value_parser!(OsString));
+    spec::bare("cltraft")
+        .no_binary_name(true)
+        .args_override_self(true)
+        .args(rows.map(option))
+        .arg(words.allow_negative_numbers(true))
+}
+
+/// clap's own messages would show the usage of [`parser`], which has every option and no command.
+fn explain(error: &clap::Error) -> String {
+    let culprit = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    // A known option comes with the name of its value: `--count <N>`.
+    let option = culprit.split(' ').next().unwrap_or_default();
+    match (error.kind(), culprit.strip_prefix("--")) {
+        (ErrorKind::UnknownArgument, Some(name)) => unknown_option(name),
+        (ErrorKind::UnknownArgument, None) => {
+            format!("there is no option {culprit} (if it is a key or value, put -- before it)")
+        }
+        (ErrorKind::InvalidValue, _) => format!("{option} needs a value"),
+        (ErrorKind::TooManyValues, _) => format!("{option} takes no value"),
+        (kind, _) => format!("{culprit}: {kind}"),
     }
-    words.next().map(OsString::into_vec)
 }

@@ -115,6 +115,17 @@ fn commands_and_their_arguments() {
 }
 
 #[test]
+fn options_stand_anywhere_and_their_values_may_begin_with_a_dash() {
+    let get = || Parsed::Get { key: b"-k".to_vec(), raw: true };
+    assert_eq!(command(&["--raw", "--raw", "get", "--", "-k"]), get());
+    assert_eq!(command(&["--raw", "--", "get", "-k"]), get());
+    for value in ["-x", "--help", "--", "-", ""] {
+        let changes = Parsed::Changes { prefix: value.into(), from: None };
+        assert_eq!(command(&["--prefix", "overridden", "changes", "--prefix", value]), changes);
+    }
+}
+
+#[test]
 fn a_scan_has_bounds_of_any_bytes() {
     let scan = |words: &[&str]| match command(words) {
         Parsed::Scan(scan) => scan,
@@ -176,6 +187,11 @@ fn mistakes_get_a_hint() {
     for (words, hint) in [
         (&["set", "a", "1"][..], "did you mean 'put'"),
         (&["--server", "x"], "did you mean --servers?"),
+        (&["--endpoints=a:2379", "get", "a"], "did you mean --servers?"),
+        (&["get", "a", "--json"], "did you mean --output json?"),
+        (&["version"], "did you mean --version?"),
+        (&["get", "a", "--raw=yes"], "--raw takes no value"),
+        (&["man", "etcd"], "knows the programs cltraft and srvraft"),
         (&["put", "a"], "write cltraft put KEY VALUE"),
         (&["put", "a", "b", "c"], "needs quotes"),
         (&["get"], "write cltraft get KEY"),
@@ -248,7 +264,6 @@ fn servers_come_from_the_option_then_the_environment() {
 
 // The binary.
 
-/// What bash offers for a line, with the cursor at its end.
 #[test]
 fn who_asks_no_server_needs_neither_certificates_nor_a_password() {
     let env = [("RAFTKV_TLS_CERT", "client.pem"), ("RAFTKV_SERVERS", "no port:x")];
@@ -258,13 +273,14 @@ fn who_asks_no_server_needs_neither_certificates_nor_a_password() {
     assert!(parsed(&["get", "k"], &env[..1]).is_err_and(|error| error.contains("--tls-ca")));
 }
 
+/// What bash offers for a line, with the cursor at its end.
 fn completed(line: &str) -> Vec<String> {
     let script = "source <(\"$0\" completion bash)
         read -ra COMP_WORDS <<<\"$1\"
         [[ $1 != *' ' ]] || COMP_WORDS+=('')
         COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
-        compopt() { COMPREPLY+=(files); }
-        _cltraft
+        compopt() { :; }
+        _cltraft cltraft \"${COMP_WORDS[-1]}\" \"${COMP_WORDS[-2]}\"
         printf '%s\\n' \"${COMPREPLY[@]}\"";
     let program = env!("CARGO_BIN_EXE_cltraft");
     let output = Command::new("bash").args(["-c", script, program, line]).output().expect("bash");
@@ -289,7 +305,10 @@ fn the_manual_page_and_the_scripts_of_all_shells_are_printed() {
     for (words, begins) in [
         (&["man"][..], ".TH CLTRAFT 1"),
         (&["completion", "zsh"], "#compdef cltraft"),
-        (&["completion", "fish"], "# fish"),
+        (&["completion", "fish"], "# Print an optspec"),
+        (&["man", "srvraft"], ".TH SRVRAFT 1"),
+        (&["completion", "bash", "srvraft"], "_srvraft() {"),
+        (&["completion", "zsh", "srvraft"], "#compdef srvraft"),
     ] {
         let output = run("127.0.0.1:1", words);
         assert!(stdout(&output).starts_with(begins) && status(&output) == 0, "{output:?}");

@@ -100,7 +100,7 @@ fn check_arguments(call: &[String]) -> Result<(), String> {
     let words = call[1..].iter().map(OsString::from);
     match &*call[0] {
         _ if call.iter().any(is_placeholder) => Ok(()),
-        "cltraft" => args::parse(words, &|_| None).map(drop),
+        "cltraft" => args::check(words, &|_| None),
         "srvraft" => Config::from_args(words, |_| None).map(drop).map_err(|it| it.0),
         _ => Ok(()),
     }

@@ -60,16 +60,17 @@ pub const MEMBER: CommandRow = CommandRow {
     ],
     options: &[],
     about: "\
-list     asks the leader, and prints a table: node, number, voter or learner (which has no
-         vote), the incarnation of its data folder, its address, and who leads. It includes
-         nodes that wait to join.
-add      adds a waiting node as a learner. If a member has the same name, it has lost its
-         disk, and the same step removes it.
-promote  makes a voter of a learner that has caught up.
-remove   removes a member, which then disturbs nobody. Stop it. With an empty folder it can
-         join again.
-level    ends an upgrade, or begins the way back. 4: STAT knows the versions of keys, and
-         nodes of raftkv 0.1.0 cannot join. 2: they can. New clusters begin with 4.
+list asks the leader, and prints a table: node, number, voter or learner (which has no vote),
+the incarnation of its data directory, its address, and who leads. It includes nodes that wait
+to join.
+
+add adds a waiting node as a learner. If a member has the same name, it has lost its disk, and
+the same step removes it. promote makes a voter of a learner that has caught up.
+
+remove removes a member. Stop it afterwards. With an empty data directory it can join again.
+
+level sets the feature level, which ends an upgrade or begins a downgrade. New clusters begin
+with the highest one. Nodes that do not know a level cannot join: see docs/operations.md.
 
 By default (srvraft --auto-members on), the leader adds and promotes by itself, and you only
 remove. Only one change happens at a time. 'not possible' (exit status 3) means that nothing
@@ -81,13 +82,13 @@ was done, and says why.
 pub const TRANSFER: CommandRow = CommandRow {
     name: "transfer",
     synonyms: &["handover", "move-leader"],
-    forms: &[("[NODE]", "make NODE the leader, or the voter that lacks least")],
+    forms: &[("[NODE]", "make NODE the leader, or the most up-to-date voter")],
     options: &[],
     about: "\
-Hands leadership over to NODE, or to the voter that lacks least, and prints the new leader.
+Transfers leadership to NODE, or to the most up-to-date voter, and prints the new leader.
 Requests wait for a moment meanwhile, and none is lost. If NODE does not take over within an
-election timeout, the leader stays, and the exit status is 3. (After SIGTERM, a leader hands
-over by itself.)
+election timeout, the leader stays, and the exit status is 3. (After SIGTERM, a leader transfers
+leadership by itself.)
 ",
     examples: &["cltraft transfer", "cltraft transfer raft-1"],
 };
@@ -110,11 +111,11 @@ pub const BACKUP: CommandRow = CommandRow {
     synonyms: &["dump", "save", "snapshot"],
     forms: &[
         ("FILE", "write the state of one moment to FILE ('-': standard output)"),
-        ("--keep N FOLDER", "write it to a new file in FOLDER, and remove the oldest beyond N"),
+        ("--keep N DIR", "write it to a new file in DIR, and remove the oldest beyond N"),
     ],
     options: &[
         option("force", "", "replace an existing file"),
-        option("keep", "N", "FILE is a folder: keep the N newest backups in it"),
+        option("keep", "N", "FILE is a directory: keep the N newest backups in it"),
     ],
     about: "\
 Writes all keys and values of one moment to FILE, while the cluster serves. It has every write
@@ -125,9 +126,9 @@ standard output. The command needs as much memory as the state. --timeout is for
 If the server stops, or has taken newer snapshots, nothing is written (exit status 3). Begin
 again.
 
---keep N writes a file such as raftkv-20260701T090500Z.backup into FOLDER (the time is in UTC),
+--keep N writes a file such as raftkv-20260701T090500Z.backup into DIR (the time is in UTC),
 reads it again, and then removes the oldest of these files, until there are N. It never touches
-files with other names. If the backup fails, all old ones stay. FOLDER needs room for N + 1.
+files with other names. If the backup fails, all old ones stay. DIR needs disk space for N + 1.
 ",
     examples: &[
         "cltraft backup monday.backup",
@@ -150,7 +151,7 @@ pub const RESTORE: CommandRow = CommandRow {
         option(
             "data-dir",
             "DIR",
-            "write this node's data folder, before a new cluster's first start",
+            "write this node's data directory, before a new cluster's first start",
         ),
         option("name", "NODE", "with --data-dir: the node, such as raft-0"),
         option("cluster", "TEXT", "with --data-dir: as srvraft --cluster (raftkv)"),
@@ -168,10 +169,10 @@ stop the clients first. After an interruption, run it again in the same way (wit
 option, with --merge).
 
 --data-dir lets a new cluster begin with a backup, so that no client can be faster. It writes
-the data folder of the first founder, raft-0, before that node starts. The others start with
-empty folders, and join it. --servers names all founders, raft-0 first. The command waits
-until all others answer (with --timeout, only so long). It does nothing, and ends with 0, if
-the folder has data, if the node is not the first founder, or if any founder knows a cluster.
+the data directory of the first initial member, raft-0, before that node starts. The others
+start empty, and join it. --servers names all initial members, raft-0 first. The command waits
+until all others answer (with --timeout, only so long). It does nothing, and exits with 0, if
+the directory has data, if the node is not the first member, or if any of them knows a cluster.
 So it may run before every start of every node, also after raft-0 has lost its disk.
 
 Exit status: 0 also if only the writes of clients differ from the backup; 1 if keys are

@@ -21,7 +21,7 @@ pub const PUT: CommandRow = CommandRow {
     forms: &[("KEY VALUE", "write VALUE ('-': read it from standard input)")],
     options: &[
         option("ttl", "TIME", "the key expires after this time"),
-        option("lease", "ID", "the key stays as long as this lease"),
+        option("lease", "ID", "attach the key to this lease"),
     ],
     about: "\
 Writes VALUE, whatever KEY held before. If VALUE is '-', it is read from standard input.
@@ -86,11 +86,11 @@ such key.
 pub const EXPIRE: CommandRow = CommandRow {
     name: "expire",
     synonyms: &[],
-    forms: &[("KEY TIME", "let KEY expire after TIME ('never': it stays)")],
+    forms: &[("KEY TIME", "let KEY expire after TIME ('never': remove its expiry)")],
     options: &[],
     about: "\
-KEY expires after TIME, by the leader's clock. With 'never' as TIME, it stays. Exits with 1 if
-there is no such key. (cltraft put --ttl writes a key with a time.)
+KEY expires after TIME, by the leader's clock. 'never' as TIME removes its expiry. Exits with 1
+if there is no such key. (cltraft put --ttl writes a key with an expiry.)
 ",
     examples: &["cltraft expire session 30m", "cltraft expire session never"],
 };

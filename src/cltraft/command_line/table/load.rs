@@ -8,7 +8,7 @@ pub const BENCH: CommandRow = CommandRow {
     forms: &[("", "measure throughput and latency")],
     options: &[
         option("clients", "N", "connections (16), all driven by one thread"),
-        option("pipeline", "N", "requests under way on each (1; 64 with --rate)"),
+        option("pipeline", "N", "requests in flight on each (1; 64 with --rate)"),
         option("duration", "TIME", "measured time (10s)"),
         option("warmup", "TIME", "time before that (1s)"),
         option("value-size", "BYTES", "size of a value (100)"),
@@ -39,7 +39,7 @@ pub const VERIFY: CommandRow = CommandRow {
     synonyms: &["lincheck"],
     forms: &[("", "let many clients write and read, and check that it is linearizable")],
     options: &[
-        option("clients", "N", "number of clients, each with one operation under way (8)"),
+        option("clients", "N", "number of clients, each with one operation in flight (8)"),
         option("keys", "N", "fewer keys find more errors (5)"),
         option("duration", "TIME", "end after this time"),
         option(

@@ -3,12 +3,12 @@
 use super::{CommandRow, option};
 
 const TTL: super::OptionRow =
-    option("ttl", "TIME", "how long it stays if this process ends without a word (10s)");
+    option("ttl", "TIME", "how long it lasts if this process crashes (10s)");
 
 pub const LOCK: CommandRow = CommandRow {
     name: "lock",
     synonyms: &["flock", "mutex"],
-    forms: &[("NAME -- COMMAND [ARGUMENT ...]", "run COMMAND while nobody else has the lock NAME")],
+    forms: &[("NAME -- COMMAND [ARG ...]", "run COMMAND while nobody else has the lock NAME")],
     options: &[
         TTL,
         option("wait", "TIME", "give up if others have it for so long (else it waits)"),
@@ -59,15 +59,15 @@ pub const LEASE: CommandRow = CommandRow {
     synonyms: &["leases"],
     forms: &[
         ("grant TIME", "make a lease, and print its id"),
-        ("keepalive ID", "let the lease stay for its whole time again"),
+        ("keepalive ID", "renew the lease once"),
         ("revoke ID", "end the lease, and remove its keys"),
-        ("ttl ID", "how long it still stays, and its keys"),
+        ("ttl ID", "its remaining time, and its keys"),
         ("list", "the ids of all leases"),
     ],
     options: &[],
     about: "\
-The keys of a lease stay as long as somebody renews it. When it ends, all of them go at
-once. (cltraft put --lease gives a lease to a key.) Exits with 1 if there is no such lease.
+The keys of a lease exist as long as somebody renews it. When it expires, they are deleted
+together. (cltraft put --lease attaches a key.) Exits with 1 if there is no such lease.
 ",
     examples: &["cltraft lease grant 30s", "cltraft put --lease 7587 node/1 alive"],
 };

@@ -8,7 +8,7 @@ mod locks;
 /// A command.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CommandRow {
-    /// Empty for the main job.
+    /// Empty for the demo client.
     pub name: &'static str,
     /// What people may type instead, from other stores.
     pub synonyms: &'static [&'static str],
@@ -34,6 +34,16 @@ pub const BYTES: &str = "KEY";
 /// The arguments of this name are files.
 pub const FILE: &str = "FILE";
 
+/// Commands that [`COMMANDS`] lacks, because its length is a part of its public type. Add new ones here.
+const MORE_COMMANDS: &[&CommandRow] = &[];
+
+/// All commands, in the order of the help, which ends with the three that are about the program itself.
+pub(crate) fn commands() -> impl Iterator<Item = &'static CommandRow> {
+    let (first, last) = COMMANDS.split_at(COMMANDS.len() - 3);
+    first.iter().chain(MORE_COMMANDS).chain(last).copied()
+}
+
+/// The commands of version 0.1.0.
 pub const COMMANDS: [&CommandRow; 28] = [
     &keys::GET,
     &keys::PUT,
@@ -65,8 +75,11 @@ pub const COMMANDS: [&CommandRow; 28] = [
     &MAN,
 ];
 
+/// The earlier name of [`DEMO_CLIENT`].
+pub const MAIN_JOB: CommandRow = DEMO_CLIENT;
+
 /// What runs without a command.
-pub const MAIN_JOB: CommandRow = CommandRow {
+pub const DEMO_CLIENT: CommandRow = CommandRow {
     name: "",
     synonyms: &[],
     forms: &[("", "write, read back, verify, for ever")],
@@ -92,13 +105,17 @@ pub const COMMON: &[OptionRow] = &[
     option("tls-ca", FILE, "speak TLS; the servers' certificates come from this CA (see below)"),
     option("tls-cert", FILE, "the client's own certificate, if the servers want one"),
     option("tls-key", FILE, "its private key"),
-    option("user", "NAME", "who asks (else from RAFTKV_USER, else default); needs a password"),
+    option(
+        "user",
+        "NAME",
+        "the user to log in as (else from RAFTKV_USER, else default); needs a password",
+    ),
     option("password-file", "FILE", "a file with the password (else from RAFTKV_PASSWORD)"),
     option("output", "table|json", "how answers are written (table)"),
     option(
         "lang",
         "en|es",
-        "language of the main job's lines (else from LC_ALL, LC_MESSAGES, LANG)",
+        "language of the demo client's lines (else from LC_ALL, LC_MESSAGES, LANG)",
     ),
     option("help", "", "this text; after a command: more about it"),
     option("version", "", "version, commit, and versions of the formats"),
@@ -116,25 +133,27 @@ const HELP: CommandRow = CommandRow {
 const COMPLETION: CommandRow = CommandRow {
     name: "completion",
     synonyms: &["complete"],
-    forms: &[("bash|zsh|fish", "a script that lets the shell complete commands and options")],
+    forms: &[("bash|zsh|fish [PROGRAM]", "a completion script for the shell")],
     options: &[],
     about: "\
-Prints a script for the shell. Load it in the file that the shell reads at its start.
+Prints a script that lets the shell complete commands and options. Load it in the startup file
+of the shell. PROGRAM is cltraft (the default) or srvraft.
 ",
     examples: &[
         "echo 'source <(cltraft completion bash)' >> ~/.bashrc",
         "echo 'source <(cltraft completion zsh)' >> ~/.zshrc",
         "cltraft completion fish > ~/.config/fish/completions/cltraft.fish",
+        "cltraft completion bash srvraft > /etc/bash_completion.d/srvraft",
     ],
 };
 
 const MAN: CommandRow = CommandRow {
     name: "man",
     synonyms: &["manual"],
-    forms: &[("", "the manual page, for man")],
+    forms: &[("[PROGRAM]", "the manual page, for man")],
     options: &[],
-    about: "Prints all of this help as a manual page.\n",
-    examples: &["cltraft man > cltraft.1; man ./cltraft.1"],
+    about: "Prints the manual page of PROGRAM: cltraft (the default) or srvraft.\n",
+    examples: &["cltraft man > cltraft.1; man ./cltraft.1", "cltraft man srvraft > srvraft.1"],
 };
 
 const fn option(name: &'static str, value: &'static str, help: &'static str) -> OptionRow {
@@ -142,12 +161,12 @@ const fn option(name: &'static str, value: &'static str, help: &'static str) -> 
 }
 
 pub fn find(name: &str) -> Option<&'static CommandRow> {
-    COMMANDS.into_iter().find(|command| command.name == name)
+    commands().find(|command| command.name == name)
 }
 
-/// All options, those of the main job and those of all commands included. Some come more than once.
+/// All options, those of the demo client and those of all commands included. Some come more than once.
 pub fn options() -> impl Iterator<Item = &'static OptionRow> {
-    let commands = COMMANDS.into_iter().chain([&MAIN_JOB]);
+    let commands = commands().chain([&DEMO_CLIENT]);
     COMMON.iter().chain(commands.flat_map(|command| command.options))
 }
 
@@ -160,6 +179,19 @@ impl CommandRow {
 
     pub fn written(&self, arguments: &str) -> String {
         ["cltraft", self.name, arguments].join(" ").trim_end().to_owned()
+    }
+
+    /// The first argument of each form.
+    pub(super) fn first_words(&self) -> impl Iterator<Item = &'static str> {
+        self.forms.iter().filter_map(|(arguments, _)| arguments.split(' ').next())
+    }
+
+    /// One line about it: what it does, or the words that choose among its many forms.
+    pub(super) fn summary(&self) -> String {
+        match self.forms {
+            [(_, summary)] | [(_, summary), _] => (*summary).to_owned(),
+            _ => self.first_words().collect::<Vec<_>>().join(", "),
+        }
     }
 
     pub fn has(&self, option: &str) -> bool {
@@ -176,7 +208,7 @@ impl OptionRow {
 /// What the help of everything and the manual page have after the options.
 pub const CHAPTERS: &[(&str, &str)] = &[
     (
-        "Words",
+        "Arguments",
         "\
 Options may come anywhere. Nothing after -- is an option. A TIME is written 500ms, 2s, 1.5s, 2m
 or 1h.
@@ -207,10 +239,10 @@ value that is UTF-8 is a string under its name. Any other is base64 under NAME_b
 are still text on standard error, with the same exit status. Colours are only for terminals,
 and NO_COLOR turns them off.
 
-The main job never stops because of its output. A line waits a second for a slow reader. Then
-it is dropped and counted, and the count follows once there is room. The progress of bench,
+The demo client never blocks on its output. A line waits a second for a slow reader. Then it is
+dropped and counted, and the count follows when the reader continues. The progress of bench,
 verify, changes, backup and restore works in the same way. If the reader of standard output
-exits, the main job ends, unless it answers probes (--listen). All other output waits for its
+exits, the demo client exits, unless it answers probes (--listen). Other output waits for its
 reader. If it cannot be written, the exit status is 3, or 4 after a write.
 ",
     ),
@@ -220,7 +252,7 @@ reader. If it cannot be written, the exit status is 3, or 4 after a write.
   1  the answer is no: key missing, not swapped, wrong value read, cluster not healthy
   2  wrong command line
   3  not done: nothing was changed
-  4  outcome unknown: the write may or may not have been carried out; also if it was, but its
+  4  outcome unknown: the write may or may not have been applied; also if it was, but its
      answer cannot be printed
 ",
     ),
@@ -242,8 +274,8 @@ mod tests {
 
     #[test]
     fn no_name_comes_twice_and_no_synonym_is_a_command() {
-        for (at, command) in COMMANDS.iter().enumerate() {
-            assert!(!COMMANDS[..at].iter().any(|other| other.name == command.name));
+        for (at, command) in commands().enumerate() {
+            assert!(!commands().take(at).any(|other| other.name == command.name));
             for synonym in command.synonyms {
                 assert_eq!(find(synonym), None, "{synonym}");
             }

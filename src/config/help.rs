@@ -1,0 +1,89 @@
+//! The texts of `srvraft --help`. `cltraft` makes the manual page and the completions from them, too.
+
+use super::flags::{FLAGS, Flag};
+use super::{leave, recover};
+
+pub const SUMMARY: &str = "one node of a replicated key/value store";
+
+pub const USAGE: &str = "\
+srvraft NAME [--FLAG VALUE]...
+       srvraft recover NAME [--data-dir DIR] --accept-loss-of NAME,...
+       srvraft leave-if-scaled-down [NAME] [--data-dir DIR]";
+
+pub const INTRODUCTION: &str = "\
+NAME ends in the node's number, such as raft-0; it may also come from MINOMBREPOD.
+Every flag may also be given in the environment: RAFTKV_LISTEN for --listen.
+TIME is a number with ms, s or m; SIZE a number of bytes, or with KiB, MiB or GiB.
+";
+
+/// What follows the flags: titles and texts.
+pub const CHAPTERS: &[(&str, &str)] = &[
+    (
+        "Examples",
+        "  A node alone:   srvraft raft-0 --peers raft-0=127.0.0.1:6000
+  One of three:   srvraft raft-0 --peers raft-0=a:6000,raft-1=b:6000,raft-2=c:6000
+  In Kubernetes:  srvraft raft-0, with MISUBDOMINIODNS=raft-service.default.svc.cluster.local
+",
+    ),
+    (
+        "Commands",
+        "\
+leave-if-scaled-down is the preStop hook of a StatefulSet. If the set has shrunk, the node
+leaves the cluster when it is stopped, and can join again later.
+
+recover helps if a majority of the disks is lost. It makes a cluster out of the data directory
+of one node, and gives up what only the others had acknowledged. --accept-loss-of must name all
+of them. Then empty nodes join by themselves. If the node runs, it stops, and recovers when it
+starts again. So this also works in its container.
+",
+    ),
+    (
+        "Signals",
+        "\
+SIGTERM, SIGINT, SIGQUIT, SIGALRM, SIGXCPU and SIGPWR stop the node; a leader first transfers
+leadership. After a second one it exits at once. SIGUSR1 and SIGUSR2 write its state to the log.
+SIGHUP reloads nothing. If the terminal was closed, it stops the node, but not under nohup.
+",
+    ),
+    (
+        "Logging",
+        "\
+The log goes to standard error. The node never waits for it: it drops and counts lines that
+cannot be written (INFO: log_lines_dropped), and logs the count as soon as it can.
+",
+    ),
+    (
+        "Memory",
+        "\
+Beside its data, a node needs at most --buffers-bytes-max, --uncommitted-bytes-max,
+--history-bytes and 144 MiB, and an eighth of the sum for the allocator. INFO shows it as
+memory_needed_max_bytes: 558 MiB with the defaults. The data need keyspace_bytes and about 150
+bytes for each key. While a snapshot is taken, values that change need their memory twice. With
+--memory-limit, the store is full before a node with all of that would need more.
+",
+    ),
+    (
+        "Exit status",
+        "0 after a signal to stop, 1 if it cannot start or continue, 2 for a wrong command line.\n",
+    ),
+];
+
+/// The name, the summary and the flags of each command.
+pub fn commands() -> [(&'static str, &'static str, Vec<&'static Flag>); 2] {
+    [
+        (recover::COMMAND, "make a cluster out of one surviving node", recover::flags()),
+        (leave::COMMAND, "the preStop hook of a StatefulSet", leave::flags()),
+    ]
+}
+
+pub fn text() -> String {
+    let mut text = format!("srvraft: {SUMMARY}.\n\nUsage: {USAGE}\n\n{INTRODUCTION}\n");
+    let mut row = |usage: &str, help: &str| text.push_str(&format!("  {usage:<30} {help}\n"));
+    for flag in FLAGS {
+        row(&format!("--{} {}", flag.name, flag.value), &flag.described());
+    }
+    row("-h, --help", "this text");
+    row("-V, --version", "version, commit, and versions of the formats");
+    text.extend(CHAPTERS.iter().map(|(title, chapter)| format!("\n{title}:\n{chapter}")));
+    text
+}
