@@ -6,7 +6,7 @@ use crate::json::Object;
 use crate::lines::{clean, clean_quoted};
 use crate::protocol::http1::exposition;
 use crate::protocol::http1::{HttpRequest, PLAIN_TEXT, Response, Status};
-use crate::server::handlers::etcd::ETCD_VERSION;
+use crate::server::handlers::etcd::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use std::borrow::Cow;
 
 const NOT_FOUND: &str = "404 Not Found. There is:\n\n\
@@ -19,7 +19,7 @@ const NOT_FOUND: &str = "404 Not Found. There is:\n\n\
 /// What etcd says of its versions. Clients decide by that what they ask.
 fn versions() -> Vec<u8> {
     let versions = Object::default().with("etcdserver", ETCD_VERSION);
-    versions.with("etcdcluster", ETCD_VERSION).finish().into_bytes()
+    versions.with("etcdcluster", ETCD_CLUSTER_VERSION).finish().into_bytes()
 }
 
 fn health(status: Status) -> (Status, &'static str, Cow<'static, [u8]>) {
@@ -39,7 +39,9 @@ impl View<'_> {
     /// Status, type and body.
     fn answer_to(&self, request: &HttpRequest) -> (Status, &'static str, Cow<'static, [u8]>) {
         let plain = |status, text: &str| (status, PLAIN_TEXT, Cow::from(text.as_bytes().to_vec()));
-        if !request.is_probe()
+        // Prometheus scrapes by whatever name its discovery finds. Metrics hold no key and no value.
+        let is_for_any_host = request.is_probe() || request.path == "/metrics";
+        if !is_for_any_host
             && let Some(refusal) = request.host.as_ref().and_then(|host| self.refuse_host(host))
         {
             return plain(Status::Misdirected, &refusal);

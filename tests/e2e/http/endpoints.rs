@@ -243,7 +243,7 @@ fn a_page_of_another_site_cannot_send_commands() {
 
 /// DNS may lead the name of any site to a node, and its pages could then read what the node answers.
 #[test]
-fn only_names_that_no_other_site_has_get_more_than_probes() {
+fn only_names_that_no_other_site_has_get_more_than_probes_and_metrics() {
     let cluster = Cluster::start(1, &["--http-hosts", "raft.example.org"]);
     cluster.await_leader();
     let ask = |host: &str, path: &str| {
@@ -252,7 +252,7 @@ fn only_names_that_no_other_site_has_get_more_than_probes() {
         stream.write_all(request.as_bytes()).expect("it is sent");
         read_answer(&mut stream, false)
     };
-    for path in ["/", "/status.json", "/history.json", "/metrics", "/none"] {
+    for path in ["/", "/status.json", "/history.json", "/none"] {
         let answer = ask("evil.example:6000", path);
         assert_eq!(answer.status, 421, "{path}: {answer:?}");
         assert!(answer.body.ends_with("add --http-hosts evil.example\n"), "{answer:?}");
@@ -261,11 +261,32 @@ fn only_names_that_no_other_site_has_get_more_than_probes() {
             assert_eq!(ask(host, path).status, expected, "{host}{path}");
         }
     }
-    assert_eq!(ask("evil.example", "/livez").status, 200);
+    for path in ["/livez", "/version", "/metrics"] {
+        assert_eq!(ask("evil.example", path).status, 200, "{path}");
+    }
     assert!([200, 503].contains(&ask("evil.example", "/readyz").status));
     assert!(cluster.nc(0, "GET /status.json HTTP/1.0\r\n\r\n").starts_with("HTTP/1.1 200 "));
     let answer = ask("\u{202e}<b>.example", "/");
     assert!(answer.status == 421 && !answer.body.contains('\u{202e}'), "{answer:?}");
+}
+
+#[test]
+fn the_version_of_etcd_is_one_that_kubeadm_accepts() {
+    let cluster = Cluster::start(1, &QUICK);
+    cluster.await_leader();
+    let text = get(&cluster, 0, "/version").body;
+    let words: Vec<&str> = text.split('"').collect();
+    let ["{", "etcdserver", ":", server, ",", "etcdcluster", ":", of_cluster, "}"] = words[..]
+    else {
+        panic!("{text}");
+    };
+    let numbers: Vec<u32> = server.split('.').map(|part| part.parse().expect("a number")).collect();
+    assert!(numbers >= vec![3, 5, 24], "{server}");
+    assert_eq!(of_cluster, format!("{}.{}.0", numbers[0], numbers[1]));
+    let request = "POST /v3/maintenance/status HTTP/1.0\r\nContent-Length: 2\r\n\r\n{}";
+    let status = cluster.nc(0, request);
+    assert!(status.contains(&format!(r#""version":"{server}""#)), "{status}");
+    assert!(status.contains(&format!(r#""storageVersion":"{of_cluster}""#)), "{status}");
 }
 
 #[test]

@@ -10,9 +10,13 @@ use crate::protocol::etcd::requests::{self, AlarmRequest};
 use crate::protocol::etcd::{self, Method, RpcStatus};
 use crate::raft::{Member, NodeId};
 use crate::server::handlers::context::Context;
+use crate::util::protobuf::put_bytes;
 
-/// The version of etcd whose API this is. Clients decide by it what they may ask.
-pub const ETCD_VERSION: &str = "3.5.21";
+/// The version of etcd whose API this is. Clients decide by it what they may ask; `docs/etcd.md` lists
+/// what each of them infers.
+pub const ETCD_VERSION: &str = "3.6.14";
+/// etcd gives the versions of its cluster and of its storage without a patch level.
+pub const ETCD_CLUSTER_VERSION: &str = "3.6.0";
 
 impl Context<'_> {
     pub(super) fn maintain(
@@ -164,6 +168,8 @@ impl Context<'_> {
             is_learner: !raft.membership().is_voter(raft.id()),
         }
         .put(out);
+        const STORAGE_VERSION: u64 = 11;
+        put_bytes(out, STORAGE_VERSION, ETCD_CLUSTER_VERSION.as_bytes());
     }
 }
 

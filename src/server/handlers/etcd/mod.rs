@@ -45,7 +45,7 @@ use watches::Watches;
 use wire::{AnswerPlace, CallWire};
 
 pub use leaderless::{ELECTIONS_WITHOUT_LEADER, Leaderless};
-pub use maintenance::ETCD_VERSION;
+pub use maintenance::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 pub use pings::Pings;
 pub use withdrawals::Withdrawals;
 
