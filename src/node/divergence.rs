@@ -3,7 +3,7 @@
 
 use super::audit::Point;
 use super::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
-use super::{Node, Outgoing, PeerMessage};
+use super::{Node, Outgoing, Peer, PeerMessage};
 use crate::kv::{Answer, FailureCode, Machine};
 use crate::raft::{Index, NodeId, Position, Restored};
 use std::fmt;
@@ -91,7 +91,7 @@ impl Node {
         let leader_term = self.raft.term();
         let mut found = Vec::new();
         for (id, Position { index, term }) in self.raft.take_forgetful() {
-            if self.connected.get(&id).is_some_and(|connected| connected.peer.tells_standing()) {
+            if self.peers.get(id).is_some_and(Peer::tells_standing) {
                 let message = PeerMessage::Acknowledged { leader_term, index, term };
                 self.messages.push((id, message));
             }
@@ -122,37 +122,32 @@ impl Node {
         let mut machine = Machine::default();
         machine.free_slowly(std::mem::take(&mut self.machine));
         let mut fresh = Node::new(self.config.clone(), restored, machine);
-        fresh.connected = std::mem::take(&mut self.connected);
-        fresh.others_limits = std::mem::take(&mut self.others_limits);
-        fresh.store_bytes_max = self.store_bytes_max;
+        fresh.peers = std::mem::take(&mut self.peers);
+        std::mem::swap(&mut fresh.limits, &mut self.limits);
+        fresh.capacity = self.capacity.with_empty_disk();
         fresh.scripts.is_enabled = self.scripts.is_enabled;
-        fresh.last_id = self.last_id;
+        fresh.ids = self.ids;
         fresh.wall_ms = self.wall_ms;
         std::mem::replace(self, fresh).give_up()
     }
 
     fn give_up(mut self) -> Outgoing {
         self.abandon_backups();
-        let held =
-            std::mem::take(&mut self.order).into_waiting().chain(std::mem::take(&mut self.held));
+        let held = std::mem::take(&mut self.order).into_waiting().chain(self.held.take());
         for held in held.chain(self.scripts.take_waiting()) {
             let what = "this node has dropped its state; ask another".to_string();
             self.answer(held.origin, Answer::Failed(failure(FailureCode::ShuttingDown, what)));
         }
-        let ids: Vec<u64> = self.forwards.keys().copied().collect();
-        for id in ids {
+        for id in self.forwards.ids(None) {
             self.fail_forward(id, "this node has dropped its state");
         }
         for write in std::mem::take(&mut self.writes).into_values() {
             let what = format!("this node has dropped its state; {OUTCOME_UNKNOWN_ADVICE}");
             self.answer(write.origin, Answer::Failed(failure(FailureCode::OutcomeUnknown, what)));
         }
-        if let Some(transfer) = self.transfer.take() {
+        if let Some(origin) = self.members.abandon_transfer() {
             let what = "this node has dropped its state; ask for the status".to_string();
-            self.answer(
-                transfer.origin,
-                Answer::Failed(failure(FailureCode::OutcomeUnknown, what)),
-            );
+            self.answer(origin, Answer::Failed(failure(FailureCode::OutcomeUnknown, what)));
         }
         let what = "this node has dropped its state; nothing was read, try again".to_string();
         self.fail_own_reads(u64::MAX, &failure(FailureCode::NoLeader, what));

@@ -1,21 +1,19 @@
-//! Decides when the leader refuses writes that make the state larger: the disk is short of room, or the
+//! Decides when the leader refuses writes that make the state larger: the disk is nearly full, or the
 //! store has reached its limit. A leader decides that before it proposes anything. Reads, deletes and
-//! the removal of expired keys go on. Writes are accepted again as soon as there is room.
+//! the removal of expired keys go on. Writes are accepted again as soon as there is space.
 
-use super::Node;
 use super::requests::failure;
-use crate::kv::{Command, Failure, FailureCode, LeaseChange, STORE_IS_FULL, Seen};
-use crate::raft::NodeId;
+use crate::kv::{Command, Failure, FailureCode, LeaseChange, Machine, STORE_IS_FULL, Seen, Store};
 
-/// The room on a node's disk.
+/// The free space on a node's disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum DiskSpace {
     #[default]
     Ok,
-    /// There is no room for the next snapshot, or the log's reserve is in use. A leader refuses writes
+    /// There is no space for the next snapshot, or the log's reserve is in use. A leader refuses writes
     /// that make the state larger.
     Low,
-    /// There is no room for the log. The node acknowledges nothing.
+    /// There is no space for the log. The node acknowledges nothing.
     Full,
 }
 
@@ -35,7 +33,7 @@ impl DiskSpace {
 /// Why a leader refuses writes that make the state larger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NoGrowth {
-    /// There is no room for the log or the next snapshot.
+    /// There is no space for the log or the next snapshot.
     Disk,
     /// The store has reached `--store-bytes-max`.
     Store,
@@ -63,48 +61,49 @@ impl NoGrowth {
     }
 }
 
-impl Node {
-    /// The disk is short of room: refuse writes that make the state larger.
-    pub fn refuse_growth(&mut self, refuse: bool) {
-        self.is_disk_low = refuse;
+/// How much more this node can store.
+#[derive(Debug, Default)]
+pub(super) struct Capacity {
+    is_disk_low: bool,
+    store_bytes_max: Option<usize>,
+}
+
+impl Capacity {
+    pub fn is_disk_low(&self) -> bool {
+        self.is_disk_low
     }
 
-    /// Sets the most bytes that the store may have ([`crate::kv::Store::stored_bytes`]).
+    pub fn set_disk_low(&mut self, is_low: bool) {
+        self.is_disk_low = is_low;
+    }
+
     pub fn limit_store(&mut self, bytes_max: Option<usize>) {
         self.store_bytes_max = bytes_max;
     }
 
-    /// Sets the most memory for the newest changes, in bytes.
-    pub fn limit_history(&mut self, bytes_max: usize) {
-        self.machine.limit_history(bytes_max);
+    /// The same limit, for a node that has emptied its disk.
+    pub fn with_empty_disk(&self) -> Self {
+        Capacity { is_disk_low: false, ..*self }
     }
 
-    /// Why this node refuses growth now, or would if it led.
-    pub fn no_growth(&self) -> Option<NoGrowth> {
+    pub fn no_growth(&self, store: &Store) -> Option<NoGrowth> {
         if self.is_disk_low {
             return Some(NoGrowth::Disk);
         }
-        let is_full = |max: usize| self.machine.store().stored_bytes() >= max;
+        let is_full = |max: usize| store.stored_bytes() >= max;
         self.store_bytes_max.is_some_and(is_full).then_some(NoGrowth::Store)
     }
 
-    /// The members that refuse growth now, or would if they led, as far as this node knows.
-    pub fn members_without_room(&self) -> impl Iterator<Item = NodeId> {
-        let is_short = |id: &NodeId| match *id == self.raft.id() {
-            true => self.no_growth().is_some(),
-            false => self.disk_of(*id).is_some_and(|disk| disk != DiskSpace::Ok),
-        };
-        self.raft.membership().members.keys().copied().filter(is_short)
-    }
-
-    /// At the leader: refuses a command that makes the state larger if there is no room. Other nodes
-    /// leave that to their leader.
-    pub(super) fn check_growth(&self, command: &Command<'_>) -> Result<(), Failure> {
-        if !self.raft.is_leader() {
-            return Ok(());
-        }
-        let store = self.machine.store();
-        let bytes = store.stored_bytes() + self.writes.growth_bytes();
+    /// Refuses a command that makes the state larger if there is no space for it. The writes that are
+    /// proposed but not applied will add `pending_bytes`.
+    pub fn check(
+        &self,
+        command: &Command<'_>,
+        machine: &Machine,
+        pending_bytes: usize,
+    ) -> Result<(), Failure> {
+        let store = machine.store();
+        let bytes = store.stored_bytes() + pending_bytes;
         let what = match self.store_bytes_max {
             _ if self.is_disk_low && grows(command) => {
                 "the disk is full: nothing was done; delete keys or make space".to_string()
@@ -115,28 +114,20 @@ impl Node {
             ),
             _ => return Ok(()),
         };
-        match self.was_carried_out(command) {
-            true => Ok(()),
-            false => Err(failure(FailureCode::Overloaded, what)),
-        }
-    }
-
-    /// Whether the command is a retry, which makes nothing larger.
-    fn was_carried_out(&self, command: &Command<'_>) -> bool {
+        // A retry makes nothing larger.
         match command {
-            Command::Write { request: Some(id), .. } => {
-                matches!(self.machine.sessions().seen(*id), Seen::Before(_))
+            Command::Write { request: Some(id), .. }
+                if matches!(machine.sessions().seen(*id), Seen::Before(_)) =>
+            {
+                Ok(())
             }
-            _ => false,
+            _ => Err(failure(FailureCode::Overloaded, what)),
         }
     }
 
     /// Bytes that a command will add to the store. 0 without a limit, as nobody needs the number then.
-    pub(super) fn growth_of(&self, command: &Command<'_>) -> usize {
-        match self.store_bytes_max {
-            Some(_) => command.growth_bytes(self.machine.store()),
-            None => 0,
-        }
+    pub fn growth_of(&self, command: &Command<'_>, store: &Store) -> usize {
+        self.store_bytes_max.map_or(0, |_| command.growth_bytes(store))
     }
 }
 

@@ -66,7 +66,7 @@ impl Node {
 
     /// The names of connected members that hold the level back, and the highest level that they allow.
     pub fn level_held_back(&self) -> (FeatureLevel, Vec<&str>) {
-        let peers = self.connected.values().map(|connected| &connected.peer);
+        let peers = self.peers.iter();
         let members = peers.filter(|peer| self.raft.membership().contains(peer.id));
         let older: Vec<_> = members.filter(|peer| peer.version < NEWEST_LEVEL).collect();
         let highest = older.iter().map(|peer| peer.version).min().unwrap_or(NEWEST_LEVEL);
@@ -82,8 +82,8 @@ impl Node {
         let others = self.raft.membership().members.iter().filter(|(id, _)| **id != self.raft.id());
         for (id, member) in others {
             let name = &member.name;
-            let what = match self.connected.get(id) {
-                Some(connected) if connected.peer.version >= level => continue,
+            let what = match self.peers.get(*id) {
+                Some(peer) if peer.version >= level => continue,
                 Some(_) => {
                     format!("{name} has an older version, which cannot do this: upgrade it first")
                 }
@@ -125,8 +125,7 @@ impl Node {
     /// At the leader: whether a node that applies to join could apply all entries. While newer ones may
     /// be on their way, the answer is no, and it is asked again.
     pub(super) fn can_apply_log(&self, applicant: NodeId) -> bool {
-        let version =
-            self.connected.get(&applicant).map_or(FIRST_LEVEL, |known| known.peer.version);
+        let version = self.peers.get(applicant).map_or(FIRST_LEVEL, |peer| peer.version);
         let is_settled = self.knows_users() && self.newer.proposed <= self.machine.applied();
         version >= NEWEST_LEVEL || (is_settled && version >= self.level())
     }

@@ -2,7 +2,8 @@
 //! but differ while an operator changes them node by node. Every node has to store what one node
 //! accepts, so the smallest limit counts.
 
-use super::{Node, Peer};
+use super::Peer;
+use super::peers::Peers;
 use crate::kv::{Command, Failure, Limits};
 use crate::raft::{Membership, NodeId};
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ pub struct ClusterLimits {
 }
 
 impl ClusterLimits {
-    pub(super) fn alone(limits: Limits) -> Self {
+    fn alone(limits: Limits) -> Self {
         ClusterLimits { limits, of_keys: None, of_values: None }
     }
 
@@ -79,34 +80,41 @@ impl ClusterLimits {
     }
 }
 
-impl Node {
+/// The limits that other nodes have announced, and what follows from them.
+#[derive(Debug)]
+pub(super) struct AnnouncedLimits {
+    own: Limits,
+    others: BTreeMap<NodeId, Limits>,
+    smallest: ClusterLimits,
+}
+
+impl AnnouncedLimits {
+    pub fn new(own: Limits) -> Self {
+        AnnouncedLimits { own, others: BTreeMap::new(), smallest: ClusterLimits::alone(own) }
+    }
+
     /// What all members accept.
-    pub fn cluster_limits(&self) -> &ClusterLimits {
-        &self.cluster_limits
+    pub fn smallest(&self) -> &ClusterLimits {
+        &self.smallest
     }
 
     /// Another node has announced its limits. They count as long as it is a member, even while it is
     /// away, because it must store everything when it comes back.
-    pub(super) fn note_limits(&mut self, peer: &Peer) {
+    pub fn add(&mut self, peer: &Peer, peers: &Peers, membership: &Membership) {
+        self.others.retain(|id, _| membership.contains(*id) || peers.contains(*id));
         match peer.limits {
-            Some(limits) => drop(self.others_limits.insert(peer.id, limits)),
+            Some(limits) => drop(self.others.insert(peer.id, limits)),
             // An older version, which announces none.
-            None => drop(self.others_limits.remove(&peer.id)),
+            None => drop(self.others.remove(&peer.id)),
         }
-        let membership = self.raft.membership();
-        let (connected, own) = (&self.connected, peer.id);
-        self.others_limits
-            .retain(|id, _| *id == own || membership.contains(*id) || connected.contains_key(id));
-        self.look_at_limits();
+        self.update(membership);
     }
 
     /// Members may have come or gone.
-    pub(super) fn look_at_limits(&mut self) {
-        let own = self.config.limits;
-        let are_alike = self.others_limits.values().all(|limits| *limits == own);
-        if !are_alike || self.cluster_limits.limits != own {
-            let membership = self.raft.membership();
-            self.cluster_limits = ClusterLimits::of(own, &self.others_limits, membership);
+    pub fn update(&mut self, membership: &Membership) {
+        let are_alike = self.others.values().all(|limits| *limits == self.own);
+        if !are_alike || self.smallest.limits != self.own {
+            self.smallest = ClusterLimits::of(self.own, &self.others, membership);
         }
     }
 }

@@ -11,17 +11,15 @@
 
 mod audit;
 mod backups;
-mod departure;
-mod disk_handover;
 mod divergence;
 mod expiry;
-mod founding;
 mod growth;
 mod leases;
 mod level;
 mod limits;
 mod log_growth;
 mod members;
+mod peers;
 mod requests;
 mod snapshot;
 mod turn;
@@ -29,10 +27,10 @@ mod users;
 
 pub use backups::{BackupBytes, BackupRead, BackupTicket};
 pub use divergence::Divergence;
-pub use founding::Standing;
 pub use growth::{DiskSpace, NoGrowth};
 pub use limits::ClusterLimits;
-pub use members::{Applicant, Peer, STANDING_VERSION};
+pub use members::{Applicant, Standing};
+pub use peers::{Peer, STANDING_VERSION};
 pub use requests::request_bytes;
 pub(crate) use requests::scripts::{SCRIPT_CALL, ScriptRequest, ScriptSite};
 pub use requests::sequence::{RequestKind, Sequence};
@@ -46,14 +44,17 @@ use crate::raft::{
 use crate::util::codec::Malformed;
 use audit::{Audit, Point};
 use backups::Backups;
-use departure::Departure;
-use disk_handover::DiskHandover;
 use expiry::Aging;
-use founding::FoundersQuestion;
+use growth::Capacity;
 use leases::LeaseTimers;
 use level::NewerEntries;
+use limits::AnnouncedLimits;
 use log_growth::LogGrowth;
-use members::{Application, Connected, PendingTransfer};
+use members::Members;
+use peers::{PeerStatus, Peers};
+use requests::RequestIds;
+use requests::forwards::Forwards;
+use requests::held::{Held, HeldRequest};
 use requests::in_order::InOrder;
 use requests::order::RequestOrder;
 use requests::own_reads::OwnReads;
@@ -185,9 +186,7 @@ pub struct Node {
     aging: Aging,
     /// At the leader.
     lease_timers: LeaseTimers,
-    /// The id of the last forwarded request or read. Ids start at a random number. So an answer to a
-    /// request of an earlier process of this node does not match one of this process.
-    last_id: u64,
+    ids: RequestIds,
     /// Writes in this leader's log, by index.
     writes: PendingWrites,
     reads: InOrder<ReadId, PendingRead>,
@@ -197,39 +196,21 @@ pub struct Node {
     searches: VecDeque<(ReadId, PendingRead)>,
     /// Steps that all searches together have taken.
     search_steps: u64,
-    /// Requests handed to a leader. Ids rise with time, so the first is the oldest.
-    forwards: BTreeMap<u64, Forwarded>,
+    forwards: Forwards,
     order: RequestOrder,
     own_reads: OwnReads,
     scripts: ScriptRouting,
     /// The approximate bytes of the unanswered requests that each peer has forwarded, and of their
     /// answers.
     forwarded: BTreeMap<NodeId, usize>,
-    /// Peers with a working connection.
-    connected: BTreeMap<NodeId, Connected>,
-    /// At the founder: its question to the others.
-    question: Option<FoundersQuestion>,
-    /// At the leader: nodes that want to join.
-    applicants: BTreeMap<NodeId, Application>,
-    transfer: Option<PendingTransfer>,
-    /// Requests that wait for the new leader while leadership is handed over.
-    held: Vec<HeldRequest>,
-    held_until_ticks: u64,
-    /// The leader that has said that it has stepped down, and its term.
-    former_leader: Option<(NodeId, Term)>,
-    /// The process is about to end, and refuses new requests.
-    is_leaving: bool,
-    departure: Departure,
-    rng: fastrand::Rng,
+    held: Held,
+    peers: Peers,
+    members: Members,
     audit: Audit,
     snapshot_is_due: bool,
     backups: Backups,
-    is_disk_low: bool,
-    disk_handover: DiskHandover,
-    store_bytes_max: Option<usize>,
-    /// The limits that other nodes have announced.
-    others_limits: BTreeMap<NodeId, Limits>,
-    cluster_limits: ClusterLimits,
+    capacity: Capacity,
+    limits: AnnouncedLimits,
     /// Why this node must discard its log and state.
     divergence: Option<Divergence>,
     log_growth: LogGrowth,
@@ -238,9 +219,6 @@ pub struct Node {
     newer: NewerEntries,
     /// Entries up to this one may change users.
     users_known_at: Index,
-    /// The leader's answers to changes of users that this node has yet to apply: the index of the entry,
-    /// and the id of the forwarded request.
-    early_answers: Vec<(Index, u64, Answer)>,
     /// When the present snapshot is on disk, the log after this position stays.
     keeps_log_after: Position,
     /// The term this node leads, as of the last input.
@@ -268,25 +246,6 @@ enum Origin {
     Peer { node: NodeId, id: u64, bytes: u32, users: Index },
 }
 
-#[derive(Debug)]
-struct HeldRequest {
-    origin: Origin,
-    request: Request,
-    routing: Routing,
-}
-
-#[derive(Debug)]
-struct Forwarded {
-    ticket: Ticket,
-    client: u64,
-    /// The version of the users that allowed it.
-    users: Index,
-    /// The leader that it was forwarded to, and the term.
-    to: (NodeId, Term),
-    request: Request,
-    deadline_ticks: u64,
-}
-
 /// What leaves a node at the end of a turn.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Outgoing {
@@ -312,9 +271,9 @@ impl Node {
         let mut node = Node {
             raft,
             machine,
-            last_id: rng.u64(..) / 2,
-            cluster_limits: ClusterLimits::alone(config.limits),
-            others_limits: BTreeMap::new(),
+            ids: RequestIds::new(&mut rng),
+            members: Members::new(rng),
+            limits: AnnouncedLimits::new(config.limits),
             config,
             now_ticks: 0,
             wall_ms: 0,
@@ -325,33 +284,22 @@ impl Node {
             early_reads: BTreeSet::new(),
             searches: VecDeque::new(),
             search_steps: 0,
-            forwards: BTreeMap::new(),
+            forwards: Forwards::default(),
             order: RequestOrder::default(),
             own_reads: OwnReads::default(),
             scripts: ScriptRouting::default(),
             forwarded: BTreeMap::new(),
-            connected: BTreeMap::new(),
-            question: None,
-            applicants: BTreeMap::new(),
-            transfer: None,
-            held: Vec::new(),
-            held_until_ticks: 0,
-            former_leader: None,
-            is_leaving: false,
-            departure: Departure::default(),
-            rng,
+            held: Held::default(),
+            peers: Peers::default(),
             audit: Audit::default(),
             snapshot_is_due: false,
             backups: Backups::default(),
-            is_disk_low: false,
-            disk_handover: DiskHandover::default(),
-            store_bytes_max: None,
+            capacity: Capacity::default(),
             divergence: None,
             log_growth,
             reread: Vec::new(),
             newer: NewerEntries::default(),
             users_known_at: 0,
-            early_answers: Vec::new(),
             keeps_log_after: Position::default(),
             led_term: None,
             tally: Tally::default(),
@@ -392,7 +340,7 @@ impl Node {
 
     /// Whether there is a working connection to this node.
     pub fn is_connected(&self, id: NodeId) -> bool {
-        self.connected.contains_key(&id)
+        self.peers.contains(id)
     }
 
     /// The wall clock, in milliseconds of Unix time.
@@ -405,7 +353,41 @@ impl Node {
         self.now_ticks
     }
 
+    /// What all members accept.
+    pub fn cluster_limits(&self) -> &ClusterLimits {
+        self.limits.smallest()
+    }
+
+    /// Why this node refuses growth now, or would if it led.
+    pub fn no_growth(&self) -> Option<NoGrowth> {
+        self.capacity.no_growth(self.machine.store())
+    }
+
+    /// The members that refuse growth now, or would if they led, as far as this node knows.
+    pub fn members_without_room(&self) -> impl Iterator<Item = NodeId> {
+        let is_short = |id: &NodeId| match *id == self.raft.id() {
+            true => self.no_growth().is_some(),
+            false => self.disk_of(*id).is_some_and(|disk| disk != DiskSpace::Ok),
+        };
+        self.raft.membership().members.keys().copied().filter(is_short)
+    }
+
     // Inputs.
+
+    /// The disk is nearly full: refuse writes that make the state larger.
+    pub fn refuse_growth(&mut self, refuse: bool) {
+        self.capacity.set_disk_low(refuse);
+    }
+
+    /// Sets the most bytes that the store may have ([`crate::kv::Store::stored_bytes`]).
+    pub fn limit_store(&mut self, bytes_max: Option<usize>) {
+        self.capacity.limit_store(bytes_max);
+    }
+
+    /// Sets the most memory for the newest changes, in bytes.
+    pub fn limit_history(&mut self, bytes_max: usize) {
+        self.machine.limit_history(bytes_max);
+    }
 
     pub fn tick(&mut self) {
         self.now_ticks += 1;
@@ -414,9 +396,9 @@ impl Node {
         self.expire_own_reads();
         self.notice_lost_leadership();
         self.tick_members();
-        self.look_at_limits();
+        self.limits.update(self.raft.membership());
         self.release_held();
-        self.hand_over_for_room();
+        self.transfer_if_disk_is_low();
         self.forget_old_changes();
     }
 
@@ -454,9 +436,9 @@ impl Node {
                     self.learn_majority_state(Point { index, digest });
                 }
             }
-            PeerMessage::Found(founding) => self.learn_founding(founding),
-            PeerMessage::Applies(applicant) => self.note_applicant(applicant),
-            PeerMessage::AskStanding { question } => self.answer_founder(from, question),
+            PeerMessage::Found(first) => self.accept_first_entry(first),
+            PeerMessage::Applies(applicant) => self.add_applicant(applicant),
+            PeerMessage::AskStanding { question } => self.send_standing(from, question),
             PeerMessage::Standing { question, standing } => {
                 self.learn_standing(from, question, standing)?;
             }
@@ -468,25 +450,25 @@ impl Node {
             // The node keeps nothing of it. The caller delivers it to the subscribers.
             PeerMessage::Published { .. } => {}
             PeerMessage::NodeStatus { disk, http_port, stays_learner } => {
-                if let Some(connected) = self.connected.get_mut(&from) {
-                    connected.disk = Some(disk);
-                    connected.http_port = http_port;
-                    connected.stays_learner = stays_learner;
-                }
+                self.peers.set_status(from, PeerStatus { disk, http_port, stays_learner });
             }
         }
         Ok(())
     }
 
+    pub fn peer_connected(&mut self, peer: Peer) {
+        self.raft.peer_connected(peer.id);
+        self.limits.add(&peer, &self.peers, self.raft.membership());
+        self.peers.connect(peer, self.ids.last());
+    }
+
     /// The connection to a peer is gone. Requests that were forwarded to it may or may not have been
     /// carried out.
     pub fn peer_unreachable(&mut self, peer: NodeId) {
-        self.connected.remove(&peer);
+        self.peers.disconnect(peer);
         self.raft.peer_unreachable(peer);
         self.own_reads.forget_questions_to(peer);
-        let lost: Vec<u64> =
-            self.forwards.iter().filter(|(_, f)| f.to.0 == peer).map(|(id, _)| *id).collect();
-        for id in lost {
+        for id in self.forwards.ids(Some(peer)) {
             self.fail_forward(id, "the connection to the leader was lost");
         }
     }

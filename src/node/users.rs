@@ -8,7 +8,7 @@
 use super::requests::own_reads::question;
 use super::snapshot::entry_at;
 use super::{Node, Origin};
-use crate::kv::{Answer, Command, Request};
+use crate::kv::{Command, Request};
 use crate::raft::{Index, Payload};
 
 impl Node {
@@ -38,7 +38,7 @@ impl Node {
 
     /// Whether a connected member speaks only protocol versions before this one.
     pub(crate) fn has_member_before(&self, version: u16) -> bool {
-        let mut peers = self.connected.values().map(|connected| &connected.peer);
+        let mut peers = self.peers.iter();
         peers.any(|peer| peer.version < version && self.raft.membership().contains(peer.id))
     }
 
@@ -53,27 +53,5 @@ impl Node {
     pub(super) fn is_allowed_still(&self, origin: Origin, request: &Request) -> bool {
         let (Origin::Client { users, .. } | Origin::Peer { users, .. }) = origin;
         users >= self.machine.users().version() || *request == question()
-    }
-
-    /// The leader has answered a forwarded request. Its client hears of a change of users once this node
-    /// has applied it too. So what the client does next sees it.
-    pub(super) fn end_when_applied(&mut self, id: u64, answer: Answer) {
-        let changes_users = self.forwards.get(&id).is_some_and(|forwarded| {
-            matches!(&forwarded.request, Request::Write { command } if Command::changes_users(command))
-        });
-        match answer {
-            Answer::Written { index, .. } if changes_users && index > self.machine.applied() => {
-                self.early_answers.push((index, id, answer));
-            }
-            answer => self.end_forward(id, answer),
-        }
-    }
-
-    pub(super) fn release_early_answers(&mut self) {
-        let applied = self.machine.applied();
-        while let Some(at) = self.early_answers.iter().position(|(index, ..)| *index <= applied) {
-            let (_, id, answer) = self.early_answers.remove(at);
-            self.end_forward(id, answer);
-        }
     }
 }

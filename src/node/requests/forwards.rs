@@ -1,10 +1,55 @@
 //! Client requests that this node has forwarded to the leader, until they are answered.
 
-use crate::kv::{Answer, Failure, FailureCode, Request};
+use crate::kv::{Answer, Command, Failure, FailureCode, Request};
 use crate::node::requests::own_reads::question;
 use crate::node::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
-use crate::node::{Forwarded, HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
+use crate::node::{HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
 use crate::raft::{Index, NodeId, Term, number};
+use std::collections::BTreeMap;
+
+#[derive(Debug)]
+pub(in crate::node) struct Forwarded {
+    ticket: Ticket,
+    pub client: u64,
+    /// The version of the users that allowed it.
+    users: Index,
+    /// The leader that it was forwarded to, and the term.
+    pub to: (NodeId, Term),
+    pub request: Request,
+    deadline_ticks: u64,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::node) struct Forwards {
+    /// Ids rise with time, so the first is the oldest.
+    by_id: BTreeMap<u64, Forwarded>,
+    /// The leader's answers to changes of users that this node has yet to apply: the index of the entry,
+    /// and the id of the forwarded request.
+    early_answers: Vec<(Index, u64, Answer)>,
+}
+
+impl Forwards {
+    pub fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// The ids of the requests that went to this peer, or to any.
+    pub fn ids(&self, to: Option<NodeId>) -> Vec<u64> {
+        let matching = self.by_id.iter().filter(|(_, it)| to.is_none_or(|peer| it.to.0 == peer));
+        matching.map(|(id, _)| *id).collect()
+    }
+
+    fn first_expired(&self, now_ticks: u64) -> Option<u64> {
+        let (id, forwarded) = self.by_id.first_key_value()?;
+        (forwarded.deadline_ticks <= now_ticks).then_some(*id)
+    }
+
+    fn take_applied_answer(&mut self, applied: Index) -> Option<(u64, Answer)> {
+        let at = self.early_answers.iter().position(|(index, ..)| *index <= applied)?;
+        let (_, id, answer) = self.early_answers.remove(at);
+        Some((id, answer))
+    }
+}
 
 impl Node {
     pub(in crate::node) fn forward(
@@ -14,7 +59,7 @@ impl Node {
         leader: NodeId,
         request: Request,
     ) {
-        if !self.connected.contains_key(&leader) {
+        if !self.peers.contains(leader) {
             let what = format!(
                 "node {} leads, and there is no connection to it; try again",
                 number(leader)
@@ -31,7 +76,7 @@ impl Node {
             request: request.clone(),
             deadline_ticks: self.now_ticks + self.config.forward_timeout_ticks,
         };
-        self.forwards.insert(id, forwarded);
+        self.forwards.by_id.insert(id, forwarded);
         self.tally.forwards += 1;
         self.messages.push((leader, PeerMessage::Forward { id, request, users }));
     }
@@ -39,11 +84,13 @@ impl Node {
     /// The leader has answered. If it has handed over meanwhile, it has done nothing, and the request
     /// goes to the next leader.
     pub(in crate::node) fn forward_answered(&mut self, from: NodeId, id: u64, answer: Answer) {
-        if self.removal_answered(id, &answer) {
+        if self.members.take_answer(id, &answer) {
             return;
         }
         let Some(answer) = self.own_reads_answered(from, id, answer) else { return };
-        let Some(forwarded) = self.forwards.get(&id).filter(|it| it.to.0 == from) else { return };
+        let Some(forwarded) = self.forwards.by_id.get(&id).filter(|it| it.to.0 == from) else {
+            return;
+        };
         let to = forwarded.to;
         // A client may ask the same question, and its answer needs the same proof (`own_reads.rs`).
         if to.1 != self.raft.term()
@@ -60,7 +107,7 @@ impl Node {
             return self.end_when_applied(id, answer);
         }
         self.leader_has_left(to);
-        let forwarded = self.forwards.remove(&id).expect("it was just there");
+        let forwarded = self.forwards.by_id.remove(&id).expect("it was just there");
         let Forwarded { ticket, client, users, ref request, .. } = forwarded;
         let (origin, request) = (Origin::Client { ticket, users }, request.clone());
         let routing = Routing::Forward { client, after: 0 };
@@ -69,19 +116,39 @@ impl Node {
         self.take_up(next);
     }
 
+    /// The leader has answered a forwarded request. Its client hears of a change of users once this node
+    /// has applied it too. So what the client does next sees it.
+    fn end_when_applied(&mut self, id: u64, answer: Answer) {
+        let changes_users = self.forwards.by_id.get(&id).is_some_and(|forwarded| {
+            matches!(&forwarded.request, Request::Write { command } if Command::changes_users(command))
+        });
+        match answer {
+            Answer::Written { index, .. } if changes_users && index > self.machine.applied() => {
+                self.forwards.early_answers.push((index, id, answer));
+            }
+            answer => self.end_forward(id, answer),
+        }
+    }
+
+    pub(in crate::node) fn release_early_answers(&mut self) {
+        while let Some((id, answer)) = self.forwards.take_applied_answer(self.machine.applied()) {
+            self.end_forward(id, answer);
+        }
+    }
+
     /// The leader of this term has answered that it has stepped down. Requests wait until its successor
     /// says that it leads.
     pub(in crate::node) fn leader_has_left(&mut self, leader: (NodeId, Term)) {
         if self.known_leader() == Some(leader) {
-            self.former_leader = Some(leader);
-            self.wait_for_leader();
+            self.held.set_former_leader(leader);
+            self.held.wait_for_leader(self.now_ticks, &self.config);
         }
         self.follow_leader();
     }
 
     /// A forwarded request has its final answer.
     pub(in crate::node) fn end_forward(&mut self, id: u64, answer: Answer) {
-        let Some(forwarded) = self.forwards.remove(&id) else { return };
+        let Some(forwarded) = self.forwards.by_id.remove(&id) else { return };
         let is_not_done =
             matches!(&answer, Answer::Failed(failure) if !failure.code.outcome_is_unknown());
         self.answers.push((forwarded.ticket, answer));
@@ -110,15 +177,9 @@ impl Node {
     /// The leader, if this node reaches it, and unless it has just said that it has stepped down.
     #[inline]
     pub(in crate::node) fn present_leader(&self) -> Option<(NodeId, Term)> {
+        let is_there = |id| id == self.raft.id() || self.peers.contains(id);
         let known = self.known_leader();
-        let has_left = known == self.former_leader && self.now_ticks < self.held_until_ticks;
-        let is_there = |id| id == self.raft.id() || self.connected.contains_key(&id);
-        known.filter(|(id, _)| !has_left && is_there(*id))
-    }
-
-    /// From now on, new requests wait for the next leader, but not for long.
-    pub(in crate::node) fn wait_for_leader(&mut self) {
-        self.held_until_ticks = self.now_ticks + 2 * u64::from(self.config.raft.election_ticks_max);
+        known.filter(|leader| !self.held.has_left(*leader, self.now_ticks) && is_there(leader.0))
     }
 
     /// Looks who carries out new requests now.
@@ -127,27 +188,23 @@ impl Node {
         let reads_here = self.may_read_under(leader);
         if !self.order.is_settled(leader, reads_here) {
             match leader {
-                None => self.wait_for_leader(),
+                None => drop(self.held.wait_for_leader(self.now_ticks, &self.config)),
                 Some((leader, _)) if !reads_here => self.pass_on_own_reads(leader),
                 Some(_) => {}
             }
-            let next = self.order.follow(leader, reads_here, self.forwards.values());
+            let next = self.order.follow(leader, reads_here, self.forwards.by_id.values());
             self.take_up(next);
         }
     }
 
     pub(in crate::node) fn expire_forwards(&mut self) {
-        while let Some((id, forwarded)) = self.forwards.first_key_value() {
-            if forwarded.deadline_ticks > self.now_ticks {
-                return;
-            }
-            let id = *id;
+        while let Some(id) = self.forwards.first_expired(self.now_ticks) {
             self.fail_forward(id, "the leader did not answer in time");
         }
     }
 
     pub(in crate::node) fn fail_forward(&mut self, id: u64, what: &str) {
-        let Some(forwarded) = self.forwards.get(&id) else { return };
+        let Some(forwarded) = self.forwards.by_id.get(&id) else { return };
         let failure = if forwarded.request.is_write() {
             failure(FailureCode::OutcomeUnknown, format!("{what}; {OUTCOME_UNKNOWN_ADVICE}"))
         } else {

@@ -1,7 +1,8 @@
 //! Requests and their answers: which the leader carries out, which are forwarded to it, and which wait
 //! while leadership changes hands.
 
-mod forwards;
+pub(in crate::node) mod forwards;
+pub(in crate::node) mod held;
 pub(in crate::node) mod in_order;
 pub(in crate::node) mod order;
 pub(in crate::node) mod own_reads;
@@ -34,6 +35,28 @@ pub(in crate::node) struct Checked {
     id: Option<RequestId>,
     needs: Needs,
     growth_bytes: usize,
+}
+
+/// Ids of forwarded requests and of reads. They start at a random number. So an answer to a request of an
+/// earlier process of this node does not match one of this process.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::node) struct RequestIds {
+    last: u64,
+}
+
+impl RequestIds {
+    pub fn new(rng: &mut fastrand::Rng) -> Self {
+        RequestIds { last: rng.u64(..) / 2 }
+    }
+
+    pub fn last(&self) -> u64 {
+        self.last
+    }
+
+    pub fn next(&mut self) -> u64 {
+        self.last += 1;
+        self.last
+    }
 }
 
 impl Node {
@@ -87,7 +110,7 @@ impl Node {
             self.held.push(HeldRequest { origin, request, routing });
             return value_bytes;
         }
-        if self.is_leaving {
+        if self.members.is_leaving() {
             let what = format!("{} stops; nothing was done, ask another node", self.config.name);
             let leaving =
                 Failure { leader: self.leader_hint(), ..failure(FailureCode::ShuttingDown, what) };
@@ -246,15 +269,18 @@ impl Node {
     fn check_command(&self, bytes: &[u8]) -> Result<Checked, Failure> {
         let (store, limits) = (self.machine.store(), &self.config.limits);
         let command = limits.decode(bytes)?;
-        self.cluster_limits.check(&command, bytes.len(), limits)?;
-        self.check_growth(&command)?;
+        self.limits.smallest().check(&command, bytes.len(), limits)?;
+        // Other nodes leave it to their leader whether there is space.
+        if self.raft.is_leader() {
+            self.capacity.check(&command, &self.machine, self.writes.growth_bytes())?;
+        }
         self.check_level(Command::level(bytes))?;
         if Command::needs_versions(bytes) {
             self.check_versions()?;
         }
         // Only a leader proposes it.
         let needs = if self.raft.is_leader() { command.needs(store) } else { Needs::default() };
-        let growth_bytes = self.growth_of(&command);
+        let growth_bytes = self.capacity.growth_of(&command, store);
         Ok(match command {
             Command::Write { request: id, op } => {
                 let answer_bytes = op.answer_bytes(store, limits);
@@ -327,14 +353,13 @@ impl Node {
     }
 
     pub(in crate::node) fn next_id(&mut self) -> u64 {
-        self.last_id += 1;
-        self.last_id
+        self.ids.next()
     }
 
     /// Whether requests wait for leadership to be settled: it is being handed over, or just was.
     #[inline]
     pub(in crate::node) fn is_holding(&self) -> bool {
-        let is_unsettled = self.now_ticks < self.held_until_ticks;
+        let is_unsettled = self.held.waits_for_leader(self.now_ticks);
         self.raft.is_handing_over()
             || (is_unsettled && self.present_leader().is_none())
             || (self.raft.is_leader() && !self.knows_users())
@@ -345,7 +370,7 @@ impl Node {
     pub(in crate::node) fn release_held(&mut self) {
         self.follow_leader();
         if self.may_release_held() {
-            for HeldRequest { origin, request, routing } in std::mem::take(&mut self.held) {
+            for HeldRequest { origin, request, routing } in self.held.take() {
                 match self.check(&request) {
                     Ok(checked) => drop(self.route(origin, request, routing, checked)),
                     Err(failure) => self.answer(origin, Answer::Failed(failure)),

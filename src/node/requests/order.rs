@@ -8,8 +8,9 @@
 //! Reads change their place, too. While this node is far behind, the leader carries them out. Once this
 //! node reads itself again, the next reads of a client wait for those that the leader still has.
 
+use crate::node::HeldRequest;
+use crate::node::requests::forwards::Forwarded;
 use crate::node::requests::own_reads::may_be_read_here;
-use crate::node::{Forwarded, HeldRequest};
 use crate::raft::{NodeId, Term};
 use std::collections::BTreeMap;
 

@@ -147,7 +147,7 @@ impl Node {
             HeldRequest { origin, request, routing: Routing::Forward { client, after } }
         });
         // They came before those that wait for a leader.
-        drop(self.held.splice(0..0, held));
+        self.held.prepend(held);
     }
 
     /// Asks the leader how far this node has to be.

@@ -95,7 +95,7 @@ impl Node {
     }
 
     pub(in crate::node) fn runs_scripts_under(&self, leader: NodeId) -> bool {
-        let version = self.connected.get(&leader).map(|connected| connected.peer.version);
+        let version = self.peers.get(leader).map(|peer| peer.version);
         leader == self.raft.id() || version.is_some_and(|version| version < SCRIPTS_VERSION)
     }
 
@@ -126,9 +126,7 @@ impl Node {
     /// Whether the connection on which a peer has forwarded the script has ended. Then its client has an
     /// error already, and may have sent later commands, which the script must not follow.
     pub(crate) fn is_abandoned(&self, script: &ScriptRequest) -> bool {
-        let is_gone =
-            |peer| self.connected.get(&peer).is_none_or(|link| link.since_id >= script.id);
-        script.peer().is_some_and(is_gone)
+        script.peer().is_some_and(|peer| !self.peers.is_connected_since(peer, script.id))
     }
 
     /// At the leader: proposes the effects of a script, ahead of the deferred writes.
@@ -179,7 +177,7 @@ impl Node {
         }
         let deferred = std::mem::take(&mut self.scripts.deferred);
         if !self.raft.is_leader() || self.is_holding() {
-            return drop(self.held.splice(0..0, deferred));
+            return self.held.prepend(deferred);
         }
         // Scripts that never stop coming must not keep keys and leases alive.
         self.remove_expired();

@@ -94,7 +94,7 @@ impl Node {
 
     /// Whether a new request is neither held nor refused.
     pub(in crate::node) fn routes_at_once(&self) -> bool {
-        !self.is_holding() && self.held.is_empty() && !self.is_leaving
+        !self.is_holding() && self.held.is_empty() && !self.members.is_leaving()
     }
 }
 

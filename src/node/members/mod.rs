@@ -1,0 +1,366 @@
+//! Who belongs to the cluster: how it begins ([`bootstrap`]), how nodes join ([`applicants`]) and leave
+//! ([`departure`]), and how leadership moves on request ([`transfer`]).
+//!
+//! Each part keeps its own state, and sees the rest of the node only through a [`Cluster`].
+
+mod applicants;
+mod bootstrap;
+mod departure;
+mod transfer;
+
+pub use applicants::Applicant;
+pub use bootstrap::Standing;
+
+use super::peers::Peers;
+use super::requests::held::Held;
+use super::requests::{RequestIds, failure};
+use super::{DiskSpace, Node, NodeConfig, Origin, Peer, PeerMessage, PendingWrite};
+use crate::kv::{Answer, FailureCode, MemberRequest, NEWEST_LEVEL};
+use crate::raft::{
+    ChangeError, Distrust, HandoverError, Membership, MembershipChange, NodeId, Raft, Term, number,
+};
+use applicants::Applicants;
+use bootstrap::Bootstrap;
+use departure::Departure;
+use std::rc::Rc;
+use transfer::{DiskTransfer, RequestedTransfer};
+
+#[derive(Debug)]
+pub(super) struct Members {
+    bootstrap: Bootstrap,
+    applicants: Applicants,
+    transfer: RequestedTransfer,
+    disk_transfer: DiskTransfer,
+    departure: Departure,
+    /// The process is about to exit, and refuses new requests.
+    is_leaving: bool,
+}
+
+impl Members {
+    pub fn new(rng: fastrand::Rng) -> Self {
+        Members {
+            bootstrap: Bootstrap::new(rng),
+            applicants: Applicants::default(),
+            transfer: RequestedTransfer::default(),
+            disk_transfer: DiskTransfer::default(),
+            departure: Departure::default(),
+            is_leaving: false,
+        }
+    }
+
+    pub fn is_leaving(&self) -> bool {
+        self.is_leaving
+    }
+
+    /// Returns whether the leader has answered this node's own request for removal.
+    pub fn take_answer(&mut self, id: u64, answer: &Answer) -> bool {
+        self.departure.take_answer(id, answer)
+    }
+
+    /// Returns who has waited for a leadership transfer.
+    pub fn abandon_transfer(&mut self) -> Option<Origin> {
+        self.transfer.abandon()
+    }
+}
+
+/// The rest of the node, as the parts of [`Members`] see it.
+struct Cluster<'a> {
+    raft: &'a mut Raft,
+    peers: &'a mut Peers,
+    config: &'a NodeConfig,
+    now_ticks: u64,
+    ids: &'a mut RequestIds,
+    held: &'a mut Held,
+    messages: &'a mut Vec<(NodeId, PeerMessage)>,
+}
+
+impl Cluster<'_> {
+    /// What may get lost is repeated as often as heartbeats are.
+    fn is_heartbeat_due(&self) -> bool {
+        self.now_ticks.is_multiple_of(u64::from(self.config.raft.heartbeat_ticks))
+    }
+
+    fn election_ticks_max(&self) -> u64 {
+        u64::from(self.config.raft.election_ticks_max)
+    }
+
+    /// New requests wait meanwhile. Returns until which tick at most.
+    fn transfer_leadership(&mut self, to: Option<NodeId>) -> Result<u64, HandoverError> {
+        self.raft.hand_over(to)?;
+        Ok(self.held.wait_for_leader(self.now_ticks, self.config))
+    }
+}
+
+impl Node {
+    fn members_and_cluster(&mut self) -> (&mut Members, Cluster<'_>) {
+        let Node { members, raft, peers, config, now_ticks, ids, held, messages, .. } = self;
+        (members, Cluster { raft, peers, config, now_ticks: *now_ticks, ids, held, messages })
+    }
+
+    // Inputs.
+
+    pub(super) fn tick_members(&mut self) {
+        let (members, mut cluster) = self.members_and_cluster();
+        members.bootstrap.tick(&mut cluster);
+        members.applicants.tick(&mut cluster);
+        // If the change cannot be made now, the next tick tries again.
+        if let Some(change) = self.automatic_change() {
+            self.raft.propose_change(&change).ok();
+        }
+        if let Some((origin, answer)) = self.members.transfer.poll(&self.raft, self.now_ticks) {
+            self.answer(origin, answer);
+        }
+        let users = self.machine.users().version();
+        let (members, mut cluster) = self.members_and_cluster();
+        members.departure.tick(users, &mut cluster);
+    }
+
+    pub(super) fn transfer_if_disk_is_low(&mut self) {
+        let is_disk_low = self.capacity.is_disk_low();
+        let (members, mut cluster) = self.members_and_cluster();
+        members.disk_transfer.tick(is_disk_low, &mut cluster);
+    }
+
+    pub(super) fn accept_first_entry(&mut self, first: Rc<Membership>) {
+        bootstrap::accept_first_entry(first, &mut self.raft);
+    }
+
+    pub(super) fn add_applicant(&mut self, applicant: Applicant) {
+        self.members.applicants.add(applicant, &self.raft, self.now_ticks);
+    }
+
+    pub(super) fn send_standing(&mut self, to: NodeId, question: u64) {
+        bootstrap::answer_question(to, question, &mut self.members_and_cluster().1);
+    }
+
+    pub(super) fn learn_standing(
+        &mut self,
+        from: NodeId,
+        question: u64,
+        standing: Standing,
+    ) -> Result<(), Distrust> {
+        let (members, mut cluster) = self.members_and_cluster();
+        members.bootstrap.learn_standing(from, question, standing, &mut cluster)
+    }
+
+    /// Whether another node may take part in the consensus of this one's cluster. Members may, also
+    /// while their removal or admission is not known to be committed. So may former members, which have
+    /// yet to hear of it. Nodes that say they belong to the same cluster may too, as this node may be
+    /// too far behind to know them.
+    pub(super) fn check_sender(&self, from: NodeId) -> Result<(), Distrust> {
+        // Nodes of version 0.1.0 do not say when they have joined, so removed ones seem unknown.
+        if !self.raft.is_founded() || self.raft.membership().was_removed(from) {
+            return Ok(());
+        }
+        let ours = self.raft.membership().cluster_id;
+        match self.peers.get(from).map(|peer| peer.standing) {
+            Some(Standing::Member { cluster_id }) if cluster_id == ours => Ok(()),
+            Some(Standing::Member { .. }) => Err(Distrust::OtherCluster),
+            _ if self.raft.knows_member(from) => Ok(()),
+            _ => Err(Distrust::Stranger),
+        }
+    }
+
+    /// At the leader: the promotion or admission that is due.
+    fn automatic_change(&self) -> Option<MembershipChange> {
+        let (raft, membership) = (&self.raft, self.raft.membership());
+        if !self.config.auto_members || !raft.is_leader() || !raft.membership_is_committed() {
+            return None;
+        }
+        let mut members = membership.members.iter();
+        if let Some((&id, _)) = members.find(|(id, member)| !member.is_voter && self.may_vote(**id))
+        {
+            return Some(MembershipChange::Promote { id });
+        }
+        let applicant = self.members.applicants.next_to_admit(
+            raft,
+            self.config.raft.election_ticks_max,
+            |id| self.peers.contains(id),
+            |id| self.can_apply_log(id),
+        );
+        applicant.map(|applicant| applicant.addition(membership))
+    }
+
+    /// Whether a learner may become a voter without being asked. A node says whether it wants that,
+    /// except those of version 0.1.0.
+    fn may_vote(&self, id: NodeId) -> bool {
+        let wants = match self.peers.status(id) {
+            Some(status) => !status.stays_learner,
+            None => self.peers.get(id).is_some_and(|peer| !peer.tells_standing()),
+        };
+        self.raft.has_caught_up(id) && wants
+    }
+
+    // What operators ask for.
+
+    pub(super) fn change_members(&mut self, origin: Origin, request: MemberRequest) {
+        let membership = Rc::clone(self.raft.membership());
+        let named = |name: &str| membership.named(name).ok_or(ChangeError::NotAMember);
+        let change = match &request {
+            MemberRequest::Transfer { to } => return self.begin_transfer(origin, to.as_deref()),
+            MemberRequest::Add { name } if membership.named(name).is_some() => {
+                Err(ChangeError::AlreadyMember)
+            }
+            MemberRequest::Add { name } => {
+                let applicant = self.applicants().find(|applicant| applicant.name == *name);
+                let Some(applicant) = applicant else {
+                    let what = format!("{name} does not wait to join: start it first");
+                    return self.not_possible(origin, what);
+                };
+                Ok(applicant.addition(&membership))
+            }
+            MemberRequest::Promote { name } => {
+                named(name).map(|id| MembershipChange::Promote { id })
+            }
+            MemberRequest::Remove { name } => named(name).map(|id| MembershipChange::Remove { id }),
+            MemberRequest::Level { level } => match self.check_new_level(*level) {
+                Ok(level) => Ok(MembershipChange::Agree { level }),
+                Err(failure) => return self.answer(origin, Answer::Failed(failure)),
+            },
+        };
+        match change.and_then(|change| self.raft.propose_change(&change)) {
+            Ok(position) => {
+                if let MemberRequest::Level { .. } = request {
+                    self.newer.proposed(position.index, NEWEST_LEVEL);
+                }
+                let write = PendingWrite { term: position.term, origin, work: 0, growth_bytes: 0 };
+                self.writes.insert(position.index, write);
+            }
+            Err(ChangeError::NotLeader) => self.fail_not_leader(origin),
+            Err(error) => self.not_possible(origin, format!("{}: {error}", called(&request))),
+        }
+    }
+
+    fn not_possible(&mut self, origin: Origin, what: String) {
+        let failure = failure(FailureCode::NotPossible, format!("{what}; nothing was done"));
+        self.answer(origin, Answer::Failed(failure));
+    }
+
+    fn begin_transfer(&mut self, origin: Origin, to: Option<&str>) {
+        let to = match to.map(|name| (name, self.raft.membership().named(name))) {
+            Some((name, None)) => {
+                return self.not_possible(origin, format!("{name} is not a member"));
+            }
+            Some((_, Some(id))) if id == self.raft.id() => {
+                return self.answer_changed(origin, self.raft.commit_index());
+            }
+            Some((_, Some(id))) => Some(id),
+            None => None,
+        };
+        let (members, mut cluster) = self.members_and_cluster();
+        if let Err(why) = members.transfer.begin(origin, to, &mut cluster) {
+            self.not_possible(origin, why);
+        }
+    }
+
+    /// Begins a leadership transfer. New requests wait meanwhile. Returns until which tick at most.
+    pub fn hand_over(&mut self, to: Option<NodeId>) -> Result<u64, HandoverError> {
+        self.members_and_cluster().1.transfer_leadership(to)
+    }
+
+    /// The process is about to exit. A leader transfers leadership, and new requests are refused, so that
+    /// clients go to another node. Returns whether a transfer has begun.
+    pub fn leave(&mut self) -> bool {
+        self.members.is_leaving = true;
+        self.hand_over(None).is_ok()
+    }
+
+    /// As [`Node::leave`], and the node also leaves the cluster for good.
+    pub fn leave_for_good(&mut self) {
+        self.members.is_leaving = true;
+        self.members.departure.begin();
+    }
+
+    // What a node reports.
+
+    /// This node's join state.
+    pub fn standing(&self) -> Standing {
+        Standing::of(&self.raft)
+    }
+
+    /// The same, but an empty node that is connected to a member of a cluster says that it knows one.
+    pub fn standing_to_tell(&self) -> Standing {
+        Standing::to_tell(&self.raft, &self.peers)
+    }
+
+    /// The initial members that a bootstrap waits for: name and reason.
+    pub fn founding_waits_for(&self) -> Vec<(String, &'static str)> {
+        bootstrap::waits_for(&self.config, &self.peers)
+    }
+
+    /// Whether a connected node belongs to a cluster.
+    pub fn meets_a_cluster(&self) -> bool {
+        bootstrap::meets_a_cluster(&self.peers)
+    }
+
+    /// At the leader: the nodes that wait to be admitted.
+    pub fn applicants(&self) -> impl Iterator<Item = &Applicant> {
+        self.members.applicants.iter()
+    }
+
+    /// Voters that came back with an empty disk: a node with the same number and another id is
+    /// connected.
+    pub fn voters_with_empty_disks(&self) -> Vec<&str> {
+        let came_back_empty = |id: NodeId| {
+            let namesake = self.peers.numbered(number(id));
+            namesake.is_some_and(|peer| peer.id != id && peer.standing.has_no_data())
+        };
+        let members = self.raft.membership().members.iter();
+        let lost = members.filter(|(id, member)| member.is_voter && came_back_empty(**id));
+        lost.map(|(_, member)| member.name.as_str()).collect()
+    }
+
+    /// A connected node at this address that is no member.
+    pub fn waiting_at(&self, address: &str) -> Option<&Peer> {
+        let mut peers = self.peers.iter();
+        peers.find(|peer| peer.address == address && !self.raft.membership().contains(peer.id))
+    }
+
+    /// The port at which another node serves HTTP only, if it is connected and has said so.
+    pub fn http_port_of(&self, id: NodeId) -> Option<u16> {
+        self.peers.status(id).map(|status| status.http_port).filter(|port| *port > 0)
+    }
+
+    /// The disk space of another node, if it is connected and has reported it.
+    pub fn disk_of(&self, id: NodeId) -> Option<DiskSpace> {
+        self.peers.status(id).map(|status| status.disk)
+    }
+
+    /// The term in which this node last transferred leadership for lack of disk space, and the successor.
+    pub fn gave_way_to(&self) -> Option<(Term, NodeId)> {
+        self.members.disk_transfer.last()
+    }
+
+    /// The voter with free disk space whose log lacks least.
+    pub fn voter_with_room(&self) -> Option<NodeId> {
+        transfer::voter_with_disk_space(&self.raft, &self.peers)
+    }
+
+    /// Whether this node was removed as it wished, and that is committed.
+    pub fn has_left(&self) -> bool {
+        self.members.departure.is_complete(&self.raft)
+    }
+
+    /// Why this node is still a member.
+    pub fn why_not_removed(&self) -> &str {
+        match self.is_last_voter() {
+            true => "it is the last voter",
+            false => self.members.departure.refusal().unwrap_or("no leader has answered"),
+        }
+    }
+
+    /// Whether this node is the only voter. Then nobody can go on without it.
+    pub fn is_last_voter(&self) -> bool {
+        self.raft.membership().voters().eq([self.raft.id()])
+    }
+}
+
+fn called(request: &MemberRequest) -> &str {
+    match request {
+        MemberRequest::Add { name }
+        | MemberRequest::Promote { name }
+        | MemberRequest::Remove { name } => name,
+        MemberRequest::Transfer { to } => to.as_deref().unwrap_or("the leader"),
+        MemberRequest::Level { .. } => "the level",
+    }
+}

@@ -1,0 +1,67 @@
+//! Requests that wait while leadership changes hands, so that their clients notice nothing of it.
+
+use crate::kv::Request;
+use crate::node::{NodeConfig, Origin, Routing};
+use crate::raft::{NodeId, Term};
+
+/// A request that is not routed yet.
+#[derive(Debug)]
+pub(in crate::node) struct HeldRequest {
+    pub origin: Origin,
+    pub request: Request,
+    pub routing: Routing,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::node) struct Held {
+    /// Oldest first.
+    requests: Vec<HeldRequest>,
+    /// Requests wait for a leader until this tick.
+    until_ticks: u64,
+    /// The leader that has said that it has stepped down, and its term.
+    former_leader: Option<(NodeId, Term)>,
+}
+
+impl Held {
+    pub fn len(&self) -> usize {
+        self.requests.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    pub fn push(&mut self, request: HeldRequest) {
+        self.requests.push(request);
+    }
+
+    /// Adds requests that came before all that wait here.
+    pub fn prepend(&mut self, earlier: impl IntoIterator<Item = HeldRequest>) {
+        drop(self.requests.splice(0..0, earlier));
+    }
+
+    pub fn take(&mut self) -> Vec<HeldRequest> {
+        std::mem::take(&mut self.requests)
+    }
+
+    /// From now on, new requests wait for the next leader, but not for long. Returns until which tick.
+    pub fn wait_for_leader(&mut self, now_ticks: u64, config: &NodeConfig) -> u64 {
+        self.until_ticks = now_ticks + 2 * u64::from(config.raft.election_ticks_max);
+        self.until_ticks
+    }
+
+    #[inline]
+    pub fn waits_for_leader(&self, now_ticks: u64) -> bool {
+        now_ticks < self.until_ticks
+    }
+
+    pub fn set_former_leader(&mut self, leader: (NodeId, Term)) {
+        self.former_leader = Some(leader);
+    }
+
+    /// Whether this leader has just said that it has stepped down.
+    #[inline]
+    pub fn has_left(&self, leader: (NodeId, Term), now_ticks: u64) -> bool {
+        self.former_leader == Some(leader) && self.waits_for_leader(now_ticks)
+    }
+}
