@@ -111,8 +111,9 @@ impl<D: Disk> Server<D> {
         let Server { config, net, handlers, .. } = self;
         let idle_timeout = Some(config.client_idle_timeout).filter(|timeout| !timeout.is_zero());
         let reason = |(conn, handler): (ConnId, &Handler)| {
-            let silence = net.silence(conn).filter(|_| handler.has_answered())?;
-            let is_asking = net.inbox(conn).is_some_and(|inbox| !inbox.is_empty());
+            let awaits_body = matches!(handler, Handler::Etcd(client) if client.awaits_body());
+            let silence = net.silence(conn).filter(|_| awaits_body || handler.has_answered())?;
+            let is_asking = awaits_body || net.inbox(conn).is_some_and(|inbox| !inbox.is_empty());
             let is_idle = !handler.has_listener() && net.outbox_len(conn) == 0;
             let idle_timeout = idle_timeout.filter(|_| is_idle);
             Some((conn, silent_for_too_long(silence, is_asking, idle_timeout)?))

@@ -201,6 +201,9 @@ impl<D: Disk> Server<D> {
         self.drop_not_sent();
         self.handlers.all.tidy();
         self.handlers.answer_pings(&mut self.net, now);
+        for conn in self.handlers.expire_calls(&mut self.net, &mut self.admission, now) {
+            self.close_if_done(conn);
+        }
         self.handlers.tick_claims(self.replica.inputs(), now);
         while let Some(conn) = self.handlers.penalties.next_ended(now) {
             self.admission.note(conn);
@@ -307,6 +310,7 @@ impl<D: Disk> Server<D> {
         handlers.go_on_with_snapshots(replica.inputs(), net, outbox_max, now);
         handlers.tell_old_keys(replica.node().machine(), net);
         handlers.deliver_published(net);
+        handlers.grant_uploads(net, admission, now);
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.do_what_clients_want(now);
         // Before anybody else is served: answers must not wait for other clients' commands.

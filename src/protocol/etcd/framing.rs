@@ -28,6 +28,12 @@ pub fn next_message(body: &[u8], bytes_max: usize) -> Result<Option<(&[u8], usiz
     Ok(rest.get(..length).map(|message| (message, PREFIX_BYTES + length)))
 }
 
+/// How many bytes the first message of a body takes with its frame, once its prefix is here.
+pub(crate) fn framed_bytes(body: &[u8]) -> Option<usize> {
+    let [_, length @ ..] = *body.first_chunk::<PREFIX_BYTES>()?;
+    Some(PREFIX_BYTES + u32::from_be_bytes(length) as usize)
+}
+
 /// What stands before a message.
 pub fn message_prefix(message: &[u8]) -> [u8; PREFIX_BYTES] {
     let length = u32::try_from(message.len()).expect("a message is shorter than 4 GiB");

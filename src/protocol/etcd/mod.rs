@@ -17,6 +17,7 @@ pub mod auth;
 mod framing;
 mod header;
 mod json;
+mod json_splitter;
 mod method;
 pub(crate) mod queue;
 pub mod requests;
@@ -25,12 +26,14 @@ mod status;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use framing::framed_bytes;
 pub use framing::{message_prefix, next_message, timeout};
 pub use header::{
     Responder, number_in, only_range, only_response, put_header, revision_in, txn_of_delete,
     txn_of_put, txn_response_of_range, with_origin,
 };
 pub use json::{from_json, to_json};
+pub(crate) use json_splitter::JsonSplitter;
 pub use method::Method;
 pub use schema::Schema;
 pub use status::{

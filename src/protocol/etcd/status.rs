@@ -67,6 +67,9 @@ impl RpcStatus {
     /// Also ends a watch whose client asked for a leader (`hasleader`).
     pub const NO_LEADER: Self = known(Code::Unavailable, "etcdserver: no leader");
     pub const TIMED_OUT: Self = known(Code::Unavailable, "etcdserver: request timed out");
+    /// Only for calls that may be repeated.
+    pub(crate) const DEADLINE_EXCEEDED: Self =
+        known(Code::DeadlineExceeded, "context deadline exceeded");
     pub const STOPPED: Self = known(Code::Unavailable, "etcdserver: server stopped");
     pub const TOO_LARGE: Self = known(Code::InvalidArgument, "etcdserver: request is too large");
     pub const TOO_MANY_REQUESTS: Self =
@@ -137,6 +140,11 @@ impl RpcStatus {
     /// What the client sent cannot be understood.
     pub fn invalid(message: String) -> Self {
         Self { code: Code::InvalidArgument, message: message.into() }
+    }
+
+    /// The client has broken the rules of gRPC, for which its specification has this code.
+    pub(crate) fn against_protocol(what: &str) -> Self {
+        Self { code: Code::Internal, message: format!("{what}: not done").into() }
     }
 
     /// The value of `grpc-message`: percent-encoded.

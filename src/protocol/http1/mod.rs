@@ -1,16 +1,19 @@
 //! The part of HTTP/1.0 and 1.1 (RFC 9112) that a probe, a scraper or a browser needs: GET and HEAD.
-//! POST is for clients of etcd, and has a body of known length. Anything else gets an
-//! error, and the connection is closed.
+//! POST is for clients of etcd. Anything else gets an error, and the connection is closed.
 //!
-//! The parser waits for the whole head, so slow bytes make no difference. It refuses whatever two
-//! readers could understand in different ways: a body of unknown length, a header that continues in the
-//! next line, a space before a colon, or two `Host` lines.
+//! `httparse` splits a head into its parts, once all of it is here, so slow bytes make no difference.
+//! Whatever two readers could understand in different ways is refused: a body with two lengths, a header
+//! that continues in the next line, a space before a colon, or two `Host` lines.
 
+mod body;
 pub mod exposition;
 pub mod histogram;
 
+pub(crate) use body::BodyReader;
+
 use super::acl::Credentials;
 use crate::util::base64;
+use std::borrow::Cow;
 use std::fmt::Write;
 
 /// The longest head of a request, from its first line to its empty one, in bytes.
@@ -46,6 +49,19 @@ pub struct HttpRequest {
     pub credentials: Option<Credentials>,
     /// `Authorization` without a scheme: a token, as etcd's clients send it.
     pub token: Option<String>,
+}
+
+/// A request with the headers that only calls of etcd's gateway use.
+#[derive(Debug)]
+pub(crate) struct RequestHead {
+    pub(crate) request: HttpRequest,
+    /// Its body comes in chunks, and has no length.
+    pub(crate) is_chunked: bool,
+    pub(crate) grpc_timeout: Option<String>,
+    /// `Grpc-Metadata-Hasleader`
+    pub(crate) needs_leader: bool,
+    /// The length of a body that nobody reads.
+    skipped_bytes: usize,
 }
 
 /// The body that follows the head of a POST.
@@ -219,12 +235,21 @@ pub const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 /// connection have no meaning there (RFC 9113, section 8.2.2), and names are in lower case.
 pub fn parts_of_response(response: &[u8]) -> (u16, Vec<(String, String)>, &[u8]) {
     let end = head_end(response).unwrap_or(response.len());
-    let head = String::from_utf8_lossy(&response[..end]);
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or(500);
-    let fields = head.lines().skip(1).filter_map(|line| line.split_once(": "));
-    let fields = fields.map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned()));
+    let mut fields = room_for_fields(&response[..end]);
+    let mut head = httparse::Response::new(&mut fields);
+    if !head.parse(&response[..end]).is_ok_and(|parsed| parsed.is_complete()) {
+        return (500, Vec::new(), &response[end..]);
+    }
+    let fields = head.headers.iter().map(|field| {
+        (field.name.to_ascii_lowercase(), String::from_utf8_lossy(field.value).into_owned())
+    });
     let fields = fields.filter(|(name, _)| name != "connection").collect();
-    (status, fields, &response[end..])
+    (head.code.unwrap_or(500), fields, &response[end..])
+}
+
+/// One place for each line of a head.
+fn room_for_fields<'a>(head: &[u8]) -> Vec<httparse::Header<'a>> {
+    vec![httparse::EMPTY_HEADER; head.iter().filter(|byte| **byte == b'\n').count()]
 }
 
 /// An answer that consists of its status.
@@ -278,28 +303,36 @@ fn version(line: &[u8]) -> Option<u8> {
     (before.ends_with(b" HTTP/1.") && digit[0].is_ascii_digit()).then(|| digit[0] - b'0')
 }
 
-/// Looks for one request at the front of `inbox`.
+/// Looks for one request at the front of `inbox`. Its body must have a length.
 pub fn next_request(inbox: &[u8]) -> HttpStep {
+    let (head, head_bytes) = match next_head(inbox) {
+        Ok(Some(found)) => found,
+        Ok(None) => return HttpStep::NeedMore { at_least: inbox.len() + 1 },
+        Err(status) => return HttpStep::Error(status),
+    };
+    // Some clients send a body with GET. It means nothing (RFC 9110, section 9.3.1).
+    match head.skipped_bytes {
+        _ if head.is_chunked => HttpStep::Error(Status::BadRequest),
+        body if body > HEAD_BYTES_MAX => HttpStep::Error(Status::ContentTooLarge),
+        body if inbox.len() < head_bytes + body => {
+            HttpStep::NeedMore { at_least: head_bytes + body }
+        }
+        body => HttpStep::Request { request: head.request, consumed: head_bytes + body },
+    }
+}
+
+/// The head at the front of `inbox`, and its length. `None`: more bytes have to come.
+pub(crate) fn next_head(inbox: &[u8]) -> Result<Option<(RequestHead, usize)>, Status> {
     let window = &inbox[..inbox.len().min(HEAD_BYTES_MAX)];
-    let Some(consumed) = head_end(window) else {
+    let Some(end) = head_end(window) else {
         let line = window.trim_ascii_start();
         return match window.len() == HEAD_BYTES_MAX {
-            false => HttpStep::NeedMore { at_least: inbox.len() + 1 },
-            true if line.is_empty() || line.contains(&b'\n') => {
-                HttpStep::Error(Status::HeadTooLarge)
-            }
-            true => HttpStep::Error(Status::UriTooLong),
+            false => Ok(None),
+            true if line.is_empty() || line.contains(&b'\n') => Err(Status::HeadTooLarge),
+            true => Err(Status::UriTooLong),
         };
     };
-    match parse_head(&window[..consumed]) {
-        Err(status) => HttpStep::Error(status),
-        // Some clients send a body with GET. It means nothing (RFC 9110, section 9.3.1).
-        Ok((_, body)) if body > HEAD_BYTES_MAX => HttpStep::Error(Status::ContentTooLarge),
-        Ok((_, body)) if inbox.len() < consumed + body => {
-            HttpStep::NeedMore { at_least: consumed + body }
-        }
-        Ok((request, body)) => HttpStep::Request { request, consumed: consumed + body },
-    }
+    Ok(Some((parse_head(&window[..end])?, end)))
 }
 
 /// The end of the head, after its empty line. Skips empty lines before the request (section 2.2).
@@ -316,27 +349,35 @@ fn head_end(bytes: &[u8]) -> Option<usize> {
     None
 }
 
-/// The request, and the bytes of a body that nobody reads.
-fn parse_head(head: &[u8]) -> Result<(HttpRequest, usize), Status> {
-    let mut lines =
-        head.split(|byte| *byte == b'\n').map(trim_line).filter(|line| !line.is_empty());
-    let line = lines.next().ok_or(Status::BadRequest)?;
-    let minor = version(line).ok_or(Status::BadRequest)?;
-    let mut words = line.split(|byte| *byte == b' ');
-    let (Some(method), Some(target), Some(_), None) =
-        (words.next(), words.next(), words.next(), words.next())
+/// `httparse` knows only 1.0 and 1.1. A later minor version counts as 1.1 (RFC 9110, section 2.5).
+fn with_known_version(head: &[u8]) -> Cow<'_, [u8]> {
+    let start = head.len() - head.trim_ascii_start().len();
+    let line = trim_line(head[start..].split(|byte| *byte == b'\n').next().unwrap_or_default());
+    let mut head = Cow::Borrowed(head);
+    if version(line) > Some(1) {
+        head.to_mut()[start + line.len() - 1] = b'1';
+    }
+    head
+}
+
+fn parse_head(head: &[u8]) -> Result<RequestHead, Status> {
+    let head = with_known_version(head);
+    let mut fields = room_for_fields(&head);
+    let mut parsed = httparse::Request::new(&mut fields);
+    let (Ok(httparse::Status::Complete(_)), Some(method), Some(target), Some(minor)) =
+        (parsed.parse(&head), parsed.method, parsed.path, parsed.version)
     else {
         return Err(Status::BadRequest);
     };
-    let is_post = method == b"POST";
-    if !is_token(method) {
-        return Err(Status::BadRequest);
-    }
-    if !is_post && !matches!(method, b"GET" | b"HEAD") {
+    if !matches!(method, "GET" | "HEAD" | "POST") {
         return Err(Status::MethodNotAllowed);
     }
     let target = path_and_query(target).ok_or(Status::BadRequest)?;
-    let fields = lines.try_fold(HttpFields::default(), HttpFields::add)?;
+    let fields = parsed.headers.iter().try_fold(HttpFields::default(), HttpFields::add)?;
+    // Section 6.1: HTTP/1.0 has no chunks.
+    if fields.is_chunked && (minor == 0 || fields.lengths > 0) {
+        return Err(Status::BadRequest);
+    }
     // Section 3.2: HTTP/1.1 needs exactly one, and no version allows two.
     if fields.hosts > 1 || (fields.hosts == 0 && minor > 0) {
         return Err(Status::BadRequest);
@@ -347,19 +388,21 @@ fn parse_head(head: &[u8]) -> Result<(HttpRequest, usize), Status> {
         0 => AfterAnswer::Close,
         _ => AfterAnswer::Keep,
     };
-    let HttpFields { host, mut body, credentials, token, .. } = fields;
+    let HttpFields { host, mut body, credentials, token, is_chunked, grpc_timeout, .. } = fields;
     body.is_json = fields.is_json.unwrap_or(!fields.has_origin);
-    let host = host.unwrap_or_default();
-    let (is_head, unread) = (method == b"HEAD", if is_post { 0 } else { body.bytes });
-    let body = is_post.then_some(body);
-    let request = HttpRequest::new(&target, &host, is_head);
-    Ok((HttpRequest { body, connection, credentials, token, ..request }, unread))
+    let is_post = method == "POST";
+    let request = HttpRequest::new(&target, &host.unwrap_or_default(), method == "HEAD");
+    let request =
+        HttpRequest { body: is_post.then_some(body), connection, credentials, token, ..request };
+    let (needs_leader, skipped_bytes) = (fields.needs_leader, if is_post { 0 } else { body.bytes });
+    Ok(RequestHead { request, is_chunked, grpc_timeout, needs_leader, skipped_bytes })
 }
 
 /// What remains of `/path?query`, or of `http://host/path?query` (section 3.2.2), without the host.
-fn path_and_query(target: &[u8]) -> Option<String> {
-    let target =
-        std::str::from_utf8(target).ok().filter(|t| t.bytes().all(|b| b.is_ascii_graphic()))?;
+fn path_and_query(target: &str) -> Option<String> {
+    if !target.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return None;
+    }
     let whole = match target.strip_prefix("http://") {
         Some(after) => after.find(['/', '?']).map_or("/", |at| &after[at..]),
         None if target.starts_with('/') => target,
@@ -377,6 +420,9 @@ struct HttpFields {
     keep_alive: bool,
     body: HttpBody,
     lengths: usize,
+    is_chunked: bool,
+    grpc_timeout: Option<String>,
+    needs_leader: bool,
     /// `None`: the client does not name a type.
     is_json: Option<bool>,
     has_origin: bool,
@@ -385,14 +431,9 @@ struct HttpFields {
 }
 
 impl HttpFields {
-    fn add(mut self, line: &[u8]) -> Result<Self, Status> {
-        let colon = line.iter().position(|byte| *byte == b':').ok_or(Status::BadRequest)?;
-        let (name, value) = (&line[..colon], line[colon + 1..].trim_ascii());
-        let is_text = |byte: &u8| *byte == b'\t' || !byte.is_ascii_control();
-        if !is_token(name) || !value.iter().all(is_text) {
-            return Err(Status::BadRequest);
-        }
-        match &name.to_ascii_lowercase()[..] {
+    fn add(mut self, field: &httparse::Header<'_>) -> Result<Self, Status> {
+        let value = field.value;
+        match field.name.to_ascii_lowercase().as_bytes() {
             b"host" => {
                 self.hosts += 1;
                 self.host = Some(String::from_utf8_lossy(value).into_owned());
@@ -407,7 +448,12 @@ impl HttpFields {
             }
             b"authorization" if value.contains(&b' ') => self.credentials = authorization(value),
             b"authorization" => self.token = String::from_utf8(value.to_vec()).ok(),
-            b"transfer-encoding" => return Err(Status::BadRequest),
+            b"transfer-encoding" if self.is_chunked || !value.eq_ignore_ascii_case(b"chunked") => {
+                return Err(Status::BadRequest);
+            }
+            b"transfer-encoding" => self.is_chunked = true,
+            b"grpc-timeout" => self.grpc_timeout = Some(String::from_utf8_lossy(value).into()),
+            b"grpc-metadata-hasleader" => self.needs_leader = value == b"true",
             b"content-length" => {
                 let digits = std::str::from_utf8(value).ok().filter(|_| self.lengths == 0);
                 let digits = digits.filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
@@ -439,7 +485,7 @@ pub fn authorization(value: &[u8]) -> Option<Credentials> {
     Some(Credentials::new(Some(&pair[..colon]), &pair[colon + 1..]))
 }
 
-/// A method or a field's name (RFC 9110, section 5.6.2).
+/// A method (RFC 9110, section 5.6.2).
 fn is_token(bytes: &[u8]) -> bool {
     let is_of_token = |byte: &u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(byte);
     !bytes.is_empty() && bytes.iter().all(is_of_token)

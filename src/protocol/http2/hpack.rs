@@ -99,6 +99,11 @@ impl HpackDecoder {
         HpackDecoder { table: VecDeque::new(), table_bytes: 0, table_bytes_max }
     }
 
+    /// The memory of the table, in bytes.
+    pub fn allocated_bytes(&self) -> usize {
+        self.table_bytes + self.table.capacity() * size_of::<HpackField>()
+    }
+
     /// Shows the fields of a whole block. After an error, later blocks cannot be read.
     pub fn decode(
         &mut self,

@@ -11,7 +11,8 @@
 //! - `receiving`: what frames of the client change.
 //! - `sending`: responses, in turns between the streams.
 //!
-//! The caller takes the bytes of a request at once, so the windows for requests renew themselves.
+//! The caller takes the bytes of a request at once, so the windows for requests renew themselves,
+//! unless the caller holds one back until it has memory for a long message.
 //! Clients that flood a server are stopped by the limits below. A flood of answers that a client does
 //! not read is for the caller: it must not call [`Http2::take`] while the outbox is full.
 
@@ -34,7 +35,7 @@ use sending::Http2Stream;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Open streams of one connection. One more is refused, and the client may ask again.
-pub const STREAMS_MAX: usize = 1024;
+pub const STREAMS_MAX: usize = 128 * 1024;
 
 /// Headers of one request, in bytes: as they are sent, and decoded with 32 bytes for each. The
 /// connection ends at more.
@@ -44,8 +45,11 @@ pub const HEADERS_BYTES_MAX: usize = 16 * 1024;
 pub const HEADER_TABLE_BYTES_MAX: usize = 4 * 1024;
 
 /// How many more requests a client may break off than it lets the node answer. The connection ends at
-/// more.
-pub const RESETS_MAX: usize = 1000;
+/// more. Only requests that are broken off within about a second count.
+pub const RESETS_MAX: usize = 20_000;
+
+/// How many of them are forgiven in each second.
+const RESETS_PER_SECOND: usize = 2000;
 
 /// Frames in a row that bring nothing for the application, while it has nothing to send either. The
 /// connection ends at more. Pings of a client that only waits take days to get there.
@@ -55,8 +59,14 @@ pub const IDLE_FRAMES_MAX: usize = 100_000;
 /// more.
 pub const UNSENT_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// What the client may send before it hears that it was taken, on each stream and on all together.
+/// What the client may send before it hears that it was taken, on all streams together.
 const WINDOW_BYTES: u32 = 1024 * 1024;
+
+/// The same on each stream. It bounds what a message takes while it waits for memory.
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 32 * 1024;
+
+/// The memory of an open stream without its response, with its places in the maps.
+const STREAM_BYTES: usize = size_of::<Http2Stream>() + 64;
 
 /// Closed streams that are remembered, because the client may not know yet that they are closed.
 const CLOSED_MAX: usize = 64;
@@ -84,11 +94,17 @@ pub struct Http2 {
     initial_window: i64,
     /// Bytes of bodies that have arrived since the client's window was renewed.
     received: u32,
-    /// Streams with something to write. `turn` was the last one that wrote.
+    /// Streams with bytes of a body to write. `turn` was the last one that wrote.
     waiting: BTreeSet<StreamId>,
     turn: StreamId,
+    /// Streams that wait for their own window instead, after its size. They cost `push` nothing.
+    blocked: BTreeSet<(i64, StreamId)>,
+    /// Streams that have only their end to write, which needs no window.
+    ending: BTreeSet<StreamId>,
     unsent: usize,
     resets: usize,
+    /// Streams up to this one have been open for a while, so their resets are no flood.
+    settled: StreamId,
     idle_frames: usize,
     /// The newest ping, if it has no answer yet.
     ping: Option<[u8; PING_BYTES]>,
@@ -171,8 +187,11 @@ impl Http2 {
             received: 0,
             waiting: BTreeSet::new(),
             turn: 0,
+            blocked: BTreeSet::new(),
+            ending: BTreeSet::new(),
             unsent: 0,
             resets: 0,
+            settled: 0,
             idle_frames: 0,
             ping: None,
             is_ping_told: false,
@@ -226,6 +245,20 @@ impl Http2 {
         self.streams.len()
     }
 
+    /// The memory of this connection without the bodies of its responses, in bytes.
+    pub(crate) fn allocated_bytes(&self) -> usize {
+        let block = self.block.as_ref().map_or(0, FieldBlock::allocated_bytes);
+        let closed = self.closed.capacity() * size_of::<ClosedStream>();
+        let streams = self.streams.len() * STREAM_BYTES;
+        size_of::<Self>() + self.decoder.allocated_bytes() + block + closed + streams
+    }
+
+    /// At least one second has passed since the last call.
+    pub(crate) fn pass_seconds(&mut self, seconds: usize) {
+        self.resets = self.resets.saturating_sub(seconds.saturating_mul(RESETS_PER_SECOND));
+        self.settled = self.newest;
+    }
+
     /// The node stops: GOAWAY. Streams that are open go on, and new ones are refused.
     pub fn go_away(&mut self, out: &mut Vec<u8>) {
         self.is_leaving = true;
@@ -237,6 +270,8 @@ impl Http2 {
         if let Some(stream) = self.streams.remove(&id) {
             self.unsent -= stream.unsent;
             self.waiting.remove(&id);
+            self.blocked.remove(&(stream.window, id));
+            self.ending.remove(&id);
         }
         if self.closed.len() == CLOSED_MAX {
             self.closed.pop_front();

@@ -5,7 +5,7 @@ use super::request::RequestFields;
 use super::sending::Http2Stream;
 use super::{
     HEADERS_BYTES_MAX, Http2, Http2Error, Http2Event, Http2Fault, Http2Phase, Http2Step, PREFACE,
-    RESETS_MAX, STREAMS_MAX, StreamId, UNSENT_BYTES_MAX, WINDOW_BYTES,
+    RESETS_MAX, STREAM_WINDOW_BYTES, STREAMS_MAX, StreamId, UNSENT_BYTES_MAX, WINDOW_BYTES,
 };
 use byteorder::{BigEndian, ByteOrder};
 
@@ -18,6 +18,12 @@ pub struct FieldBlock {
     /// The HEADERS frame had END_STREAM.
     is_end: bool,
     bytes: Vec<u8>,
+}
+
+impl FieldBlock {
+    pub fn allocated_bytes(&self) -> usize {
+        self.bytes.capacity()
+    }
 }
 
 type Taken<'a> = Result<Option<Http2Event<'a>>, Http2Fault>;
@@ -35,18 +41,36 @@ impl Http2Stream {
         }
         Ok(())
     }
-}
 
-/// Lets the client send as much again, before it has to wait.
-fn renew_window(received: &mut u32, bytes: usize, stream: StreamId, out: &mut Vec<u8>) {
-    *received += bytes as u32;
-    if *received >= WINDOW_BYTES / 2 {
-        put_number(out, frame::WINDOW_UPDATE, stream, *received);
-        *received = 0;
+    /// Renews the window for the frames before this one of `bytes` bytes. So the application has seen
+    /// them, and could hold the window back. No frame is longer than half a window, so the client can
+    /// always send another.
+    fn renew_window(&mut self, bytes: usize, id: StreamId, out: &mut Vec<u8>) {
+        if !self.is_held && self.received >= i64::from(STREAM_WINDOW_BYTES / 2) {
+            let renewed = self.received.min(STREAM_WINDOW_BYTES.into());
+            put_number(out, frame::WINDOW_UPDATE, id, renewed as u32);
+            self.received -= renewed;
+        }
+        self.received += bytes as i64;
     }
 }
 
 impl Http2 {
+    /// The window of this stream is not renewed until [`Http2::widen_window`].
+    pub(crate) fn hold_window(&mut self, stream: StreamId) {
+        if let Some(open) = self.streams.get_mut(&stream) {
+            open.is_held = true;
+        }
+    }
+
+    /// Lets the client send `bytes` more on this stream. Then its window renews itself again.
+    pub(crate) fn widen_window(&mut self, stream: StreamId, bytes: usize, out: &mut Vec<u8>) {
+        let Some(open) = self.streams.get_mut(&stream) else { return };
+        put_number(out, frame::WINDOW_UPDATE, stream, bytes as u32);
+        open.received -= bytes as i64;
+        open.is_held = false;
+    }
+
     pub(super) fn take_preface<'a>(
         &mut self,
         unread: &'a [u8],
@@ -61,7 +85,7 @@ impl Http2 {
         self.phase = Http2Phase::Preface;
         let settings = [
             (frame::MAX_CONCURRENT_STREAMS, STREAMS_MAX as u32),
-            (frame::INITIAL_WINDOW_SIZE, WINDOW_BYTES),
+            (frame::INITIAL_WINDOW_SIZE, STREAM_WINDOW_BYTES),
             (frame::MAX_HEADER_LIST_SIZE, HEADERS_BYTES_MAX as u32),
         ];
         put_settings(out, &settings);
@@ -113,7 +137,10 @@ impl Http2 {
     fn take_data<'a>(&mut self, frame: &Http2Frame<'a>, out: &mut Vec<u8>) -> Taken<'a> {
         let (stream, bytes) = (frame.stream, frame.unpadded()?);
         self.check_known(stream)?;
-        renew_window(&mut self.received, frame.payload.len(), 0, out);
+        self.received += frame.payload.len() as u32;
+        if self.received >= WINDOW_BYTES / 2 {
+            put_number(out, frame::WINDOW_UPDATE, 0, std::mem::take(&mut self.received));
+        }
         let Some(open) = self.streams.get_mut(&stream) else {
             return match self.was_reset(stream) {
                 Some(true) => Ok(None),
@@ -123,7 +150,7 @@ impl Http2 {
         let is_end = frame.has(frame::END_STREAM);
         open.receive(bytes.len(), is_end)?;
         if !is_end {
-            renew_window(&mut open.received, frame.payload.len(), stream, out);
+            open.renew_window(frame.payload.len(), stream, out);
         }
         let is_something = is_end || !bytes.is_empty();
         Ok(is_something.then_some(Http2Event::Data { stream, bytes, is_end }))
@@ -225,7 +252,8 @@ impl Http2 {
     /// A request costs as much if the client breaks it off, but then it no longer counts as an open
     /// stream. So a client could have any number of them carried out at once.
     fn count_reset(&mut self, stream: StreamId) -> Result<(), Http2Fault> {
-        if self.streams.get(&stream).is_some_and(|open| !open.is_answered) {
+        if stream > self.settled && self.streams.get(&stream).is_some_and(|open| !open.is_answered)
+        {
             self.resets += 1;
         }
         match self.resets > RESETS_MAX {
@@ -268,6 +296,8 @@ impl Http2 {
                 _ => {}
             }
         }
+        let unblocked = self.blocked.split_off(&(1 - self.initial_window, 0));
+        self.waiting.extend(unblocked.into_iter().map(|(_, stream)| stream));
         put_frame(out, frame::SETTINGS, frame::ACK, 0, &[]);
         Ok(())
     }
@@ -305,6 +335,9 @@ impl Http2 {
             stream => {
                 self.check_known(stream)?;
                 let Some(open) = self.streams.get_mut(&stream) else { return Ok(()) };
+                if self.blocked.remove(&(open.window, stream)) {
+                    self.waiting.insert(stream);
+                }
                 (&mut open.window, self.initial_window)
             }
         };

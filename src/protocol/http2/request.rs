@@ -15,10 +15,11 @@ pub struct RequestHead {
 }
 
 /// The headers that nodes read.
-const WANTED: [&str; 7] = [
+const WANTED: [&str; 8] = [
     "authorization",
     "content-length",
     "content-type",
+    "grpc-encoding",
     "grpc-timeout",
     "hasleader",
     "host",

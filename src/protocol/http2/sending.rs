@@ -15,8 +15,10 @@ pub struct Http2Stream {
     /// What the client has added to the window of this stream, less what was sent on it. The initial
     /// window comes on top, so that a change of it costs nothing.
     pub window: i64,
-    /// Bytes of the request that have arrived since its window was renewed.
-    pub received: u32,
+    /// Bytes of the request that have arrived since its window was renewed, less what it was widened by.
+    pub received: i64,
+    /// The application does not want more of the request for now.
+    pub is_held: bool,
     /// What `content-length` says is still to come.
     pub body_left: Option<u64>,
     /// The client has sent END_STREAM.
@@ -40,7 +42,10 @@ impl Http2Stream {
     fn add(&mut self, bytes: Vec<u8>) {
         self.unsent += bytes.len();
         match self.body.back_mut() {
-            Some(last) if bytes.len() <= COPIED_BYTES_MAX => last.extend_from_slice(&bytes),
+            // A part is freed when all of it is sent, so none may grow without end.
+            Some(last) if bytes.len() <= COPIED_BYTES_MAX && last.len() < FRAME_BYTES_MAX => {
+                last.extend_from_slice(&bytes);
+            }
             _ => self.body.push_back(bytes),
         }
     }
@@ -93,8 +98,10 @@ impl Http2 {
             return;
         }
         self.unsent += bytes.len();
+        if open.unsent == 0 {
+            self.waiting.insert(stream);
+        }
         open.add(bytes);
-        self.waiting.insert(stream);
     }
 
     /// The end of the body, with trailers after the last byte (none: END_STREAM). `push` writes it.
@@ -105,7 +112,9 @@ impl Http2 {
             put_headers(&mut end, stream, None, trailers, true);
         }
         open.end.get_or_insert(end);
-        self.waiting.insert(stream);
+        if open.unsent == 0 {
+            self.ending.insert(stream);
+        }
     }
 
     /// Ends a stream at once. What waits on it is dropped.
@@ -120,30 +129,34 @@ impl Http2 {
     /// The last frame may go beyond `room` by its head and its trailers.
     ///
     /// Call it once in each turn in which `out` has room: the client does not ask again for what its
-    /// windows allow already. Each stream that waits for its window costs a step.
+    /// windows allow already.
     pub fn push(&mut self, out: &mut Vec<u8>, room: usize) {
         let end = out.len().saturating_add(room);
-        // Streams in a row that could write nothing.
-        let mut blocked = 0;
-        while blocked < self.waiting.len() && out.len() < end {
+        while out.len() < end
+            && let Some(id) = self.ending.pop_first()
+        {
+            self.write_frame(id, out, 0);
+        }
+        while self.window > 0 && out.len() < end {
             let next = self.waiting.range(self.turn + 1..).next().or(self.waiting.first());
             let Some(&next) = next else { break };
             self.turn = next;
-            blocked = if self.write_frame(next, out, end - out.len()) { 0 } else { blocked + 1 };
+            self.write_frame(next, out, end - out.len());
         }
         if self.unsent > 0 {
             self.put_pong(out);
         }
     }
 
-    /// One frame of a body, and what comes after the last one. `false`: there is no room in the
-    /// windows.
-    fn write_frame(&mut self, id: StreamId, out: &mut Vec<u8>, room: usize) -> bool {
-        let Some(stream) = self.streams.get_mut(&id) else { return false };
+    /// One frame of a body, and what comes after the last one.
+    fn write_frame(&mut self, id: StreamId, out: &mut Vec<u8>, room: usize) {
+        let stream = self.streams.get_mut(&id).expect("a closed stream is in no set");
         let window = self.window.min(self.initial_window + stream.window).max(0) as usize;
         let length = stream.unsent.min(window).min(FRAME_BYTES_MAX).min(room);
         if length == 0 && stream.unsent > 0 {
-            return false;
+            self.waiting.remove(&id);
+            self.blocked.insert((stream.window, id));
+            return;
         }
         let end = if length == stream.unsent { stream.end.take() } else { None };
         let is_end = end.as_ref().is_some_and(Vec::is_empty);
@@ -162,7 +175,6 @@ impl Http2 {
             out.extend_from_slice(&end);
             self.complete(id, out);
         }
-        true
     }
 
     /// The response is written. The client need not send the rest of its request (section 8.1).

@@ -170,7 +170,7 @@ fn a_body_waits_for_the_window_of_its_stream() {
     client.heard();
     client.serve(1, 10);
     client.serve(3, 0);
-    assert_eq!(client.push(), ["HEADERS 1", "HEADERS 3", "DATA 1 3", "DATA 3 0 end"]);
+    assert_eq!(client.push(), ["HEADERS 1", "HEADERS 3", "DATA 3 0 end", "DATA 1 3"]);
     // The change counts for open streams, and makes the window negative.
     client.say(&setting(INITIAL_WINDOW_SIZE, 1));
     client.say(&window(1, 2));
@@ -208,10 +208,39 @@ fn streams_share_the_window_of_the_connection_in_turns() {
 fn the_windows_for_requests_are_renewed() {
     let mut client = Client::new();
     client.say(&post(1));
-    for _ in 0..32 {
-        client.say(&frame(DATA, 0, 1, &[0; FRAME_BYTES_MAX]));
-    }
-    assert_eq!(client.heard(), ["WINDOW_UPDATE 0 524288", "WINDOW_UPDATE 1 524288"]);
+    let data = frame(DATA, 0, 1, &[0; FRAME_BYTES_MAX]);
+    client.say(&data.repeat(31));
+    assert_eq!(client.heard(), ["WINDOW_UPDATE 1 16384"; 30]);
+    client.say(&data);
+    assert_eq!(client.heard(), ["WINDOW_UPDATE 0 524288", "WINDOW_UPDATE 1 16384"]);
+}
+
+#[test]
+fn a_window_that_is_held_back_opens_when_the_application_widens_it() {
+    let mut client = Client::new();
+    let data = frame(DATA, 0, 1, &[0; FRAME_BYTES_MAX]);
+    client.say(&[post(1), data.clone()].concat());
+    client.http.hold_window(1);
+    client.say(&data);
+    assert_eq!(client.heard(), [""; 0]);
+    client.http.widen_window(1, 4 * FRAME_BYTES_MAX, &mut client.out);
+    client.say(&data.repeat(3));
+    assert_eq!(client.heard(), ["WINDOW_UPDATE 1 65536"]);
+    client.say(&data);
+    assert_eq!(client.heard(), ["WINDOW_UPDATE 1 16384"]);
+}
+
+#[test]
+fn streams_that_wait_for_their_own_windows_are_not_looked_at_again() {
+    let mut client = Client::new();
+    client.say(&[setting(INITIAL_WINDOW_SIZE, 0), get(1), get(3)].concat());
+    [1, 3].into_iter().for_each(|stream| client.serve(stream, 10));
+    client.push();
+    client.http.send(1, b"more".to_vec());
+    assert!(client.http.waiting.is_empty());
+    client.say(&[window(3, 10), reset(1)].concat());
+    assert_eq!(client.push(), ["DATA 3 10 end"]);
+    assert!(client.http.blocked.is_empty());
 }
 
 /// Section 8.1. The client may not have heard of it yet.
@@ -377,9 +406,10 @@ fn one_stream_too_many_is_refused() {
     let streams = (0..=STREAMS_MAX as StreamId).map(|at| 2 * at + 1);
     let requests: Vec<u8> = streams.flat_map(get).collect();
     assert_eq!(client.say(&requests).len(), STREAMS_MAX);
-    assert_eq!(client.heard(), ["RST_STREAM 2049 7"]);
+    assert_eq!(client.heard(), [format!("RST_STREAM {} 7", 2 * STREAMS_MAX + 1)]);
     client.say(&reset(1));
-    assert_eq!(client.say(&get(2051)), ["GET 2051"]);
+    let next = 2 * STREAMS_MAX as StreamId + 3;
+    assert_eq!(client.say(&get(next)), [format!("GET {next}")]);
 }
 
 /// CVE-2023-44487, and CVE-2025-8671, in which the client has the server reset the streams.
@@ -405,6 +435,22 @@ fn a_client_cannot_break_off_every_request() {
         client.say(&request(requests.next().unwrap()));
         assert_eq!(client.heard().pop(), Some("GOAWAY 11".to_owned()), "{what}");
     }
+}
+
+#[test]
+fn a_client_may_cancel_requests_steadily_and_any_number_that_have_waited() {
+    let mut client = Client::new();
+    let mut streams = (0..).map(|at| 2 * at + 1);
+    let waiting: Vec<StreamId> = streams.by_ref().take(RESETS_MAX + 1).collect();
+    waiting.iter().for_each(|stream| drop(client.say(&get(*stream))));
+    for _ in 0..=RESETS_MAX / RESETS_PER_SECOND {
+        for stream in streams.by_ref().take(RESETS_PER_SECOND) {
+            client.say(&[get(stream), reset(stream)].concat());
+        }
+        client.http.pass_seconds(1);
+    }
+    waiting.iter().for_each(|stream| drop(client.say(&reset(*stream))));
+    assert!(!client.is_closed && client.http.streams() == 0);
 }
 
 #[test]

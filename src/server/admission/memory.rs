@@ -28,6 +28,8 @@ pub const CONNECTION_BYTES: usize = 2 * 1024;
 pub const PEER_BYTES: usize = 4 * 1024;
 /// The part of `--buffers-bytes-max` for what clients have this node keep.
 const KEPT_PART: usize = 8;
+/// Long messages are refused instead of waiting when the calls of etcd's clients take this part.
+const CALLS_PART: usize = 2;
 /// The part for other nodes' clients.
 const PEERS_PART: usize = 4;
 /// A node that is no member is not closed for holding less than this when peers hold too much.
@@ -84,6 +86,8 @@ pub struct OnlyStrangers(pub bool);
 pub struct Memory {
     /// What clients have this node keep: transactions, watched keys, subscriptions, names, cursors.
     pub kept: Total,
+    /// The state of etcd's connections: calls, streams, header tables, and incomplete messages.
+    pub calls: Total,
     /// Everything that connections hold, and the part in `kept`, as of the end of the last turn.
     seen: (usize, usize),
     /// `--buffers-bytes-max`
@@ -100,6 +104,7 @@ impl Memory {
     pub fn new(config: &Config) -> Self {
         Memory {
             kept: Total::default(),
+            calls: Total::default(),
             seen: (0, 0),
             max: config.buffers_bytes_max,
             peak: 0,
@@ -119,6 +124,11 @@ impl Memory {
         self.seen.0 >= near(self.max)
     }
 
+    /// Whether one more long message may wait for its turn, with the beginning that has arrived.
+    pub fn has_room_for_waiting_calls(&self) -> bool {
+        self.calls.get() < self.max / CALLS_PART
+    }
+
     /// Whether there is no memory for more clients.
     pub fn is_full(&self) -> bool {
         self.seen.0 >= self.max
@@ -129,7 +139,7 @@ impl Memory {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Buffers {
     pub connections: usize,
-    /// Inboxes and outboxes of clients.
+    /// Inboxes and outboxes of clients, and the calls of etcd's clients.
     pub clients: usize,
     /// Replies that earlier ones hold back.
     pub replies: usize,

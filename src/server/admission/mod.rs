@@ -7,7 +7,7 @@
 //!   [`stalled`].
 //!
 //! [`memory`] and [`reply_backlog`] say what happens when all clients together have this node keep
-//! too much.
+//! too much. [`uploads`] makes long messages of etcd's clients take turns.
 //!
 //! Admission sees a connection only as a [`Load`]. It never looks into a handler.
 
@@ -18,6 +18,7 @@ pub mod open_files;
 pub mod reply_backlog;
 pub mod session_rate;
 pub mod stalled;
+pub mod uploads;
 
 use crate::config::Config;
 use crate::kv::{Answer, Command, Failure, FailureCode, Request};
@@ -30,6 +31,7 @@ use session_rate::SessionRate;
 use stalled::Stalled;
 use std::net::IpAddr;
 use std::time::Instant;
+use uploads::UploadBudget;
 
 /// Bytes of the requests that all clients of this node may have under way, with their expected
 /// answers. Beyond it requests wait unread. It bounds what one turn copies, and what one node asks
@@ -84,6 +86,7 @@ pub struct Admission {
     stalled: Stalled,
     pub memory: Memory,
     pub backlog: ReplyBacklog,
+    pub uploads: UploadBudget,
     /// Bytes of all requests under way, with their expected answers.
     pub under_way: Total,
     /// Requests that were rejected because they had waited too long.
@@ -100,6 +103,7 @@ impl Admission {
             stalled: Stalled::default(),
             memory: Memory::new(config),
             backlog: ReplyBacklog::new(config),
+            uploads: UploadBudget::new(config),
             under_way: Total::default(),
             late: 0,
             sessions: SessionRate::new(Instant::now()),

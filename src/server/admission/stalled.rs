@@ -125,7 +125,7 @@ impl Admission {
     }
 
     /// Whether all clients have at least one `divisor`th under way of what they may have together.
-    fn is_under_way_full(&self, divisor: usize) -> bool {
+    pub(super) fn is_under_way_full(&self, divisor: usize) -> bool {
         self.under_way.get() >= UNDER_WAY_BYTES_MAX.div_ceil(divisor)
     }
 }

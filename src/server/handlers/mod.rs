@@ -103,6 +103,7 @@ pub struct Handlers {
     snapshots: BTreeMap<(ConnId, CallId), SnapshotCall>,
     leaderless: Leaderless,
     pings: Pings,
+    call_timers: etcd::CallTimers,
     /// The newest revision in an answer to a client of etcd.
     told_revision: Index,
     pub pubsub: PubSub,
@@ -276,6 +277,7 @@ impl Handlers {
             snapshots: BTreeMap::new(),
             leaderless: Leaderless::default(),
             pings: Pings::default(),
+            call_timers: etcd::CallTimers::default(),
             told_revision: 0,
             pubsub: PubSub::new(kept),
             tracking: Tracking::new(kept),
@@ -357,6 +359,7 @@ impl Handlers {
             snapshots: _,
             leaderless: _,
             pings: _,
+            call_timers: _,
             told_revision: _,
             // Valid on any connection.
             cursors: _,

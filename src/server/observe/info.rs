@@ -147,7 +147,7 @@ impl View<'_> {
         let for_peers = self.peers.forwarding_bytes_of_all() + self.node.forwarded_bytes_of_all();
         Buffers {
             connections: self.net.connections_known() * CONNECTION_BYTES,
-            clients: self.net.clients_held(),
+            clients: self.net.clients_held() + memory.calls.get(),
             replies: backlog.held.get(),
             kept: memory.kept.get(),
             under_way: under_way.get(),

@@ -3,6 +3,7 @@
 
 mod locks;
 mod mixed_locks;
+mod transports;
 
 use crate::support::processes::{Cluster, QUICK, await_condition, run};
 use crate::support::resp::Resp;

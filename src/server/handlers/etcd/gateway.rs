@@ -1,15 +1,27 @@
 //! Calls as JSON over HTTP/1: `POST /v3/kv/range`. The same connection may ask for pages.
+//!
+//! The head of a request begins a call, and its body is read as it arrives. The body of a streaming call
+//! has any number of messages, and may stay open while answers are sent. If a call ends early, the rest
+//! of its body is skipped, so that the next request can be read.
 
+use super::uploads::SHORT_MESSAGE_BYTES;
 use super::wire::{AnswerPlace, CallWire};
-use super::{CallId, EtcdClient};
+use super::{CallId, CallOptions, EtcdClient};
 use crate::protocol::binary::client_frame_bytes_max;
-use crate::protocol::etcd::{Method, RpcStatus, from_json};
-use crate::protocol::http1::{self, AfterAnswer, HttpBody, HttpRequest, HttpStep};
+use crate::protocol::etcd::{JsonSplitter, Method, RpcStatus, from_json};
+use crate::protocol::http1::{self, AfterAnswer, BodyReader, HttpBody, HttpRequest, RequestHead};
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::{Context, Question};
 
 /// HTTP/1 has one call at a time.
 const CALL: CallId = 1;
+
+/// The body of the present request, until its last byte has arrived.
+#[derive(Debug)]
+pub struct OpenBody {
+    reader: BodyReader,
+    splitter: JsonSplitter,
+}
 
 /// Whether the next request is one.
 pub fn is_call(unread: &[u8]) -> bool {
@@ -17,47 +29,57 @@ pub fn is_call(unread: &[u8]) -> bool {
 }
 
 impl Context<'_> {
-    /// Takes in the next request with its body.
+    /// Takes in the head of the next request, or the next piece of its body.
     pub(super) fn take_gateway(&mut self, client: &mut EtcdClient) -> Step {
-        if client.wire.unsent() > 0 {
-            return Err(Pause::Stalled);
-        }
-        if !is_call(self.unread) {
-            return self.take_http();
-        }
-        let unread = self.unread;
-        let (request, consumed) = match http1::next_request(unread) {
-            HttpStep::NeedMore { .. } => return Err(Pause::NeedMore),
-            HttpStep::Error(status) => return self.refuse_last(status),
-            HttpStep::Request { request, consumed } => (request, consumed),
+        let mut body = match client.body.take() {
+            Some(body) => body,
+            None if is_call(self.unread) => self.take_head(client)?,
+            None => return self.take_http(),
         };
-        let body = request.body.unwrap_or_default();
-        if body.bytes > client_frame_bytes_max(&self.config.limits) {
-            return self.refuse_last(http1::Status::ContentTooLarge);
-        }
-        let CallWire::Json(json) = &mut client.wire else { unreachable!("it speaks JSON") };
-        let Some(text) = unread.get(consumed..consumed + body.bytes) else {
-            if body.is_expected && !std::mem::replace(&mut json.is_awaited, true) {
-                self.out.extend_from_slice(http1::CONTINUE);
-            }
-            return Err(Pause::NeedMore);
+        let step = match self.take_body(client, &mut body) {
+            // A step that has consumed something counts as served.
+            Err(Pause::NeedMore) if self.consumed > 0 => Ok(()),
+            step => step,
         };
-        (json.is_awaited, json.connection) = (false, request.connection);
-        client.is_leaving = request.connection == AfterAnswer::Close;
-        self.consume(consumed + body.bytes);
-        self.shared.counts.requests += 1;
-        match self.call_in(&request, body) {
-            Ok(method) => self.take_json(client, method, &request, text),
-            Err(status) => {
-                http1::put_refusal(status, &request, self.out);
-                Ok(())
-            }
+        match body.reader.is_done() {
+            true => self.end_body(client),
+            false => client.body = Some(body),
         }
+        step
     }
 
-    fn refuse_last(&mut self, status: http1::Status) -> Step {
+    fn take_head(&mut self, client: &mut EtcdClient) -> Result<OpenBody, Pause> {
+        let (head, consumed) = match http1::next_head(self.unread) {
+            Ok(Some(found)) => found,
+            Ok(None) => return Err(Pause::NeedMore),
+            Err(status) => return Err(self.refuse_last(status)),
+        };
+        let (request, body) = (&head.request, head.request.body.unwrap_or_default());
+        let method = self.call_in(request, body);
+        let bytes_max = client_frame_bytes_max(&self.config.limits);
+        if body.bytes > bytes_max && !method.is_ok_and(Method::hears_many) {
+            return Err(self.refuse_last(http1::Status::ContentTooLarge));
+        }
+        self.consume(consumed);
+        self.shared.counts.requests += 1;
+        let CallWire::Json(json) = &mut client.wire else { unreachable!("it speaks JSON") };
+        json.connection = request.connection;
+        client.is_leaving = request.connection == AfterAnswer::Close;
+        if body.is_expected && (head.is_chunked || self.unread.len() < body.bytes) {
+            self.out.extend_from_slice(http1::CONTINUE);
+        }
+        match method {
+            Ok(method) => self.begin_json_call(client, method, &head),
+            Err(status) => http1::put_refusal(status, request, self.out),
+        }
+        let reader =
+            if head.is_chunked { BodyReader::ChunkSize } else { BodyReader::Rest(body.bytes) };
+        Ok(OpenBody { reader, splitter: JsonSplitter::default() })
+    }
+
+    fn refuse_last(&mut self, status: http1::Status) -> Pause {
         http1::put_error(status, self.out);
-        Err(Pause::CloseAfterFlush)
+        Pause::CloseAfterFlush
     }
 
     /// Pages of other sites cannot send JSON without asking, and have no name for this node.
@@ -71,30 +93,101 @@ impl Context<'_> {
         Method::of_http(&request.path).ok_or(http1::Status::NotFound)
     }
 
-    fn take_json(
-        &mut self,
-        client: &mut EtcdClient,
-        method: Method,
-        request: &HttpRequest,
-        text: &[u8],
-    ) -> Step {
-        let login = self.caller(client, request.token.as_deref(), request.credentials.as_ref());
-        let heard = match self.begin_call(client, CALL, method, login) {
-            Ok(()) => match from_json(method.request(), text) {
-                Ok(message) => self.hear(client, CALL, &message),
-                Err(error) => Err(RpcStatus::invalid(error)),
+    fn begin_json_call(&mut self, client: &mut EtcdClient, method: Method, head: &RequestHead) {
+        let HttpRequest { token, credentials, .. } = &head.request;
+        let options = CallOptions {
+            token: token.as_deref(),
+            credentials: credentials.as_ref(),
+            timeout: head.grpc_timeout.as_deref(),
+            needs_leader: head.needs_leader,
+        };
+        if let Err(status) = self.begin_call(client, CALL, method, &options) {
+            let place = AnswerPlace { call: CALL, method, is_first: true };
+            client.wire.end(place, &status, self.out);
+        }
+    }
+
+    /// Takes in one line between chunks, or data up to the end of one message.
+    fn take_body(&mut self, client: &mut EtcdClient, body: &mut OpenBody) -> Step {
+        if body.reader.is_done() {
+            return Ok(());
+        }
+        let data = body.reader.data(self.unread);
+        let consumed = match data {
+            [] => match body.reader.skip_framing(self.unread) {
+                Ok(line) => line.ok_or(Pause::NeedMore)?,
+                // An answer has begun or ended, so another one would be misread.
+                Err(_) if client.calls.get(&CALL).is_none_or(|call| call.has_begun) => {
+                    return Err(Pause::CloseAfterFlush);
+                }
+                Err(status) => return Err(self.refuse_last(status)),
             },
-            Err(status) => {
-                let place = AnswerPlace { call: CALL, method, is_first: true };
-                client.wire.end(place, &status, self.out);
-                return Ok(());
+            _ => {
+                let used = self.take_json_text(client, body, data).unwrap_or_else(|status| {
+                    self.take_message(client, CALL, Err(status));
+                    data.len()
+                });
+                body.reader.advance(used);
+                used
             }
         };
-        client.heard(CALL, heard, self.out);
+        self.consume(consumed);
+        Ok(())
+    }
+
+    /// Returns how many bytes of `data` it has used. That is 0 if a long message has to wait.
+    fn take_json_text(
+        &mut self,
+        client: &mut EtcdClient,
+        body: &mut OpenBody,
+        data: &[u8],
+    ) -> Result<usize, RpcStatus> {
+        let Some(call) = client.calls.get(&CALL) else { return Ok(data.len()) };
+        let (is_stream, collected) = (call.method.hears_many(), client.uploads.len_of(CALL));
+        let blank = data.len() - data.trim_ascii_start().len();
+        if is_stream && body.splitter.is_between_messages() && blank > 0 {
+            return Ok(blank);
+        }
+        let bytes_max = client_frame_bytes_max(&self.config.limits);
+        let allowed = if client.uploads.is_granted(CALL) { bytes_max } else { SHORT_MESSAGE_BYTES };
+        if collected >= bytes_max {
+            return Err(RpcStatus::TOO_LARGE);
+        }
+        if collected >= allowed {
+            let bytes = match body.reader {
+                BodyReader::Rest(left) => bytes_max.min(left.saturating_add(collected)),
+                _ => bytes_max,
+            };
+            self.ask_for_grant(client, CALL, bytes);
+            return Ok(0);
+        }
+        let data = &data[..data.len().min(allowed - collected)];
+        let end = if is_stream { body.splitter.end_in(data)? } else { None };
+        let used = end.unwrap_or(data.len());
+        let mut text = client.uploads.take(CALL);
+        text.extend_from_slice(&data[..used]);
+        match end {
+            Some(_) => self.take_json_message(client, &text),
+            None => client.uploads.keep(CALL, text, self.now),
+        }
+        Ok(used)
+    }
+
+    /// What is left of the body is a message: the only one, or one that was cut short.
+    fn end_body(&mut self, client: &mut EtcdClient) {
+        let text = client.uploads.take(CALL);
+        if !text.is_empty() || client.calls.get(&CALL).is_some_and(|call| !call.is_heard) {
+            self.take_json_message(client, &text);
+        }
         if let Some(call) = client.calls.get_mut(&CALL) {
             call.is_said = true;
             client.end_if_done(CALL, self.out);
         }
-        Ok(())
+    }
+
+    fn take_json_message(&mut self, client: &mut EtcdClient, text: &[u8]) {
+        let Some(call) = client.calls.get(&CALL) else { return };
+        let message = from_json(call.method.request(), text).map_err(RpcStatus::invalid);
+        self.take_message(client, CALL, message.as_deref().map_err(Clone::clone));
     }
 }

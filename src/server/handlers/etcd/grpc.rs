@@ -1,9 +1,10 @@
 //! Calls over HTTP/2, as gRPC has them. Other requests get the pages that HTTP/1 gets.
 
+use super::uploads::SHORT_MESSAGE_BYTES;
 use super::wire::{AnswerPlace, CallWire};
-use super::{CallId, EtcdClient};
+use super::{CallId, CallOptions, EtcdClient};
 use crate::protocol::binary::client_frame_bytes_max;
-use crate::protocol::etcd::{Method, RpcStatus, next_message, timeout};
+use crate::protocol::etcd::{Method, RpcStatus, framed_bytes, next_message};
 use crate::protocol::http1::{self, HttpRequest};
 use crate::protocol::http2::{Http2Event, Http2Step, RequestHead};
 use crate::server::admission::{Pause, Step};
@@ -13,6 +14,11 @@ impl Context<'_> {
     /// Takes in the next frame.
     pub(super) fn take_grpc(&mut self, client: &mut EtcdClient) -> Step {
         let CallWire::Grpc(http2) = &mut client.wire else { unreachable!("it speaks HTTP/2") };
+        let seconds = self.now.saturating_duration_since(client.clock).as_secs();
+        if seconds > 0 {
+            http2.pass_seconds(seconds as usize);
+            client.clock = self.now;
+        }
         let unread = self.unread;
         let (consumed, event) = match http2.take(unread, self.out) {
             Http2Step::NeedMore => return Err(Pause::NeedMore),
@@ -44,16 +50,16 @@ impl Context<'_> {
 
     fn take_call(&mut self, client: &mut EtcdClient, id: CallId, head: &RequestHead, is_end: bool) {
         let said = head.header("token").or(head.header("authorization"));
+        let credentials = said.and_then(|value| http1::authorization(value.as_bytes()));
+        let options = CallOptions {
+            token: said.filter(|value| !value.contains(' ')),
+            credentials: credentials.as_ref(),
+            timeout: head.header("grpc-timeout"),
+            needs_leader: head.header("hasleader") == Some("true"),
+        };
         let method = Method::of_grpc(&head.path);
-        let needs_leader = head.header("hasleader") == Some("true");
         let begun = match method {
-            Some(_) if needs_leader && self.shared.leaderless.is_long => Err(RpcStatus::NO_LEADER),
-            Some(method) => {
-                let credentials = said.and_then(|value| http1::authorization(value.as_bytes()));
-                let token = said.filter(|value| !value.contains(' '));
-                let login = self.caller(client, token, credentials.as_ref());
-                self.begin_call(client, id, method, login)
-            }
+            Some(method) => self.begin_call(client, id, method, &options),
             None => Err(RpcStatus::unimplemented(&head.path)),
         };
         if let Err(status) = begun {
@@ -62,9 +68,7 @@ impl Context<'_> {
             return client.wire.end(place, &status, self.out);
         }
         if let Some(call) = client.calls.get_mut(&id) {
-            call.needs_leader = needs_leader;
-            let wait = head.header("grpc-timeout").and_then(timeout);
-            call.deadline = wait.and_then(|wait| self.now.checked_add(wait));
+            call.has_encoding = head.header("grpc-encoding").is_some_and(|name| name != "identity");
         }
         if is_end {
             self.take_data(client, id, &[], true);
@@ -73,24 +77,67 @@ impl Context<'_> {
 
     /// A part of the body: messages, cut anywhere.
     fn take_data(&mut self, client: &mut EtcdClient, id: CallId, bytes: &[u8], is_end: bool) {
-        let bytes_max = client_frame_bytes_max(&self.config.limits);
         let Some(call) = client.calls.get_mut(&id) else { return };
-        call.unread.extend_from_slice(bytes);
         call.is_said |= is_end;
-        while let Some(call) = client.calls.get_mut(&id) {
-            let message = match next_message(&call.unread, bytes_max) {
-                Ok(None) => break,
-                Ok(Some((message, consumed))) => {
-                    let message = message.to_vec();
-                    call.unread.drain(..consumed);
-                    message
-                }
-                Err(status) => return client.end(id, &status, self.out),
-            };
-            let heard = self.hear(client, id, &message);
-            client.heard(id, heard, self.out);
+        // Its request is being executed, so only the answer to that is true, whatever follows.
+        if call.is_heard && !call.method.hears_many() {
+            return;
+        }
+        let mut part = client.uploads.take(id);
+        let rest = if part.is_empty() {
+            self.take_messages(client, id, bytes).to_vec()
+        } else {
+            part.extend_from_slice(bytes);
+            match self.take_messages(client, id, &part) {
+                rest if rest.len() < part.len() => rest.to_vec(),
+                _ => part,
+            }
+        };
+        let Some(call) = client.calls.get(&id) else { return };
+        if is_end && !rest.is_empty() {
+            let status = RpcStatus::against_protocol("unexpected EOF in a message");
+            return self.take_message(client, id, Err(status));
+        }
+        if is_end && !call.is_heard && !call.method.hears_many() {
+            let status = RpcStatus::against_protocol("the call has no request message");
+            return self.take_message(client, id, Err(status));
+        }
+        let long = framed_bytes(&rest).filter(|bytes| *bytes > SHORT_MESSAGE_BYTES);
+        client.uploads.keep(id, rest, self.now);
+        if let Some(bytes) = long {
+            self.ask_for_grant(client, id, bytes);
         }
         client.end_if_done(id, self.out);
+    }
+
+    /// Takes in the whole messages at the front of `body`, and returns what follows them.
+    fn take_messages<'a>(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        mut body: &'a [u8],
+    ) -> &'a [u8] {
+        let bytes_max = client_frame_bytes_max(&self.config.limits);
+        while let Some(call) = client.calls.get(&id)
+            && let Some(&flag) = body.first()
+        {
+            let message = match next_message(body, bytes_max) {
+                _ if flag > u8::from(call.has_encoding) => {
+                    Err(RpcStatus::against_protocol("a message has an unexpected compression flag"))
+                }
+                Ok(None) => break,
+                Ok(Some((_, consumed))) if consumed < body.len() && !call.method.hears_many() => {
+                    Err(RpcStatus::against_protocol("the call has more than one request message"))
+                }
+                Ok(Some((message, consumed))) => {
+                    body = &body[consumed..];
+                    Ok(message)
+                }
+                Err(status) => Err(status),
+            };
+            self.take_message(client, id, message);
+        }
+        body
     }
 
     /// A probe, or a browser.

@@ -16,6 +16,8 @@ mod maintenance;
 mod pings;
 mod requests;
 pub mod snapshots;
+mod timers;
+mod uploads;
 mod watch_calls;
 mod watch_feed;
 #[cfg(test)]
@@ -30,30 +32,36 @@ use super::{Handler, Handlers};
 use crate::kv::{Request, User, Users};
 use crate::net::{ConnId, Net};
 use crate::node::{Node, request_bytes};
-use crate::protocol::acl;
-use crate::protocol::etcd::{Method, Responder, RpcStatus, status_of_failure};
+use crate::protocol::acl::{self, Credentials};
+use crate::protocol::etcd::{Method, Responder, RpcStatus, timeout};
 use crate::protocol::http2::StreamId;
 use crate::raft::Index;
 use crate::server::admission::memory::Charge;
 use crate::server::admission::{Owed, Pause, Step};
+use gateway::OpenBody;
 use locks::Claiming;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::Instant;
+use uploads::Uploads;
 use watches::Watches;
 use wire::{AnswerPlace, CallWire};
 
 pub use leaderless::{ELECTIONS_WITHOUT_LEADER, Leaderless};
 pub use maintenance::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 pub use pings::Pings;
+pub use timers::CallTimers;
 pub use withdrawals::Withdrawals;
 
 /// The stream of HTTP/2. HTTP/1 has one call at a time.
 pub type CallId = StreamId;
 
-/// What a call takes besides its bytes.
-const CALL_BYTES: usize = 256;
+/// What a call takes besides its bytes, with its places in the maps of its connection.
+const CALL_BYTES: usize = size_of::<EtcdCall>() + 128;
+/// A call that outlives its message may keep this many copies of it: the name of a lock, for example, is
+/// also in its key and in the range that it watches.
+const MESSAGE_COPIES: usize = 4;
 /// Bytes of answers that a client may leave unread on one call. Then the watches of this call wait, but
 /// not those that share the connection with long answers.
 const UNREAD_ANSWERS_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -71,7 +79,20 @@ pub struct EtcdClient {
     login: Login,
     /// Requests without an answer, and their bytes with those of the expected answers.
     owed: Owed,
-    /// Calls, with the messages that are not complete.
+    uploads: Uploads,
+    /// Over HTTP/1, while a request has not ended.
+    body: Option<OpenBody>,
+    /// Of the calls that have one.
+    deadlines: BTreeSet<(Instant, CallId)>,
+    /// When [`CallTimers`] looks at this connection next.
+    timer: Option<Instant>,
+    /// When HTTP/2 was last told that time has passed.
+    clock: Instant,
+    /// Calls that fetch a snapshot.
+    snapshot_calls: usize,
+    /// The sum of `kept_bytes` of all calls.
+    calls_bytes: usize,
+    /// All memory of this connection but its answers.
     kept: Charge,
     /// Answers that wait for the client's windows.
     held: Charge,
@@ -86,8 +107,10 @@ pub struct EtcdClient {
 
 struct EtcdCall {
     method: Method,
-    /// The beginning of the next message.
-    unread: Vec<u8>,
+    /// The memory that it is charged for.
+    kept_bytes: usize,
+    /// Its client has named a compression, so a message may say that it is compressed.
+    has_encoding: bool,
     /// The user of its token.
     login: Option<Login>,
     /// It ends if this node loses its leader.
@@ -111,6 +134,15 @@ struct EtcdCall {
     later: Option<(Index, Box<[u8]>)>,
 }
 
+/// What the headers of a call say, in either protocol.
+struct CallOptions<'a> {
+    token: Option<&'a str>,
+    credentials: Option<&'a Credentials>,
+    /// The value of `grpc-timeout`.
+    timeout: Option<&'a str>,
+    needs_leader: bool,
+}
+
 impl fmt::Debug for EtcdClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EtcdClient").field("owed", &self.owed).finish_non_exhaustive()
@@ -131,15 +163,22 @@ impl EtcdClient {
     pub fn owed(&self) -> Owed {
         match self.wire {
             CallWire::Grpc(_) => Owed { bytes: 0, ..self.owed },
-            CallWire::Json(_) => self.owed,
+            CallWire::Json(_) => Owed { bytes: self.owed.bytes + self.wire.unsent(), ..self.owed },
         }
     }
 
-    /// Over HTTP/1, the next request waits for the answer to the one before.
+    /// Over HTTP/1, the next request waits for the answer to the one before. In both protocols, a long
+    /// message may have to wait for memory.
     pub fn is_blocked(&self) -> bool {
+        let is_between_requests = matches!(self.wire, CallWire::Json(_)) && self.body.is_none();
         let is_answered =
             self.calls.is_empty() && self.owed.answers == 0 && self.wire.unsent() == 0;
-        matches!(self.wire, CallWire::Json(_)) && !is_answered
+        (is_between_requests && !is_answered) || self.uploads.blocks_reading()
+    }
+
+    /// Whether a request over HTTP/1 has not ended, and is no stream that may stay open.
+    pub fn awaits_body(&self) -> bool {
+        self.body.is_some() && self.calls.values().all(|call| !call.method.hears_many())
     }
 
     /// Whether it waits for nothing.
@@ -168,8 +207,7 @@ impl EtcdClient {
 
     /// Whether it still gets something after its last byte. Watches end with it.
     pub fn owes_answers(&self) -> bool {
-        let fetches = || self.calls.values().any(|call| call.method == Method::Snapshot);
-        self.owed.answers > 0 || self.wire.unsent() > 0 || fetches()
+        self.owed.answers > 0 || self.wire.unsent() > 0 || self.snapshot_calls > 0
     }
 
     /// Whether the connection ends once all answers are out. A watch keeps it open.
@@ -182,9 +220,13 @@ impl EtcdClient {
     }
 
     fn recount(&mut self) {
-        let calls = self.calls.values().map(|call| CALL_BYTES + call.unread.capacity());
+        let wire = match &self.wire {
+            CallWire::Grpc(http2) => http2.allocated_bytes(),
+            CallWire::Json(_) => 0,
+        };
+        let own = wire + self.calls_bytes + self.uploads.allocated_bytes();
         let put_off = self.put_off.iter().map(|(_, request)| request_bytes(request));
-        self.kept.set(calls.chain(put_off).sum());
+        self.kept.set(own + put_off.sum::<usize>());
         self.held.set(self.wire.unsent());
     }
 
@@ -208,7 +250,19 @@ impl EtcdClient {
     fn end(&mut self, id: CallId, status: &RpcStatus, out: &mut Vec<u8>) {
         let Some(place) = self.place(id) else { return };
         self.wire.end(place, status, out);
-        self.calls.remove(&id);
+        self.remove_call(id);
+    }
+
+    /// Every call leaves `calls` here.
+    fn remove_call(&mut self, id: CallId) {
+        let Some(call) = self.calls.remove(&id) else { return };
+        self.calls_bytes -= call.kept_bytes;
+        self.snapshot_calls -= usize::from(call.method == Method::Snapshot && call.is_heard);
+        if let Some(deadline) = call.deadline {
+            self.deadlines.remove(&(deadline, id));
+        }
+        self.uploads.take(id);
+        self.uploads.release(id);
     }
 
     /// Ends a call whose client has said all, and has all answers. If a call has one request, the answer
@@ -265,7 +319,14 @@ impl Context<'_> {
             put_off: VecDeque::new(),
             login: std::mem::take(&mut self.login).for_etcd(),
             owed: Owed::default(),
-            kept: Charge::new(&self.admission.memory.kept),
+            uploads: Uploads::new(self.admission),
+            body: None,
+            deadlines: BTreeSet::new(),
+            timer: None,
+            clock: self.now,
+            snapshot_calls: 0,
+            calls_bytes: 0,
+            kept: Charge::new(&self.admission.memory.calls),
             held: Charge::new(&self.admission.backlog.held),
             number,
             is_leaving: false,
@@ -302,22 +363,34 @@ impl Context<'_> {
         }
     }
 
-    /// Begins a call. `login`: whose it is, if it says so.
+    /// Begins a call. A full budget never refuses one: short calls such as `Status` must go on, and a
+    /// connection whose calls take too much memory is closed like any other.
     fn begin_call(
         &mut self,
         client: &mut EtcdClient,
         id: CallId,
         method: Method,
-        login: Result<Option<Login>, RpcStatus>,
+        options: &CallOptions<'_>,
     ) -> Result<(), RpcStatus> {
-        let login = login?;
-        self.admission.may_keep(CALL_BYTES).map_err(|failure| status_of_failure(&failure))?;
+        let malformed = || RpcStatus::against_protocol("malformed grpc-timeout");
+        let wait = options.timeout.map(|text| timeout(text).ok_or_else(malformed)).transpose()?;
+        if options.needs_leader && self.shared.leaderless.is_long {
+            return Err(RpcStatus::NO_LEADER);
+        }
+        let login = self.caller(client, options.token, options.credentials)?;
+        let deadline = wait.and_then(|wait| self.now.checked_add(wait));
+        if let Some(deadline) = deadline {
+            client.deadlines.insert((deadline, id));
+            self.shared.call_timers.schedule(self.conn, client, self.now);
+        }
+        client.calls_bytes += CALL_BYTES;
         let call = EtcdCall {
             method,
-            unread: Vec::new(),
+            kept_bytes: CALL_BYTES,
+            has_encoding: false,
             login,
-            needs_leader: false,
-            deadline: None,
+            needs_leader: options.needs_leader,
+            deadline,
             is_heard: false,
             asked: 0,
             is_said: false,
@@ -328,6 +401,47 @@ impl Context<'_> {
         };
         client.calls.insert(id, Box::new(call));
         Ok(())
+    }
+
+    /// Takes in a whole message of a call, or ends the call because its next message cannot be read.
+    fn take_message(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        message: Result<&[u8], RpcStatus>,
+    ) {
+        client.uploads.release(id);
+        let Some(call) = client.calls.get_mut(&id) else { return };
+        let method = call.method;
+        let heard = match message {
+            Err(status) => Err(status),
+            // Nobody would receive the answer, so a write is better not done.
+            Ok(_) if call.deadline.is_some_and(|deadline| deadline <= Instant::now()) => {
+                Err(RpcStatus::DEADLINE_EXCEEDED)
+            }
+            Ok(message) => {
+                if method.is_about_users()
+                    || matches!(method, Method::Lock | Method::Campaign | Method::Observe)
+                {
+                    call.kept_bytes += MESSAGE_COPIES * message.len();
+                    client.calls_bytes += MESSAGE_COPIES * message.len();
+                }
+                client.snapshot_calls += usize::from(method == Method::Snapshot);
+                call.is_heard = true;
+                self.hear(client, id, message)
+            }
+        };
+        if heard.is_err() {
+            self.shared.watches.end_call((self.conn, id));
+        }
+        client.heard(id, heard, self.out);
+    }
+}
+
+fn as_etcd(handler: &mut Handler) -> Option<&mut EtcdClient> {
+    match handler {
+        Handler::Etcd(client) => Some(client),
+        _ => None,
     }
 }
 
@@ -340,10 +454,7 @@ fn responder(node: &Node) -> Responder {
 
 impl Handlers {
     fn etcd_client(&mut self, conn: ConnId) -> Option<&mut EtcdClient> {
-        match self.all.get_mut(&conn)? {
-            Handler::Etcd(client) => Some(client),
-            _ => None,
-        }
+        as_etcd(self.all.get_mut(&conn)?)
     }
 
     pub(super) fn has_call(&mut self, conn: ConnId, id: CallId) -> bool {

@@ -13,7 +13,7 @@ use crate::protocol::acl::{self, Credentials, Denial};
 use crate::protocol::etcd::requests::{
     CompactRequest, LeaseGrant, LeaseTimeToLive, requested_bytes, requested_number,
 };
-use crate::protocol::etcd::{self, Method, RpcStatus, status_of, status_of_failure};
+use crate::protocol::etcd::{self, Method, RpcStatus, status_of};
 use crate::raft::Index;
 use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
@@ -57,10 +57,6 @@ impl Context<'_> {
     ) -> HeardResult {
         let Some(call) = client.calls.get_mut(&id) else { return Ok(Heard::Waits) };
         let method = call.method;
-        if call.is_heard && !method.hears_many() {
-            return Err(RpcStatus::invalid("one message was expected".to_owned()));
-        }
-        call.is_heard = true;
         match method {
             Method::Range => self.hear_range(client, id, method, message),
             Method::Put => self.ask_txn(client, id, &etcd::txn_of_put(message)),
@@ -213,12 +209,6 @@ impl Context<'_> {
         about: u64,
         request: Request,
     ) -> HeardResult {
-        if self.admission.is_late() {
-            return match self.admission.refuse_late() {
-                crate::kv::Answer::Failed(failure) => Err(status_of_failure(&failure)),
-                _ => unreachable!("it is refused"),
-            };
-        }
         let routing = Routing::Forward { client: client.number, after: 0 };
         let bytes = self.ask(client.login_of(id), ReplyTo::Call(id, about), request, routing);
         client.owed.bytes += bytes;

@@ -116,6 +116,6 @@ impl Context<'_> {
     pub(super) fn forget_call(&mut self, client: &mut EtcdClient, id: CallId) {
         self.shared.watches.end_call((self.conn, id));
         self.shared.leaderless_claims.remove(&(self.conn, id));
-        client.calls.remove(&id);
+        client.remove_call(id);
     }
 }

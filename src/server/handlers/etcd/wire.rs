@@ -23,8 +23,6 @@ pub struct JsonWire {
     waiting: Vec<u8>,
     /// What happens to the connection after the present answer.
     pub connection: AfterAnswer,
-    /// It was told to send the body of its request.
-    pub is_awaited: bool,
 }
 
 /// The place of a message or an end in the answer to a call.
@@ -39,7 +37,7 @@ pub struct AnswerPlace {
 impl CallWire {
     pub fn json() -> Self {
         let (waiting, connection) = (Vec::new(), AfterAnswer::Keep);
-        CallWire::Json(JsonWire { waiting, connection, is_awaited: false })
+        CallWire::Json(JsonWire { waiting, connection })
     }
 
     /// Bytes that the client has no room for.
@@ -65,6 +63,9 @@ impl CallWire {
             CallWire::Json(json) => {
                 let bytes = room.min(json.waiting.len());
                 out.extend(json.waiting.drain(..bytes));
+                if json.waiting.len() <= json.waiting.capacity() / 2 {
+                    json.waiting.shrink_to_fit();
+                }
             }
         }
     }
