@@ -117,8 +117,14 @@ pub type FeatureLevel = u16;
 pub const FIRST_LEVEL: FeatureLevel = 2;
 /// From this version on, there are users and leases.
 pub const USERS_LEVEL: FeatureLevel = 4;
+/// Members that have agreed on this level count the versions of keys, and serve etcd's API.
+pub const VERSIONS_LEVEL: FeatureLevel = 4;
+/// From this version on, there are the larger requests and the negative lease ids that etcd accepts.
+pub const LARGE_LEVEL: FeatureLevel = 6;
 /// This program knows them all.
-pub const NEWEST_LEVEL: FeatureLevel = USERS_LEVEL;
+pub const NEWEST_LEVEL: FeatureLevel = LARGE_LEVEL;
+/// The levels that members can agree on. Version 5 of the protocol only added messages.
+pub(crate) const LEVELS: [FeatureLevel; 4] = [FIRST_LEVEL, 3, USERS_LEVEL, LARGE_LEVEL];
 
 const ALWAYS: u8 = 0;
 const ABSENT: u8 = 1;

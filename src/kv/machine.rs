@@ -5,7 +5,7 @@ use super::session::{Executed, Seen, Sessions};
 use super::store::Store;
 use super::{
     Command, EntryMoment, FIRST_LEVEL, FeatureLevel, FreeBudget, History, NEWEST_LEVEL, Outcome,
-    Refusal, RequestId, USERS_LEVEL, Users, WriteOp, snapshot,
+    Refusal, RequestId, USERS_LEVEL, Users, VERSIONS_LEVEL, WriteOp, snapshot,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
@@ -20,7 +20,7 @@ pub fn check_members(membership: &Membership) -> Result<(), Malformed> {
 /// Whether all members count the versions of keys. Those of version 0.1.0 do not. Snapshots have the
 /// versions only then.
 pub(super) fn members_count_versions(membership: &Membership) -> bool {
-    membership.level >= USERS_LEVEL
+    membership.level >= VERSIONS_LEVEL
 }
 
 #[derive(Debug, Default)]

@@ -24,8 +24,10 @@ mod users;
 mod work;
 
 pub use blobs::Blobs;
+pub(crate) use command::LEVELS;
 pub use command::{
-    Command, Condition, FIRST_LEVEL, FeatureLevel, NEWEST_LEVEL, RequestId, USERS_LEVEL, WriteOp,
+    Command, Condition, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, RequestId,
+    USERS_LEVEL, VERSIONS_LEVEL, WriteOp,
 };
 pub use etcd::{EtcdError, EtcdResult, EtcdTxn};
 pub use execute::{EntryMoment, parse_integer};

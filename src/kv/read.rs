@@ -4,7 +4,7 @@ use super::etcd::{ETCD_ANSWER_BYTES_MAX, EtcdError, RangeRequest};
 use super::transaction::STEP_ANSWER_BYTES;
 use super::{
     Failure, FailureCode, Found, KeyStat, Limits, Range, ReadOp, Store, TimedOp, Transaction,
-    TransactionStep, USERS_LEVEL, Value, WriteOp, glob,
+    TransactionStep, VERSIONS_LEVEL, Value, WriteOp, glob,
 };
 use std::rc::Rc;
 
@@ -245,7 +245,7 @@ impl Range {
 pub fn versions_not_counted() -> Failure {
     let message = format!(
         "the versions of keys are not counted, because older nodes cannot do that: when all are \
-         upgraded, \"RAFT LEVEL {USERS_LEVEL}\" begins"
+         upgraded, \"RAFT LEVEL {VERSIONS_LEVEL}\" begins"
     );
     Failure { code: FailureCode::NotPossible, message, leader: None }
 }

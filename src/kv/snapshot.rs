@@ -13,10 +13,10 @@
 //!   at which it was made, rules (length 4, bytes)
 //! only in version 4, leases: number 4; for each: id 8, time to live 8, index 8 at which it was granted
 //! only in version 4: index 8 of the newest revision, and index 8 of the oldest that clients have not
-//!   given up; both 0 if the level of the members is not 4
+//!   given up; both 0 if the level of the members is below 4
 //! for each key, in order: key (length 4, bytes), index of its last change 8, how long it stays 8
 //!   (0: for ever; 2^63 + id: with that lease; else a time), value (length 4, bytes);
-//!   before the value, if the level of the members is 4: index 8 at which the key was made, version 8
+//!   before the value, from level 4 of the members on: index 8 at which the key was made, version 8
 //! ```
 //!
 //! As long as there are no leases, nobody has changed the users, and the members have no level, the

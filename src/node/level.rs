@@ -9,53 +9,61 @@
 //! - The level falls when neither the state nor the log holds anything newer. As soon as the state does
 //!   not, the node takes a snapshot and drops the log before it.
 //!
-//! The members can also agree on a level ([`Membership::level`]). Then they count the versions of keys,
-//! which takes part in every write. New clusters begin so if all founders speak the newest version. An
-//! operator raises the level of an older cluster, or lowers it to go back.
+//! The members can also agree on a level ([`Membership::level`]). From level 4 on they then count the
+//! versions of keys, which takes part in every write. A new cluster begins with the highest level that all
+//! its founders know. An operator raises the level of an older cluster, or lowers it to go back.
 //!
 //! Messages need no level: both sides of a connection speak the newest version that both know.
 
 use super::Node;
 use super::requests::{failure, overloaded};
 use crate::kv::{
-    FIRST_LEVEL, Failure, FailureCode, FeatureLevel, NEWEST_LEVEL, versions_not_counted,
+    FIRST_LEVEL, Failure, FailureCode, FeatureLevel, LEVELS, NEWEST_LEVEL, versions_not_counted,
 };
 use crate::raft::{Index, Membership, NodeId};
+use std::collections::BTreeMap;
 
 /// How a membership says a level.
 pub(super) fn agreed(level: FeatureLevel) -> FeatureLevel {
     if level > FIRST_LEVEL { level } else { Membership::default().level }
 }
 
+/// The highest level that a node of this version of the protocol can apply.
+pub(super) fn level_of_version(version: u16) -> FeatureLevel {
+    LEVELS.into_iter().rfind(|level| *level <= version).unwrap_or(FIRST_LEVEL)
+}
+
 /// The entries of the log that not all releases can apply.
 #[derive(Debug, Default)]
 pub(super) struct NewerEntries {
-    /// The highest level of those that this process has applied.
-    highest: FeatureLevel,
-    /// The last one that it has applied, and the last one that it has proposed.
-    applied: Index,
-    proposed: Index,
+    /// For each level, the last entry that this process has applied, and the last that it has proposed.
+    applied: BTreeMap<FeatureLevel, Index>,
+    proposed: BTreeMap<FeatureLevel, Index>,
 }
 
 impl NewerEntries {
     pub(super) fn applied(&mut self, index: Index, level: FeatureLevel) {
         if level > FIRST_LEVEL {
-            (self.highest, self.applied) = (self.highest.max(level), index);
+            self.applied.insert(level, index);
         }
     }
 
     pub(super) fn proposed(&mut self, index: Index, level: FeatureLevel) {
         if level > FIRST_LEVEL {
-            self.proposed = index;
+            self.proposed.insert(level, index);
         }
     }
+}
+
+/// The highest level that has an entry after `index`.
+fn highest_after(last_entries: &BTreeMap<FeatureLevel, Index>, index: Index) -> FeatureLevel {
+    last_entries.iter().rfind(|(_, last)| **last > index).map_or(FIRST_LEVEL, |(level, _)| *level)
 }
 
 impl Node {
     /// What another node has to understand to be sent this node's log or state.
     pub fn level(&self) -> FeatureLevel {
-        let is_in_log = self.newer.applied > self.raft.log().before().index;
-        let of_log = if is_in_log { self.newer.highest } else { FIRST_LEVEL };
+        let of_log = highest_after(&self.newer.applied, self.raft.log().before().index);
         self.machine.level().max(of_log)
     }
 
@@ -69,7 +77,8 @@ impl Node {
         let peers = self.peers.iter();
         let members = peers.filter(|peer| self.raft.membership().contains(peer.id));
         let older: Vec<_> = members.filter(|peer| peer.version < NEWEST_LEVEL).collect();
-        let highest = older.iter().map(|peer| peer.version).min().unwrap_or(NEWEST_LEVEL);
+        let highest =
+            older.iter().map(|peer| peer.version).min().map_or(NEWEST_LEVEL, level_of_version);
         (highest, older.into_iter().map(|peer| peer.name.as_str()).collect())
     }
 
@@ -104,8 +113,9 @@ impl Node {
 
     /// Whether the members can agree on this level. Returns how the membership says it.
     pub(super) fn check_new_level(&self, level: FeatureLevel) -> Result<FeatureLevel, Failure> {
-        if !(FIRST_LEVEL..=NEWEST_LEVEL).contains(&level) {
-            let what = format!("there are the levels {FIRST_LEVEL} to {NEWEST_LEVEL}");
+        if !LEVELS.contains(&level) {
+            let what =
+                format!("there are the levels {}", LEVELS.map(|it| it.to_string()).join(", "));
             return Err(failure(FailureCode::NotPossible, format!("{what}; nothing was done")));
         }
         self.check_level(level).map(|()| agreed(level))
@@ -126,7 +136,7 @@ impl Node {
     /// be on their way, the answer is no, and it is asked again.
     pub(super) fn can_apply_log(&self, applicant: NodeId) -> bool {
         let version = self.peers.get(applicant).map_or(FIRST_LEVEL, |peer| peer.version);
-        let is_settled = self.knows_users() && self.newer.proposed <= self.machine.applied();
-        version >= NEWEST_LEVEL || (is_settled && version >= self.level())
+        let in_flight = highest_after(&self.newer.proposed, self.machine.applied());
+        version >= NEWEST_LEVEL || (self.knows_users() && version >= self.level().max(in_flight))
     }
 }

@@ -33,7 +33,7 @@
 
 use super::Cluster;
 use crate::kv::{NEWEST_LEVEL, check_members};
-use crate::node::level::agreed;
+use crate::node::level::{agreed, level_of_version};
 use crate::node::peers::Peers;
 use crate::node::{NodeConfig, Peer, PeerMessage};
 use crate::raft::{Distrust, FOUNDING_TERM, Member, Membership, NodeId, Payload, Raft, number};
@@ -183,7 +183,7 @@ impl Bootstrap {
         let cluster_id = self.rng.u64(1..);
         let versions = config.initial.keys().filter_map(|at| peers.numbered(*at));
         let level = versions.map(|peer| peer.version).min().unwrap_or(NEWEST_LEVEL);
-        let level = agreed(level.min(NEWEST_LEVEL));
+        let level = agreed(level_of_version(level));
         let membership = Membership { cluster_id, members, level, ..Membership::default() };
         cluster.raft.found(Rc::new(membership));
     }

@@ -19,6 +19,7 @@ fn members_with_an_older_version_are_named_with_the_level_that_they_allow() {
     let (two, three) = ("node-2", "node-3");
     for (versions, highest, names) in [
         ([NEWEST, NEWEST], NEWEST, vec![]),
+        ([NEWEST, 5], 4, vec![three]),
         ([NEWEST, 3], 3, vec![three]),
         ([3, FIRST_LEVEL], FIRST_LEVEL, vec![two, three]),
     ] {
@@ -32,7 +33,7 @@ fn members_with_an_older_version_are_named_with_the_level_that_they_allow() {
 #[test]
 fn an_operator_sets_the_level_and_the_first_one_is_written_as_none() {
     let mut node = leader_of([NEWEST_LEVEL; 2]);
-    for (level, written) in [(4, 4), (3, 3), (2, 0)] {
+    for (level, written) in [(6, 6), (4, 4), (3, 3), (2, 0)] {
         ask(&mut node, 7, Request::Member(MemberRequest::Level { level }));
         let last = node.raft().log().last().index;
         tick(&mut node, &[node_of(2)]);
@@ -56,7 +57,7 @@ fn an_older_node_joins_only_if_it_can_apply_all_that_the_log_has() {
     // A change of users is newer, whether it is applied or not.
     let change = UsersChange::Set { name: "default", rules: b"off" };
     let change = || Request::Write { command: Command::Users(change).to_bytes().into() };
-    for (version, expected) in [(FIRST_LEVEL, false), (3, false), (NEWEST_LEVEL, true)] {
+    for (version, expected) in [(FIRST_LEVEL, false), (3, false), (5, true), (NEWEST_LEVEL, true)] {
         let mut node = leader_of([NEWEST_LEVEL; 2]);
         ask(&mut node, 1, change());
         assert_eq!(joins(&mut node, version, &two), expected, "version {version}");
@@ -108,4 +109,23 @@ fn a_new_leader_that_misses_a_member_does_not_refuse_newer_entries_for_good() {
     assert_eq!(code(&mut node), Some(FailureCode::Overloaded));
     commit(&mut node);
     assert_eq!(code(&mut node), Some(FailureCode::NotPossible));
+}
+
+/// The way back from level 6, in a cluster that keeps using what level 4 has.
+#[test]
+fn entries_of_a_lower_level_do_not_bring_a_higher_one_back() {
+    let mut node = leader_at_newest_level();
+    ask(&mut node, 7, Request::Member(MemberRequest::Level { level: USERS_LEVEL }));
+    commit(&mut node);
+    assert_eq!((node.level(), node.wants_snapshot()), (NEWEST_LEVEL, true));
+    let position = node.begin_snapshot();
+    while !node.snapshot_piece(1 << 10).1 {}
+    node.snapshot_saved(position);
+    ask(
+        &mut node,
+        8,
+        Request::Write { command: Command::Compact { revision: 1 }.to_bytes().into() },
+    );
+    assert_eq!(commit(&mut node).len(), 1);
+    assert_eq!((node.level(), node.wants_snapshot()), (USERS_LEVEL, false));
 }

@@ -243,8 +243,9 @@ fn an_operator_hears_which_change_of_the_members_is_not_possible_and_why() {
         (MemberRequest::Promote { name: member.clone() }, &member, "is a voter already"),
         (MemberRequest::Remove { name: named("new") }, "new", "is not a member"),
         (MemberRequest::Transfer { to: Some(named("new")) }, "new", "is not a member"),
-        (MemberRequest::Level { level: FIRST_LEVEL - 1 }, "there are the levels", "2 to 4"),
-        (MemberRequest::Level { level: NEWEST_LEVEL + 1 }, "there are the levels", "2 to 4"),
+        (MemberRequest::Level { level: FIRST_LEVEL - 1 }, "there are the levels", "2, 3, 4, 6"),
+        (MemberRequest::Level { level: 5 }, "there are the levels", "2, 3, 4, 6"),
+        (MemberRequest::Level { level: NEWEST_LEVEL + 1 }, "there are the levels", "2, 3, 4, 6"),
     ] {
         let failure = refusal(&mut node, Request::Member(request.clone())).expect("a refusal");
         assert_eq!(failure.code, FailureCode::NotPossible, "{request:?}");

@@ -22,7 +22,8 @@ use crate::support::common::core::{accepted, accepted_in_round, append, config, 
 use raftkv::kv::{
     Answer, Blobs, Command, Condition, Expiry, FIRST_LEVEL, Failure, FailureCode, Found, Limits,
     Machine, MemberRequest, NEWEST_LEVEL, Outcome, Range, ReadOp, Request, RequestId, StepBuffer,
-    TimeCondition, TimedOp, Transaction, TransactionStep, UsersChange, WatchedBuffer, WriteOp,
+    TimeCondition, TimedOp, Transaction, TransactionStep, USERS_LEVEL, UsersChange, WatchedBuffer,
+    WriteOp,
 };
 use raftkv::node::{
     DiskSpace, NoGrowth, Node, NodeConfig, Outgoing, Peer, PeerMessage, Routing, Standing, Ticket,

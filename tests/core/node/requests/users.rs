@@ -62,7 +62,7 @@ fn the_level_falls_once_neither_the_state_nor_the_log_has_anything_newer() {
         turn(&mut node);
         hear(&mut node, node_of(2), accepted(1, index));
         turn(&mut node);
-        assert_eq!(node.level(), NEWEST_LEVEL);
+        assert_eq!(node.level(), USERS_LEVEL);
     }
     assert!(node.machine().users().are_initial() && node.wants_snapshot());
     let position = node.begin_snapshot();
