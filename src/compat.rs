@@ -1,4 +1,4 @@
-//! Public paths of earlier releases, for what has moved since. Each module re-exports its part of this
+//! Public paths of earlier releases, for what has moved or was renamed since. Each module re-exports its part of this
 //! file. New code uses the paths that stand here.
 
 pub(crate) mod root {
@@ -10,9 +10,53 @@ pub(crate) mod root {
 
 pub(crate) mod protocol {
     pub use crate::protocol::binary::{
-        MessageKind, PEER_BATCH_BYTES_MAX, PEER_FRAME_BYTES_MAX, backup, changes, client,
-        client_frame_bytes_max, frame, hello, peer, peer_frame_bytes_max, proof,
+        MessageKind, MessageKind as Kind, PEER_BATCH_BYTES_MAX, PEER_FRAME_BYTES_MAX, backup,
+        changes, client, client_frame_bytes_max, frame, hello, peer, peer_frame_bytes_max, proof,
     };
     pub use crate::protocol::http1::{self as http, exposition, histogram};
     pub use crate::protocol::redis::{self as text, resp};
+}
+
+pub(crate) mod client {
+    pub use crate::client::{ErrorCause as Why, LeaderChange as Change};
+}
+
+pub(crate) mod config {
+    pub use crate::config::InitialMember as Member;
+}
+
+pub(crate) mod kv {
+    pub use crate::kv::{EntryChanges as Batch, EntryMoment as Moment, TransactionStep as Step};
+}
+
+pub(crate) mod dns {
+    pub use crate::net::dns::LookupStep as Step;
+}
+
+pub(crate) mod node {
+    pub use crate::node::NodeConfig as Config;
+}
+
+pub(crate) mod hello {
+    pub use crate::protocol::binary::hello::{Speaker as Role, WelcomingNode as Identity};
+}
+
+pub(crate) mod http {
+    pub use crate::protocol::http1::{AfterAnswer as Connection, HttpRequest as Request};
+}
+
+pub(crate) mod resp {
+    pub use crate::kv::parse_integer as parse_i64;
+}
+
+pub(crate) mod raft {
+    pub use crate::raft::{MembershipChange as Change, RaftConfig as Config};
+}
+
+pub(crate) mod recover {
+    pub use crate::recover::RecoveryReport as Report;
+}
+
+pub(crate) mod server {
+    pub use crate::protocol::http1::histogram::{Histogram, SECONDS};
 }

@@ -1,47 +1,60 @@
 #![forbid(unsafe_code)]
-//! raftkv: a replicated key/value store. ARCHITECTURE.md is the map. A module uses only those above it:
+//! raftkv is a replicated key/value store that Redis and etcd clients use unchanged, and that loses no
+//! acknowledged write. This crate has its server, its command-line client, and the Rust library
+//! [`client`].
 //!
-//! - [`util`]: encodings, units, and files that people edit
-//! - [`raft`]: consensus, pure
-//! - [`kv`]: the state machine, pure
-//! - [`node`]: a Raft node with its state machine and waiting requests, pure
-//! - [`protocol`]: bytes to messages and back, pure
-//! - [`wal`]: the log on disk
-//! - [`replica`]: node and log: persist, then speak
-//! - [`net`]: sockets, names and signals
-//! - [`lines`]: log lines that never block and never harm
-//! - [`json`]: for the page, for `cltraft`, and for the APIs of etcd and Kubernetes
-//! - [`config`]: the server's command line and environment, checked
-//! - [`kubernetes`]: a client of the Kubernetes API, for programs in a pod
-//! - [`recover`]: a cluster out of one surviving data folder
-//! - [`script`]: Lua scripts that read and write keys
-//! - [`server`]: the loop turn
-//! - [`client`]: the client library
-//! - [`linearizable`]: is what clients saw possible? Pure
-//! - [`load`]: sends many requests, and measures the answers
-//! - [`cltraft`]: the client program
+//! ```no_run
+//! use raftkv::client::{Client, ClientConfig};
 //!
-//! Pure: no socket, file, clock, thread or global randomness.
+//! let mut client = Client::new(ClientConfig::new(["127.0.0.1:6000"]));
+//! client.put(b"colour", b"blue")?;
+//! # Ok::<(), raftkv::client::ClientError>(())
+//! ```
+//!
+//! With `default-features = false`, the library builds without the feature `server`, which has the
+//! server, Lua and both programs.
+//!
+//! The other modules are public for the programs and the tests, and hidden from this documentation.
+//! ARCHITECTURE.md is their map.
 
 pub mod client;
+#[doc(hidden)]
 pub mod cltraft;
 mod compat;
+#[doc(hidden)]
 pub mod config;
+#[doc(hidden)]
 pub mod json;
+#[doc(hidden)]
 pub mod kubernetes;
+#[doc(hidden)]
 pub mod kv;
+#[doc(hidden)]
 pub mod linearizable;
+#[doc(hidden)]
 pub mod lines;
+#[doc(hidden)]
 pub mod load;
+#[doc(hidden)]
 pub mod net;
+#[doc(hidden)]
 pub mod node;
+#[doc(hidden)]
 pub mod protocol;
+#[doc(hidden)]
 pub mod raft;
+#[doc(hidden)]
 pub mod recover;
+#[doc(hidden)]
 pub mod replica;
+#[doc(hidden)]
 pub mod script;
+#[doc(hidden)]
 pub mod server;
+#[doc(hidden)]
 pub mod util;
+#[doc(hidden)]
 pub mod wal;
 
+#[doc(hidden)]
 pub use compat::root::*;

@@ -89,6 +89,19 @@ impl Client {
     /// Begins at the log index `from`, or now. If a server is lost, another one replaces it. Fails if
     /// none is found within the total timeout, or if the next changes are no longer remembered
     /// ([`ErrorCause::Compacted`]).
+    ///
+    /// ```no_run
+    /// # use raftkv::client::{Client, ClientConfig, StreamEvent};
+    /// # let mut client = Client::new(ClientConfig::new(["127.0.0.1:6000"]));
+    /// let seen = client.get(b"config/colour")?.index;
+    /// client.changes(b"config/", Some((seen + 1).into()), |event| {
+    ///     if let StreamEvent::Changes { index, changes } = event {
+    ///         println!("{index}: {changes:?}");
+    ///     }
+    ///     std::ops::ControlFlow::Continue(())
+    /// })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn changes(
         &mut self,
         prefix: &[u8],

@@ -6,6 +6,16 @@ use std::fmt;
 use std::time::Duration;
 
 /// A request that was given up.
+///
+/// ```no_run
+/// # use raftkv::client::{Client, ClientConfig, ClientError};
+/// # let mut client = Client::new(ClientConfig::new(["127.0.0.1:6000"]));
+/// match client.increment(b"balance", 100) {
+///     Ok(written) => println!("committed at index {}", written.index),
+///     Err(ClientError::NotDone { why, .. }) => println!("safe to send again: {why}"),
+///     Err(ClientError::OutcomeUnknown { why, .. }) => println!("read the key first: {why}"),
+/// }
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClientError {
     /// The store does not hold the write, and never will. A read is always this.

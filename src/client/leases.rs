@@ -11,6 +11,17 @@ use std::time::Duration;
 impl Client {
     /// Makes a lease that ends unless it is renewed within `ttl`. [`Client::put_until`] gives it to
     /// keys.
+    ///
+    /// ```no_run
+    /// # use raftkv::client::{Client, ClientConfig, Expiry};
+    /// # let mut client = Client::new(ClientConfig::new(["127.0.0.1:6000"]));
+    /// let lease = client.grant_lease(std::time::Duration::from_secs(10))?;
+    /// client.put_until(b"workers/1", b"10.0.0.7", Expiry::Lease(lease))?;
+    /// while client.keep_lease(lease)? {
+    ///     std::thread::sleep(std::time::Duration::from_secs(3));
+    /// }
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn grant_lease(&mut self, ttl: Duration) -> Result<LeaseId, ClientError> {
         let id = fastrand::u64(1..=LEASE_ID_MAX);
         self.grant_lease_as(id, ttl)?;

@@ -28,6 +28,22 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A lock that this process holds, until it releases it or loses it. Background threads renew its lease
 /// and watch its key.
+///
+/// ```no_run
+/// use raftkv::client::{ClientConfig, Lock, LockRequest};
+/// use std::{ops::ControlFlow, time::Duration};
+///
+/// let config = ClientConfig::new(["127.0.0.1:6000"]);
+/// let ttl = Duration::from_secs(10);
+/// let request = LockRequest { name: b"migration", value: b"worker-1", ttl, wait: None };
+/// let lock = Lock::acquire(&config, &request, |pause| {
+///     std::thread::sleep(pause);
+///     ControlFlow::Continue(())
+/// })?;
+/// println!("fencing token {}", lock.token());
+/// lock.release()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct Lock {
     client: Client,
     keeper: LeaseKeeper,
@@ -48,6 +64,7 @@ pub struct LockRequest<'a> {
     pub wait: Option<Duration>,
 }
 
+/// Why a lock was not acquired.
 #[derive(Debug)]
 pub enum LockError {
     /// Others had it for all the time that the caller wanted to wait.

@@ -20,6 +20,14 @@
 //! assert_eq!(client.get(b"colour")?.value.as_deref(), Some(&b"blue"[..]));
 //! # Ok::<(), raftkv::client::ClientError>(())
 //! ```
+//!
+//! To run the examples, start a node with `srvraft`. [`owned`] has the same calls with results that can
+//! be sent to another thread, and [`Lock`] is a lock with a fencing token.
+//!
+//! # What stays stable
+//!
+//! A program that uses this module keeps compiling with later releases. The types in its signatures are
+//! frozen: they get no new variants or fields, unless they are marked `#[non_exhaustive]`.
 
 mod backup;
 mod call;
@@ -29,10 +37,28 @@ mod error;
 mod leases;
 mod locks;
 mod login;
+pub mod owned;
 mod route;
 mod session;
 mod status;
 
+#[doc(hidden)]
+pub use crate::compat::client::*;
+#[doc(inline)]
+pub use crate::kv::{
+    Blobs, Change as KeyChange, EtcdError, EtcdResult, Expiry, FeatureLevel, Found, FoundLease,
+    Key, KeyStat, LeaseId, MemberRequest, Outcome, Range, Refusal, Stay, StepOutcome, UserError,
+    UserRole, Value,
+};
+#[doc(inline)]
+pub use crate::net::ResolverConfig;
+#[doc(inline)]
+pub use crate::net::tls::{Pem, TlsCredentials};
+#[doc(inline)]
+pub use crate::node::Standing;
+#[doc(inline)]
+pub use crate::raft::{Index, NodeId, Term};
+#[doc(inline)]
 pub use crate::util::address::parse_address;
 pub use backup::BackupSource;
 pub use changes::{Place, StreamEvent};
@@ -41,13 +67,7 @@ pub use locks::{Candidate, Lock, LockError, LockRequest};
 pub use login::UserPassword;
 pub use status::ServerPlace;
 
-use crate::kv::{
-    Answer, Blobs, Condition, Expiry, Found, MemberRequest, Outcome, Range, ReadOp, Request, Stay,
-    TimeCondition, TimedOp, Value, WriteOp,
-};
-use crate::net::ResolverConfig;
-use crate::net::tls::TlsCredentials;
-use crate::raft::{Index, NodeId};
+use crate::kv::{Answer, Condition, ReadOp, Request, TimeCondition, TimedOp, WriteOp};
 use call::Attempts;
 use connection::ServerConnection;
 use route::Route;
@@ -61,6 +81,21 @@ use std::time::Duration;
 /// The most open connections that are kept. With more, an unused one is closed.
 const CONNECTIONS_MAX: usize = 16;
 
+/// Where the servers are, who the client is, and how long it waits.
+///
+/// ```no_run
+/// use raftkv::client::{Client, ClientConfig, Pem, TlsCredentials};
+/// use std::{sync::Arc, time::Duration};
+///
+/// let ca = std::fs::read("ca.crt")?;
+/// let client = Client::new(ClientConfig {
+///     tls: Some(Arc::new(TlsCredentials::new(&Pem { ca: &ca, own: None })?)),
+///     user: Some(("app".to_owned(), std::env::var("PASSWORD")?)),
+///     total_timeout: Some(Duration::from_secs(3)),
+///     ..ClientConfig::new(["raft-0:6000", "raft-1:6000", "raft-2:6000"])
+/// });
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug, Clone)]
 pub struct ClientConfig {
     /// `host:port`, asked in this order while no leader is known. At least one.
@@ -89,7 +124,7 @@ pub struct ClientConfig {
 }
 
 impl ClientConfig {
-    /// The defaults: 300 ms to connect, 1 s for an attempt, 10 s in all.
+    /// The defaults: 300 ms to connect, 700 ms for an attempt, 10 s in all.
     pub fn new<S: Into<String>>(servers: impl IntoIterator<Item = S>) -> Self {
         ClientConfig {
             servers: servers.into_iter().map(Into::into).collect(),
@@ -106,6 +141,7 @@ impl ClientConfig {
     }
 }
 
+/// The value of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Read {
     /// `None`: no such key.
@@ -115,6 +151,7 @@ pub struct Read {
     pub leader: NodeId,
 }
 
+/// A write that a majority has on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
     /// Never [`Outcome::Refused`]; that is an error.
@@ -154,6 +191,14 @@ pub struct Lifetime {
     pub stay: Option<Stay>,
     /// The leader's time, in milliseconds of Unix time.
     pub now: u64,
+}
+
+impl Lifetime {
+    /// When the key expires, in milliseconds of Unix time. `None`: there is no such key; 0: it has no
+    /// such time.
+    pub fn expires_at(&self) -> Option<u64> {
+        self.stay.map(Stay::expires_at)
+    }
 }
 
 /// A change of the cluster's members or of its leader.
@@ -201,6 +246,7 @@ pub struct Counts {
 type PauseFunction = Box<dyn FnMut(Duration) -> ControlFlow<()> + Send>;
 type Observer = Box<dyn FnMut(&LeaderChange) + Send>;
 
+/// A connection to a cluster. It is [`Send`], and makes one request at a time: use one for each thread.
 pub struct Client {
     config: ClientConfig,
     route: Route,
@@ -286,6 +332,16 @@ impl Client {
 
     /// Writes `value` if the key holds `expected` (`None`: if it does not exist); the outcome says
     /// whether it did.
+    ///
+    /// ```no_run
+    /// # use raftkv::client::{Client, ClientConfig, Outcome};
+    /// # let mut client = Client::new(ClientConfig::new(["127.0.0.1:6000"]));
+    /// let written = client.compare_and_set(b"owner", None, b"worker-1")?;
+    /// if written.outcome == Outcome::Swapped(true) {
+    ///     println!("elected at index {}", written.index);
+    /// }
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn compare_and_set(
         &mut self,
         key: &[u8],
@@ -313,6 +369,26 @@ impl Client {
 
     /// Reads keys in order, with their values if requested; linearizable. A partial answer says where to
     /// go on.
+    ///
+    /// ```no_run
+    /// # use raftkv::client::{Client, ClientConfig, Range};
+    /// # let mut client = Client::new(ClientConfig::new(["127.0.0.1:6000"]));
+    /// let mut next = Some(b"user/".to_vec());
+    /// while let Some(start) = next {
+    ///     let page = client.range(Range {
+    ///         start: start.into(),
+    ///         end: Some(b"user0"[..].into()),
+    ///         reverse: false,
+    ///         pattern: None,
+    ///         with_values: true,
+    ///         keys_max: 1000,
+    ///         partial: true,
+    ///     })?;
+    ///     println!("{:?}", page.pairs);
+    ///     next = page.next;
+    /// }
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn range(&mut self, range: Range) -> Result<Page, ClientError> {
         let with_values = range.with_values;
         let goes_on = {

@@ -12,6 +12,7 @@ mod recover;
 mod tls;
 mod typed;
 
+pub use crate::compat::config::*;
 pub(crate) use flags::{FLAGS, Flag};
 pub(crate) use help::{CHAPTERS, INTRODUCTION, SUMMARY, USAGE, commands};
 pub use leave::LeaveRequest;

@@ -23,6 +23,7 @@ mod transaction;
 mod users;
 mod work;
 
+pub use crate::compat::kv::*;
 pub use blobs::Blobs;
 pub(crate) use command::LEVELS;
 pub use command::{

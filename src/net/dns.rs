@@ -16,6 +16,7 @@
 mod config;
 mod packet;
 
+pub use crate::compat::dns::*;
 pub use config::{HOST_NAME_MAX, Hosts, NAMESERVERS_MAX, ResolvConf, SEARCH_DOMAINS_MAX};
 pub use config::{is_host_name, literal};
 

@@ -25,6 +25,7 @@ mod snapshot;
 mod turn;
 mod users;
 
+pub use crate::compat::node::*;
 pub use backups::{BackupBytes, BackupRead, BackupTicket};
 pub use divergence::Divergence;
 pub use growth::{DiskSpace, NoGrowth};

@@ -47,6 +47,7 @@ mod replication;
 mod role;
 mod snapshot;
 
+pub use crate::compat::raft::*;
 pub use bytes::Bytes;
 pub use config::RaftConfig;
 pub use distrust::{Contradiction, Distrust, INDEX_JUMP_MAX, TERM_JUMP_MAX};

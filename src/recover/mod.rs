@@ -16,6 +16,7 @@
 
 pub mod while_running;
 
+pub use crate::compat::recover::*;
 use crate::config::RecoverRequest;
 use crate::kv::Machine;
 use crate::node::{REREAD_BYTES, SNAPSHOT_PIECE_BYTES};

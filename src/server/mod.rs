@@ -21,6 +21,7 @@ mod read_rounds;
 mod signals;
 mod sockets;
 
+pub use crate::compat::server::*;
 use crate::config::Config;
 use crate::kv::Answer;
 use crate::net::{ConnId, Net, NetEvent, Terminal};

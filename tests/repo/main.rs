@@ -5,4 +5,5 @@ mod config;
 mod limits;
 mod page_policy;
 mod promises;
+mod public_paths;
 mod tidy;

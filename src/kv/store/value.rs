@@ -162,6 +162,18 @@ impl From<Rc<[u8]>> for Value {
     }
 }
 
+impl From<Value> for Rc<[u8]> {
+    fn from(value: Value) -> Self {
+        Rc::from(&*value)
+    }
+}
+
+impl AsRef<[u8]> for Value {
+    fn as_ref(&self) -> &[u8] {
+        self
+    }
+}
+
 impl From<&[u8]> for Value {
     fn from(bytes: &[u8]) -> Self {
         Value(ValueBytes::Whole(bytes.into()))

@@ -7,6 +7,7 @@
 
 use super::MessageKind;
 use super::proof::{NONCE_BYTES, Nonce};
+pub use crate::compat::hello::*;
 use crate::kv::{FeatureLevel, Limits, USERS_LEVEL};
 use crate::node::Standing;
 use crate::raft::{Membership, NUMBER_MAX, node_id};

@@ -12,6 +12,7 @@ pub mod histogram;
 pub(crate) use body::BodyReader;
 
 use super::acl::Credentials;
+pub use crate::compat::http::*;
 use crate::util::base64;
 use std::borrow::Cow;
 use std::fmt::Write;

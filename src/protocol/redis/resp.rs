@@ -4,6 +4,7 @@
 //! Rules and error texts are those of Redis. Redis buffers up to a gigabyte. Here, a command that is too
 //! long is skipped as it arrives, and gets an error. The connection stays open.
 
+pub use crate::compat::resp::*;
 use crate::kv::parse_integer;
 use crate::protocol::Limits;
 use crate::protocol::binary::client_frame_bytes_max;

@@ -1,4 +1,5 @@
-//! The client library against mock servers.
+//! The client library against mock servers and real nodes.
 
 mod calls;
 mod changes;
+mod owned;

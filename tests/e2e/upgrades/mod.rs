@@ -25,6 +25,7 @@ macro_rules! for_each_release {
 mod folders;
 mod mixed;
 mod packed;
+mod programs;
 
 use crate::support::processes::Cluster;
 use raftkv::kv::{FIRST_LEVEL, FeatureLevel, USERS_LEVEL};

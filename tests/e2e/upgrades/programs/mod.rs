@@ -1,0 +1,21 @@
+//! Rust programs that were written against a release, and that have to compile and work unchanged. They
+//! use every form of the client library that the "Upgrade notes" in CHANGELOG.md do not except.
+
+#[path = "3d80abb.rs"]
+mod release_3d80abb;
+#[path = "cc96e85.rs"]
+mod release_cc96e85;
+
+use crate::support::processes::Cluster;
+
+#[test]
+fn a_program_for_cc96e85_works() {
+    let cluster = Cluster::start(1, &[]);
+    release_cc96e85::run(&cluster.address(cluster.await_leader()));
+}
+
+#[test]
+fn a_program_for_3d80abb_works() {
+    let cluster = Cluster::start(1, &[]);
+    release_3d80abb::run(&cluster.address(cluster.await_leader()));
+}

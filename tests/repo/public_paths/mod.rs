@@ -1,0 +1,4 @@
+//! Every public path of a release keeps compiling. What has moved since is in `src/compat.rs`.
+
+#[path = "3d80abb.rs"]
+mod release_3d80abb;
