@@ -20,6 +20,7 @@ use crate::node::{self, Node, PeerMessage};
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::binary::peer;
+use crate::protocol::binary::ping::Ping;
 use crate::protocol::redis::resp;
 use crate::raft::NodeId;
 use crate::wal::Disk;
@@ -207,11 +208,19 @@ impl<D: Disk> Server<D> {
     }
 
     fn hear_peer(&mut self, conn: ConnId, from: NodeId, now: Instant) -> Step {
-        let message = take_frame(&mut self.net, conn, PEER_FRAME_BYTES_MAX, peer::decode);
+        let (unread, mut ping) = (self.unread(conn), None);
+        let message = take_frame(&mut self.net, conn, PEER_FRAME_BYTES_MAX, |payload| {
+            ping = Ping::decode(payload)?;
+            ping.is_none().then(|| peer::decode(payload)).transpose()
+        });
         let message = message.inspect_err(|pause| {
             self.peers.rejected += u64::from(matches!(pause, Pause::Close(_)));
         })?;
-        self.peers.heard(from, now);
+        self.peers.heard(from, unread - self.unread(conn), now);
+        if let Some(ping) = ping {
+            self.peers.receive_ping(&mut self.net, from, ping, now);
+        }
+        let Some(message) = message else { return Ok(()) };
         match message {
             PeerMessage::Forward { id, .. } if self.has_enough_for(from) => {
                 let message = "more answers wait for the node that forwarded this than it takes; \

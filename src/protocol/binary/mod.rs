@@ -11,6 +11,7 @@ pub mod frame;
 pub mod hello;
 mod limits;
 pub mod peer;
+pub(crate) mod ping;
 pub mod proof;
 pub(crate) mod scripts;
 

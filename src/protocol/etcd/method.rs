@@ -134,12 +134,25 @@ impl Method {
     pub fn of_grpc(path: &str) -> Option<Self> {
         let (package, name) = path.strip_prefix('/')?.split_once('.')?;
         let row = METHODS.iter().find(|row| row.1 == name)?;
-        let its_package = match row.0 {
+        (package == row.0.package()).then_some(row.0)
+    }
+
+    pub(crate) fn all() -> impl Iterator<Item = Method> {
+        METHODS.iter().map(|row| row.0)
+    }
+
+    /// The package of its service in protobuf.
+    pub(crate) fn package(self) -> &'static str {
+        match self {
             Method::Lock | Method::Unlock => "v3lockpb",
-            _ if name.starts_with("Election/") => "v3electionpb",
+            _ if self.name().starts_with("Election/") => "v3electionpb",
             _ => "etcdserverpb",
-        };
-        (package == its_package).then_some(row.0)
+        }
+    }
+
+    /// Such as `KV/Range`.
+    pub(crate) fn name(self) -> &'static str {
+        METHODS[self as usize].1
     }
 
     /// Such as `/v3/kv/range`. Clients of etcd 3.3 say `v3beta`.

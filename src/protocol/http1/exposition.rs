@@ -103,15 +103,20 @@ impl Exposition {
 
     pub fn histogram(&mut self, name: &str, help: &str, buckets: Buckets<'_>) {
         self.head(name, help, "histogram");
+        self.buckets(name, &[], buckets);
+    }
+
+    /// The samples of one histogram, after [`Exposition::head`].
+    pub(crate) fn buckets(&mut self, name: &str, labels: &[(&str, &str)], buckets: Buckets<'_>) {
         let bucket = format!("{name}_bucket");
         let mut below = 0;
         for (bound, count) in buckets.bounds.iter().zip(buckets.counts) {
             below += count;
-            self.sample(&bucket, &[("le", &bound.to_string())], &below);
+            self.sample(&bucket, &[labels, &[("le", &bound.to_string())]].concat(), &below);
         }
-        self.sample(&bucket, &[("le", "+Inf")], &buckets.count);
-        self.sample(&format!("{name}_sum"), &[], &buckets.sum);
-        self.sample(&format!("{name}_count"), &[], &buckets.count);
+        self.sample(&bucket, &[labels, &[("le", "+Inf")]].concat(), &buckets.count);
+        self.sample(&format!("{name}_sum"), labels, &buckets.sum);
+        self.sample(&format!("{name}_count"), labels, &buckets.count);
     }
 
     pub fn into_bytes(self) -> Vec<u8> {
@@ -123,12 +128,13 @@ impl Exposition {
         self.sample(name, &[], value);
     }
 
-    fn head(&mut self, name: &str, help: &str, kind: &str) {
+    /// Begins a metric whose samples follow one by one.
+    pub(crate) fn head(&mut self, name: &str, help: &str, kind: &str) {
         let help = help.replace('\\', "\\\\").replace('\n', "\\n");
         let _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
-    fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: &dyn Display) {
+    pub(crate) fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: &dyn Display) {
         self.text.push_str(name);
         for (at, (label, of)) in labels.iter().enumerate() {
             let before = if at == 0 { '{' } else { ',' };

@@ -14,10 +14,29 @@ pub const SECONDS: [Decimal; BUCKETS] = micros([
 pub const ENTRIES: [Decimal; BUCKETS] = powers_of_two(1);
 pub const BYTES: [Decimal; BUCKETS] = powers_of_two(64);
 
-const fn micros(values: [u64; BUCKETS]) -> [Decimal; BUCKETS] {
-    let mut bounds = [Decimal::whole(0); BUCKETS];
+/// The buckets of etcd's histograms. Its alerts interpolate between them, and sums over a mixed fleet
+/// need equal bounds.
+pub(crate) const ETCD_DISK_SECONDS: [Decimal; 14] = doubling_micros(1000);
+pub(crate) const ETCD_ROUND_TRIP_SECONDS: [Decimal; 16] = doubling_micros(100);
+pub(crate) const GRPC_SECONDS: [Decimal; 11] = micros([
+    5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000,
+    10_000_000,
+]);
+
+const fn doubling_micros<const N: usize>(first: u64) -> [Decimal; N] {
+    let mut values = [0; N];
     let mut at = 0;
-    while at < BUCKETS {
+    while at < N {
+        values[at] = first << at;
+        at += 1;
+    }
+    micros(values)
+}
+
+const fn micros<const N: usize>(values: [u64; N]) -> [Decimal; N] {
+    let mut bounds = [Decimal::whole(0); N];
+    let mut at = 0;
+    while at < N {
         bounds[at] = Decimal::seconds(Duration::from_micros(values[at]));
         at += 1;
     }
@@ -36,7 +55,7 @@ const fn powers_of_two(first: u64) -> [Decimal; BUCKETS] {
 
 #[derive(Debug)]
 pub struct Histogram {
-    bounds: &'static [Decimal; BUCKETS],
+    bounds: &'static [Decimal],
     /// Values up to each bound that are above the one before.
     counts: [u64; BUCKETS],
     count: u64,
@@ -45,6 +64,12 @@ pub struct Histogram {
 
 impl Histogram {
     pub const fn new(bounds: &'static [Decimal; BUCKETS]) -> Self {
+        Self::with_bounds(bounds)
+    }
+
+    /// A histogram with up to [`BUCKETS`] bounds.
+    pub(crate) const fn with_bounds(bounds: &'static [Decimal]) -> Self {
+        assert!(bounds.len() <= BUCKETS);
         Histogram { bounds, counts: [0; BUCKETS], count: 0, sum: Decimal::whole(0) }
     }
 

@@ -23,8 +23,9 @@ impl Handlers {
         admission: &mut Admission,
     ) -> Asked {
         let asked = self.requests.take(ticket);
-        if !asked.is_write {
-            self.counts.read(&answer);
+        match asked.is_write {
+            true => self.counts.wrote(&answer),
+            false => self.counts.read(&answer),
         }
         let form = match asked.reply {
             ReplyTo::Slot(_, form) => self.cursors.with_cursor(form, &answer),

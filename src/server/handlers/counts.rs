@@ -1,6 +1,7 @@
 //! What the clients of this node have asked, counted.
 
-use crate::kv::{Answer, Found};
+use super::etcd::call_metrics::CallMetrics;
+use crate::kv::{Answer, FailureCode, Found};
 
 #[derive(Debug, Default)]
 pub struct ClientCounts {
@@ -20,9 +21,22 @@ pub struct ClientCounts {
     /// Keys that these reads found, and those that they did not.
     pub hits: u64,
     pub misses: u64,
+    /// Writes that failed because the cluster could not commit them in time.
+    pub failed_writes: u64,
+    pub calls: CallMetrics,
 }
 
 impl ClientCounts {
+    /// A write has this answer. An invalid request and a redirect say nothing about the cluster's health.
+    pub fn wrote(&mut self, answer: &Answer) {
+        use FailureCode::{NoLeader, OutcomeUnknown, Overloaded, TimedOut};
+        if let Answer::Failed(failure) = answer {
+            let is_failed =
+                matches!(failure.code, NoLeader | Overloaded | OutcomeUnknown | TimedOut);
+            self.failed_writes += u64::from(is_failed);
+        }
+    }
+
     /// A read has this answer.
     pub fn read(&mut self, answer: &Answer) {
         let (found, asked) = match answer {

@@ -78,6 +78,11 @@ impl Requests {
         self.asked.len()
     }
 
+    /// How many of them are writes.
+    pub fn writes(&self) -> usize {
+        self.asked.iter().filter(|(_, asked)| asked.is_write).count()
+    }
+
     /// Tickets of all requests, and whether each is a write.
     pub fn tickets(&self) -> Vec<(Ticket, bool)> {
         self.asked.iter().map(|(ticket, asked)| (ticket as Ticket, asked.is_write)).collect()

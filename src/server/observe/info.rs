@@ -6,17 +6,17 @@
 //! `used_memory`.
 
 use super::View;
-use super::log_lines;
 use super::problems::Problem;
+use super::{log_lines, process};
 use crate::lines::{self, clean};
 use crate::node::NoGrowth;
+use crate::protocol::etcd::Method;
 use crate::protocol::redis::REDIS_VERSION;
 use crate::raft::{Member, NodeId, Role, number};
 use crate::server::admission::Admission;
 use crate::server::admission::memory::{self, Buffers, CONNECTION_BYTES, PEER_BYTES};
 use crate::util::stamp::unix_ms;
 use std::fmt::Display;
-use std::fs;
 use std::time::{Duration, Instant};
 
 /// A title with its fields.
@@ -97,7 +97,15 @@ impl View<'_> {
             ("change_streams", &self.handlers.streams.len()),
             ("pubsub_clients", &self.handlers.pubsub.clients()),
             ("tracking_clients", &self.handlers.tracking.clients()),
+            ("etcd_watches", &self.handlers.watches.len()),
+            ("etcd_watch_streams", &self.open_calls(&[Method::Watch])),
+            ("etcd_lock_waiters", &self.open_calls(&[Method::Lock, Method::Campaign])),
         ])
+    }
+
+    /// Calls of etcd's clients to these methods that have not ended.
+    pub(super) fn open_calls(&self, methods: &[Method]) -> u64 {
+        methods.iter().map(|method| self.handlers.counts.calls.of(*method).open_calls()).sum()
     }
 
     /// What connections have this node hold, and the most that it needs beside its data.
@@ -258,6 +266,9 @@ impl View<'_> {
             if let Some((_, index)) = matches.iter().find(|(peer, _)| number(*peer) == id) {
                 section.push((format!("match_index_{name}"), index.to_string()));
             }
+            let Some(traffic) = self.peers.traffic(id) else { continue };
+            section.extend(traffic.release.clone().map(|it| (format!("release_{name}"), it)));
+            section.extend(traffic.protocol.map(|it| (format!("protocol_{name}"), it.to_string())));
         }
         let refused = self.peers.refused_nodes(self.now).enumerate();
         section.extend(refused.map(|(at, what)| (format!("refused_{at}"), what.to_string())));
@@ -320,6 +331,7 @@ impl View<'_> {
                 ("store_bytes", &machine.store().stored_bytes()),
                 ("store_bytes_max", &self.config.store_bytes_max.unwrap_or(0)),
                 ("sessions", &machine.sessions().len()),
+                ("leases", &store.leases().len()),
                 ("changes_first_index", &machine.history().first()),
                 ("changes_bytes", &machine.history().bytes()),
             ]))
@@ -345,22 +357,10 @@ impl Lately {
     }
 }
 
-/// The processor time of this process, which forks no others.
 fn cpu_section() -> Vec<(String, String)> {
-    let times = fs::read_to_string("/proc/self/stat").ok().and_then(|stat| cpu_times(&stat));
-    let Some([user, system]) = times else { return Vec::new() };
+    let Some([user, system]) = process::cpu_times() else { return Vec::new() };
     let seconds = |time: Duration| format!("{:.6}", time.as_secs_f64());
     fields(&[("used_cpu_sys", &seconds(system)), ("used_cpu_user", &seconds(user))])
-}
-
-/// In user mode and in the kernel, from the line that Linux has of a process.
-fn cpu_times(stat: &str) -> Option<[Duration; 2]> {
-    // The name of the program is in parentheses, and may hold anything.
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut times = rest.split_ascii_whitespace().skip(11).map(str::parse::<u64>);
-    // Programs are told hundredths of a second, whatever the kernel counts in.
-    let mut next = || Some(Duration::from_millis(times.next()?.ok()? * 10));
-    Some([next()?, next()?])
 }
 
 /// As Redis writes it: `1.50M`.
@@ -424,14 +424,6 @@ mod tests {
         sizes.iter().for_each(|(bytes, text)| assert_eq!(human(*bytes), *text));
         assert_eq!(human(3 << 40), "3.00T");
         assert_eq!(human(5000 << 40), "5000.00T");
-    }
-
-    #[test]
-    fn processor_time_is_found_behind_any_name_of_the_program() {
-        let stat = "7 (a) b 9) S 1 7 7 0 -1 4194560 100 0 0 0 250 31 0 0 20 0 1 0 100 200 300";
-        let [user, system] = cpu_times(stat).expect("a line as Linux writes it");
-        assert_eq!((user.as_millis(), system.as_millis()), (2500, 310));
-        assert_eq!((cpu_times("7 (a) S 1"), cpu_times("")), (None, None));
     }
 
     #[test]

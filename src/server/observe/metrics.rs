@@ -1,8 +1,8 @@
 //! The metrics of this node, for Prometheus. Names follow Prometheus's conventions: base units, and
 //! `_total` for what only grows.
 
-use super::View;
 use super::problems::ProblemKind;
+use super::{View, etcd_metrics, process};
 use crate::lines;
 use crate::node::NoGrowth;
 use crate::protocol::http1::exposition::{Decimal, Exposition};
@@ -19,6 +19,7 @@ pub fn exposed(view: &View<'_>) -> Vec<u8> {
     put_connections(view, &mut out);
     put_storage(view, &mut out);
     put_turns(view, &mut out);
+    etcd_metrics::put(view, &mut out);
     out.into_bytes()
 }
 
@@ -41,6 +42,16 @@ fn put_process(view: &View<'_>, out: &mut Exposition) {
     out.counter("raftkv_log_lines_dropped_total", help, lines::stderr().dropped());
     if let Some(bytes) = memory::resident_bytes() {
         out.gauge("process_resident_memory_bytes", "Resident memory size.", bytes);
+    }
+    if let Some([user, system]) = process::cpu_times() {
+        let help = "CPU time in user mode and in the kernel.";
+        out.counter("process_cpu_seconds_total", help, Decimal::seconds(user + system));
+    }
+    if let Some(count) = process::open_files() {
+        out.gauge("process_open_fds", "Open file descriptors.", count);
+    }
+    if let Some(count) = process::open_files_max() {
+        out.gauge("process_max_fds", "Limit of open file descriptors.", count);
     }
 }
 
@@ -73,6 +84,7 @@ fn put_raft(view: &View<'_>, out: &mut Exposition) {
     let voters = membership.voter_count();
     let members = [("voter", voters), ("learner", membership.members.len() - voters)];
     out.gauges("raftkv_members", "Members of the cluster.", "counts_as", members);
+    out.gauge("raftkv_feature_level", "Feature level of the log and the state.", node.level());
     out.gauge("raftkv_damaged", "Whether the disk has lost data.", u8::from(raft.is_damaged()));
 }
 
@@ -115,6 +127,10 @@ fn put_requests(view: &View<'_>, out: &mut Exposition) {
     out.counter("raftkv_denied_requests_total", help, view.handlers.counts.denied);
     let pending = node.requests_pending();
     out.gauge("raftkv_requests_pending", "Requests that have no answer yet.", pending);
+    let help =
+        "Watches of etcd's clients at this node, including one per waiting lock or election.";
+    out.gauge("raftkv_watches", help, view.handlers.watches.len());
+    out.gauge("raftkv_change_streams", "Open CHANGES streams.", view.handlers.streams.len());
     let help = "Writes that this node, leading, has put into the log.";
     out.counter("raftkv_proposals_total", help, tally.proposals);
     let help = "Reads that this node, leading, has begun to confirm.";
@@ -213,6 +229,7 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     let bytes = machine.store().bytes();
     out.gauge("raftkv_keyspace_bytes", "Size of keys and values in the store.", bytes);
     out.gauge("raftkv_sessions", "Sessions of clients.", machine.sessions().len());
+    out.gauge("raftkv_leases", "Leases in the store.", machine.store().leases().len());
 }
 
 fn put_turns(view: &View<'_>, out: &mut Exposition) {

@@ -5,6 +5,7 @@
 
 pub mod alarms;
 mod client_list;
+mod etcd_metrics;
 pub mod events;
 mod four_letter_words;
 mod hosts;
@@ -16,6 +17,7 @@ pub mod meters;
 mod metrics;
 pub mod page;
 mod problems;
+mod process;
 pub mod ready;
 mod sentinel;
 mod settings;

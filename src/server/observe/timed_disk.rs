@@ -1,7 +1,7 @@
 //! A disk whose syncs are timed, for the metrics and for slow turns.
 
 use crate::protocol::http1::exposition::Decimal;
-use crate::protocol::http1::histogram::{Histogram, SECONDS};
+use crate::protocol::http1::histogram::{ETCD_DISK_SECONDS, Histogram, SECONDS};
 use crate::server::observe::page::Times;
 use crate::wal::Disk;
 use std::cell::RefCell;
@@ -17,6 +17,9 @@ pub type Syncs = Rc<RefCell<SyncTimes>>;
 pub struct SyncTimes {
     /// All of them, in seconds.
     pub all: Histogram,
+    /// Those of snapshot files, and those of the log and its marker files, in etcd's buckets.
+    pub(super) of_snapshots: Histogram,
+    pub(super) of_log: Histogram,
     /// Those since the last sample.
     pub lately: Times,
     /// What the disk has taken since the present turn began.
@@ -39,6 +42,8 @@ impl SyncTimes {
     fn new() -> Self {
         SyncTimes {
             all: Histogram::new(&SECONDS),
+            of_snapshots: Histogram::with_bounds(&ETCD_DISK_SECONDS),
+            of_log: Histogram::with_bounds(&ETCD_DISK_SECONDS),
             lately: Times::default(),
             turn: DiskTime::default(),
             writes: Duration::ZERO,
@@ -51,13 +56,15 @@ impl SyncTimes {
         std::mem::take(&mut self.turn)
     }
 
-    fn synced(&mut self, sync: Duration) {
+    /// Returns the time of the sync together with its writes.
+    fn synced(&mut self, sync: Duration) -> Duration {
         let writes = std::mem::take(&mut self.writes);
         let took = writes + sync;
         self.all.observe(Decimal::seconds(took));
         self.lately.observe(took);
         self.turn.syncs += took;
         self.turn.files -= writes;
+        took
     }
 
     fn written(&mut self, write: Duration) {
@@ -72,17 +79,29 @@ pub struct TimedDisk<D> {
     syncs: Syncs,
 }
 
+/// An open file of a [`TimedDisk`].
+#[derive(Debug)]
+pub struct TimedFile<F> {
+    file: F,
+    is_snapshot: bool,
+}
+
+impl<F> TimedFile<F> {
+    fn new(name: &str, file: F) -> Self {
+        TimedFile { file, is_snapshot: name.starts_with("snapshot") }
+    }
+}
+
 impl<D: Disk> TimedDisk<D> {
     pub fn new(disk: D) -> (Self, Syncs) {
         let syncs = Rc::new(RefCell::new(SyncTimes::new()));
         (TimedDisk { disk, syncs: Rc::clone(&syncs) }, syncs)
     }
 
-    fn timed<T>(&mut self, sync: impl FnOnce(&mut D) -> T) -> T {
+    fn timed<T>(&mut self, sync: impl FnOnce(&mut D) -> T) -> (T, Duration) {
         let begun = Instant::now();
         let result = sync(&mut self.disk);
-        self.syncs.borrow_mut().synced(begun.elapsed());
-        result
+        (result, self.syncs.borrow_mut().synced(begun.elapsed()))
     }
 
     /// What is no sync.
@@ -99,7 +118,7 @@ impl<D: Disk> TimedDisk<D> {
 }
 
 impl<D: Disk> Disk for TimedDisk<D> {
-    type File = D::File;
+    type File = TimedFile<D::File>;
 
     fn list(&self) -> io::Result<Vec<String>> {
         self.disk.list()
@@ -117,26 +136,30 @@ impl<D: Disk> Disk for TimedDisk<D> {
     }
 
     fn create(&mut self, name: &str, bytes: u64) -> io::Result<Self::File> {
-        self.worked(|disk| disk.create(name, bytes))
+        self.worked(|disk| disk.create(name, bytes)).map(|file| TimedFile::new(name, file))
     }
 
     fn open(&mut self, name: &str, bytes: u64) -> io::Result<Self::File> {
-        self.worked(|disk| disk.open(name, bytes))
+        self.worked(|disk| disk.open(name, bytes)).map(|file| TimedFile::new(name, file))
     }
 
     fn write_at(&mut self, file: &mut Self::File, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let begun = Instant::now();
-        let result = self.disk.write_at(file, offset, bytes);
+        let result = self.disk.write_at(&mut file.file, offset, bytes);
         self.syncs.borrow_mut().written(begun.elapsed());
         result
     }
 
     fn start_writing(&mut self, file: &mut Self::File, offset: u64, bytes: usize) {
-        self.worked(|disk| disk.start_writing(file, offset, bytes));
+        self.worked(|disk| disk.start_writing(&mut file.file, offset, bytes));
     }
 
     fn sync_data(&mut self, file: &mut Self::File) -> io::Result<()> {
-        self.timed(|disk| disk.sync_data(file))
+        let (result, took) = self.timed(|disk| disk.sync_data(&mut file.file));
+        let SyncTimes { of_snapshots, of_log, .. } = &mut *self.syncs.borrow_mut();
+        let histogram = if file.is_snapshot { of_snapshots } else { of_log };
+        histogram.observe(Decimal::seconds(took));
+        result
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
@@ -156,7 +179,7 @@ impl<D: Disk> Disk for TimedDisk<D> {
     }
 
     fn sync_dir(&mut self) -> io::Result<()> {
-        self.timed(Disk::sync_dir)
+        self.timed(Disk::sync_dir).0
     }
 
     fn free_bytes(&self) -> io::Result<Option<u64>> {

@@ -1,6 +1,7 @@
 //! What this node knows about another one, and about the connection to it.
 
 use super::forward_queue::ForwardQueue;
+use super::traffic::Traffic;
 use crate::net::ConnId;
 use crate::node::Standing;
 use crate::raft::{Membership, NodeId};
@@ -45,6 +46,7 @@ pub struct Link {
     /// some waited. Ticks do not count while this node is paused.
     pub taken: u64,
     pub idle_ticks: u64,
+    pub traffic: Traffic,
 }
 
 impl Link {
@@ -68,6 +70,7 @@ impl Link {
             forward_queue: ForwardQueue::default(),
             taken: 0,
             idle_ticks: 0,
+            traffic: Traffic::new(now),
         }
     }
 

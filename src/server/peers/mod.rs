@@ -14,6 +14,7 @@ mod reach;
 mod refusals;
 mod secret;
 mod sending;
+mod traffic;
 mod twins;
 
 use crate::config::{Config, parse_host_port};
@@ -34,6 +35,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 pub use reach::Reach;
+pub use traffic::Traffic;
 
 /// A peer that has taken nothing for this long, although something waits for it, hangs. Its
 /// connection is closed. Nothing else that it does or does not read closes it.
@@ -308,6 +310,7 @@ impl Peers {
         // Both came with the same version.
         link.takes_published = peer.tells_standing();
         link.tells_status = peer.tells_standing();
+        link.traffic.attach(peer.version, now);
         link.may_have_ended = false;
         link.attached_at = now;
         link.heard_at = now;
@@ -385,9 +388,10 @@ impl Peers {
         link.id.filter(|_| refused && std::mem::take(&mut link.may_have_ended))
     }
 
-    /// A message has come from a peer.
-    pub fn heard(&mut self, peer: NodeId, now: Instant) {
+    /// A message of this many bytes has come from a peer.
+    pub fn heard(&mut self, peer: NodeId, bytes: usize, now: Instant) {
         let Some(link) = self.peers.get_mut(&number(peer)) else { return };
+        link.traffic.received_bytes += bytes as u64;
         link.heard = true;
         link.heard_at = now;
         if link.brief {

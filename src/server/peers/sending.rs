@@ -22,9 +22,12 @@ impl Peers {
     /// read, the message is lost, as on any network, and Raft sends again. A message for clients
     /// waits behind earlier ones.
     pub fn send(&mut self, net: &mut Net, to: NodeId, message: &PeerMessage, now: Instant) {
-        let fair_share = self.raft_bytes_of_all_max / self.peers.len().max(1);
-        let link = self.peers.get_mut(&number(to)).filter(|link| link.id == Some(to));
-        let Some((link, conn)) = link.and_then(|link| link.conn.map(|conn| (link, conn))) else {
+        let max = self.outbox_bytes_max(to);
+        let Some(link) = self.peers.get_mut(&number(to)) else {
+            return self.not_sent.extend(request_id(message));
+        };
+        let Some(conn) = link.conn.filter(|_| link.id == Some(to)) else {
+            link.traffic.send_failures += 1;
             return self.not_sent.extend(request_id(message));
         };
         let is_for_clients = matches!(
@@ -43,14 +46,22 @@ impl Peers {
             self.has_queued = true;
             return self.not_sent.extend(link.forward_queue.push(message, now));
         }
-        let is_member = link.is_initial || self.membership.contains(to);
-        let max =
-            if is_member { self.raft_bytes_max.min(fair_share) } else { STRANGER_OUTBOX_BYTES };
         if waiting > max {
-            return;
-        }
-        if let Some(outbox) = net.outbox(conn) {
+            link.traffic.send_failures += 1;
+        } else if let Some(outbox) = net.outbox(conn) {
+            let before = outbox.len();
             frame::put_frame(outbox, |out| peer::encode(message, out));
+            link.traffic.sent_bytes += (outbox.len() - before) as u64;
+        }
+    }
+
+    /// With more bytes than this waiting for a peer, further messages are dropped.
+    pub(super) fn outbox_bytes_max(&self, to: NodeId) -> usize {
+        let fair_share = self.raft_bytes_of_all_max / self.peers.len().max(1);
+        let is_initial = || self.peers.get(&number(to)).is_some_and(|link| link.is_initial);
+        match self.membership.contains(to) || is_initial() {
+            true => self.raft_bytes_max.min(fair_share),
+            false => STRANGER_OUTBOX_BYTES,
         }
     }
 
@@ -83,7 +94,9 @@ impl Peers {
                     break;
                 }
                 let Some(outbox) = net.outbox(conn) else { break };
+                let before = outbox.len();
                 link.forward_queue.fill(outbox, waiting);
+                link.traffic.sent_bytes += (outbox.len() - before) as u64;
                 net.push();
             }
             self.has_queued |= !link.forward_queue.is_empty();
@@ -103,6 +116,7 @@ impl Peers {
         for id in told {
             self.send(net, id, &status, now);
         }
+        self.ping_members(net, now);
     }
 
     /// Bytes that wait to be sent to this peer for clients.

@@ -1,12 +1,11 @@
-//! Real processes over HTTP, on the port of the text commands: liveness, readiness and metrics.
+//! Real processes over HTTP, on the port of the text commands: liveness, readiness and hosts.
 
 use crate::support::processes;
+use crate::support::processes::http::metrics;
 use crate::support::processes::{Cluster, QUICK, await_condition};
 use raftkv::kv::MemberRequest;
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::{Command, Stdio};
 
 #[derive(Debug)]
 struct Answer {
@@ -61,19 +60,6 @@ fn await_reason(cluster: &Cluster, node: usize, reason: &str) {
     });
     assert!(is_alive(cluster, node), "alive does not depend on {reason}");
     assert_eq!(metrics(cluster, node)["raftkv_ready"], 0.0);
-}
-
-/// All samples by name and labels.
-fn metrics(cluster: &Cluster, node: usize) -> BTreeMap<String, f64> {
-    let answer = get(cluster, node, "/metrics");
-    assert_eq!(answer.status, 200);
-    let samples = answer.body.lines().filter(|line| !line.starts_with('#'));
-    samples
-        .map(|line| {
-            let (name, value) = line.rsplit_once(' ').expect("a name and a value");
-            (name.to_string(), value.parse().expect("a number"))
-        })
-        .collect()
 }
 
 fn role(cluster: &Cluster, node: usize) -> String {
@@ -348,103 +334,8 @@ fn a_silent_http_connection_is_closed_and_that_of_a_text_client_is_not() {
     assert_eq!(&answer, b"+PONG\r\n");
 }
 
-#[test]
-fn metrics_count_every_operation() {
-    let cluster = Cluster::start(3, &QUICK);
-    let leader = cluster.await_leader();
-    let follower = (leader + 1) % 3;
-    cluster.await_same_applied();
-    let before = metrics(&cluster, leader);
-    let followed_before = metrics(&cluster, follower);
-    for key in 0..20 {
-        assert_eq!(cluster.nc(follower, &format!("SET k{key} 1\n")), "+OK\r\n");
-        assert_eq!(cluster.nc(leader, &format!("GET k{key}\n")), "$1\r\n1\r\n");
-    }
-    cluster.await_same_applied();
-    let after = metrics(&cluster, leader);
-    let grown = |name: &str| after[name] - before[name];
-    assert_eq!(grown("raftkv_proposals_total"), 20.0);
-    assert_eq!(grown("raftkv_reads_total"), 20.0);
-    assert_eq!(grown("raftkv_applied_index"), 20.0);
-    assert_eq!(grown("raftkv_http_requests_total"), 1.0);
-    assert!(grown("raftkv_fsync_seconds_count") >= grown("raftkv_batch_entries_count"));
-    assert!(grown("raftkv_loop_turn_seconds_count") >= 40.0);
-    assert!(grown("raftkv_network_received_bytes_total") > 400.0);
-    assert!(grown("raftkv_network_sent_bytes_total") > 400.0);
-    assert_eq!(after["raftkv_elections_won_total"], 1.0);
-    assert_eq!(after["raftkv_connections{protocol=\"peer\"}"], 2.0);
-    assert_eq!(after["raftkv_connections{protocol=\"http\"}"], 1.0);
-    assert_eq!(after["raftkv_keys"], 20.0);
-    for peer in (0..3).filter(|node| *node != leader) {
-        let of = |name: &str| after[&format!("raftkv_peer_{name}{{peer=\"raft-{peer}\"}}")];
-        assert_eq!(of("connected"), 1.0);
-        assert_eq!((of("match_index"), of("lag_entries")), (after["raftkv_log_last_index"], 0.0));
-    }
-    let at_follower = metrics(&cluster, follower);
-    // A leader's own disk may be behind.
-    let batches = "raftkv_batch_entries_sum";
-    assert_eq!(at_follower[batches] - followed_before[batches], 20.0);
-    assert_eq!(at_follower["raftkv_forwarded_total"], 20.0);
-    assert_eq!(at_follower["raftkv_proposals_total"], 0.0);
-    assert_eq!(at_follower["raftkv_term"], after["raftkv_term"]);
-}
-
-#[test]
-fn every_metric_has_help_and_a_type_and_stands_once() {
-    let cluster = Cluster::start(3, &QUICK);
-    let leader = cluster.await_leader();
-    let text = get(&cluster, leader, "/metrics").body;
-    let mut types = BTreeMap::new();
-    let mut seen = BTreeSet::new();
-    let mut buckets: BTreeMap<&str, f64> = BTreeMap::new();
-    for line in text.lines() {
-        if let Some(head) = line.strip_prefix("# TYPE ") {
-            let (name, kind) = head.split_once(' ').expect("a name and a type");
-            assert!(text.contains(&format!("# HELP {name} ")), "{name}");
-            assert_eq!(types.insert(name, kind), None, "{name} stands twice");
-            assert_eq!(kind == "counter", name.ends_with("_total"), "{line}");
-        } else if !line.starts_with("# HELP ") {
-            let (sample, value) = line.rsplit_once(' ').expect("a name and a value");
-            let value: f64 = value.parse().expect("a number");
-            assert!(seen.insert(sample), "{sample} stands twice");
-            let name = sample.split('{').next().expect("a name");
-            let base = ["_bucket", "_sum", "_count"].iter().find_map(|end| name.strip_suffix(end));
-            let base = base.filter(|base| types.get(base) == Some(&"histogram")).unwrap_or(name);
-            assert!(types.contains_key(base), "{line} comes before its type");
-            if name.ends_with("_bucket") {
-                let below = buckets.insert(base, value).unwrap_or(0.0);
-                assert!(value >= below, "buckets never shrink: {line}");
-            }
-            if name.ends_with("_count") && base != name {
-                assert_eq!(buckets[base], value, "the last bucket has all: {line}");
-            }
-        }
-    }
-    assert_eq!(buckets.len(), 6, "{buckets:?}");
-}
-
-/// Asks Prometheus's own tool. `cargo test` does not need it.
-#[test]
-#[ignore = "needs promtool"]
-fn promtool_is_content_with_the_metrics() {
-    let cluster = Cluster::start(3, &QUICK);
-    let leader = cluster.await_leader();
-    for node in [leader, (leader + 1) % 3] {
-        let mut command = Command::new("promtool");
-        command.args(["check", "metrics"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.stderr(Stdio::piped()).spawn().expect("promtool is there");
-        let text = get(&cluster, node, "/metrics").body;
-        let mut input = child.stdin.take().expect("it is piped");
-        input.write_all(text.as_bytes()).expect("promtool reads");
-        drop(input);
-        let output = child.wait_with_output().expect("promtool ends");
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() && said.is_empty(), "{said}");
-    }
-}
-
 /// The address of a node's HTTP port, from its log.
-fn http_address(cluster: &Cluster, node: usize) -> String {
+pub(super) fn http_address(cluster: &Cluster, node: usize) -> String {
     let log = cluster.log(node);
     let after = log.split("metrics on http://").nth(1).expect("the log names it");
     after.split('/').next().expect("an address").to_string()

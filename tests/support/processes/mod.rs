@@ -4,6 +4,7 @@
 //! id all that it started, even after a failed assertion.
 
 pub mod forger;
+pub mod http;
 pub mod redis;
 
 use raftkv::client::{Client, ClientConfig};

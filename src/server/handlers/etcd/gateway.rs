@@ -102,6 +102,7 @@ impl Context<'_> {
             needs_leader: head.needs_leader,
         };
         if let Err(status) = self.begin_call(client, CALL, method, &options) {
+            self.shared.counts.calls.refuse(method, status.code, self.now);
             let place = AnswerPlace { call: CALL, method, is_first: true };
             client.wire.end(place, &status, self.out);
         }

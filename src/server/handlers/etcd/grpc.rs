@@ -63,6 +63,9 @@ impl Context<'_> {
             None => Err(RpcStatus::unimplemented(&head.path)),
         };
         if let Err(status) = begun {
+            if let Some(method) = method {
+                self.shared.counts.calls.refuse(method, status.code, self.now);
+            }
             let method = method.unwrap_or(Method::Range);
             let place = AnswerPlace { call: id, method, is_first: true };
             return client.wire.end(place, &status, self.out);

@@ -7,6 +7,7 @@
 
 mod answers;
 mod auth;
+pub mod call_metrics;
 mod deferred;
 mod gateway;
 mod grpc;
@@ -38,6 +39,7 @@ use crate::protocol::http2::StreamId;
 use crate::raft::Index;
 use crate::server::admission::memory::Charge;
 use crate::server::admission::{Owed, Pause, Step};
+use call_metrics::CallMeter;
 use gateway::OpenBody;
 use locks::Claiming;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -107,6 +109,7 @@ pub struct EtcdClient {
 
 struct EtcdCall {
     method: Method,
+    meter: CallMeter,
     /// The memory that it is charged for.
     kept_bytes: usize,
     /// Its client has named a compression, so a message may say that it is compressed.
@@ -238,10 +241,11 @@ impl EtcdClient {
     /// A message for the client. It is the whole answer, unless the method has many.
     fn say(&mut self, id: CallId, message: Vec<u8>, out: &mut Vec<u8>) {
         let Some(place) = self.place(id) else { return };
-        self.wire.say(place, message, out);
         if let Some(call) = self.calls.get_mut(&id) {
             call.has_begun = true;
+            call.meter.sent(message.len());
         }
+        self.wire.say(place, message, out);
         if !place.method.answers_many() {
             self.end(id, &RpcStatus::OK, out);
         }
@@ -250,6 +254,9 @@ impl EtcdClient {
     fn end(&mut self, id: CallId, status: &RpcStatus, out: &mut Vec<u8>) {
         let Some(place) = self.place(id) else { return };
         self.wire.end(place, status, out);
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.meter.finish(status.code);
+        }
         self.remove_call(id);
     }
 
@@ -386,6 +393,7 @@ impl Context<'_> {
         client.calls_bytes += CALL_BYTES;
         let call = EtcdCall {
             method,
+            meter: self.shared.counts.calls.start(method, self.now),
             kept_bytes: CALL_BYTES,
             has_encoding: false,
             login,

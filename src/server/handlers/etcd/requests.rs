@@ -57,6 +57,7 @@ impl Context<'_> {
     ) -> HeardResult {
         let Some(call) = client.calls.get_mut(&id) else { return Ok(Heard::Waits) };
         let method = call.method;
+        call.meter.received(message.len());
         match method {
             Method::Range => self.hear_range(client, id, method, message),
             Method::Put => self.ask_txn(client, id, &etcd::txn_of_put(message)),
