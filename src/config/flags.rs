@@ -24,6 +24,7 @@ pub struct Raw {
     pub listen: Option<SocketAddr>,
     pub http: Option<SocketAddr>,
     pub http_hosts: Vec<String>,
+    pub http_keys: bool,
     pub peers: Option<Vec<(String, String, u16)>>,
     pub advertise: Option<(String, u16)>,
     pub auto_members: bool,
@@ -127,6 +128,13 @@ pub const FLAGS: &[Flag] = &[
         default: "",
         help: "more names for this node in HTTP requests, such as an Ingress's; *: any",
         set: set!(http_hosts, parse_hosts),
+    },
+    Flag {
+        name: "http-keys",
+        value: "on/off",
+        default: "off",
+        help: "the page on the --http port shows keys and values, as far as its viewer may read them",
+        set: set!(http_keys, parse_switch),
     },
     Flag {
         name: "peers",

@@ -64,6 +64,8 @@ pub struct Config {
     pub http: Option<SocketAddr>,
     /// More names for this node in HTTP requests; `*`: any.
     pub http_hosts: Vec<String>,
+    /// Whether the port for HTTP only shows keys, values, leases and locks.
+    pub http_keys: bool,
     /// Where others find this node: `host:port`.
     pub advertise: String,
     /// The nodes that found the cluster, by number. Other nodes wait to join.
@@ -244,6 +246,7 @@ impl Raw {
             listen,
             http: self.http,
             http_hosts: self.http_hosts,
+            http_keys: self.http_keys,
             advertise,
             members,
             auto_members: self.auto_members,

@@ -4,7 +4,7 @@ const PAGE: &str = include_str!("../../src/server/observe/page/index.html");
 const POLICY: &str = include_str!("../../src/server/observe/page/mod.rs");
 
 /// Every node's binary has the page.
-const PAGE_BYTES_MAX: usize = 26 * 1024;
+const PAGE_BYTES_MAX: usize = 36 * 1024;
 
 fn between<'a>(text: &'a str, open: &str, close: &str) -> &'a str {
     assert_eq!(text.matches(open).count(), 1, "{open}");
@@ -26,8 +26,6 @@ fn the_policy_allows_its_style_and_its_script_and_no_other() {
 fn nothing_comes_from_elsewhere() {
     for (at, line) in PAGE.lines().enumerate() {
         let foreign = line.replace("xmlns='http://www.w3.org/2000/svg'", "");
-        // The only address is the link to the leader's own page.
-        let foreign = foreign.replace("href: \"http://\" + leader.page", "");
         for sign in ["http:", "https:", "//", "@import", "url(", "src="] {
             let is_comment = sign == "//" && foreign.trim_start().starts_with("// ");
             assert!(!foreign.contains(sign) || is_comment, "line {}: {line}", at + 1);

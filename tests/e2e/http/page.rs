@@ -2,6 +2,8 @@
 //!
 //! Some tests need Chromium, which `cargo test` does not. `CHROMIUM` names another program.
 
+mod data;
+
 use crate::support::processes::{Cluster, PATIENCE, QUICK, await_condition, wait_for_exit};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -20,9 +22,15 @@ fn get(address: &str, path: &str) -> String {
 }
 
 fn fetch(address: &str, path: &str) -> String {
+    fetch_with(address, path, "")
+}
+
+/// `headers`: whole lines.
+fn fetch_with(address: &str, path: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the node accepts");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout is set");
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("it is sent");
+    let request = format!("GET {path} HTTP/1.0\r\n{headers}\r\n");
+    stream.write_all(request.as_bytes()).expect("it is sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("it answers");
     answer
@@ -101,6 +109,7 @@ impl Json {
                         let code = u32::from_str_radix(&code, 16).expect("four hex digits");
                         text.push(char::from_u32(code).expect("a character"));
                     }
+                    'n' => text.push('\n'),
                     escaped => text.push(escaped),
                 },
                 character => {
@@ -173,6 +182,7 @@ fn the_status_tells_of_every_node_and_of_the_log() {
             assert_eq!(one.at("role").said(), if number == leader { "leader" } else { "follower" });
             assert_eq!(one.at("is_self").said(), (number == node).to_string());
             assert_eq!(one.at("is_answering").said(), "true");
+            assert_eq!(one.at("url").said(), format!("http://{}/", cluster.address(number)));
             let is_known = node == leader || number == node;
             assert_eq!(one.at("lag").said(), if is_known { "0" } else { "null" });
         }
@@ -394,6 +404,8 @@ fn a_browser_shows_the_nodes_with_their_roles_and_numbers_that_move() {
         assert_eq!(seen.inside("level"), "✓ Works");
         assert_eq!(seen.inside("map").matches("class=\"up\"").count(), 2, "two connections");
         assert_eq!(seen.inside("cluster"), "raftkv");
+        assert!(rows.contains(concat!("<td>", env!("CARGO_PKG_VERSION"))), "{rows}");
+        assert!(seen.inside("feature").starts_with("Feature level "));
         assert!(seen.inside("list").contains("<time"), "{}", seen.inside("list"));
         assert!(seen.dom.contains(&format!("<title>raft-{node}, ")), "a title of its own");
     }
@@ -439,8 +451,8 @@ fn a_browser_shows_in_words_why_there_is_no_leader() {
 
 #[test]
 #[ignore = "needs chromium"]
-fn a_page_whose_node_is_gone_says_so_and_keeps_asking() {
-    let cluster = Cluster::start(1, &QUICK);
+fn a_page_whose_node_is_gone_says_so_links_to_the_others_and_keeps_asking() {
+    let cluster = Cluster::start(3, &QUICK);
     cluster.await_leader();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("it is bound").to_string();
@@ -470,6 +482,8 @@ fn a_page_whose_node_is_gone_says_so_and_keeps_asking() {
         details.contains("This page goes on asking.") && details.contains("is as of "),
         "{details}"
     );
+    let link = |node| format!("<a href=\"http://{}/\">raft-{node}</a>", cluster.address(node));
+    assert!(seen.inside("others").ends_with(&(link(1) + &link(2))), "{}", seen.inside("others"));
     assert!(seen.dom.contains("<body class=\"stale\">"), "what is below is marked");
     let asked = seen.asked.iter().filter(|url| url.ends_with("/status.json")).count();
     assert!(asked > 4, "asked {asked} times");
@@ -500,7 +514,7 @@ fn a_screen_reader_finds_its_way() {
     }
     assert!(dom.contains("id=\"headline\" role=\"status\" aria-live=\"polite\""));
     assert_eq!(dom.matches("aria-live").count(), 1, "one thing is read out by itself");
-    assert_eq!(dom.matches("<th scope=\"col\">").count(), 4);
+    assert_eq!(dom.matches("<th scope=").count(), dom.matches("</th>").count());
     assert_eq!(seen.inside("rows").matches("<th scope=\"row\">").count(), 3);
     // Plots can have the focus, and describe what they show.
     let plots = seen.inside("plots");

@@ -1,41 +1,107 @@
-//! HTTP: one request after the other. What this node shows is written by the room `observe`.
+//! HTTP: one request after the other. `observe` writes what a node shows of itself, and [`data`] what
+//! it shows of its keys.
+
+mod data;
 
 use super::context::{Context, Question};
 use crate::kv::User;
+use crate::lines::clean;
 use crate::protocol::acl;
 use crate::protocol::http1::{
-    self, AfterAnswer, HttpRequest, HttpStep, Status, put_error, put_refusal,
+    self, AfterAnswer, HttpRequest, HttpStep, PLAIN_TEXT, Response, Status, put_error, put_refusal,
 };
 use crate::server::admission::{Pause, Step};
+use data::{Refusal, Route, Viewer};
+
+const DATA_IS_OFF: &str =
+    "This port shows no data. To allow it, start the node with --http-keys on.";
+const DATA_NEEDS_TLS: &str =
+    "This port shows no data, because it has no TLS. Open the page on the node's main port.";
 
 impl Context<'_> {
-    /// Pages show what `INFO` shows, so they need the same permission.
-    fn refuse_http(&mut self, request: &HttpRequest) -> Option<Status> {
-        let users = self.node.machine().users();
+    /// The user of the connection, if it may see the page. That shows what `INFO` shows.
+    fn connection_user(&self) -> Option<String> {
         let may = |user: &User| acl::check_sets(user, acl::check_status).is_ok();
-        if request.is_probe() || self.login.user(users).is_some_and(may) {
-            return None;
-        }
+        let user = self.login.user(self.node.machine().users());
+        user.is_some_and(may).then(|| self.login.name().to_owned())
+    }
+
+    /// The user that the request names with its password, if it may see the page.
+    fn request_user(&mut self, request: &HttpRequest) -> Result<String, Status> {
         let wanted = request.credentials.as_ref().filter(|_| self.login.may_send_passwords());
-        let Some(wanted) = wanted else { return Some(Status::Unauthorized) };
-        let Some((name, user)) = acl::user_of(users, wanted) else {
+        let wanted = wanted.ok_or(Status::Unauthorized)?;
+        let Some((name, user)) = acl::user_of(self.node.machine().users(), wanted) else {
             self.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
-            return Some(Status::Unauthorized);
+            return Err(Status::Unauthorized);
         };
-        let denial = acl::check_sets(user, acl::check_status).err()?;
         let name = name.to_owned();
-        self.note_denial(&name, None, &denial, "toplevel");
-        Some(Status::Forbidden)
+        if let Err(denial) = acl::check_sets(user, acl::check_status) {
+            self.note_denial(&name, None, &denial, "toplevel");
+            return Err(Status::Forbidden);
+        }
+        Ok(name)
     }
 
     /// The whole response to a request for a page.
     pub fn answer_http(&mut self, request: &HttpRequest) -> Vec<u8> {
-        let Some(status) = self.refuse_http(request) else {
-            return self.answer_about(&Question::Http(request), None);
-        };
         let mut response = Vec::new();
-        put_refusal(status, request, &mut response);
-        response
+        if let Some(route) = Route::of(&request.path) {
+            let (status, content_type, body) = match self.read_data(route, request) {
+                Ok(json) => (Status::Ok, "application/json", json + "\n"),
+                Err((status, reason)) => (status, PLAIN_TEXT, reason + "\n"),
+            };
+            let answer = Response { status, content_type, policy: None, body: body.as_bytes() };
+            answer.encode(request.is_head, request.connection, &mut response);
+            return response;
+        }
+        if !request.is_probe()
+            && self.connection_user().is_none()
+            && let Err(status) = self.request_user(request)
+        {
+            put_refusal(status, request, &mut response);
+            return response;
+        }
+        self.answer_about(&Question::Http(request), None)
+    }
+
+    /// Operators open the port of `--http` to probes and scrapers, whom the main port's firewall and
+    /// certificates keep out. So it shows data only on request, and never around TLS.
+    fn read_data(
+        &mut self,
+        route: Route,
+        request: &HttpRequest,
+    ) -> Result<String, (Status, String)> {
+        let foreign = self.answer_about(&Question::IsForeign(request), None);
+        if !foreign.is_empty() {
+            return Err((Status::Misdirected, String::from_utf8_lossy(&foreign).trim_end().into()));
+        }
+        if self.is_http_only && (self.config.tls.is_some() || !self.config.http_keys) {
+            let reason = if self.config.tls.is_some() { DATA_NEEDS_TLS } else { DATA_IS_OFF };
+            return Err((Status::Forbidden, reason.to_owned()));
+        }
+        // With `login`, the answer 401 makes a browser ask for a password although the page needs none.
+        let names_user = request.credentials.is_some() || request.query == "login";
+        let name = match self.connection_user().filter(|_| !names_user) {
+            Some(name) => name,
+            None => self.request_user(request).map_err(|status| {
+                (status, "This needs the name and password of a user who may run INFO.".to_owned())
+            })?,
+        };
+        let machine = self.node.machine();
+        let user = machine.users().get(&name).ok_or((Status::Unauthorized, String::new()))?;
+        let mut viewer = Viewer::new(user, machine.store());
+        let answer = viewer.answer(route, &request.query);
+        self.shared.requests.work += viewer.work();
+        answer.map(|object| object.finish()).map_err(|refusal| match refusal {
+            Refusal::Invalid(name) => {
+                (Status::BadRequest, format!("'{name}' is missing or invalid."))
+            }
+            Refusal::NoSuchKey => (Status::NotFound, "There is no such key.".to_owned()),
+            Refusal::Denied(denial) => {
+                self.note_denial(&name, None, &denial, "toplevel");
+                (Status::Forbidden, clean(&denial.error(&name)))
+            }
+        })
     }
 
     /// Takes in the next request. It waits for nothing, and takes nothing of what other clients may

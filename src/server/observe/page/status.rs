@@ -4,6 +4,8 @@ use super::samples::{SAMPLES_MAX, Sample};
 use crate::config::parse_host_port;
 use crate::json::{JsonValue, Object};
 use crate::lines::clean_quoted;
+use crate::protocol::binary::hello::VERSION_MAX;
+use crate::protocol::etcd::Method;
 use crate::raft::{Entry, Payload};
 use crate::server::admission::memory;
 use crate::server::observe::View;
@@ -71,6 +73,11 @@ fn with_health(object: Object, view: &View<'_>) -> Object {
 
 fn with_members(object: Object, view: &View<'_>) -> Object {
     let members = view.members().into_iter().map(|node| {
+        let (release, protocol) = match view.peers.traffic(node.number) {
+            _ if node.is_self => (Some(env!("CARGO_PKG_VERSION")), Some(VERSION_MAX)),
+            Some(traffic) => (traffic.release.as_deref(), traffic.protocol),
+            None => (None, None),
+        };
         Object::default()
             .with("name", &node.name)
             .with("number", node.number)
@@ -83,8 +90,29 @@ fn with_members(object: Object, view: &View<'_>) -> Object {
             .with("state", &node.state)
             .with("match_index", node.match_index)
             .with("lag", node.lag)
+            .with("version", release)
+            .with("protocol", protocol)
+            .with("url", page_url(view, node.number, &node.address).as_ref())
     });
-    object.with_all("nodes", members)
+    let (level_max, held_back_by) = view.node.level_held_back();
+    object
+        .with_all("nodes", members)
+        .with("feature_level", view.node.level())
+        .with("feature_level_max", level_max)
+        .with_all("feature_level_held_back_by", held_back_by)
+}
+
+/// Where a member has its page. The page makes a link of it, so it has to be an address and nothing
+/// else. Browsers refuse the usual main port, so the port for HTTP only comes first.
+fn page_url(view: &View<'_>, number: u64, address: &str) -> Option<String> {
+    let id = view.node.raft().membership().numbered(number)?;
+    parse_host_port(address).ok()?;
+    let (host, _) = address.rsplit_once(':')?;
+    Some(match view.node.http_port_of(id) {
+        Some(port) => format!("http://{host}:{port}/"),
+        None if view.config.tls.is_some() => format!("https://{address}/"),
+        None => format!("http://{address}/"),
+    })
 }
 
 fn with_log(object: Object, view: &View<'_>) -> Object {
@@ -123,9 +151,17 @@ fn with_store(object: Object, view: &View<'_>) -> Object {
     let machine = view.node.machine();
     let store = Object::default()
         .with("keys", machine.store().len())
-        .with("bytes", machine.store().bytes());
+        .with("bytes", machine.store().bytes())
+        .with("leases", machine.store().leases().len());
+    let watchers = Object::default()
+        .with("watches", view.handlers.watches.len())
+        .with("watch_streams", view.open_calls(&[Method::Watch]))
+        .with("lock_waiters", view.open_calls(&[Method::Lock, Method::Campaign]))
+        .with("change_streams", view.handlers.streams.len())
+        .with("subscribers", view.handlers.pubsub.clients());
     object
         .with("store", store)
+        .with("watchers", watchers)
         .with("clients", view.net.clients())
         .with("requests_pending", view.node.requests_pending())
 }

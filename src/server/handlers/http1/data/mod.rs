@@ -1,0 +1,102 @@
+//! The routes that show data: keys, values, leases and locks, for the page.
+//!
+//! They read this node's own state, and never change it. A viewer sees only what the same user could
+//! read over RESP: each part is checked as the request that would return it there. Each request does a
+//! bounded amount of work, and says where the next one goes on.
+
+mod keys;
+mod leases;
+mod text;
+
+use crate::json::Object;
+use crate::kv::{Request, Store, User};
+use crate::protocol::acl::{self, Denial};
+use crate::util::stamp::unix_ms;
+use text::Query;
+
+/// The most rows in one answer.
+const PAGE_ROWS_MAX: usize = 100;
+/// The most keys that one request looks at.
+const PAGE_LOOKED_KEYS_MAX: usize = 2000;
+/// An answer ends early once the keys that it has looked at are this long together.
+const PAGE_KEY_BYTES_MAX: usize = 128 * 1024;
+/// How much of its value a key shows in a list.
+const PREVIEW_BYTES: usize = 80;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Route {
+    Keys,
+    Value,
+    Leases,
+    Locks,
+}
+
+impl Route {
+    pub(super) fn of(path: &str) -> Option<Route> {
+        match path {
+            "/keys.json" => Some(Route::Keys),
+            "/value.json" => Some(Route::Value),
+            "/leases.json" => Some(Route::Leases),
+            "/locks.json" => Some(Route::Locks),
+            _ => None,
+        }
+    }
+}
+
+pub(super) enum Refusal {
+    /// The name of a parameter that is missing or invalid.
+    Invalid(&'static str),
+    Denied(Denial),
+    NoSuchKey,
+}
+
+impl From<Denial> for Refusal {
+    fn from(denial: Denial) -> Self {
+        Refusal::Denied(denial)
+    }
+}
+
+/// One user's view of the store, for one request.
+pub(super) struct Viewer<'a> {
+    user: &'a User,
+    store: &'a Store,
+    looked_keys: usize,
+    looked_bytes: usize,
+    /// Comparisons that the rules for leases have cost.
+    lease_steps: u64,
+}
+
+impl<'a> Viewer<'a> {
+    pub(super) fn new(user: &'a User, store: &'a Store) -> Self {
+        Viewer { user, store, looked_keys: 0, looked_bytes: 0, lease_steps: 0 }
+    }
+
+    pub(super) fn answer(&mut self, route: Route, query: &str) -> Result<Object, Refusal> {
+        let query = Query(query);
+        let object = match route {
+            Route::Keys => self.keys(&query),
+            Route::Value => self.value(&query),
+            Route::Leases => self.leases(&query),
+            Route::Locks => self.locks(&query),
+        };
+        Ok(object?.with("now_ms", unix_ms()))
+    }
+
+    /// The work done, in the steps in which a client's share of a turn is counted.
+    pub(super) fn work(&self) -> u64 {
+        self.lease_steps + (self.looked_keys + self.looked_bytes) as u64
+    }
+
+    fn check(&self, request: &Request) -> Result<(), Denial> {
+        acl::check_sets(self.user, |rules| acl::admit_request(rules, request))
+    }
+
+    fn look_at(&mut self, key: &[u8]) {
+        self.looked_keys += 1;
+        self.looked_bytes += key.len();
+    }
+
+    fn has_looked_enough(&self) -> bool {
+        self.looked_keys >= PAGE_LOOKED_KEYS_MAX || self.looked_bytes >= PAGE_KEY_BYTES_MAX
+    }
+}
