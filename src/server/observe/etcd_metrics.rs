@@ -61,7 +61,7 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.gauge("etcd_debugging_mvcc_compact_revision", help, store.compact_revision());
     let watches = view.handlers.watches.len();
     out.gauge("etcd_debugging_mvcc_watcher_total", "Watches at this node.", watches);
-    let streams = view.open_calls(&[Method::Watch]);
+    let streams = view.watch_streams();
     out.gauge("etcd_debugging_mvcc_watch_stream_total", "Open Watch calls.", streams);
     let syncs = view.records.meters.syncs.borrow();
     let help = "Time of one sync of the log, with its writes.";

@@ -98,14 +98,13 @@ impl View<'_> {
             ("pubsub_clients", &self.handlers.pubsub.clients()),
             ("tracking_clients", &self.handlers.tracking.clients()),
             ("etcd_watches", &self.handlers.watches.len()),
-            ("etcd_watch_streams", &self.open_calls(&[Method::Watch])),
-            ("etcd_lock_waiters", &self.open_calls(&[Method::Lock, Method::Campaign])),
+            ("etcd_watch_streams", &self.watch_streams()),
         ])
     }
 
-    /// Calls of etcd's clients to these methods that have not ended.
-    pub(super) fn open_calls(&self, methods: &[Method]) -> u64 {
-        methods.iter().map(|method| self.handlers.counts.calls.of(*method).open_calls()).sum()
+    /// Calls of etcd's clients to Watch that have not ended.
+    pub(super) fn watch_streams(&self) -> u64 {
+        self.handlers.counts.calls.of(Method::Watch).open_calls()
     }
 
     /// What connections have this node hold, and the most that it needs beside its data.

@@ -158,6 +158,8 @@ fn calls_are_counted_by_method_and_code_however_they_end() {
     for field in ["leases", "etcd_watches", "etcd_watch_streams"] {
         assert!(info.contains(&format!("\n{field}:1\r")), "{field}: {info}");
     }
+    let status = cluster.nc(0, "GET /status.json HTTP/1.0\r\n\r\n");
+    assert!(status.contains(r#""watchers":{"watches":1,"watch_streams":1,"#), "{status}");
     drop(watching);
     let cancelled = ["etcdserverpb.Watch", "bidi_stream", "Canceled"];
     await_condition("its end", || now("grpc_server_handled_total", &cancelled) == 1.0);

@@ -5,7 +5,6 @@ use crate::config::parse_host_port;
 use crate::json::{JsonValue, Object};
 use crate::lines::clean_quoted;
 use crate::protocol::binary::hello::VERSION_MAX;
-use crate::protocol::etcd::Method;
 use crate::raft::{Entry, Payload};
 use crate::server::admission::memory;
 use crate::server::observe::View;
@@ -155,8 +154,7 @@ fn with_store(object: Object, view: &View<'_>) -> Object {
         .with("leases", machine.store().leases().len());
     let watchers = Object::default()
         .with("watches", view.handlers.watches.len())
-        .with("watch_streams", view.open_calls(&[Method::Watch]))
-        .with("lock_waiters", view.open_calls(&[Method::Lock, Method::Campaign]))
+        .with("watch_streams", view.watch_streams())
         .with("change_streams", view.handlers.streams.len())
         .with("subscribers", view.handlers.pubsub.clients());
     object

@@ -167,7 +167,6 @@ fn a_lock_is_shown_with_its_holder_and_its_waiters() {
     assert_eq!(column(&read(&cluster, "/leases.json?from=4"), "leases", "id"), ["26", "40"]);
     let status = read(&cluster, "/status.json");
     assert_eq!(status.at("store").at("leases").number(), 3);
-    assert_eq!(status.at("watchers").at("lock_waiters").number(), 1);
 }
 
 #[test]
