@@ -34,7 +34,10 @@ impl Context<'_> {
         let mut body = match client.body.take() {
             Some(body) => body,
             None if is_call(self.unread) => self.take_head(client)?,
-            None => return self.take_http(),
+            None => {
+                self.login = client.login.clone();
+                return self.take_http();
+            }
         };
         let step = match self.take_body(client, &mut body) {
             // A step that has consumed something counts as served.

@@ -153,6 +153,7 @@ impl Context<'_> {
         let mut request = HttpRequest::new(&head.path, &head.authority, is_head);
         let said = head.header("authorization").unwrap_or_default();
         request.credentials = http1::authorization(said.as_bytes());
+        self.login = client.login.clone();
         let response = self.answer_http(&request);
         let CallWire::Grpc(http2) = &mut client.wire else { return };
         let (status, headers, body) = http1::parts_of_response(&response);
