@@ -27,7 +27,7 @@ pub struct ClientCounts {
 }
 
 impl ClientCounts {
-    /// A write has this answer. An invalid request and a redirect say nothing about the cluster's health.
+    /// A write has this answer. Invalid requests and redirects are no failures of the cluster.
     pub fn wrote(&mut self, answer: &Answer) {
         use FailureCode::{NoLeader, OutcomeUnknown, Overloaded, TimedOut};
         if let Answer::Failed(failure) = answer {

@@ -1,8 +1,8 @@
 //! Counts the calls of etcd's clients by method and status code, as etcd's gRPC interceptor does.
 //!
 //! Each call holds a [`CallMeter`]. A call can disappear in many ways (a reset, a closed connection), so
-//! a meter that is dropped before [`CallMeter::finish`] counts its call as cancelled. Hence started minus
-//! handled is always the number of open calls.
+//! a meter that is dropped before [`CallMeter::finish`] counts its call as cancelled. Hence started
+//! minus handled is always the number of open calls.
 
 use crate::protocol::etcd::{Code, Method};
 use crate::protocol::http1::exposition::Decimal;

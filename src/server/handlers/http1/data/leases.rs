@@ -1,4 +1,5 @@
-//! `/leases.json` and `/locks.json`. Ids of leases are strings, because JavaScript rounds 64-bit numbers.
+//! `/leases.json` and `/locks.json`. Ids of leases are strings, because JavaScript rounds large
+//! numbers.
 
 use super::text::{self, Query};
 use super::{PAGE_ROWS_MAX, PREVIEW_BYTES, Refusal, Viewer};
