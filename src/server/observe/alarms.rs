@@ -93,6 +93,8 @@ impl Alarms {
         }
         let there = why::voters_that_answer(raft, peers, now) + 1;
         if there > needed {
+            // Voters whose disks have lost data answer, too, but elect nobody.
+            raft.leader()?;
             let NoSpare { since, told } = self.no_spare.take()?;
             told?;
             let lasted = seconds(now - since);

@@ -197,12 +197,10 @@ impl View<'_> {
     }
 }
 
-/// Other voters that are connected and have said something lately.
+/// Other voters that are connected and have said something lately. A node that has a voter's name but
+/// another data directory is not that voter.
 pub fn voters_that_answer(raft: &Raft, peers: &Peers, now: Instant) -> usize {
-    let membership = raft.membership();
-    let votes =
-        |number: &u64| membership.numbered(*number).is_some_and(|id| membership.is_voter(id));
-    peers.answering(now).filter(votes).count()
+    peers.answering_ids(now).filter(|id| raft.membership().is_voter(*id)).count()
 }
 
 /// Whether this node reaches as many voters as an election takes.

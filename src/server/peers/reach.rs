@@ -3,6 +3,7 @@
 use super::Peers;
 use super::link::Link;
 use crate::net::{Net, seconds};
+use crate::raft::NodeId;
 use std::time::{Duration, Instant};
 
 /// How this node reaches another one.
@@ -93,6 +94,11 @@ impl Peers {
             link.conn.is_some() && !self.is_silent(**number, link, now)
         };
         self.peers.iter().filter(answers).map(|(number, _)| *number)
+    }
+
+    /// The same nodes by their ids, which also name their data directories.
+    pub(crate) fn answering_ids(&self, now: Instant) -> impl Iterator<Item = NodeId> {
+        self.answering(now).filter_map(|number| self.peers.get(&number)?.id)
     }
 
     /// Every other node, and whether it is connected.

@@ -318,6 +318,29 @@ fn without_a_leader_raft_leader_is_nil() {
     assert!(answer.contains(": not connected for "), "the same words: {answer}");
 }
 
+#[test]
+fn empty_nodes_with_the_names_of_voters_restore_no_redundancy() {
+    let mut cluster = Cluster::start(3, &QUICK);
+    cluster.await_voters(&[0, 1, 2]);
+    for node in [0, 1] {
+        cluster.kill(node);
+        cluster.wipe(node);
+    }
+    cluster.await_log(2, "majority lost: 1 of 3 voters are there");
+    let before = cluster.log(2).len();
+    for node in [0, 1] {
+        cluster.start_node(node);
+    }
+    await_condition("the survivor to see both", || {
+        why(&cluster, 2).matches("with another data folder than the member's").count() == 2
+    });
+    // The same look at the cluster that reports this would report the redundancy.
+    await_condition("the log to say that both are back", || {
+        cluster.log(2)[before..].matches("is connected again").count() == 2
+    });
+    assert!(!cluster.log(2)[before..].contains("redundancy restored"));
+}
+
 /// After `kill -STOP`, the leader's connections stay open, and followers have nothing to ask each other.
 #[test]
 fn every_other_node_reports_a_leader_that_hangs() {
