@@ -3,12 +3,15 @@
 //!
 //! It changes a pod only if its label is wrong. A pod that was started again has lost its label, also if
 //! its node leads as before. So it looks at the labels from time to time, too.
+//!
+//! It asks the nodes' HTTP port who leads, because that needs no certificate and no password. So the
+//! Service stays right while TLS or users are turned on, whatever settings this pod was started with.
 
 use super::{complain, members};
-use crate::client::Client;
+use crate::client::{Client, parse_address};
 use crate::config::split_name;
 use crate::json::Json;
-use crate::kubernetes::Api;
+use crate::kubernetes::{Api, leader_according_to};
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
@@ -19,15 +22,29 @@ const READ_EVERY: Duration = Duration::from_secs(10);
 
 const WITH_LABEL: &str = "?labelSelector=raftkv%2Frole%3Dleader";
 
+/// The HTTP ports of these servers. `http` is the nodes' `RAFTKV_HTTP`, of which only the port counts.
+pub(super) fn http_ports(servers: &[String], http: Option<&str>) -> Vec<(String, u16)> {
+    let Some(Ok((_, port))) = http.map(|http| parse_address(http, None)) else { return Vec::new() };
+    let hosts = servers.iter().filter_map(|server| parse_address(server, None).ok());
+    hosts.map(|(host, _)| (host, port)).collect()
+}
+
 /// Runs until `wait` ends it. The client has to give up after some time, or this never sees the signal.
 pub fn keep(client: &mut Client, api: &Api, wait: &dyn Fn(Duration) -> ControlFlow<()>) {
+    keep_over_http(Vec::new(), client, api, wait);
+}
+
+/// As [`keep`], but `client` is only used if none of these HTTP ports answers `/leader`.
+pub fn keep_over_http(
+    mut http_ports: Vec<(String, u16)>,
+    client: &mut Client,
+    api: &Api,
+    wait: &dyn Fn(Duration) -> ControlFlow<()>,
+) {
     let mut done: Option<(String, Instant)> = None;
     let mut trouble = String::new();
     loop {
-        let leader = client.leader_status().map_err(|error| error.to_string());
-        let leader = leader.and_then(|fields| {
-            members::own_name(&fields).ok_or_else(|| "the leader has no name".to_owned())
-        });
+        let leader = find_leader(&mut http_ports, client);
         let is_due = |leader: &String| {
             !done.as_ref().is_some_and(|(at, read)| at == leader && read.elapsed() < READ_EVERY)
         };
@@ -48,6 +65,24 @@ pub fn keep(client: &mut Client, api: &Api, wait: &dyn Fn(Duration) -> ControlFl
             return;
         }
     }
+}
+
+fn find_leader(http_ports: &mut [(String, u16)], client: &mut Client) -> Result<String, String> {
+    let mut has_answer = false;
+    for _ in 0..http_ports.len() {
+        let (host, port) = &http_ports[0];
+        match leader_according_to(host, *port) {
+            Ok(Some(leader)) => return Ok(leader),
+            answer => has_answer |= answer.is_ok(),
+        }
+        // A node that hangs must not delay every round.
+        http_ports.rotate_left(1);
+    }
+    if has_answer {
+        return Err("no node knows a leader".to_owned());
+    }
+    let fields = client.leader_status().map_err(|error| error.to_string())?;
+    members::own_name(&fields).ok_or_else(|| "the leader has no name".to_owned())
 }
 
 /// First the new leader gets its label. So the Service has a pod all the time.

@@ -271,9 +271,11 @@ fn label_leader(config: ClientConfig) -> Exit {
             return Exit::NotDone;
         }
     };
+    let env = |name: &str| std::env::var(name).ok();
+    let http_ports = leader_label::http_ports(&config.servers, env("RAFTKV_HTTP").as_deref());
     let mut client = until(&signals, Client::new(config));
-    let api = Api::of_pod(&|name| std::env::var(name).ok());
-    leader_label::keep(&mut client, &api, &|duration| signals.wait(duration));
+    let api = Api::of_pod(&env);
+    leader_label::keep_over_http(http_ports, &mut client, &api, &|duration| signals.wait(duration));
     Exit::Done
 }
 

@@ -3,8 +3,10 @@
 //! It makes one request for each connection, and waits for the answer. Requests are HTTP/1.0: then the
 //! answer comes in one piece and ends with the connection. The pod's service account is the identity.
 
+mod leader;
 mod leave;
 
+pub(crate) use leader::leader_according_to;
 pub use leave::leave_if_scaled_down;
 
 use crate::json::Json;

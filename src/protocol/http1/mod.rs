@@ -198,7 +198,7 @@ impl HttpRequest {
 
     /// Probes have no password, and may use any name for the node. They learn little.
     pub fn is_probe(&self) -> bool {
-        matches!(self.path.as_str(), "/livez" | "/readyz" | "/health" | "/version")
+        matches!(self.path.as_str(), "/livez" | "/readyz" | "/leader" | "/health" | "/version")
     }
 }
 

@@ -15,6 +15,7 @@ const NOT_FOUND: &str = "404 Not Found. There is:\n\n\
     /keys.json     keys by prefix; also /value.json, /leases.json and /locks.json\n\
     /livez         the process is alive: its loop turns\n\
     /readyz        it can serve clients, or pass them on to the leader; else 503, and why not\n\
+    /leader        it is the leader; else 503. The body names the leader\n\
     /metrics       for Prometheus\n";
 
 /// What etcd says of its versions. Clients decide by that what they ask.
@@ -63,12 +64,24 @@ impl View<'_> {
                 let (status, text) = self.readiness();
                 plain(status, &text)
             }
+            "/leader" => {
+                let (status, text) = self.leadership();
+                plain(status, &text)
+            }
             "/metrics" => {
                 let text = clean_quoted(&String::from_utf8_lossy(&metrics::exposed(self)));
                 (Status::Ok, exposition::CONTENT_TYPE, text.into_bytes().into())
             }
             _ => plain(Status::NotFound, NOT_FOUND),
         }
+    }
+
+    /// The status is for load balancers, and the name for `cltraft label-leader`.
+    fn leadership(&self) -> (Status, String) {
+        let raft = self.node.raft();
+        let leader = raft.leader().and_then(|id| raft.membership().members.get(&id));
+        let status = if raft.is_leader() { Status::Ok } else { Status::Unavailable };
+        (status, leader.map_or(String::new(), |leader| clean(&leader.name) + "\n"))
     }
 
     fn readiness(&self) -> (Status, String) {

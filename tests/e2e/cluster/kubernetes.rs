@@ -208,9 +208,41 @@ fn the_hook_succeeds_where_there_is_no_api() {
 
 #[test]
 fn the_pod_of_the_leader_has_the_label_and_no_other_pod() {
-    let stand_in = StandIn::start("127.0.0.1", "label");
-    let mut cluster = Cluster::start(3, &QUICK);
+    // As with nodes that have no `/leader`, the client has to find the leader.
+    let cluster = Cluster::start(3, &QUICK);
+    cluster.await_leader();
+    labels_follow_the_leader("label", cluster, Vec::new());
+}
+
+#[test]
+fn the_label_follows_the_leader_without_a_password() {
+    let cluster = Cluster::start(3, &QUICK);
+    let users = "ACL SETUSER admin on >a-password-that-is-long-enough ~* +@all\n\
+                 ACL SETUSER default off\n";
     let leader = cluster.await_leader();
+    assert_eq!(cluster.nc(leader, users), "+OK\r\n+OK\r\n");
+    assert!(cluster.client().leader_status().is_err());
+    let port = |node| ("127.0.0.1".to_owned(), cluster.port(node).parse().expect("a port"));
+    let http_ports = (0..3).map(port).collect();
+    labels_follow_the_leader("label-users", cluster, http_ports);
+}
+
+/// The running node that answers `GET /leader` with 200.
+fn await_leader_over_http(cluster: &Cluster) -> usize {
+    let mut leader = None;
+    await_condition("a node to say that it leads", || {
+        leader = cluster.running().into_iter().find(|node| {
+            let answer = cluster.nc(*node, "GET /leader HTTP/1.0\r\n\r\n");
+            answer.contains(" 200 OK\r\n") && answer.ends_with(&format!("\r\nraft-{node}\n"))
+        });
+        leader.is_some()
+    });
+    leader.expect("it was awaited")
+}
+
+fn labels_follow_the_leader(name: &str, mut cluster: Cluster, http_ports: Vec<(String, u16)>) {
+    let stand_in = StandIn::start("127.0.0.1", name);
+    let leader = await_leader_over_http(&cluster);
     stand_in.objects().pods.insert("other-raft-0".to_owned(), true);
     stand_in.objects().is_broken = true;
     let stop = Arc::new(AtomicBool::new(false));
@@ -224,7 +256,7 @@ fn the_pod_of_the_leader_has_the_label_and_no_other_pod() {
                 ControlFlow::Continue(())
             }
         };
-        thread::spawn(move || leader_label::keep(&mut client, &api, &wait))
+        thread::spawn(move || leader_label::keep_over_http(http_ports, &mut client, &api, &wait))
     };
     let await_label = |leader: usize| {
         await_condition(&format!("raft-{leader} alone to have the label"), || {
@@ -238,7 +270,7 @@ fn the_pod_of_the_leader_has_the_label_and_no_other_pod() {
     await_label(leader);
     assert_eq!(stand_in.objects().changes, 1, "what is right is not changed");
     cluster.kill(leader);
-    let successor = cluster.await_leader();
+    let successor = await_leader_over_http(&cluster);
     await_label(successor);
     // Its pod was started again.
     stand_in.objects().pods.insert(format!("raft-{successor}"), false);
