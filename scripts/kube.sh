@@ -106,13 +106,20 @@ kube_apply() {
 that may not change: kubectl --context $KUBE_CONTEXT delete statefulset raft --cascade=orphan, then again"
 }
 
+# Prints how many pods it takes to use the volumes of an earlier cluster, if that is more than three. Each
+# volume may belong to a voter.
+kube_volumes() {
+    kube get pvc --selector app=rep --output name |
+        awk -F- '/\/data-raft-[0-9]+$/ && $NF >= count { count = $NF + 1 } END { if (count > 3) print count }'
+}
+
 kube_deploy() {
     local replicas
     replicas=$(kube get statefulset raft --ignore-not-found --output 'jsonpath={.spec.replicas}') ||
         die "the cluster of context $KUBE_CONTEXT does not answer" "kubectl's reason is above"
     [[ $replicas =~ ^([0-9]+)?$ ]] || die "the StatefulSet raft has '$replicas' replicas, which is no number"
     kube delete pod client --ignore-not-found # most fields of a pod cannot be changed
-    kube_apply "$replicas"
+    kube_apply "${replicas:-$(kube_volumes)}"
     # The tag is always :latest, so Kubernetes does not notice a new image.
     if [[ -n $replicas ]]; then
         kube rollout restart statefulset/raft

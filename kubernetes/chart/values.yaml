@@ -1,8 +1,9 @@
 # One release for each namespace, because the names of the objects are fixed: raft-0 is a member's identity.
 # values.schema.json refuses what is not here.
 
-# Three nodes survive the loss of one, five of two. With `null` there are three at first, and an upgrade keeps what
-# `kubectl scale` has made of it. `helm template` and Argo CD cannot see that: there, write the number here.
+# Three nodes survive the loss of one, five of two. With `null` there are three at first, an upgrade keeps what
+# `kubectl scale` has set, and a reinstall starts a pod for each volume that is left. `helm template` and Argo CD
+# cannot see the cluster: there, write the number here.
 replicas: null
 
 image:
@@ -33,6 +34,7 @@ env: []
 tls:
   enabled: false
   certManager: false
+  optional: false # true: also accept plain connections. A running cluster needs this for its first roll-out with TLS.
 
 # Nodes prove to each other that they know the Secret `raft-cluster`. With `generate`, the chart makes it once, and
 # keeps it. `helm template` and Argo CD cannot see the one from before: there, make it yourself.
@@ -53,7 +55,7 @@ priorityClassName: ""
 # kubectl exec deployment/raft-leader -- cltraft status
 leader: true
 
-# The practical's client. It writes keys of its own for ever, and verifies them.
+# The demo client. It writes keys of its own for ever, and verifies them.
 client: false
 
 # Needs the Prometheus Operator, and Grafana's sidecar for the dashboard.
@@ -74,9 +76,9 @@ backup:
   # A container that runs after each good backup, for example to copy it to S3. It mounts the volume `backups`.
   upload: {}
 
-# A new cluster begins with this file of the claim. In one that has data, it does nothing. All nodes mount the claim
-# at once, so its access mode has to be ReadOnlyMany or ReadWriteMany. For others, there is
-# kubernetes/restore/new-cluster.yaml.
+# A new cluster begins with this file of the claim. In one that has data, it does nothing. A ReadWriteOnce claim is
+# read by a job before the nodes start. `helm template`, Argo CD and ephemeral storage cannot use that job: there, all
+# nodes mount the claim, so it has to be ReadOnlyMany or ReadWriteMany (or see kubernetes/restore/new-cluster.yaml).
 startFrom:
   claim: raft-backups
   file: "" # such as raftkv-20270131T030000Z.backup

@@ -1,4 +1,4 @@
-# As the practical had it, without volume claims: a pod's data lives as long as the pod.
+# The demo without volume claims: a pod's data lives as long as the pod.
 # kubectl apply -k kubernetes/ephemeral
 #
 # A deleted pod returns with an empty folder, and joins as a new node. It is ready once it is a voter. So

@@ -1,7 +1,52 @@
-{{/* The number that the values want, else what the cluster has, else three. */}}
+{{/* How many pods it takes to use every volume that an earlier installation has left. */}}
+{{- define "raftkv.volumes" -}}
+{{- $count := 0 }}
+{{- range $number := until (ternary 0 7 .Values.storage.ephemeral) }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-raft-%d" $number) }}
+{{- if and $claim (not $claim.metadata.deletionTimestamp) }}{{ $count = add1 $number }}{{ end }}
+{{- end }}
+{{- $count }}
+{{- end }}
+
+{{/*
+The number that the values want, else that of the StatefulSet, else three. Volumes outlive their StatefulSet, and
+each may belong to a voter, so a new StatefulSet gets a pod for each.
+*/}}
 {{- define "raftkv.replicas" -}}
-{{- $there := lookup "apps/v1" "StatefulSet" .Release.Namespace "raft" }}
-{{- .Values.replicas | default (dig "spec" "replicas" 3 $there) | int }}
+{{- if .Values.replicas }}
+{{- .Values.replicas | int }}
+{{- else }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace "raft" }}
+{{- .spec.replicas | int }}
+{{- else }}
+{{- include "raftkv.volumes" . | int | max 3 }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Not empty if the claim of `startFrom` is known to allow only one machine at a time. */}}
+{{- define "raftkv.startClaimIsExclusive" -}}
+{{- if .Values.startFrom.file }}
+{{- with lookup "v1" "PersistentVolumeClaim" .Release.Namespace .Values.startFrom.claim }}
+{{- if not (or (has "ReadOnlyMany" .spec.accessModes) (has "ReadWriteMany" .spec.accessModes)) }}yes{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Who reads the backup of `startFrom`: the `pods` of the nodes, or one `job` before them (start.yaml). */}}
+{{- define "raftkv.startBy" -}}
+{{- if and (include "raftkv.startClaimIsExclusive" .) (not .Values.storage.ephemeral) }}job
+{{- else if .Values.startFrom.file }}pods
+{{- end }}
+{{- end }}
+
+{{/* A data directory belongs to a cluster of one name, so whoever writes one must know the nodes' setting. */}}
+{{- define "raftkv.clusterName" -}}
+{{- range .Values.env }}
+{{- if eq .name "RAFTKV_CLUSTER" }}
+{{- toYaml (list .) }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{/* Three nodes found the cluster, or as many as there are. More join by themselves. */}}

@@ -40,6 +40,22 @@ spec:
                   fieldPath: metadata.namespace
             - name: MISUBDOMINIODNS # the whole name, which certificates have
               value: raft-service.$(NAMESPACE).svc.cluster.local
+            - name: RAFTKV_REPLICAS
+              value: {{ include "raftkv.founders" . | quote }}
+            # As the nodes have it. That port tells who leads without TLS and without a user.
+            - name: RAFTKV_HTTP
+              value: 0.0.0.0:6100
+            {{- if .Values.tls.enabled }}
+            # A container reads the ConfigMap only when it starts. This line replaces the pod when TLS is turned on.
+            - name: RAFTKV_TLS_CA
+              value: /tls/ca.crt
+            {{- end }}
+          # The pod is ready if commands work in it. The label does not depend on that.
+          readinessProbe:
+            exec:
+              command: [cltraft, --timeout, 3s, digest]
+            periodSeconds: 10
+            timeoutSeconds: 5
           # The limit is for backups that you take here by hand: they need as much memory as the data.
           resources:
             requests:
@@ -140,6 +156,29 @@ spec:
       ports:
         - port: 6000
           protocol: TCP
+        - port: 6100
+          protocol: TCP
     {{- include "raftkv.egress" . | nindent 4 }}
+---
+# The nodes' own policy admits nobody to their HTTP port.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: raft-leader-http
+  labels:
+    app: raft-leader
+spec:
+  podSelector:
+    matchLabels:
+      app: rep
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              app: raft-leader
+      ports:
+        - port: 6100
+          protocol: TCP
 {{- end }}
 {{- end }}

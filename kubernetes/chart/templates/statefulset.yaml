@@ -66,7 +66,7 @@ spec:
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- if .Values.startFrom.file }}
+      {{- if eq (include "raftkv.startBy" .) "pods" }}
       initContainers:
         # Only that of raft-0 writes something, and only if all others say that there is no cluster.
         - name: start
@@ -92,6 +92,9 @@ spec:
             {{- if .Values.tls.enabled }}
             - name: RAFTKV_TLS_CA
               value: /tls/ca.crt
+            {{- end }}
+            {{- with include "raftkv.clusterName" . }}
+            {{- . | nindent 12 }}
             {{- end }}
           resources:
             requests: {{- toYaml .Values.resources.requests | nindent 14 }}
@@ -147,6 +150,12 @@ spec:
               value: /tls/tls.crt
             - name: RAFTKV_TLS_KEY
               value: /tls/tls.key
+            {{- if .Values.tls.optional }}
+            - name: RAFTKV_TLS_PEERS
+              value: optional
+            - name: RAFTKV_TLS_CLIENTS
+              value: optional
+            {{- end }}
             {{- end }}
             {{- if .Values.clusterSecret.enabled }}
             - name: RAFTKV_CLUSTER_SECRET_FILE
@@ -233,7 +242,7 @@ spec:
             secretName: raft-cluster
             defaultMode: 288
         {{- end }}
-        {{- if .Values.startFrom.file }}
+        {{- if eq (include "raftkv.startBy" .) "pods" }}
         - name: backups
           persistentVolumeClaim:
             claimName: {{ .Values.startFrom.claim }}

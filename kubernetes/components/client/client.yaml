@@ -1,4 +1,4 @@
-# The client: writes, reads back and verifies for ever. Its log is the practical's result:
+# The demo client: writes, reads back and verifies until it is stopped. Its log shows each step:
 # kubectl logs -f client
 apiVersion: v1
 kind: Pod

@@ -48,6 +48,17 @@ spec:
                   fieldPath: metadata.namespace
             - name: MISUBDOMINIODNS # the whole name, which certificates have
               value: raft-service.$(NAMESPACE).svc.cluster.local
+            - name: RAFTKV_REPLICAS
+              value: "3"
+            # As the nodes have it. That port tells who leads without TLS and without a user.
+            - name: RAFTKV_HTTP
+              value: 0.0.0.0:6100
+          # The pod is ready if commands work in it. The label does not depend on that.
+          readinessProbe:
+            exec:
+              command: [cltraft, --timeout, 3s, digest]
+            periodSeconds: 10
+            timeoutSeconds: 5
           # The limit is for backups that you take here by hand: they need as much memory as the data.
           resources:
             requests:
@@ -170,6 +181,8 @@ spec:
       ports:
         - port: 6000
           protocol: TCP
+        - port: 6100
+          protocol: TCP
     # DNS to any address, because many clusters have a cache on each machine.
     - ports:
         - port: 53
@@ -183,4 +196,25 @@ spec:
         - port: 6443
           protocol: TCP
         - port: 8443
+          protocol: TCP
+---
+# The nodes' own policy admits nobody to their HTTP port.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: raft-leader-http
+  labels:
+    app: raft-leader
+spec:
+  podSelector:
+    matchLabels:
+      app: rep
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              app: raft-leader
+      ports:
+        - port: 6100
           protocol: TCP

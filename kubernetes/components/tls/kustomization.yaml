@@ -39,3 +39,11 @@ patches:
                 secret:
                   secretName: raft-tls
                   defaultMode: 288 # 0440, for the group of the nodes
+  # Replaces the pod of the component leader, which would keep its settings otherwise. List that component first.
+  - target:
+      kind: Deployment
+      name: raft-leader
+    patch: |-
+      - op: add
+        path: /spec/template/spec/containers/0/env/-
+        value: {name: RAFTKV_TLS_CA, value: /tls/ca.crt}

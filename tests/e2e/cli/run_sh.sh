@@ -153,6 +153,7 @@ case "$*" in
         [[ ! -e $STATE/unreachable ]] || exit 1
         [[ ! -e $STATE/deployed ]] || { cat "$STATE/replicas" 2>/dev/null || printf 3; }
         ;;
+    *'get pvc --selector app=rep '*) [[ ! -e $STATE/claims ]] || cat "$STATE/claims" ;;
     *'get pods --selector app=rep '*) [[ ! -e $STATE/pods ]] || cat "$STATE/pods" ;;
     'config get-contexts --output name') printf '%s\n' somebody-elses kind-raftkv production ;;
     *'rollout status'*) [[ ! -e $STATE/never-ready ]] ;;
@@ -315,7 +316,11 @@ test_kind_deploy_again() {
     check "... and leaves alone what runs or is starting" never_called 'delete pod raft-[02]'
     check "... and keeps the cluster's size" grep -q '  count: 5$' "$STATE/overlay.yaml"
     check "... and always with the context" every_kubectl_names_the_context
-    rm "$STATE/pods" "$STATE/replicas"
+    rm "$STATE/pods" "$STATE/replicas" "$STATE/deployed"
+    printf 'persistentvolumeclaim/data-raft-%s\n' 0 1 2 3 4 >"$STATE/claims"
+    check "kind deploy on the volumes of five nodes" with_tools run 0 kind deploy
+    check "... starts a pod for each" grep -q '  count: 5$' "$STATE/overlay.yaml"
+    rm "$STATE/claims"
     touch "$STATE/apply-fails"
     check "manifests that cannot be applied are a failure" with_tools run 1 kind deploy
     check "... which says what to do" says "--cascade=orphan"

@@ -174,7 +174,8 @@ fn apply_manifests(server: &ApiServer) {
 }
 
 fn install_and_upgrade_chart(server: &ApiServer) {
-    let upgrade = "helm -n store upgrade raft kubernetes/chart --reuse-values --set";
+    let upgrade =
+        "helm -n store upgrade raft kubernetes/chart --reuse-values --force-conflicts --set";
     server.run(
         "helm install raft kubernetes/chart --namespace store --create-namespace \
          --set clusterSecret.enabled=true",
@@ -185,6 +186,7 @@ fn install_and_upgrade_chart(server: &ApiServer) {
 
     // An upgrade keeps the secret and the number of nodes, and leaves somebody else's claim alone.
     server.run("kubectl -n store scale statefulset raft --replicas 5");
+    server.run("kubectl -n store set image statefulset/raft servidor=localhost:5001/server:1");
     server.run("kubectl -n store create -f kubernetes/components/backup/claim.yaml");
     server.run(&format!("{upgrade} backup.enabled=true,image.server=localhost:5001/server:2"));
     let image = server.field("statefulset/raft", ".spec.template.spec.containers[0].image");
@@ -194,11 +196,23 @@ fn install_and_upgrade_chart(server: &ApiServer) {
     assert_eq!(server.field("secret/raft-cluster", ".data.secret"), secret);
     assert!(!server.field("pvc/raft-backups", ".metadata.labels").contains("Helm"));
 
-    // This is how docs/kubernetes.md grows the volumes.
+    // This is how docs/kubernetes.md grows the volumes. The new StatefulSet has a pod for each.
+    let claim = fs::read_to_string("kubernetes/components/backup/claim.yaml").expect("it exists");
+    let file = server.home.join("claim.yaml");
+    fs::write(&file, claim.replace("raft-backups", "data-raft-4")).expect("a new file");
+    server.run(&format!("kubectl -n store create -f {}", file.display()));
     server.run("kubectl -n store delete statefulset raft");
-    server.run(&format!("{upgrade} storage.size=40Gi,replicas=3"));
+    server.run(&format!("{upgrade} storage.size=40Gi"));
+    assert_eq!(server.field("statefulset/raft", ".spec.replicas"), "5");
+    server.run("kubectl -n store scale statefulset raft --replicas 7");
+    server.run(&format!("{upgrade} replicas=3"));
     let size = ".spec.volumeClaimTemplates[0].spec.resources.requests.storage";
     assert_eq!(server.field("statefulset/raft", size), "40Gi");
+
+    // Pods on several machines could not mount the claim of the backups, and there is a cluster already.
+    server.run(&format!("{upgrade} startFrom.file=monday.backup"));
+    assert!(!server.field("statefulset/raft", ".spec.template.spec").contains("raft-backups"));
+    assert_eq!(server.run("kubectl -n store get jobs -o name"), "");
 }
 
 /// The API server watches at one node of its choice, so every node has to die once.

@@ -22,14 +22,13 @@ COMPONENTS = {
     "backup/claim": "backup-claim",
     "cert-manager/certificates": "certificates",
     "client/client": "client",
-    "leader/leader": "leader",
     "prometheus/scrape": "scrape",
     "tls/client": "tls",
 }
 EVERYTHING = {
     "client": True,
     "leader": True,
-    "tls": {"enabled": True, "certManager": True},
+    "tls": {"enabled": True, "certManager": True, "optional": True},
     "clusterSecret": {"enabled": True, "generate": False},
     "prometheus": {"podMonitor": True, "alerts": True, "dashboard": True},
     "backup": {"enabled": True},
@@ -46,7 +45,7 @@ OTHERS = {
         "replicas": 5,
         "image": {"server": "registry.example/server:1", "pullSecrets": [{"name": "registry"}]},
         "storage": {"size": "20Gi", "className": "fast"},
-        "env": [{"name": "RAFTKV_AUDIT", "value": "stderr"}],
+        "env": [{"name": "RAFTKV_AUDIT", "value": "stderr"}, {"name": "RAFTKV_CLUSTER", "value": "store"}],
         "clusterSecret": {"enabled": True, "generate": True},
         "nodeSelector": {"disk": "ssd"},
         "tolerations": [{"key": "store", "operator": "Exists"}],
@@ -101,9 +100,10 @@ def texts(values):
 
 def plain():
     """The files that are templates with certain values, and their text."""
-    base, components = texts(PLAIN), texts(EVERYTHING)
+    base, components = texts({}), texts(EVERYTHING)
     files = {f"base/{name}.yaml": base[name] for name in BASE}
     files |= {f"components/{file}.yaml": components[name] for file, name in COMPONENTS.items()}
+    files["components/leader/leader.yaml"] = base["leader"]  # the component tls patches it
     return {KUBERNETES / file: text for file, text in files.items()}
 
 
