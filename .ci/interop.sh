@@ -27,10 +27,6 @@ cargo build --locked --manifest-path tests/interop/redis/languages/rust/Cargo.to
 step "Kubernetes manifests, chart, alerts and dashboard"
 "$TOOLS/python-kubernetes/bin/python" tests/interop/kubernetes/manifests.py
 
-step "the commands of docs/kubernetes.md"
-RAFTKV_BIN=${CARGO_TARGET_DIR:-target}/debug \
-    "$TOOLS/python-kubernetes/bin/python" tests/interop/kubernetes/kubernetes_commands.py
-
 # A browser or an API server keeps a core busy. With more of them at once, nodes would miss their heartbeats.
 step "clients, tools and peers"
 e2e_tests --ignored --skip upgrades:: --test-threads 2

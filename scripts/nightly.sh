@@ -2,11 +2,13 @@
 # The long searches, which are too slow for each change. All of them take about five hours on two cores.
 #
 #   scripts/nightly.sh              all searches
-#   scripts/nightly.sh SEARCH...    only these: seeds, explore, liars, load, planted, mutants, fuzz, soak
+#   scripts/nightly.sh SEARCH...    only these: seeds, explore, liars, load, planted, mutants, fuzz, soak,
+#                                   kubernetes
 #
 #   NIGHTLY_MINUTES=n   the duration of each search that has no end of its own: seeds, mutants, fuzz, soak (30)
 #
 # `mutants` needs cargo-mutants, and `fuzz` needs cargo-fuzz: cargo install --locked cargo-mutants cargo-fuzz
+# `kubernetes` needs root, and takes RAFTKV_BIN: see tests/interop/kubernetes/cluster/run.sh.
 # A search that fails does not stop the others. The exit status is 1 if any has failed.
 
 # shellcheck disable=SC2317 # The searches are called by name.
@@ -14,7 +16,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-SEARCHES=(seeds explore liars load planted mutants fuzz soak)
+SEARCHES=(seeds explore liars load planted mutants fuzz soak kubernetes)
 DURATION_SECONDS=$((${NIGHTLY_MINUTES:-30} * 60))
 LOAD_RUNS=10
 
@@ -81,6 +83,9 @@ search_fuzz() {
 
 search_soak() { scripts/soak.sh "$(awk -v seconds="$DURATION_SECONDS" 'BEGIN { print seconds / 3600 }')"; }
 
+# The commands of docs/kubernetes.md on a real Kubernetes, after moving it from etcd to raftkv.
+search_kubernetes() { tests/interop/kubernetes/cluster/run.sh; }
+
 (($# > 0)) || set -- "${SEARCHES[@]}"
 for search in "$@"; do
     if [[ " ${SEARCHES[*]} " != *" $search "* ]]; then
@@ -102,7 +107,7 @@ for search in "$@"; do
     status=$?
     set -e
     ((status == 0)) || result="FAILED: exit status $status" failed=1
-    summary+=("$(printf '%-8s %6d s  %s' "$search" $((SECONDS - began)) "$result")")
+    summary+=("$(printf '%-10s %6d s  %s' "$search" $((SECONDS - began)) "$result")")
 done
 
 printf '\n######## summary\n'
