@@ -450,8 +450,14 @@ def check_cluster(where, objects):
 
 def check_overlay(text):
     """Another namespace reaches everything that has to know it; so do images."""
-    overlay, objects = yaml.safe_load(text), overlaid(text)
+    overlay = yaml.safe_load(text)
+    # The document adds these later.
+    others = {f"../kubernetes/components/{path.name}" for path in (KUBERNETES / "components").iterdir()}
+    overlay["components"] += sorted(others - {*overlay["components"], "../kubernetes/components/client"})
+    objects = overlaid(yaml.safe_dump(overlay))
     check_cluster("overlay", objects)
+    nodes = environment(containers(pods(objects)["StatefulSet/raft"])[0])["MISUBDOMINIODNS"]
+    check("overlay: the certificate names the nodes", f"*.{nodes}" in objects["Certificate/raft"]["spec"]["dnsNames"])
     if "namespace" in overlay:
         for name, thing in objects.items():
             check(
