@@ -113,7 +113,7 @@ def make_credentials() -> None:
     for name, subject in subjects.items():
         shell(
             f"{new_key} -subj {subject} -keyout {name}.key -out {name}.crt -CA ca.crt -CAkey ca.key"
-            " -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:10.99.0.1,IP:10.96.0.1"
+            " -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:10.99.0.1,IP:10.96.0.1,IP:127.0.0.1"
         )
         server = {"server": "https://10.99.0.1:6443", "certificate-authority": f"{DIRECTORY}/ca.crt"}
         user = {"client-certificate": f"{DIRECTORY}/{name}.crt", "client-key": f"{DIRECTORY}/{name}.key"}
@@ -136,22 +136,28 @@ def start_raftkv() -> None:
 
 
 def start_etcd() -> None:
+    """It demands a client certificate, like the etcd of kubeadm."""
     peers = [f"http://127.0.0.1:{port}" for port in (2380, 2480, 2580)]
     members = ",".join(f"etcd-{number}={peer}" for number, peer in enumerate(peers))
     for number, (address, peer) in enumerate(zip(ENDPOINTS["etcd"], peers, strict=True)):
         start(
             f"etcd-{number}",
             f"""etcd --name etcd-{number} --logger zap --initial-cluster {members}
-            --listen-client-urls http://{address} --advertise-client-urls http://{address}
+            --listen-client-urls https://{address} --advertise-client-urls https://{address}
+            --cert-file api.crt --key-file api.key --trusted-ca-file ca.crt --client-cert-auth
             --listen-peer-urls {peer} --initial-advertise-peer-urls {peer}""",
         )
-    await_condition("etcd to serve", lambda: shell("etcdctl endpoint health --cluster 2>&1"))
+    etcdctl = f"etcdctl --endpoints https://{ENDPOINTS['etcd'][0]} --cacert ca.crt --cert admin.crt --key admin.key"
+    await_condition("etcd to serve", lambda: shell(f"{etcdctl} --dial-timeout 30s put started yes"))
 
 
 def start_api_server(store: str) -> None:
+    scheme, tls = "http", ""
+    if store == "etcd":
+        scheme, tls = "https", "--etcd-cafile ca.crt --etcd-certfile admin.crt --etcd-keyfile admin.key"
     start(
         "api",
-        f"""kube-apiserver --etcd-servers {",".join(f"http://{address}" for address in ENDPOINTS[store])}
+        f"""kube-apiserver --etcd-servers {",".join(f"{scheme}://{address}" for address in ENDPOINTS[store])} {tls}
         --advertise-address 10.99.0.1 --service-cluster-ip-range 10.96.0.0/16
         --client-ca-file ca.crt --tls-cert-file api.crt --tls-private-key-file api.key
         --service-account-key-file accounts.key --service-account-signing-key-file accounts.key

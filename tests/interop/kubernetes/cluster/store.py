@@ -28,10 +28,18 @@ def heartbeats() -> set[str]:
 
 
 def documented_import() -> str:
-    """The command of docs/etcd.md, with this cluster's addresses."""
-    command = re.findall(r"^cltraft .*import --from-etcd .*", (ROOT / "docs/etcd.md").read_text(), re.MULTILINE)[0]
-    command = re.sub(r"--servers \S+", f"--servers {','.join(ENDPOINTS['raftkv'])}", command)
-    return re.sub(r"--from-etcd \S+", f"--from-etcd {','.join(ENDPOINTS['etcd'])}", command)
+    """The command of docs/etcd.md, with this cluster's addresses and certificates."""
+    steps = (ROOT / "docs/etcd.md").read_text().partition("### A running Kubernetes")[2].replace("\\\n", "")
+    command = re.findall(r"cltraft .*import --from-etcd .*", steps)[0]
+    ours = {
+        "10.0.0.1:6000": ENDPOINTS["raftkv"][0],
+        "/etc/kubernetes/pki/etcd/ca": "ca",
+        "/etc/kubernetes/pki/apiserver-etcd-client": "admin",
+    }
+    for theirs, own in ours.items():
+        assert theirs in command, command
+        command = command.replace(theirs, own)
+    return command
 
 
 def migration() -> None:
@@ -50,10 +58,10 @@ def migration() -> None:
     began = time.monotonic()
     cluster.stop("api")
     print(shell(f"{documented_import()} 2>&1"))
-    for number in range(3):
-        cluster.stop(f"etcd-{number}")
     cluster.start_api_server("raftkv")
     print(f"the API was away for {time.monotonic() - began:.0f} s")
+    for number in range(3):
+        cluster.stop(f"etcd-{number}")
 
     after = versions()
     assert after.keys() == before.keys(), "objects were lost or added"
@@ -63,7 +71,7 @@ def migration() -> None:
     # Events expire with their leases.
     assert "found 0 leases" not in shell(f"etcdctl --endpoints {ENDPOINTS['raftkv'][0]} lease list")
 
-    # The controllers, the scheduler and the kubelets were not restarted, and go on with their watches.
+    # The controllers, the scheduler and the kubelets were not restarted, and have to notice new objects.
     earlier = heartbeats()
     await_condition("a heartbeat of every kubelet", lambda: not heartbeats() & earlier)
     shell("""
