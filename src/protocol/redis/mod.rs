@@ -7,20 +7,30 @@
 //! library repeats.
 
 mod catalogue;
+#[path = "commands/client.rs"]
 mod client;
+#[path = "commands/cluster.rs"]
 mod cluster;
+#[path = "commands/introspection.rs"]
 mod command_query;
+#[path = "commands/connection.rs"]
 mod connection;
 mod edits;
 mod lcs;
+#[path = "commands/leases.rs"]
 mod leases;
 mod parts;
+#[path = "commands/ranges.rs"]
 mod ranges;
 mod reply;
 pub mod resp;
+#[path = "commands/scripting.rs"]
 mod scripts;
+#[path = "commands/pubsub.rs"]
 mod streams;
+#[path = "commands/strings.rs"]
 mod strings;
+#[path = "commands/expiry.rs"]
 mod times;
 
 pub use catalogue::{SPECS, Spec, Verb, Word, help, names};
