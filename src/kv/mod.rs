@@ -42,6 +42,7 @@ pub use lifetime::leases::{
 pub use lifetime::timed::{EXPIRED_PER_ENTRY_MAX, EXPIRES_AT_MAX, Expiry, TimeCondition, TimedOp};
 pub use limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
 pub use machine::{Machine, check_members};
+pub(crate) use opcode::Opcode;
 pub use outcome::{Outcome, Refusal, StepOutcome};
 pub use read::{Budget, RANGE_WORK_MAX, versions_not_counted};
 pub use request::{

@@ -128,6 +128,11 @@ impl Opcode {
         Opcode::from_byte(command.first()? & !(OF_SESSION | NAMES_LEASE))
     }
 
+    /// The oldest feature level whose nodes can apply it.
+    pub(crate) fn level(self) -> FeatureLevel {
+        self.traits().level
+    }
+
     #[inline]
     pub(super) fn traits(self) -> Traits {
         use Cost::{ByLength, ByState};

@@ -1,15 +1,17 @@
 //! The keys that a script sees: a small state machine of its own, with copies of the items. So commands
 //! do in a script exactly what they do elsewhere, and nothing is changed yet.
 
+#![warn(clippy::wildcard_enum_match_arm)]
+
 use super::{Done, Inputs, Ran, SCRIPT_PUBLISHED_BYTES_MAX, Unapplied, WrittenItem};
 use crate::kv::{
-    Answer, Budget, Command, ENTRY_COPIES_BYTES_MAX, EntryMoment, Item, Outcome, ReadOp, Refusal,
-    Request, STEPS_MAX, StepBuffer, Store, TimedOp, TransactionStep, WriteOp,
+    Answer, Budget, Command, ENTRY_COPIES_BYTES_MAX, EntryMoment, Item, Outcome, Refusal, Request,
+    STEPS_MAX, StepBuffer, Store, TimedOp, TransactionStep, WriteOp,
 };
 use crate::protocol::redis::resp::{
     Version, error_reply, put_array, put_bulk, put_integer, put_simple,
 };
-use crate::protocol::redis::{self, Edited, Published, Reply, Spec, TextCommand};
+use crate::protocol::redis::{self, Action, Call, Edited, Local, Published, Spec};
 use crate::raft::Index;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -38,6 +40,11 @@ pub enum KnownKeys<'a> {
 pub trait Host {
     /// Whether the client may send a command. The error is the reply.
     fn permit(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Result<(), String>;
+    /// The same for any command of the table, also one that has no [`Spec`]. A host that only implements
+    /// [`Host::permit`] refuses those.
+    fn permit_words(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        self.permit(redis::look_up(words)?, words)
+    }
     /// How many clients of this node get messages of a channel.
     fn listeners(&mut self, channel: &[u8]) -> usize;
 }
@@ -111,41 +118,74 @@ impl<'a> Scratch<'a> {
     }
 
     /// The reply to a command of the script, in RESP2.
-    pub fn carry_out(&mut self, words: &[&[u8]]) -> Vec<u8> {
-        self.try_to(words).unwrap_or_else(|error| error_reply(&error))
+    pub fn execute(&mut self, words: &[&[u8]]) -> Vec<u8> {
+        self.try_execute(words).unwrap_or_else(|error| error_reply(&error))
     }
 
-    fn try_to(&mut self, words: &[&[u8]]) -> Result<Vec<u8>, String> {
-        let spec = redis::look_up(words)?;
-        self.host.permit(spec, words)?;
-        let command = redis::parse_as(spec, words, &self.inputs.limits);
-        for key in spec.keys_in(&words[1..]) {
-            self.see(key)?;
+    fn try_execute(&mut self, words: &[&[u8]]) -> Result<Vec<u8>, String> {
+        let call = Call::new(words)?;
+        self.host.permit_words(words)?;
+        let action = call.action(&self.inputs.limits);
+        if !call.is_allowed_in_scripts() {
+            let Action::Local(Local::Error(error)) = action else {
+                return Err(NOT_ALLOWED.to_owned());
+            };
+            return Err(error);
         }
-        let mut reply = Vec::new();
-        match command {
-            // Only keys that it names: others may change, and nobody would notice.
-            TextCommand::Ask { request, shape } if spec.keys.0 > 0 => {
-                let reply_to = Reply { shape, version: Version::Resp2 };
-                redis::answer_to_resp(&self.ask(request)?, reply_to, &mut reply);
+        // Only these keys are copied, so a command that searches for keys is not allowed in scripts.
+        call.keys().try_for_each(|key| self.see(key))?;
+        match action {
+            Action::Store { request, format } => {
+                let mut reply = Vec::new();
+                format.put_answer(&self.ask(request)?, Version::Resp2, &mut reply);
+                Ok(reply)
             }
-            TextCommand::Edit(edit) => return self.edit(&edit),
-            TextCommand::Publish { channel, message } => {
+            Action::Edit(edit) => self.edit(&edit),
+            Action::Local(local) => self.answer_locally(local),
+            Action::Script(_) | Action::Scan { .. } | Action::Transaction(_) => {
+                Err(NOT_ALLOWED.to_owned())
+            }
+        }
+    }
+
+    fn answer_locally(&mut self, local: Local) -> Result<Vec<u8>, String> {
+        let mut reply = Vec::new();
+        match local {
+            Local::Ok => put_simple(&mut reply, "OK"),
+            Local::Error(error) => return Err(error),
+            Local::Ping(None) => put_simple(&mut reply, "PONG"),
+            Local::Ping(Some(message)) | Local::Echo(message) => put_bulk(&mut reply, &message),
+            Local::Publish { channel, message } => {
                 put_integer(&mut reply, self.publish(channel, message)? as i64);
             }
-            TextCommand::Ping(None) => put_simple(&mut reply, "PONG"),
-            TextCommand::Ping(Some(message)) | TextCommand::Echo(message) => {
-                put_bulk(&mut reply, &message);
-            }
-            TextCommand::Ok if spec.name == "select" => put_simple(&mut reply, "OK"),
-            TextCommand::Time => {
+            Local::Time => {
                 let now_ms = self.inputs.now_ms;
                 put_array(&mut reply, 2);
                 put_bulk(&mut reply, (now_ms / 1000).to_string().as_bytes());
                 put_bulk(&mut reply, (now_ms % 1000 * 1000).to_string().as_bytes());
             }
-            TextCommand::Error(error) => return Err(error),
-            _ => return Err(NOT_ALLOWED.to_owned()),
+            // These need the client's connection or its node.
+            Local::Info { .. }
+            | Local::Help { .. }
+            | Local::Quit
+            | Local::Reset
+            | Local::Hello(_)
+            | Local::Auth(_)
+            | Local::Acl(_)
+            | Local::Client(_)
+            | Local::Scripts(_)
+            | Local::ReadOnly(_)
+            | Local::Wait
+            | Local::Config(_)
+            | Local::Commands(_)
+            | Local::Word(_)
+            | Local::Why
+            | Local::Raft(_)
+            | Local::Changes { .. }
+            | Local::Subscribe(_)
+            | Local::PubSub(_)
+            | Local::Sentinel(_)
+            | Local::Role => return Err(NOT_ALLOWED.to_owned()),
         }
         Ok(reply)
     }
@@ -200,8 +240,6 @@ impl<'a> Scratch<'a> {
         let (index, leader) = (self.index, 0);
         Ok(match request {
             Request::Get { key } => Answer::Value { value: self.store.get(&key), index, leader },
-            // Its own indexes mean nothing to anybody.
-            Request::Read(ReadOp::Stat(_)) => return Err(NOT_ALLOWED.to_owned()),
             Request::Read(op) => {
                 let mut budget = Budget::of(self.inputs.limits.answer_bytes_max());
                 match op.carry_out(self.store, &mut budget, 0, self.inputs.now_ms) {
@@ -212,7 +250,9 @@ impl<'a> Scratch<'a> {
             Request::Write { command } => {
                 Answer::Written { outcome: self.write(&command)?, index, leader }
             }
-            _ => return Err(NOT_ALLOWED.to_owned()),
+            Request::Digest | Request::Member(_) | Request::Backup(_) | Request::Lease(_) => {
+                return Err(NOT_ALLOWED.to_owned());
+            }
         })
     }
 
@@ -267,7 +307,16 @@ impl<'a> Scratch<'a> {
         }
         let shared = match op {
             WriteOp::Append { key, .. } => self.store.item(key),
-            _ => None,
+            WriteOp::Put { .. }
+            | WriteOp::Delete { .. }
+            | WriteOp::CompareAndSet { .. }
+            | WriteOp::Increment { .. }
+            | WriteOp::Set { .. }
+            | WriteOp::Remove { .. }
+            | WriteOp::PutMany { .. }
+            | WriteOp::DeleteMany { .. }
+            | WriteOp::Flush
+            | WriteOp::Timed { .. } => None,
         };
         let shared = shared.filter(|item| item.modified < SCRATCH_INDEX);
         let copied_bytes = self.copied_bytes + shared.map_or(0, |item| item.value.len());

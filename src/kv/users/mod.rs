@@ -2,7 +2,7 @@
 //! so all nodes have the same users, and snapshots and backups have them too.
 //!
 //! A user is the result of its rules ([`rule`]), in Redis's words. The state machine knows no command by
-//! name. So an entry means the same on nodes with different commands, and `protocol/redis/permissions.rs`
+//! name. So an entry means the same on nodes with different commands, and `protocol/acl/permissions.rs`
 //! decides what a name stands for.
 //!
 //! Clients of etcd give users roles, and roles permissions for keys ([`role`], [`auth`]).

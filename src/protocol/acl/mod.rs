@@ -10,8 +10,8 @@
 //!   operator can take these commands away.
 //! - `DIGEST` and `DBSIZE` tell whether something has changed, and no more.
 
-mod categories;
 mod commands;
+pub(super) mod guards;
 mod leases;
 mod permissions;
 mod requests;
@@ -21,12 +21,10 @@ pub use commands::{
     ACL_HELP, AclQuery, Credentials, PASSWORD_CHARS_MIN, hash_password, put_rules, put_user,
     put_users, user_of,
 };
-pub(super) use commands::{credentials, parse};
 pub(crate) use leases::LeaseUse;
-pub(crate) use permissions::admit_command;
-pub use permissions::{
-    Audited, Denial, audited_command, check_command, check_sets, is_free, names_in,
-};
+pub(super) use permissions::is_known;
+pub use permissions::{Audited, Denial, check_sets, names_in};
+pub(crate) use permissions::{admit_call, audited_call, check_call};
 pub(crate) use requests::{admit_request, check_leader_change, check_lock};
 pub use requests::{
     audited_request, check_changes, check_lease_end, check_leased, check_request, check_status,
@@ -35,5 +33,4 @@ pub use requests::{
 pub(crate) use tokens::{SEALED_TOKENS_VERSION, TOKEN_PASSWORD_BYTES_MAX, open_token, seal_token};
 pub use tokens::{token_of, user_of_token};
 
-use categories::CATEGORIES;
-pub(super) use categories::subcommands;
+pub use super::redis::compat::{audited_command, check_command, is_free};

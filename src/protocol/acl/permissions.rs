@@ -1,15 +1,12 @@
-//! Whether a user may run a text command: by its name, its keys and its channels.
+//! Whether a user may run a Redis command. Its row in the command table says what the rules apply to.
 
-use super::categories::{CATEGORIES, categories, key_access, subcommands};
-use super::requests::check_prefix;
-use crate::kv::{KeyAccess, User};
-use crate::protocol::redis::{SPECS, Spec, Verb, look_up};
+use crate::kv::User;
+use crate::protocol::redis::table::{CATEGORIES, Call, Categories, Flag, Row, rows};
 
-/// A backup, which has no text command. Rules may name it all the same.
-pub(super) const BACKUP: Called<'static> = Called {
+/// A backup has no Redis command, but rules may name it.
+pub(super) const BACKUP: Subject = Subject {
     name: "backup",
-    subcommand: None,
-    categories: &["keyspace", "read", "admin", "slow", "dangerous"],
+    categories: Categories::of("@keyspace @read @admin @slow @dangerous"),
 };
 
 /// Why a user may not do something.
@@ -63,48 +60,41 @@ impl Denial {
 
 /// A command as rules see it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Called<'a> {
-    name: &'a str,
-    subcommand: Option<&'a str>,
-    categories: &'static [&'static str],
+pub(super) struct Subject {
+    /// With its subcommand, as in `client|list`.
+    name: &'static str,
+    categories: Categories,
 }
 
-impl Called<'_> {
-    /// `word` is the one after the name. `None`: the command has no such subcommand.
-    pub(super) fn new(spec: &'static Spec, word: Option<&[u8]>) -> Option<Called<'static>> {
-        let (known, name) = (subcommands(spec.verb), spec.name);
-        if known.is_empty() {
-            return Some(Called { name, subcommand: None, categories: categories(spec) });
-        }
-        let word = word.unwrap_or_default();
-        let (subcommand, categories) =
-            known.iter().find(|(known, _)| word.eq_ignore_ascii_case(known.as_bytes()))?;
-        Some(Called { name, subcommand: Some(subcommand), categories })
+impl Subject {
+    pub(super) fn of(row: &Row) -> Self {
+        Subject { name: row.name, categories: row.categories }
     }
 
-    /// Whether it belongs to a name in a rule.
-    fn fits(&self, rule: &str) -> bool {
-        match (rule.strip_prefix('@'), rule.split_once('|')) {
-            (Some(category), _) => self.categories.contains(&category),
-            (_, Some((name, subcommand))) => {
-                name == self.name && Some(subcommand) == self.subcommand
+    /// `rule` is `@category`, `command` or `command|subcommand`.
+    fn matches(&self, rule: &str) -> bool {
+        match rule.strip_prefix('@') {
+            Some(category) => self.categories.contains(category),
+            None => {
+                let rest = self.name.strip_prefix(rule);
+                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
             }
-            _ => rule == self.name,
         }
     }
 
     pub(super) fn check(&self, user: &User) -> Result<(), Denial> {
-        if user.may_run(|rule| self.fits(rule)) {
-            return Ok(());
-        }
-        Err(Denial::Command(self.full_name()))
+        let may_run = user.may_run(|rule| self.matches(rule));
+        if may_run { Ok(()) } else { Err(Denial::Command(self.name.to_owned())) }
     }
 
-    fn full_name(&self) -> String {
-        match self.subcommand {
-            Some(subcommand) => format!("{}|{subcommand}", self.name),
-            None => self.name.to_owned(),
-        }
+    pub(super) fn audited(&self, key: Option<&[u8]>) -> Option<Audited> {
+        let is_admin = self.categories.contains("admin");
+        let is_audited = is_admin || self.categories.contains("write");
+        is_audited.then(|| Audited {
+            name: self.name.to_owned(),
+            is_admin,
+            key: key.map(<[u8]>::to_vec),
+        })
     }
 }
 
@@ -120,72 +110,29 @@ pub fn check_sets(user: &User, check: impl Fn(&User) -> Result<(), Denial>) -> R
     checked
 }
 
-/// [`check_command`] for a caller that goes on to check the keys of leases ([`super::LeaseUse`]).
-pub(crate) fn admit_command(
-    user: &User,
-    spec: &'static Spec,
-    args: &[&[u8]],
-) -> Result<(), Denial> {
-    match (spec.verb == Verb::Lease).then(|| Called::new(spec, args.get(1).copied())).flatten() {
-        Some(called) => called.check(user),
-        None => check_command(user, spec, args),
+/// Whether the user may run the command. The caller goes on to check the keys of leases
+/// ([`super::LeaseUse`]).
+pub(crate) fn admit_call(user: &User, call: &Call<'_>) -> Result<(), Denial> {
+    if !call.row.subcommands.is_empty() {
+        // No subcommand has matched. Only `COMMAND` works without one, and libraries send it first.
+        let is_bare = call.args.is_empty() && call.row.arity.allows(0);
+        return if is_bare { Ok(()) } else { Err(Denial::Command(call.row.name.to_owned())) };
     }
-}
-
-/// Whether the user may run the command. `args` begins with its name. The keys of a lease are unknown
-/// here, so `LEASE REVOKE` needs all keys.
-pub fn check_command(user: &User, spec: &'static Spec, args: &[&[u8]]) -> Result<(), Denial> {
-    let word = args.get(1).copied();
-    match Called::new(spec, word) {
-        Some(called) => called.check(user)?,
-        // COMMAND alone lists all commands.
-        None if spec.verb == Verb::Command && word.is_none() => {}
-        None => return Err(Denial::Command(spec.name.to_owned())),
-    }
-    let (of_first, of_others) = key_access(spec.verb, &args[1..]);
-    for (number, key) in spec.keys_in(&args[1..]).enumerate() {
-        let access = if number == 0 { of_first } else { of_others };
-        if !user.may_use_key(key, access) {
+    Subject::of(call.row).check(user)?;
+    for (key, access) in call.keys_with_access() {
+        if access.is_some_and(|access| !user.may_use_key(key, access)) {
             return Err(Denial::Key(key.to_vec()));
         }
     }
-    check_places(user, spec.verb, &args[1..])
+    call.row.guard.map_or(Ok(()), |guard| guard(user, call.args))?;
+    // An invalid wrapped command is refused when it is parsed.
+    call.wrapped().map_or(Ok(()), |wrapped| check_call(user, &wrapped))
 }
 
-/// What is no key at a fixed place. `args` are those after the name.
-fn check_places(user: &User, verb: Verb, args: &[&[u8]]) -> Result<(), Denial> {
-    let channels = |names: &[&[u8]], may_use: &dyn Fn(&[u8]) -> bool| match names
-        .iter()
-        .find(|name| !may_use(name))
-    {
-        Some(name) => Err(Denial::Channel(name.to_vec())),
-        None => Ok(()),
-    };
-    match (verb, args) {
-        (Verb::Subscribe, names) => channels(names, &|name| user.may_use_channel(name)),
-        (Verb::PSubscribe, names) => channels(names, &|name| user.may_use_channel_pattern(name)),
-        (Verb::Publish, [name, ..]) => channels(&[name], &|name| user.may_use_channel(name)),
-        (Verb::Range, [start, end, ..]) => {
-            let end = Some(*end).filter(|end| !end.is_empty());
-            if user.may_use_range(start, end, KeyAccess::READ) {
-                Ok(())
-            } else {
-                Err(Denial::Key(start.to_vec()))
-            }
-        }
-        (Verb::Changes, options) => {
-            let is_prefix = |option: &&[&[u8]]| option[0].eq_ignore_ascii_case(b"prefix");
-            let prefix = options.chunks(2).rfind(is_prefix).and_then(|option| option.get(1));
-            check_prefix(user, prefix.copied().unwrap_or_default())
-        }
-        (Verb::Lease, [what, ..]) if what.eq_ignore_ascii_case(b"revoke") => check_all_keys(user),
-        (Verb::Session, [_, _, command @ ..]) if !command.is_empty() => match look_up(command) {
-            Ok(spec) => check_command(user, spec, command),
-            // It is refused for that.
-            Err(_) => Ok(()),
-        },
-        _ => Ok(()),
-    }
+/// [`admit_call`] for a caller that does not know the keys of leases. Ending one then needs all keys.
+pub(crate) fn check_call(user: &User, call: &Call<'_>) -> Result<(), Denial> {
+    admit_call(user, call)?;
+    if call.row.has(Flag::EndsLease) { check_all_keys(user) } else { Ok(()) }
 }
 
 /// The end of a lease removes keys that the command does not name.
@@ -204,66 +151,34 @@ pub struct Audited {
     pub key: Option<Vec<u8>>,
 }
 
-impl Called<'_> {
-    pub(super) fn audited(&self, key: Option<&[u8]>) -> Option<Audited> {
-        let is_admin = self.categories.contains(&"admin");
-        let is_audited = is_admin || self.categories.contains(&"write");
-        is_audited.then(|| Audited {
-            name: self.full_name(),
-            is_admin,
-            key: key.map(<[u8]>::to_vec),
-        })
+/// `None`: the command neither administrates nor writes.
+pub(crate) fn audited_call(call: &Call<'_>) -> Option<Audited> {
+    if call.row.has(Flag::Wraps) {
+        return audited_call(&call.wrapped()?);
     }
+    let key = call.keys().next();
+    if call.row.has(Flag::MayWrite) {
+        let (name, key) = (call.row.name.to_owned(), key.map(<[u8]>::to_vec));
+        return Some(Audited { name, is_admin: false, key });
+    }
+    Subject::of(call.row).audited(key)
 }
 
-/// `None`: the command neither administrates nor writes. `args` begins with its name.
-pub fn audited_command(spec: &'static Spec, args: &[&[u8]]) -> Option<Audited> {
-    if spec.verb == Verb::Session {
-        let command = args.get(3..).filter(|command| !command.is_empty())?;
-        return audited_command(look_up(command).ok()?, command);
-    }
-    if matches!(spec.verb, Verb::Eval | Verb::EvalSha) {
-        // It may write. The number of its keys stands before them.
-        let key = args.get(3).filter(|_| args[2] != b"0").map(|key| key.to_vec());
-        return Some(Audited { name: spec.name.to_owned(), is_admin: false, key });
-    }
-    let called = Called::new(spec, args.get(1).copied())?;
-    called.audited(spec.keys_in(&args[1..]).next())
-}
-
-/// Whether a client may send the command before it has said who it is.
-pub fn is_free(spec: &Spec) -> bool {
-    matches!(spec.verb, Verb::Hello | Verb::Auth | Verb::Quit | Verb::Reset)
+/// Each command, followed by its subcommands.
+fn all_rows() -> impl Iterator<Item = &'static Row> {
+    rows().flat_map(|row| [row].into_iter().chain(row.subcommands))
 }
 
 /// Whether a rule may have this name: `@category`, `command` or `command|subcommand`, in lower case.
-pub(super) fn is_known(name: &str) -> bool {
-    if let Some(category) = name.strip_prefix('@') {
-        return category == "all" || CATEGORIES.contains(&category);
-    }
-    let (name, subcommand) = match name.split_once('|') {
-        Some((name, subcommand)) => (name, Some(subcommand)),
-        None => (name, None),
-    };
-    let is_known = |spec: &Spec| {
-        let known = subcommands(spec.verb);
-        subcommand.is_none_or(|wanted| known.iter().any(|(known, _)| *known == wanted))
-    };
-    match SPECS.iter().find(|spec| spec.name == name) {
-        Some(spec) => is_known(spec),
-        None => name == BACKUP.name && subcommand.is_none(),
+pub(crate) fn is_known(name: &str) -> bool {
+    match name.strip_prefix('@') {
+        Some(category) => category == "all" || CATEGORIES.contains(&category),
+        None => name == BACKUP.name || all_rows().any(|row| row.name == name),
     }
 }
 
 /// The commands of a category, for `ACL CAT`.
 pub fn names_in(category: &str) -> Vec<String> {
-    let mut names = Vec::new();
-    for spec in SPECS {
-        if categories(spec).contains(&category) {
-            names.push(spec.name.to_owned());
-        }
-        let own = subcommands(spec.verb).iter().filter(|(_, own)| own.contains(&category));
-        names.extend(own.map(|(subcommand, _)| format!("{}|{subcommand}", spec.name)));
-    }
-    names
+    let members = all_rows().filter(|row| row.categories.contains(category));
+    members.map(|row| row.name.to_owned()).collect()
 }

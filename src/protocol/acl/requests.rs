@@ -1,13 +1,13 @@
 //! Whether a user may send a binary request. It has the same rules as the text command that does the
 //! same.
 
-use super::permissions::{Audited, BACKUP, Called, Denial, check_all_keys};
+use super::permissions::{Audited, BACKUP, Denial, Subject, check_all_keys};
 use crate::kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_range};
 use crate::kv::{
     BackupRequest, Command, Condition, Key, KeyAccess, LeaseChange, LeaseRequest, MemberRequest,
     Range, ReadOp, Request, TimedOp, Transaction, TransactionStep, User, UsersChange, WriteOp,
 };
-use crate::protocol::redis::look_up_name;
+use crate::protocol::redis::find;
 
 /// What a node checks when a request arrives, in every protocol. It goes on to check the keys of leases
 /// ([`super::LeaseUse`]). Three kinds of request need less than [`check_request`] demands.
@@ -25,7 +25,12 @@ pub(crate) fn admit_request(user: &User, request: &Request) -> Result<(), Denial
         Request::Read(op @ ReadOp::Range(range)) => {
             check_read(user, op).or_else(|denial| check_range(user, range).map_err(|_| denial))
         }
-        _ => check_request(user, request),
+        Request::Get { .. }
+        | Request::Read(_)
+        | Request::Digest
+        | Request::Member(_)
+        | Request::Backup(_)
+        | Request::Lease(_) => check_request(user, request),
     }
 }
 
@@ -96,9 +101,13 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
                 (name, "", key)
             }
         },
-        _ => return None,
+        Request::Get { .. }
+        | Request::Read(_)
+        | Request::Digest
+        | Request::Backup(_)
+        | Request::Lease(_) => return None,
     };
-    called(name, subcommand).audited(key)
+    subject(name, subcommand).audited(key)
 }
 
 /// A transaction counts as its first write.
@@ -117,7 +126,7 @@ fn audited_txn(txn: &[u8]) -> Option<Audited> {
     let mut first = None;
     touched(txn, &mut |touch| {
         if touch.kind != TouchKind::Read && first.is_none() {
-            first = called(name_of_touch(touch), "").audited(Some(touch.key));
+            first = subject(name_of_touch(touch), "").audited(Some(touch.key));
         }
     });
     first
@@ -161,14 +170,17 @@ pub(super) fn check_prefix(user: &User, prefix: &[u8]) -> Result<(), Denial> {
     if user.may_read_prefix(prefix) { Ok(()) } else { Err(Denial::Key(prefix.to_vec())) }
 }
 
-fn called(name: &str, subcommand: &str) -> Called<'static> {
-    let spec = look_up_name(name).expect("it is in the catalogue");
-    let called = Called::new(spec, Some(subcommand.as_bytes()));
-    called.expect("it is in the list of subcommands")
+/// `subcommand` is empty if the command has none.
+fn subject(name: &str, subcommand: &str) -> Subject {
+    let row = find(name.as_bytes()).expect("the command is in the table");
+    Subject::of(match subcommand {
+        "" => row,
+        word => row.subcommand(word.as_bytes()).expect("the subcommand is in the table"),
+    })
 }
 
 pub(super) fn check_subcommand(user: &User, name: &str, subcommand: &str) -> Result<(), Denial> {
-    called(name, subcommand).check(user)
+    subject(name, subcommand).check(user)
 }
 
 fn check_name(user: &User, name: &str) -> Result<(), Denial> {

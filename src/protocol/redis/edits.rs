@@ -5,7 +5,9 @@
 //! changed meanwhile, as a client does with `WATCH`. Both steps are transactions, so nodes of every
 //! version understand them.
 
-use super::{ROOM_FOR_COMMAND, SYNTAX_ERROR, integer, parts};
+use super::action::write_request;
+use super::args::{SYNTAX_ERROR, integer};
+use super::parts;
 use crate::kv::{
     Blobs, Command, Condition, Expiry, Found, Limits, ReadOp, Request, RequestId, Stay, StepBuffer,
     StepOutcome, TimedOp, Transaction, TransactionStep, WatchedBuffer, WriteOp,
@@ -133,7 +135,7 @@ impl Edit {
     fn other(&self) -> Option<&Rc<[u8]>> {
         match &self.what {
             What::Rename { to, .. } | What::Copy { to, .. } => Some(to),
-            _ => None,
+            What::SetRange { .. } | What::SetBit { .. } | What::Add(_) => None,
         }
     }
 
@@ -295,9 +297,7 @@ pub fn transaction_once(
     let (request, reply) = once.unzip();
     let transaction = Transaction { watched, answer_bytes_max, steps, reply };
     let op = WriteOp::Timed { stamp: 0, op: TimedOp::Transaction(transaction) };
-    let mut command = Vec::with_capacity(ROOM_FOR_COMMAND);
-    Command::Write { request, op }.encode(&mut command);
-    Request::Write { command: command.into() }
+    write_request(&Command::Write { request, op })
 }
 
 /// `MSETNX`: one transaction that happens only if none of the keys exists.

@@ -1,7 +1,7 @@
 //! `LCS`: the longest common subsequence of two values. If there are several, it is the one that
 //! Redis finds.
 
-use super::{SYNTAX_ERROR, integer};
+use super::args::{SYNTAX_ERROR, integer};
 use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_error, put_integer, put_map};
 
 /// The most pairs of bytes that one `LCS` compares: the product of both lengths. They take about 2

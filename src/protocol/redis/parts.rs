@@ -1,6 +1,6 @@
 //! Questions about a part of a value: `GETRANGE`, `GETBIT`, `BITCOUNT` and `OBJECT ENCODING`.
 
-use super::{SYNTAX_ERROR, integer};
+use super::args::{SYNTAX_ERROR, integer};
 use crate::kv::parse_integer;
 use crate::protocol::redis::resp::{Version, put_bulk, put_integer, put_null};
 

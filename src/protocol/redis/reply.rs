@@ -1,9 +1,10 @@
-//! Replies to text commands, in RESP.
+//! The store's answers as replies in RESP.
 
+use super::Time;
+use super::args::NOT_AN_INTEGER;
+use super::commands::leases::{LeaseReply, UNKNOWN_LEASE, put_lease, put_leases, put_renewed};
 use super::lcs::{LCS_PAIRS_MAX, Lcs};
-use super::leases::{LeaseReply, UNKNOWN_LEASE, put_lease, put_leases, put_renewed};
 use super::parts::Part;
-use super::{NOT_AN_INTEGER, Time};
 use crate::kv::{
     Answer, Failure, FailureCode, Found, ITEM_BYTES, KeyStat, Outcome, Refusal, Stay, StepOutcome,
     UserError,
@@ -12,6 +13,89 @@ use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_error, put_integer, put_map, put_null, put_simple,
 };
 use crate::raft::Index;
+use std::fmt;
+
+/// How a command's reply is made from the store's answer.
+#[derive(Debug)]
+pub(crate) enum Format {
+    /// One of the common forms, which cost no allocation.
+    Shape(Shape),
+    Custom(Formatter),
+}
+
+/// Writes a reply that no [`Shape`] describes. It never sees failures and refusals: they get their usual
+/// errors.
+pub(crate) struct Formatter(Box<PutReply>);
+
+type PutReply = dyn Fn(&StepOutcome, Version, &mut Vec<u8>);
+
+impl From<Shape> for Format {
+    fn from(shape: Shape) -> Self {
+        Format::Shape(shape)
+    }
+}
+
+impl Format {
+    /// The closure should capture only a few numbers, because its memory is not charged to the client.
+    pub fn with(put: impl Fn(&StepOutcome, Version, &mut Vec<u8>) + 'static) -> Self {
+        Format::Custom(Formatter(Box::new(put)))
+    }
+
+    /// Steps of work that writing the reply takes, if they are many.
+    pub fn work(&self) -> usize {
+        match self {
+            Format::Shape(shape) => shape.work(),
+            Format::Custom(_) => 0,
+        }
+    }
+
+    pub fn put_answer(&self, answer: &Answer, version: Version, out: &mut Vec<u8>) {
+        match self {
+            Format::Shape(shape) => answer_to_resp(answer, Reply { shape: *shape, version }, out),
+            Format::Custom(formatter) => formatter.put_answer(answer, version, out),
+        }
+    }
+
+    fn put_step(&self, step: &StepOutcome, version: Version, out: &mut Vec<u8>) {
+        match self {
+            Format::Shape(shape) => put_step(out, Reply { shape: *shape, version }, step),
+            Format::Custom(formatter) => formatter.put_step(step, version, out),
+        }
+    }
+}
+
+impl Formatter {
+    /// An answer looks to the closure as it would inside `MULTI`.
+    pub fn put_answer(&self, answer: &Answer, version: Version, out: &mut Vec<u8>) {
+        let step = match answer {
+            Answer::Value { value, .. } => StepOutcome::Found(Found::Values(vec![value.clone()])),
+            Answer::Found { found, .. } => StepOutcome::Found(found.clone()),
+            Answer::Written { outcome, .. } => StepOutcome::Written(outcome.clone()),
+            &Answer::Digest { digest, keys, .. } => {
+                StepOutcome::Found(Found::Digest { digest, keys })
+            }
+            Answer::Member { .. } | Answer::Backup { .. } | Answer::Failed(_) => {
+                return answer_to_resp(answer, Reply { shape: Shape::Plain, version }, out);
+            }
+        };
+        self.put_step(&step, version, out);
+    }
+
+    fn put_step(&self, step: &StepOutcome, version: Version, out: &mut Vec<u8>) {
+        match step {
+            StepOutcome::Written(Outcome::Refused(_)) => {
+                put_step(out, Reply { shape: Shape::Plain, version }, step);
+            }
+            StepOutcome::Written(_) | StepOutcome::Found(_) => self.0(step, version, out),
+        }
+    }
+}
+
+impl fmt::Debug for Formatter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Formatter")
+    }
+}
 
 /// How to write a reply. Several commands ask the store the same thing, but have different replies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -20,6 +104,7 @@ pub struct Reply {
     pub version: Version,
 }
 
+/// The common forms of replies. This enum is public and frozen: other replies use `Format::with`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Shape {
     /// As the kind of the answer suggests.
@@ -56,7 +141,7 @@ pub enum Shape {
     Number(u32),
     /// The memory that the only key takes. The number is the length of the key.
     Memory(u32),
-    /// 1 if a transaction was carried out, otherwise 0.
+    /// 1 if a transaction was executed, otherwise 0.
     Committed,
 }
 
@@ -67,7 +152,7 @@ impl Shape {
     }
 }
 
-/// Appends the reply to a [`super::TextCommand::Ask`].
+/// Appends the reply to a request to the store.
 pub fn answer_to_resp(answer: &Answer, reply: Reply, out: &mut Vec<u8>) {
     match answer {
         Answer::Value { value: Some(value), .. } => put_bulk(out, value),
@@ -86,26 +171,18 @@ pub fn answer_to_resp(answer: &Answer, reply: Reply, out: &mut Vec<u8>) {
     }
 }
 
-/// One part of the reply to a transaction.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Planned {
-    /// Known before the transaction.
+/// One part of the reply to `EXEC`.
+#[derive(Debug)]
+pub(crate) enum ExecPart {
+    /// Known before the transaction runs.
     Ready(Vec<u8>),
     /// The outcome of the next step.
-    Step(Shape),
-}
-
-impl Planned {
-    pub fn put_ready(&self, out: &mut Vec<u8>) {
-        if let Planned::Ready(reply) = self {
-            out.extend_from_slice(reply);
-        }
-    }
+    Step(Format),
 }
 
 /// Appends the reply to `EXEC`.
-pub fn transaction_to_resp(answer: &Answer, planned: &[Planned], reply: Reply, out: &mut Vec<u8>) {
-    let queued = planned.iter().filter(|part| matches!(part, Planned::Step(_))).count();
+pub(crate) fn exec_to_resp(answer: &Answer, parts: &[ExecPart], reply: Reply, out: &mut Vec<u8>) {
+    let queued = parts.iter().filter(|part| matches!(part, ExecPart::Step(_))).count();
     match answer {
         // Another node has answered, and has made a mistake.
         Answer::Written { outcome: Outcome::Transaction(Some(steps)), .. }
@@ -115,13 +192,13 @@ pub fn transaction_to_resp(answer: &Answer, planned: &[Planned], reply: Reply, o
         }
         Answer::Written { outcome: Outcome::Transaction(Some(steps)), .. } => {
             let mut steps = steps.iter();
-            put_array(out, planned.len());
-            for part in planned {
+            put_array(out, parts.len());
+            for part in parts {
                 match part {
-                    Planned::Ready(_) => part.put_ready(out),
-                    Planned::Step(shape) => {
-                        let reply = Reply { shape: *shape, ..reply };
-                        steps.next().into_iter().for_each(|step| put_step(out, reply, step));
+                    ExecPart::Ready(reply) => out.extend_from_slice(reply),
+                    ExecPart::Step(format) => {
+                        let step = steps.next().expect("the steps were counted");
+                        format.put_step(step, reply.version, out);
                     }
                 }
             }
@@ -330,7 +407,7 @@ fn user_error(error: UserError) -> &'static str {
         UserError::RoleNotGranted => {
             "ERR Error in ACL SETUSER modifier '-role:': the user does not have the role"
         }
-        // Only clients of etcd hear these.
+        // Only clients of etcd get these.
         UserError::UnknownUser
         | UserError::UserExists
         | UserError::RoleExists
@@ -359,4 +436,31 @@ fn put_failure(out: &mut Vec<u8>, failure: &Failure) {
         FailureCode::TooLarge | FailureCode::Malformed | FailureCode::NotPossible => "ERR",
     };
     put_error(out, &format!("{word} {}", failure.message));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_custom_format_writes_results_alone_and_in_a_transaction_but_no_errors() {
+        let custom = || Format::with(|_, _, out| put_simple(out, "CUSTOM"));
+        let written = |outcome| Answer::Written { outcome, index: 1, leader: 1 };
+        let refused = Outcome::Refused(Refusal::UnknownSession);
+        let mut out = Vec::new();
+        custom().put_answer(&written(Outcome::Put), Version::Resp2, &mut out);
+        custom().put_answer(&written(refused.clone()), Version::Resp2, &mut out);
+        assert_eq!(out, b"+CUSTOM\r\n-ERR unknown session\r\n");
+
+        let steps = [Outcome::Put, refused].map(StepOutcome::Written).to_vec();
+        let parts = [custom(), custom()].map(ExecPart::Step);
+        let mut exec = Vec::new();
+        exec_to_resp(
+            &written(Outcome::Transaction(Some(steps))),
+            &parts,
+            Reply::default(),
+            &mut exec,
+        );
+        assert_eq!(exec, [b"*2\r\n", &out[..]].concat());
+    }
 }

@@ -10,7 +10,9 @@ use crate::node::Node;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::http1;
 use crate::protocol::redis::resp::{self, Version};
-use crate::protocol::redis::{self, Clients, ConfigQuery, RaftQuery, SentinelQuery, Word};
+use crate::protocol::redis::{
+    self, Clients, ConfigQuery, FourLetterWord, RaftQuery, SentinelQuery,
+};
 use crate::server::admission::{Admission, Load, Owed, Step};
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -25,8 +27,8 @@ pub enum Question<'a> {
     Raft(RaftQuery),
     Config(&'a ConfigQuery),
     /// One of ZooKeeper's four-letter words, as a reply in RESP or as the text alone.
-    Word(Word),
-    RawWord(Word),
+    Word(FourLetterWord),
+    RawWord(FourLetterWord),
     Sentinel(&'a SentinelQuery),
     /// `ROLE`, also of a client that takes this node for a sentinel.
     Role {

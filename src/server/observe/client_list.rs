@@ -56,7 +56,7 @@ impl View<'_> {
             self.handlers.local_address(),
             info.name,
             (self.now - info.since).as_secs(),
-            self.now.saturating_duration_since(info.heard).as_secs(),
+            self.now.saturating_duration_since(info.last_command_at).as_secs(),
             subscriptions.channels,
             subscriptions.patterns,
             queued.map_or(-1, |queued| queued as i64),

@@ -2,18 +2,19 @@
 
 use super::View;
 use super::info::fields;
-use crate::protocol::redis::Word;
+use crate::protocol::redis::FourLetterWord;
 
 impl View<'_> {
-    pub fn word(&self, word: Word) -> String {
+    pub fn word(&self, word: FourLetterWord) -> String {
         match word {
-            Word::Ruok => "imok".to_string(),
-            Word::Isro => match self.node.raft().leader() {
+            FourLetterWord::Ruok => "imok".to_string(),
+            FourLetterWord::Isro => match self.node.raft().leader() {
                 Some(_) => "rw".to_string(),
                 None => "ro".to_string(),
             },
-            Word::Srvr => self.srvr(),
-            Word::Mntr => self.mntr(),
+            FourLetterWord::Srvr => self.srvr(),
+            FourLetterWord::Mntr => self.mntr(),
+            FourLetterWord::Conf => self.conf(),
         }
     }
 
@@ -47,5 +48,23 @@ impl View<'_> {
         ]);
         fields.extend(self.sections().into_iter().flat_map(|(_, fields)| fields));
         fields.iter().map(|(name, value)| format!("{name}\t{value}\n")).collect()
+    }
+
+    /// The first four names are ZooKeeper's.
+    fn conf(&self) -> String {
+        let config = self.config;
+        let cluster_id = self.node.raft().membership().cluster_id;
+        let fields = fields(&[
+            ("clientPort", &self.net.local_addr().port()),
+            ("dataDir", &config.data_dir.display()),
+            ("maxClientCnxns", &config.connections_max),
+            ("serverId", &config.number),
+            ("name", &config.name),
+            ("cluster", &config.cluster),
+            ("clusterId", &format!("{cluster_id:016x}")),
+            ("heartbeatMillis", &config.heartbeat.as_millis()),
+            ("electionMillis", &config.election.as_millis()),
+        ]);
+        fields.iter().map(|(name, value)| format!("{name}={value}\n")).collect()
     }
 }

@@ -149,9 +149,43 @@ fn four_letter_words_are_answered_as_zookeepers_tools_want_it() {
     assert_eq!(cluster.nc(0, "isro\n"), "rw");
     assert!(cluster.nc(0, "srvr\n").contains("\nMode: leader\n"));
     assert!(cluster.nc(0, "mntr\n").contains("\nzk_server_state\tleader\n"));
+    let conf = cluster.nc(0, "conf\n");
+    let names: Vec<&str> = conf.lines().map(|line| line.split('=').next().unwrap()).collect();
+    let expected = "clientPort dataDir maxClientCnxns serverId name cluster clusterId heartbeatMillis \
+                    electionMillis";
+    assert_eq!(names.join(" "), expected);
+    let id = Resp::connect(&cluster, 0).ask("RAFT CLUSTER");
+    assert!(
+        conf.contains("\nserverId=0\n") && conf.contains(&format!("\nclusterId={id}\n")),
+        "{conf}"
+    );
     // After another command they wait for their turn, and a library gets them as RESP.
     assert_eq!(cluster.nc(0, "SET a 1\nruok\nSET a 2\n"), "+OK\r\nimok");
     assert_eq!(Resp::connect(&cluster, 0).ask("ruok"), "imok");
+}
+
+#[test]
+fn help_shows_only_the_commands_or_groups_that_it_is_asked_for() {
+    let cluster = Cluster::start(1, &QUICK);
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    for (topics, expected) in [
+        ("set", "SET"),
+        ("GET del get", "GET DEL"),
+        ("lease", "LEASE LEASE LEASE LEASE LEASE"),
+        ("client list", "CLIENT"),
+        ("transactions", "MULTI EXEC DISCARD WATCH UNWATCH SESSION"),
+        ("@pubsub", "CHANGES SUBSCRIBE PSUBSCRIBE UNSUBSCRIBE PUNSUBSCRIBE PUBLISH PUBSUB"),
+    ] {
+        let help = client.ask(&format!("HELP {topics}"));
+        let names: Vec<&str> = help.lines().map(|line| line.split(' ').next().unwrap()).collect();
+        assert_eq!(names.join(" "), expected, "{help}");
+    }
+    let error = client.ask("HELP sett");
+    assert!(
+        error.starts_with("-ERR no command or group is called 'sett'. The groups are @string "),
+        "{error}"
+    );
 }
 
 /// Redis 7 gives the same answers.

@@ -1,10 +1,68 @@
 //! `CLIENT`: information about connections, and settings for them.
 
 use super::connection::{client_name, plain_text};
-use super::{
-    NOT_AN_INTEGER, SHOWN_BYTES_MAX, SYNTAX_ERROR, start_of, unknown_subcommand, wrong_number,
-};
+use super::prelude::*;
 use crate::kv::parse_integer;
+
+pub(super) const FAMILY: Family =
+    Family { group: "connection", reported_flags: &["fast"], rows: ROWS };
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("client", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
+        .doc("CLIENT subcommand [argument ...]", "the connections of clients to this node")
+        .differs("No `PAUSE`. `LIST` and `KILL` know the text clients of this node. `NO-EVICT` and \
+            `NO-TOUCH` change nothing. `UNBLOCK` finds nobody, because no command blocks. `TRACKING` \
+            needs RESP3, and has no `BCAST` and no `REDIRECT`. A name has up to 255 bytes.")
+        .with_subcommands(CLIENT),
+];
+
+#[rustfmt::skip]
+const CLIENT: &[Row] = &[
+    command("client|caching", exactly(1), NoScript, "@slow @connection", &[], caching)
+        .doc("CLIENT CACHING YES|NO", "whether the keys of the next command are tracked"),
+    command("client|getname", exactly(0), NoScript, "@slow @connection", &[],
+        |_| client(ClientCommand::GetName))
+        .doc("CLIENT GETNAME", "the name of this connection"),
+    command("client|getredir", exactly(0), NoScript, "@slow @connection", &[],
+        |_| client(ClientCommand::GetRedirection))
+        .doc("CLIENT GETREDIR", "0 if keys are tracked, else -1"),
+    command("client|help", exactly(0), NoScript, "@slow @connection", &[],
+        |_| client(ClientCommand::Help))
+        .doc("CLIENT HELP", "the subcommands"),
+    command("client|id", exactly(0), NoScript, "@slow @connection", &[], |_| client(ClientCommand::Id))
+        .doc("CLIENT ID", "the id of this connection"),
+    command("client|info", exactly(0), NoScript, "@slow @connection", &[],
+        |_| client(ClientCommand::Info))
+        .doc("CLIENT INFO", "this connection's line of CLIENT LIST"),
+    command("client|kill", at_least(1), NoScript, "@admin @slow @dangerous @connection", &[], kill)
+        .doc("CLIENT KILL ip:port|filter value [filter value ...]", "close the connections that match"),
+    command("client|list", at_least(0), NoScript, "@admin @slow @dangerous @connection", &[],
+        |args| client(ClientCommand::List(Box::new(listed(args.rest())?))))
+        .doc("CLIENT LIST [TYPE type|ID id [id ...]]", "the Redis connections to this node"),
+    command("client|no-evict", exactly(1), NoScript, "@admin @slow @dangerous @connection", &[],
+        |args| client(ClientCommand::NoEvict(on_or_off(args)?)))
+        .doc("CLIENT NO-EVICT ON|OFF", "accepted, without effect"),
+    command("client|no-touch", exactly(1), NoScript, "@slow @connection", &[],
+        |args| client(ClientCommand::NoTouch(on_or_off(args)?)))
+        .doc("CLIENT NO-TOUCH ON|OFF", "accepted, without effect"),
+    command("client|reply", exactly(1), NoScript, "@slow @connection", &[], reply)
+        .doc("CLIENT REPLY ON|OFF|SKIP", "which commands get a reply"),
+    command("client|setinfo", exactly(2), NoScript, "@slow @connection", &[], set_info)
+        .doc("CLIENT SETINFO LIB-NAME|LIB-VER value", "say which library uses this connection"),
+    command("client|setname", exactly(1), NoScript, "@slow @connection", &[],
+        |args| client(ClientCommand::SetName(client_name(args.value()?)?)))
+        .doc("CLIENT SETNAME name", "name this connection"),
+    command("client|tracking", at_least(1), NoScript, "@slow @connection", &[], tracking)
+        .doc("CLIENT TRACKING ON|OFF [OPTIN|OPTOUT] [NOLOOP]",
+            "get a message when a key changes that was read"),
+    command("client|trackinginfo", exactly(0), NoScript, "@slow @connection", &[],
+        |_| client(ClientCommand::TrackingInfo))
+        .doc("CLIENT TRACKINGINFO", "what is tracked for this connection"),
+    command("client|unblock", between(1, 2), NoScript, "@admin @slow @dangerous @connection", &[],
+        unblock)
+        .doc("CLIENT UNBLOCK id [TIMEOUT|ERROR]", "always 0, because no command blocks"),
+];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClientCommand {
@@ -74,85 +132,57 @@ pub enum Caching {
     OptOut,
 }
 
-const SUBCOMMANDS: [&str; 16] = [
-    "caching",
-    "getname",
-    "getredir",
-    "help",
-    "id",
-    "info",
-    "kill",
-    "list",
-    "no-evict",
-    "no-touch",
-    "reply",
-    "setinfo",
-    "setname",
-    "tracking",
-    "trackinginfo",
-    "unblock",
-];
-
-pub(super) fn client(args: &[&[u8]]) -> Result<ClientCommand, String> {
-    let (name, args) = args.split_first().expect("its row asks for an argument");
-    let lower = name.to_ascii_lowercase();
-    let known = SUBCOMMANDS.iter().find(|known| known.as_bytes() == lower);
-    let Some(known) = known else { return Err(unknown_subcommand("CLIENT", name)) };
-    Ok(match (*known, args) {
-        ("id", []) => ClientCommand::Id,
-        ("info", []) => ClientCommand::Info,
-        ("help", []) => ClientCommand::Help,
-        ("getname", []) => ClientCommand::GetName,
-        ("getredir", []) => ClientCommand::GetRedirection,
-        ("trackinginfo", []) => ClientCommand::TrackingInfo,
-        ("setname", [name]) => ClientCommand::SetName(client_name(name)?),
-        ("setinfo", [option, value]) => set_info(option, value)?,
-        ("list", args) => ClientCommand::List(Box::new(listed(args)?)),
-        ("kill", [address]) => ClientCommand::KillAt(text(address)),
-        ("kill", [_, _, ..]) => ClientCommand::Kill(Box::new(killed(args)?)),
-        ("unblock", [id]) => unblock(id, None)?,
-        ("unblock", [id, how]) => unblock(id, Some(how))?,
-        ("no-evict", [is_on]) => ClientCommand::NoEvict(on_or_off(is_on)?),
-        ("no-touch", [is_on]) => ClientCommand::NoTouch(on_or_off(is_on)?),
-        ("reply", [which]) => ClientCommand::Replies(replies(which)?),
-        ("caching", [word]) => ClientCommand::Cache(match word.to_ascii_lowercase().as_slice() {
-            b"yes" => true,
-            b"no" => false,
-            _ => return Err(SYNTAX_ERROR.to_owned()),
-        }),
-        ("tracking", [is_on, options @ ..]) => ClientCommand::Tracking(tracking(is_on, options)?),
-        (known, _) => return Err(wrong_number(&format!("client|{known}"))),
-    })
+fn client(command: ClientCommand) -> Parsed {
+    local(Local::Client(command))
 }
 
 fn text(bytes: &[u8]) -> String {
     start_of(bytes, SHOWN_BYTES_MAX).into_owned()
 }
 
-fn on_or_off(word: &[u8]) -> Result<bool, String> {
-    match word.to_ascii_lowercase().as_slice() {
-        b"on" => Ok(true),
-        b"off" => Ok(false),
-        _ => Err(SYNTAX_ERROR.to_owned()),
+fn on_or_off(args: &mut Args<'_>) -> Result<bool, String> {
+    match args.option().as_deref() {
+        Some(b"on") => Ok(true),
+        Some(b"off") => Ok(false),
+        _ => Err(syntax_error()),
     }
 }
 
-fn replies(word: &[u8]) -> Result<Replies, String> {
-    match word.to_ascii_lowercase().as_slice() {
-        b"on" => Ok(Replies::On),
-        b"off" => Ok(Replies::Off),
-        b"skip" => Ok(Replies::SkipNext),
-        _ => Err(SYNTAX_ERROR.to_owned()),
+fn yes_or_no(word: &[u8]) -> Result<bool, String> {
+    match &*Keyword::new(word) {
+        b"yes" => Ok(true),
+        b"no" => Ok(false),
+        _ => Err(syntax_error()),
     }
 }
 
-fn unblock(id: &[u8], how: Option<&[u8]>) -> Result<ClientCommand, String> {
-    let is_known =
-        |how: &[u8]| how.eq_ignore_ascii_case(b"timeout") || how.eq_ignore_ascii_case(b"error");
-    if !how.is_none_or(is_known) {
+fn caching(args: &mut Args<'_>) -> Parsed {
+    client(ClientCommand::Cache(yes_or_no(args.value()?)?))
+}
+
+fn reply(args: &mut Args<'_>) -> Parsed {
+    client(ClientCommand::Replies(match args.option().as_deref() {
+        Some(b"on") => Replies::On,
+        Some(b"off") => Replies::Off,
+        Some(b"skip") => Replies::SkipNext,
+        _ => return Err(syntax_error()),
+    }))
+}
+
+fn unblock(args: &mut Args<'_>) -> Parsed {
+    let [id] = args.take()?;
+    if !(args.is_empty() || args.accept("timeout") || args.accept("error")) {
         return Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR".to_owned());
     }
-    parse_integer(id).map(|_| ClientCommand::Unblock).ok_or_else(|| NOT_AN_INTEGER.to_owned())
+    integer(id)?;
+    client(ClientCommand::Unblock)
+}
+
+fn kill(args: &mut Args<'_>) -> Parsed {
+    match args.rest() {
+        [address] => client(ClientCommand::KillAt(text(address))),
+        filters => client(ClientCommand::Kill(Box::new(killed(filters)?))),
+    }
 }
 
 fn listed(args: &[&[u8]]) -> Result<Clients, String> {
@@ -166,7 +196,7 @@ fn listed(args: &[&[u8]]) -> Result<Clients, String> {
             let ids = ids.iter().map(|id| client_id(id).ok_or("ERR Invalid client ID"));
             clients.ids = ids.collect::<Result<_, _>>()?;
         }
-        _ => return Err(SYNTAX_ERROR.to_owned()),
+        _ => return Err(syntax_error()),
     }
     Ok(clients)
 }
@@ -175,8 +205,8 @@ fn killed(args: &[&[u8]]) -> Result<Clients, String> {
     let mut clients = Clients { not_me: true, ..Clients::default() };
     let mut options = args;
     while let Some((option, rest)) = options.split_first() {
-        let [value, rest @ ..] = rest else { return Err(SYNTAX_ERROR.to_owned()) };
-        match option.to_ascii_lowercase().as_slice() {
+        let [value, rest @ ..] = rest else { return Err(syntax_error()) };
+        match &*Keyword::new(option) {
             b"id" => {
                 let id = client_id(value).ok_or("ERR client-id should be greater than 0")?;
                 clients.ids = vec![id];
@@ -191,14 +221,8 @@ fn killed(args: &[&[u8]]) -> Result<Clients, String> {
                 clients.age_min = Some(age.ok_or("ERR maxage should be greater than 0")?);
             }
             b"user" => clients.user = Some(text(value)),
-            b"skipme" => {
-                clients.not_me = match value.to_ascii_lowercase().as_slice() {
-                    b"yes" => true,
-                    b"no" => false,
-                    _ => return Err(SYNTAX_ERROR.to_owned()),
-                }
-            }
-            _ => return Err(SYNTAX_ERROR.to_owned()),
+            b"skipme" => clients.not_me = yes_or_no(value)?,
+            _ => return Err(syntax_error()),
         }
         options = rest;
     }
@@ -210,7 +234,7 @@ fn client_id(id: &[u8]) -> Option<u64> {
 }
 
 fn client_kind(kind: &[u8]) -> Result<ClientKind, String> {
-    match kind.to_ascii_lowercase().as_slice() {
+    match &*Keyword::new(kind) {
         b"normal" => Ok(ClientKind::Normal),
         b"pubsub" => Ok(ClientKind::PubSub),
         b"master" | b"replica" | b"slave" => Ok(ClientKind::Node),
@@ -218,15 +242,14 @@ fn client_kind(kind: &[u8]) -> Result<ClientKind, String> {
     }
 }
 
-fn tracking(is_on: &[u8], mut options: &[&[u8]]) -> Result<Option<Caching>, String> {
-    let is_on = on_or_off(is_on)?;
+fn tracking(args: &mut Args<'_>) -> Parsed {
+    let is_on = on_or_off(args)?;
     let mut caching = Caching::All;
-    while let Some((option, rest)) = options.split_first() {
-        options = rest;
-        let chosen = match option.to_ascii_lowercase().as_slice() {
+    while let Some(option) = args.option() {
+        let chosen = match &*option {
             b"optin" => Caching::OptIn,
             b"optout" => Caching::OptOut,
-            // The client then also hears of its own changes, which does no harm.
+            // The client then is also told of its own changes, which does no harm.
             b"noloop" => continue,
             b"bcast" | b"prefix" => {
                 return Err("ERR there is no BCAST here: CHANGES tells of all keys, or of those \
@@ -238,25 +261,26 @@ fn tracking(is_on: &[u8], mut options: &[&[u8]]) -> Result<Option<Caching>, Stri
                             itself"
                     .to_owned());
             }
-            _ => return Err(SYNTAX_ERROR.to_owned()),
+            _ => return Err(syntax_error()),
         };
         if caching != Caching::All && caching != chosen {
             return Err("ERR You can't specify both OPTIN mode and OPTOUT mode".to_owned());
         }
         caching = chosen;
     }
-    Ok(is_on.then_some(caching))
+    client(ClientCommand::Tracking(is_on.then_some(caching)))
 }
 
-fn set_info(option: &[u8], value: &[u8]) -> Result<ClientCommand, String> {
+fn set_info(args: &mut Args<'_>) -> Parsed {
+    let [option, value] = args.take()?;
     let text = |what: &str| {
         plain_text(what, value)?.ok_or_else(|| {
             format!("ERR {what} cannot contain spaces, newlines or special characters.")
         })
     };
-    match option.to_ascii_lowercase().as_slice() {
-        b"lib-name" => Ok(ClientCommand::SetLibraryName(text("lib-name")?)),
-        b"lib-ver" => Ok(ClientCommand::SetLibraryVersion(text("lib-ver")?)),
+    match &*Keyword::new(option) {
+        b"lib-name" => client(ClientCommand::SetLibraryName(text("lib-name")?)),
+        b"lib-ver" => client(ClientCommand::SetLibraryVersion(text("lib-ver")?)),
         _ => Err(format!("ERR Unrecognized option '{}'", start_of(option, SHOWN_BYTES_MAX))),
     }
 }

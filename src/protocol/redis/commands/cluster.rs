@@ -1,8 +1,90 @@
-//! `RAFT`: the members of the cluster and its leader, and changes of both.
+//! `RAFT`, which shows and changes the members and the leader, and the commands with which Redis
+//! libraries find the leader.
 
-use super::{Shape, TextCommand, start_of, unknown_subcommand, wrong_number};
+use super::prelude::*;
 use crate::kv::{FeatureLevel, MemberRequest, Request};
 use crate::util::payload::NAME_BYTES_MAX;
+
+pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("raft", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
+        .doc("RAFT STATUS|LEADER|MEMBERS|CLUSTER|TRANSFER|ADD|PROMOTE|REMOVE|LEVEL|HELP [name]",
+            "the members of the cluster and its leader, and changes of both")
+        .differs("Not in Redis. The first four tell what this node knows (`CLUSTER`: \
+            [below](#one-cluster-or-another)). The others are passed on to the leader, like `cltraft \
+            member` and `cltraft transfer`. `TRANSFER` needs no name, and `LEVEL` [a \
+            number](docs/operations.md#upgrades). Only the leader knows `match-index` and `lag` of \
+            all `MEMBERS`.")
+        .with_subcommands(RAFT),
+    command("role", exactly(0), NoScript, "@admin @fast @dangerous", &[], |_| local(Local::Role))
+        .doc("ROLE", "whether this node leads")
+        .differs("A leader is a `master`, and offsets are log indices. While no leader is known, its \
+            host is empty."),
+    command("sentinel", between(1, 2), NoScript, "@slow", &[], unknown_subcommand)
+        .doc("SENTINEL MASTERS|MASTER|REPLICAS|SENTINELS|GET-MASTER-ADDR-BY-NAME|CKQUORUM|MYID [name]",
+            "the leader and the other nodes")
+        .differs("[Below](#sentinel).")
+        .with_subcommands(SENTINEL),
+];
+
+#[rustfmt::skip]
+const RAFT: &[Row] = &[
+    command("raft|status", exactly(0), NoScript, "@slow", &[], |_| local(Local::Raft(RaftQuery::Status)))
+        .doc("RAFT STATUS", "names and values: the section Raft of INFO"),
+    command("raft|leader", exactly(0), NoScript, "@slow", &[], |_| local(Local::Raft(RaftQuery::Leader)))
+        .doc("RAFT LEADER", "name and address of the leader, or nothing"),
+    command("raft|members", exactly(0), NoScript, "@slow", &[],
+        |_| local(Local::Raft(RaftQuery::Members)))
+        .doc("RAFT MEMBERS", "all nodes, as this one sees them"),
+    command("raft|cluster", between(0, 1), NoScript, "@slow", &[], cluster)
+        .doc("RAFT CLUSTER [id]", "the id of the cluster; with an id: close if it is another one"),
+    command("raft|transfer", between(0, 1), TopLevel, "@admin @slow @dangerous", &[], transfer)
+        .doc("RAFT TRANSFER [name]", "let another voter lead"),
+    command("raft|add", exactly(1), TopLevel, "@admin @slow @dangerous", &[],
+        |args| change(MemberRequest::Add { name: member_name(args.value()?)? }))
+        .doc("RAFT ADD name", "add a waiting node as a learner"),
+    command("raft|promote", exactly(1), TopLevel, "@admin @slow @dangerous", &[],
+        |args| change(MemberRequest::Promote { name: member_name(args.value()?)? }))
+        .doc("RAFT PROMOTE name", "make a voter of a learner that has caught up"),
+    command("raft|remove", exactly(1), TopLevel, "@admin @slow @dangerous", &[],
+        |args| change(MemberRequest::Remove { name: member_name(args.value()?)? }))
+        .doc("RAFT REMOVE name", "remove a member"),
+    command("raft|level", exactly(1), TopLevel, "@admin @slow @dangerous", &[],
+        |args| change(MemberRequest::Level { level: feature_level(args.value()?)? }))
+        .doc("RAFT LEVEL version", "let the cluster use what this version of the protocol has"),
+    command("raft|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Raft(RaftQuery::Help)))
+        .doc("RAFT HELP", "this list"),
+];
+
+#[rustfmt::skip]
+const SENTINEL: &[Row] = &[
+    command("sentinel|masters", exactly(0), NoScript, "@slow", &[],
+        |_| local(Local::Sentinel(SentinelQuery::Masters)))
+        .doc("SENTINEL MASTERS", "the leader, under each name of the master"),
+    command("sentinel|master", exactly(1), NoScript, "@slow", &[],
+        |args| about_master(args, SentinelQuery::Master))
+        .doc("SENTINEL MASTER name", "the leader"),
+    command("sentinel|replicas", exactly(1), NoScript, "@slow", &[],
+        |args| about_master(args, SentinelQuery::Replicas))
+        .doc("SENTINEL REPLICAS name", "the nodes that do not lead"),
+    command("sentinel|slaves", exactly(1), NoScript, "@slow", &[],
+        |args| about_master(args, SentinelQuery::Replicas))
+        .doc("SENTINEL SLAVES name", "the same as REPLICAS"),
+    command("sentinel|sentinels", exactly(1), NoScript, "@slow", &[],
+        |args| about_master(args, SentinelQuery::Sentinels))
+        .doc("SENTINEL SENTINELS name", "the other nodes"),
+    command("sentinel|get-master-addr-by-name", exactly(1), NoScript, "@slow", &[],
+        |args| about_master(args, SentinelQuery::MasterAddress))
+        .doc("SENTINEL GET-MASTER-ADDR-BY-NAME name", "host and port of the leader"),
+    command("sentinel|ckquorum", exactly(1), NoScript, "@slow", &[],
+        |args| about_master(args, SentinelQuery::CheckQuorum))
+        .doc("SENTINEL CKQUORUM name", "whether there is a majority"),
+    command("sentinel|myid", exactly(0), NoScript, "@slow", &[],
+        |_| local(Local::Sentinel(SentinelQuery::MyId)))
+        .doc("SENTINEL MYID", "the id of this node"),
+];
 
 /// Questions that any node answers itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,53 +93,39 @@ pub enum RaftQuery {
     Leader,
     Members,
     Cluster,
-    /// Continue only if this cluster has this id from its founding.
+    /// Continue only if this cluster was bootstrapped with this id.
     Expect(u64),
     Help,
 }
 
-/// The subcommands in lower case, with usage and summary.
-const SUBCOMMANDS: [(&str, &str, &str); 10] = [
-    ("status", "RAFT STATUS", "names and values: the section Raft of INFO"),
-    ("leader", "RAFT LEADER", "name and address of the leader, or nothing"),
-    ("members", "RAFT MEMBERS", "all nodes, as this one sees them"),
-    (
-        "cluster",
-        "RAFT CLUSTER [id]",
-        "the id of the cluster; with an id: close if it is another one",
-    ),
-    ("transfer", "RAFT TRANSFER [name]", "let another voter lead"),
-    ("add", "RAFT ADD name", "add a waiting node as a learner"),
-    ("promote", "RAFT PROMOTE name", "make a voter of a learner that has caught up"),
-    ("remove", "RAFT REMOVE name", "remove a member"),
-    ("level", "RAFT LEVEL version", "let the cluster use what this version of the protocol has"),
-    ("help", "RAFT HELP", "this list"),
-];
+/// The subcommands of `SENTINEL`. Names are those of a master.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SentinelQuery {
+    MasterAddress(Vec<u8>),
+    Masters,
+    Master(Vec<u8>),
+    Replicas(Vec<u8>),
+    Sentinels(Vec<u8>),
+    CheckQuorum(Vec<u8>),
+    MyId,
+}
 
-pub(super) fn raft(args: &[&[u8]]) -> Result<TextCommand, String> {
-    let (subcommand, args) = args.split_first().expect("its row asks for an argument");
-    let name = String::from_utf8_lossy(subcommand).to_ascii_lowercase();
-    let query = |query| Ok(TextCommand::Raft(query));
-    let change =
-        |request| Ok(TextCommand::Ask { request: Request::Member(request), shape: Shape::Plain });
-    match (name.as_str(), args) {
-        ("status", []) => query(RaftQuery::Status),
-        ("leader", []) => query(RaftQuery::Leader),
-        ("members", []) => query(RaftQuery::Members),
-        ("cluster", []) => query(RaftQuery::Cluster),
-        ("cluster", [id]) => query(RaftQuery::Expect(cluster_id(id)?)),
-        ("help", []) => query(RaftQuery::Help),
-        ("transfer", []) => change(MemberRequest::Transfer { to: None }),
-        ("transfer", [to]) => change(MemberRequest::Transfer { to: Some(member_name(to)?) }),
-        ("add", [name]) => change(MemberRequest::Add { name: member_name(name)? }),
-        ("promote", [name]) => change(MemberRequest::Promote { name: member_name(name)? }),
-        ("remove", [name]) => change(MemberRequest::Remove { name: member_name(name)? }),
-        ("level", [level]) => change(MemberRequest::Level { level: feature_level(level)? }),
-        (name, _) if SUBCOMMANDS.iter().any(|(known, ..)| *known == name) => {
-            Err(wrong_number(&format!("raft|{name}")))
-        }
-        _ => Err(unknown_subcommand("RAFT", subcommand)),
-    }
+fn change(request: MemberRequest) -> Parsed {
+    ask(Request::Member(request), Shape::Plain)
+}
+
+fn cluster(args: &mut Args<'_>) -> Parsed {
+    let expected = args.optional().map(cluster_id).transpose()?;
+    local(Local::Raft(expected.map_or(RaftQuery::Cluster, RaftQuery::Expect)))
+}
+
+fn transfer(args: &mut Args<'_>) -> Parsed {
+    change(MemberRequest::Transfer { to: args.optional().map(member_name).transpose()? })
+}
+
+fn about_master(args: &mut Args<'_>, query: fn(Vec<u8>) -> SentinelQuery) -> Parsed {
+    let [name] = args.take()?;
+    local(Local::Sentinel(query(name.to_vec())))
 }
 
 fn cluster_id(text: &[u8]) -> Result<u64, String> {
@@ -85,9 +153,7 @@ fn member_name(name: &[u8]) -> Result<String, String> {
     })
 }
 
-/// `RAFT HELP`.
+/// The reply to `RAFT HELP`.
 pub fn raft_help() -> String {
-    let width = SUBCOMMANDS.iter().map(|(_, usage, _)| usage.len()).max().unwrap_or(0);
-    let line = |(_, usage, what): &(&str, &str, &str)| format!("{usage:width$}  {what}\n");
-    SUBCOMMANDS.iter().map(line).collect()
+    crate::protocol::redis::help::lines(&RAFT.iter().collect::<Vec<_>>())
 }

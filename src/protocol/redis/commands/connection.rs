@@ -1,12 +1,46 @@
-//! Commands about the connection, and about the server.
+//! Commands about the connection itself. `CLIENT` has a file of its own.
 
-use super::{
-    NOT_AN_INTEGER, SHOWN_BYTES_MAX, TextCommand, integer, owned, start_of, unknown_subcommand,
-    wrong_number,
-};
+use super::prelude::*;
 use crate::kv::parse_integer;
 use crate::protocol::acl::Credentials;
 use crate::protocol::redis::resp::Version;
+
+pub(super) const FAMILY: Family =
+    Family { group: "connection", reported_flags: &["fast"], rows: ROWS };
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("ping", between(0, 1), Anywhere, "subscribed streaming @fast @connection", &[],
+        |args| local(Local::Ping(args.optional().map(<[u8]>::to_vec))))
+        .doc("PING [message]", "PONG, or the message"),
+    command("echo", exactly(1), Anywhere, "@fast @connection", &[],
+        |args| local(Local::Echo(args.value()?.to_vec())))
+        .doc("ECHO message", "the message"),
+    command("hello", at_least(0), TopLevel, "no_auth @fast @connection", &[], hello)
+        .doc("HELLO [2|3 [AUTH user password] [SETNAME name]]", "RESP2 or RESP3 from here on")
+        .differs("`server` is `raftkv`; `version` is that of `redis_version` in `INFO`; `role` says \
+            `master` of the leader. Any node takes writes."),
+    command("auth", at_least(1), TopLevel, "no_auth @fast @connection", &[], auth)
+        .doc("AUTH [user] password", "become another user")
+        .differs("After a wrong password, the connection is not read for 1 s. Not in transactions. \
+            The user `sentinel` gets the answers [of a sentinel](#sentinel)."),
+    command("select", exactly(1), Anywhere, "@fast @connection", &[], select)
+        .doc("SELECT 0", "there is one database")
+        .differs("One database."),
+    command("readonly", exactly(0), NoScript, "@fast @connection", &[], |_| local(Local::ReadOnly(true)))
+        .doc("READONLY", "reads of this connection may be stale")
+        .differs("Until `READWRITE`, this node answers reads from its own state, which may be behind. \
+            Otherwise every read is linearizable, at any node."),
+    command("readwrite", exactly(0), NoScript, "@fast @connection", &[],
+        |_| local(Local::ReadOnly(false)))
+        .doc("READWRITE", "reads of this connection are linearizable"),
+    command("reset", exactly(0), TopLevel, "no_auth subscribed streaming @fast @connection", &[],
+        |_| local(Local::Reset))
+        .doc("RESET", "the connection begins anew"),
+    command("quit", at_least(0), TopLevel, "no_auth subscribed streaming @fast @connection", &[],
+        |_| local(Local::Quit))
+        .doc("QUIT", "close the connection"),
+];
 
 /// The longest name of a connection or of a client library, in bytes.
 pub const CLIENT_NAME_BYTES_MAX: usize = 255;
@@ -21,16 +55,10 @@ pub struct Greeting {
     pub credentials: Option<Credentials>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ConfigQuery {
-    /// Patterns for names.
-    Get(Vec<Vec<u8>>),
-}
-
-pub(super) fn hello(args: &[&[u8]]) -> Result<TextCommand, String> {
+fn hello(args: &mut Args<'_>) -> Parsed {
     let mut greeting = Greeting::default();
-    let Some((version, mut options)) = args.split_first() else {
-        return Ok(TextCommand::Hello(greeting));
+    let Some((version, mut options)) = args.rest().split_first() else {
+        return local(Local::Hello(greeting));
     };
     greeting.version = Some(match parse_integer(version) {
         Some(2) => Version::Resp2,
@@ -54,24 +82,23 @@ pub(super) fn hello(args: &[&[u8]]) -> Result<TextCommand, String> {
             }
         };
     }
-    Ok(TextCommand::Hello(greeting))
+    local(Local::Hello(greeting))
 }
 
-pub(super) fn select(index: &[u8]) -> Result<TextCommand, String> {
-    match parse_integer(index).map(i32::try_from) {
-        Some(Ok(0)) => Ok(TextCommand::Ok),
-        Some(Ok(_)) => Err("ERR DB index is out of range".to_owned()),
-        _ => Err(NOT_AN_INTEGER.to_owned()),
+fn auth(args: &mut Args<'_>) -> Parsed {
+    match args.rest() {
+        [password] => local(Local::Auth(Credentials::new(None, password))),
+        [name, password] => local(Local::Auth(Credentials::new(Some(name), password))),
+        _ => Err(syntax_error()),
     }
 }
 
-/// `WAIT`: the numbers are checked, and change nothing.
-pub(super) fn wait(args: &[&[u8]]) -> Result<TextCommand, String> {
-    integer(args[0])?;
-    match parse_integer(args[1]) {
-        Some(0..) => Ok(TextCommand::Wait),
-        Some(_) => Err("ERR timeout is negative".to_owned()),
-        None => Err("ERR timeout is not an integer or out of range".to_owned()),
+fn select(args: &mut Args<'_>) -> Parsed {
+    let [index] = args.take()?;
+    match parse_integer(index).map(i32::try_from) {
+        Some(Ok(0)) => local(Local::Ok),
+        Some(Ok(_)) => Err("ERR DB index is out of range".to_owned()),
+        _ => Err(NOT_AN_INTEGER.to_owned()),
     }
 }
 
@@ -89,15 +116,4 @@ pub(super) fn plain_text(what: &str, bytes: &[u8]) -> Result<Option<String>, Str
     }
     let is_plain = bytes.iter().all(u8::is_ascii_graphic);
     Ok(is_plain.then(|| String::from_utf8_lossy(bytes).into_owned()))
-}
-
-pub(super) fn config(args: &[&[u8]]) -> Result<ConfigQuery, String> {
-    let (name, patterns) = args.split_first().expect("its row asks for an argument");
-    if !name.eq_ignore_ascii_case(b"get") {
-        return Err(unknown_subcommand("CONFIG", name));
-    }
-    if patterns.is_empty() {
-        return Err(wrong_number("config|get"));
-    }
-    Ok(ConfigQuery::Get(owned(patterns)))
 }

@@ -1,11 +1,43 @@
 //! Commands that set or read expiry times.
 
-use super::{
-    NOT_AN_INTEGER, SYNTAX_ERROR, Shape, Spec, TextCommand, Verb, ask, write, wrong_number,
-};
-use crate::kv::{Expiry, ReadOp, Request, TimeCondition, TimedOp, WriteOp, parse_integer};
+use super::prelude::*;
+use crate::kv::{Expiry, ReadOp, Request, TimeCondition, TimedOp};
 
-/// The latest time that Redis knows, in milliseconds, with room for additions.
+pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("expire", at_least(2), Anywhere, "write fast @keyspace @write @fast", &[key(0, Write)],
+        |args| expire(args, Unit::SECONDS))
+        .doc("EXPIRE key seconds [NX|XX|GT|LT]", "let a key expire after some time: 1 if so, else 0"),
+    command("pexpire", at_least(2), Anywhere, "write fast @keyspace @write @fast", &[key(0, Write)],
+        |args| expire(args, Unit::MILLISECONDS))
+        .doc("PEXPIRE key milliseconds [NX|XX|GT|LT]", "the same in milliseconds"),
+    command("expireat", at_least(2), Anywhere, "write fast @keyspace @write @fast", &[key(0, Write)],
+        |args| expire(args, Unit::UNIX_SECONDS))
+        .doc("EXPIREAT key unix-seconds [NX|XX|GT|LT]", "let a key expire at a time: 1 if so, else 0"),
+    command("pexpireat", at_least(2), Anywhere, "write fast @keyspace @write @fast", &[key(0, Write)],
+        |args| expire(args, Unit::UNIX_MILLISECONDS))
+        .doc("PEXPIREAT key unix-milliseconds [NX|XX|GT|LT]", "the same in milliseconds"),
+    command("persist", exactly(1), Anywhere, "write fast @keyspace @write @fast", &[key(0, Write)],
+        persist)
+        .doc("PERSIST key", "remove the expiry time: 1 if there was one, else 0")
+        .differs("Takes the key away from its lease, too."),
+    command("ttl", exactly(1), Anywhere, "readonly @keyspace @read @fast", &[key(0, Read)],
+        |args| ttl(args, Unit::SECONDS))
+        .doc("TTL key", "the seconds until a key expires; -1: never, -2: no such key"),
+    command("pttl", exactly(1), Anywhere, "readonly @keyspace @read @fast", &[key(0, Read)],
+        |args| ttl(args, Unit::MILLISECONDS))
+        .doc("PTTL key", "the same in milliseconds"),
+    command("expiretime", exactly(1), Anywhere, "readonly @keyspace @read @fast", &[key(0, Read)],
+        |args| ttl(args, Unit::UNIX_SECONDS))
+        .doc("EXPIRETIME key", "the time at which a key expires; -1: never, -2: no such key"),
+    command("pexpiretime", exactly(1), Anywhere, "readonly @keyspace @read @fast", &[key(0, Read)],
+        |args| ttl(args, Unit::UNIX_MILLISECONDS))
+        .doc("PEXPIRETIME key", "the same in milliseconds"),
+];
+
+/// The latest time that Redis knows, in milliseconds, with a margin for additions.
 const AFTER_MS_MAX: i64 = i64::MAX - (1 << 44);
 
 /// How a reply shows an expiry time.
@@ -19,7 +51,7 @@ pub struct Time {
 
 impl Time {
     /// As in Redis: -2 if the key does not exist, -1 if it never expires.
-    pub(super) fn number(self, expires_at: Option<u64>, now: u64) -> i64 {
+    pub(crate) fn number(self, expires_at: Option<u64>, now: u64) -> i64 {
         let time = match expires_at {
             None => return -2,
             Some(0) => return -1,
@@ -39,21 +71,27 @@ pub(super) struct Unit {
     pub is_absolute: bool,
 }
 
-/// The options for expiry times. A number follows each.
-const UNITS: [(&[u8], Unit); 4] = [
-    (b"ex", Unit { in_seconds: true, is_absolute: false }),
-    (b"px", Unit { in_seconds: false, is_absolute: false }),
-    (b"exat", Unit { in_seconds: true, is_absolute: true }),
-    (b"pxat", Unit { in_seconds: false, is_absolute: true }),
-];
+impl Unit {
+    pub const SECONDS: Unit = Unit { in_seconds: true, is_absolute: false };
+    pub const MILLISECONDS: Unit = Unit { in_seconds: false, is_absolute: false };
+    const UNIX_SECONDS: Unit = Unit { in_seconds: true, is_absolute: true };
+    const UNIX_MILLISECONDS: Unit = Unit { in_seconds: false, is_absolute: true };
 
-pub(super) fn unit(option: &[u8]) -> Option<Unit> {
-    UNITS.iter().find(|(name, _)| option.eq_ignore_ascii_case(name)).map(|(_, unit)| *unit)
+    /// The unit of the number that follows this option.
+    pub fn of_option(option: &Keyword) -> Option<Unit> {
+        match &**option {
+            b"ex" => Some(Unit::SECONDS),
+            b"px" => Some(Unit::MILLISECONDS),
+            b"exat" => Some(Unit::UNIX_SECONDS),
+            b"pxat" => Some(Unit::UNIX_MILLISECONDS),
+            _ => None,
+        }
+    }
 }
 
 /// An expiry time for a write or `GETEX`. It must be above 0, and after 1970.
-pub(super) fn expiry(number: &[u8], unit: Unit, command: &str) -> Result<Expiry, String> {
-    let number = parse_integer(number).ok_or(NOT_AN_INTEGER)?;
+pub(super) fn positive(number: &[u8], unit: Unit, command: &str) -> Result<Expiry, String> {
+    let number = integer(number)?;
     if number <= 0 {
         return Err(invalid_time(command));
     }
@@ -75,51 +113,24 @@ fn invalid_time(command: &str) -> String {
     format!("ERR invalid expire time in '{command}' command")
 }
 
-pub(super) fn command(spec: &Spec, args: &[&[u8]]) -> Result<TextCommand, String> {
-    let relative = |in_seconds| Unit { in_seconds, is_absolute: false };
-    let absolute = |in_seconds| Unit { in_seconds, is_absolute: true };
-    let when = |key: &[u8], is_left, in_seconds| {
-        let request = Request::Read(ReadOp::Expiry(key.into()));
-        ask(request, Shape::Time(Time { is_left, in_seconds }))
-    };
-    Ok(match (spec.verb, args) {
-        (Verb::Expire, args) => expire(args, relative(true), spec.name)?,
-        (Verb::PExpire, args) => expire(args, relative(false), spec.name)?,
-        (Verb::ExpireAt, args) => expire(args, absolute(true), spec.name)?,
-        (Verb::PExpireAt, args) => expire(args, absolute(false), spec.name)?,
-        (Verb::Ttl, [key]) => when(key, true, true),
-        (Verb::PTtl, [key]) => when(key, true, false),
-        (Verb::ExpireTime, [key]) => when(key, false, true),
-        (Verb::PExpireTime, [key]) => when(key, false, false),
-        (Verb::Persist, [key]) => change(key, Expiry::Never, TimeCondition::Always, false),
-        (Verb::GetEx, [key, options @ ..]) => get_ex(key, options, spec.name)?,
-        _ => return Err(wrong_number(spec.name)),
-    })
-}
-
-fn change(key: &[u8], expiry: Expiry, condition: TimeCondition, get: bool) -> TextCommand {
-    let op = TimedOp::Expire { key, expiry, condition, get };
-    write(WriteOp::Timed { stamp: 0, op }, if get { Shape::Old } else { Shape::Flag })
-}
-
 /// As in Redis, options are checked before the number.
-fn expire(args: &[&[u8]], unit: Unit, command: &str) -> Result<TextCommand, String> {
-    let [key, number, options @ ..] = args else { return Err(wrong_number(command)) };
-    let condition = time_condition(options)?;
-    let number = parse_integer(number).ok_or(NOT_AN_INTEGER)?;
-    Ok(change(key, any_expiry(number, unit, command)?, condition, false))
+fn expire(args: &mut Args<'_>, unit: Unit) -> Parsed {
+    let [key, number] = args.take()?;
+    let condition = time_condition(args.rest())?;
+    let expiry = any_expiry(integer(number)?, unit, args.name)?;
+    write_timed(TimedOp::Expire { key, expiry, condition, get: false }, Shape::Flag)
 }
 
 fn time_condition(options: &[&[u8]]) -> Result<TimeCondition, String> {
     let (mut nx, mut xx, mut gt, mut lt) = (false, false, false, false);
     for option in options {
-        match option.to_ascii_lowercase().as_slice() {
+        match &*Keyword::new(option) {
             b"nx" => nx = true,
             b"xx" => xx = true,
             b"gt" => gt = true,
             b"lt" => lt = true,
             _ => {
-                let option = super::start_of(option, super::SHOWN_BYTES_MAX);
+                let option = start_of(option, SHOWN_BYTES_MAX);
                 return Err(format!("ERR Unsupported option {option}"));
             }
         }
@@ -142,17 +153,35 @@ fn time_condition(options: &[&[u8]]) -> Result<TimeCondition, String> {
     }
 }
 
+fn persist(args: &mut Args<'_>) -> Parsed {
+    let [key] = args.take()?;
+    let (expiry, condition) = (Expiry::Never, TimeCondition::Always);
+    write_timed(TimedOp::Expire { key, expiry, condition, get: false }, Shape::Flag)
+}
+
+fn ttl(args: &mut Args<'_>, unit: Unit) -> Parsed {
+    let [key] = args.take()?;
+    let time = Time { is_left: !unit.is_absolute, in_seconds: unit.in_seconds };
+    read(ReadOp::Expiry(key.into()), Shape::Time(time))
+}
+
 /// As in Redis, an option may be repeated, and its last number counts.
-fn get_ex(key: &[u8], options: &[&[u8]], command: &str) -> Result<TextCommand, String> {
+pub(super) fn getex(args: &mut Args<'_>) -> Parsed {
+    let [key] = args.take()?;
+    let options = args.rest();
+    let unit = |option: &[u8]| Unit::of_option(&Keyword::new(option));
     let expiry = match options {
-        [] => return Ok(ask(Request::Get { key: key.into() }, Shape::Plain)),
+        [] => return ask(Request::Get { key: key.into() }, Shape::Plain),
         _ if options.iter().all(|option| option.eq_ignore_ascii_case(b"persist")) => Expiry::Never,
         [option, .., number]
             if options.chunks(2).all(|pair| pair.len() == 2 && unit(pair[0]) == unit(option)) =>
         {
-            expiry(number, unit(option).ok_or(SYNTAX_ERROR)?, command)?
+            positive(number, unit(option).ok_or(SYNTAX_ERROR)?, args.name)?
         }
-        _ => return Err(SYNTAX_ERROR.to_owned()),
+        _ => return Err(syntax_error()),
     };
-    Ok(change(key, expiry, TimeCondition::Always, true))
+    write_timed(
+        TimedOp::Expire { key, expiry, condition: TimeCondition::Always, get: true },
+        Shape::Old,
+    )
 }

@@ -1,9 +1,42 @@
-//! `COMMAND`: what a client asks about the commands.
+//! `COMMAND` and `HELP`: what clients ask about the command table.
 
-use super::catalogue::{SPECS, find, names};
-use super::{SYNTAX_ERROR, unknown_subcommand, wrong_number};
+use super::FAMILIES;
+use super::prelude::*;
 use crate::kv::glob;
-use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_integer, put_map, put_null};
+use crate::protocol::redis::resp::{
+    Version, put_array, put_bulk, put_integer, put_map, put_null, put_simple,
+};
+use crate::protocol::redis::table::{find, names};
+
+pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("command", at_least(0), NoScript, "@slow @connection", &[], all_info)
+        .doc("COMMAND [COUNT|DOCS|INFO|LIST|GETKEYS] [name ...]", "the list of commands")
+        .differs("`LIST` has no filter but `PATTERN`. Docs have a summary, a version and a group.")
+        .with_subcommands(COMMAND),
+    command("help", at_least(0), NoScript, "@slow @connection", &[],
+        |args| local(Local::Help { topics: owned(args.rest()) }))
+        .doc("HELP [command|@group ...]", "this list, or a part of it")
+        .differs("Not in Redis. The groups are those of `COMMAND DOCS`. For a command with \
+            subcommands, it lists them."),
+];
+
+#[rustfmt::skip]
+const COMMAND: &[Row] = &[
+    command("command|count", exactly(0), NoScript, "@slow @connection", &[],
+        |_| query(CommandQuery::Count))
+        .doc("COMMAND COUNT", "the number of commands"),
+    command("command|docs", at_least(0), NoScript, "@slow @connection", &[], docs)
+        .doc("COMMAND DOCS [name ...]", "the summaries and groups of commands"),
+    command("command|getkeys", at_least(1), NoScript, "@slow @connection", &[], getkeys)
+        .doc("COMMAND GETKEYS command [argument ...]", "the keys among the arguments"),
+    command("command|info", at_least(0), NoScript, "@slow @connection", &[], info)
+        .doc("COMMAND INFO [name ...]", "the arities, flags and key positions of commands"),
+    command("command|list", at_least(0), NoScript, "@slow @connection", &[], list)
+        .doc("COMMAND LIST [FILTERBY PATTERN pattern]", "the names of commands"),
+];
 
 /// What `COMMAND` asks for. `None` stands for an unknown command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,58 +50,65 @@ pub enum CommandQuery {
     Docs(Vec<&'static str>),
 }
 
-pub fn query(args: &[&[u8]]) -> Result<CommandQuery, String> {
-    let Some((what, wanted)) = args.split_first() else {
-        return Ok(CommandQuery::Info(names().map(Some).collect()));
-    };
-    let known = |name: &&[u8]| find(name).map(|spec| spec.name);
-    match what.to_ascii_lowercase().as_slice() {
-        b"count" if wanted.is_empty() => Ok(CommandQuery::Count),
-        b"count" => Err(wrong_number("command|count")),
-        b"info" if wanted.is_empty() => Ok(CommandQuery::Info(names().map(Some).collect())),
-        b"info" => Ok(CommandQuery::Info(wanted.iter().map(known).collect())),
-        b"list" => match wanted {
-            [] => Ok(CommandQuery::List(None)),
-            [word, how, pattern]
-                if word.eq_ignore_ascii_case(b"filterby")
-                    && how.eq_ignore_ascii_case(b"pattern") =>
-            {
-                Ok(CommandQuery::List(Some(pattern.to_ascii_lowercase())))
-            }
-            _ => Err(SYNTAX_ERROR.to_owned()),
-        },
-        b"getkeys" => match wanted.split_first() {
-            Some((name, args)) => keys_of(name, args),
-            None => Err(wrong_number("command|getkeys")),
-        },
-        b"docs" if wanted.is_empty() => Ok(CommandQuery::Docs(names().collect())),
-        b"docs" => Ok(CommandQuery::Docs(wanted.iter().filter_map(known).collect())),
-        _ => Err(unknown_subcommand("COMMAND", what)),
+fn query(query: CommandQuery) -> Parsed {
+    local(Local::Commands(query))
+}
+
+/// `COMMAND` alone is `COMMAND INFO`.
+fn all_info(args: &mut Args<'_>) -> Parsed {
+    if args.is_empty() { info(args) } else { unknown_subcommand(args) }
+}
+
+/// The commands that the arguments name, or all of them.
+fn wanted(args: &mut Args<'_>) -> Vec<Option<&'static str>> {
+    match args.rest() {
+        [] => names().map(Some).collect(),
+        wanted => wanted.iter().map(|name| find(name).map(|row| row.name)).collect(),
     }
 }
 
-/// The arguments at the places that `COMMAND INFO` names.
-fn keys_of(name: &[u8], args: &[&[u8]]) -> Result<CommandQuery, String> {
-    let spec = find(name).ok_or("ERR Invalid command specified")?;
-    let (fewest, most) = spec.arguments;
-    if !(fewest..=most).contains(&args.len()) {
+fn info(args: &mut Args<'_>) -> Parsed {
+    query(CommandQuery::Info(wanted(args)))
+}
+
+fn docs(args: &mut Args<'_>) -> Parsed {
+    query(CommandQuery::Docs(wanted(args).into_iter().flatten().collect()))
+}
+
+fn list(args: &mut Args<'_>) -> Parsed {
+    if args.is_empty() {
+        return query(CommandQuery::List(None));
+    }
+    if !(args.accept("filterby") && args.accept("pattern")) {
+        return Err(syntax_error());
+    }
+    let pattern = args.value()?.to_ascii_lowercase();
+    args.end()?;
+    query(CommandQuery::List(Some(pattern)))
+}
+
+fn getkeys(args: &mut Args<'_>) -> Parsed {
+    let words = args.rest();
+    let row = find(words[0]).ok_or("ERR Invalid command specified")?;
+    if !row.arity.allows(words.len() - 1) {
         return Err("ERR Invalid number of arguments specified for command".to_owned());
     }
-    if spec.keys.0 == 0 {
+    let call = row.call(words);
+    if call.row.keys.is_empty() {
         return Err("ERR The command has no key arguments".to_owned());
     }
-    Ok(CommandQuery::Keys(spec.keys_in(args).map(<[u8]>::to_vec).collect()))
+    query(CommandQuery::Keys(call.keys().map(<[u8]>::to_vec).collect()))
 }
 
 impl CommandQuery {
     pub fn put_reply(&self, out: &mut Vec<u8>, version: Version) {
         match self {
-            CommandQuery::Count => put_integer(out, SPECS.len() as i64),
+            CommandQuery::Count => put_integer(out, names().count() as i64),
             CommandQuery::List(pattern) => {
-                let fits = |name: &&str| {
+                let matches = |name: &&str| {
                     pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name.as_bytes()))
                 };
-                let names: Vec<&str> = names().filter(fits).collect();
+                let names: Vec<&str> = names().filter(matches).collect();
                 put_array(out, names.len());
                 names.iter().for_each(|name| put_bulk(out, name.as_bytes()));
             }
@@ -80,7 +120,7 @@ impl CommandQuery {
                 put_array(out, wanted.len());
                 for name in wanted {
                     match name.and_then(|name| find(name.as_bytes())) {
-                        Some(spec) => spec.put_info(out),
+                        Some(row) => row.put_info(out),
                         None if version == Version::Resp2 => out.extend_from_slice(b"*-1\r\n"),
                         None => put_null(out, version),
                     }
@@ -88,11 +128,46 @@ impl CommandQuery {
             }
             CommandQuery::Docs(wanted) => {
                 put_map(out, version, wanted.len());
-                for spec in wanted.iter().filter_map(|name| find(name.as_bytes())) {
-                    put_bulk(out, spec.name.as_bytes());
-                    spec.put_docs(out, version);
+                for row in wanted.iter().filter_map(|name| find(name.as_bytes())) {
+                    put_bulk(out, row.name.as_bytes());
+                    row.put_docs(out, version);
                 }
             }
+        }
+    }
+}
+
+impl Row {
+    fn family(&self) -> &'static Family {
+        let has_it = |family: &&Family| family.rows.iter().any(|row| row.name == self.name);
+        FAMILIES.iter().find(has_it).expect("every command belongs to a family")
+    }
+
+    /// Its entry in `COMMAND INFO`: name, arity, flags and key positions. The lists after them are
+    /// empty: categories, tips, key specs and subcommands.
+    pub fn put_info(&self, out: &mut Vec<u8>) {
+        put_array(out, 10);
+        put_bulk(out, self.name.as_bytes());
+        // Redis counts the name, and a negative arity means that more arguments may follow.
+        let words_min = self.arity.min as i64 + 1;
+        put_integer(out, if self.arity.min == self.arity.max { words_min } else { -words_min });
+        let mut flags: Vec<&str> = self.reported_flags().collect();
+        flags.extend(self.family().reported_flags);
+        flags.extend(self.keys.iter().any(KeySpec::is_movable).then_some("movablekeys"));
+        put_array(out, flags.len());
+        flags.iter().for_each(|flag| put_simple(out, flag));
+        let (first, last, step) = reported_range(self.keys);
+        [first, last, step].into_iter().for_each(|number| put_integer(out, number));
+        (0..4).for_each(|_| put_array(out, 0));
+    }
+
+    /// Its entry in `COMMAND DOCS`.
+    pub fn put_docs(&self, out: &mut Vec<u8>, version: Version) {
+        put_map(out, version, 3);
+        let (since, group) = (env!("CARGO_PKG_VERSION"), self.family().group);
+        for (name, value) in [("summary", self.summary), ("since", since), ("group", group)] {
+            put_bulk(out, name.as_bytes());
+            put_bulk(out, value.as_bytes());
         }
     }
 }

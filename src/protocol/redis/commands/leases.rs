@@ -1,17 +1,47 @@
 //! `LEASE`, and its replies.
 
-use super::{
-    NOT_AN_INTEGER, Shape, TextCommand, ask, integer, unknown_subcommand, write_command,
-    wrong_number,
-};
+use super::prelude::*;
 use crate::kv::{
-    Command, EndedLeases, FoundLease, LEASE_TTL_MS_MAX, LeaseChange, LeaseId, LeaseRequest, Request,
+    Command, EndedLeases, FoundLease, LEASE_TTL_MS_MAX, LeaseChange, LeaseId, LeaseRequest,
+    Request, USERS_LEVEL,
 };
 use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_error, put_integer, put_null,
 };
 
-pub(super) const UNKNOWN_LEASE: &str = "ERR there is no such lease, or it has ended";
+pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("lease", at_least(1), TopLevel, "write fast @slow", &[], unknown_subcommand)
+        .doc("LEASE GRANT seconds [id]|KEEPALIVE id [id ...]|REVOKE id|TTL id [KEYS]|LIST",
+            "keys that stay while somebody renews their lease")
+        .differs("[Below](#leases). Not in Redis.")
+        .needs_level(USERS_LEVEL)
+        .with_subcommands(LEASE),
+];
+
+#[rustfmt::skip]
+const LEASE: &[Row] = &[
+    command("lease|grant", between(1, 2), TopLevel, "@keyspace @write @fast", &[], grant)
+        .doc("LEASE GRANT seconds [id]", "create a lease: its id")
+        .needs_level(USERS_LEVEL),
+    command("lease|keepalive", at_least(1), TopLevel, "@keyspace @write @fast", &[], keep_alive)
+        .doc("LEASE KEEPALIVE id [id ...]", "renew leases: their times to live")
+        .needs_level(USERS_LEVEL),
+    command("lease|revoke", exactly(1), TopLevel, "ends_lease @keyspace @write @fast", &[], revoke)
+        .doc("LEASE REVOKE id", "end a lease and delete its keys")
+        .needs_level(USERS_LEVEL),
+    command("lease|ttl", between(1, 2), TopLevel, "@keyspace @read @slow", &[], ttl)
+        .doc("LEASE TTL id [KEYS]", "the seconds that are left; -2: no such lease")
+        .needs_level(USERS_LEVEL),
+    command("lease|list", exactly(0), TopLevel, "@keyspace @read @slow", &[],
+        |_| ask(Request::Lease(LeaseRequest::List), Shape::Plain))
+        .doc("LEASE LIST", "the ids of all leases")
+        .needs_level(USERS_LEVEL),
+];
+
+pub(crate) const UNKNOWN_LEASE: &str = "ERR there is no such lease, or it has ended";
 const NOT_POSITIVE: &str = "ERR a lease has a positive number, and a time of 1 second or more";
 
 /// What a reply says about a lease.
@@ -23,41 +53,32 @@ pub enum LeaseReply {
     WithKeys,
 }
 
-/// `args` are those after `LEASE`.
-pub(super) fn lease(args: &[&[u8]]) -> Result<TextCommand, String> {
-    let (what, rest) = args.split_first().expect("its row asks for an argument");
-    let about = |request, reply| ask(Request::Lease(request), Shape::Lease(reply));
-    Ok(match (what.to_ascii_lowercase().as_slice(), rest) {
-        (b"grant", [seconds]) => grant(0, seconds)?,
-        (b"grant", [seconds, id]) => grant(lease_id(id)?, seconds)?,
-        (b"keepalive", [_, ..]) => {
-            let ids = rest.iter().map(|id| lease_id(id)).collect::<Result<_, _>>()?;
-            ask(Request::Lease(LeaseRequest::KeepAlive { ids }), Shape::Plain)
-        }
-        (b"revoke", [id]) => {
-            let ended = EndedLeases::to_bytes([(lease_id(id)?, 0)]);
-            write_command(&Command::Lease(LeaseChange::End(EndedLeases::new(&ended))))
-        }
-        (b"ttl", [id]) => {
-            about(LeaseRequest::Find { id: lease_id(id)?, with_keys: false }, LeaseReply::Left)
-        }
-        (b"ttl", [id, word]) if word.eq_ignore_ascii_case(b"keys") => {
-            about(LeaseRequest::Find { id: lease_id(id)?, with_keys: true }, LeaseReply::WithKeys)
-        }
-        (b"list", []) => ask(Request::Lease(LeaseRequest::List), Shape::Plain),
-        (b"grant" | b"keepalive" | b"revoke" | b"ttl" | b"list", _) => {
-            let what = String::from_utf8_lossy(what).to_ascii_lowercase();
-            return Err(wrong_number(&format!("lease|{what}")));
-        }
-        _ => return Err(unknown_subcommand("LEASE", what)),
-    })
-}
-
-fn grant(id: LeaseId, seconds: &[u8]) -> Result<TextCommand, String> {
+fn grant(args: &mut Args<'_>) -> Parsed {
+    let [seconds] = args.take()?;
+    let id = args.optional().map_or(Ok(0), lease_id)?;
     let seconds = u64::try_from(integer(seconds)?).unwrap_or(0);
     let ttl_ms = seconds.checked_mul(1000).filter(|ms| (1..=LEASE_TTL_MS_MAX).contains(ms));
     let ttl_ms = ttl_ms.ok_or(if seconds == 0 { NOT_POSITIVE } else { NOT_AN_INTEGER })?;
-    Ok(write_command(&Command::Lease(LeaseChange::Grant { id, ttl_ms })))
+    propose(&Command::Lease(LeaseChange::Grant { id, ttl_ms }))
+}
+
+fn keep_alive(args: &mut Args<'_>) -> Parsed {
+    let ids = args.rest().iter().map(|id| lease_id(id)).collect::<Result<_, _>>()?;
+    ask(Request::Lease(LeaseRequest::KeepAlive { ids }), Shape::Plain)
+}
+
+fn revoke(args: &mut Args<'_>) -> Parsed {
+    let [id] = args.take()?;
+    let ended = EndedLeases::to_bytes([(lease_id(id)?, 0)]);
+    propose(&Command::Lease(LeaseChange::End(EndedLeases::new(&ended))))
+}
+
+fn ttl(args: &mut Args<'_>) -> Parsed {
+    let [id] = args.take()?;
+    let with_keys = args.accept("keys");
+    args.end().map_err(|_| wrong_number(args.name))?;
+    let reply = if with_keys { LeaseReply::WithKeys } else { LeaseReply::Left };
+    ask(Request::Lease(LeaseRequest::Find { id: lease_id(id)?, with_keys }), Shape::Lease(reply))
 }
 
 pub(super) fn lease_id(text: &[u8]) -> Result<LeaseId, String> {
@@ -70,7 +91,7 @@ fn seconds(ms: u64) -> i64 {
 }
 
 /// The seconds of each lease; -2: there is none. For one lease alone, that is an error.
-pub(super) fn put_renewed(out: &mut Vec<u8>, ttls_ms: &[u64]) {
+pub(crate) fn put_renewed(out: &mut Vec<u8>, ttls_ms: &[u64]) {
     match ttls_ms {
         [0] => put_error(out, UNKNOWN_LEASE),
         [ttl_ms] => put_integer(out, seconds(*ttl_ms)),
@@ -83,7 +104,7 @@ pub(super) fn put_renewed(out: &mut Vec<u8>, ttls_ms: &[u64]) {
     }
 }
 
-pub(super) fn put_lease(
+pub(crate) fn put_lease(
     out: &mut Vec<u8>,
     version: Version,
     shape: Shape,
@@ -104,7 +125,7 @@ pub(super) fn put_lease(
     }
 }
 
-pub(super) fn put_leases(out: &mut Vec<u8>, ids: &[LeaseId]) {
+pub(crate) fn put_leases(out: &mut Vec<u8>, ids: &[LeaseId]) {
     put_array(out, ids.len());
     ids.iter().for_each(|id| put_integer(out, *id as i64));
 }

@@ -1,10 +1,62 @@
-//! Commands after which the server sends messages by itself, and those with which libraries find the
-//! leader.
+//! Commands after which the server sends messages on its own.
 
-use super::{SYNTAX_ERROR, TextCommand, integer, owned, unknown_subcommand, wrong_number};
-use crate::kv::Limits;
+use super::prelude::*;
+use crate::protocol::acl::guards;
 use crate::raft::Index;
 use std::rc::Rc;
+
+pub(super) const FAMILY: Family = Family {
+    group: "pubsub",
+    reported_flags: &["pubsub", "noscript", "loading", "stale"],
+    rows: ROWS,
+};
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("changes", at_least(0), TopLevel, "@keyspace @read @slow", &[], changes)
+        .doc("CHANGES [PREFIX prefix] [FROM index]", "every change from now on, ordered as in the log")
+        .differs("Not in Redis; [below](#changes).")
+        .guarded_by(guards::changes),
+    command("subscribe", at_least(1), TopLevel, "subscribed @pubsub @slow", &[], subscribe)
+        .doc("SUBSCRIBE channel [channel ...]", "receive the messages of these channels")
+        .differs("Tells what clients publish at any node, and [Sentinel's events](#sentinel). A \
+            connection has at most 1024 channels and patterns, each of up to 256 bytes. If it leaves \
+            more than eight times `--client-outbox-bytes-max` unread, it is closed.")
+        .guarded_by(guards::channels),
+    command("psubscribe", at_least(1), TopLevel, "subscribed @pubsub @slow", &[], psubscribe)
+        .doc("PSUBSCRIBE pattern [pattern ...]", "the same, for all channels that match")
+        .guarded_by(guards::channel_patterns),
+    command("unsubscribe", at_least(0), TopLevel, "subscribed @pubsub @slow", &[], unsubscribe)
+        .doc("UNSUBSCRIBE [channel ...]", "end all subscriptions, or these"),
+    command("punsubscribe", at_least(0), TopLevel, "subscribed @pubsub @slow", &[], punsubscribe)
+        .doc("PUNSUBSCRIBE [pattern ...]", "the same, for patterns"),
+    command("publish", exactly(2), Anywhere, "@pubsub @fast", &[], publish)
+        .doc("PUBLISH channel message", "send a message to the subscribers at all nodes")
+        .differs("At most once, and not logged: a node that is cut off misses it. The reply counts \
+            the subscribers at this node, as in a Redis cluster. In a transaction, it happens after \
+            `EXEC`. If a session repeats an `EXEC`, it publishes again. Clients cannot publish to \
+            Sentinel's channels.")
+        .guarded_by(guards::first_channel),
+    command("pubsub", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
+        .doc("PUBSUB CHANNELS|NUMSUB|NUMPAT|HELP [channel ...]", "the subscriptions at this node")
+        .differs("No `SHARDCHANNELS` and `SHARDNUMSUB`.")
+        .with_subcommands(PUBSUB),
+];
+
+#[rustfmt::skip]
+const PUBSUB: &[Row] = &[
+    command("pubsub|channels", between(0, 1), NoScript, "@pubsub @slow", &[], channels)
+        .doc("PUBSUB CHANNELS [pattern]", "the channels that have subscribers"),
+    command("pubsub|numsub", at_least(0), NoScript, "@pubsub @slow", &[],
+        |args| local(Local::PubSub(PubSubQuery::Counts(owned(args.rest())))))
+        .doc("PUBSUB NUMSUB [channel ...]", "the number of subscribers of each channel"),
+    command("pubsub|numpat", exactly(0), NoScript, "@pubsub @slow", &[],
+        |_| local(Local::PubSub(PubSubQuery::Patterns)))
+        .doc("PUBSUB NUMPAT", "the number of subscribed patterns"),
+    command("pubsub|help", exactly(0), NoScript, "@slow", &[],
+        |_| local(Local::PubSub(PubSubQuery::Help)))
+        .doc("PUBSUB HELP", "the subcommands"),
+];
 
 /// The longest name of a channel, pattern or master, in bytes.
 pub const CHANNEL_BYTES_MAX: usize = 256;
@@ -59,47 +111,54 @@ pub const PUBSUB_HELP: &[&str] = &[
     "    The number of subscribers of each channel, without those of patterns.",
 ];
 
-/// The subcommands of `SENTINEL`. Names are those of a master.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum SentinelQuery {
-    MasterAddress(Vec<u8>),
-    Masters,
-    Master(Vec<u8>),
-    Replicas(Vec<u8>),
-    Sentinels(Vec<u8>),
-    CheckQuorum(Vec<u8>),
-    MyId,
-}
+/// A channel and a message for it.
+pub type Published = (Rc<[u8]>, Rc<[u8]>);
 
-pub(super) fn changes(args: &[&[u8]], limits: &Limits) -> Result<TextCommand, String> {
+fn changes(args: &mut Args<'_>) -> Parsed {
     let (mut prefix, mut from) = (Vec::new(), None);
-    let mut options = args;
-    while let Some((option, rest)) = options.split_first() {
-        let [value, rest @ ..] = rest else { return Err(SYNTAX_ERROR.to_owned()) };
-        match option.to_ascii_lowercase().as_slice() {
-            b"prefix" if value.len() > limits.key_bytes_max as usize => {
-                let (bytes, max) = (value.len(), limits.key_bytes_max);
-                return Err(format!("ERR prefix of {bytes} bytes, keys have up to {max}"));
+    while let Some(option) = args.option() {
+        match &*option {
+            b"prefix" => {
+                prefix = args.value()?.to_vec();
+                let (bytes, max) = (prefix.len(), args.limits.key_bytes_max);
+                if bytes > max as usize {
+                    return Err(format!("ERR prefix of {bytes} bytes, keys have up to {max}"));
+                }
             }
-            b"prefix" => prefix = value.to_vec(),
             b"from" => {
-                let index = Index::try_from(integer(value)?);
+                let index = Index::try_from(args.integer()?);
                 from = Some(index.map_err(|_| "ERR FROM is a log index, which is never negative")?);
             }
-            _ => return Err(SYNTAX_ERROR.to_owned()),
+            _ => return Err(syntax_error()),
         }
-        options = rest;
     }
-    Ok(TextCommand::Changes { prefix, from })
+    local(Local::Changes { prefix, from })
 }
 
-pub(super) fn subscribe(
-    names: &[&[u8]],
-    by_pattern: bool,
-    wanted: bool,
-) -> Result<TextCommand, String> {
+fn subscribe(args: &mut Args<'_>) -> Parsed {
+    let names = channel_names(args)?;
+    local(Local::Subscribe(Subscribe { by_pattern: false, wanted: true, names }))
+}
+
+fn psubscribe(args: &mut Args<'_>) -> Parsed {
+    let names = channel_names(args)?;
+    local(Local::Subscribe(Subscribe { by_pattern: true, wanted: true, names }))
+}
+
+fn unsubscribe(args: &mut Args<'_>) -> Parsed {
+    let names = channel_names(args)?;
+    local(Local::Subscribe(Subscribe { by_pattern: false, wanted: false, names }))
+}
+
+fn punsubscribe(args: &mut Args<'_>) -> Parsed {
+    let names = channel_names(args)?;
+    local(Local::Subscribe(Subscribe { by_pattern: true, wanted: false, names }))
+}
+
+fn channel_names(args: &mut Args<'_>) -> Result<Vec<Vec<u8>>, String> {
+    let names = args.rest();
     names.iter().try_for_each(|name| check_channel(name))?;
-    Ok(TextCommand::Subscribe(Subscribe { by_pattern, wanted, names: owned(names) }))
+    Ok(owned(names))
 }
 
 fn check_channel(name: &[u8]) -> Result<(), String> {
@@ -109,62 +168,15 @@ fn check_channel(name: &[u8]) -> Result<(), String> {
     }
 }
 
-/// A channel and a message for it.
-pub type Published = (Rc<[u8]>, Rc<[u8]>);
-
-pub(super) fn publish(channel: &[u8], message: &[u8]) -> Result<TextCommand, String> {
+fn publish(args: &mut Args<'_>) -> Parsed {
+    let [channel, message] = args.take()?;
     check_channel(channel)?;
     if SENTINEL_CHANNELS.iter().any(|own| own.as_bytes() == channel) {
         return Err("ERR only the nodes themselves publish on this channel".to_owned());
     }
-    Ok(TextCommand::Publish { channel: channel.into(), message: message.into() })
+    local(Local::Publish { channel: channel.into(), message: message.into() })
 }
 
-pub(super) fn pubsub(args: &[&[u8]]) -> Result<PubSubQuery, String> {
-    let (what, rest) = args.split_first().expect("its row asks for an argument");
-    Ok(match (what.to_ascii_lowercase().as_slice(), rest) {
-        (b"channels", []) => PubSubQuery::Channels(None),
-        (b"channels", [pattern]) => {
-            check_channel(pattern)?;
-            PubSubQuery::Channels(Some(pattern.to_vec()))
-        }
-        (b"numsub", channels) => PubSubQuery::Counts(owned(channels)),
-        (b"numpat", []) => PubSubQuery::Patterns,
-        (b"help", []) => PubSubQuery::Help,
-        (b"channels" | b"numpat" | b"help", _) => {
-            let name = String::from_utf8_lossy(what).to_ascii_lowercase();
-            return Err(wrong_number(&format!("pubsub|{name}")));
-        }
-        _ => return Err(unknown_subcommand("PUBSUB", what)),
-    })
-}
-
-pub(super) fn sentinel(args: &[&[u8]]) -> Result<TextCommand, String> {
-    let (what, rest) = args.split_first().expect("its row asks for an argument");
-    let lower = what.to_ascii_lowercase();
-    let query = match (lower.as_slice(), rest) {
-        (b"get-master-addr-by-name", [name]) => SentinelQuery::MasterAddress(name.to_vec()),
-        (b"masters", []) => SentinelQuery::Masters,
-        (b"master", [name]) => SentinelQuery::Master(name.to_vec()),
-        (b"replicas" | b"slaves", [name]) => SentinelQuery::Replicas(name.to_vec()),
-        (b"sentinels", [name]) => SentinelQuery::Sentinels(name.to_vec()),
-        (b"ckquorum", [name]) => SentinelQuery::CheckQuorum(name.to_vec()),
-        (b"myid", []) => SentinelQuery::MyId,
-        (
-            b"get-master-addr-by-name"
-            | b"masters"
-            | b"master"
-            | b"replicas"
-            | b"slaves"
-            | b"sentinels"
-            | b"ckquorum"
-            | b"myid",
-            _,
-        ) => {
-            let name = String::from_utf8_lossy(&lower);
-            return Err(wrong_number(&format!("sentinel|{name}")));
-        }
-        _ => return Err(unknown_subcommand("SENTINEL", what)),
-    };
-    Ok(TextCommand::Sentinel(query))
+fn channels(args: &mut Args<'_>) -> Parsed {
+    local(Local::PubSub(PubSubQuery::Channels(channel_names(args)?.pop())))
 }

@@ -1,78 +1,94 @@
-//! Commands about many keys. They only read, and how much they read at once is limited.
+//! Commands that search the keyspace. They only read, and how much they read at once is limited.
 
-use super::{SYNTAX_ERROR, Shape, TextCommand, ask, integer};
-use crate::kv::{Range, ReadOp, Request};
+use super::prelude::*;
+use crate::kv::{Range, ReadOp};
+use crate::protocol::acl::guards;
 use std::rc::Rc;
+
+pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("keys", exactly(1), NoScript, "readonly @keyspace @read @slow @dangerous", &[], keys)
+        .doc("KEYS pattern", "the keys that match")
+        .differs("In order. If there are more than 1 MiB of keys, or very many to look at: an error. \
+            Use `SCAN`."),
+    command("scan", at_least(1), TopLevel, "readonly @keyspace @read @slow", &[], scan)
+        .doc("SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]",
+            "keys in steps, from cursor 0 to cursor 0")
+        .differs("In order, each key once. A key that is there all the time is always found. A cursor \
+            is only valid at the node that gave it, which remembers 4096. `TYPE` with anything but \
+            `string` finds nothing."),
+    command("randomkey", exactly(0), NoScript, "readonly @keyspace @read @slow", &[],
+        |_| read(ReadOp::RandomKey, Shape::First))
+        .doc("RANDOMKEY", "any key")
+        .differs("Keys after a gap are more likely."),
+    command("range", at_least(2), NoScript, "readonly @keyspace @read @slow", &[], range)
+        .doc("RANGE start end [LIMIT n] [REV]",
+            "keys and values in order; end is not included, \"\" is no end")
+        .differs("Not in Redis. The reply has keys and values in turn. `start` is the smaller key, \
+            even with `REV`. If the reply is too long: an error. Give a `LIMIT`.")
+        .guarded_by(guards::range),
+];
 
 /// How many keys `SCAN` looks at by default (as in Redis).
 const SCAN_COUNT: u32 = 10;
 
-pub(super) fn keys(pattern: &[u8]) -> TextCommand {
-    let range = Range { keys_max: u32::MAX, partial: false, ..fitting(Some(pattern)) };
-    ask(Request::Read(ReadOp::Range(range)), Shape::Plain)
+fn keys(args: &mut Args<'_>) -> Parsed {
+    let [pattern] = args.take()?;
+    let range = Range { keys_max: u32::MAX, partial: false, ..matching(Some(pattern)) };
+    read(ReadOp::Range(range), Shape::Plain)
 }
 
-pub(super) fn scan(args: &[&[u8]]) -> Result<TextCommand, String> {
-    let (cursor, mut options) = args.split_first().expect("its row asks for an argument");
+fn scan(args: &mut Args<'_>) -> Parsed {
+    let [cursor] = args.take()?;
     let cursor = std::str::from_utf8(cursor).ok().and_then(|text| text.parse().ok());
     let cursor = cursor.ok_or("ERR invalid cursor")?;
     let (mut pattern, mut count, mut is_string) = (None, SCAN_COUNT, true);
-    while let [option, value, rest @ ..] = options {
-        match option.to_ascii_lowercase().as_slice() {
-            b"match" => pattern = Some(*value),
-            b"count" => match integer(value)? {
-                ..1 => return Err(SYNTAX_ERROR.to_owned()),
+    while let Some(option) = args.option() {
+        match &*option {
+            b"match" => pattern = Some(args.value()?),
+            b"count" => match args.integer()? {
+                ..1 => return Err(syntax_error()),
                 number => count = u32::try_from(number).unwrap_or(u32::MAX),
             },
-            b"type" => is_string = value.eq_ignore_ascii_case(b"string"),
-            _ => return Err(SYNTAX_ERROR.to_owned()),
+            b"type" => is_string = args.value()?.eq_ignore_ascii_case(b"string"),
+            _ => return Err(syntax_error()),
         }
-        options = rest;
     }
-    if !options.is_empty() {
-        return Err(SYNTAX_ERROR.to_owned());
-    }
-    let mut range = Range { keys_max: count, partial: true, ..fitting(pattern) };
+    let mut range = Range { keys_max: count, partial: true, ..matching(pattern) };
     if !is_string {
         // There are only strings, so no key matches.
         (range.start, range.end) = (Rc::default(), Some(Rc::default()));
     }
-    Ok(TextCommand::Scan { cursor, range })
+    Ok(Action::Scan { cursor, range })
 }
 
-pub(super) fn range(args: &[&[u8]]) -> Result<TextCommand, String> {
-    let (bounds, mut options) = args.split_at(2);
-    let end = Some(bounds[1]).filter(|end| !end.is_empty());
+fn range(args: &mut Args<'_>) -> Parsed {
+    let [start, end] = args.take()?;
     let mut range = Range {
-        start: bounds[0].into(),
-        end: end.map(Into::into),
+        start: start.into(),
+        end: (!end.is_empty()).then(|| end.into()),
         with_values: true,
         keys_max: u32::MAX,
         partial: false,
-        ..fitting(None)
+        ..matching(None)
     };
-    while let Some((option, rest)) = options.split_first() {
-        options = match (option.to_ascii_lowercase().as_slice(), rest) {
-            (b"rev", rest) => {
-                range.reverse = true;
-                rest
-            }
-            (b"limit", [number, rest @ ..]) => {
-                let number = integer(number)?;
-                range.keys_max = match number {
-                    ..0 => return Err("ERR value is out of range, must be positive".to_owned()),
-                    number => u32::try_from(number).unwrap_or(u32::MAX),
-                };
-                rest
-            }
-            _ => return Err(SYNTAX_ERROR.to_owned()),
-        };
+    while let Some(option) = args.option() {
+        match &*option {
+            b"rev" => range.reverse = true,
+            b"limit" => match args.integer()? {
+                ..0 => return Err("ERR value is out of range, must be positive".to_owned()),
+                number => range.keys_max = u32::try_from(number).unwrap_or(u32::MAX),
+            },
+            _ => return Err(syntax_error()),
+        }
     }
-    Ok(ask(Request::Read(ReadOp::Range(range)), Shape::Plain))
+    read(ReadOp::Range(range), Shape::Plain)
 }
 
 /// All keys, or those that match the pattern. They begin with the part before its first special byte.
-fn fitting(pattern: Option<&[u8]>) -> Range {
+fn matching(pattern: Option<&[u8]>) -> Range {
     let pattern = pattern.filter(|pattern| *pattern != b"*");
     let literal = pattern.map_or(&[][..], |pattern| {
         let special = pattern.iter().position(|byte| b"*?[\\".contains(byte));

@@ -1,8 +1,53 @@
 //! `EVAL` and its relatives.
 
-use super::{SYNTAX_ERROR, TextCommand, integer, is_flush_mode, unknown_subcommand, wrong_number};
+use super::prelude::*;
+use super::server::accept_flush_mode;
 use crate::kv::RequestId;
 use std::rc::Rc;
+
+pub(super) const FAMILY: Family =
+    Family { group: "scripting", reported_flags: &["noscript"], rows: ROWS };
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("eval", at_least(2), TopLevel, "may_write @slow @scripting", &[counted(1, Declared)],
+        |args| eval(args, by_text, true))
+        .doc("EVAL script keys [key ...] [argument ...]",
+            "run a script in Lua 5.1: all of it, or nothing")
+        .differs("[Below](#scripts)."),
+    command("evalsha", at_least(2), TopLevel, "may_write @slow @scripting", &[counted(1, Declared)],
+        |args| eval(args, by_hash, true))
+        .doc("EVALSHA hash keys [key ...] [argument ...]",
+            "the same with a script that this node knows")
+        .differs("Each node knows the scripts that it has run or loaded. Others answer `NOSCRIPT`, \
+            and libraries then send the text."),
+    command("eval_ro", at_least(2), TopLevel, "@slow @scripting", &[counted(1, Declared)],
+        |args| eval(args, by_text, false))
+        .doc("EVAL_RO script keys [key ...] [argument ...]", "run a script that writes nothing"),
+    command("evalsha_ro", at_least(2), TopLevel, "@slow @scripting", &[counted(1, Declared)],
+        |args| eval(args, by_hash, false))
+        .doc("EVALSHA_RO hash keys [key ...] [argument ...]",
+            "the same with a script that this node knows"),
+    command("script", at_least(1), TopLevel, "@slow @scripting", &[], unknown_subcommand)
+        .doc("SCRIPT LOAD script|EXISTS hash [hash ...]|FLUSH [ASYNC|SYNC]|KILL",
+            "the scripts that this node knows")
+        .differs("`KILL` finds nothing to do: no script runs for longer than 50 ms, and nobody can \
+            ask meanwhile.")
+        .with_subcommands(SCRIPT),
+];
+
+#[rustfmt::skip]
+const SCRIPT: &[Row] = &[
+    command("script|load", exactly(1), TopLevel, "@slow @scripting", &[], load)
+        .doc("SCRIPT LOAD script", "compile and cache a script: its hash"),
+    command("script|exists", at_least(1), TopLevel, "@slow @scripting", &[], exists)
+        .doc("SCRIPT EXISTS hash [hash ...]", "which of the scripts this node has cached"),
+    command("script|flush", at_least(0), TopLevel, "@slow @scripting", &[], flush)
+        .doc("SCRIPT FLUSH [ASYNC|SYNC]", "empty this node's cache of scripts"),
+    command("script|kill", exactly(0), TopLevel, "@slow @scripting", &[],
+        |_| local(Local::Scripts(ScriptQuery::Kill)))
+        .doc("SCRIPT KILL", "always an error, because no script runs for long"),
+];
 
 /// A script with its keys and arguments.
 #[derive(Debug, Clone, PartialEq)]
@@ -45,39 +90,41 @@ impl ScriptCall {
     }
 }
 
-/// `args` are the script, the number of keys, the keys and the arguments.
-pub(super) fn call(args: &[&[u8]], is_hash: bool, may_write: bool) -> Result<TextCommand, String> {
-    let script = match is_hash {
-        true => ScriptName::Hash(String::from_utf8_lossy(args[0]).into_owned()),
-        false => ScriptName::Text(args[0].to_vec()),
-    };
-    let count = integer(args[1])?;
-    let count = usize::try_from(count).map_err(|_| "ERR Number of keys can't be negative")?;
-    let Some((keys, arguments)) = args[2..].split_at_checked(count) else {
-        return Err("ERR Number of keys can't be greater than number of args".to_owned());
-    };
-    Ok(TextCommand::Script(ScriptCall {
-        script,
-        keys: keys.iter().map(|key| (*key).into()).collect(),
-        arguments: super::owned(arguments),
+fn by_text(text: &[u8]) -> ScriptName {
+    ScriptName::Text(text.to_vec())
+}
+
+fn by_hash(hash: &[u8]) -> ScriptName {
+    ScriptName::Hash(String::from_utf8_lossy(hash).into_owned())
+}
+
+fn eval(args: &mut Args<'_>, name: fn(&[u8]) -> ScriptName, may_write: bool) -> Parsed {
+    let [script, count] = args.take()?;
+    let count =
+        usize::try_from(integer(count)?).map_err(|_| "ERR Number of keys can't be negative")?;
+    let keys =
+        args.several(count).ok_or("ERR Number of keys can't be greater than number of args")?;
+    let (keys, arguments) = (shared(keys), owned(args.rest()));
+    Ok(Action::Script(ScriptCall {
+        script: name(script),
+        keys,
+        arguments,
         may_write,
         request: None,
     }))
 }
 
-pub(super) fn query(args: &[&[u8]]) -> Result<ScriptQuery, String> {
-    let (what, args) = args.split_first().expect("its row asks for an argument");
-    match (what.to_ascii_lowercase().as_slice(), args) {
-        (b"load", [text]) => Ok(ScriptQuery::Load(text.to_vec())),
-        (b"exists", [_, ..]) => {
-            let hash = |hash: &&[u8]| String::from_utf8_lossy(hash).into_owned();
-            Ok(ScriptQuery::Exists(args.iter().map(hash).collect()))
-        }
-        (b"flush", []) => Ok(ScriptQuery::Flush),
-        (b"flush", [how]) if is_flush_mode(how) => Ok(ScriptQuery::Flush),
-        (b"flush", _) => Err(SYNTAX_ERROR.to_owned()),
-        (b"kill", []) => Ok(ScriptQuery::Kill),
-        (b"load" | b"exists" | b"kill", _) => Err(wrong_number("script")),
-        _ => Err(unknown_subcommand("SCRIPT", what)),
-    }
+fn load(args: &mut Args<'_>) -> Parsed {
+    let [text] = args.take()?;
+    local(Local::Scripts(ScriptQuery::Load(text.to_vec())))
+}
+
+fn exists(args: &mut Args<'_>) -> Parsed {
+    let hashes = args.rest().iter().map(|hash| String::from_utf8_lossy(hash).into_owned());
+    local(Local::Scripts(ScriptQuery::Exists(hashes.collect())))
+}
+
+fn flush(args: &mut Args<'_>) -> Parsed {
+    accept_flush_mode(args)?;
+    local(Local::Scripts(ScriptQuery::Flush))
 }

@@ -1,153 +1,123 @@
-//! Commands about keys and values. Each write is one log entry, however many keys it has.
+//! Commands on strings and their bits. Each write is one log entry, however many keys it has.
 
-use super::lcs;
+use super::expiry::{self, Unit};
 use super::leases::lease_id;
-use super::parts::{self, Part};
-use super::{
-    SYNTAX_ERROR, Shape, Spec, TextCommand, Verb, ask, edits, integer, times, unknown_subcommand,
-    write, wrong_number,
-};
-use crate::kv::{Blobs, Condition, Expiry, Limits, ReadOp, Request, TimedOp, WriteOp};
-use std::rc::Rc;
-use times::Unit;
+use super::prelude::*;
+use crate::kv::{Blobs, Condition, Expiry, KeyAccess, ReadOp, Request, TimedOp, WriteOp};
+use crate::protocol::redis::parts::{self, Part};
+use crate::protocol::redis::{edits, lcs};
 
-pub(super) fn command(spec: &Spec, args: &[&[u8]], limits: &Limits) -> Result<TextCommand, String> {
-    let increment = |key, delta| write(WriteOp::Increment { key, delta }, Shape::Plain);
-    Ok(match (spec.verb, args) {
-        (Verb::Set, [key, value, options @ ..]) => set(key, value, options, spec.name)?,
-        (Verb::SetEx, [key, seconds, value]) => {
-            let unit = Unit { in_seconds: true, is_absolute: false };
-            set_until(key, value, times::expiry(seconds, unit, spec.name)?)
-        }
-        (Verb::PSetEx, [key, milliseconds, value]) => {
-            let unit = Unit { in_seconds: false, is_absolute: false };
-            set_until(key, value, times::expiry(milliseconds, unit, spec.name)?)
-        }
-        (Verb::SetNx, [key, value]) => {
-            let condition = Condition::Absent;
-            write(WriteOp::Set { key, value, condition, get: false }, Shape::Flag)
-        }
-        (Verb::GetSet, [key, value]) => {
-            let condition = Condition::Always;
-            write(WriteOp::Set { key, value, condition, get: true }, Shape::Old)
-        }
-        (Verb::GetDel, [key]) => {
-            write(WriteOp::Remove { key, expected: None, get: true }, Shape::Old)
-        }
-        (Verb::DelIfEq, [key, value]) => {
-            let expected = Some(*value);
-            write(WriteOp::Remove { key, expected, get: false }, Shape::Flag)
-        }
-        (Verb::Del, [key]) => write(WriteOp::Delete { key }, Shape::Plain),
-        (Verb::Del, keys) => {
-            let keys = Blobs::to_bytes(keys.iter().copied());
-            let keys = Blobs::new(&keys).map_err(|malformed| format!("ERR {malformed}"))?;
-            write(WriteOp::DeleteMany { keys }, Shape::Plain)
-        }
-        (Verb::MSet, pairs) if !pairs.len().is_multiple_of(2) => {
-            return Err(wrong_number(spec.name));
-        }
-        (Verb::MSet, pairs) => {
-            let pairs = Blobs::to_bytes(pairs.iter().copied());
-            let pairs = Blobs::new(&pairs).map_err(|malformed| format!("ERR {malformed}"))?;
-            write(WriteOp::PutMany { pairs }, Shape::Plain)
-        }
-        (Verb::Append, [key, value]) => {
-            let bytes_max = limits.value_bytes_max;
-            write(WriteOp::Append { key, value, bytes_max }, Shape::Plain)
-        }
-        (Verb::Cas, [key, old, new]) => {
-            write(WriteOp::CompareAndSet { key, expected: Some(old), value: new }, Shape::Plain)
-        }
-        (Verb::Incr, [key]) => increment(key, 1),
-        (Verb::Decr, [key]) => increment(key, -1),
-        (Verb::IncrBy, [key, n]) => increment(key, integer(n)?),
-        (Verb::DecrBy, [key, n]) => {
-            increment(key, integer(n)?.checked_neg().ok_or("ERR decrement would overflow")?)
-        }
-        (Verb::MSetNx, pairs) if !pairs.len().is_multiple_of(2) => {
-            return Err(wrong_number(spec.name));
-        }
-        (Verb::MSetNx, pairs) => ask(edits::put_absent(pairs, limits)?, Shape::Committed),
-        (Verb::SetRange, [key, offset, value]) => {
-            TextCommand::Edit(edits::set_range(key, offset, value)?)
-        }
-        (Verb::SetBit, [key, offset, bit]) => TextCommand::Edit(edits::set_bit(key, offset, bit)?),
-        (Verb::IncrByFloat, [key, n]) => TextCommand::Edit(edits::add(key, n)?),
-        (Verb::Rename, [key, to]) => TextCommand::Edit(edits::rename(key, to, false)),
-        (Verb::RenameNx, [key, to]) => TextCommand::Edit(edits::rename(key, to, true)),
-        (Verb::Copy, [key, to, options @ ..]) => TextCommand::Edit(edits::copy(key, to, options)?),
-        _ => return read(spec, args),
-    })
-}
+pub(super) const FAMILY: Family = Family { group: "string", reported_flags: &[], rows: ROWS };
 
-/// A command that changes nothing.
-fn read(spec: &Spec, args: &[&[u8]]) -> Result<TextCommand, String> {
-    Ok(match (spec.verb, args) {
-        (Verb::GetRange, [key, first, last]) => {
-            part(key, Part::Bytes(integer(first)?, integer(last)?))
-        }
-        (Verb::GetBit, [key, offset]) => part(key, Part::Bit(parts::bit_offset(offset)?)),
-        (Verb::BitCount, [key, range @ ..]) => part(key, Part::BitCount(parts::bit_range(range)?)),
-        (Verb::Lcs, [a, b, options @ ..]) => {
-            let shape = Shape::Lcs(lcs::options(options)?);
-            ask(Request::Read(ReadOp::Values(shared(&[a, b]))), shape)
-        }
-        (Verb::Object, [what, key @ ..]) => object(what, key)?,
-        (Verb::Memory, [what, key @ ..]) => memory(what, key)?,
-        (Verb::Touch, keys) => ask(lengths(keys), Shape::Count),
-        (Verb::Get, [key]) => ask(Request::Get { key: (*key).into() }, Shape::Plain),
-        (Verb::MGet, keys) => ask(Request::Read(ReadOp::Values(shared(keys))), Shape::Plain),
-        (Verb::Exists, keys) => ask(lengths(keys), Shape::Count),
-        (Verb::StrLen, keys) => ask(lengths(keys), Shape::Length),
-        (Verb::Type, keys) => ask(lengths(keys), Shape::Type),
-        _ => return Err(wrong_number(spec.name)),
-    })
-}
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("set", at_least(2), Anywhere, "write denyoom @write @string @slow",
+        &[key(0, DependsOn(set_access))], set)
+        .doc("SET key value [NX|XX|IFEQ old] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL|LEASE id]",
+            "store a value, if the condition holds")
+        .differs("`IFEQ` is that of Valkey."),
+    command("setex", exactly(3), Anywhere, "write denyoom @write @string @slow", &[key(0, Write)],
+        |args| set_expiring(args, Unit::SECONDS))
+        .doc("SETEX key seconds value", "store a value for some seconds"),
+    command("psetex", exactly(3), Anywhere, "write denyoom @write @string @slow", &[key(0, Write)],
+        |args| set_expiring(args, Unit::MILLISECONDS))
+        .doc("PSETEX key milliseconds value", "store a value for some milliseconds"),
+    command("setnx", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, Write)], setnx)
+        .doc("SETNX key value", "store a value if the key does not exist: 1 if so, else 0"),
+    command("getset", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
+        getset)
+        .doc("GETSET key value", "store a value, the old one"),
+    command("getdel", exactly(1), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
+        getdel)
+        .doc("GETDEL key", "remove a key, its value"),
+    command("getex", at_least(1), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
+        expiry::getex)
+        .doc("GETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]", "the value, and change its expiry time"),
+    command("get", exactly(1), Anywhere, "readonly @read @string @fast", &[key(0, Read)], get)
+        .doc("GET key", "the value, or nothing"),
+    command("mget", at_least(1), Anywhere, "readonly @read @string @fast", &[keys_from(0, Read)], mget)
+        .doc("MGET key [key ...]", "the values of several keys")
+        .differs("At most 1023 keys, and values that are together no longer than the longest key and \
+            value; else an error."),
+    command("mset", at_least(2), Anywhere, "write denyoom @write @string @slow", &[pairs(Write)], mset)
+        .doc("MSET key value [key value ...]", "store several values at once")
+        .differs("At most 1023 words. One log entry: all or nothing."),
+    command("msetnx", at_least(2), NoMulti, "write denyoom @write @string @slow", &[pairs(Write)],
+        msetnx)
+        .doc("MSETNX key value [key value ...]",
+            "store several values if none of the keys exists: 1 if so, else 0")
+        .differs("At most 1023 words. Not in transactions."),
+    command("strlen", exactly(1), Anywhere, "readonly @read @string @fast", &[key(0, Metadata)], strlen)
+        .doc("STRLEN key", "the length of the value, 0 if there is none"),
+    command("append", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, Write)],
+        append)
+        .doc("APPEND key value", "add to the end of the value, its new length")
+        .differs("A value longer than `--value-bytes-max` is refused, with Redis's error."),
+    command("getrange", exactly(3), Anywhere, "readonly @read @string @slow", &[key(0, Read)], getrange)
+        .doc("GETRANGE key first last", "a part of the value, by its bytes"),
+    command("substr", exactly(3), Anywhere, "readonly @read @string @slow", &[key(0, Read)], getrange)
+        .doc("SUBSTR key first last", "the same as GETRANGE"),
+    command("setrange", exactly(3), NoMulti, "write denyoom @write @string @slow", &[key(0, Write)],
+        setrange)
+        .doc("SETRANGE key offset value", "overwrite a part of the value, its new length")
+        .differs("[In steps](#in-steps)."),
+    command("getbit", exactly(2), Anywhere, "readonly @read @bitmap @fast", &[key(0, Read)], getbit)
+        .doc("GETBIT key offset", "one bit of the value"),
+    command("setbit", exactly(3), NoMulti, "write denyoom @write @bitmap @slow", &[key(0, ReadWrite)],
+        setbit)
+        .doc("SETBIT key offset 0|1", "write one bit of the value, the old one")
+        .differs("[In steps](#in-steps)."),
+    command("bitcount", at_least(1), Anywhere, "readonly @read @bitmap @slow", &[key(0, Read)], bitcount)
+        .doc("BITCOUNT key [first last [BYTE|BIT]]", "how many bits are set")
+        .differs("`first` needs `last`, as in Redis; Valkey does without."),
+    command("lcs", at_least(2), NoMulti, "readonly @read @string @slow", &[key(0, Read), key(1, Read)],
+        longest_common)
+        .doc("LCS key key [LEN] [IDX [MINMATCHLEN n] [WITHMATCHLEN]]",
+            "what two values have in common, in this order")
+        .differs("The product of both lengths may be up to 1 MiB. Not in transactions."),
+    command("delifeq", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
+        delifeq)
+        .doc("DELIFEQ key value", "remove the key if it has the value: 1 if so, else 0")
+        .differs("As in Valkey."),
+    command("cas", exactly(3), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)], cas)
+        .doc("CAS key old new", "store new if the value is old: 1 if so, else 0")
+        .differs("Not in Redis. Removes an expiry time, as `SET` does."),
+    command("incr", exactly(1), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
+        incr)
+        .doc("INCR key", "add 1 to a number, the result"),
+    command("decr", exactly(1), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
+        decr)
+        .doc("DECR key", "subtract 1 from a number, the result"),
+    command("incrby", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
+        incrby)
+        .doc("INCRBY key n", "add n to a number, the result"),
+    command("decrby", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
+        decrby)
+        .doc("DECRBY key n", "subtract n from a number, the result"),
+    command("incrbyfloat", exactly(2), NoMulti, "write denyoom @write @string @fast",
+        &[key(0, ReadWrite)], incrbyfloat)
+        .doc("INCRBYFLOAT key n", "add a number with a fraction, the result")
+        .differs("[In steps](#in-steps). Numbers have 64 bits; Redis's have 80."),
+];
 
-fn part(key: &[u8], part: Part) -> TextCommand {
-    ask(Request::Read(ReadOp::Values(vec![key.into()])), Shape::Part(part))
-}
-
-fn object(what: &[u8], key: &[&[u8]]) -> Result<TextCommand, String> {
-    match (what.to_ascii_lowercase().as_slice(), key) {
-        (b"encoding", [key]) => Ok(part(key, Part::Encoding)),
-        (b"idletime" | b"freq", [_]) => {
-            Err("ERR it is not known here when and how often keys are read".to_owned())
-        }
-        (name @ (b"encoding" | b"idletime" | b"freq"), _) => {
-            Err(wrong_number(&format!("object|{}", name.escape_ascii())))
-        }
-        _ => Err(unknown_subcommand("OBJECT", what)),
+fn set(args: &mut Args<'_>) -> Parsed {
+    let [key, value] = args.take()?;
+    if args.is_empty() {
+        return write(WriteOp::Put { key, value }, Shape::Plain);
     }
-}
-
-/// The node always looks at the whole value, so the number of samples does not matter.
-fn memory(what: &[u8], args: &[&[u8]]) -> Result<TextCommand, String> {
-    if !what.eq_ignore_ascii_case(b"usage") {
-        return Err(unknown_subcommand("MEMORY", what));
+    let SetOptions { condition, get, keep_ttl, time, lease } = set_options(args)?;
+    let condition = condition.unwrap_or(Condition::Always);
+    let expiry = match (time, lease) {
+        (Some((unit, number)), _) => expiry::positive(number, unit, args.name)?,
+        (None, Some(id)) => Expiry::Lease(lease_id(id)?),
+        (None, None) if keep_ttl => Expiry::Keep,
+        (None, None) => Expiry::Never,
+    };
+    let shape = if get { Shape::Old } else { Shape::OkOrNull };
+    match expiry == Expiry::Never {
+        true => write(WriteOp::Set { key, value, condition, get }, shape),
+        false => write_timed(TimedOp::Set { key, value, condition, get, expiry }, shape),
     }
-    let Some((key, samples)) = args.split_first() else { return Err(wrong_number("memory|usage")) };
-    match samples {
-        [] => {}
-        [word, number] if word.eq_ignore_ascii_case(b"samples") => drop(integer(number)?),
-        _ => return Err(SYNTAX_ERROR.to_owned()),
-    }
-    let key_bytes = u32::try_from(key.len()).unwrap_or(u32::MAX);
-    Ok(ask(lengths(&[key]), Shape::Memory(key_bytes)))
-}
-
-fn shared(keys: &[&[u8]]) -> Vec<Rc<[u8]>> {
-    keys.iter().map(|key| (*key).into()).collect()
-}
-
-fn lengths(keys: &[&[u8]]) -> Request {
-    Request::Read(ReadOp::Lengths(shared(keys)))
-}
-
-fn set_until(key: &[u8], value: &[u8], expiry: Expiry) -> TextCommand {
-    let op = TimedOp::Set { key, value, condition: Condition::Always, get: false, expiry };
-    write(WriteOp::Timed { stamp: 0, op }, Shape::OkOrNull)
 }
 
 /// The arguments of `SET` after key and value.
@@ -161,37 +131,12 @@ struct SetOptions<'a> {
     lease: Option<&'a [u8]>,
 }
 
-fn set(key: &[u8], value: &[u8], options: &[&[u8]], command: &str) -> Result<TextCommand, String> {
-    let SetOptions { condition, get, keep_ttl, time, lease } = set_options(options)?;
-    let condition = condition.unwrap_or(Condition::Always);
-    let expiry = match (time, lease) {
-        (Some((unit, number)), _) => times::expiry(number, unit, command)?,
-        (None, Some(id)) => Expiry::Lease(lease_id(id)?),
-        (None, None) if keep_ttl => Expiry::Keep,
-        (None, None) => Expiry::Never,
-    };
-    let shape = if get { Shape::Old } else { Shape::OkOrNull };
-    Ok(match (condition, get, expiry) {
-        (Condition::Always, false, Expiry::Never) => {
-            write(WriteOp::Put { key, value }, Shape::Plain)
-        }
-        (condition, get, Expiry::Never) => {
-            write(WriteOp::Set { key, value, condition, get }, shape)
-        }
-        (condition, get, expiry) => {
-            let op = TimedOp::Set { key, value, condition, get, expiry };
-            write(WriteOp::Timed { stamp: 0, op }, shape)
-        }
-    })
-}
-
 /// Two conditions or two times contradict each other, and are an error.
-fn set_options<'a>(words: &'a [&[u8]]) -> Result<SetOptions<'a>, String> {
+fn set_options<'a>(args: &mut Args<'a>) -> Result<SetOptions<'a>, String> {
     let mut options = SetOptions::default();
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
+    while let Some(option) = args.option() {
         let SetOptions { condition, get, keep_ttl, time, lease } = &mut options;
-        match (word.to_ascii_lowercase().as_slice(), times::unit(word)) {
+        match (&*option, Unit::of_option(&option)) {
             (b"get", _) => *get = true,
             (b"nx", _) if matches!(condition, None | Some(Condition::Absent)) => {
                 *condition = Some(Condition::Absent);
@@ -200,21 +145,148 @@ fn set_options<'a>(words: &'a [&[u8]]) -> Result<SetOptions<'a>, String> {
                 *condition = Some(Condition::Present);
             }
             (b"ifeq", _) if condition.is_none() => {
-                *condition = Some(Condition::Equals(words.next().ok_or(SYNTAX_ERROR)?));
+                *condition = Some(Condition::Equals(args.value()?));
             }
             (b"keepttl", _) if time.is_none() && lease.is_none() => *keep_ttl = true,
             (b"lease", _) if time.is_none() && !*keep_ttl && lease.is_none() => {
-                *lease = Some(words.next().ok_or(SYNTAX_ERROR)?);
+                *lease = Some(args.value()?);
             }
             (_, Some(unit))
                 if !*keep_ttl
                     && lease.is_none()
                     && time.as_ref().is_none_or(|(known, _)| *known == unit) =>
             {
-                *time = Some((unit, words.next().ok_or(SYNTAX_ERROR)?));
+                *time = Some((unit, args.value()?));
             }
-            _ => return Err(SYNTAX_ERROR.to_owned()),
+            _ => return Err(syntax_error()),
         }
     }
     Ok(options)
+}
+
+/// With `GET` or `IFEQ`, the reply says something about the old value.
+fn set_access(args: &[&[u8]]) -> KeyAccess {
+    let reveals =
+        |word: &&[u8]| word.eq_ignore_ascii_case(b"get") || word.eq_ignore_ascii_case(b"ifeq");
+    if args.iter().skip(2).any(reveals) { KeyAccess::BOTH } else { KeyAccess::WRITE }
+}
+
+fn set_expiring(args: &mut Args<'_>, unit: Unit) -> Parsed {
+    let [key, time, value] = args.take()?;
+    let expiry = expiry::positive(time, unit, args.name)?;
+    let op = TimedOp::Set { key, value, condition: Condition::Always, get: false, expiry };
+    write_timed(op, Shape::OkOrNull)
+}
+
+fn setnx(args: &mut Args<'_>) -> Parsed {
+    let [key, value] = args.take()?;
+    write(WriteOp::Set { key, value, condition: Condition::Absent, get: false }, Shape::Flag)
+}
+
+fn getset(args: &mut Args<'_>) -> Parsed {
+    let [key, value] = args.take()?;
+    write(WriteOp::Set { key, value, condition: Condition::Always, get: true }, Shape::Old)
+}
+
+fn getdel(args: &mut Args<'_>) -> Parsed {
+    let [key] = args.take()?;
+    write(WriteOp::Remove { key, expected: None, get: true }, Shape::Old)
+}
+
+fn get(args: &mut Args<'_>) -> Parsed {
+    let [key] = args.take()?;
+    ask(Request::Get { key: key.into() }, Shape::Plain)
+}
+
+fn mget(args: &mut Args<'_>) -> Parsed {
+    read(ReadOp::Values(shared(args.rest())), Shape::Plain)
+}
+
+fn mset(args: &mut Args<'_>) -> Parsed {
+    let pairs = Blobs::to_bytes(args.pairs()?.iter().copied());
+    let pairs = Blobs::new(&pairs).map_err(|malformed| format!("ERR {malformed}"))?;
+    write(WriteOp::PutMany { pairs }, Shape::Plain)
+}
+
+fn msetnx(args: &mut Args<'_>) -> Parsed {
+    ask(edits::put_absent(args.pairs()?, args.limits)?, Shape::Committed)
+}
+
+fn strlen(args: &mut Args<'_>) -> Parsed {
+    read(ReadOp::Lengths(shared(args.rest())), Shape::Length)
+}
+
+fn append(args: &mut Args<'_>) -> Parsed {
+    let [key, value] = args.take()?;
+    write(WriteOp::Append { key, value, bytes_max: args.limits.value_bytes_max }, Shape::Plain)
+}
+
+fn getrange(args: &mut Args<'_>) -> Parsed {
+    let [key, first, last] = args.take()?;
+    read_part(key, Part::Bytes(integer(first)?, integer(last)?))
+}
+
+fn setrange(args: &mut Args<'_>) -> Parsed {
+    let [key, offset, value] = args.take()?;
+    edits::set_range(key, offset, value).map(Action::Edit)
+}
+
+fn getbit(args: &mut Args<'_>) -> Parsed {
+    let [key, offset] = args.take()?;
+    read_part(key, Part::Bit(parts::bit_offset(offset)?))
+}
+
+fn setbit(args: &mut Args<'_>) -> Parsed {
+    let [key, offset, bit] = args.take()?;
+    edits::set_bit(key, offset, bit).map(Action::Edit)
+}
+
+fn bitcount(args: &mut Args<'_>) -> Parsed {
+    let [key] = args.take()?;
+    read_part(key, Part::BitCount(parts::bit_range(args.rest())?))
+}
+
+pub(super) fn read_part(key: &[u8], part: Part) -> Parsed {
+    read(ReadOp::Values(vec![key.into()]), Shape::Part(part))
+}
+
+fn longest_common(args: &mut Args<'_>) -> Parsed {
+    let keys = args.take::<2>()?;
+    read(ReadOp::Values(shared(&keys)), Shape::Lcs(lcs::options(args.rest())?))
+}
+
+fn delifeq(args: &mut Args<'_>) -> Parsed {
+    let [key, value] = args.take()?;
+    write(WriteOp::Remove { key, expected: Some(value), get: false }, Shape::Flag)
+}
+
+fn cas(args: &mut Args<'_>) -> Parsed {
+    let [key, old, value] = args.take()?;
+    write(WriteOp::CompareAndSet { key, expected: Some(old), value }, Shape::Plain)
+}
+
+fn incr(args: &mut Args<'_>) -> Parsed {
+    let [key] = args.take()?;
+    write(WriteOp::Increment { key, delta: 1 }, Shape::Plain)
+}
+
+fn decr(args: &mut Args<'_>) -> Parsed {
+    let [key] = args.take()?;
+    write(WriteOp::Increment { key, delta: -1 }, Shape::Plain)
+}
+
+fn incrby(args: &mut Args<'_>) -> Parsed {
+    let [key, delta] = args.take()?;
+    write(WriteOp::Increment { key, delta: integer(delta)? }, Shape::Plain)
+}
+
+fn decrby(args: &mut Args<'_>) -> Parsed {
+    let [key, delta] = args.take()?;
+    let delta = integer(delta)?.checked_neg().ok_or("ERR decrement would overflow")?;
+    write(WriteOp::Increment { key, delta }, Shape::Plain)
+}
+
+fn incrbyfloat(args: &mut Args<'_>) -> Parsed {
+    let [key, delta] = args.take()?;
+    edits::add(key, delta).map(Action::Edit)
 }

@@ -4,7 +4,7 @@
 use super::TextClient;
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::{
-    CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies, Spec,
+    CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies, Row,
 };
 use crate::server::admission::Step;
 use crate::server::handlers::Handlers;
@@ -24,8 +24,7 @@ pub struct ClientInfo {
     pub id: u64,
     pub remote: SocketAddr,
     pub since: Instant,
-    /// When its last command came.
-    pub heard: Instant,
+    pub last_command_at: Instant,
     pub command: CommandName,
     pub version: Version,
     pub name: String,
@@ -49,26 +48,26 @@ pub struct ClientInfo {
 #[derive(Debug, Default)]
 pub struct CommandName {
     /// `None`: there is no such command.
-    spec: Option<&'static Spec>,
+    row: Option<&'static Row>,
     subcommand: Option<Box<str>>,
 }
 
 impl CommandName {
     /// `args` begins with the name.
-    pub fn new(spec: Option<&'static Spec>, args: &[&[u8]]) -> Self {
-        let has_subcommand = spec.is_some_and(Spec::has_subcommands);
+    pub fn new(row: Option<&'static Row>, args: &[&[u8]]) -> Self {
+        let has_subcommand = row.is_some_and(|row| !row.subcommands.is_empty());
         let subcommand = args.get(1).filter(|_| has_subcommand).map(|word| {
             let start = &word[..word.len().min(SUBCOMMAND_BYTES_MAX)];
             String::from_utf8_lossy(start).to_ascii_lowercase().into()
         });
-        CommandName { spec, subcommand }
+        CommandName { row, subcommand }
     }
 }
 
 impl Display for CommandName {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         // Redis writes the same when a client has sent nothing.
-        f.write_str(self.spec.map_or("NULL", |spec| spec.name))?;
+        f.write_str(self.row.map_or("NULL", |row| row.name))?;
         match &self.subcommand {
             Some(subcommand) => write!(f, "|{subcommand}"),
             None => Ok(()),
@@ -82,7 +81,7 @@ impl ClientInfo {
             id,
             remote,
             since: now,
-            heard: now,
+            last_command_at: now,
             command: CommandName::default(),
             version: Version::default(),
             name: String::new(),
@@ -104,7 +103,7 @@ impl ClientInfo {
         self.login.reset();
         *self = ClientInfo {
             login: std::mem::take(&mut self.login),
-            heard: self.heard,
+            last_command_at: self.last_command_at,
             library_name: std::mem::take(&mut self.library_name),
             library_version: std::mem::take(&mut self.library_version),
             ..ClientInfo::new(self.id, self.remote, self.since)
@@ -118,8 +117,8 @@ impl ClientInfo {
     }
 
     /// Takes note of a command. Returns whether the client wants no reply to it.
-    pub fn heard(&mut self, command: CommandName, now: Instant) -> bool {
-        (self.heard, self.command) = (now, command);
+    pub fn note_command(&mut self, command: CommandName, now: Instant) -> bool {
+        (self.last_command_at, self.command) = (now, command);
         let is_silent = self.replies != Replies::On;
         if self.replies == Replies::SkipNext {
             self.replies = Replies::On;

@@ -1,33 +1,28 @@
-//! Text commands: parsed, and answered here or by the node.
+//! The way of a Redis command: read its words, find its row in the command table, check the ACL rules,
+//! run its handler, and execute the [`Action`] that the handler returns.
+
+#![warn(clippy::wildcard_enum_match_arm)]
 
 use super::TextClient;
 use super::clients::CommandName;
 use crate::kv::{Answer, Request};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::{self, TextLimits, TextStep, Version};
-use crate::protocol::redis::{self, ClientCommand, Greeting, RaftQuery, Reply, Shape, TextCommand};
+use crate::protocol::redis::{
+    self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Reply, Row, Shape,
+};
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::{Context, Question};
 use crate::server::handlers::requests::ReplyTo;
 use crate::util::stamp::unix_time;
 
-/// What a word takes besides its bytes while it waits: a place in a list, and a piece of memory.
-const WORD_BYTES: usize = 56;
-
 /// A command before it is parsed.
-pub struct Words<'a> {
+struct Words<'a> {
     args: Vec<&'a [u8]>,
     /// Its length, in bytes.
     bytes: usize,
     /// It came as a line, and not as an array of RESP.
     is_line: bool,
-}
-
-impl Words<'_> {
-    /// The memory in bytes that the command takes at most, as long as it waits.
-    pub fn bytes_if_kept(&self) -> usize {
-        self.args.iter().map(|word| WORD_BYTES + word.len()).sum()
-    }
 }
 
 const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client already \
@@ -90,28 +85,24 @@ impl Context<'_> {
     }
 
     fn take_command(&mut self, client: &mut TextClient, words: &Words<'_>) -> Step {
-        let found = redis::look_up(&words.args).and_then(|spec| {
-            self.check_command(client, spec, &words.args)?;
-            Ok(spec)
+        let checked = Call::new(&words.args).and_then(|call| {
+            self.check_command(client, &call)?;
+            Ok(call)
         });
-        let spec = match found {
-            Ok(spec) => spec,
+        let call = match checked {
+            Ok(call) => call,
             Err(error) => return self.refuse_command(client, words, &error),
         };
-        // What goes into the log has to fit the limits of all members.
-        let command = redis::parse_as(spec, &words.args, &self.node.cluster_limits().limits);
-        let command = self.shared.cursors.resume_scan(command);
-        let command = self.shorten_script(client, command);
-        if !client.collected.is_queueing()
-            && self.admission.is_late()
-            && let Some(shape) = shape_of_answer(&command)
-        {
-            let reply = Reply { shape, version: client.version() };
-            self.heard(client, words, Some(spec));
-            let answer = self.admission.refuse_late();
-            return self.answer_now(client, &answer, reply);
+        let mut action = call.action(&self.node.cluster_limits().limits);
+        if let Action::Script(script) = action {
+            action = self.shorten_script(client, script);
         }
-        if let Some(kind) = client.collected.kind(&command) {
+        if !client.collected.is_queueing() && self.admission.is_late() && may_be_shed(&action) {
+            self.consume_command(client, words, Some(call.command));
+            let answer = self.admission.refuse_late();
+            return self.answer_now(client, &answer, &Shape::Plain.into());
+        }
+        if let Some(kind) = client.collected.kind(&action) {
             // With READONLY this node answers from its present state: after all earlier writes.
             let led_term = if client.info.read_only { None } else { self.node.term_in_charge() };
             client.is_blocked = client.sequence.must_wait(kind, led_term);
@@ -119,9 +110,9 @@ impl Context<'_> {
                 return Err(Pause::Stalled);
             }
         }
-        self.heard(client, words, Some(spec));
-        let is_caching = matches!(command, TextCommand::Client(ClientCommand::Cache(_)));
-        let step = self.carry_out(client, command, words);
+        self.consume_command(client, words, Some(call.command));
+        let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
+        let step = self.execute(client, &call, action, words.is_line);
         if !is_caching && !client.collected.is_queueing() {
             client.info.end_caching();
         }
@@ -129,20 +120,20 @@ impl Context<'_> {
     }
 
     /// The command is used up, whether it succeeds or not.
-    fn heard(
+    fn consume_command(
         &mut self,
         client: &mut TextClient,
         words: &Words<'_>,
-        spec: Option<&'static redis::Spec>,
+        row: Option<&'static Row>,
     ) {
         self.consume(words.bytes);
         self.shared.counts.requests += 1;
-        self.is_silent = client.info.heard(CommandName::new(spec, &words.args), self.now);
+        self.is_silent = client.info.note_command(CommandName::new(row, &words.args), self.now);
     }
 
     fn refuse_command(&mut self, client: &mut TextClient, words: &Words<'_>, error: &str) -> Step {
         let is_first = words.is_line && client.is_new();
-        self.heard(client, words, None);
+        self.consume_command(client, words, None);
         // Another protocol: from here on every reply would belong to the command before it.
         if let Some(error) = is_first.then(|| redis::other_protocol(&words.args)).flatten() {
             return self.last_words(client, &error);
@@ -151,116 +142,135 @@ impl Context<'_> {
         self.say_error(client, error)
     }
 
-    fn carry_out(
+    fn execute(
         &mut self,
         client: &mut TextClient,
-        command: TextCommand,
-        words: &Words<'_>,
+        call: &Call<'_>,
+        action: Action,
+        is_line: bool,
     ) -> Step {
-        let step = match self.collect(client, command, words) {
-            Ok(step) => step,
-            Err(TextCommand::Ask { request, shape }) => {
-                if client.info.is_tracked() {
-                    self.shared.tracking.track_read(self.conn, &request);
+        let step = match action {
+            Action::Transaction(command) => self.transaction_command(client, call, command),
+            // As in Redis, these also take effect after `MULTI`.
+            Action::Local(local @ (Local::Quit | Local::Reset)) => {
+                self.answer_locally(client, local)
+            }
+            action if client.collected.is_queueing() => self.queue(client, call, action),
+            Action::Store { request, format } => {
+                if client.info.is_tracked() && !request.is_write() {
+                    self.shared.tracking.track_read(self.conn, call.keys());
                 }
-                // Nothing is kept for it, so there is nothing to count.
-                return self.ask_store(client, request, shape);
+                // `ask_store` counts what it keeps, so the most common path skips the recount.
+                return self.ask_store(client, request, format);
             }
-            // The answer to a read says that this connection's earlier writes are committed.
-            Err(TextCommand::Wait) => {
-                let shape = Shape::Number(self.sure_replicas());
-                return self.ask_store(client, Request::Digest, shape);
+            Action::Scan { cursor, range } => {
+                match self.shared.cursors.resume_scan(cursor, range) {
+                    Ok(request) => self.ask_store(client, request, Shape::Scan.into()),
+                    Err(error) => self.say_error(client, error),
+                }
             }
-            Err(TextCommand::Edit(edit)) => self.begin_edit(client, edit),
-            Err(TextCommand::Script(call)) => self.begin_script(client, call),
+            Action::Edit(edit) => self.begin_edit(client, edit),
+            Action::Script(script) => self.begin_script(client, script),
+            // The answer to a read proves that this connection's earlier writes are committed.
+            Action::Local(Local::Wait) => {
+                let replicas = i64::from(self.sure_replicas());
+                let format = Format::with(move |_, _, out| resp::put_integer(out, replicas));
+                self.ask_store(client, Request::Digest, format)
+            }
             // As ZooKeeper answers: the text alone, then the end of the connection.
-            Err(TextCommand::Word(word)) if words.is_line => {
+            Action::Local(Local::Word(word)) if is_line => {
                 self.leave(client);
                 self.say_about(client, &Question::RawWord(word))
             }
-            Err(command) => self.answer_here(client, command),
+            Action::Local(local) => self.answer_locally(client, local),
         };
         client.recount();
         step
     }
 
-    fn ask_store(&mut self, client: &mut TextClient, request: Request, shape: Shape) -> Step {
-        let reply = Reply { shape, version: client.version() };
-        self.shared.requests.work += shape.work() as u64;
+    fn ask_store(&mut self, client: &mut TextClient, request: Request, mut format: Format) -> Step {
+        let version = client.version();
+        self.shared.requests.work += format.work() as u64;
         if client.info.read_only && !request.is_write() {
             let answer = self.node.read_locally(&request);
             self.shared.counts.read(&answer);
             self.shared.counts.local_reads += 1;
-            let reply = self.shared.cursors.with_cursor(reply, &answer);
-            return self.answer_now(client, &answer, reply);
+            if let Format::Shape(shape) = &mut format {
+                *shape = self
+                    .shared
+                    .cursors
+                    .with_cursor(Reply { shape: *shape, version }, &answer)
+                    .shape;
+            }
+            return self.answer_now(client, &answer, &format);
         }
         if let Some(answer) = self.admission.refuse_session(&request, self.remote.ip(), self.now) {
-            return self.answer_now(client, &answer, reply);
+            return self.answer_now(client, &answer, &format);
         }
         let (slot, kind) = (client.next_slot(), RequestKind::of(&request));
-        self.ask_for(client, ReplyTo::Slot(slot, reply), kind, request);
+        let shape = match format {
+            Format::Shape(shape) => shape,
+            Format::Custom(formatter) => {
+                client.collected.format_with(slot, formatter);
+                client.recount();
+                Shape::Plain
+            }
+        };
+        self.ask_for(client, ReplyTo::Slot(slot, Reply { shape, version }), kind, request);
         Ok(())
     }
 
-    fn answer_now(&mut self, client: &mut TextClient, answer: &Answer, reply: Reply) -> Step {
-        self.say(client, |out, _| redis::answer_to_resp(answer, reply, out))
+    fn answer_now(&mut self, client: &mut TextClient, answer: &Answer, format: &Format) -> Step {
+        self.say(client, |out, version| format.put_answer(answer, version, out))
     }
 
     /// Answers a command that does not need the store.
-    pub fn answer_here(&mut self, client: &mut TextClient, command: TextCommand) -> Step {
-        match command {
-            TextCommand::Ask { .. }
-            | TextCommand::Edit(_)
-            | TextCommand::Script(_)
-            | TextCommand::Scan { .. }
-            | TextCommand::Multi
-            | TextCommand::Exec(_)
-            | TextCommand::Discard
-            | TextCommand::Watch(_) => unreachable!("the store is asked, or it was collected"),
-            // UNWATCH in a transaction comes too late to change anything.
-            TextCommand::Unwatch | TextCommand::Ok => self.say_ok(client),
-            TextCommand::Ping(message) => self.pong(client, message),
-            TextCommand::Echo(message) => self.say(client, |out, _| resp::put_bulk(out, &message)),
-            TextCommand::Wait => {
+    pub fn answer_locally(&mut self, client: &mut TextClient, local: Local) -> Step {
+        match local {
+            Local::Ok => self.say_ok(client),
+            Local::Ping(message) => self.pong(client, message),
+            Local::Echo(message) => self.say(client, |out, _| resp::put_bulk(out, &message)),
+            Local::Wait => {
                 let replicas = self.sure_replicas();
                 self.say_number(client, i64::from(replicas))
             }
-            TextCommand::Time => self.say(client, |out, _| put_time(out)),
-            TextCommand::Help => {
-                self.say(client, |out, version| resp::put_text(out, version, &redis::help()))
-            }
-            TextCommand::Commands(query) => {
+            Local::Time => self.say(client, |out, _| put_time(out)),
+            Local::Help { topics } => match redis::help_on(&topics) {
+                Ok(text) => self.say(client, |out, version| resp::put_text(out, version, &text)),
+                Err(error) => self.say_error(client, &error),
+            },
+            Local::Commands(query) => {
                 self.say(client, |out, version| query.put_reply(out, version))
             }
-            TextCommand::Error(error) => self.say_error(client, &error),
-            TextCommand::Hello(greeting) => self.greet(client, greeting),
-            TextCommand::Auth(credentials) => self.authenticate(client, &credentials),
-            TextCommand::Acl(query) => self.answer_acl(client, query),
-            TextCommand::Client(command) => self.client_command(client, command),
-            TextCommand::Scripts(query) => self.answer_about_scripts(client, query),
-            TextCommand::ReadOnly(read_only) => {
+            Local::Error(error) => self.say_error(client, &error),
+            Local::Hello(greeting) => self.greet(client, greeting),
+            Local::Auth(credentials) => self.authenticate(client, &credentials),
+            Local::Acl(query) => self.answer_acl(client, query),
+            Local::Client(command) => self.client_command(client, command),
+            Local::Scripts(query) => self.answer_about_scripts(client, query),
+            Local::ReadOnly(read_only) => {
                 client.info.read_only = read_only;
                 self.say_ok(client)
             }
-            TextCommand::Reset => self.reset(client),
-            TextCommand::Quit => {
+            Local::Reset => self.reset(client),
+            Local::Quit => {
                 self.leave(client);
                 self.say_ok(client)
             }
-            TextCommand::Changes { prefix, from } => self.stream_to_text(client, prefix, from),
-            TextCommand::Subscribe(command) => self.subscribe(client, command),
-            TextCommand::Publish { channel, message } => self.publish(client, channel, message),
-            TextCommand::PubSub(query) => self.ask_pubsub(client, &query),
-            TextCommand::Raft(RaftQuery::Expect(id)) => self.expect_cluster(client, id),
-            TextCommand::Raft(query) => self.say_about(client, &Question::Raft(query)),
-            TextCommand::Info { sections } => {
+            Local::Changes { prefix, from } => self.stream_to_text(client, prefix, from),
+            Local::Subscribe(command) => self.subscribe(client, command),
+            Local::Publish { channel, message } => self.publish(client, channel, message),
+            Local::PubSub(query) => self.ask_pubsub(client, &query),
+            Local::Raft(RaftQuery::Expect(id)) => self.expect_cluster(client, id),
+            Local::Raft(query) => self.say_about(client, &Question::Raft(query)),
+            Local::Info { sections } => {
                 self.say_about(client, &Question::Info { sections: &sections })
             }
-            TextCommand::Why => self.say_about(client, &Question::Why),
-            TextCommand::Config(query) => self.say_about(client, &Question::Config(&query)),
-            TextCommand::Word(word) => self.say_about(client, &Question::Word(word)),
-            TextCommand::Sentinel(query) => self.say_about(client, &Question::Sentinel(&query)),
-            TextCommand::Role => {
+            Local::Why => self.say_about(client, &Question::Why),
+            Local::Config(query) => self.say_about(client, &Question::Config(&query)),
+            Local::Word(word) => self.say_about(client, &Question::Word(word)),
+            Local::Sentinel(query) => self.say_about(client, &Question::Sentinel(&query)),
+            Local::Role => {
                 let as_sentinel = client.info.asks_sentinel;
                 self.say_about(client, &Question::Role { as_sentinel })
             }
@@ -333,7 +343,7 @@ impl Context<'_> {
 
     /// `RAFT CLUSTER id`. Sessions, changes and versions of keys are named by log indexes, which
     /// mean nothing in another cluster. So a client of another one is refused, and nothing that it
-    /// has sent after this is carried out.
+    /// has sent after this is executed.
     fn expect_cluster(&mut self, client: &mut TextClient, wanted: u64) -> Step {
         let ours = self.node.raft().membership().cluster_id;
         if ours == wanted {
@@ -353,12 +363,11 @@ impl Context<'_> {
     }
 }
 
-/// The form of the store's answer, if the store is asked.
-fn shape_of_answer(command: &TextCommand) -> Option<Shape> {
-    match command {
-        TextCommand::Ask { shape, .. } => Some(*shape),
-        TextCommand::Edit(_) | TextCommand::Script(_) => Some(Shape::Plain),
-        _ => None,
+/// Whether an overloaded node may refuse it. What costs the store nothing is always answered.
+fn may_be_shed(action: &Action) -> bool {
+    match action {
+        Action::Store { .. } | Action::Edit(_) | Action::Script(_) | Action::Scan { .. } => true,
+        Action::Transaction(_) | Action::Local(_) => false,
     }
 }
 

@@ -2,14 +2,14 @@
 //! the key at which the scan goes on. So a scan returns every key that exists all the time,
 //! whatever happens to others.
 
-use crate::kv::{Answer, Found, ReadOp, Request};
-use crate::protocol::redis::{Reply, Shape, TextCommand};
+use crate::kv::{Answer, Found, Range, ReadOp, Request};
+use crate::protocol::redis::{Reply, Shape};
 use crate::server::admission::memory::{Charge, Total};
 use crate::util::stamp::unix_time;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// ScanCursors that a node remembers, and what their keys take, in bytes; the oldest are forgotten
+/// Cursors that a node remembers, and what their keys take, in bytes; the oldest are forgotten
 /// for a new one.
 const CURSORS_MAX: usize = 4096;
 const CURSORS_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -47,18 +47,13 @@ impl ScanCursors {
         self.last
     }
 
-    /// A `SCAN` begins, or goes on where its cursor says.
-    pub fn resume_scan(&self, command: TextCommand) -> TextCommand {
-        let TextCommand::Scan { cursor, mut range } = command else { return command };
+    /// The request for the page of a `SCAN` that begins at the cursor.
+    pub fn resume_scan(&self, cursor: u64, mut range: Range) -> Result<Request, &'static str> {
         if cursor != 0 {
-            let Some(next) = self.next_keys.get(&cursor) else {
-                let text = "ERR invalid cursor: it is too old, or another node's; start again at 0";
-                return TextCommand::Error(text.to_string());
-            };
-            range.start = range.start.max(next.clone());
+            let error = "ERR invalid cursor: it is too old, or another node's; start again at 0";
+            range.start = range.start.max(self.next_keys.get(&cursor).ok_or(error)?.clone());
         }
-        let request = Request::Read(ReadOp::Range(range));
-        TextCommand::Ask { request, shape: Shape::Scan }
+        Ok(Request::Read(ReadOp::Range(range)))
     }
 
     /// Gives a page a cursor, unless it is the last one.

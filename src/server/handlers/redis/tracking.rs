@@ -5,7 +5,7 @@
 //! everything that the client has asked before. So a client never caches a value after it was told
 //! that the value is old.
 
-use crate::kv::{ChangeRef, Machine, ReadOp, Request};
+use crate::kv::{ChangeRef, Machine};
 use crate::net::{ConnId, Net};
 use crate::protocol::redis::resp::{self, Version};
 use crate::raft::Index;
@@ -67,13 +67,13 @@ impl Tracking {
         self.kept.set(0);
     }
 
-    /// Returns whether there is room for it.
-    fn note(&mut self, conn: ConnId, key: &Rc<[u8]>) -> bool {
+    /// Returns whether it fits within [`TRACKED_BYTES_MAX`].
+    fn note(&mut self, conn: ConnId, key: &[u8]) -> bool {
         let key_bytes = if self.readers.contains_key(key) { 0 } else { KEY_BYTES + key.len() };
         if self.kept.bytes() + key_bytes + READER_BYTES > TRACKED_BYTES_MAX {
             return false;
         }
-        if self.readers.entry(Rc::clone(key)).or_default().insert(conn) {
+        if self.readers.entry(key.into()).or_default().insert(conn) {
             self.kept.add(key_bytes + READER_BYTES);
         }
         true
@@ -86,15 +86,8 @@ impl Tracking {
         readers
     }
 
-    /// A client that caches what it reads asks for this.
-    pub fn track_read(&mut self, conn: ConnId, request: &Request) {
-        let keys = match request {
-            Request::Get { key } | Request::Read(ReadOp::Expiry(key) | ReadOp::Stat(key)) => {
-                std::slice::from_ref(key)
-            }
-            Request::Read(ReadOp::Values(keys) | ReadOp::Lengths(keys)) => keys,
-            _ => return,
-        };
+    /// A client that caches values has read these keys.
+    pub fn track_read<'a>(&mut self, conn: ConnId, keys: impl Iterator<Item = &'a [u8]>) {
         for key in keys {
             if !self.note(conn, key) {
                 self.forget_keys();

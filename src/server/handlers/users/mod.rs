@@ -15,7 +15,7 @@ use crate::kv::{DEFAULT_USER, User, Users};
 use crate::node::Node;
 use crate::protocol::acl::{self, Credentials, Denial};
 use crate::protocol::binary::scripts::Caller;
-use crate::protocol::redis::Spec;
+use crate::protocol::redis::{Call, Flag};
 use crate::raft::Index;
 use crate::server::admission::Step;
 
@@ -237,14 +237,13 @@ impl Context<'_> {
     pub fn check_command(
         &mut self,
         client: &mut TextClient,
-        spec: &'static Spec,
-        args: &[&[u8]],
+        call: &Call<'_>,
     ) -> Result<(), String> {
         let users = self.node.machine().users();
         let login = &mut client.info.login;
-        let checked = match acl::is_free(spec) {
+        let checked = match call.command.has(Flag::NoAuth) {
             true => Ok(()),
-            false => login.check(users, |user| acl::admit_command(user, spec, args)),
+            false => login.check(users, |user| acl::admit_call(user, call)),
         };
         if let Err(refused) = checked {
             let error = refused.error(login.name());
@@ -256,9 +255,9 @@ impl Context<'_> {
             return Err(error);
         }
         if self.shared.audit.is_some() {
-            self.audit(client.info.login.name(), || acl::audited_command(spec, args));
+            self.audit(client.info.login.name(), || acl::audited_call(call));
         }
-        client.context().map_or(Ok(()), |context| context.check(spec))
+        client.context().map_or(Ok(()), |context| context.check_row(call.command))
     }
 
     /// `AUTH`.

@@ -3,7 +3,7 @@
 use crate::kv::hex;
 use crate::protocol::acl::{self, ACL_HELP, AclQuery, LeaseUse};
 use crate::protocol::redis::resp;
-use crate::protocol::redis::{self, TextCommand};
+use crate::protocol::redis::{self, Action, Call};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::TextClient;
@@ -49,14 +49,14 @@ impl Context<'_> {
         let user = self.node.machine().users().get(name);
         let user = user.ok_or_else(|| format!("ERR User '{name}' not found"))?;
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-        if !redis::names().any(|known| args[0].eq_ignore_ascii_case(known.as_bytes())) {
+        if redis::find(args[0]).is_none() {
             return Err(format!("ERR Command '{}' not found", String::from_utf8_lossy(args[0])));
         }
-        let spec = redis::look_up(&args)?;
-        let checked = acl::check_sets(user, |user| acl::admit_command(user, spec, &args));
+        let call = Call::new(&args)?;
+        let checked = acl::check_sets(user, |user| acl::admit_call(user, &call));
         let checked = checked.and_then(|()| {
-            let command = redis::parse_as(spec, &args, &self.node.cluster_limits().limits);
-            let TextCommand::Ask { request, .. } = command else { return Ok(()) };
+            let action = call.action(&self.node.cluster_limits().limits);
+            let Action::Store { request, .. } = action else { return Ok(()) };
             let store = self.node.machine().store();
             LeaseUse::of(&request, store).map_or(Ok(()), |used| used.check(user, store, &mut 0))
         });

@@ -1,7 +1,6 @@
 //! What the arguments of text commands mean, and the replies, by Redis's rules.
 
 mod bits;
-mod catalogue;
 mod client;
 mod clients;
 mod cluster;
@@ -14,6 +13,7 @@ mod leases;
 mod replies;
 mod scripts;
 mod streams;
+mod table;
 mod times;
 mod users;
 mod waiting;

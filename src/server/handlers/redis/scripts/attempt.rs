@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::protocol::acl::{self, Denial, LeaseUse};
 use crate::protocol::binary::scripts::Call;
 use crate::protocol::redis::resp::{Version, error_reply};
-use crate::protocol::redis::{Published, Spec, transaction_once};
+use crate::protocol::redis::{self, Published, Spec, transaction_once};
 use crate::raft::{Bytes, Index};
 use crate::script::{
     Done, Host, Inputs, KnownKeys, Ran, Script, Scripts, Unapplied, WrittenItem, convert_reply,
@@ -52,8 +52,13 @@ struct NodeHost<'a> {
 }
 
 impl Host for NodeHost<'_> {
-    fn permit(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Result<(), String> {
-        let checked = self.login.check(self.users, |user| acl::check_command(user, spec, words));
+    fn permit(&mut self, _: &'static Spec, words: &[&[u8]]) -> Result<(), String> {
+        self.permit_words(words)
+    }
+
+    fn permit_words(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        let call = redis::Call::new(words)?;
+        let checked = self.login.check(self.users, |user| acl::check_call(user, &call));
         let Err(refused) = checked else { return Ok(()) };
         let error = refused.error(self.login.name());
         if let NotAllowed::Denied(denial) = refused

@@ -12,7 +12,7 @@ use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::scripts::{Call, UNKNOWN_SCRIPT, from_outcome};
 use crate::protocol::redis::resp::{error_reply, put_array, put_bulk, put_integer};
 use crate::protocol::redis::{
-    self, Reply, ScriptCall, ScriptName, ScriptQuery, TextCommand, answer_to_resp,
+    self, Action, Reply, ScriptCall, ScriptName, ScriptQuery, answer_to_resp,
 };
 use crate::raft::{Bytes, NodeId};
 use crate::script::{Script, is_release};
@@ -46,12 +46,11 @@ pub struct RunningScript {
 
 impl Context<'_> {
     /// A script that only releases a lock becomes the command that does so.
-    pub fn shorten_script(&mut self, client: &mut TextClient, command: TextCommand) -> TextCommand {
-        let TextCommand::Script(call) = command else { return command };
+    pub fn shorten_script(&mut self, client: &mut TextClient, call: ScriptCall) -> Action {
         let ([key], [value], true, None) =
             (&call.keys[..], &call.arguments[..], call.may_write, call.request)
         else {
-            return TextCommand::Script(call);
+            return Action::Script(call);
         };
         let scripts = &mut self.shared.scripts;
         let script = match &call.script {
@@ -64,9 +63,11 @@ impl Context<'_> {
             && client.info.login.is_unrestricted(self.node.machine().users())
             && scripts.load(&script).is_ok()
         {
-            return redis::parse(&[b"DELIFEQ", key, value], &self.node.cluster_limits().limits);
+            let words: [&[u8]; 3] = [b"DELIFEQ", key, value];
+            let release = redis::Call::new(&words).expect("DELIFEQ takes a key and a value");
+            return release.action(&self.node.cluster_limits().limits);
         }
-        TextCommand::Script(call)
+        Action::Script(call)
     }
 
     pub fn begin_script(&mut self, client: &mut TextClient, call: ScriptCall) -> Step {

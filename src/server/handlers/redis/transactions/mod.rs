@@ -4,25 +4,28 @@
 //! the commands and the watched keys, each with the index at which it last changed. So every node
 //! that applies the entry decides alike.
 
+#![warn(clippy::wildcard_enum_match_arm)]
+
 pub mod queue;
 
 use crate::kv::{
-    Command, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, TimedOp,
-    Transaction, TransactionStep, WATCHED_KEYS_MAX, WriteOp,
+    Command, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, STEPS_MAX, TimedOp, Transaction,
+    TransactionStep, WATCHED_KEYS_MAX, WriteOp,
 };
 use crate::node::RequestKind;
 use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::redis::resp::{put_array, put_integer, put_simple};
-use crate::protocol::redis::{Planned, Published, Reply, Shape, TextCommand};
+use crate::protocol::redis::{
+    Action, Call, ExecPart, Format, Local, Published, Reply, Shape, TransactionCommand,
+};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::TextClient;
-use crate::server::handlers::redis::commands::Words;
 use crate::server::handlers::requests::ReplyTo;
-use queue::{Collected, HELD_TIMES, KEY_BYTES, Plan, Queue, Queued, command_bytes, push_step};
+use queue::{Collected, HELD_TIMES, KEY_BYTES, Plan, Queue, Queued, command_bytes};
 use std::rc::Rc;
 
-/// Room in an entry for what is neither a watched key nor a step, in bytes.
+/// Space in an entry for what is neither a watched key nor a step, in bytes.
 const HEAD_BYTES: usize = 1024;
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
@@ -31,46 +34,32 @@ const USERS_CHANGED: &str = "EXECABORT Transaction discarded because users have 
 const NOT_ALLOWED: &str = "ERR Command not allowed inside a transaction";
 
 impl Context<'_> {
-    /// What begins, ends or watches, and whatever comes after `MULTI`. Gives back what is none of that.
-    pub fn collect(
+    pub fn transaction_command(
         &mut self,
         client: &mut TextClient,
-        command: TextCommand,
-        words: &Words<'_>,
-    ) -> Result<Step, TextCommand> {
-        let is_queueing = client.collected.is_queueing();
-        Ok(match command {
-            TextCommand::Multi if is_queueing => {
-                self.say_error(client, "ERR MULTI calls can not be nested")
-            }
-            TextCommand::Multi => {
-                let (commands, steps) = (Vec::new(), StepBuffer::default());
+        call: &Call<'_>,
+        command: TransactionCommand,
+    ) -> Step {
+        use TransactionCommand::{Discard, Exec, Multi, Unwatch, Watch};
+        match (command, client.collected.is_queueing()) {
+            (Multi, true) => self.say_error(client, "ERR MULTI calls can not be nested"),
+            (Multi, false) => {
                 let users = self.node.machine().users().version();
-                client.collected.queue =
-                    Some(Queue { commands, steps, has_failed: false, bytes: 0, users });
+                client.collected.queue = Some(Queue { users, ..Queue::default() });
                 self.say_ok(client)
             }
-            TextCommand::Watch(_) if is_queueing => {
-                self.say_error(client, "ERR WATCH inside MULTI is not allowed")
-            }
-            TextCommand::Watch(keys) => self.watch_keys(client, keys),
-            TextCommand::Unwatch if !is_queueing => {
+            (Watch(_), true) => self.say_error(client, "ERR WATCH inside MULTI is not allowed"),
+            (Watch(keys), false) => self.watch_keys(client, keys),
+            // It comes too late to change anything.
+            (Unwatch, true) => self.queue(client, call, Action::Local(Local::Ok)),
+            (Unwatch, false) | (Discard, true) => {
                 client.collected.forget();
                 self.say_ok(client)
             }
-            TextCommand::Discard if is_queueing => {
-                client.collected.forget();
-                self.say_ok(client)
-            }
-            TextCommand::Discard => self.say_error(client, "ERR DISCARD without MULTI"),
-            TextCommand::Exec(_) if !is_queueing => {
-                self.say_error(client, "ERR EXEC without MULTI")
-            }
-            TextCommand::Exec(request) => self.exec(client, request),
-            command @ (TextCommand::Quit | TextCommand::Reset) => return Err(command),
-            command if is_queueing => self.queue(client, command, words.bytes_if_kept()),
-            command => return Err(command),
-        })
+            (Discard, false) => self.say_error(client, "ERR DISCARD without MULTI"),
+            (Exec(request), true) => self.exec(client, request),
+            (Exec(_), false) => self.say_error(client, "ERR EXEC without MULTI"),
+        }
     }
 
     fn watch_keys(&mut self, client: &mut TextClient, keys: Vec<Rc<[u8]>>) -> Step {
@@ -109,104 +98,69 @@ impl Context<'_> {
         client_frame_bytes_max(&self.config.limits) - HEAD_BYTES
     }
 
-    fn queue(&mut self, client: &mut TextClient, command: TextCommand, words_bytes: usize) -> Step {
-        let room = self.transaction_bytes_max().saturating_sub(client.collected.bytes());
-        let commands_max = STEPS_MAX.min(self.config.limits.answer_bytes_max() / STEP_ANSWER_BYTES);
-        let bytes = command_bytes(&command, words_bytes);
-        if let Err(failure) = self.admission.may_keep(HELD_TIMES * bytes) {
+    /// Queues a command that comes after `MULTI`. If that fails, so does the transaction.
+    pub fn queue(&mut self, client: &mut TextClient, call: &Call<'_>, action: Action) -> Step {
+        let bytes = command_bytes(&action, call.words);
+        let is_read = matches!(&action, Action::Store { request, .. } if !request.is_write());
+        let read_keys = || call.keys().filter(|_| is_read);
+        let read_keys_bytes: usize = read_keys().map(|key| KEY_BYTES + key.len()).sum();
+        if let Err(failure) = self.admission.may_keep(HELD_TIMES * bytes + read_keys_bytes) {
             client.collected.fail();
             return self.say_failed(client, failure);
         }
-        let refused = self.step_of(&command).and_then(|shape| {
-            let queue = client.collected.queue.as_mut().expect("it is being queued");
-            if bytes > room || queue.commands.len() >= commands_max {
-                return Err(format!(
-                    "ERR no room for the command: {} are queued, of at most {commands_max}, and it has \
-                     {bytes} bytes, of at most {room}; nothing was done, send smaller transactions",
-                    queue.commands.len()
-                ));
-            }
-            queue.bytes += bytes;
-            queue.commands.push(match (shape, command) {
-                (Some(shape), TextCommand::Ask { request, .. }) => {
-                    push_step(&mut queue.steps, request);
-                    Queued::Step(shape)
-                }
-                (_, command) => Queued::Local(Box::new(command)),
-            });
-            Ok(())
-        });
-        match refused {
-            Ok(()) => self.say(client, |out, _| put_simple(out, "QUEUED")),
-            Err(error) => {
-                client.collected.fail();
-                self.say_error(client, &error)
-            }
+        if let Err(error) = self.push_queued(&mut client.collected, call, action, bytes) {
+            client.collected.fail();
+            return self.say_error(client, &error);
         }
+        let queue = client.collected.queue.as_mut().expect("MULTI came before");
+        queue.read_keys.extend(read_keys().map(Rc::from));
+        queue.read_keys_bytes += read_keys_bytes;
+        self.say(client, |out, _| put_simple(out, "QUEUED"))
     }
 
-    /// How the answer of a command that becomes a step is written; `None`: it is answered here.
-    /// Fails if it can't be part of a transaction.
-    fn step_of(&self, command: &TextCommand) -> Result<Option<Shape>, String> {
-        match command {
-            TextCommand::Ask { shape, .. } if shape.work() > 0 => Err(NOT_ALLOWED.to_owned()),
-            TextCommand::Ask { request, shape } => {
-                self.config
-                    .limits
-                    .check(request)
-                    .map_err(|failure| format!("ERR {}", failure.message))?;
-                match request {
-                    Request::Write { command } => match Command::decode(command) {
-                        // `MSETNX` is a transaction itself, and the log has no nested ones.
-                        Ok(Command::Write {
-                            op: WriteOp::Timed { op: TimedOp::Transaction(_), .. },
-                            ..
-                        }) => Err(NOT_ALLOWED.to_owned()),
-                        Ok(Command::Write { request: None, .. }) => Ok(Some(*shape)),
-                        _ => Err(NOT_ALLOWED.to_owned()),
-                    },
-                    Request::Get { .. } => Ok(Some(Shape::First)),
-                    Request::Read(ReadOp::Stat(_)) => Err(NOT_ALLOWED.to_owned()),
-                    Request::Read(_) | Request::Digest if *shape != Shape::Scan => Ok(Some(*shape)),
-                    _ => Err(NOT_ALLOWED.to_owned()),
-                }
-            }
-            TextCommand::Unwatch
-            | TextCommand::Ping(_)
-            | TextCommand::Echo(_)
-            | TextCommand::Info { .. }
-            | TextCommand::Help
-            | TextCommand::Ok
-            | TextCommand::Client(_)
-            | TextCommand::Acl(_)
-            | TextCommand::Publish { .. }
-            | TextCommand::PubSub(_)
-            | TextCommand::ReadOnly(_)
-            | TextCommand::Time
-            | TextCommand::Wait
-            | TextCommand::Config(_)
-            | TextCommand::Commands(_)
-            | TextCommand::Word(_)
-            | TextCommand::Why
-            | TextCommand::Raft(_)
-            | TextCommand::Role
-            | TextCommand::Sentinel(_)
-            | TextCommand::Error(_) => Ok(None),
-            TextCommand::Edit(_)
-            | TextCommand::Script(_)
-            | TextCommand::Scripts(_)
-            | TextCommand::Scan { .. }
-            | TextCommand::Quit
-            | TextCommand::Reset
-            | TextCommand::Hello(_)
-            | TextCommand::Auth(_)
-            | TextCommand::Multi
-            | TextCommand::Exec(_)
-            | TextCommand::Discard
-            | TextCommand::Watch(_)
-            | TextCommand::Changes { .. }
-            | TextCommand::Subscribe(_) => Err(NOT_ALLOWED.to_owned()),
+    fn push_queued(
+        &self,
+        collected: &mut Collected,
+        call: &Call<'_>,
+        action: Action,
+        bytes: usize,
+    ) -> Result<(), String> {
+        let bytes_left = self.transaction_bytes_max().saturating_sub(collected.bytes());
+        let commands_max = STEPS_MAX.min(self.config.limits.answer_bytes_max() / STEP_ANSWER_BYTES);
+        let queue = collected.queue.as_mut().expect("MULTI came before");
+        let count = queue.commands.len();
+        let check_size = || match bytes <= bytes_left && count < commands_max {
+            true => Ok(()),
+            false => Err(format!(
+                "ERR no room for the command: {count} are queued, of at most {commands_max}, and it has \
+                 {bytes} bytes, of at most {bytes_left}; nothing was done, send smaller transactions"
+            )),
+        };
+        // As in Redis, an error in the arguments is queued, and appears in the reply to `EXEC`.
+        if !call.is_allowed_in_multi() && !matches!(action, Action::Local(Local::Error(_))) {
+            return Err(NOT_ALLOWED.to_owned());
         }
+        queue.commands.push(match action {
+            Action::Store { request, format } => {
+                let limits = &self.config.limits;
+                limits.check(&request).map_err(|failure| format!("ERR {}", failure.message))?;
+                let step = step_of(&request).ok_or(NOT_ALLOWED)?;
+                check_size()?;
+                queue.steps.push(&step);
+                // As a step, `GET` reads a list of one value.
+                let is_get = matches!((&request, &format), (Request::Get { .. }, Format::Shape(_)));
+                Queued::Step(if is_get { Shape::First.into() } else { format })
+            }
+            Action::Local(local) => {
+                check_size()?;
+                Queued::Local(Box::new(local))
+            }
+            Action::Edit(_) | Action::Script(_) | Action::Scan { .. } | Action::Transaction(_) => {
+                return Err(NOT_ALLOWED.to_owned());
+            }
+        });
+        queue.bytes += bytes;
+        Ok(())
     }
 
     fn exec(&mut self, client: &mut TextClient, request: Option<RequestId>) -> Step {
@@ -236,15 +190,14 @@ impl Context<'_> {
             }
             return self.say(client, |out, _| {
                 put_array(out, planned.len());
-                planned.iter().for_each(|planned| planned.put_ready(out));
+                for part in &planned {
+                    let ExecPart::Ready(reply) = part else { unreachable!("there are no steps") };
+                    out.extend_from_slice(reply);
+                }
             });
         }
         if client.info.is_tracked() {
-            for step in steps.iter() {
-                if let TransactionStep::Read(op) = step {
-                    self.shared.tracking.track_read(self.conn, &Request::Read(op));
-                }
-            }
+            self.shared.tracking.track_read(self.conn, queue.read_keys.iter().map(|key| &**key));
         }
         // The leader checks it against its own limits.
         let limits = self.node.cluster_limits().limits;
@@ -262,43 +215,56 @@ impl Context<'_> {
         Ok(())
     }
 
-    /// What is answered here is so before anything is done; `None`: that would be too long.
+    /// Executes the local commands, before any step runs. `None`: their replies would be too long.
     fn plan(
         &mut self,
         client: &mut TextClient,
         commands: Vec<Queued>,
         published: &mut Vec<Published>,
-    ) -> Option<(Vec<Planned>, usize)> {
+    ) -> Option<(Vec<ExecPart>, usize)> {
         let (mut planned, mut bytes) = (Vec::new(), 0);
         for command in commands {
             let command = match command {
-                Queued::Step(shape) => {
-                    planned.push(Planned::Step(shape));
+                Queued::Step(format) => {
+                    planned.push(ExecPart::Step(format));
                     continue;
                 }
                 Queued::Local(command) => *command,
             };
-            planned.push(match command {
-                // Nobody is told before the rest is done.
-                TextCommand::Publish { channel, message } => {
-                    let mut reply = Vec::new();
-                    put_integer(&mut reply, self.shared.listeners(&channel) as i64);
-                    published.push((channel, message));
-                    Planned::Ready(reply)
+            let mut reply = Vec::new();
+            // Subscribers get the message only after the transaction has taken effect.
+            if let Local::Publish { channel, message } = command {
+                put_integer(&mut reply, self.shared.listeners(&channel) as i64);
+                published.push((channel, message));
+            } else {
+                client.aside = Some(reply);
+                let ended = self.answer_locally(client, command);
+                reply = client.aside.take().unwrap_or_default();
+                debug_assert!(ended.is_ok(), "nothing that ends a connection is queued");
+                bytes += reply.len();
+                if bytes > self.config.limits.answer_bytes_max() {
+                    return None;
                 }
-                command => {
-                    client.aside = Some(Vec::new());
-                    let ended = self.answer_here(client, command);
-                    let reply = client.aside.take().unwrap_or_default();
-                    debug_assert!(ended.is_ok(), "nothing that ends a connection is queued");
-                    bytes += reply.len();
-                    if bytes > self.config.limits.answer_bytes_max() {
-                        return None;
-                    }
-                    Planned::Ready(reply)
-                }
-            });
+            }
+            planned.push(ExecPart::Ready(reply));
         }
         Some((planned, bytes))
+    }
+}
+
+/// The request as a step of a transaction, if the log has a form for that.
+fn step_of(request: &Request) -> Option<TransactionStep<'_>> {
+    match request {
+        Request::Get { key } => Some(TransactionStep::Read(ReadOp::Values(vec![key.clone()]))),
+        Request::Read(op) => op.may_be_step().then(|| TransactionStep::Read(op.clone())),
+        Request::Digest => Some(TransactionStep::Read(ReadOp::Digest)),
+        Request::Write { command } => {
+            let Ok(Command::Write { request: None, op }) = Command::decode(command) else {
+                return None;
+            };
+            let is_nested = matches!(op, WriteOp::Timed { op: TimedOp::Transaction(_), .. });
+            (!is_nested).then(|| op.into())
+        }
+        Request::Member(_) | Request::Backup(_) | Request::Lease(_) => None,
     }
 }

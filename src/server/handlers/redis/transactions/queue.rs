@@ -1,12 +1,13 @@
 //! What a connection collects until it becomes one entry of the log: watched keys, and commands
 //! after `MULTI`.
 
-use crate::kv::{
-    Answer, Command, Found, Outcome, ReadOp, Request, StepBuffer, TransactionStep, WatchedBuffer,
-};
+use crate::kv::{Answer, Found, Outcome, Request, StepBuffer, WatchedBuffer};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::put_simple;
-use crate::protocol::redis::{self, Greeting, Planned, Published, Reply, Shape, TextCommand};
+use crate::protocol::redis::{
+    self, Action, ExecPart, Format, Formatter, Greeting, Local, Published, Reply,
+    TransactionCommand,
+};
 use crate::raft::Index;
 use crate::server::handlers::redis::TextClient;
 use std::collections::BTreeMap;
@@ -14,10 +15,12 @@ use std::rc::Rc;
 
 /// What a queued command takes besides its bytes.
 const COMMAND_BYTES: usize = size_of::<Queued>();
+/// What a word of a queued command takes besides its bytes: a place in a list, and an allocation.
+const WORD_BYTES: usize = 56;
 /// What a plan takes, and a key that is being looked up, besides its bytes.
 const PLAN_BYTES: usize = 64;
 pub(super) const KEY_BYTES: usize = 32;
-/// Lists that grow have room for twice what is in them.
+/// Lists that grow have capacity for twice what is in them.
 pub(super) const HELD_TIMES: usize = 2;
 
 /// What a connection has collected.
@@ -33,7 +36,7 @@ pub struct Collected {
     pub(super) plans_bytes: usize,
     /// How many of them are to watch keys.
     pub(super) watches_asked: usize,
-    /// What a transaction that was carried out has published.
+    /// What a transaction that was executed has published.
     pub(super) published: Vec<Published>,
 }
 
@@ -42,11 +45,13 @@ pub(super) enum Plan {
     /// These keys are watched from then on, unless all are forgotten meanwhile.
     Watch(Vec<Rc<[u8]>>),
     Exec {
-        planned: Vec<Planned>,
+        planned: Vec<ExecPart>,
         held_bytes: usize,
         /// What goes to subscribers once it is done.
         published: Vec<Published>,
     },
+    /// The reply to a single command with a format of its own.
+    Format(Formatter),
 }
 
 impl Plan {
@@ -54,19 +59,20 @@ impl Plan {
         PLAN_BYTES
             + match self {
                 Plan::Watch(keys) => keys.iter().map(|key| KEY_BYTES + key.len()).sum(),
+                Plan::Format(_) => 0,
                 // Answers that are known already count as waiting replies.
                 Plan::Exec { planned, published, .. } => {
                     let messages = published.iter().map(|(channel, message)| {
                         size_of::<Published>() + channel.len() + message.len()
                     });
-                    planned.capacity() * size_of::<Planned>() + messages.sum::<usize>()
+                    planned.capacity() * size_of::<ExecPart>() + messages.sum::<usize>()
                 }
             }
     }
 }
 
 /// What came after `MULTI`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Queue {
     pub(super) commands: Vec<Queued>,
     pub(super) steps: StepBuffer,
@@ -74,6 +80,9 @@ pub(super) struct Queue {
     pub(super) has_failed: bool,
     /// The size of all commands.
     pub(super) bytes: usize,
+    /// The keys that its reads name, for client tracking, and the memory that they take.
+    pub(super) read_keys: Vec<Rc<[u8]>>,
+    pub(super) read_keys_bytes: usize,
     /// The version of the users that allowed them.
     pub(super) users: Index,
 }
@@ -81,9 +90,9 @@ pub(super) struct Queue {
 #[derive(Debug)]
 pub(super) enum Queued {
     /// The next of the steps, and how its answer is written.
-    Step(Shape),
+    Step(Format),
     /// What the node need not be asked.
-    Local(Box<TextCommand>),
+    Local(Box<Local>),
 }
 
 impl Collected {
@@ -101,7 +110,7 @@ impl Collected {
         self.watched.watched().count()
     }
 
-    /// Messages of transactions that were carried out, for subscribers.
+    /// Messages of transactions that were executed, for subscribers.
     pub fn take_published(&mut self) -> Vec<Published> {
         std::mem::take(&mut self.published)
     }
@@ -138,25 +147,29 @@ impl Collected {
     /// What kind of request to the store the command is, if it is one: it may have to wait for earlier
     /// ones.
     #[inline]
-    pub fn kind(&self, command: &TextCommand) -> Option<RequestKind> {
-        match command {
+    pub fn kind(&self, action: &Action) -> Option<RequestKind> {
+        use TransactionCommand::{Discard, Exec, Multi, Unwatch, Watch};
+        match action {
             // What it depends on is not known yet.
-            TextCommand::Exec(_) if self.watches_asked > 0 => Some(RequestKind::Alone),
-            TextCommand::Exec(_) => self.is_for_the_log().then_some(RequestKind::Write),
-            TextCommand::Watch(_) => (!self.is_queueing()).then_some(RequestKind::Read),
-            TextCommand::Ask { request, .. } => {
-                (!self.is_queueing()).then(|| RequestKind::of(request))
-            }
+            Action::Transaction(Exec(_)) if self.watches_asked > 0 => Some(RequestKind::Alone),
+            Action::Transaction(Exec(_)) => self.is_for_the_log().then_some(RequestKind::Write),
+            _ if self.is_queueing() => None,
+            Action::Store { request, .. } => Some(RequestKind::of(request)),
+            Action::Scan { .. } | Action::Transaction(Watch(_)) => Some(RequestKind::Read),
             // Earlier commands may change what it depends on.
-            TextCommand::Edit(_)
-            | TextCommand::Script(_)
-            | TextCommand::Acl(_)
-            | TextCommand::Auth(_)
-            | TextCommand::Hello(Greeting { credentials: Some(_), .. }) => {
-                (!self.is_queueing()).then_some(RequestKind::Alone)
+            Action::Edit(_)
+            | Action::Script(_)
+            | Action::Local(Local::Acl(_) | Local::Auth(_))
+            | Action::Local(Local::Hello(Greeting { credentials: Some(_), .. })) => {
+                Some(RequestKind::Alone)
             }
-            _ => None,
+            Action::Transaction(Multi | Discard | Unwatch) | Action::Local(_) => None,
         }
+    }
+
+    /// The formatter writes the reply in this slot.
+    pub fn format_with(&mut self, slot: u64, formatter: Formatter) {
+        self.insert_plan(slot, Plan::Format(formatter));
     }
 
     pub(super) fn insert_plan(&mut self, slot: u64, plan: Plan) {
@@ -174,7 +187,8 @@ impl Collected {
 
     /// What all of it takes.
     pub fn kept_bytes(&self) -> usize {
-        HELD_TIMES * self.bytes() + self.plans_bytes
+        let read_keys_bytes = self.queue.as_ref().map_or(0, |queue| queue.read_keys_bytes);
+        HELD_TIMES * self.bytes() + self.plans_bytes + read_keys_bytes
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -196,16 +210,16 @@ impl TextClient {
     pub fn collected_reply(&mut self, slot: u64, answer: &Answer, form: Reply) -> Option<Vec<u8>> {
         let mut reply = Vec::new();
         match self.collected.remove_plan(slot)? {
-            Plan::Watch(keys) => match answer {
-                Answer::Found { found: Found::Versions(versions), .. } => {
+            Plan::Watch(keys) => {
+                if let Answer::Found { found: Found::Versions(versions), .. } = answer {
                     self.collected.watch(&keys, versions);
                     put_simple(&mut reply, "OK");
-                }
-                answer => {
+                } else {
                     self.collected.watch_has_failed |= !keys.is_empty();
                     redis::answer_to_resp(answer, form, &mut reply);
                 }
-            },
+            }
+            Plan::Format(formatter) => formatter.put_answer(answer, form.version, &mut reply),
             Plan::Exec { planned, held_bytes, published } => {
                 self.release(held_bytes);
                 let is_done = matches!(
@@ -215,43 +229,29 @@ impl TextClient {
                 if is_done {
                     self.collected.published = published;
                 }
-                redis::transaction_to_resp(answer, &planned, form, &mut reply);
+                redis::exec_to_resp(answer, &planned, form, &mut reply);
             }
         }
         Some(reply)
     }
 }
 
-/// What a command takes while it is queued. `words_bytes`: see [`Words::bytes_if_kept`].
-pub(super) fn command_bytes(command: &TextCommand, words_bytes: usize) -> usize {
-    // Steps lie in one buffer, and everything else has a place of its own.
-    let bytes = match command {
-        TextCommand::Ask { request: Request::Write { command }, .. } => command.len(),
-        TextCommand::Ask { request: Request::Get { key }, .. } => key.len(),
-        TextCommand::Ask { request: Request::Read(op), .. } => {
+/// What a command takes while it is queued.
+pub(super) fn command_bytes(action: &Action, words: &[&[u8]]) -> usize {
+    // Steps lie in one buffer, and everything else has an allocation of its own.
+    let Action::Store { request, .. } = action else {
+        let words_bytes: usize = words.iter().map(|word| WORD_BYTES + word.len()).sum();
+        return COMMAND_BYTES + size_of::<Local>() + words_bytes;
+    };
+    let bytes = match request {
+        Request::Write { command } => command.len(),
+        Request::Get { key } => key.len(),
+        Request::Read(op) => {
             let mut encoded = Vec::new();
             op.encode(&mut encoded);
             encoded.len()
         }
-        TextCommand::Ask { .. } => 0,
-        _ => size_of::<TextCommand>() + words_bytes,
+        Request::Digest | Request::Member(_) | Request::Backup(_) | Request::Lease(_) => 0,
     };
     COMMAND_BYTES + bytes
-}
-
-pub(super) fn push_step(steps: &mut StepBuffer, request: Request) {
-    match request {
-        Request::Get { key } => {
-            steps.push(&TransactionStep::Read(ReadOp::Values(vec![key])));
-        }
-        Request::Read(op) => steps.push(&TransactionStep::Read(op)),
-        Request::Digest => steps.push(&TransactionStep::Read(ReadOp::Digest)),
-        Request::Write { command } => match Command::decode(&command) {
-            Ok(Command::Write { op, .. }) => steps.push(&op.into()),
-            _ => unreachable!("it was looked at before"),
-        },
-        Request::Member(_) | Request::Backup(_) | Request::Lease(_) => {
-            unreachable!("it was looked at before")
-        }
-    }
 }

@@ -19,24 +19,6 @@ fn help_has_a_line_for_every_command() {
     }
 }
 
-/// A row without a branch would answer "wrong number of arguments", whatever the user types.
-#[test]
-fn every_command_of_the_table_has_a_meaning() {
-    for spec in redis::SPECS {
-        let (fewest, most) = spec.arguments;
-        let is_understood = (fewest..=most.min(fewest + 3)).any(|count| {
-            // Some take a word, and some a number.
-            ["1", "help", "get", "usage", "encoding", "flush", "list", "0"].iter().any(|word| {
-                let mut args = vec![spec.name.as_bytes()];
-                args.extend((0..count).map(|_| word.as_bytes()));
-                let command = redis::parse(&args, &Limits::default());
-                !matches!(command, TextCommand::Error(error) if error.contains("wrong number"))
-            })
-        });
-        assert!(is_understood, "{} has no branch in src/protocol/redis/", spec.name);
-    }
-}
-
 /// The reply, in RESP2 and RESP3.
 fn replies(line: &str) -> [String; 2] {
     let TextCommand::Commands(query) = parse(line) else { panic!("{line} asks for commands") };
@@ -70,7 +52,8 @@ fn clients_learn_how_many_arguments_a_command_has_and_which_are_keys() {
 
 #[test]
 fn clients_ask_about_all_commands_or_about_some() {
-    let all = redis::SPECS.len();
+    // Each command has a row below the two lines of the header.
+    let all = redis::markdown_table().lines().count() - 2;
     let both = |reply: &str| [reply.to_owned(), reply.to_owned()];
     assert_eq!(replies("COMMAND COUNT"), both(&format!(":{all}")));
     assert_eq!(replies("COMMAND INFO nothing"), ["*1 *-1", "*1 _"]);
@@ -107,6 +90,7 @@ fn the_keys_among_the_words_of_a_command_are_found() {
         ("DEL a b c", "*3 $1 a $1 b $1 c"),
         ("COPY a b REPLACE", "*2 $1 a $1 b"),
         ("OBJECT ENCODING a", "*1 $1 a"),
+        ("EVAL script 2 a b c", "*2 $1 a $1 b"),
     ] {
         assert_eq!(replies(&format!("COMMAND GETKEYS {line}"))[0], keys, "{line}");
     }

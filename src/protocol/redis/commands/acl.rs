@@ -1,0 +1,166 @@
+//! `ACL`. Passwords are hashed here, before anybody keeps them.
+
+use super::prelude::*;
+use crate::kv::{Command, DEFAULT_USER, Rule, USERS_LEVEL, UsersChange, hex, is_user_name};
+use crate::protocol::acl::{AclQuery, PASSWORD_CHARS_MIN, hash_password, is_known, names_in};
+use crate::protocol::redis::table::CATEGORIES;
+
+pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("acl", at_least(1), NoScript, "@slow", &[], acl)
+        .doc("ACL CAT|DELUSER|DRYRUN|GENPASS|GETUSER|HELP|LIST|LOG|SETUSER|USERS|WHOAMI [argument ...]",
+            "the users, and what they may do")
+        .differs("[Below](#users).")
+        .with_subcommands(ACL),
+];
+
+#[rustfmt::skip]
+const ACL: &[Row] = &[
+    command("acl|cat", between(0, 1), NoScript, "@slow", &[], cat)
+        .doc("ACL CAT [category]", "all categories, or the commands of one"),
+    command("acl|deluser", at_least(1), TopLevel, "@admin @slow @dangerous", &[], delete_users)
+        .doc("ACL DELUSER name [name ...]", "delete users, and close their connections")
+        .needs_level(USERS_LEVEL),
+    command("acl|dryrun", at_least(2), NoScript, "@admin @slow @dangerous", &[], dry_run)
+        .doc("ACL DRYRUN name command [argument ...]", "whether the user may run the command"),
+    command("acl|genpass", between(0, 1), NoScript, "@slow", &[], generate_password)
+        .doc("ACL GENPASS [bits]", "a random password"),
+    command("acl|getuser", exactly(1), NoScript, "@admin @slow @dangerous", &[],
+        |args| query(AclQuery::GetUser(text(args.value()?))))
+        .doc("ACL GETUSER name", "what one user may do"),
+    command("acl|help", exactly(0), NoScript, "@slow", &[], |_| query(AclQuery::Help))
+        .doc("ACL HELP", "the subcommands"),
+    command("acl|list", exactly(0), NoScript, "@admin @slow @dangerous", &[], |_| query(AclQuery::List))
+        .doc("ACL LIST", "all users with their rules"),
+    command("acl|log", between(0, 1), NoScript, "@admin @slow @dangerous", &[], log)
+        .doc("ACL LOG [count|RESET]", "what this node has denied to users"),
+    command("acl|setuser", at_least(1), TopLevel, "@admin @slow @dangerous", &[], set_user)
+        .doc("ACL SETUSER name [rule ...]", "create or change a user, at all nodes")
+        .needs_level(USERS_LEVEL),
+    command("acl|users", exactly(0), NoScript, "@admin @slow @dangerous", &[],
+        |_| query(AclQuery::Users))
+        .doc("ACL USERS", "the names of all users"),
+    command("acl|whoami", exactly(0), NoScript, "@slow", &[], |_| query(AclQuery::WhoAmI))
+        .doc("ACL WHOAMI", "the user of this connection"),
+];
+
+/// Bits of a password that `ACL GENPASS` makes if nothing else is said, and the most.
+const GENPASS_BITS: usize = 256;
+const GENPASS_BITS_MAX: usize = 4096;
+
+/// As many as Redis shows.
+const LOG_ENTRIES_SHOWN: usize = 10;
+
+fn query(query: AclQuery) -> Parsed {
+    local(Local::Acl(query))
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+/// Explains two of Redis's subcommands that cannot exist here.
+fn acl(args: &mut Args<'_>) -> Parsed {
+    let Some(name) = ["load", "save"].into_iter().find(|name| args.accept(name)) else {
+        return unknown_subcommand(args);
+    };
+    args.end().map_err(|_| wrong_number(&format!("acl|{name}")))?;
+    let error = "ERR users are in the log of the cluster, and not in a file: there is nothing to load \
+                 or to save";
+    Err(error.to_owned())
+}
+
+fn cat(args: &mut Args<'_>) -> Parsed {
+    let Some(category) = args.optional() else {
+        return query(AclQuery::Cat(CATEGORIES.map(str::to_owned).to_vec()));
+    };
+    let category = text(category).to_ascii_lowercase();
+    if !CATEGORIES.contains(&category.as_str()) {
+        return Err(format!("ERR Unknown category '{category}'"));
+    }
+    query(AclQuery::Cat(names_in(&category)))
+}
+
+fn dry_run(args: &mut Args<'_>) -> Parsed {
+    let [user] = args.take()?;
+    query(AclQuery::DryRun { user: text(user), args: owned(args.rest()) })
+}
+
+fn generate_password(args: &mut Args<'_>) -> Parsed {
+    let bits = if args.is_empty() { Ok(GENPASS_BITS) } else { usize::try_from(args.integer()?) };
+    let Ok(bits @ 1..=GENPASS_BITS_MAX) = bits else {
+        return Err(format!(
+            "ERR ACL GENPASS argument must be the number of bits for the output password, a positive \
+             number up to {GENPASS_BITS_MAX}"
+        ));
+    };
+    query(AclQuery::GenPass { digits: bits.div_ceil(4) })
+}
+
+fn log(args: &mut Args<'_>) -> Parsed {
+    query(match args.optional() {
+        None => AclQuery::Log(LOG_ENTRIES_SHOWN),
+        Some(word) if word.eq_ignore_ascii_case(b"reset") => AclQuery::ResetLog,
+        Some(count) => AclQuery::Log(usize::try_from(integer(count)?).unwrap_or(0)),
+    })
+}
+
+/// A change of the log, with hashes in place of passwords.
+fn set_user(args: &mut Args<'_>) -> Parsed {
+    let [name] = args.take()?;
+    let name = user_name(name)?;
+    let mut words = Vec::new();
+    for rule in args.rest().iter().filter(|rule| !rule.is_empty()) {
+        words.push(checked_rule(rule).map_err(|error| {
+            // The error must not repeat a password.
+            let shown = if b"<>".contains(&rule[0]) { &rule[..1] } else { rule };
+            let shown = String::from_utf8_lossy(shown);
+            format!("ERR Error in ACL SETUSER modifier '{shown}': {error}")
+        })?);
+    }
+    let rules = words.join(&b' ');
+    propose(&Command::Users(UsersChange::Set { name, rules: &rules }))
+}
+
+fn user_name(name: &[u8]) -> Result<&str, String> {
+    let name = std::str::from_utf8(name).ok().filter(|name| is_user_name(name));
+    name.ok_or("ERR Usernames can't contain spaces or null characters".to_owned())
+}
+
+/// A rule as the log has it.
+fn checked_rule(rule: &[u8]) -> Result<Vec<u8>, String> {
+    let hashed = |sign: char, password: &[u8]| {
+        format!("{sign}{}", hex(&hash_password(password))).into_bytes()
+    };
+    match (rule, Rule::parse(rule)) {
+        ([b'>', password @ ..], _) if password.len() < PASSWORD_CHARS_MIN => Err(format!(
+            "a password of {} characters can be guessed, and one needs {PASSWORD_CHARS_MIN}: take one \
+             that ACL GENPASS makes",
+            password.len()
+        )),
+        ([b'>', password @ ..], _) => Ok(hashed('#', password)),
+        ([b'<', password @ ..], _) => Ok(hashed('!', password)),
+        ([b'#' | b'!', ..], None) => {
+            Err("The password hash must be exactly 64 characters and contain \
+                                          only lowercase hexadecimal characters"
+                .to_owned())
+        }
+        ([b'(', ..], _) => Err("there are no selectors here: make another user".to_owned()),
+        (_, Some(Rule::Commands { name, .. })) if !is_known(&name.to_ascii_lowercase()) => {
+            Err("Unknown command or category name in ACL".to_owned())
+        }
+        (_, Some(_)) => Ok(rule.to_vec()),
+        (_, None) => Err("Syntax error".to_owned()),
+    }
+}
+
+fn delete_users(args: &mut Args<'_>) -> Parsed {
+    let names = args.rest().iter().map(|name| user_name(name)).collect::<Result<Vec<&str>, _>>()?;
+    if names.contains(&DEFAULT_USER) {
+        return Err("ERR The 'default' user cannot be removed".to_owned());
+    }
+    let names = names.join(" ");
+    propose(&Command::Users(UsersChange::Delete { names: &names }))
+}

@@ -1,0 +1,136 @@
+//! Commands on keys that they name, whatever their type.
+
+use super::prelude::*;
+use super::strings::read_part;
+use crate::kv::{Blobs, ReadOp, USERS_LEVEL, WriteOp};
+use crate::protocol::redis::edits;
+use crate::protocol::redis::parts::Part;
+
+pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("exists", at_least(1), Anywhere, "readonly @keyspace @read @fast", &[keys_from(0, Metadata)],
+        exists)
+        .doc("EXISTS key [key ...]", "how many of the keys exist")
+        .differs("At most 1023 keys."),
+    command("type", exactly(1), Anywhere, "readonly @keyspace @read @fast", &[key(0, Metadata)],
+        key_type)
+        .doc("TYPE key", "string, or none")
+        .differs("There are only strings."),
+    command("del", at_least(1), Anywhere, "write denyoom @keyspace @write @slow", &[keys_from(0, Write)],
+        del)
+        .doc("DEL key [key ...]", "remove keys: how many there were")
+        .differs("At most 1023 keys. One log entry: all or nothing."),
+    command("unlink", at_least(1), Anywhere, "write denyoom @keyspace @write @fast",
+        &[keys_from(0, Write)], del)
+        .doc("UNLINK key [key ...]", "the same as DEL"),
+    command("rename", exactly(2), NoMulti, "write fast @keyspace @write @slow",
+        &[key(0, ReadWrite), key(1, Write)], rename)
+        .doc("RENAME key new", "give a key another name")
+        .differs("[In steps](#in-steps)."),
+    command("renamenx", exactly(2), NoMulti, "write fast @keyspace @write @fast",
+        &[key(0, ReadWrite), key(1, Write)], renamenx)
+        .doc("RENAMENX key new", "the same, if the new key does not exist: 1 if so, else 0")
+        .differs("[In steps](#in-steps)."),
+    command("copy", at_least(2), NoMulti, "write fast @keyspace @write @slow",
+        &[key(0, Read), key(1, Write)], copy)
+        .doc("COPY key new [DB 0] [REPLACE]", "store the value under another key, too: 1 if so, else 0")
+        .differs("[In steps](#in-steps)."),
+    command("touch", at_least(1), Anywhere, "readonly @keyspace @read @fast", &[keys_from(0, Metadata)],
+        exists)
+        .doc("TOUCH key [key ...]", "how many of the keys exist")
+        .differs("Nothing remembers when a key was read."),
+    command("object", between(1, 2), Anywhere, "readonly @slow", &[key(1, Metadata)], object)
+        .doc("OBJECT ENCODING key", "what Redis would call the form of the value")
+        .differs("No other subcommands.")
+        .with_subcommands(OBJECT),
+    command("memory", between(1, 4), Anywhere, "readonly @slow", &[key(1, Metadata)], unknown_subcommand)
+        .doc("MEMORY USAGE key [SAMPLES n]", "the bytes that a key and its value take")
+        .differs("An estimate; for short values about 10 % too high.")
+        .with_subcommands(MEMORY),
+    command("stat", exactly(1), TopLevel, "readonly @keyspace @read @fast", &[key(0, Read)], stat)
+        .doc("STAT key", "what the store knows of a key: revisions, version, lease, size")
+        .differs("Names and numbers, as in etcd; nothing if there is no such key. A revision is an \
+            index of the log. Not in Redis.")
+        .needs_level(USERS_LEVEL),
+];
+
+#[rustfmt::skip]
+const OBJECT: &[Row] = &[
+    command("object|encoding", exactly(1), Anywhere, "readonly @keyspace @read @slow",
+        &[key(0, Metadata)], object_encoding)
+        .doc("OBJECT ENCODING key", "int, embstr or raw"),
+];
+
+#[rustfmt::skip]
+const MEMORY: &[Row] = &[
+    command("memory|usage", between(1, 3), Anywhere, "readonly @read @slow", &[key(0, Metadata)],
+        memory_usage)
+        .doc("MEMORY USAGE key [SAMPLES n]", "an estimate, in bytes"),
+];
+
+fn exists(args: &mut Args<'_>) -> Parsed {
+    read(ReadOp::Lengths(shared(args.rest())), Shape::Count)
+}
+
+fn key_type(args: &mut Args<'_>) -> Parsed {
+    read(ReadOp::Lengths(shared(args.rest())), Shape::Type)
+}
+
+fn del(args: &mut Args<'_>) -> Parsed {
+    let keys = args.rest();
+    if let [key] = keys {
+        return write(WriteOp::Delete { key }, Shape::Plain);
+    }
+    let keys = Blobs::to_bytes(keys.iter().copied());
+    let keys = Blobs::new(&keys).map_err(|malformed| format!("ERR {malformed}"))?;
+    write(WriteOp::DeleteMany { keys }, Shape::Plain)
+}
+
+fn rename(args: &mut Args<'_>) -> Parsed {
+    let [key, to] = args.take()?;
+    Ok(Action::Edit(edits::rename(key, to, false)))
+}
+
+fn renamenx(args: &mut Args<'_>) -> Parsed {
+    let [key, to] = args.take()?;
+    Ok(Action::Edit(edits::rename(key, to, true)))
+}
+
+fn copy(args: &mut Args<'_>) -> Parsed {
+    let [key, to] = args.take()?;
+    edits::copy(key, to, args.rest()).map(Action::Edit)
+}
+
+/// Explains two of Redis's subcommands that cannot exist here.
+fn object(args: &mut Args<'_>) -> Parsed {
+    let Some(name) = ["idletime", "freq"].into_iter().find(|name| args.accept(name)) else {
+        return unknown_subcommand(args);
+    };
+    Err(match args.is_empty() {
+        true => wrong_number(&format!("object|{name}")),
+        false => "ERR it is not known here when and how often keys are read".to_owned(),
+    })
+}
+
+fn object_encoding(args: &mut Args<'_>) -> Parsed {
+    let [key] = args.take()?;
+    read_part(key, Part::Encoding)
+}
+
+/// The node always looks at the whole value, so the number of samples does not matter.
+fn memory_usage(args: &mut Args<'_>) -> Parsed {
+    let [key] = args.take()?;
+    if args.accept("samples") {
+        args.integer()?;
+    }
+    args.end()?;
+    let key_bytes = u32::try_from(key.len()).unwrap_or(u32::MAX);
+    read(ReadOp::Lengths(vec![key.into()]), Shape::Memory(key_bytes))
+}
+
+fn stat(args: &mut Args<'_>) -> Parsed {
+    let [key] = args.take()?;
+    read(ReadOp::Stat(key.into()), Shape::Plain)
+}

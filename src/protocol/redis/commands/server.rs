@@ -1,0 +1,124 @@
+//! Commands about the whole store, and about this node.
+
+use super::prelude::*;
+use crate::kv::{Request, WriteOp, parse_integer};
+
+/// `FLUSHALL` and `FLUSHDB` are `@admin`, unlike in Redis, so that a user with `+@all -@admin` cannot
+/// delete everybody's data.
+pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("flushall", at_least(0), NoScript, "@keyspace @write @admin @slow @dangerous", &[], flush)
+        .doc("FLUSHALL [ASYNC|SYNC]", "remove all keys")
+        .differs("One log entry. Memory is freed in the background, with either word."),
+    command("flushdb", at_least(0), NoScript, "@keyspace @write @admin @slow @dangerous", &[], flush)
+        .doc("FLUSHDB [ASYNC|SYNC]", "remove all keys")
+        .differs("The same: there is one database."),
+    command("function", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
+        .doc("FUNCTION FLUSH [ASYNC|SYNC]", "there are no functions here")
+        .differs("No other subcommands.")
+        .with_subcommands(FUNCTION),
+    command("dbsize", exactly(0), NoScript, "@keyspace @read @fast", &[],
+        |_| ask(Request::Digest, Shape::KeyCount))
+        .doc("DBSIZE", "how many keys there are")
+        .differs("Linearizable, like all reads."),
+    command("digest", exactly(0), NoScript, "@keyspace @read @slow", &[],
+        |_| ask(Request::Digest, Shape::Plain))
+        .doc("DIGEST", "a hash of everything stored")
+        .differs("Differs from Redis's. The reply is a map of `digest`, `keys`, and `index`, the last \
+            log index that it includes."),
+    command("info", at_least(0), NoScript, "@slow @dangerous", &[], info)
+        .doc("INFO [section ...]", "the state of this node")
+        .differs("Redis's fields that mean something here, and the sections `Raft`, `Members`, \
+            `Peers` and `Health`. `redis_version` is the Redis that it is compatible with; `version` \
+            is the node's own. `used_memory` counts keys, values and what connections hold."),
+    command("why", exactly(0), NoScript, "@slow @dangerous", &[], |_| local(Local::Why))
+        .doc("WHY", "why there is no leader, or what else is wrong, in words")
+        .differs("Not in Redis. One sentence about the cluster as this node sees it, then a line for \
+            each problem. Works without a leader. The page at `/` shows the same."),
+    command("wait", exactly(2), NoScript, "@slow @connection", &[], wait)
+        .doc("WAIT replicas milliseconds",
+            "how many other nodes are sure to have this connection's writes")
+        .differs("It never waits: a majority of the voters has every write that was answered. So one \
+            of three nodes, or two of five. More nodes may have them."),
+    command("time", exactly(0), Anywhere, "@fast", &[], |_| local(Local::Time))
+        .doc("TIME", "this node's clock: seconds, microseconds"),
+    command("config", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
+        .doc("CONFIG GET pattern [pattern ...]", "some settings, under Redis's names")
+        .differs("Only `GET`, for ten settings that Redis's tools ask for. `timeout` is \
+            `--client-idle-timeout`.")
+        .with_subcommands(CONFIG),
+    command("ruok", exactly(0), NoScript, "@fast @connection", &[],
+        |_| local(Local::Word(FourLetterWord::Ruok)))
+        .doc("ruok", "imok")
+        .differs("ZooKeeper's. If you type it as a line, the answer is plain text and the connection \
+            ends. The same holds for the words below."),
+    command("srvr", exactly(0), NoScript, "@slow @dangerous", &[],
+        |_| local(Local::Word(FourLetterWord::Srvr)))
+        .doc("srvr", "this node in a few lines"),
+    command("mntr", exactly(0), NoScript, "@slow @dangerous", &[],
+        |_| local(Local::Word(FourLetterWord::Mntr)))
+        .doc("mntr", "names and values for monitoring"),
+    command("isro", exactly(0), NoScript, "@fast @connection", &[],
+        |_| local(Local::Word(FourLetterWord::Isro)))
+        .doc("isro", "rw if there is a leader, else ro"),
+    command("conf", exactly(0), NoScript, "@slow @dangerous", &[],
+        |_| local(Local::Word(FourLetterWord::Conf)))
+        .doc("conf", "the configuration of this node"),
+];
+
+#[rustfmt::skip]
+const FUNCTION: &[Row] = &[
+    command("function|flush", at_least(0), NoScript, "@write @slow @scripting", &[], function_flush)
+        .doc("FUNCTION FLUSH [ASYNC|SYNC]", "accepted, without effect"),
+];
+
+#[rustfmt::skip]
+const CONFIG: &[Row] = &[
+    command("config|get", at_least(1), NoScript, "@admin @slow @dangerous", &[],
+        |args| local(Local::Config(ConfigQuery::Get(owned(args.rest())))))
+        .doc("CONFIG GET pattern [pattern ...]", "the settings that match"),
+];
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ConfigQuery {
+    /// Patterns for names.
+    Get(Vec<Vec<u8>>),
+}
+
+/// `ASYNC` and `SYNC` make no difference, because everything is gone at once.
+pub(super) fn accept_flush_mode(args: &mut Args<'_>) -> Result<(), String> {
+    if !args.accept("async") {
+        args.accept("sync");
+    }
+    args.end()
+}
+
+fn flush(args: &mut Args<'_>) -> Parsed {
+    accept_flush_mode(args)?;
+    write(WriteOp::Flush, Shape::Plain)
+}
+
+/// There are no functions. Clients that use functions begin with this command.
+fn function_flush(args: &mut Args<'_>) -> Parsed {
+    accept_flush_mode(args).map_err(|_| "ERR FUNCTION FLUSH only supports SYNC|ASYNC option")?;
+    local(Local::Ok)
+}
+
+fn info(args: &mut Args<'_>) -> Parsed {
+    let sections =
+        args.rest().iter().map(|name| String::from_utf8_lossy(name).to_ascii_lowercase());
+    local(Local::Info { sections: sections.collect() })
+}
+
+/// The numbers are checked, and change nothing.
+fn wait(args: &mut Args<'_>) -> Parsed {
+    let [replicas, timeout] = args.take()?;
+    integer(replicas)?;
+    match parse_integer(timeout) {
+        Some(0..) => local(Local::Wait),
+        Some(_) => Err("ERR timeout is negative".to_owned()),
+        None => Err("ERR timeout is not an integer or out of range".to_owned()),
+    }
+}

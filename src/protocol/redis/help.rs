@@ -1,0 +1,91 @@
+//! The command table as text: for `HELP`, and for `COMMANDS.md`.
+
+use super::args::{Keyword, SHOWN_BYTES_MAX, start_of};
+use super::commands::FAMILIES;
+use super::table::{Row, find, rows};
+use crate::kv::FIRST_LEVEL;
+
+/// The reply to `HELP` without arguments: one line for each command.
+pub fn help() -> String {
+    let mut text = lines(&rows().collect::<Vec<_>>());
+    text.push_str("Quote with \"...\" or '...'; numbers are 64-bit integers. Any node answers.\n");
+    text.push_str(&format!("Give HELP a command, or one of these groups: {}\n", groups()));
+    text
+}
+
+/// The reply to `HELP`. A topic is a command, a command and its subcommand, or a group. A group needs
+/// its `@` only if a command has the same name.
+pub(crate) fn help_on(topics: &[Vec<u8>]) -> Result<String, String> {
+    if topics.is_empty() {
+        return Ok(help());
+    }
+    if let [name, word] = topics
+        && let Some(subcommand) = find(name).and_then(|row| row.subcommand(word))
+    {
+        return Ok(lines(&[subcommand]));
+    }
+    let mut chosen: Vec<&Row> = Vec::new();
+    let mut seen = Vec::new();
+    for topic in topics {
+        let topic_rows = rows_of(topic);
+        let Some(first) = topic_rows.first() else {
+            let (topic, groups) = (start_of(topic, SHOWN_BYTES_MAX), groups());
+            return Err(format!(
+                "ERR no command or group is called '{topic}'. The groups are {groups}"
+            ));
+        };
+        // Repeated topics would only make the reply long.
+        let identity = (first.name, topic_rows.len());
+        if !seen.contains(&identity) {
+            seen.push(identity);
+            chosen.extend(topic_rows);
+        }
+    }
+    Ok(lines(&chosen))
+}
+
+fn rows_of(topic: &[u8]) -> Vec<&'static Row> {
+    match find(topic) {
+        Some(row) if row.subcommands.is_empty() => vec![row],
+        Some(row) => row.subcommands.iter().collect(),
+        None => {
+            let group = Keyword::new(topic.strip_prefix(b"@").unwrap_or(topic));
+            let families = FAMILIES.iter().filter(|family| family.group.as_bytes() == &*group);
+            families.flat_map(|family| family.rows).collect()
+        }
+    }
+}
+
+fn groups() -> String {
+    let mut groups: Vec<String> =
+        FAMILIES.iter().map(|family| format!("@{}", family.group)).collect();
+    groups.dedup();
+    groups.join(" ")
+}
+
+/// Usage and summary, in two columns.
+pub(super) fn lines(rows: &[&Row]) -> String {
+    let width = rows.iter().map(|row| row.usage.len()).max().unwrap_or(0);
+    rows.iter().map(|row| format!("{:width$}  {}\n", row.usage, row.summary)).collect()
+}
+
+/// The table in `COMMANDS.md`. `UPDATE=1 cargo test --test repo commands` writes it.
+#[doc(hidden)]
+pub fn markdown_table() -> String {
+    let mut text =
+        "| command | what it does | what differs from Redis |\n|---|---|---|\n".to_owned();
+    for row in rows() {
+        text.push_str(&format!("| `{}` | {} |", row.usage.replace('|', "\\|"), row.summary));
+        if !row.differences.is_empty() {
+            text.push_str(&format!(" {}", row.differences));
+        }
+        if row.level > FIRST_LEVEL {
+            text.push_str(&format!(
+                " Needs [feature level](docs/operations.md#upgrades) {}.",
+                row.level
+            ));
+        }
+        text.push_str(" |\n");
+    }
+    text
+}

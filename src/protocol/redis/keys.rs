@@ -1,0 +1,190 @@
+//! Key specs: where the keys of a command are among its arguments, and what it does with them.
+//!
+//! Positions count from 0, after the name and the subcommand. A row lists its specs in order:
+//!
+//! | command | key specs |
+//! |---|---|
+//! | `RENAME key new` | `key(0, ReadWrite), key(1, Write)` |
+//! | `BLPOP key [key ...] timeout` | `keys_from(0, ReadWrite).except_last(1)` |
+//! | `ZUNIONSTORE destination numkeys key [key ...]` | `key(0, Write), counted(1, Read)` |
+//! | `XREAD ... STREAMS key [key ...] id [id ...]` | `half_after("streams", 0, Read)` |
+//! | `SORT key ... [STORE destination]` | `key(0, Read), found_by(sort_destination, Write)` |
+
+use crate::kv::{KeyAccess, parse_integer};
+use std::ops::Range;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct KeySpec {
+    positions: Positions,
+    access: Access,
+}
+
+/// What ACL rules must allow for a key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Access {
+    Read,
+    Write,
+    /// It writes, and its reply says something about the old value.
+    ReadWrite,
+    /// Any rule for the key is enough to see whether it exists, and how long it is.
+    Metadata,
+    /// A script declares the key. The rules apply to each command that the script calls instead.
+    Declared,
+    /// It depends on the arguments.
+    DependsOn(fn(&[&[u8]]) -> KeyAccess),
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Positions {
+    One(usize),
+    ToEnd { first: usize, step: usize, except_last: usize },
+    Counted { count_at: usize },
+    HalfAfter { keyword: &'static str, search_from: usize },
+    FoundBy(fn(&[&[u8]]) -> Range<usize>),
+}
+
+pub(crate) const fn key(position: usize, access: Access) -> KeySpec {
+    KeySpec { positions: Positions::One(position), access }
+}
+
+/// All arguments from `first` on.
+pub(crate) const fn keys_from(first: usize, access: Access) -> KeySpec {
+    KeySpec { positions: Positions::ToEnd { first, step: 1, except_last: 0 }, access }
+}
+
+/// Keys and values in turn.
+pub(crate) const fn pairs(access: Access) -> KeySpec {
+    KeySpec { positions: Positions::ToEnd { first: 0, step: 2, except_last: 0 }, access }
+}
+
+/// The argument at `count_at` says how many keys follow it.
+pub(crate) const fn counted(count_at: usize, access: Access) -> KeySpec {
+    KeySpec { positions: Positions::Counted { count_at }, access }
+}
+
+/// The first half of the arguments after a keyword.
+#[cfg_attr(not(test), expect(dead_code, reason = "commands on streams need it"))]
+pub(crate) const fn half_after(
+    keyword: &'static str,
+    search_from: usize,
+    access: Access,
+) -> KeySpec {
+    KeySpec { positions: Positions::HalfAfter { keyword, search_from }, access }
+}
+
+/// For keys that only a parser of the options can find.
+#[cfg_attr(not(test), expect(dead_code, reason = "commands with a STORE option need it"))]
+pub(crate) const fn found_by(find: fn(&[&[u8]]) -> Range<usize>, access: Access) -> KeySpec {
+    KeySpec { positions: Positions::FoundBy(find), access }
+}
+
+impl KeySpec {
+    /// After [`keys_from`]: the last arguments are not keys.
+    #[cfg_attr(not(test), expect(dead_code, reason = "blocking commands need it"))]
+    pub const fn except_last(self, except_last: usize) -> KeySpec {
+        let Positions::ToEnd { first, step, .. } = self.positions else {
+            panic!("only keys that reach the end can leave out the last arguments")
+        };
+        KeySpec { positions: Positions::ToEnd { first, step, except_last }, ..self }
+    }
+
+    /// The arguments may be invalid. Then it finds the keys that are there, or none.
+    pub fn keys<'a>(&self, args: &'a [&'a [u8]]) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let (positions, step) = match self.positions {
+            Positions::One(at) => (at..at + 1, 1),
+            Positions::ToEnd { first, step, except_last } => {
+                (first..args.len().saturating_sub(except_last), step)
+            }
+            Positions::Counted { count_at } => {
+                let count = args.get(count_at).and_then(|count| parse_integer(count));
+                let count = count.and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
+                (count_at + 1..count.saturating_add(count_at + 1), 1)
+            }
+            Positions::HalfAfter { keyword, search_from } => {
+                let is_keyword = |at: &usize| args[*at].eq_ignore_ascii_case(keyword.as_bytes());
+                let first =
+                    (search_from..args.len()).find(is_keyword).map_or(args.len(), |at| at + 1);
+                (first..first + (args.len() - first) / 2, 1)
+            }
+            Positions::FoundBy(find) => (find(args), 1),
+        };
+        args.get(positions).unwrap_or_default().iter().copied().step_by(step)
+    }
+
+    /// `None`: ACL rules do not apply to these keys.
+    pub fn access(&self, args: &[&[u8]]) -> Option<KeyAccess> {
+        match self.access {
+            Access::Read => Some(KeyAccess::READ),
+            Access::Write => Some(KeyAccess::WRITE),
+            Access::ReadWrite => Some(KeyAccess::BOTH),
+            Access::Metadata => Some(KeyAccess::NONE),
+            Access::Declared => None,
+            Access::DependsOn(access) => Some(access(args)),
+        }
+    }
+
+    /// Whether the positions depend on the arguments.
+    pub fn is_movable(&self) -> bool {
+        self.fixed_range().is_none()
+    }
+
+    const fn fixed_range(&self) -> Option<(i64, i64, i64)> {
+        match self.positions {
+            Positions::One(at) => Some((at as i64 + 1, at as i64 + 1, 1)),
+            Positions::ToEnd { first, step, except_last } => {
+                Some((first as i64 + 1, -1 - except_last as i64, step as i64))
+            }
+            Positions::Counted { .. } | Positions::HalfAfter { .. } | Positions::FoundBy(_) => None,
+        }
+    }
+}
+
+/// The first key, the last key and the step between keys, as `COMMAND INFO` reports them: the name is at
+/// 0, negative positions count from the end, and movable keys are left out. All 0: there is no key.
+pub(crate) const fn reported_range(mut specs: &[KeySpec]) -> (i64, i64, i64) {
+    let mut range = (0, 0, 0);
+    while let [spec, rest @ ..] = specs {
+        if let Some((first, last, step)) = spec.fixed_range() {
+            range = (if range.0 == 0 { first } else { range.0 }, last, step);
+        }
+        specs = rest;
+    }
+    range
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Access::Read;
+    use super::*;
+
+    #[test]
+    fn keys_are_found_wherever_they_are_and_invalid_arguments_have_none() {
+        let last = found_by(|args| args.len() - 1..args.len(), Read);
+        for (spec, line, expected) in [
+            (key(1, Read), "a b c", "b"),
+            (key(1, Read), "a", ""),
+            (pairs(Read), "a 1 b 2", "a b"),
+            (keys_from(0, Read).except_last(1), "a b 0", "a b"),
+            (keys_from(2, Read).except_last(1), "a", ""),
+            (counted(1, Read), "x 2 a b LEFT", "a b"),
+            (counted(0, Read), "3 a b", ""),
+            (counted(0, Read), "-1 a", ""),
+            (counted(0, Read), "9223372036854775807 a", ""),
+            (half_after("streams", 0, Read), "COUNT 1 STREAMS a b 0 0", "a b"),
+            (half_after("streams", 3, Read), "GROUP streams me STREAMS a >", "a"),
+            (half_after("streams", 3, Read), "a b", ""),
+            (last, "a STORE b", "b"),
+        ] {
+            let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            let keys = spec.keys(&args).collect::<Vec<_>>().join(&b' ');
+            assert_eq!(keys, expected.as_bytes(), "{line}");
+        }
+    }
+
+    /// Redis reports the same for `BLPOP` and `ZUNIONSTORE`.
+    #[test]
+    fn only_fixed_positions_are_reported() {
+        assert_eq!(reported_range(&[keys_from(0, Read).except_last(1)]), (1, -2, 1));
+        assert_eq!(reported_range(&[key(0, Read), counted(1, Read)]), (1, 1, 1));
+    }
+}
