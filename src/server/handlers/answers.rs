@@ -1,6 +1,6 @@
 //! The node's answers on their way to the clients.
 
-use super::redis::TextClient;
+use super::redis::RedisHandler;
 use super::requests::{Asked, ReplyTo};
 use super::{Handler, Handlers};
 use crate::kv::Answer;
@@ -122,7 +122,7 @@ impl Handlers {
     }
 }
 
-impl TextClient {
+impl RedisHandler {
     /// Returns whether the reply is an error.
     pub(super) fn answer(
         &mut self,

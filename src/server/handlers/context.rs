@@ -1,7 +1,7 @@
 //! What a handler may see and touch while it takes in one message.
 
 use super::Handlers;
-use super::redis::TextClient;
+use super::redis::RedisHandler;
 use super::users::Login;
 use crate::config::Config;
 use crate::kv::Failure;
@@ -52,7 +52,7 @@ pub struct Moment<'a> {
     pub handlers: &'a Handlers,
     pub admission: &'a Admission,
     /// The client that asks, if it speaks text. It is not among the handlers meanwhile.
-    pub asking: Option<(ConnId, &'a TextClient)>,
+    pub asking: Option<(ConnId, &'a RedisHandler)>,
     /// Its unread bytes.
     pub unread: usize,
     pub now: Instant,
@@ -113,7 +113,7 @@ impl Context<'_> {
         self.consumed += bytes;
     }
 
-    pub fn new_text_client(&mut self) -> TextClient {
+    pub fn new_text_client(&mut self) -> RedisHandler {
         self.has_spoken = true;
         let mut info = self.shared.new_client_info(self.remote, self.now);
         info.login = match self.config.local_admin && self.remote.ip().is_loopback() {
@@ -121,7 +121,7 @@ impl Context<'_> {
             false => std::mem::take(&mut self.login),
         };
         let Admission { backlog, memory, .. } = &*self.admission;
-        TextClient::new(info, &backlog.held, &memory.kept)
+        RedisHandler::new(info, &backlog.held, &memory.kept)
     }
 
     /// Why a new client that speaks text has to go.
@@ -139,7 +139,7 @@ impl Context<'_> {
     }
 
     /// The answer to a question about this node. `client`: a text client that asks.
-    pub fn answer_about(&self, question: &Question<'_>, client: Option<&TextClient>) -> Vec<u8> {
+    pub fn answer_about(&self, question: &Question<'_>, client: Option<&RedisHandler>) -> Vec<u8> {
         let moment = Moment {
             node: self.node,
             handlers: self.shared,
@@ -148,7 +148,7 @@ impl Context<'_> {
             unread: self.unread.len(),
             now: self.now,
         };
-        let version = client.map_or(Version::Resp2, TextClient::version);
+        let version = client.map_or(Version::Resp2, RedisHandler::version);
         let mut answer = Vec::new();
         self.about.answer(question, &moment, version, &mut answer);
         answer
@@ -157,7 +157,7 @@ impl Context<'_> {
     /// Answers a text client at once, after its earlier commands.
     pub fn say(
         &mut self,
-        client: &mut TextClient,
+        client: &mut RedisHandler,
         write: impl FnOnce(&mut Vec<u8>, Version),
     ) -> Step {
         let mut reply = Vec::new();
@@ -165,7 +165,7 @@ impl Context<'_> {
         self.said(client, reply)
     }
 
-    pub(super) fn said(&mut self, client: &mut TextClient, reply: Vec<u8>) -> Step {
+    pub(super) fn said(&mut self, client: &mut RedisHandler, reply: Vec<u8>) -> Step {
         self.shared.counts.errors += u64::from(resp::is_error(&reply));
         if self.is_silent && client.aside.is_none() {
             return Ok(());
@@ -175,44 +175,44 @@ impl Context<'_> {
         Ok(())
     }
 
-    pub fn say_ok(&mut self, client: &mut TextClient) -> Step {
+    pub fn say_ok(&mut self, client: &mut RedisHandler) -> Step {
         self.say(client, |out, _| resp::put_simple(out, "OK"))
     }
 
-    pub fn say_number(&mut self, client: &mut TextClient, number: i64) -> Step {
+    pub fn say_number(&mut self, client: &mut RedisHandler, number: i64) -> Step {
         self.say(client, |out, _| resp::put_integer(out, number))
     }
 
-    pub fn say_error(&mut self, client: &mut TextClient, error: &str) -> Step {
+    pub fn say_error(&mut self, client: &mut RedisHandler, error: &str) -> Step {
         self.say(client, |out, _| resp::put_error(out, error))
     }
 
     /// The same in the words that text clients expect of the store.
-    pub fn say_failed(&mut self, client: &mut TextClient, failure: Failure) -> Step {
+    pub fn say_failed(&mut self, client: &mut RedisHandler, failure: Failure) -> Step {
         let answer = crate::kv::Answer::Failed(failure);
         self.say(client, |out, _| redis::answer_to_resp(&answer, redis::Reply::default(), out))
     }
 
-    pub fn say_about(&mut self, client: &mut TextClient, question: &Question<'_>) -> Step {
+    pub fn say_about(&mut self, client: &mut RedisHandler, question: &Question<'_>) -> Step {
         let reply = self.answer_about(question, Some(client));
         self.said(client, reply)
     }
 
     /// Ends the change stream and the subscriptions of a client.
-    pub fn stop_listening(&mut self, client: &mut TextClient) {
+    pub fn stop_listening(&mut self, client: &mut RedisHandler) {
         client.stop_listening();
         self.shared.streams.forget(self.conn);
         self.shared.pubsub.forget(self.conn);
     }
 
     /// Reads nothing more. The connection closes after the answers to what came before.
-    pub fn leave(&mut self, client: &mut TextClient) {
+    pub fn leave(&mut self, client: &mut RedisHandler) {
         client.leave();
         self.stop_listening(client);
     }
 
     /// The bytes make no sense from here on: says so and leaves.
-    pub fn last_words(&mut self, client: &mut TextClient, error: &str) -> Step {
+    pub fn last_words(&mut self, client: &mut RedisHandler, error: &str) -> Step {
         self.leave(client);
         self.say_error(client, error)
     }

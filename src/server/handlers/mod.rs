@@ -41,7 +41,7 @@ use counts::ClientCounts;
 use etcd::snapshots::SnapshotCall;
 use etcd::watches::Watches;
 use etcd::{CallId, EtcdClient, Leaderless, Pings};
-use redis::TextClient;
+use redis::RedisHandler;
 use redis::clients::ClientInfo;
 use redis::scan_cursors::ScanCursors;
 use redis::scripts::runner::ScriptRunner;
@@ -78,7 +78,7 @@ pub enum Handler {
         peer: NodeId,
     },
     Binary(Box<BinaryClient>),
-    Text(Box<TextClient>),
+    Text(Box<RedisHandler>),
     Http,
     Etcd(Box<EtcdClient>),
 }
@@ -304,14 +304,14 @@ impl Handlers {
         Load { owed: handler.owed(), unsent, unread, is_blocked }
     }
 
-    pub fn text_clients(&self) -> impl Iterator<Item = (ConnId, &TextClient)> {
+    pub fn text_clients(&self) -> impl Iterator<Item = (ConnId, &RedisHandler)> {
         self.all.iter().filter_map(|(conn, handler)| match handler {
             Handler::Text(client) => Some((conn, &**client)),
             _ => None,
         })
     }
 
-    fn text_client(&mut self, conn: ConnId) -> Option<&mut TextClient> {
+    fn text_client(&mut self, conn: ConnId) -> Option<&mut RedisHandler> {
         match self.all.get_mut(&conn)? {
             Handler::Text(client) => Some(client),
             _ => None,

@@ -3,7 +3,7 @@
 use super::Handlers;
 use super::context::Context;
 use super::etcd::CallId;
-use super::redis::TextClient;
+use super::redis::RedisHandler;
 use super::users::Login;
 use super::users::leases::DeferredRequest;
 use crate::kv::{Command, Request};
@@ -175,7 +175,7 @@ impl Context<'_> {
     /// Passes a request of a text client on to the node, after its earlier ones.
     pub fn ask_for(
         &mut self,
-        client: &mut TextClient,
+        client: &mut RedisHandler,
         reply: ReplyTo,
         kind: RequestKind,
         request: Request,

@@ -141,7 +141,7 @@ fn a_reply_waits_for_the_answers_to_earlier_commands() {
 
 #[test]
 fn a_connection_takes_no_more_than_is_counted() {
-    let here = size_of::<Option<(ConnId, Handler)>>() + size_of::<TextClient>();
+    let here = size_of::<Option<(ConnId, Handler)>>() + size_of::<RedisHandler>();
     let collected = size_of::<redis::transactions::queue::Collected>();
     let sum = here + collected + crate::net::CONNECTION_BYTES;
     // Its place in half a dozen sets and maps, and in the lists of the loop.

@@ -7,7 +7,7 @@ use crate::protocol::redis::Clients;
 use crate::protocol::redis::resp::Version;
 use crate::server::admission::memory::CONNECTION_BYTES;
 use crate::server::handlers::context::Moment;
-use crate::server::handlers::redis::TextClient;
+use crate::server::handlers::redis::RedisHandler;
 
 impl View<'_> {
     /// The clients that `clients` selects, oldest first.
@@ -26,7 +26,7 @@ impl View<'_> {
         asking.map_or(String::new(), |(conn, client)| self.client_line(conn, client, moment))
     }
 
-    fn client_line(&self, conn: ConnId, client: &TextClient, moment: &Moment<'_>) -> String {
+    fn client_line(&self, conn: ConnId, client: &RedisHandler, moment: &Moment<'_>) -> String {
         let (info, subscriptions) = (&client.info, &client.subscriptions);
         let queued = client.collected.queued();
         let marks = [

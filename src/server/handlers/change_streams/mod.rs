@@ -24,7 +24,7 @@ use crate::raft::Index;
 use crate::server::admission::Step;
 use crate::server::handlers::binary::BinaryClient;
 use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::TextClient;
+use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::{Handler, Handlers};
 use form::{put_frame, put_index};
 use queue::WaitsFor;
@@ -76,7 +76,7 @@ impl Context<'_> {
     /// `CHANGES` of a text client.
     pub fn stream_to_text(
         &mut self,
-        client: &mut TextClient,
+        client: &mut RedisHandler,
         prefix: Vec<u8>,
         from: Option<Index>,
     ) -> Step {

@@ -1,7 +1,7 @@
 //! `CLIENT`: what a text client has said of itself, how it wants to be answered, and how others
 //! close it. `observe/client_list.rs` shows all clients.
 
-use super::TextClient;
+use super::RedisHandler;
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::{
     CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies, Row,
@@ -142,7 +142,7 @@ impl ClientInfo {
     }
 }
 
-impl TextClient {
+impl RedisHandler {
     /// Whether it is one of those that `CLIENT LIST` or `CLIENT KILL` name.
     pub fn is_one_of(&self, clients: &Clients, local: SocketAddr, now: Instant) -> bool {
         let Clients { ids, address, local_address, kind, user, age_min, not_me: _ } = clients;
@@ -170,7 +170,7 @@ impl Handlers {
 }
 
 impl Context<'_> {
-    pub fn client_command(&mut self, client: &mut TextClient, command: ClientCommand) -> Step {
+    pub fn client_command(&mut self, client: &mut RedisHandler, command: ClientCommand) -> Step {
         let info = &mut client.info;
         match command {
             ClientCommand::Id => {
@@ -227,7 +227,7 @@ impl Context<'_> {
         self.say_ok(client)
     }
 
-    fn set_tracking(&mut self, client: &mut TextClient, wanted: Option<Caching>) -> Step {
+    fn set_tracking(&mut self, client: &mut RedisHandler, wanted: Option<Caching>) -> Step {
         let info = &mut client.info;
         match (wanted, info.caching) {
             (None, _) => {
@@ -254,7 +254,7 @@ impl Context<'_> {
         self.say_ok(client)
     }
 
-    fn set_caching(&mut self, client: &mut TextClient, is_cached: bool) -> Step {
+    fn set_caching(&mut self, client: &mut RedisHandler, is_cached: bool) -> Step {
         let error = match (is_cached, client.info.caching) {
             (true, Some(Caching::OptIn)) | (false, Some(Caching::OptOut)) => {
                 client.info.caching_differs = true;
@@ -275,7 +275,7 @@ impl Context<'_> {
     }
 
     /// Closes the connections that are meant. Returns how many they are.
-    fn kill(&mut self, client: &mut TextClient, clients: &Clients) -> usize {
+    fn kill(&mut self, client: &mut RedisHandler, clients: &Clients) -> usize {
         let (local, now) = (self.shared.local_address, self.now);
         let others = self.shared.text_clients();
         let others = others.filter(|(_, other)| other.is_one_of(clients, local, now));

@@ -3,7 +3,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
-use super::TextClient;
+use super::RedisHandler;
 use super::clients::CommandName;
 use crate::kv::{Answer, Request};
 use crate::node::RequestKind;
@@ -31,7 +31,7 @@ const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client a
 
 impl Context<'_> {
     /// Takes in the next command of a text client.
-    pub fn take_text(&mut self, client: &mut TextClient) -> Step {
+    pub fn take_text(&mut self, client: &mut RedisHandler) -> Step {
         if client.is_leaving() {
             return Err(Pause::NeedMore);
         }
@@ -69,7 +69,7 @@ impl Context<'_> {
     }
 
     /// Drops what has come of a command that is too long.
-    fn skip_rest(&mut self, client: &mut TextClient) -> Step {
+    fn skip_rest(&mut self, client: &mut RedisHandler) -> Step {
         let Some(skip) = &mut client.skip else { return Ok(()) };
         let dropped = skip.advance(self.unread);
         let is_done = skip.is_done();
@@ -84,7 +84,7 @@ impl Context<'_> {
         Ok(())
     }
 
-    fn take_command(&mut self, client: &mut TextClient, words: &Words<'_>) -> Step {
+    fn take_command(&mut self, client: &mut RedisHandler, words: &Words<'_>) -> Step {
         let checked = Call::new(&words.args).and_then(|call| {
             self.check_command(client, &call)?;
             Ok(call)
@@ -122,7 +122,7 @@ impl Context<'_> {
     /// The command is used up, whether it succeeds or not.
     fn consume_command(
         &mut self,
-        client: &mut TextClient,
+        client: &mut RedisHandler,
         words: &Words<'_>,
         row: Option<&'static Row>,
     ) {
@@ -131,7 +131,12 @@ impl Context<'_> {
         self.is_silent = client.info.note_command(CommandName::new(row, &words.args), self.now);
     }
 
-    fn refuse_command(&mut self, client: &mut TextClient, words: &Words<'_>, error: &str) -> Step {
+    fn refuse_command(
+        &mut self,
+        client: &mut RedisHandler,
+        words: &Words<'_>,
+        error: &str,
+    ) -> Step {
         let is_first = words.is_line && client.is_new();
         self.consume_command(client, words, None);
         // Another protocol: from here on every reply would belong to the command before it.
@@ -144,7 +149,7 @@ impl Context<'_> {
 
     fn execute(
         &mut self,
-        client: &mut TextClient,
+        client: &mut RedisHandler,
         call: &Call<'_>,
         action: Action,
         is_line: bool,
@@ -188,7 +193,12 @@ impl Context<'_> {
         step
     }
 
-    fn ask_store(&mut self, client: &mut TextClient, request: Request, mut format: Format) -> Step {
+    fn ask_store(
+        &mut self,
+        client: &mut RedisHandler,
+        request: Request,
+        mut format: Format,
+    ) -> Step {
         let version = client.version();
         self.shared.requests.work += format.work() as u64;
         if client.info.read_only && !request.is_write() {
@@ -220,12 +230,12 @@ impl Context<'_> {
         Ok(())
     }
 
-    fn answer_now(&mut self, client: &mut TextClient, answer: &Answer, format: &Format) -> Step {
+    fn answer_now(&mut self, client: &mut RedisHandler, answer: &Answer, format: &Format) -> Step {
         self.say(client, |out, version| format.put_answer(answer, version, out))
     }
 
     /// Answers a command that does not need the store.
-    pub fn answer_locally(&mut self, client: &mut TextClient, local: Local) -> Step {
+    pub fn answer_locally(&mut self, client: &mut RedisHandler, local: Local) -> Step {
         match local {
             Local::Ok => self.say_ok(client),
             Local::Ping(message) => self.pong(client, message),
@@ -282,7 +292,7 @@ impl Context<'_> {
         (self.node.raft().membership().voter_count() / 2) as u32
     }
 
-    fn pong(&mut self, client: &mut TextClient, message: Option<Vec<u8>>) -> Step {
+    fn pong(&mut self, client: &mut RedisHandler, message: Option<Vec<u8>>) -> Step {
         // Among pushed messages of RESP2 the reply has to look like one.
         let is_among_pushes = client.version() == Version::Resp2 && client.context().is_some();
         self.say(client, |out, _| match message {
@@ -296,7 +306,7 @@ impl Context<'_> {
         })
     }
 
-    fn reset(&mut self, client: &mut TextClient) -> Step {
+    fn reset(&mut self, client: &mut RedisHandler) -> Step {
         client.info.reset();
         client.collected.forget();
         self.stop_listening(client);
@@ -306,7 +316,7 @@ impl Context<'_> {
     }
 
     /// `HELLO`: its reply is the first in the new version of RESP.
-    fn greet(&mut self, client: &mut TextClient, greeting: Greeting) -> Step {
+    fn greet(&mut self, client: &mut RedisHandler, greeting: Greeting) -> Step {
         let Greeting { version, name, credentials } = greeting;
         if let Some(credentials) = credentials
             && let Err(error) = self.log_in(client, &credentials)
@@ -344,7 +354,7 @@ impl Context<'_> {
     /// `RAFT CLUSTER id`. Sessions, changes and versions of keys are named by log indexes, which
     /// mean nothing in another cluster. So a client of another one is refused, and nothing that it
     /// has sent after this is executed.
-    fn expect_cluster(&mut self, client: &mut TextClient, wanted: u64) -> Step {
+    fn expect_cluster(&mut self, client: &mut RedisHandler, wanted: u64) -> Step {
         let ours = self.node.raft().membership().cluster_id;
         if ours == wanted {
             return self.say_ok(client);

@@ -1,7 +1,7 @@
 //! Commands that read a value, compute another one from it, and write that if nothing has changed
 //! meanwhile ([`Edit`]). A connection has one of them at a time, and nothing else beside it.
 
-use super::TextClient;
+use super::RedisHandler;
 use crate::kv::{Answer, Limits, Outcome, Request};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::error_reply;
@@ -15,7 +15,7 @@ const TRIES_MAX: u32 = 16;
 const CHANGED: &str =
     "TRYAGAIN the key is being changed by others all the time; nothing was done, try again";
 
-/// An edit under way.
+/// An edit in flight.
 #[derive(Debug)]
 pub struct Editing {
     edit: Edit,
@@ -65,7 +65,7 @@ impl Editing {
 }
 
 impl Context<'_> {
-    pub fn begin_edit(&mut self, client: &mut TextClient, edit: Edit) -> Step {
+    pub fn begin_edit(&mut self, client: &mut RedisHandler, edit: Edit) -> Step {
         let request = edit.read(&self.node.cluster_limits().limits);
         client.editing = Some(Box::new(Editing { edit, tries: 1, reply: None }));
         let slot = client.next_slot();
@@ -75,7 +75,7 @@ impl Context<'_> {
     }
 }
 
-impl TextClient {
+impl RedisHandler {
     /// Takes the answer to one step of an edit. Returns the next request, or the reply.
     pub fn go_on_with_edit(
         &mut self,

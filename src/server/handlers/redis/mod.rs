@@ -1,5 +1,5 @@
-//! A client that speaks text commands: RESP, or lines. Its commands are executed, and answered, in
-//! the order in which they came.
+//! The handler of a connection that sends Redis commands, as RESP or as lines. It executes and answers
+//! them in the order in which they came.
 //!
 //! Each command has a slot for its reply. The filled slots at the front are written to the connection.
 
@@ -31,7 +31,7 @@ const SLOT_BYTES: usize = 64;
 const KEPT_SLOTS: usize = 16;
 
 #[derive(Debug)]
-pub struct TextClient {
+pub struct RedisHandler {
     slots: VecDeque<Option<Vec<u8>>>,
     /// The number of the slot at the front.
     first_slot: u64,
@@ -52,7 +52,7 @@ pub struct TextClient {
     pub info: ClientInfo,
     /// What belongs to the next transaction.
     pub collected: Box<Collected>,
-    /// A command that takes several requests, and is under way.
+    /// A command that takes several requests, and is in flight.
     pub editing: Option<Box<Editing>>,
     pub running: Option<Box<RunningScript>>,
     /// Replies that become parts of another reply are collected here.
@@ -61,10 +61,10 @@ pub struct TextClient {
     pub subscriptions: Subscriptions,
 }
 
-impl TextClient {
+impl RedisHandler {
     /// `all_held`: bytes of the waiting replies of all clients. `all_kept`: what else is kept for them.
     pub fn new(info: ClientInfo, all_held: &Total, all_kept: &Total) -> Self {
-        TextClient {
+        RedisHandler {
             slots: VecDeque::new(),
             first_slot: 0,
             sequence: Sequence::default(),
@@ -225,10 +225,10 @@ mod tests {
     fn waiting_replies_are_counted_until_they_are_written_or_their_client_has_gone() {
         let (all, kept) = (Total::default(), Total::default());
         let held_bytes = |bytes| SLOT_BYTES + bytes;
-        let mut held = TextClient::new(info(1), &all, &kept);
+        let mut held = RedisHandler::new(info(1), &all, &kept);
         held.next_slot();
         held.answer_at_once(vec![0; 100]);
-        let mut free = TextClient::new(info(2), &all, &kept);
+        let mut free = RedisHandler::new(info(2), &all, &kept);
         free.answer_at_once(vec![0; 10]);
         let mut outbox = Vec::new();
         held.write_ready(&mut outbox);

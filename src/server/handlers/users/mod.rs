@@ -9,7 +9,7 @@ mod queries;
 mod revoke;
 
 use super::context::Context;
-use super::redis::TextClient;
+use super::redis::RedisHandler;
 use super::redis::clients::ClientInfo;
 use crate::kv::{DEFAULT_USER, User, Users};
 use crate::node::Node;
@@ -236,7 +236,7 @@ impl Context<'_> {
     /// Whether a text client may send this command now.
     pub fn check_command(
         &mut self,
-        client: &mut TextClient,
+        client: &mut RedisHandler,
         call: &Call<'_>,
     ) -> Result<(), String> {
         let users = self.node.machine().users();
@@ -261,7 +261,7 @@ impl Context<'_> {
     }
 
     /// `AUTH`.
-    pub fn authenticate(&mut self, client: &mut TextClient, wanted: &Credentials) -> Step {
+    pub fn authenticate(&mut self, client: &mut RedisHandler, wanted: &Credentials) -> Step {
         match self.log_in(client, wanted) {
             Ok(()) => self.say_ok(client),
             Err(error) => self.say_error(client, error),
@@ -270,7 +270,7 @@ impl Context<'_> {
 
     pub fn log_in(
         &mut self,
-        client: &mut TextClient,
+        client: &mut RedisHandler,
         wanted: &Credentials,
     ) -> Result<(), &'static str> {
         let info = &mut client.info;

@@ -6,11 +6,11 @@ use crate::protocol::redis::resp;
 use crate::protocol::redis::{self, Action, Call};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::TextClient;
+use crate::server::handlers::redis::RedisHandler;
 use ring::rand::{SecureRandom, SystemRandom};
 
 impl Context<'_> {
-    pub fn answer_acl(&mut self, client: &mut TextClient, query: AclQuery) -> Step {
+    pub fn answer_acl(&mut self, client: &mut RedisHandler, query: AclQuery) -> Step {
         let users = self.node.machine().users();
         let (mut reply, version) = (Vec::new(), client.version());
         let out = &mut reply;

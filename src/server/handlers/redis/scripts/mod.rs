@@ -4,7 +4,7 @@
 mod attempt;
 pub mod runner;
 
-use super::TextClient;
+use super::RedisHandler;
 use super::clients::ClientInfo;
 use crate::kv::{Answer, Failure, FailureCode, Request};
 use crate::node::{Node, RequestKind, Ticket};
@@ -46,7 +46,7 @@ pub struct RunningScript {
 
 impl Context<'_> {
     /// A script that only releases a lock becomes the command that does so.
-    pub fn shorten_script(&mut self, client: &mut TextClient, call: ScriptCall) -> Action {
+    pub fn shorten_script(&mut self, client: &mut RedisHandler, call: ScriptCall) -> Action {
         let ([key], [value], true, None) =
             (&call.keys[..], &call.arguments[..], call.may_write, call.request)
         else {
@@ -70,7 +70,7 @@ impl Context<'_> {
         Action::Script(call)
     }
 
-    pub fn begin_script(&mut self, client: &mut TextClient, call: ScriptCall) -> Step {
+    pub fn begin_script(&mut self, client: &mut RedisHandler, call: ScriptCall) -> Step {
         let ScriptCall { script, keys, arguments, may_write, request } = call;
         let sends_text = matches!(script, ScriptName::Text(_));
         let script = match script {
@@ -105,7 +105,7 @@ impl Context<'_> {
         loaded
     }
 
-    pub fn answer_about_scripts(&mut self, client: &mut TextClient, query: ScriptQuery) -> Step {
+    pub fn answer_about_scripts(&mut self, client: &mut RedisHandler, query: ScriptQuery) -> Step {
         let scripts = &mut self.shared.scripts;
         match query {
             ScriptQuery::Load(text) => {

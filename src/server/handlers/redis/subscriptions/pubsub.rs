@@ -12,7 +12,7 @@ use crate::protocol::redis::{PubSubQuery, Subscribe};
 use crate::server::admission::{Admission, Step};
 use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::TextClient;
+use crate::server::handlers::redis::RedisHandler;
 use std::rc::Rc;
 
 pub use super::PubSub;
@@ -26,7 +26,7 @@ pub const UNREAD_OUTBOXES: usize = 8;
 const DELIVERY_WORK: u64 = 1024;
 
 impl Context<'_> {
-    pub fn subscribe(&mut self, client: &mut TextClient, command: Subscribe) -> Step {
+    pub fn subscribe(&mut self, client: &mut RedisHandler, command: Subscribe) -> Step {
         let bytes = command.names.iter().map(|name| NAME_BYTES + name.len()).sum();
         if command.wanted
             && let Err(failure) = self.admission.may_keep(bytes)
@@ -41,7 +41,7 @@ impl Context<'_> {
         self.say(client, |out, _| out.extend_from_slice(&reply))
     }
 
-    pub fn ask_pubsub(&mut self, client: &mut TextClient, query: &PubSubQuery) -> Step {
+    pub fn ask_pubsub(&mut self, client: &mut RedisHandler, query: &PubSubQuery) -> Step {
         let mut reply = Vec::new();
         self.shared.requests.work += self.shared.pubsub.channels() as u64;
         self.shared.pubsub.put_reply(query, self.config.limits.answer_bytes_max(), &mut reply);
@@ -49,7 +49,7 @@ impl Context<'_> {
     }
 
     /// `PUBLISH`. The reply is the number of receivers at this node, as in a Redis cluster.
-    pub fn publish(&mut self, client: &mut TextClient, channel: Name, message: Rc<[u8]>) -> Step {
+    pub fn publish(&mut self, client: &mut RedisHandler, channel: Name, message: Rc<[u8]>) -> Step {
         match self.shared.announce(channel, message, self.admission) {
             Ok(count) => self.say_number(client, count as i64),
             Err(failure) => self.say_failed(client, failure),

@@ -20,7 +20,7 @@ use crate::protocol::redis::{
 };
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::TextClient;
+use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::requests::ReplyTo;
 use queue::{Collected, HELD_TIMES, KEY_BYTES, Plan, Queue, Queued, command_bytes};
 use std::rc::Rc;
@@ -36,7 +36,7 @@ const NOT_ALLOWED: &str = "ERR Command not allowed inside a transaction";
 impl Context<'_> {
     pub fn transaction_command(
         &mut self,
-        client: &mut TextClient,
+        client: &mut RedisHandler,
         call: &Call<'_>,
         command: TransactionCommand,
     ) -> Step {
@@ -62,7 +62,7 @@ impl Context<'_> {
         }
     }
 
-    fn watch_keys(&mut self, client: &mut TextClient, keys: Vec<Rc<[u8]>>) -> Step {
+    fn watch_keys(&mut self, client: &mut RedisHandler, keys: Vec<Rc<[u8]>>) -> Step {
         let being_watched: usize = client
             .collected
             .plans
@@ -99,7 +99,7 @@ impl Context<'_> {
     }
 
     /// Queues a command that comes after `MULTI`. If that fails, so does the transaction.
-    pub fn queue(&mut self, client: &mut TextClient, call: &Call<'_>, action: Action) -> Step {
+    pub fn queue(&mut self, client: &mut RedisHandler, call: &Call<'_>, action: Action) -> Step {
         let bytes = command_bytes(&action, call.words);
         let is_read = matches!(&action, Action::Store { request, .. } if !request.is_write());
         let read_keys = || call.keys().filter(|_| is_read);
@@ -163,7 +163,7 @@ impl Context<'_> {
         Ok(())
     }
 
-    fn exec(&mut self, client: &mut TextClient, request: Option<RequestId>) -> Step {
+    fn exec(&mut self, client: &mut RedisHandler, request: Option<RequestId>) -> Step {
         let Collected { queue, watched, watch_has_failed, .. } = &mut *client.collected;
         let queue = queue.take().expect("it is being queued");
         let watched = std::mem::take(watched);
@@ -218,7 +218,7 @@ impl Context<'_> {
     /// Executes the local commands, before any step runs. `None`: their replies would be too long.
     fn plan(
         &mut self,
-        client: &mut TextClient,
+        client: &mut RedisHandler,
         commands: Vec<Queued>,
         published: &mut Vec<Published>,
     ) -> Option<(Vec<ExecPart>, usize)> {

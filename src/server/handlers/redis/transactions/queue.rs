@@ -9,7 +9,7 @@ use crate::protocol::redis::{
     TransactionCommand,
 };
 use crate::raft::Index;
-use crate::server::handlers::redis::TextClient;
+use crate::server::handlers::redis::RedisHandler;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -205,7 +205,7 @@ impl Collected {
     }
 }
 
-impl TextClient {
+impl RedisHandler {
     /// The reply to what was collected, if this answer is one to it.
     pub fn collected_reply(&mut self, slot: u64, answer: &Answer, form: Reply) -> Option<Vec<u8>> {
         let mut reply = Vec::new();
