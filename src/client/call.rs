@@ -198,14 +198,7 @@ impl Client {
         let Client { config, pause, .. } = self;
         let mut stop = || pause(Duration::ZERO).is_break();
         let mut patience = Patience { total: deadline, stop: &mut stop };
-        let dial = Dial {
-            resolver: &config.resolver,
-            connect_timeout: config.connect_timeout,
-            tls: config.tls.as_deref(),
-            name: &config.name,
-            user: config.user.as_ref(),
-            cluster_id: self.cluster_id,
-        };
+        let dial = Dial { cluster_id: self.cluster_id, ..config.dial() };
         let connection = ServerConnection::open(server, &dial, &mut patience)?;
         // Sessions and log indices mean nothing in another cluster. Servers refuse a wrong id too,
         // except those that have none yet.

@@ -3,6 +3,7 @@
 //! Every wait is cut into slices, so that the caller can stop it soon. And every wait has an end,
 //! because a machine that is paused or gone never closes a connection.
 
+use super::ClientConfig;
 use super::login::UserPassword;
 use crate::net::tls::TlsCredentials;
 use crate::net::transport::Transport;
@@ -80,6 +81,20 @@ pub(super) struct Dial<'a> {
     pub cluster_id: u64,
 }
 
+impl ClientConfig {
+    /// For a server of any cluster.
+    pub(super) fn dial(&self) -> Dial<'_> {
+        Dial {
+            resolver: &self.resolver,
+            connect_timeout: self.connect_timeout,
+            tls: self.tls.as_deref(),
+            name: &self.name,
+            user: self.user.as_ref(),
+            cluster_id: 0,
+        }
+    }
+}
+
 pub(super) struct ServerConnection {
     link: ServerSocket,
     pub welcome: Welcome,
@@ -91,16 +106,7 @@ pub(super) struct ServerConnection {
 
 impl ServerConnection {
     pub fn open(server: &str, dial: &Dial<'_>, patience: &mut Patience<'_>) -> Result<Self, Lost> {
-        let (host, port) = parse_address(server, None).map_err(Lost::new)?;
-        let resolve_until = patience.until(RESOLVE_TIMEOUT);
-        let found = resolve_unless(patience.stop, &host, port, dial.resolver, resolve_until);
-        let addresses = found.map_err(|reason| {
-            // The caller names the server anyway, and names are long in Kubernetes.
-            let rest = reason.strip_prefix(&*host).and_then(|rest| rest.strip_prefix(": "));
-            let timed_out = Instant::now() >= resolve_until;
-            Lost { timed_out, ..Lost::new(rest.unwrap_or(&reason)) }
-        })?;
-        let mut link = ServerSocket::connect(&addresses, &host, dial, patience)?;
+        let mut link = ServerSocket::open(server, dial, patience)?;
         let welcome = link.hello(dial, patience)?;
         let limits = Limits {
             key_bytes_max: welcome.key_bytes_max,
@@ -186,7 +192,7 @@ impl ServerConnection {
 }
 
 /// A socket and what has arrived on it.
-struct ServerSocket {
+pub(super) struct ServerSocket {
     transport: Transport<TcpStream>,
     /// How long a system call may wait.
     waits: Duration,
@@ -194,6 +200,19 @@ struct ServerSocket {
 }
 
 impl ServerSocket {
+    pub fn open(server: &str, dial: &Dial<'_>, patience: &mut Patience<'_>) -> Result<Self, Lost> {
+        let (host, port) = parse_address(server, None).map_err(Lost::new)?;
+        let resolve_until = patience.until(RESOLVE_TIMEOUT);
+        let found = resolve_unless(patience.stop, &host, port, dial.resolver, resolve_until);
+        let addresses = found.map_err(|reason| {
+            // The caller names the server anyway, and names are long in Kubernetes.
+            let rest = reason.strip_prefix(&*host).and_then(|rest| rest.strip_prefix(": "));
+            let timed_out = Instant::now() >= resolve_until;
+            Lost { timed_out, ..Lost::new(rest.unwrap_or(&reason)) }
+        })?;
+        ServerSocket::connect(&addresses, &host, dial, patience)
+    }
+
     fn connect(
         addresses: &[SocketAddr],
         host: &str,
@@ -282,7 +301,7 @@ impl ServerSocket {
         }
     }
 
-    fn send(
+    pub fn send(
         &mut self,
         mut bytes: &[u8],
         timeout: Duration,
@@ -329,6 +348,25 @@ impl ServerSocket {
                         "answered with {payload_bytes} bytes, the limit is {limit}"
                     )));
                 }
+            }
+            self.fill(timeout, patience)?;
+        }
+    }
+
+    /// The next line of a text protocol, without its end.
+    pub fn receive_line(
+        &mut self,
+        timeout: Duration,
+        patience: &mut Patience<'_>,
+    ) -> Result<String, Lost> {
+        loop {
+            if let Some(end) = self.inbox.windows(2).position(|pair| pair == b"\r\n") {
+                let line = String::from_utf8_lossy(&self.inbox[..end]).into_owned();
+                self.inbox.drain(..end + 2);
+                return Ok(line);
+            }
+            if self.inbox.len() > READ_BYTES {
+                return Err(Lost::new("answered with a line that does not end"));
             }
             self.fill(timeout, patience)?;
         }

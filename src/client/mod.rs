@@ -41,6 +41,7 @@ pub mod owned;
 mod route;
 mod session;
 mod status;
+mod users;
 
 #[doc(hidden)]
 pub use crate::compat::client::*;

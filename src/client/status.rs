@@ -71,14 +71,7 @@ impl Client {
         let Client { config, pause, .. } = self;
         let mut stop = || pause(Duration::ZERO).is_break();
         let mut patience = Patience { total: None, stop: &mut stop };
-        let dial = Dial {
-            resolver: &config.resolver,
-            connect_timeout: config.connect_timeout,
-            tls: config.tls.as_deref(),
-            name: &config.name,
-            user,
-            cluster_id: 0,
-        };
+        let dial = Dial { user, ..config.dial() };
         let answer = ServerConnection::open(server, &dial, &mut patience)
             .and_then(|mut connection| ask(&mut connection, &mut patience));
         answer.map_err(|lost| call::printable(&lost.reason))

@@ -17,12 +17,14 @@ pub mod leader_label;
 mod locks;
 pub mod main_job;
 pub mod members;
+mod password;
 mod progress;
 mod scan;
 mod signals;
 pub mod status;
 mod streams;
 mod table;
+mod users;
 mod verify;
 mod why;
 
@@ -30,7 +32,6 @@ use crate::client::{Client, ClientConfig, ClientError, LeaderChange, joined};
 use crate::kubernetes::Api;
 use crate::lines::{self, clean};
 use crate::net::tls::{Pem, TlsCredentials};
-use crate::util::text_file::plain_string;
 use crate::util::watched_files::read_file;
 use crate::util::{environment, version};
 use bench::Bench;
@@ -102,6 +103,11 @@ pub fn main() -> ExitCode {
     match action {
         Action::Command(command) => run(&options, &command, config),
         Action::Print(text) => print(&text).into(),
+        Action::User(command) => {
+            let mut client = Client::new(config).on_change(tell_no_leader(options.lang));
+            let mut to = commands::To { output: options.output, out: &mut io::stdout() };
+            exit_of(users::run(&mut client, &command, &mut to), command.is_write()).into()
+        }
     }
 }
 
@@ -161,11 +167,7 @@ fn login(user: &CliUser) -> Result<(String, String), String> {
     let password = match &user.password {
         PasswordFrom::Variable(password) => password.clone(),
         PasswordFrom::File(path) => {
-            let bytes = read_file(path).map_err(|error| format!("--password-file {error}"))?;
-            let text = plain_string(&bytes);
-            let line = text.lines().map(str::trim).find(|line| !line.is_empty());
-            line.ok_or_else(|| format!("--password-file {}: it is empty", path.display()))?
-                .to_owned()
+            password::from_file(path).map_err(|error| format!("--password-file {error}"))?
         }
     };
     Ok((user.name.clone(), password))

@@ -12,6 +12,7 @@ use super::suggest::unknown_command;
 use super::table::{self, CommandRow, DEMO_CLIENT};
 use super::tls::{CertsPlan, TlsFiles, certs, tls_files};
 use super::typed::Given;
+use super::users::{self, UserCommand};
 use crate::client::Place;
 use crate::cltraft::main_job::lang::Lang;
 use crate::kv::{Expiry, MemberRequest};
@@ -45,6 +46,7 @@ pub(crate) enum Action {
     Command(CliCommand),
     /// Prints this text.
     Print(String),
+    User(UserCommand),
 }
 
 impl Action {
@@ -239,6 +241,7 @@ fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action,
         return Err(format!("--{option} does not belong to '{name}': write {}", known.usage()));
     }
     let action = match (known.name, rest) {
+        ("user", words) => users::user(words, given).map(Action::User),
         ("man", [program]) => Program::named(program).map(man::page_of).map(Action::Print),
         ("completion", [shell, program]) => shell_named(shell).and_then(|shell| {
             Ok(Action::Print(completion::script_of(Program::named(program)?, shell)))

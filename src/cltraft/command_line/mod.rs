@@ -19,3 +19,4 @@ pub mod table;
 pub mod tls;
 mod typed;
 pub mod units;
+pub(crate) mod users;

@@ -24,6 +24,7 @@ pub mod resp;
 pub(super) mod table;
 
 pub(crate) use action::{Action, FourLetterWord, Local, TransactionCommand};
+pub(crate) use commands::acl::checked_rule;
 pub use commands::client::{CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies};
 pub use commands::cluster::{RaftQuery, SentinelQuery, raft_help};
 pub use commands::connection::Greeting;
@@ -42,6 +43,7 @@ pub use compat::{
 pub use edits::{Edit, Edited, transaction, transaction_once};
 pub(crate) use help::help_on;
 pub use help::{help, markdown_table};
+pub(crate) use reply::user_error;
 pub(crate) use reply::{ExecPart, Format, Formatter, exec_to_resp};
 pub use reply::{Reply, Shape, answer_to_resp};
 pub use table::AllowedCommands;

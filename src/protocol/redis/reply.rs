@@ -380,7 +380,7 @@ fn put_outcome(out: &mut Vec<u8>, reply: Reply, outcome: &Outcome) {
 }
 
 /// In the words of Redis, where it has them. The user is as it was.
-fn user_error(error: UserError) -> &'static str {
+pub(crate) fn user_error(error: UserError) -> &'static str {
     match error {
         UserError::KeysAfterAll => {
             "ERR Error in ACL SETUSER modifier '~': Adding a pattern after the * pattern (or the \

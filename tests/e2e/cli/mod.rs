@@ -7,4 +7,5 @@ mod examples;
 mod locks;
 mod port;
 mod run_sh;
+mod users;
 mod verify;

@@ -4,6 +4,7 @@ mod cluster;
 mod keys;
 mod load;
 mod locks;
+mod users;
 
 /// A command.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,7 +36,7 @@ pub const BYTES: &str = "KEY";
 pub const FILE: &str = "FILE";
 
 /// Commands that [`COMMANDS`] lacks, because its length is a part of its public type. Add new ones here.
-const MORE_COMMANDS: &[&CommandRow] = &[];
+const MORE_COMMANDS: &[&CommandRow] = &[&users::USER];
 
 /// All commands, in the order of the help, which ends with the three that are about the program itself.
 pub(crate) fn commands() -> impl Iterator<Item = &'static CommandRow> {

@@ -130,7 +130,7 @@ fn user_name(name: &[u8]) -> Result<&str, String> {
 }
 
 /// A rule as the log has it.
-fn checked_rule(rule: &[u8]) -> Result<Vec<u8>, String> {
+pub(crate) fn checked_rule(rule: &[u8]) -> Result<Vec<u8>, String> {
     let hashed = |sign: char, password: &[u8]| {
         format!("{sign}{}", hex(&hash_password(password))).into_bytes()
     };

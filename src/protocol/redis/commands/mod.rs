@@ -5,7 +5,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
-mod acl;
+pub(super) mod acl;
 pub(super) mod client;
 pub(super) mod cluster;
 pub(super) mod connection;
