@@ -2,7 +2,7 @@
 //! single requests. [`command_line::help`] describes its output and its exit statuses.
 //!
 //! The parts that decide are pure, and have their own tests: the command line ([`command_line`]), what
-//! may be read ([`main_job::ledger`]), and what is wrong with a cluster ([`status`]). This file connects
+//! may be read ([`demo_client::ledger`]), and what is wrong with a cluster ([`status`]). This file connects
 //! them with the standard streams, the environment and signals.
 
 mod backup;
@@ -13,9 +13,9 @@ mod colour;
 pub mod command_line;
 mod commands;
 mod data;
+pub mod demo_client;
 pub mod leader_label;
 mod locks;
-pub mod main_job;
 pub mod members;
 mod password;
 mod progress;
@@ -27,6 +27,9 @@ mod table;
 mod users;
 mod verify;
 mod why;
+
+/// The earlier name of [`demo_client`].
+pub use demo_client as main_job;
 
 use crate::client::{Client, ClientConfig, ClientError, LeaderChange, joined};
 use crate::kubernetes::Api;
@@ -42,9 +45,9 @@ use command_line::servers::Listen;
 use command_line::tls::TlsFiles;
 use command_line::{completion, help, man};
 use data::Data;
-use main_job::health::Health;
-use main_job::lang::Lang;
-use main_job::{Job, JobEnd, probe};
+use demo_client::health::Health;
+use demo_client::lang::Lang;
+use demo_client::{Job, JobEnd, probe};
 use signals::Signals;
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
@@ -124,7 +127,7 @@ fn run(options: &Options, command: &CliCommand, config: ClientConfig) -> ExitCod
         CliCommand::MainJob { interval, count, ref prefix, listen } => {
             let (prefix, lang) = (prefix.clone(), options.lang);
             let job = Job { interval, count, prefix, lang, answers_probes: false };
-            main_job(config, job, listen)
+            run_demo_client(config, job, listen)
         }
         CliCommand::Changes { ref prefix, from } => {
             let client = Client::new(config).on_change(tell_no_leader(options.lang));
@@ -281,7 +284,7 @@ fn label_leader(config: ClientConfig) -> Exit {
     Exit::Done
 }
 
-fn main_job(config: ClientConfig, mut job: Job, listen: Option<Listen>) -> Exit {
+fn run_demo_client(config: ClientConfig, mut job: Job, listen: Option<Listen>) -> Exit {
     let signals = match Signals::install() {
         Ok(signals) => Arc::new(signals),
         Err(error) => {
@@ -307,7 +310,7 @@ fn main_job(config: ClientConfig, mut job: Job, listen: Option<Listen>) -> Exit 
                 signals.wait(duration)
             }
         });
-    let mut run = main_job::JobRun::new(&job, &mut client, &signals, &leader_changed, &health);
+    let mut run = demo_client::JobRun::new(&job, &mut client, &signals, &leader_changed, &health);
     lines::stdout().set_patience(PATIENCE);
     lines::stdout().set_note(job.lang.dropped());
     let end = run.until_the_end();

@@ -14,7 +14,7 @@ use super::tls::{CertsPlan, TlsFiles, certs, tls_files};
 use super::typed::Given;
 use super::users::{self, UserCommand};
 use crate::client::Place;
-use crate::cltraft::main_job::lang::Lang;
+use crate::cltraft::demo_client::lang::Lang;
 use crate::kv::{Expiry, MemberRequest};
 use crate::util::duration::parse_duration;
 use crate::util::payload::NAME_BYTES_MAX;

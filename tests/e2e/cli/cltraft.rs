@@ -6,7 +6,7 @@ use raftkv::client::Place;
 use raftkv::cltraft::command_line::args::{Args, CliCommand as Parsed, Input, parse};
 use raftkv::cltraft::command_line::plans::Scan;
 use raftkv::cltraft::command_line::table;
-use raftkv::cltraft::main_job::lang::Lang;
+use raftkv::cltraft::demo_client::lang::Lang;
 use raftkv::kv::{Expiry, FailureCode, MemberRequest, Outcome, Refusal};
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Read, Write};

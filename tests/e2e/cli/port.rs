@@ -1,4 +1,4 @@
-//! The port of the main job of `cltraft`: probes, metrics, and a line of text.
+//! The port of the demo client of `cltraft`: probes, metrics, and a line of text.
 
 use crate::support::mock::{Mock, Store, failed};
 use raftkv::kv::FailureCode;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A running main job. It is stopped when the test ends, even by a panic.
+/// A running demo client. It is stopped when the test ends, even by a panic.
 struct Job {
     child: Child,
     address: String,

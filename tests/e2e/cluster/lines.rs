@@ -255,7 +255,7 @@ fn help_is_printed_as_far_as_somebody_reads_it() {
     }
 }
 
-/// The main job of `cltraft`, observed through its port.
+/// The demo client of `cltraft`, observed through its port.
 struct MainJob {
     child: Child,
     address: String,

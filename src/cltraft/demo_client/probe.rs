@@ -1,7 +1,7 @@
 //! The port of the client's pod (7000): `/livez`, `/readyz` and `/metrics` over HTTP. Anything else that
 //! connects, such as `nc client 7000`, gets one line of text.
 //!
-//! The main job blocks, so this part has its own threads: one that accepts connections, and one for each
+//! The demo client blocks, so this part has its own threads: one that accepts connections, and one for each
 //! of them. They share only [`Health`] with the job.
 
 use super::health::Health;

@@ -1,4 +1,4 @@
-//! The state of the main job, for probes, Prometheus and `nc`.
+//! The state of the demo client, for probes, Prometheus and `nc`.
 //!
 //! The job updates it, and a thread of its own (`probe.rs`) reads it. Time is an argument, so that tests
 //! can set it.
@@ -58,7 +58,7 @@ impl Health {
         self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
-    // Called by the main job.
+    // Called by the demo client.
 
     /// The job begins to wait, for `duration` at most.
     pub fn waits(&self, duration: Duration, now: Instant) {

@@ -1,4 +1,4 @@
-//! The lines of the main job, in two languages. Everything else in `cltraft` is in English.
+//! The lines of the demo client, in two languages. Everything else in `cltraft` is in English.
 
 use crate::lines::{Note, count_note};
 use std::fmt::Display;

@@ -1,4 +1,4 @@
-//! What the main job has written, and so what it may read. Pure.
+//! What the demo client has written, and so what it may read. Pure.
 //!
 //! Value `n` always goes to key number `(n - 1) mod 26`: a = 1, b = 2, ... z = 26, a = 27. So after a
 //! restart, the job continues after the largest value in the store.

@@ -1,4 +1,4 @@
-//! The main job: write, read back, verify, wait, and repeat.
+//! The demo client: write, read back, verify, wait, and repeat.
 
 pub mod health;
 pub mod lang;
