@@ -194,6 +194,9 @@ fn run(mut config: Config) -> Result<(), ServerError> {
     for what in config::unknown_variables(variables) {
         log::warn!("{what}");
     }
+    if let Some(warning) = config.unreachable_warning() {
+        log::warn!("{warning}");
+    }
     recover_if_asked(&config);
     let folder = open_when_there_is_room(&config).map_err(ServerError::Wal)?;
     let Folder { identity, replica, opened, syncs } = folder;
@@ -210,9 +213,11 @@ fn run(mut config: Config) -> Result<(), ServerError> {
     if let Some(damage) = opened.damaged {
         log::error!("{damage}; this node does not vote until the leader has sent it again");
     }
+    let how_to_connect = config.how_to_connect();
     // The process ends with the server. To free a million keys first would only take time.
     let mut server =
         ManuallyDrop::new(Server::new(config, identity, replica, syncs, Instant::now())?);
+    how_to_connect.iter().for_each(|line| log::info!("{line}"));
     server.run()
 }
 

@@ -6,23 +6,37 @@ use super::{leave, recover};
 pub const SUMMARY: &str = "one node of a replicated key/value store";
 
 pub const USAGE: &str = "\
-srvraft NAME [--FLAG VALUE]...
+srvraft [NAME] [--FLAG VALUE]...
        srvraft recover NAME [--data-dir DIR] --accept-loss-of NAME,...
        srvraft leave-if-scaled-down [NAME] [--data-dir DIR]";
 
 pub const INTRODUCTION: &str = "\
+Without NAME and --peers, it is a single node, raft-0, on 127.0.0.1:6000, with its page on port
+6100 and its data in ./data/raft-0. It can grow into a cluster later.
+
 NAME ends in the node's number, such as raft-0; it may also come from MINOMBREPOD.
 Every flag may also be given in the environment: RAFTKV_LISTEN for --listen.
-TIME is a number with ms, s or m; SIZE a number of bytes, or with KiB, MiB or GiB.
+TIME is a number with ms, s, m or h; SIZE a number of bytes, or with KiB, MiB or GiB. KB, MB and
+GB mean the same.
 ";
 
 /// What follows the flags: titles and texts.
 pub const CHAPTERS: &[(&str, &str)] = &[
     (
         "Examples",
-        "  A node alone:   srvraft raft-0 --peers raft-0=127.0.0.1:6000
-  One of three:   srvraft raft-0 --peers raft-0=a:6000,raft-1=b:6000,raft-2=c:6000
-  In Kubernetes:  srvraft raft-0, with MISUBDOMINIODNS=raft-service.default.svc.cluster.local
+        "\
+A single node:
+  srvraft
+
+One of three, on the machine 10.0.0.1 of a private network:
+  srvraft raft-0 --listen 10.0.0.1:6000 --cluster-secret-file secret \\
+    --peers raft-0=10.0.0.1:6000,raft-1=10.0.0.2:6000,raft-2=10.0.0.3:6000
+
+In Kubernetes, with MISUBDOMINIODNS=raft-service.default.svc.cluster.local:
+  srvraft raft-0
+
+Three nodes on this machine, with a client that verifies them:
+  cltraft demo
 ",
     ),
     (

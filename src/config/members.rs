@@ -1,11 +1,11 @@
 //! The members that found the cluster, and the address at which others find this node.
 
-use super::{PORT, UsageError};
+use super::{Config, PORT, UsageError};
 use crate::raft;
 use crate::util::characters::is_harmful;
 use crate::util::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// A member as the configuration names it. Other nodes may know another address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +23,32 @@ impl InitialMember {
         } else {
             format!("{}:{}", self.host, self.port)
         }
+    }
+}
+
+impl Config {
+    /// A warning if the address that others dial for this node is not one that it listens on. It is no
+    /// error, because a proxy or a container's published port may lie between the two.
+    pub fn unreachable_warning(&self) -> Option<String> {
+        let own = self.members.get(&self.number)?;
+        let localhost = (own.host == "localhost").then_some(IpAddr::from(Ipv4Addr::LOCALHOST));
+        let (ip, listen) = (own.host.parse().ok().or(localhost), self.listen);
+        let is_other_host = match (ip, listen.ip()) {
+            // What a name stands for is not known here.
+            (None, _) => false,
+            (Some(ip), listen) if listen.is_unspecified() => ip.is_ipv6() && listen.is_ipv4(),
+            (Some(_), listen) if localhost.is_some() => !listen.is_loopback(),
+            (Some(ip), listen) => ip != listen,
+        };
+        let fitting = SocketAddr::new(ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), own.port);
+        (is_other_host || own.port != listen.port()).then(|| {
+            format!(
+                "others dial {} at {}, but it listens on {listen}. Unless something forwards the \
+                 connections, add --listen {fitting} or correct --peers",
+                own.name,
+                own.address()
+            )
+        })
     }
 }
 
@@ -138,7 +164,7 @@ fn members_by_name(
     let Some(subdomain) = subdomain else {
         return Err(UsageError(format!(
             "the other members are unknown: give --peers {prefix}-0=HOST:PORT,..., or set \
-             MISUBDOMINIODNS (in Kubernetes: the service's domain)"
+             MISUBDOMINIODNS (in Kubernetes: the service's domain). For a single node, leave out NAME"
         )));
     };
     check_count("--replicas", replicas)?;

@@ -9,6 +9,7 @@ mod leave;
 mod members;
 mod parse;
 mod recover;
+mod single;
 mod tls;
 mod typed;
 
@@ -19,6 +20,7 @@ pub use leave::LeaveRequest;
 pub use members::{InitialMember, split_name};
 pub use parse::{parse_duration, parse_host_port, parse_size};
 pub use recover::RecoverRequest;
+pub(crate) use single::HTTP_PORT_OFFSET;
 pub use tls::TlsConfig;
 
 use crate::kv::Limits;
@@ -90,7 +92,7 @@ pub struct Config {
     pub history_bytes_max: usize,
     /// The age at which they are forgotten. 0: any.
     pub history_time: Duration,
-    /// All memory that the node may use. `None`: nobody has said.
+    /// All memory that the node may use. `None`: no limit.
     pub memory_limit: Option<usize>,
     pub append_bytes_max: usize,
     pub inflight_messages_max: usize,
@@ -136,12 +138,25 @@ impl Config {
         if args.next_if(|first| first == leave::COMMAND).is_some() {
             return leave::parse(args, &env);
         }
-        let flags: Vec<&Flag> = FLAGS.iter().collect();
-        let (raw, words) = match typed::read(&flags, args, &env, unknown_flag)? {
+        let (flags, args): (Vec<&Flag>, Vec<OsString>) = (FLAGS.iter().collect(), args.collect());
+        let (mut raw, mut words) = match typed::read(&flags, args.clone(), &env, unknown_flag)? {
             Typed::Help => return Ok(Invocation::Help),
             Typed::Version => return Ok(Invocation::Version),
             Typed::Values(raw, words) => (raw, words),
         };
+        match words.first().map(String::as_str) {
+            Some("help") => return Ok(Invocation::Help),
+            Some("version") => return Ok(Invocation::Version),
+            _ => {}
+        }
+        if single::is_meant(&raw, &words, &env) {
+            let env = |name: &str| single::variable_or_default(name, &env);
+            if let Typed::Values(again, _) = typed::read(&flags, args, &env, unknown_flag)? {
+                raw = again;
+            }
+            single::complete(&mut raw);
+            words.push(single::NAME.to_owned());
+        }
         if let [name, other, ..] = &words[..] {
             return Err(UsageError(format!(
                 "'{name}' and '{other}': a node has one NAME, and everything else is a --flag"

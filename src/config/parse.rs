@@ -2,7 +2,7 @@
 
 use super::PORT;
 use crate::net::tls::TlsMode;
-use crate::util::address::parse_address;
+use crate::util::address::{parse_address, parse_socket_address};
 use crate::util::duration;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,9 +12,9 @@ pub fn parse_listen(text: &str) -> Result<SocketAddr, String> {
     let bare_port = text.strip_prefix(':').unwrap_or(text);
     let address = match bare_port.parse::<u16>() {
         Ok(port) => SocketAddr::from(([0, 0, 0, 0], port)),
-        Err(_) => text.parse().map_err(|_| {
-            "not an address (no name) and a port, such as 0.0.0.0:6000 or [::1]:6000".to_string()
-        })?,
+        Err(_) => parse_socket_address(text).ok_or(
+            "not an address (no name but localhost) and a port, such as 0.0.0.0:6000 or [::1]:6000",
+        )?,
     };
     Ok(address)
 }
@@ -132,16 +132,17 @@ pub fn parse_limit(text: &str) -> Result<Option<usize>, String> {
     }
 }
 
-/// `4096`, `4KiB`, `1.5MiB`.
+/// `4096`, `4KiB`, `1.5MiB`. `1GB`, `1gb`, `1Gi` and `1G` are `1GiB`, as `1gb` is for Redis.
 pub fn parse_size(text: &str) -> Result<usize, String> {
     let wrong = || "not a size: bytes, or a number with KiB, MiB or GiB".to_string();
     let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(split);
-    let factor = match unit.trim() {
-        "" | "B" => 1,
-        "KiB" | "K" | "k" => 1 << 10,
-        "MiB" | "M" => 1 << 20,
-        "GiB" | "G" => 1 << 30,
+    let factor = match unit.trim().to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "kib" | "kb" | "ki" | "k" => 1 << 10,
+        "mib" | "mb" | "mi" | "m" => 1 << 20,
+        "gib" | "gb" | "gi" | "g" => 1 << 30,
+        "tib" | "tb" | "ti" | "t" => 1 << 40,
         _ => return Err(wrong()),
     };
     let bytes = decimal(number, factor).ok_or_else(wrong)?;
@@ -161,6 +162,16 @@ fn decimal(text: &str, factor: u64) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sizes_are_written_as_for_redis_docker_and_kubernetes() {
+        for text in ["1GiB", "1GB", "1gb", "1Gi", "1g", "1 GB", "1024MB", "1048576kB"] {
+            assert_eq!(parse_size(text), Ok(1 << 30), "{text}");
+        }
+        for text in ["GB", "1GBs", "1iB", "1PB", "0GB"] {
+            assert!(parse_size(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn what_is_no_decimal_is_none_and_what_is_too_large_is_the_largest() {

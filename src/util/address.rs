@@ -1,6 +1,7 @@
 //! `host:port` as people write it: for both command lines, and for addresses from other nodes.
 
 use crate::net::dns::{HOST_NAME_MAX, is_host_name, literal};
+use std::net::{Ipv4Addr, SocketAddr};
 
 /// Splits `host:port`, `[v6]:port`, or `host` alone if there is a `default_port`. The host may be a name
 /// or an IP address. Removes the brackets. The error is a message for people.
@@ -47,6 +48,14 @@ pub fn parse_address(text: &str, default_port: Option<u16>) -> Result<(String, u
         None => default_port,
     };
     Ok((host.to_owned(), port.ok_or(wrong("the port is a number from 1 to 65535"))?))
+}
+
+/// An address to listen on: `ip:port`, or `localhost:port`. Other names may have many addresses.
+pub(crate) fn parse_socket_address(text: &str) -> Option<SocketAddr> {
+    match text.strip_prefix("localhost:") {
+        Some(port) => Some((Ipv4Addr::LOCALHOST, port.parse().ok()?).into()),
+        None => text.parse().ok(),
+    }
 }
 
 #[cfg(test)]

@@ -27,11 +27,11 @@ fn config(line: &str, env: &[(&str, &str)]) -> Config {
 #[test]
 fn errors_say_what_is_wrong_and_what_to_do() {
     for (line, hint) in [
-        ("", "NAME is missing"),
+        ("--peers raft-0=h:1", "NAME is missing"),
         ("raft", "does not end in a number"),
         ("raft-0", "give --peers raft-0=HOST:PORT"),
         ("raft-0 raft-1", "a node has one NAME"),
-        ("raft-0 --listen localhost:6000", "no name"),
+        ("raft-0 --listen example.org:6000", "no name"),
         ("raft-0 --listen ::1:6000", "[::1]:6000"),
         ("raft-0 --peers ,", "no members"),
         ("raft-0 --peers 127.0.0.1:6000", "is not NAME=HOST:PORT"),
@@ -129,6 +129,50 @@ fn in_kubernetes_a_name_is_enough() {
     assert_eq!((config.name.as_str(), config.number, config.members.len()), ("raft-4", 4, 5));
     assert_eq!(config.members[&0].address(), "raft-0.raft-service.default.svc.cluster.local:6000");
     assert_eq!(config.listen.port(), 6000);
+}
+
+#[test]
+fn without_a_name_and_peers_it_is_a_single_node_on_loopback_but_not_in_a_pod() {
+    let places = |line: &str, env: &[(&str, &str)]| {
+        let Config { listen, http, advertise, members, .. } = config(line, env);
+        assert_eq!(members.values().map(|it| it.address()).collect::<Vec<_>>(), [&*advertise]);
+        format!("{listen} {advertise} {}", http.expect("a page"))
+    };
+    assert_eq!(places("", &[]), "127.0.0.1:6000 127.0.0.1:6000 127.0.0.1:6100");
+    assert_eq!(
+        places("--listen localhost:7000", &[]),
+        "127.0.0.1:7000 127.0.0.1:7000 127.0.0.1:7100"
+    );
+    let everywhere = [("RAFTKV_LISTEN", "0.0.0.0:6000")];
+    assert_eq!(places("--advertise kv", &everywhere), "0.0.0.0:6000 kv:6000 127.0.0.1:6100");
+    assert_eq!(config("", &[]).data_dir.to_str(), Some("data/raft-0"));
+    for variable in [("MINOMBREPOD", "raft-0"), ("MISUBDOMINIODNS", "s"), ("RAFTKV_PEERS", "a-0=h")]
+    {
+        assert!(read("", &[variable]).is_err(), "{variable:?}");
+    }
+    let named = config("raft-0 --peers raft-0=127.0.0.1:6000", &[]);
+    assert_eq!((named.listen.to_string(), named.http), ("0.0.0.0:6000".to_owned(), None));
+    assert_eq!(read("help", &[]), Ok(Invocation::Help));
+}
+
+#[test]
+fn a_node_warns_if_its_own_entry_in_peers_does_not_reach_it() {
+    for (own, listen, advice) in [
+        ("127.0.0.1:25001", "0.0.0.0:6000", Some("--listen 127.0.0.1:25001")),
+        ("kv.example:7000", "0.0.0.0:6000", Some("--listen 0.0.0.0:7000")),
+        ("10.0.0.1:6000", "127.0.0.1:6000", Some("--listen 10.0.0.1:6000")),
+        ("localhost:6000", "10.0.0.1:6000", Some("--listen 127.0.0.1:6000")),
+        ("[::1]:6000", "0.0.0.0:6000", Some("--listen [::1]:6000")),
+        ("10.0.0.1:6000", "0.0.0.0:6000", None),
+        ("10.0.0.1:6000", "[::]:6000", None),
+        ("localhost:6000", "[::1]:6000", None),
+        ("kv.example:6000", "10.0.0.1:6000", None),
+    ] {
+        let line = format!("raft-0 --peers raft-0={own} --listen {listen}");
+        let warning = config(&line, &[]).unreachable_warning();
+        assert_eq!(warning.is_some(), advice.is_some(), "{line}: {warning:?}");
+        assert!(warning.unwrap_or_default().contains(advice.unwrap_or_default()), "{line}");
+    }
 }
 
 /// Replacement characters would turn two folders into one.

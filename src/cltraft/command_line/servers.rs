@@ -2,6 +2,7 @@
 //! environment. Pure.
 
 use crate::client::parse_address;
+use crate::util::address::parse_socket_address;
 use std::net::SocketAddr;
 
 /// Three nodes on this machine, as `./run.sh` starts them.
@@ -76,7 +77,7 @@ pub fn listen(
     if text == "off" {
         return Ok(None);
     }
-    let address = text.parse().map_err(|_| {
+    let address = parse_socket_address(&text).ok_or_else(|| {
         format!("{source} {text}: write an address and a port, such as 0.0.0.0:7000, or off")
     })?;
     Ok(Some(Listen { address, is_asked_for: !source.is_empty() }))

@@ -1,0 +1,63 @@
+//! A node that is started without a name and without peers: the only member of its cluster, on the
+//! loopback address.
+
+use super::flags::Raw;
+use super::{Config, PORT, variable};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+
+/// The name of the first member of any cluster, so that the node can grow into one.
+pub const NAME: &str = "raft-0";
+/// How far the port of the page is above the node's, which browsers refuse.
+pub const HTTP_PORT_OFFSET: u16 = 100;
+
+/// Whether nothing says that the node is one of several. A pod that lacks one of its two variables must
+/// fail, and not begin a cluster of its own.
+pub fn is_meant(raw: &Raw, words: &[String], env: &dyn Fn(&str) -> Option<String>) -> bool {
+    let is_set = |name| env(name).is_some_and(|value: String| !value.is_empty());
+    let is_of_several = ["MINOMBREPOD", "MISUBDOMINIODNS"].into_iter().any(is_set);
+    words.is_empty() && raw.peers.is_none() && !is_of_several
+}
+
+/// The environment, with the default of `--listen` for such a node.
+pub fn variable_or_default(name: &str, env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
+    let default = || (name == variable("listen")).then(|| format!("127.0.0.1:{PORT}"));
+    env(name).filter(|value| !value.is_empty()).or_else(default)
+}
+
+/// Sets the flags that follow from `--listen`.
+pub fn complete(raw: &mut Raw) {
+    let own = on_this_machine(raw.listen.expect("the flag has a default"));
+    let (host, port) = raw.advertise.clone().unwrap_or((own.ip().to_string(), own.port()));
+    raw.peers = Some(vec![(NAME.to_owned(), host, port)]);
+    let page = own.port().checked_add(HTTP_PORT_OFFSET).map(|port| SocketAddr::new(own.ip(), port));
+    raw.http = raw.http.or(page);
+}
+
+/// Where a client on the same machine reaches a socket that listens at `address`.
+fn on_this_machine(address: SocketAddr) -> SocketAddr {
+    match address {
+        _ if !address.ip().is_unspecified() => address,
+        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, address.port()).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, address.port()).into(),
+    }
+}
+
+impl Config {
+    /// Log lines for somebody who tries a single node. Other nodes have none.
+    pub fn how_to_connect(&self) -> Vec<String> {
+        let is_single = self.members.keys().eq([&self.number]) && self.tls.is_none();
+        let Some(http) = self.http.filter(|http| is_single && http.port() != 0) else {
+            return Vec::new();
+        };
+        let own = on_this_machine(self.listen);
+        let is_default = own == (Ipv4Addr::LOCALHOST, PORT).into();
+        let servers = if is_default { String::new() } else { format!(" --servers {own}") };
+        vec![
+            format!("its data is in {}; connect with one of these:", self.data_dir.display()),
+            format!("  cltraft{servers} put colour blue"),
+            format!("  redis-cli -h {} -p {}", own.ip(), own.port()),
+            format!("  etcdctl --endpoints {own} get colour"),
+            format!("  a browser: http://{}/", on_this_machine(http)),
+        ]
+    }
+}
