@@ -33,12 +33,24 @@ pub(super) struct Attempts {
     pub founded: Option<u64>,
     /// An attempt ended without an answer after its bytes had left: the write may be carried out.
     pub may_be_done: bool,
+    /// A server has refused the client's TLS settings, or the client the server's.
+    has_tls_mismatch: bool,
+    /// A server has got further than that, or was too slow to tell. So a later round may succeed.
+    has_usable_server: bool,
 }
 
 impl Attempts {
     pub fn read(timeout: Option<Duration>) -> Self {
-        let (matters, is_once, founded, may_be_done) = (false, false, None, false);
-        Attempts { began: Instant::now(), timeout, matters, is_once, founded, may_be_done }
+        Attempts {
+            began: Instant::now(),
+            timeout,
+            matters: false,
+            is_once: false,
+            founded: None,
+            may_be_done: false,
+            has_tls_mismatch: false,
+            has_usable_server: false,
+        }
     }
 
     pub fn write(timeout: Option<Duration>) -> Self {
@@ -53,6 +65,11 @@ impl Attempts {
     /// twice or never used, which does no harm.
     pub fn for_session(write: &Attempts) -> Self {
         Attempts { matters: false, founded: None, ..*write }
+    }
+
+    pub fn note(&mut self, lost: &Lost) {
+        self.has_usable_server |= lost.sent || lost.timed_out;
+        self.has_tls_mismatch |= lost.is_tls_mismatch;
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -85,6 +102,7 @@ impl Client {
             }
             let Some(server) = self.route.next(now) else {
                 self.end_of_round(now - began, call);
+                self.check_tls(call)?;
                 has_asked_all = true;
                 continue;
             };
@@ -100,6 +118,7 @@ impl Client {
                 }
                 Err(lost) => {
                     call.may_be_done |= call.matters && lost.sent;
+                    call.note(&lost);
                     if (self.pause)(Duration::ZERO).is_break() {
                         return Err(self.give_up(ErrorCause::Interrupted, call.may_be_done));
                     }
@@ -137,6 +156,16 @@ impl Client {
         if call.is_over(Instant::now()) {
             let timeout = call.timeout.unwrap_or_default();
             return Err(self.give_up(ErrorCause::TimedOut(timeout), call.may_be_done));
+        }
+        Ok(())
+    }
+
+    /// Gives up after a round in which every server that is up has other TLS settings. A call without a
+    /// timeout goes on, because the settings of a cluster change one node at a time.
+    pub(super) fn check_tls(&self, call: &Attempts) -> Result<(), ClientError> {
+        if call.has_tls_mismatch && !call.has_usable_server && call.timeout.is_some() {
+            let why = "the TLS settings of the client do not fit those of the servers";
+            return Err(self.give_up(ErrorCause::Rejected(why.to_owned()), call.may_be_done));
         }
         Ok(())
     }
@@ -228,6 +257,7 @@ impl Client {
         call: &mut Attempts,
     ) -> Result<(), ClientError> {
         let reason = in_words(&failure);
+        call.has_usable_server = true;
         match failure.code {
             FailureCode::NotLeader | FailureCode::NoLeader => self.counts.redirects += 1,
             _ => self.counts.refusals += 1,

@@ -126,6 +126,7 @@ impl Client {
             self.check_time(&call)?;
             let Some(server) = self.route.next(now) else {
                 self.end_of_round(now - began, &call);
+                self.check_tls(&call)?;
                 continue;
             };
             let ended = self.stream_from(&server, &mut progress);
@@ -142,6 +143,7 @@ impl Client {
                 Err(Ended::Wanted) => return Ok(()),
                 Err(Ended::Lost(lost)) => {
                     let reason = lost.reason.clone();
+                    call.note(&lost);
                     self.lost(&server, lost);
                     reason
                 }

@@ -5,7 +5,7 @@
 
 use super::ClientConfig;
 use super::login::UserPassword;
-use crate::net::tls::TlsCredentials;
+use crate::net::tls::{HANDSHAKE_FAILED, TlsCredentials};
 use crate::net::transport::Transport;
 use crate::net::{ResolverConfig, resolve_unless};
 use crate::node::Standing;
@@ -13,7 +13,7 @@ use crate::protocol::Limits;
 use crate::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
 use crate::protocol::binary::frame::{FrameStep, MAGIC, SKIP_BYTES_MAX, next_frame, put_frame};
 use crate::protocol::binary::hello::{HELLO_BYTES_MAX, VERSION_MAX, VERSION_MIN};
-use crate::protocol::binary::hello::{Hello, HelloReply, Speaker, Welcome};
+use crate::protocol::binary::hello::{Hello, HelloReply, RefusedCode, Speaker, Welcome};
 use crate::util::address::parse_address;
 use crate::util::codec::Malformed;
 use std::io::{self, ErrorKind, Read, Write};
@@ -26,9 +26,10 @@ const SLICE: Duration = Duration::from_millis(50);
 /// down, or that has to ask others.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 const READ_BYTES: usize = 64 * 1024;
+const HANDSHAKE_CLOSED: &str = "the server does not speak TLS, or refuses it";
 
 /// An attempt that brought no answer.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Lost {
     pub reason: String,
     /// The whole request was handed to the network, so the server may carry it out.
@@ -39,12 +40,17 @@ pub(super) struct Lost {
     pub is_other_cluster: bool,
     /// The server refuses the client's user, and so will every other one.
     pub is_refused: bool,
+    /// The server is up, and its TLS settings do not fit the client's.
+    pub is_tls_mismatch: bool,
 }
 
 impl Lost {
     pub(super) fn new(reason: impl Into<String>) -> Self {
-        let (sent, timed_out, is_other_cluster, is_refused) = (false, false, false, false);
-        Lost { reason: reason.into(), sent, timed_out, is_other_cluster, is_refused }
+        Lost { reason: reason.into(), ..Lost::default() }
+    }
+
+    fn tls_mismatch(reason: impl Into<String>) -> Self {
+        Lost { is_tls_mismatch: true, ..Lost::new(reason) }
     }
 
     pub(super) fn timed_out(reason: impl Into<String>) -> Self {
@@ -210,7 +216,19 @@ impl ServerSocket {
             let timed_out = Instant::now() >= resolve_until;
             Lost { timed_out, ..Lost::new(rest.unwrap_or(&reason)) }
         })?;
-        ServerSocket::connect(&addresses, &host, dial, patience)
+        match ServerSocket::connect(&addresses, &host, dial, patience) {
+            // A server that exits, or a proxy without one, also closes the connection. A hello without
+            // TLS tells them from a server that has no certificate. It has no password and no data.
+            Err(lost) if lost.reason == HANDSHAKE_CLOSED => {
+                let plain = Dial { tls: None, ..*dial };
+                let socket = ServerSocket::connect(&addresses, &host, &plain, patience);
+                match socket.and_then(|mut socket| socket.hello(&plain, patience)) {
+                    Ok(_) => Err(Lost::tls_mismatch("the server does not speak TLS")),
+                    Err(_) => Err(lost),
+                }
+            }
+            socket => socket,
+        }
     }
 
     fn connect(
@@ -256,8 +274,13 @@ impl ServerSocket {
             let Transport::Tls(stream) = &mut self.transport else { return Ok(()) };
             match stream.shake_hands() {
                 Ok(()) => return Ok(()),
-                Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-                    return Err(Lost::new("the server does not speak TLS, or refuses it"));
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
+                    ) =>
+                {
+                    return Err(Lost::new(HANDSHAKE_CLOSED));
                 }
                 Err(error) => wait_on(&error, patience)?,
             }
@@ -297,7 +320,10 @@ impl ServerSocket {
         let timeout = dial.connect_timeout;
         match self.receive(HELLO_BYTES_MAX, HelloReply::decode, timeout, patience)? {
             HelloReply::Welcome(welcome) => accept(welcome),
-            HelloReply::Refused(refused) => Err(Lost::new(format!("refused: {refused}"))),
+            HelloReply::Refused(refused) => {
+                let is_tls_mismatch = refused.code == RefusedCode::Tls;
+                Err(Lost { is_tls_mismatch, ..Lost::new(format!("refused: {refused}")) })
+            }
         }
     }
 
@@ -427,6 +453,9 @@ fn wait_on(error: &io::Error, patience: &mut Patience<'_>) -> Result<(), Lost> {
     match error.kind() {
         ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted => {
             if (patience.stop)() { Err(Lost::new("interrupted")) } else { Ok(()) }
+        }
+        ErrorKind::InvalidData if error.to_string().starts_with(HANDSHAKE_FAILED) => {
+            Err(Lost::tls_mismatch(error.to_string()))
         }
         _ => Err(Lost::new(io_text(error))),
     }
