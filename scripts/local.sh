@@ -38,13 +38,6 @@ find_local_nodes() {
 }
 find_local_nodes
 
-# The founding nodes as name=host:port, separated by commas.
-initial_peers() {
-    local node list=()
-    for node in "${INITIAL_NODES[@]}"; do list+=("$node=127.0.0.1:$(node_port "$node")"); done
-    (IFS=, && printf '%s\n' "${list[*]}")
-}
-
 # All nodes as host:port, separated by commas.
 local_addresses() {
     local node list=()
@@ -120,15 +113,10 @@ spawn_node() {
     mkdir -p "$RUN_DIR"
     printf '%s\n' "$BASE_PORT" >"$RUN_DIR/port"
     printf '%s\n' "$BIN_DIR" >"$RUN_DIR/bin"
-    # As variables, because an older program in RAFTKV_BIN ignores them.
-    local variables=("RAFTKV_HTTP=127.0.0.1:$(http_port "$node")")
-    [[ ! -f $RUN_DIR/secret ]] || variables+=("RAFTKV_CLUSTER_SECRET_FILE=$RUN_DIR/secret")
-    [[ ! -d $RUN_DIR/tls ]] || variables+=(
-        "RAFTKV_TLS_CERT=$RUN_DIR/tls/$node.pem" "RAFTKV_TLS_KEY=$RUN_DIR/tls/$node-key.pem"
-    )
-    env "${variables[@]}" setsid "$BIN_DIR/srvraft" "$node" --listen "127.0.0.1:$(node_port "$node")" \
-        --advertise "127.0.0.1:$(node_port "$node")" --peers "$(initial_peers)" --data-dir "$DATA/$node" \
-        </dev/null >>"$(node_log "$node")" 2>&1 &
+    local options=(--data-dir "$DATA" --port "$BASE_PORT")
+    [[ ! -d $RUN_DIR/tls ]] || options+=(--tls)
+    # cltraft knows the flags of a node of the demo, and replaces itself with srvraft.
+    setsid "$BIN_DIR/cltraft" demo node "$node" "${options[@]}" </dev/null >>"$(node_log "$node")" 2>&1 &
     write_pid "$node" "$!"
     disown # the shell need not report its end
 }
@@ -277,7 +265,7 @@ local_wipe() {
 local_start() {
     local node names=("$@") started=()
     [[ $# -gt 0 ]] || names=("${NODES[@]}")
-    [[ -x $BIN_DIR/srvraft ]] || local_build
+    [[ -x $BIN_DIR/srvraft && -x $BIN_DIR/cltraft ]] || local_build
     for node in "${names[@]}"; do
         if is_running "$node"; then
             [[ $# -eq 0 ]] || die "$node is running already (process $(live_pid "$node"))"

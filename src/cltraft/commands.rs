@@ -76,7 +76,11 @@ pub fn run(
             if exists { Exit::Done } else { no(&missing(key)) }
         }
         CliCommand::Scan(scan) => {
-            scan::run(client, scan, args.output, to.out)?;
+            if scan::run(client, scan, args.output, to.out)? == 0
+                && let Some(hint) = scan::pattern_hint(&scan.prefix)
+            {
+                complain(&hint);
+            }
             Exit::Done
         }
         CliCommand::Digest => {
@@ -96,8 +100,8 @@ pub fn run(
             Exit::Done
         }
         CliCommand::Member(request) => change_members(client, request, &mut to)?,
-        CliCommand::Status => status(client, &args.servers, &mut to)?,
-        CliCommand::Why => why_all(client, &args.servers, &mut to)?,
+        CliCommand::Status => status(&ask_all(client, args), &mut to)?,
+        CliCommand::Why => why_all(&ask_all(client, args), &mut to)?,
         _ => unreachable!("these are not requests"),
     };
     unless_enough(out.flush())?;
@@ -233,30 +237,29 @@ fn change_members(
     Ok(Exit::Done)
 }
 
-fn ask_all(client: &mut Client, servers: &[String]) -> Vec<ServerReport> {
+fn ask_all(client: &mut Client, args: &Options) -> Vec<ServerReport> {
     let report =
         |server: &String| ServerReport { server: server.clone(), answer: client.status(server) };
-    servers.iter().map(report).collect()
+    let reports = args.servers.iter().map(report).collect();
+    if args.are_servers_guessed { status::without_unused_ports(reports) } else { reports }
 }
 
-fn why_all(client: &mut Client, servers: &[String], to: &mut To<'_>) -> Result<Exit, Trouble> {
-    let reports = ask_all(client, servers);
-    to.say(|| why::text(&reports), || why::json(&reports))?;
+fn why_all(reports: &[ServerReport], to: &mut To<'_>) -> Result<Exit, Trouble> {
+    to.say(|| why::text(reports), || why::json(reports))?;
     if reports.iter().all(|report| report.answer.is_err()) {
         return Ok(Exit::NotDone);
     }
-    Ok(if why::is_well(&reports) { Exit::Done } else { Exit::No })
+    Ok(if why::is_well(reports) { Exit::Done } else { Exit::No })
 }
 
-fn status(client: &mut Client, servers: &[String], to: &mut To<'_>) -> Result<Exit, Trouble> {
-    let reports = ask_all(client, servers);
-    let (warnings, notes) = (status::warnings(&reports), status::notes(&reports));
+fn status(reports: &[ServerReport], to: &mut To<'_>) -> Result<Exit, Trouble> {
+    let (warnings, notes) = (status::warnings(reports), status::notes(reports));
     to.say(
         || {
-            let table = status::table(&reports);
+            let table = status::table(reports);
             if colour::on_stdout() { status::coloured(&table) } else { table }
         },
-        || status::json(&reports).with_all("warnings", &warnings).with_all("notes", &notes),
+        || status::json(reports).with_all("warnings", &warnings).with_all("notes", &notes),
     )?;
     unless_enough(to.out.flush())?;
     // The JSON object has these already.

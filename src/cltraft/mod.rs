@@ -13,6 +13,7 @@ mod colour;
 pub mod command_line;
 mod commands;
 mod data;
+mod demo;
 pub mod demo_client;
 pub mod leader_label;
 mod locks;
@@ -106,6 +107,7 @@ pub fn main() -> ExitCode {
     match action {
         Action::Command(command) => run(&options, &command, config),
         Action::Print(text) => print(&text).into(),
+        Action::Demo(plan) => exit_of(demo::run(&plan, options.lang, config), true).into(),
         Action::User(command) => {
             let mut client = Client::new(config).on_change(tell_no_leader(options.lang));
             let mut to = commands::To { output: options.output, out: &mut io::stdout() };

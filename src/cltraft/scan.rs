@@ -50,6 +50,16 @@ pub fn run(
     }
 }
 
+/// For a scan that found nothing, if its prefix looks like a pattern of Redis's `KEYS`.
+pub fn pattern_hint(prefix: &[u8]) -> Option<String> {
+    let prefix = String::from_utf8_lossy(prefix);
+    let advice = match &prefix[..prefix.find(['*', '?', '['])?] {
+        "" => "For all keys: cltraft scan".to_owned(),
+        literal => format!("Try: cltraft scan '{literal}'"),
+    };
+    Some(format!("no key found for '{prefix}': scan takes a prefix, not a pattern. {advice}"))
+}
+
 /// The first key, and the key before which the scan ends. `None`: the range is empty.
 fn bounds(scan: &Scan) -> Option<(Vec<u8>, Option<Vec<u8>>)> {
     let start =

@@ -2,13 +2,14 @@
 
 use super::backups::{BackupTo, FileName, RestoreTo, backup_to, file_of, restore_to};
 use super::completion::{self, Shell};
+use super::demo::{self, DemoPlan};
 use super::locks::{self, ElectPlan, LeaseCommand, LockPlan};
 use super::login::{self, CliUser};
 use super::man;
 use super::plans::{BenchPlan, Scan, VerifyPlan, bench, scan, verify};
 use super::servers::{self, Listen};
 use super::spec::Program;
-use super::suggest::unknown_command;
+use super::suggest::{instead_of, unknown_command};
 use super::table::{self, CommandRow, DEMO_CLIENT};
 use super::tls::{CertsPlan, TlsFiles, certs, tls_files};
 use super::typed::Given;
@@ -24,7 +25,7 @@ use std::time::Duration;
 /// For commands that are one request.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// For the demo client.
-const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
 /// Goes before the keys of the demo client, so that a `SET a 1` by hand disturbs nothing.
 pub const DEMO_PREFIX: &str = "demo/";
 
@@ -32,6 +33,8 @@ pub const DEMO_PREFIX: &str = "demo/";
 #[derive(Debug)]
 pub(crate) struct Options {
     pub servers: Vec<String>,
+    /// The user has named no servers, so some of them need not exist.
+    pub are_servers_guessed: bool,
     pub tls: Option<TlsFiles>,
     pub timeout: Option<Duration>,
     pub lang: Lang,
@@ -47,6 +50,7 @@ pub(crate) enum Action {
     /// Prints this text.
     Print(String),
     User(UserCommand),
+    Demo(DemoPlan),
 }
 
 impl Action {
@@ -55,6 +59,7 @@ impl Action {
         !matches!(
             self,
             Action::Print(_)
+                | Action::Demo(_)
                 | Action::Command(
                     Help(_) | Completion(_) | Man | Version | Certs(_) | Check { .. }
                 )
@@ -182,7 +187,7 @@ pub fn parse(
     words: impl IntoIterator<Item = OsString>,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Args, String> {
-    let (Options { servers, tls, timeout, lang, output, user }, action) = read(words, env)?;
+    let (Options { servers, tls, timeout, lang, output, user, .. }, action) = read(words, env)?;
     let Action::Command(command) = action else {
         return Err("only the program cltraft runs this command".to_owned());
     };
@@ -225,7 +230,8 @@ pub(crate) fn read(
     }
     let timeout = given.duration("timeout")?.unwrap_or(DEFAULT_TIMEOUT);
     let timeout = (!timeout.is_zero()).then_some(timeout);
-    Ok((Options { servers, tls, timeout, lang, output, user }, action))
+    let are_servers_guessed = servers::are_guessed(given.text("servers"), env);
+    Ok((Options { servers, are_servers_guessed, tls, timeout, lang, output, user }, action))
 }
 
 fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action, String> {
@@ -238,9 +244,11 @@ fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action,
         return Ok(Action::Command(CliCommand::Help(Some(known))));
     }
     if let Some(option) = given.misplaced(known) {
-        return Err(format!("--{option} does not belong to '{name}': write {}", known.usage()));
+        let usage = instead_of(option).map_or_else(|| known.usage(), str::to_owned);
+        return Err(format!("--{option} does not belong to '{name}': write {usage}"));
     }
     let action = match (known.name, rest) {
+        ("demo", words) => demo::demo(words, given)?.map(Action::Demo),
         ("user", words) => users::user(words, given).map(Action::User),
         ("man", [program]) => Program::named(program).map(man::page_of).map(Action::Print),
         ("completion", [shell, program]) => shell_named(shell).and_then(|shell| {

@@ -7,6 +7,7 @@
 pub mod args;
 pub mod backups;
 pub mod completion;
+pub(crate) mod demo;
 pub mod help;
 pub mod locks;
 pub mod login;

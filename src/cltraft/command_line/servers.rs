@@ -37,6 +37,12 @@ pub fn servers(
     Ok((0..count).map(|number| format!("{prefix}-{number}.{domain}:{CLUSTER_PORT}")).collect())
 }
 
+/// Whether [`servers`] returns the three addresses on this machine, because nothing names others.
+pub(super) fn are_guessed(option: Option<&str>, env: &dyn Fn(&str) -> Option<String>) -> bool {
+    let is_set = |name| env(name).is_some_and(|value: String| !value.is_empty());
+    option.is_none() && !["RAFTKV_SERVERS", "MISUBDOMINIODNS"].into_iter().any(is_set)
+}
+
 fn address_list(source: &str, list: &str) -> Result<Vec<String>, String> {
     let mut servers = Vec::new();
     for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {

@@ -7,7 +7,7 @@ use crate::util::suggest::closest;
 const FOREIGN_OPTIONS: &[(&[&str], &str)] = &[
     (&["endpoints", "endpoint", "host", "port", "url"], "--servers"),
     (&["json", "write-out", "format"], "--output json"),
-    (&["cacert"], "--tls-ca"),
+    (&["cacert", "tls"], "--tls-ca"),
     (&["cert"], "--tls-cert"),
     (&["command-timeout", "dial-timeout", "request-timeout"], "--timeout"),
     (&["pass"], "--password-file"),
@@ -33,12 +33,15 @@ pub fn unknown_command(name: &str) -> String {
     }
 }
 
+/// What to write instead of an option of another program.
+pub(super) fn instead_of(option: &str) -> Option<&'static str> {
+    FOREIGN_OPTIONS.iter().find(|(names, _)| names.contains(&option)).map(|(_, ours)| *ours)
+}
+
 /// The message for an option that does not exist.
 pub fn unknown_option(name: &str) -> String {
-    let foreign = FOREIGN_OPTIONS.iter().find(|(names, _)| names.contains(&name));
     let near = || closest(name, table::options().map(|option| option.name));
-    let meant =
-        foreign.map(|(_, ours)| ours.to_string()).or_else(|| Some(format!("--{}", near()?)));
+    let meant = instead_of(name).map(str::to_owned).or_else(|| Some(format!("--{}", near()?)));
     let hint = meant.map_or(String::new(), |meant| format!(", did you mean {meant}?"));
     format!("there is no option --{name}{hint}")
 }

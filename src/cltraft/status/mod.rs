@@ -105,6 +105,19 @@ impl<'a> StatusFields<'a> {
     }
 }
 
+/// Leaves out the servers that do not answer and whose port no member has. The default addresses are
+/// those of three nodes on one machine, of which a single node has only the first.
+pub(super) fn without_unused_ports(mut reports: Vec<ServerReport>) -> Vec<ServerReport> {
+    let port = |address: &str| address.rsplit(':').next().map(str::to_owned);
+    let answered: Vec<StatusFields<'_>> = reports.iter().filter_map(StatusFields::of).collect();
+    let members = answered.iter().flat_map(StatusFields::members);
+    let used: BTreeSet<_> = members.map(|member| port(member.address)).collect();
+    if !used.is_empty() {
+        reports.retain(|report| report.answer.is_ok() || used.contains(&port(&report.server)));
+    }
+    reports
+}
+
 /// The table, with a line for each server, in the order of the addresses.
 pub fn table(reports: &[ServerReport]) -> String {
     let mut rows = vec![COLUMNS.map(str::to_owned).to_vec()];

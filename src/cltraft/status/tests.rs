@@ -208,3 +208,18 @@ fn missing_and_hostile_fields() {
     assert!(!text.contains('\x1b'));
     assert!(text.len() < 1000);
 }
+
+#[test]
+fn a_default_address_is_left_out_only_if_no_member_has_its_port() {
+    let kept = |members: &[&str]| {
+        let field =
+            |port| (format!("member_raft-{port}"), format!("voter,address=localhost:{port}"));
+        let answers =
+            [Ok(members.iter().map(field).collect()), Err(String::new()), Err(String::new())];
+        let reports = (6000..)
+            .zip(answers)
+            .map(|(port, answer)| ServerReport { server: format!("127.0.0.1:{port}"), answer });
+        without_unused_ports(reports.collect()).len()
+    };
+    assert_eq!([kept(&["6000"]), kept(&["6000", "6002"]), kept(&[])], [1, 2, 3]);
+}

@@ -4,6 +4,7 @@ mod backup;
 mod bench;
 mod cltraft;
 mod examples;
+mod first_minutes;
 mod locks;
 mod port;
 mod run_sh;

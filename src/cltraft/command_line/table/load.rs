@@ -68,3 +68,29 @@ marks the one that does not fit. It leaves the keys as they are, and exits with 
 ",
     examples: &["cltraft verify --duration 10m --clients 16"],
 };
+
+pub const DEMO: CommandRow = CommandRow {
+    name: "demo",
+    synonyms: &["try", "local"],
+    forms: &[
+        ("", "run three nodes on this machine, and the demo client"),
+        ("node NODE", "run one node of the demo: one that was killed, or one that joins"),
+    ],
+    options: &[
+        option("data-dir", "DIR", "for the data and the logs of the nodes (./raftkv-demo)"),
+        option("port", "PORT", "port of raft-0 (6000); the others follow, and pages are 100 above"),
+        option("tls", "", "nodes and client speak TLS, with new certificates"),
+        option("interval", "TIME", "pause between a read and the next write (2s; 0: none)"),
+        option("count", "N", "end after N writes and reads"),
+    ],
+    about: "\
+Starts raft-0, raft-1 and raft-2 on 127.0.0.1, and runs the demo client, which writes, reads
+back and verifies. Kill a node meanwhile. Ctrl-C stops everything, and the data stays. srvraft
+must be in the same directory as cltraft, or on the PATH.
+
+'demo node' runs one of raft-0 to raft-6 in the foreground. Give it the options of the demo.
+
+The exit status is 1 if the client reads a wrong value, and 3 if a node does not start.
+",
+    examples: &["cltraft demo", "cltraft demo --tls --port 7000", "cltraft demo node raft-3"],
+};
