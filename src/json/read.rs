@@ -1,8 +1,11 @@
-//! Reads JSON (RFC 8259) from front to back, without building a tree. What is skipped is not checked in
-//! full. No text panics, and the depth of what is skipped costs no stack.
+//! Reads JSON (RFC 8259) from front to back, without building a tree. serde_json checks and decodes each
+//! value, also one that is skipped. No text panics, and the depth of what is skipped costs no stack.
 
 use crate::util::codec::Malformed;
+use serde_json::value::RawValue;
 use std::borrow::Cow;
+
+const VALUE: Malformed = Malformed("JSON: a value");
 
 /// A place in a text: whatever is read moves it on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,82 +82,32 @@ impl<'a> Json<'a> {
 
     pub fn string(&mut self) -> Result<Cow<'a, str>, Malformed> {
         const STRING: Malformed = Malformed("JSON: a string");
-        let mut rest = self.rest().strip_prefix('"').ok_or(STRING)?;
-        // Copies only if there are escapes.
-        let mut text = Cow::Borrowed("");
-        loop {
-            let end = rest.bytes().position(|byte| byte == b'"' || byte == b'\\').ok_or(STRING)?;
-            text += &rest[..end];
-            let is_end = rest.as_bytes()[end] == b'"';
-            rest = &rest[end + 1..];
-            if is_end {
-                self.0 = rest;
-                return Ok(text);
-            }
-            let (c, after) = escaped(rest).ok_or(STRING)?;
-            text.to_mut().push(c);
-            rest = after;
+        let quoted = self.value_if(|first| first == b'"').ok_or(STRING)?;
+        if quoted.contains('\\') {
+            return serde_json::from_str(quoted).map(Cow::Owned).map_err(|_| STRING);
         }
+        Ok(Cow::Borrowed(&quoted[1..quoted.len() - 1]))
     }
 
     /// A number, `true`, `false` or `null`, as it is written.
     pub fn word(&mut self) -> Result<&'a str, Malformed> {
-        let rest = self.rest();
-        let is_end = |byte: u8| !byte.is_ascii_alphanumeric() && !b"+-.".contains(&byte);
-        let (word, after) = rest.split_at(rest.bytes().position(is_end).unwrap_or(rest.len()));
-        if word.is_empty() {
-            return Err(Malformed("JSON: a value"));
-        }
-        self.0 = after;
-        Ok(word)
+        self.value_if(|first| !b"\"[{".contains(&first)).ok_or(VALUE)
     }
 
     /// A value of any kind, as it is written.
     pub fn skip(&mut self) -> Result<&'a str, Malformed> {
-        let (whole, mut depth) = (self.rest(), 0_usize);
-        loop {
-            let rest = self.rest();
-            match rest.as_bytes().first() {
-                Some(b'"') => drop(self.string()?),
-                Some(b'{' | b'[') => (self.0, depth) = (&rest[1..], depth + 1),
-                Some(b'}' | b']') if depth > 0 => (self.0, depth) = (&rest[1..], depth - 1),
-                Some(b',' | b':') if depth > 0 => self.0 = &rest[1..],
-                _ => drop(self.word()?),
-            }
-            if depth == 0 {
-                return Ok(&whole[..whole.len() - self.0.len()]);
-            }
-        }
+        self.value_if(|_| true).ok_or(VALUE)
     }
-}
 
-/// The character that follows a backslash, and the text after it.
-fn escaped(text: &str) -> Option<(char, &str)> {
-    let mut chars = text.chars();
-    let c = match chars.next()? {
-        'b' => '\u{8}',
-        'f' => '\u{c}',
-        'n' => '\n',
-        'r' => '\r',
-        't' => '\t',
-        'u' => {
-            let (unit, rest) = utf16_unit(chars.as_str())?;
-            if let Some(c) = char::from_u32(u32::from(unit)) {
-                return Some((c, rest));
-            }
-            let (second, rest) = utf16_unit(rest.strip_prefix("\\u")?)?;
-            return Some((char::decode_utf16([unit, second]).next()?.ok()?, rest));
-        }
-        c @ ('"' | '\\' | '/') => c,
-        _ => return None,
-    };
-    Some((c, chars.as_str()))
-}
-
-fn utf16_unit(text: &str) -> Option<(u16, &str)> {
-    let (digits, rest) = text.split_at_checked(4)?;
-    let is_hex = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    Some((u16::from_str_radix(digits, 16).ok().filter(|_| is_hex)?, rest))
+    /// The next value, if it is well-formed and its first byte is of the wanted kind.
+    fn value_if(&mut self, is_wanted: impl Fn(u8) -> bool) -> Option<&'a str> {
+        let rest = self.rest();
+        rest.bytes().next().filter(|first| is_wanted(*first))?;
+        let mut values = serde_json::Deserializer::from_str(rest).into_iter::<&RawValue>();
+        let value = values.next()?.ok()?.get();
+        self.0 = &rest[values.byte_offset()..];
+        Some(value)
+    }
 }
 
 #[cfg(test)]
@@ -213,9 +166,12 @@ mod tests {
         let parts = (0..SCALE.len()).filter_map(|end| SCALE.get(..end));
         for text in broken.into_iter().chain(parts) {
             assert_eq!(Json::new(text).get("spec"), None, "{text}");
-            let is_balanced = ["{]", "{:}"].contains(&text);
-            assert_eq!(Json::new(text).skip().is_ok(), is_balanced, "{text}");
+            assert!(Json::new(text).skip().is_err(), "{text}");
         }
+        for text in ["[1 2]", "{\"a\" 1}", "[01]", "[nul]", "[1,]", "\"a\nb\""] {
+            assert!(Json::new(text).skip().is_err(), "{text}");
+        }
+        assert!(Json::new(&("[".repeat(100_000) + &"]".repeat(100_000))).skip().is_ok());
         assert!(Json::new(&"[".repeat(100_000)).skip().is_err());
     }
 }
