@@ -2,8 +2,8 @@
 //! single requests. [`command_line::help`] describes its output and its exit statuses.
 //!
 //! The parts that decide are pure, and have their own tests: the command line ([`command_line`]), what
-//! may be read ([`demo_client::ledger`]), and what is wrong with a cluster ([`status`]). This file connects
-//! them with the standard streams, the environment and signals.
+//! may be read ([`demo_client::ledger`]), and what is wrong with a cluster ([`status`]). This file
+//! connects them with the standard streams, the environment and signals.
 
 mod backup;
 mod bench;

@@ -1,8 +1,8 @@
 //! The port of the client's pod (7000): `/livez`, `/readyz` and `/metrics` over HTTP. Anything else that
 //! connects, such as `nc client 7000`, gets one line of text.
 //!
-//! The demo client blocks, so this part has its own threads: one that accepts connections, and one for each
-//! of them. They share only [`Health`] with the job.
+//! The demo client blocks, so this part has its own threads: one that accepts connections, and one for
+//! each of them. They share only [`Health`] with the job.
 
 use super::health::Health;
 use crate::protocol::http1::exposition;
