@@ -4,6 +4,7 @@ use super::status::{self, ServerReport};
 use super::{Exit, colour, complain, locks, members, scan, streams, why};
 use crate::client::{self, Client, ClientError, Digest, Lifetime, MemberChanged, Written};
 use crate::cltraft::command_line::args::{CliCommand, Input, Options, Output, expiry_after};
+use crate::cltraft::command_line::plans::Scan;
 use crate::json::Object;
 use crate::kv::{Expiry, MemberRequest, Outcome, Stay};
 use crate::protocol::binary::frame::SKIP_BYTES_MAX;
@@ -31,7 +32,7 @@ impl From<io::Error> for Trouble {
     }
 }
 
-/// Carries out a command. Flushes `out`.
+/// Executes a command. Flushes `out`.
 pub fn run(
     client: &mut Client,
     args: &Options,
@@ -75,25 +76,8 @@ pub fn run(
             to.json(|| about(key, &written).with("exists", exists))?;
             if exists { Exit::Done } else { no(&missing(key)) }
         }
-        CliCommand::Scan(scan) => {
-            if scan::run(client, scan, args.output, to.out)? == 0
-                && let Some(hint) = scan::pattern_hint(&scan.prefix)
-            {
-                complain(&hint);
-            }
-            Exit::Done
-        }
-        CliCommand::Digest => {
-            let Digest { digest, keys, index, leader } = client.digest()?;
-            to.say(
-                || format!("{digest:016x} index={index} keys={keys}\n"),
-                || {
-                    let object = Object::default().with("digest", &format!("{digest:016x}"));
-                    object.with("keys", keys).with("index", index).with("leader", leader)
-                },
-            )?;
-            Exit::Done
-        }
+        CliCommand::Scan(plan) => scan_keys(client, plan, &mut to)?,
+        CliCommand::Digest => digest(client, &mut to)?,
         CliCommand::MemberList => {
             let fields = client.leader_status()?;
             to.say(|| members::table(&fields), || members::json(&fields))?;
@@ -106,6 +90,26 @@ pub fn run(
     };
     unless_enough(out.flush())?;
     Ok(exit)
+}
+
+fn scan_keys(client: &mut Client, plan: &Scan, to: &mut To<'_>) -> Result<Exit, Trouble> {
+    let shown = scan::run(client, plan, to.output, to.out)?;
+    if let Some(hint) = scan::pattern_hint(&plan.prefix).filter(|_| shown == 0) {
+        complain(&hint);
+    }
+    Ok(Exit::Done)
+}
+
+fn digest(client: &mut Client, to: &mut To<'_>) -> Result<Exit, Trouble> {
+    let Digest { digest, keys, index, leader } = client.digest()?;
+    to.say(
+        || format!("{digest:016x} index={index} keys={keys}\n"),
+        || {
+            let object = Object::default().with("digest", &format!("{digest:016x}"));
+            object.with("keys", keys).with("index", index).with("leader", leader)
+        },
+    )?;
+    Ok(Exit::Done)
 }
 
 fn put(

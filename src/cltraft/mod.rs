@@ -59,7 +59,7 @@ use verify::Verify;
 
 /// How long a line of a long-running command waits for a slow reader. If the reader hangs, only one line
 /// waits. The next ones are dropped until the reader continues.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The exit statuses, as documented in the help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,7 +118,7 @@ pub fn main() -> ExitCode {
 
 fn run(options: &Options, command: &CliCommand, config: ClientConfig) -> ExitCode {
     if goes_on_for_long(command) {
-        lines::stderr().set_patience(PATIENCE);
+        lines::stderr().set_patience(SLOW_READER_TIMEOUT);
     }
     let exit = match *command {
         CliCommand::Help(topic) => print(&topic.map_or_else(help::overview, help::of)),
@@ -313,7 +313,7 @@ fn run_demo_client(config: ClientConfig, mut job: Job, listen: Option<Listen>) -
             }
         });
     let mut run = demo_client::JobRun::new(&job, &mut client, &signals, &leader_changed, &health);
-    lines::stdout().set_patience(PATIENCE);
+    lines::stdout().set_patience(SLOW_READER_TIMEOUT);
     lines::stdout().set_note(job.lang.dropped());
     let end = run.until_the_end();
     let tally = run.tally();

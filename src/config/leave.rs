@@ -1,5 +1,5 @@
-//! The command line of `srvraft leave-if-scaled-down`. Name and folder come from the same places as
-//! those of the node.
+//! The command line of `srvraft leave-if-scaled-down`. Name and directory come from the same places
+//! as those of the node.
 
 use super::flags::{FLAGS, Flag};
 use super::typed::{self, Typed};

@@ -1,4 +1,4 @@
-//! The members that found the cluster, and the address at which others find this node.
+//! The members that bootstrap the cluster, and the address at which others find this node.
 
 use super::{Config, PORT, UsageError};
 use crate::raft;
@@ -62,7 +62,7 @@ pub(super) struct NodePlace<'a> {
 }
 
 impl NodePlace<'_> {
-    /// The founding members by number, and the address of this node.
+    /// The initial members by number, and the address of this node.
     pub fn of(
         self,
         name: &str,

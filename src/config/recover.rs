@@ -1,5 +1,5 @@
 //! The command line of `srvraft recover NAME --accept-loss-of NAME,...`. It also accepts the flags of a
-//! node that say which folder it is.
+//! node that say which directory it is.
 
 use super::flags::{ACCEPT_LOSS_OF, FLAGS, Flag};
 use super::typed::{self, Typed};
@@ -15,7 +15,7 @@ pub const COMMAND: &str = "recover";
 /// Flags that mean the same as for a node.
 const SHARED: [&str; 3] = ["data-dir", "cluster", "segment-bytes"];
 
-/// The folder that becomes a cluster of its own.
+/// The directory that becomes a cluster of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoverRequest {
     pub name: String,

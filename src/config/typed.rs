@@ -50,7 +50,7 @@ pub fn read(
     Ok(Typed::Values(raw, words))
 }
 
-/// Replacement characters would name another folder.
+/// Replacement characters would name another directory.
 fn as_text(what: &str, value: OsString) -> Result<String, UsageError> {
     let wrong = |_| UsageError(format!("{what}: the value is not UTF-8 text"));
     value.into_string().map_err(wrong)

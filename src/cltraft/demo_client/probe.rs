@@ -21,7 +21,7 @@ const CONNECTIONS_MAX: usize = 32;
 /// A client that is silent for this long gets the line of text.
 const SILENCE: Duration = Duration::from_millis(300);
 /// For a whole request, and again for its answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a failed accept, for example without free descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A longer first line is not HTTP. Up to here, the answer says that the line is too long.
@@ -73,7 +73,7 @@ fn serve(mut stream: TcpStream, health: &Health) -> io::Result<()> {
         }
         ProbeRequest::Line => health.line(Instant::now()).into_bytes(),
     };
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
     stream.write_all(&answer)?;
     // If bytes are still unread, closing would reset the connection, and the client could lose the
     // answer.
@@ -90,7 +90,7 @@ enum ProbeRequest {
 /// Reads until it is clear what the client wants. Each connection has one request, which is enough for
 /// probes.
 fn listen_to(stream: &mut TcpStream) -> io::Result<ProbeRequest> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + REQUEST_TIMEOUT;
     let mut inbox = Vec::new();
     stream.set_read_timeout(Some(SILENCE))?;
     loop {
@@ -132,7 +132,7 @@ fn is_timeout(error: &io::Error) -> bool {
 
 fn respond(request: &http1::HttpRequest, health: &Health) -> Vec<u8> {
     let now = Instant::now();
-    let judged = |trouble: Option<String>, well: &str| match trouble {
+    let judged = |problem: Option<String>, well: &str| match problem {
         None => (Status::Ok, PLAIN_TEXT, format!("{well}\n").into_bytes()),
         Some(why) => (Status::Unavailable, PLAIN_TEXT, format!("{why}\n").into_bytes()),
     };
@@ -154,7 +154,7 @@ fn respond(request: &http1::HttpRequest, health: &Health) -> Vec<u8> {
 
 /// Reads and ignores the rest, until the other side closes or the time is over.
 fn drain(stream: &mut TcpStream) -> io::Result<()> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + REQUEST_TIMEOUT;
     let mut chunk = [0; READ_BYTES];
     loop {
         let left = until.saturating_duration_since(Instant::now());
