@@ -31,7 +31,7 @@ fn asks_after(node: &mut Node, leader: u64, term: u64) -> (u32, u64) {
 #[test]
 fn a_follower_asks_to_be_removed_until_its_leader_says_that_it_was() {
     let mut node = follower();
-    (0..2 * HEARTBEAT_TICKS).for_each(|_| assert_eq!(asked(&mut node, 2, 1), []));
+    (0..2 * HEARTBEAT_TICKS).for_each(|_| assert_eq!(asked(&mut node, 2, 1), [0_u64; 0]));
     node.leave_for_good();
     assert!(!node.has_left());
     assert_eq!(node.why_not_removed(), "no leader has answered");
@@ -52,7 +52,7 @@ fn a_follower_asks_to_be_removed_until_its_leader_says_that_it_was() {
 
     node.peer_message(node_of(2), reply(id, Answer::Member { index: 2, leader: 2 })).unwrap();
     assert!(node.has_left());
-    (0..3 * ELECTION_TICKS_MAX).for_each(|_| assert_eq!(asked(&mut node, 2, 1), []));
+    (0..3 * ELECTION_TICKS_MAX).for_each(|_| assert_eq!(asked(&mut node, 2, 1), [0_u64; 0]));
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn a_node_that_leaves_asks_the_next_leader_at_once_if_it_is_connected() {
     node.leave_for_good();
     asks_after(&mut node, 2, 1);
     hear(&mut node, node_of(3), append(2, (0, 0), 0, Vec::new()));
-    (0..2 * HEARTBEAT_TICKS).for_each(|_| assert_eq!(asked(&mut node, 3, 2), []));
+    (0..2 * HEARTBEAT_TICKS).for_each(|_| assert_eq!(asked(&mut node, 3, 2), [0_u64; 0]));
     node.peer_connected(peer(3));
     assert_eq!(asks_after(&mut node, 3, 2).0, HEARTBEAT_TICKS);
 }

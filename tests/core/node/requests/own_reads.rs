@@ -34,7 +34,7 @@ fn a_follower_reads_its_own_state_and_asks_its_leader_one_question_at_a_time() {
     let asked = questions(&turn(&mut node), 2);
     assert_eq!(asked.len(), 1, "for all three");
     ask_for_key(&mut node, 4);
-    assert_eq!(questions(&turn(&mut node), 2), [], "it waits for the answer to the first");
+    assert_eq!(questions(&turn(&mut node), 2), [0_u64; 0], "it waits for the answer to the first");
     tell_index(&mut node, 2, asked[0], 2);
     let outgoing = turn(&mut node);
     let (later, answers) = (questions(&outgoing, 2), outgoing.answers);
@@ -290,7 +290,7 @@ fn a_node_says_whether_more_reads_are_to_be_expected_and_waits_for_them() {
         (0..later).for_each(|ticket| ask_for_key(&mut node, ticket));
         assert_eq!(node.read_rounds(), (1, expects_more), "{later} after {reads}");
         assert!(!node.has_work(Waits::default()));
-        assert_eq!(questions(&turn(&mut node), 2), []);
+        assert_eq!(questions(&turn(&mut node), 2), [0_u64; 0]);
         node.gather_reads(false);
         assert_eq!(questions(&turn(&mut node), 2).len(), usize::from(later > 0));
     }
