@@ -226,8 +226,8 @@ pub fn lease(
     command: &LeaseCommand,
     to: &mut To<'_>,
 ) -> Result<Exit, Trouble> {
-    let about = |id: LeaseId| Object::default().with("lease", id);
-    let missing = |id: LeaseId| no(&format!("{id}: no such lease, or it has ended"));
+    let about = |id: LeaseId| Object::default().with("lease", id as i64);
+    let missing = |id: LeaseId| no(&format!("{}: no such lease, or it has ended", id as i64));
     Ok(match *command {
         LeaseCommand::Grant { ttl } => {
             let id = client.grant_lease(ttl)?;
@@ -272,11 +272,11 @@ pub fn lease(
             }
         },
         LeaseCommand::List => {
-            let ids = client.leases()?;
+            let ids: Vec<i64> = client.leases()?.into_iter().map(|id| id as i64).collect();
             to.say(
                 || ids.iter().map(|id| format!("{id}\n")).collect(),
                 || {
-                    let ids: Vec<String> = ids.iter().map(LeaseId::to_string).collect();
+                    let ids: Vec<String> = ids.iter().map(i64::to_string).collect();
                     Object::default().with_all("leases", &ids)
                 },
             )?;

@@ -15,6 +15,7 @@ mod commands;
 mod data;
 mod demo;
 pub mod demo_client;
+mod import;
 pub mod leader_label;
 mod locks;
 pub mod members;
@@ -106,6 +107,13 @@ pub fn main() -> ExitCode {
     };
     match action {
         Action::Command(command) => run(&options, &command, config),
+        Action::Import(plan) => {
+            lines::stderr().set_patience(PATIENCE);
+            let mut client = Client::new(config.clone()).on_change(tell_no_leader(options.lang));
+            let imported =
+                import::import(&mut client, &config, &plan, options.output, &mut io::stdout());
+            exit_of(imported, true).into()
+        }
         Action::Print(text) => print(&text).into(),
         Action::Demo(plan) => exit_of(demo::run(&plan, options.lang, config), true).into(),
         Action::User(command) => {
@@ -179,13 +187,20 @@ fn login(user: &CliUser) -> Result<(String, String), String> {
 }
 
 fn credentials(files: &TlsFiles) -> Result<Arc<TlsCredentials>, String> {
+    credentials_with(files, TlsCredentials::new).map(Arc::new)
+}
+
+fn credentials_with(
+    files: &TlsFiles,
+    new: fn(&Pem<'_>) -> Result<TlsCredentials, String>,
+) -> Result<TlsCredentials, String> {
     let ca = read_file(&files.ca)?;
     let own = match &files.own {
         Some((certificate, key)) => Some((read_file(certificate)?, read_file(key)?)),
         None => None,
     };
     let own = own.as_ref().map(|(certificate, key)| (&certificate[..], &key[..]));
-    Ok(Arc::new(TlsCredentials::new(&Pem { ca: &ca, own })?))
+    new(&Pem { ca: &ca, own })
 }
 
 fn one_request(

@@ -9,6 +9,9 @@ const BAR: usize = 30;
 /// Interval between two updates of a bar.
 const REDRAW: Duration = Duration::from_millis(200);
 
+/// Interval between two lines where there is no terminal.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
 pub struct ProgressLine {
     is_terminal: bool,
     has_line: bool,
@@ -48,6 +51,17 @@ impl ProgressLine {
         let seconds = self.begun.elapsed().as_secs_f64().max(0.001);
         let rate = amount((done as f64 / seconds) as u64);
         self.say(&format!("{}  {}  {rate}/s", picture(done, total), amount(done)));
+    }
+
+    /// The same, but a long job without a terminal logs a line now and then.
+    pub fn bar_or_log(&mut self, done: u64, total: u64, amount: impl Fn(u64) -> String) {
+        if self.is_terminal {
+            return self.bar(done, total, amount);
+        }
+        if self.drawn_at.unwrap_or(self.begun).elapsed() >= LOG_INTERVAL {
+            self.drawn_at = Some(Instant::now());
+            lines::stderr().say(&format!("{done} of {}", amount(total)));
+        }
     }
 
     /// Removes the line.

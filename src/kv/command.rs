@@ -3,8 +3,9 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+use super::lifetime::leases::is_negative;
 use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits};
-use super::{Blobs, EtcdTxn, LeaseChange, Outcome, TimedOp, Transaction, UsersChange};
+use super::{Blobs, EtcdTxn, LeaseChange, Load, Outcome, TimedOp, Transaction, UsersChange};
 use crate::raft::{Bytes, Index};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_option, put_u8, put_u32, put_u64,
@@ -334,7 +335,8 @@ impl<'a> WriteOp<'a> {
             | Opcode::EtcdTxn
             | Opcode::Compact
             | Opcode::Script
-            | Opcode::ChangeAuth => return Err(Malformed("command kind")),
+            | Opcode::ChangeAuth
+            | Opcode::Load => return Err(Malformed("command kind")),
         })
     }
 }
@@ -420,10 +422,27 @@ impl<'a> Command<'a> {
         op.encode(out);
     }
 
+    /// Older nodes cannot decode such a command. They can decode a transaction of etcd's and the end of
+    /// a lease, and find no such lease.
+    fn names_negative_lease(&self) -> bool {
+        matches!(self, Command::Lease(LeaseChange::Grant { id, .. }) if is_negative(*id))
+            || matches!(self, Command::Write { op: WriteOp::Timed { op, .. }, .. }
+                if op.names_negative_lease())
+    }
+
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.encode(&mut out);
         out
+    }
+
+    /// Whether the bytes are a command or a step of a load: what a log entry may hold.
+    pub(crate) fn check_form(bytes: &[u8]) -> Result<(), Malformed> {
+        if Load::is_one(bytes) {
+            Load::decode(bytes).map(drop)
+        } else {
+            Command::decode(bytes).map(drop)
+        }
     }
 
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Malformed> {
@@ -445,6 +464,7 @@ impl<'a> Command<'a> {
             }
             // Only writes have flags.
             _ if first != opcode as u8 => return Err(Malformed("command kind")),
+            Family::Load => return Err(Malformed("command kind: a load has a type of its own")),
             Family::OpenSession => return Ok(Command::OpenSession),
             Family::Users => return UsersChange::read(opcode, reader).map(Command::Users),
             Family::Lease => return LeaseChange::read(opcode, reader).map(Command::Lease),
@@ -486,6 +506,10 @@ impl<'a> Command<'a> {
     pub fn level(bytes: &[u8]) -> FeatureLevel {
         let Some(first) = bytes.first() else { return FIRST_LEVEL };
         let of_flags = if first & NAMES_LEASE != 0 { USERS_LEVEL } else { FIRST_LEVEL };
+        let may_name_lease = of_flags == USERS_LEVEL || *first == Opcode::GrantLease as u8;
+        if may_name_lease && Command::decode(bytes).is_ok_and(|it| it.names_negative_lease()) {
+            return LARGE_LEVEL;
+        }
         traits(bytes).map_or(NEWEST_LEVEL, |traits| traits.level.max(of_flags))
     }
 
@@ -502,7 +526,7 @@ impl<'a> Command<'a> {
     /// Whether it needs the versions of keys.
     pub fn needs_versions(bytes: &[u8]) -> bool {
         traits(bytes).is_some_and(|traits| match traits.family {
-            Family::EtcdTxn | Family::Compact => true,
+            Family::EtcdTxn | Family::Compact | Family::Load => true,
             Family::OpenSession
             | Family::Write
             | Family::TimedWrite

@@ -2,7 +2,7 @@
 
 use super::etcd::{ETCD_ANSWER_BYTES_MAX, EtcdError, check_range, check_txn};
 use super::{
-    Command, Failure, FailureCode, LeaseRequest, Range, ReadOp, Request, STEPS_MAX, TimedOp,
+    Command, Failure, FailureCode, LeaseRequest, Load, Range, ReadOp, Request, STEPS_MAX, TimedOp,
     Transaction, TransactionStep, WATCHED_KEYS_MAX, WriteOp,
 };
 
@@ -83,6 +83,9 @@ impl Limits {
                 few("leases", ids.len(), READ_KEYS_MAX)
             }
             Request::Get { key } => within("key", key.len(), self.key_bytes_max),
+            Request::Write { command } if Load::is_one(command) => {
+                self.decode_load(command).map(drop)
+            }
             Request::Write { command } => self.decode(command).map(|_| ()),
             Request::Read(op) => self.check_read(op),
             Request::Digest | Request::Backup(_) | Request::Member(_) | Request::Lease(_) => Ok(()),
@@ -109,6 +112,14 @@ impl Limits {
             check_txn(txn.request).map_err(refused_by_etcd)?;
         }
         Ok(command)
+    }
+
+    /// The same for a step of a load.
+    pub(crate) fn decode_load<'a>(&self, command: &'a [u8]) -> Result<Load<'a>, Failure> {
+        let load = Load::decode(command)
+            .map_err(|malformed| refused(FailureCode::Malformed, malformed.to_string()))?;
+        load.longest_put().map_or(Ok(()), |put| self.check_lengths(&put, command.len()))?;
+        Ok(load)
     }
 
     fn check_write(&self, op: &WriteOp<'_>) -> Result<(), Failure> {

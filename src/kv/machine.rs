@@ -1,11 +1,13 @@
 //! The replicated state machine: committed log entries in, outcomes out. The same entries give the same
 //! state and outcomes on every node.
 
+use super::load::{Load, Loads};
 use super::session::{Executed, Seen, Sessions};
 use super::store::Store;
 use super::{
-    Command, EntryMoment, FIRST_LEVEL, FeatureLevel, FreeBudget, History, NEWEST_LEVEL, Outcome,
-    Refusal, RequestId, USERS_LEVEL, Users, VERSIONS_LEVEL, WriteOp, snapshot,
+    Command, EntryMoment, FIRST_LEVEL, FeatureLevel, FreeBudget, History, LARGE_LEVEL,
+    NEWEST_LEVEL, Outcome, Refusal, RequestId, USERS_LEVEL, Users, VERSIONS_LEVEL, WriteOp,
+    snapshot,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
@@ -35,6 +37,7 @@ pub struct Machine {
     clock_ms: u64,
     /// The members of the cluster as of `applied`.
     membership: Rc<Membership>,
+    pub(super) loads: Loads,
     /// The head of the snapshot that is being taken, until the first piece has it.
     snapshot_head: Option<Vec<u8>>,
 }
@@ -44,13 +47,18 @@ impl Machine {
     /// leader checks before it proposes one.
     pub fn apply(&mut self, entry: &Entry) -> Result<Option<Executed>, Malformed> {
         assert_eq!(entry.index, self.applied + 1, "entries are applied in order, each once");
-        self.store.history_mut().begin(entry.index);
+        let revision = self.revision_of(entry.index);
+        self.store.history_mut().begin(revision);
         let executed = match &entry.payload {
             Payload::Noop => None,
             Payload::Members(membership) => {
                 check_members(membership)?;
-                self.set_membership(entry.index, Rc::clone(membership));
+                self.set_membership(revision, Rc::clone(membership));
                 None
+            }
+            Payload::Command(bytes) if Load::is_one(bytes) => {
+                let outcome = self.loads.apply(&Load::decode(bytes)?, entry.index, &mut self.store);
+                Some(Executed { index: entry.index, outcome })
             }
             Payload::Command(bytes) => Some(self.execute(entry.index, Command::decode(bytes)?)),
         };
@@ -61,18 +69,19 @@ impl Machine {
     /// This state becomes the beginning of another cluster, whose log goes on after `index`.
     /// Sessions stay valid.
     pub fn begin_cluster(&mut self, index: Index, membership: Rc<Membership>) {
-        assert!(index > self.applied, "what has an index keeps it");
+        assert!(index > self.applied_revision(), "what has an index or a revision keeps it");
+        self.loads.revision_offset = 0;
         self.set_membership(index, membership);
         self.store.begin_revisions(index);
         self.applied = index;
         self.store.history_mut().start_after(index);
     }
 
-    fn set_membership(&mut self, index: Index, membership: Rc<Membership>) {
+    fn set_membership(&mut self, revision: Index, membership: Rc<Membership>) {
         self.membership = membership;
         let counts = members_count_versions(&self.membership);
         if counts != self.counts_versions() {
-            self.store.count_versions_since(counts.then_some(index));
+            self.store.count_versions_since(counts.then_some(revision));
         }
     }
 
@@ -96,7 +105,8 @@ impl Machine {
 
     /// Forgets the changes of this entry and earlier ones. Nodes may remember different ones.
     pub fn forget_changes(&mut self, upto: Index) {
-        self.store.history_mut().forget_upto(upto.min(self.applied));
+        let upto = upto.min(self.applied_revision());
+        self.store.history_mut().forget_upto(upto);
     }
 
     /// Prefetches the keys that are read or written next, all at the same time. This only saves time.
@@ -106,6 +116,7 @@ impl Machine {
     }
 
     fn execute(&mut self, index: Index, command: Command<'_>) -> Executed {
+        let revision = self.revision_of(index);
         match command {
             Command::OpenSession => {
                 self.sessions.open(index);
@@ -115,10 +126,10 @@ impl Machine {
                 Executed { index, outcome: self.users.carry_out(change, index) }
             }
             Command::Lease(change) => {
-                Executed { index, outcome: self.store.change_leases(change, index) }
+                Executed { index, outcome: self.store.change_leases(change, revision) }
             }
             Command::Txn(txn) => {
-                Executed { index, outcome: Outcome::Etcd(self.store.etcd_txn(txn, index)) }
+                Executed { index, outcome: Outcome::Etcd(self.store.etcd_txn(txn, revision)) }
             }
             Command::Compact { revision } => {
                 Executed { index, outcome: Outcome::Etcd(self.store.compact(revision)) }
@@ -150,7 +161,10 @@ impl Machine {
         if let WriteOp::Timed { stamp, .. } = op {
             self.clock_ms = self.clock_ms.max(stamp);
         }
-        self.store.apply(op, EntryMoment { index, now_ms: self.clock_ms })
+        if op == WriteOp::Flush {
+            self.loads.abandon();
+        }
+        self.store.apply(op, EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms })
     }
 
     pub(super) fn restored(
@@ -160,9 +174,19 @@ impl Machine {
         applied: Index,
         clock_ms: u64,
         membership: Rc<Membership>,
+        loads: Loads,
     ) -> Self {
-        store.history_mut().start_after(applied);
-        Machine { store, sessions, users, applied, clock_ms, membership, snapshot_head: None }
+        store.history_mut().start_after(applied + loads.revision_offset);
+        Machine {
+            store,
+            sessions,
+            users,
+            applied,
+            clock_ms,
+            membership,
+            loads,
+            snapshot_head: None,
+        }
     }
 
     /// This state has replaced `old`. [`Machine::free_some`] frees the memory of `old`.
@@ -181,7 +205,7 @@ impl Machine {
         let mut head = Vec::new();
         snapshot::put_head(&mut head, self);
         self.snapshot_head = Some(head);
-        self.store.freeze(self.applied);
+        self.store.freeze(self.applied_revision());
     }
 
     /// The next piece of the snapshot, of about `bytes_max`, and whether it is the last. The first piece
@@ -217,6 +241,9 @@ impl Machine {
 
     /// The oldest version of the protocol whose nodes can read this state.
     pub fn level(&self) -> FeatureLevel {
+        if self.loads != Loads::default() || self.store.leases().has_negative_ids() {
+            return LARGE_LEVEL;
+        }
         let has_only_keys = self.users.are_initial() && self.store.leases().is_empty();
         let level = if has_only_keys { FIRST_LEVEL } else { USERS_LEVEL };
         level.max(self.membership.level)
@@ -241,6 +268,24 @@ impl Machine {
     /// The time of the log, in milliseconds of Unix time.
     pub fn clock_ms(&self) -> u64 {
         self.clock_ms
+    }
+
+    /// The number by which the store, its history and all clients know the entry with this log index.
+    /// The two differ only after a restore or an import (`load.rs`).
+    #[inline]
+    pub(crate) fn revision_of(&self, index: Index) -> Index {
+        index + self.loads.revision_offset
+    }
+
+    /// The same for the newest entry that was applied, whether it has changed a key or not.
+    #[inline]
+    pub(crate) fn applied_revision(&self) -> Index {
+        self.revision_of(self.applied)
+    }
+
+    /// Whether a restore or an import has begun and not finished.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.loads.is_incomplete()
     }
 
     /// The index of the newest entry that was applied.

@@ -10,6 +10,7 @@ mod growth;
 mod history;
 mod lifetime;
 mod limits;
+mod load;
 mod machine;
 mod opcode;
 mod outcome;
@@ -41,6 +42,7 @@ pub use lifetime::leases::{
 };
 pub use lifetime::timed::{EXPIRED_PER_ENTRY_MAX, EXPIRES_AT_MAX, Expiry, TimeCondition, TimedOp};
 pub use limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
+pub(crate) use load::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
 pub use machine::{Machine, check_members};
 pub(crate) use opcode::Opcode;
 pub use outcome::{Outcome, Refusal, StepOutcome};
@@ -51,6 +53,7 @@ pub use request::{
     USERS_HAVE_CHANGED,
 };
 pub use session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Sessions};
+pub(crate) use snapshot::Downgrade;
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
 pub use store::{BUFFER_BYTES_MIN, FreeBudget, Item, Key, LOOK_AHEAD_KEYS, Store, Value};
 pub use transaction::{

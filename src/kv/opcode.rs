@@ -3,7 +3,7 @@
 //! A released number never changes. No match in the codecs has a wildcard arm, so the compiler lists
 //! every place that must know about a new opcode. `wire-protocol.md` describes the fields of each.
 
-use super::{FIRST_LEVEL, FeatureLevel, USERS_LEVEL};
+use super::{FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, USERS_LEVEL};
 
 /// Defines an enum of opcodes together with its decoder, so that each number is written once.
 macro_rules! opcodes {
@@ -54,6 +54,8 @@ opcodes! {
         /// A transaction that carries a script's reply.
         Script = 21,
         ChangeAuth = 22,
+        /// A step of a restore or an import.
+        Load = 43,
     }
 }
 
@@ -93,6 +95,8 @@ pub(super) enum Family {
     Lease,
     EtcdTxn,
     Compact,
+    /// No variant: it decodes to a [`super::Load`].
+    Load,
 }
 
 /// What a node needs to know about a command before it decodes it.
@@ -161,6 +165,7 @@ impl Opcode {
             Opcode::Compact => (Family::Compact, USERS_LEVEL, Other, ByLength),
             Opcode::Script => (Family::TimedWrite, USERS_LEVEL, Other, ByState),
             Opcode::ChangeAuth => (Family::Users, USERS_LEVEL, Other, ByLength),
+            Opcode::Load => (Family::Load, LARGE_LEVEL, Other, ByLength),
         };
         Traits { family, level, keys, cost }
     }

@@ -113,7 +113,7 @@ impl Found {
             }
             Found::Expiry { stay, now } => {
                 put_u8(out, ReadOpcode::Expiry as u8);
-                put_option(out, stay.map(Stay::number), put_u64);
+                put_option(out, *stay, |out, stay| stay.encode(out));
                 put_u64(out, *now);
             }
             Found::Versions(versions) => {
@@ -147,7 +147,7 @@ impl Found {
                     put_u64(out, stat.create_revision);
                     put_u64(out, stat.mod_revision);
                     put_u64(out, stat.version);
-                    put_u64(out, stat.stay.number());
+                    stat.stay.encode(out);
                     put_u32(out, stat.value_bytes);
                 });
             }
@@ -197,7 +197,7 @@ impl Found {
                 next: reader.option("next key", |r| r.blob("next key"))?.map(Into::into),
             }),
             ReadOpcode::Expiry => Ok(Found::Expiry {
-                stay: reader.option("expiry", |r| r.u64("expiry"))?.map(Stay::from_number),
+                stay: reader.option("expiry", Stay::read)?,
                 now: reader.u64("time of a read")?,
             }),
             ReadOpcode::Versions => {
@@ -225,7 +225,7 @@ impl Found {
                         create_revision: r.u64("index that made a key")?,
                         mod_revision: r.u64("index of a key")?,
                         version: r.u64("version of a key")?,
-                        stay: Stay::from_number(r.u64("how long a key stays")?),
+                        stay: Stay::read(r)?,
                         value_bytes: r.u32("length of a value")?,
                     })
                 });

@@ -1,6 +1,7 @@
 //! The requests that a client can send, and the answers to them, in any protocol.
 
-use super::{EtcdResult, FeatureLevel, LeaseId, Outcome, Stay, Value};
+use super::lifetime::leases::is_negative;
+use super::{EtcdResult, FeatureLevel, LARGE_LEVEL, LeaseId, Outcome, Stay, USERS_LEVEL, Value};
 use crate::raft::{Bytes, Index, NodeId, Term};
 use std::rc::Rc;
 
@@ -182,6 +183,18 @@ pub enum MemberRequest {
     Transfer {
         to: Option<String>,
     },
+}
+
+impl LeaseRequest {
+    /// The oldest version of the protocol whose nodes can read it.
+    pub(crate) fn level(&self) -> FeatureLevel {
+        let has_negative_id = match self {
+            LeaseRequest::KeepAlive { ids } => ids.iter().copied().any(is_negative),
+            LeaseRequest::Find { id, .. } => is_negative(*id),
+            LeaseRequest::List => false,
+        };
+        if has_negative_id { LARGE_LEVEL } else { USERS_LEVEL }
+    }
 }
 
 impl Request {

@@ -5,37 +5,47 @@
 //! Reading accepts the bytes in pieces, cut anywhere.
 //!
 //! ```text
-//! version 3 or 4, applied index 8, time of the log 8, keys 8, digest 8
+//! version 3 to 5, applied index 8, time of the log 8, keys 8, digest 8
 //! members: length 4, then as in a log entry
 //! sessions: number 4; for each: id 8, sequence 8, used at 8, executed? 1, and if so: index 8, outcome
-//! only in version 4, users: index of their last change 8; number of roles 4; for each: name (length 4,
+//! from version 4 on, users: index of their last change 8; number of roles 4; for each: name (length 4,
 //!   bytes), permissions (length 4, bytes); number of users 4; for each: name (length 4, bytes), index 8
 //!   at which it was made, rules (length 4, bytes)
-//! only in version 4, leases: number 4; for each: id 8, time to live 8, index 8 at which it was granted
-//! only in version 4: index 8 of the newest revision, and index 8 of the oldest that clients have not
+//! from version 4 on, leases: number 4; for each: id 8, time to live 8, index 8 at which it was granted
+//! from version 4 on: index 8 of the newest revision, and index 8 of the oldest that clients have not
 //!   given up; both 0 if the level of the members is below 4
+//! from version 5 on: bytes of all keys and values 8, revision minus index 8, id 8 of the load that is
+//!   incomplete (or 0), have others written during it? 1
 //! for each key, in order: key (length 4, bytes), index of its last change 8, how long it stays 8
-//!   (0: for ever; 2^63 + id: with that lease; else a time), value (length 4, bytes);
+//!   (0: for ever; 2^63 + id: with that lease; 2^63: its negative id 8 follows; else a time),
+//!   value (length 4, bytes);
 //!   before the value, from level 4 of the members on: index 8 at which the key was made, version 8
 //! ```
 //!
 //! As long as there are no leases, nobody has changed the users, and the members have no level, the
-//! version is 3. So an older node can read it.
+//! version is 3. Otherwise it is 4 below feature level 6. So an older node can read it.
 //!
 //! The checksums of the file detect damage. The digest proves that the loaded state equals the frozen
 //! one.
 
+mod downgrade;
+
+pub(crate) use downgrade::Downgrade;
+
+use super::load::Loads;
 use super::machine::{check_members, members_count_versions};
 use super::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::store::Revisions;
-use super::{FIRST_LEVEL, Item, Leases, Machine, Stay, Store, Users};
+use super::{FIRST_LEVEL, Item, LARGE_LEVEL, Leases, Machine, Stay, Store, Users};
 use crate::raft::{INDEX_MAX, Index, Membership, NodeId};
 use crate::util::codec::{Malformed, Reader, put_sized, put_u8, put_u64};
 use crate::util::payload::{put_membership, read_membership};
 use std::rc::Rc;
 
 /// The format version of the state in snapshots and backups.
-pub const VERSION: u8 = 4;
+pub const VERSION: u8 = 5;
+/// The same without loads and negative lease ids.
+const VERSION_OF_USERS: u8 = 4;
 /// The same without users and leases.
 const VERSION_OF_KEYS: u8 = 3;
 /// The most bytes before the keys, with as many sessions, users and leases as there may be.
@@ -44,20 +54,66 @@ const HEAD_BYTES_MAX: usize = 16 * 1024 * 1024;
 const FIELD_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
-    let has_only_keys = machine.level() == FIRST_LEVEL;
-    put_u8(out, if has_only_keys { VERSION_OF_KEYS } else { VERSION });
-    put_u64(out, machine.applied());
-    put_u64(out, machine.clock_ms());
-    put_u64(out, machine.store().len() as u64);
-    put_u64(out, machine.store().digest());
-    put_sized(out, |out| put_membership(out, machine.membership()));
-    machine.sessions().encode(out);
-    if !has_only_keys {
-        machine.users().encode(out);
-        machine.store().leases().encode(out);
-        let Revisions { newest, oldest } = machine.store().revisions;
-        put_u64(out, newest);
-        put_u64(out, oldest);
+    let store = machine.store();
+    let figures = Figures {
+        version: match machine.level() {
+            FIRST_LEVEL => VERSION_OF_KEYS,
+            LARGE_LEVEL.. => VERSION,
+            _ => VERSION_OF_USERS,
+        },
+        applied: machine.applied(),
+        clock_ms: machine.clock_ms(),
+        keys: store.len() as u64,
+        digest: store.digest(),
+        revisions: store.revisions,
+        key_and_value_bytes: store.bytes() as u64,
+        loads: machine.loads,
+    };
+    figures.put(out, machine.membership(), machine.sessions(), machine.users(), store.leases());
+}
+
+/// The fields of a head that have a fixed length.
+#[derive(Debug, Clone, Copy, Default)]
+struct Figures {
+    version: u8,
+    applied: Index,
+    clock_ms: u64,
+    keys: u64,
+    digest: u64,
+    revisions: Revisions,
+    key_and_value_bytes: u64,
+    loads: Loads,
+}
+
+impl Figures {
+    fn put(
+        &self,
+        out: &mut Vec<u8>,
+        membership: &Membership,
+        sessions: &Sessions,
+        users: &Users,
+        leases: &Leases,
+    ) {
+        put_u8(out, self.version);
+        [self.applied, self.clock_ms, self.keys, self.digest]
+            .into_iter()
+            .for_each(|it| put_u64(out, it));
+        put_sized(out, |out| put_membership(out, membership));
+        sessions.encode(out);
+        if self.version >= VERSION_OF_USERS {
+            users.encode(out);
+            leases.encode(out);
+            put_u64(out, self.revisions.newest);
+            put_u64(out, self.revisions.oldest);
+        }
+        if self.version >= VERSION {
+            put_u64(out, self.key_and_value_bytes);
+            self.loads.encode(out);
+        }
+    }
+
+    fn applied_revision(&self) -> Index {
+        self.applied + self.loads.revision_offset
     }
 }
 
@@ -67,6 +123,7 @@ pub(super) fn size(machine: &Machine) -> usize {
     const MEMBER_BYTES: usize = 17;
     const SESSION_BYTES: usize = 64 + SESSION_VALUE_BYTES_MAX;
     const KEY_BYTES: usize = 40;
+    const NEGATIVE_ID_BYTES: usize = 8;
     let (store, membership) = (machine.store(), machine.membership());
     let members = membership.members.values();
     let members = members.map(|member| MEMBER_BYTES + member.name.len() + member.address.len());
@@ -76,7 +133,8 @@ pub(super) fn size(machine: &Machine) -> usize {
         + machine.sessions().len() * SESSION_BYTES
         + machine.users().encoded_bytes()
         + store.leases().encoded_bytes()
-        + store.len() * KEY_BYTES
+        + store.len()
+            * (KEY_BYTES + usize::from(store.leases().has_negative_ids()) * NEGATIVE_ID_BYTES)
         + store.bytes()
 }
 
@@ -90,15 +148,11 @@ pub struct Loader {
 
 #[derive(Debug)]
 struct Head {
-    applied: Index,
-    clock_ms: u64,
-    keys: u64,
-    digest: u64,
+    figures: Figures,
     membership: Rc<Membership>,
     sessions: Sessions,
     users: Users,
     leases: Leases,
-    revisions: Revisions,
 }
 
 impl Loader {
@@ -112,7 +166,7 @@ impl Loader {
                     self.store.leases = std::mem::take(&mut head.leases);
                     let has_versions = members_count_versions(&head.membership);
                     self.store.count_versions_since(has_versions.then_some(0));
-                    self.store.revisions = head.revisions;
+                    self.store.revisions = head.figures.revisions;
                     self.head = Some(head);
                 }
                 Err(Incomplete::NeedMore) if self.unread.len() < HEAD_BYTES_MAX => return Ok(()),
@@ -124,7 +178,7 @@ impl Loader {
         }
         let mut rest = &self.unread[..];
         let has_versions = self.store.counts_versions();
-        let applied = self.head.as_ref().map_or(0, |head| head.applied);
+        let applied = self.head.as_ref().map_or(0, |head| head.figures.applied_revision());
         while let Some((key, item, after)) = next_item(rest, has_versions)? {
             if item.stay.lease().is_some_and(|id| self.store.leases.get(id).is_none()) {
                 return Err(Malformed("snapshot: lease of a key"));
@@ -144,14 +198,20 @@ impl Loader {
     /// After the last piece.
     pub fn finish(self) -> Result<Machine, Malformed> {
         let head = self.head.ok_or(Malformed("snapshot: no head"))?;
-        if !self.unread.is_empty() || self.store.len() as u64 != head.keys {
+        if !self.unread.is_empty() || self.store.len() as u64 != head.figures.keys {
             return Err(Malformed("snapshot: number of keys"));
         }
-        if self.store.digest() != head.digest {
+        if self.store.digest() != head.figures.digest {
             return Err(Malformed("snapshot: digest"));
         }
-        let Head { applied, clock_ms, membership, sessions, users, .. } = head;
-        Ok(Machine::restored(self.store, sessions, users, applied, clock_ms, membership))
+        let Head {
+            figures: Figures { applied, clock_ms, loads, .. },
+            membership,
+            sessions,
+            users,
+            ..
+        } = head;
+        Ok(Machine::restored(self.store, sessions, users, applied, clock_ms, membership, loads))
     }
 }
 
@@ -183,22 +243,23 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
     // the head would exceed its longest length.
     let sessions = Sessions::decode(reader).map_err(missing)?;
     let mut head = Head {
-        applied,
-        clock_ms,
-        keys,
-        digest,
+        figures: Figures { version, applied, clock_ms, keys, digest, ..Figures::default() },
         membership: Rc::new(membership),
         sessions,
         users: Users::default(),
         leases: Leases::default(),
-        revisions: Revisions::default(),
     };
     if version != VERSION_OF_KEYS {
         head.users = Users::decode(reader).map_err(missing)?;
         head.leases = Leases::decode(reader).map_err(missing)?;
         let newest = reader.u64("newest revision").map_err(missing)?;
         let oldest = reader.u64("oldest revision").map_err(missing)?;
-        head.revisions = Revisions { newest, oldest };
+        head.figures.revisions = Revisions { newest, oldest };
+    }
+    if version >= VERSION {
+        head.figures.key_and_value_bytes =
+            reader.u64("bytes of keys and values").map_err(missing)?;
+        head.figures.loads = Loads::decode(reader).map_err(missing)?;
     }
     Ok(head)
 }
@@ -213,7 +274,7 @@ type NextItem<'a> = (&'a [u8], Item, &'a [u8]);
 fn next_item(bytes: &[u8], has_versions: bool) -> Result<Option<NextItem<'_>>, Malformed> {
     let Some((key, rest)) = next_field(bytes)? else { return Ok(None) };
     let mut reader = Reader::new(rest);
-    let (Ok(modified), Ok(stay)) = (reader.u64("index"), reader.u64("time")) else {
+    let (Ok(modified), Ok(stay)) = (reader.u64("index"), Stay::read(&mut reader)) else {
         return Ok(None);
     };
     let (mut created, mut version) = (modified, 1);
@@ -224,7 +285,7 @@ fn next_item(bytes: &[u8], has_versions: bool) -> Result<Option<NextItem<'_>>, M
         (created, version) = (made, changes);
     }
     let Some((value, rest)) = next_field(reader.rest())? else { return Ok(None) };
-    let item = Item::new(key, value.into(), modified, Stay::from_number(stay));
+    let item = Item::new(key, value.into(), modified, stay);
     Ok(Some((key, item.counted(created, version), rest)))
 }
 

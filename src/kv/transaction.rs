@@ -239,7 +239,8 @@ impl<'a> TransactionStep<'a> {
             | Family::Users
             | Family::Lease
             | Family::EtcdTxn
-            | Family::Compact => Err(REFUSED),
+            | Family::Compact
+            | Family::Load => Err(REFUSED),
         }
     }
 }

@@ -16,7 +16,8 @@ use super::requests::failure;
 use super::{Node, Origin};
 use crate::kv::{
     Answer, Command, EndedLeases, Executed, Failure, FailureCode, Found, FoundLease, Key,
-    LEASE_KEYS_MAX, Lease, LeaseChange, LeaseId, LeaseRequest, Outcome, USERS_LEVEL,
+    LEASE_KEYS_MAX, Lease, LeaseChange, LeaseId, LeaseRequest, Load, LoadStep, Outcome,
+    USERS_LEVEL,
 };
 use crate::raft::{Index, Payload, Position, number};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +34,8 @@ pub(super) struct LeaseTimers {
     queue: BTreeSet<(u64, LeaseId)>,
     /// The newest entry that ends leases which nobody renewed, and their ids.
     ending: Option<(Position, Vec<LeaseId>)>,
+    /// The milliseconds that loaded leases have left. They count from the end of the load.
+    loaded: BTreeMap<LeaseId, u64>,
 }
 
 #[derive(Debug)]
@@ -50,6 +53,7 @@ impl LeaseTimers {
     }
 
     fn end(&mut self, id: LeaseId) {
+        self.loaded.remove(&id);
         if let Some(timer) = self.timers.remove(&id) {
             self.queue.remove(&(timer.queued_at_ticks, id));
         }
@@ -103,6 +107,12 @@ impl Node {
         if self.led_term.is_none() {
             return;
         }
+        if let Ok(load) = Load::decode(command) {
+            let is_accepted = executed.is_some_and(|it| it.outcome == Outcome::Swapped(true));
+            return if is_accepted {
+                self.leases_loaded(&load.step)
+            };
+        }
         match (Command::decode(command), executed) {
             (
                 Ok(Command::Lease(LeaseChange::Grant { .. })),
@@ -124,10 +134,34 @@ impl Node {
         }
     }
 
+    fn leases_loaded(&mut self, step: &LoadStep<'_>) {
+        match step {
+            LoadStep::Begin { .. } => self.count_leases_anew(),
+            LoadStep::Leases(leases) => {
+                for loaded in leases {
+                    let whole = Lease { ttl_ms: loaded.ttl_ms, granted_at: 0 };
+                    self.lease_timers.begin(loaded.id, self.lease_ends_at(whole));
+                    self.lease_timers.loaded.insert(loaded.id, loaded.left_ms);
+                }
+            }
+            LoadStep::Finish { .. } => {
+                for (id, left_ms) in std::mem::take(&mut self.lease_timers.loaded) {
+                    let rest = Lease { ttl_ms: left_ms, granted_at: 0 };
+                    self.lease_timers.begin(id, self.lease_ends_at(rest));
+                }
+            }
+            LoadStep::Keys(_) | LoadStep::Raise { .. } => {}
+        }
+    }
+
     /// At the leader: proposes the end of leases that nobody has renewed, one entry at a time. Call
     /// this before the turn is written.
     pub(super) fn end_leases(&mut self) {
         if self.led_term.is_none() || !self.raft.is_leader() || self.ending_leases().is_some() {
+            return;
+        }
+        // The keys of a loaded lease may still be on their way, and its owner cannot work yet.
+        if self.machine.is_incomplete() {
             return;
         }
         let store = self.machine.store();
@@ -193,6 +227,7 @@ impl Node {
         let lease = self.machine.store().leases().get(id)?;
         let ends_at = self.lease_ends_at(lease);
         self.lease_timers.timers.get_mut(&id)?.ends_at_ticks = ends_at;
+        self.lease_timers.loaded.remove(&id);
         Some(lease.ttl_ms)
     }
 

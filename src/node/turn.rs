@@ -5,7 +5,7 @@
 
 use super::snapshot::entry_at;
 use super::{Node, Outgoing, PeerMessage, Unreadable};
-use crate::kv::{Command, Executed, FreeBudget, LOOK_AHEAD_KEYS, Outcome, check_members};
+use crate::kv::{Command, Executed, FreeBudget, LOOK_AHEAD_KEYS, Load, Outcome, check_members};
 use crate::raft::{Distrust, Entry, Index, Message, NodeId, Payload, Ready, Waits};
 use crate::util::codec::Malformed;
 
@@ -144,7 +144,8 @@ impl Node {
             let mut changes_leases = None;
             if let Payload::Command(command) = &entry.payload {
                 self.newer.applied(index, Command::level(command));
-                changes_leases = Command::changes_leases(command).then(|| command.clone());
+                changes_leases = (Command::changes_leases(command) || Load::is_one(command))
+                    .then(|| command.clone());
             }
             if let Some(command) = changes_leases {
                 self.leases_changed(&command, executed.as_ref());
@@ -183,7 +184,7 @@ impl Node {
                 Payload::Noop => {}
                 Payload::Command(bytes) => {
                     let unreadable = |Malformed(cause)| Distrust::Unreadable { index, cause };
-                    Command::decode(bytes).map_err(unreadable)?;
+                    Command::check_form(bytes).map_err(unreadable)?;
                 }
                 Payload::Members(members)
                     if !members.is_empty()

@@ -140,7 +140,7 @@ pub fn recover<D: Disk>(
     let after = Rc::new(alone(&before, own, request, cluster_id)?);
 
     let term = if is_spent { FOUNDING_TERM } else { newest_term + 1 };
-    let position = Position { index: last.index + INDEX_JUMP, term };
+    let position = Position { index: machine.revision_of(last.index) + INDEX_JUMP, term };
     machine.begin_cluster(position.index, Rc::clone(&after));
     write_first_snapshot(&mut wal, &mut machine, position)?;
     wal.finish_snapshot(SnapshotKind::Own)?;

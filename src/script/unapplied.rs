@@ -23,6 +23,8 @@ pub struct Unapplied {
     order: VecDeque<(Index, Rc<[u8]>)>,
     /// The newest entry that was added; 0 if further scripts must not build on it.
     newest: Index,
+    /// The revision of an entry minus its index.
+    pub(crate) revision_offset: u64,
 }
 
 impl Unapplied {
@@ -59,7 +61,7 @@ impl Unapplied {
         self.newest = index;
         for (key, mut item) in written {
             if let Some(item) = &mut item {
-                item.modified = index;
+                item.modified = index + self.revision_offset;
             }
             self.order.push_back((index, key.clone()));
             self.items.insert(key, (index, item));

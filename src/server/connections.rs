@@ -184,9 +184,9 @@ impl<D: Disk> Server<D> {
             _ => unreachable!("clients are heard elsewhere"),
         };
         match met {
-            Met::Client => {
+            Met::Client { version } => {
                 let login = first_login(self.replica.node(), &self.net, &self.peers, conn);
-                let client = BinaryClient::new(&self.admission.memory.kept, login);
+                let client = BinaryClient::new(&self.admission.memory.kept, login, version);
                 *handler = Handler::Binary(Box::new(client));
             }
             Met::Peer(peer) => self.meet_peer(conn, handler, peer, now),

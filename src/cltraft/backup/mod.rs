@@ -2,6 +2,7 @@
 
 mod file;
 mod first_folder;
+pub(super) mod load;
 mod restore;
 mod rotation;
 
@@ -17,6 +18,7 @@ use crate::kv::Machine;
 use crate::protocol::binary::backup::BackupHeader;
 use crate::util::stamp::unix_time;
 use file::BackupWriter;
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -128,6 +130,11 @@ fn take<W: Write>(client: &mut Client, out: W) -> Result<(BackupHeader, Machine,
     if machine.applied() != index {
         return Err(nonsense("it is of another index"));
     }
+    if machine.is_incomplete() {
+        return Err(Trouble::Input(
+            "a restore or an import has begun: no backup was made".to_owned(),
+        ));
+    }
     Ok((header, machine, out))
 }
 
@@ -146,7 +153,13 @@ fn read(file: &FileName) -> Result<(BackupHeader, Machine), Trouble> {
         }
     };
     progress.end();
-    result.map_err(|bad| Trouble::Input(format!("{name} {bad}; nothing was done")))
+    let not_done = |what: &dyn Display| Trouble::Input(format!("{name} {what}; nothing was done"));
+    match result {
+        Ok((_, machine)) if machine.is_incomplete() => {
+            Err(not_done(&"was made during a restore or an import, and lacks keys"))
+        }
+        result => result.map_err(|bad| not_done(&bad)),
+    }
 }
 
 fn name_of(file: &FileName) -> String {

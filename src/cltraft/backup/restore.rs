@@ -1,10 +1,14 @@
 //! `cltraft restore`: writes the keys of a backup into a running cluster, through its log. It does not
 //! restore members, sessions and the cluster's id, because they belong to the old cluster.
+//!
+//! Keys keep their revisions and versions ([`super::load`]). They become new writes instead if they are
+//! merged with the keys of a cluster, or if the cluster is too old for a load.
 
 use super::super::commands::{Trouble, unless_enough};
 use super::super::progress::ProgressLine;
 use super::super::table::cell;
 use super::super::{Exit, complain};
+use super::load::{Loading, Sink, raise_revision};
 use super::{name_of, read};
 use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Written};
 use crate::cltraft::command_line::args::Output;
@@ -12,9 +16,11 @@ use crate::cltraft::command_line::backups::{FileName, OldKeys};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::{
-    Blobs, DEFAULT_USER, Expiry, Lease, LeaseId, READ_KEYS_MAX, Range, Refusal, Stay, Store, Users,
+    Blobs, DEFAULT_USER, ExistingKeys, Expiry, Lease, LeaseId, LoadedKey, LoadedLease, Machine,
+    READ_KEYS_MAX, Range, Refusal, Stay, Store, Users,
 };
 use crate::raft::Index;
+use crate::replica::INDEX_JUMP;
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -42,25 +48,27 @@ pub fn restore(
 ) -> Result<Exit, Trouble> {
     let (_, machine) = read(file)?;
     let mut before = client.digest()?.keys;
-    if before > 0 && old == OldKeys::Refuse {
-        return Err(Trouble::Input(format!(
-            "the cluster has {before} keys: nothing was done; --replace removes them first; --merge \
-             overwrites those of the same name, and leaves the others"
-        )));
-    }
-    if old == OldKeys::Replace {
-        remove_all(client)?;
-        before = 0;
-    }
     let (keys, digest) = (machine.store().len() as u64, machine.store().digest());
-    let expiring = machine.store().expiring();
-    let batches = batches(machine.store());
-    let users = machine.users().clone();
-    for (id, lease) in machine.store().leases().iter() {
-        restore_lease(client, id, lease)?;
-    }
-    drop(machine);
-    let written = write_all(config, &batches, old)?;
+    let (expiring, users) = (machine.store().expiring(), machine.users().clone());
+    let origin = match begin(client, &machine, old, before)? {
+        Some(loading) => {
+            before = 0;
+            loading.run(client, config, |sink| fill(sink, &machine).map(|()| 0))?;
+            Origin::UpTo(machine.applied_revision())
+        }
+        None => {
+            if old == OldKeys::Replace {
+                remove_all(client)?;
+                before = 0;
+            }
+            let batches = batches(machine.store());
+            for (id, lease) in machine.store().leases().iter() {
+                restore_lease(client, id, lease)?;
+            }
+            drop(machine);
+            Origin::Entries(write_all(config, &batches, old)?)
+        }
+    };
     let after = client.digest().map_err(perhaps_done)?;
     restore_users(client, &users)?;
     let is_same = after.digest == digest;
@@ -91,7 +99,77 @@ pub fn restore(
         complain("the cluster held keys before, so that this is to be expected");
         return Ok(Exit::Done);
     }
-    explain(client, &written, expiring)
+    explain(client, &origin, expiring)
+}
+
+/// The revisions that restored keys have.
+enum Origin {
+    UpTo(Index),
+    Entries(BTreeSet<Index>),
+}
+
+/// `None`: the keys become new writes. `keys`: how many the cluster has.
+fn begin(
+    client: &mut Client,
+    backup: &Machine,
+    old: OldKeys,
+    keys: u64,
+) -> Result<Option<Loading>, Trouble> {
+    // Another cluster may have gone on after its backup, and handed out higher fencing tokens.
+    let is_same_cluster = client.founded_as() == Some(backup.membership().cluster_id);
+    let above = backup.applied_revision() + if is_same_cluster { 0 } else { INDEX_JUMP };
+    let existing = match old {
+        OldKeys::Refuse => ExistingKeys::Refuse,
+        OldKeys::Merge => ExistingKeys::Resume,
+        OldKeys::Replace => ExistingKeys::Replace,
+    };
+    let has_keys = || {
+        Trouble::Input(format!(
+            "the cluster has {keys} keys: nothing was done; --replace removes them first; --merge \
+         overwrites those of the same name, and leaves the others"
+        ))
+    };
+    match Loading::begin(client, above, existing) {
+        Ok(Some(loading)) => return Ok(Some(loading)),
+        Ok(None) if old == OldKeys::Refuse => return Err(has_keys()),
+        Ok(None) => raise_revision(client, above)?,
+        Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. }) => {
+            if keys > 0 && old == OldKeys::Refuse {
+                return Err(has_keys());
+            }
+            complain(&format!(
+                "the keys get new revisions and versions, and fencing tokens may go back. Keeping them \
+                 needs feature level 6, and {why}"
+            ));
+        }
+        Err(error) => return Err(error.into()),
+    }
+    Ok(None)
+}
+
+/// Each lease gets its whole time.
+fn fill(sink: &mut Sink<'_>, backup: &Machine) -> Result<(), String> {
+    let store = backup.store();
+    for (id, Lease { ttl_ms, .. }) in store.leases().iter() {
+        sink.add_lease(LoadedLease { id, ttl_ms, left_ms: ttl_ms })?;
+    }
+    let (mut progress, mut bytes) = (ProgressLine::on_stderr(), 0);
+    let filled = store.range(b"", None).try_for_each(|(key, value)| {
+        let stat = store.stat(key).expect("the key exists");
+        let (created, modified) = (stat.create_revision, stat.mod_revision);
+        bytes += (key.len() + value.len()) as u64;
+        progress.bar(bytes, store.bytes() as u64, format_bytes);
+        sink.add_key(&LoadedKey {
+            key,
+            value,
+            created,
+            modified,
+            version: stat.version,
+            stay: stat.stay,
+        })
+    });
+    progress.end();
+    filled
 }
 
 /// Keys and leases that are there now. What clients write from now on stays.
@@ -106,11 +184,7 @@ fn remove_all(client: &mut Client) -> Result<(), ClientError> {
 
 /// Why a cluster that was empty has other contents than the backup. Each key knows the log entry that
 /// wrote it last, so it is certain which keys clients have written meanwhile.
-fn explain(
-    client: &mut Client,
-    written: &BTreeSet<Index>,
-    expiring: usize,
-) -> Result<Exit, Trouble> {
+fn explain(client: &mut Client, origin: &Origin, expiring: usize) -> Result<Exit, Trouble> {
     let (mut count, mut some) = (0, Vec::new());
     let mut next = Some(Vec::new());
     while let Some(start) = next {
@@ -127,7 +201,10 @@ fn explain(
             .map_err(perhaps_done)?;
         let keys: Vec<Vec<u8>> = page.pairs.into_iter().map(|(key, _)| key).collect();
         let versions = client.versions(&keys).map_err(perhaps_done)?;
-        let is_theirs = |at: &Index| *at != 0 && !written.contains(at);
+        let is_theirs = |at: &Index| match origin {
+            Origin::UpTo(newest) => at > newest,
+            Origin::Entries(written) => *at != 0 && !written.contains(at),
+        };
         for (key, _) in keys.iter().zip(versions).filter(|(_, at)| is_theirs(at)) {
             count += 1;
             if some.len() < TOLD_KEYS_MAX {

@@ -3,6 +3,7 @@
 use super::backups::{BackupTo, FileName, RestoreTo, backup_to, file_of, restore_to};
 use super::completion::{self, Shell};
 use super::demo::{self, DemoPlan};
+use super::import::{ImportPlan, import};
 use super::locks::{self, ElectPlan, LeaseCommand, LockPlan};
 use super::login::{self, CliUser};
 use super::man;
@@ -47,6 +48,7 @@ pub(crate) struct Options {
 #[derive(Debug)]
 pub(crate) enum Action {
     Command(CliCommand),
+    Import(ImportPlan),
     /// Prints this text.
     Print(String),
     User(UserCommand),
@@ -250,6 +252,7 @@ fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action,
     let action = match (known.name, rest) {
         ("demo", words) => demo::demo(words, given)?.map(Action::Demo),
         ("user", words) => users::user(words, given).map(Action::User),
+        ("import", []) => import(given, env).map(Action::Import),
         ("man", [program]) => Program::named(program).map(man::page_of).map(Action::Print),
         ("completion", [shell, program]) => shell_named(shell).and_then(|shell| {
             Ok(Action::Print(completion::script_of(Program::named(program)?, shell)))

@@ -1,7 +1,7 @@
 //! The arguments of `lock`, `elect` and `lease`.
 
 use super::typed::Given;
-use crate::kv::{LEASE_ID_MAX, LeaseId};
+use crate::kv::LeaseId;
 use crate::util::duration::parse_duration;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -78,6 +78,6 @@ pub(super) fn lease(words: &[Vec<u8>]) -> Result<LeaseCommand, String> {
 }
 
 pub(super) fn lease_id(text: &str) -> Result<LeaseId, String> {
-    let id = text.parse().ok().filter(|id| (1..=LEASE_ID_MAX).contains(id));
+    let id = text.parse().ok().filter(|id: &i64| *id != 0).map(|id| id as LeaseId);
     id.ok_or_else(|| "needs the id of a lease, a number".to_owned())
 }

@@ -9,6 +9,7 @@ pub mod backups;
 pub mod completion;
 pub(crate) mod demo;
 pub mod help;
+pub(crate) mod import;
 pub mod locks;
 pub mod login;
 pub mod man;

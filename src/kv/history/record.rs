@@ -9,7 +9,7 @@ use crate::util::codec::{Malformed, Reader, put_u8, put_u32, put_u64};
 pub(in crate::kv) const SHARED_BYTES_MIN: usize = BUFFER_BYTES_MIN;
 
 /// The most bytes of a record besides its key and its copies of values.
-const RECORD_BYTES: usize = 96;
+const RECORD_BYTES: usize = 112;
 
 /// A change with what it replaced.
 #[derive(Clone, Copy)]
@@ -127,13 +127,13 @@ impl<'a> KeptItem<'a> {
 
     fn encode(&self, out: &mut Vec<u8>, shared: &mut Vec<Value>) {
         let KeyStat { create_revision, mod_revision, version, stay, value_bytes } = self.stat;
-        let mut stat = [0; 36];
+        let mut stat = [0; 28];
         stat[..8].copy_from_slice(&create_revision.to_be_bytes());
         stat[8..16].copy_from_slice(&mod_revision.to_be_bytes());
         stat[16..24].copy_from_slice(&version.to_be_bytes());
-        stat[24..32].copy_from_slice(&stay.number().to_be_bytes());
-        stat[32..].copy_from_slice(&value_bytes.to_be_bytes());
+        stat[24..].copy_from_slice(&value_bytes.to_be_bytes());
         out.extend_from_slice(&stat);
+        stay.encode(out);
         self.value.encode(out, shared);
     }
 
@@ -142,8 +142,8 @@ impl<'a> KeptItem<'a> {
             create_revision: reader.u64("index that made a key")?,
             mod_revision: reader.u64("index of a key")?,
             version: reader.u64("version of a key")?,
-            stay: Stay::from_number(reader.u64("how long a key stays")?),
             value_bytes: reader.u32("length of a value")?,
+            stay: Stay::read(reader)?,
         };
         Ok(KeptItem { stat, value: KeptValue::read(reader, shared)? })
     }
@@ -179,12 +179,10 @@ impl<'a> KeptChange<'a> {
             Effect::Flushed => (FLUSHED, Stay::FOREVER),
             Effect::Rescheduled { stay } => (RESCHEDULED, stay),
         };
-        let mut head = [0; 22];
-        head[..8].copy_from_slice(&index.to_be_bytes());
-        head[8..16].copy_from_slice(&stay.number().to_be_bytes());
-        head[16] = kind;
-        head[17] = u8::from(self.before.is_some());
-        head[18..].copy_from_slice(&(self.key.len() as u32).to_be_bytes());
+        put_u64(out, index);
+        stay.encode(out);
+        let mut head = [kind, u8::from(self.before.is_some()), 0, 0, 0, 0];
+        head[2..].copy_from_slice(&(self.key.len() as u32).to_be_bytes());
         out.extend_from_slice(&head);
         out.extend_from_slice(self.key);
         if let Some(before) = &self.before {
@@ -198,7 +196,7 @@ impl<'a> KeptChange<'a> {
     /// The change, and its index.
     pub fn read(reader: &mut Reader<'a>, shared: &'a [Value]) -> Result<(Index, Self), Malformed> {
         let index = reader.u64("index of a change")?;
-        let stay = Stay::from_number(reader.u64("how long a key stays")?);
+        let stay = Stay::read(reader)?;
         let kind = reader.u8("kind of a change")?;
         let has_before = reader.bool("whether there was something before")?;
         let key = reader.blob("key")?;

@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Never 0.
+/// Never 0. Clients see it as a signed number, so those above [`LEASE_ID_MAX`] are negative.
 pub type LeaseId = u64;
-/// The largest id: etcd's clients have signed numbers.
+/// The largest positive id.
 pub const LEASE_ID_MAX: LeaseId = i64::MAX as u64;
 /// The most leases of a cluster.
 pub const LEASES_MAX: usize = 128 * 1024;
@@ -59,7 +59,16 @@ pub struct EndedLeases<'a>(&'a [u8]);
 
 const ENDED_BYTES: usize = 16;
 
+/// Only nodes of [`crate::kv::LARGE_LEVEL`] know such ids.
+pub(crate) fn is_negative(id: LeaseId) -> bool {
+    id > LEASE_ID_MAX
+}
+
 impl Leases {
+    pub(in crate::kv) fn has_negative_ids(&self) -> bool {
+        self.by_id.last_key_value().is_some_and(|(id, _)| is_negative(*id))
+    }
+
     pub fn get(&self, id: LeaseId) -> Option<Lease> {
         self.by_id.get(&id).copied()
     }
@@ -131,10 +140,10 @@ fn hash(id: LeaseId, lease: Lease) -> u64 {
 /// Refuses an id that no lease can have.
 pub fn read_lease_id(reader: &mut Reader<'_>) -> Result<LeaseId, Malformed> {
     let id = reader.u64("id of a lease")?;
-    if (1..=LEASE_ID_MAX).contains(&id) { Ok(id) } else { Err(Malformed("id of a lease")) }
+    if id != 0 { Ok(id) } else { Err(Malformed("id of a lease")) }
 }
 
-fn read_ttl(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
+pub(in crate::kv) fn read_ttl(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
     let ttl_ms = reader.u64("time to live")?;
     let is_valid = (1..=LEASE_TTL_MS_MAX).contains(&ttl_ms);
     if is_valid { Ok(ttl_ms) } else { Err(Malformed("time to live")) }
@@ -161,9 +170,6 @@ impl<'a> LeaseChange<'a> {
     pub(in crate::kv) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         if opcode == Opcode::GrantLease {
             let id = reader.u64("id of a lease")?;
-            if id > LEASE_ID_MAX {
-                return Err(Malformed("id of a lease"));
-            }
             return Ok(LeaseChange::Grant { id, ttl_ms: read_ttl(reader)? });
         }
         let bytes = reader.take(reader.rest().len(), "leases that end")?;

@@ -3,44 +3,68 @@
 pub mod leases;
 pub mod timed;
 
-use leases::LeaseId;
+use crate::util::codec::{Malformed, Reader, put_u64};
+use leases::{LeaseId, is_negative};
 use timed::EXPIRES_AT_MAX;
 
-/// For ever, until a time, or as long as a lease. Snapshots and answers have it as one number.
+/// For ever, until a time, or as long as a lease. Snapshots and answers have it as one number, or as
+/// two if the lease has a negative id.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Stay(u64);
+pub struct Stay {
+    number: u64,
+    /// The highest bit of the lease's id, for which the number has no space.
+    is_negative: bool,
+}
 
-/// No time is so late, and no lease has such an id.
+/// No time is so late. No lease has the id 0, so this number alone says that a whole id follows.
 const OF_LEASE: u64 = 1 << 63;
 
 impl Stay {
-    pub const FOREVER: Stay = Stay(0);
+    pub const FOREVER: Stay = Stay { number: 0, is_negative: false };
 
     /// In milliseconds of Unix time; 0: for ever.
     pub fn until(at: u64) -> Self {
-        Stay(at.min(EXPIRES_AT_MAX))
+        Stay::from_number(at.min(EXPIRES_AT_MAX))
     }
 
     pub fn with_lease(id: LeaseId) -> Self {
-        Stay(OF_LEASE | id)
+        Stay { number: OF_LEASE | id, is_negative: is_negative(id) }
     }
 
     pub fn from_number(number: u64) -> Self {
-        Stay(number)
+        Stay { number, is_negative: false }
     }
 
+    /// It lacks the sign of a lease's id.
     pub fn number(self) -> u64 {
-        self.0
+        self.number
+    }
+
+    #[inline]
+    pub(crate) fn encode(self, out: &mut Vec<u8>) {
+        if self.is_negative {
+            put_u64(out, OF_LEASE);
+        }
+        put_u64(out, self.number);
+    }
+
+    #[inline]
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(match reader.u64("how long a key stays")? {
+            OF_LEASE => Stay::with_lease(reader.u64("id of a lease")?),
+            number => Stay::from_number(number),
+        })
     }
 
     /// When the key expires, in milliseconds of Unix time; 0 if it has no such time.
     #[inline]
     pub fn expires_at(self) -> u64 {
-        if self.0 < OF_LEASE { self.0 } else { 0 }
+        if self.number < OF_LEASE { self.number } else { 0 }
     }
 
     #[inline]
     pub fn lease(self) -> Option<LeaseId> {
-        (self.0 >= OF_LEASE).then_some(self.0 & !OF_LEASE)
+        let id = if self.is_negative { self.number } else { self.number & !OF_LEASE };
+        (self.number >= OF_LEASE).then_some(id)
     }
 }

@@ -5,10 +5,10 @@
 //! makes sure that time never goes back. A key exists until an entry of the log removes it, whatever
 //! any clock says.
 
-use super::leases::read_lease_id;
+use super::leases::{is_negative, read_lease_id};
 use super::{LeaseId, Stay};
 use crate::kv::opcode::Opcode;
-use crate::kv::{Condition, Transaction};
+use crate::kv::{Condition, Transaction, TransactionStep};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_u8, put_u32, put_u64,
 };
@@ -161,7 +161,8 @@ impl<'a> TimedOp<'a> {
             | Opcode::EndLeases
             | Opcode::EtcdTxn
             | Opcode::Compact
-            | Opcode::ChangeAuth => return Err(Malformed("command kind")),
+            | Opcode::ChangeAuth
+            | Opcode::Load => return Err(Malformed("command kind")),
         })
     }
 
@@ -191,6 +192,18 @@ impl<'a> TimedOp<'a> {
             }
             TimedOp::RemoveExpired { .. } => false,
             TimedOp::Transaction(transaction) => transaction.steps.names_lease(),
+        }
+    }
+
+    pub(in crate::kv) fn names_negative_lease(&self) -> bool {
+        match self {
+            TimedOp::Set { expiry, .. } | TimedOp::Expire { expiry, .. } => {
+                matches!(expiry, Expiry::Lease(id) if is_negative(*id))
+            }
+            TimedOp::RemoveExpired { .. } => false,
+            TimedOp::Transaction(transaction) => transaction.steps.iter().any(
+                |step| matches!(step, TransactionStep::Timed(op) if op.names_negative_lease()),
+            ),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::contents::{Contents, Item, Key};
 use super::garbage::FreeBudget;
+use crate::kv::Stay;
 use crate::raft::Index;
 use crate::util::codec::{put_blob, put_u64};
 use std::collections::BTreeMap;
@@ -39,7 +40,15 @@ impl Frozen {
             && let Some(item) = contents.get(key)
             && item.modified <= self.applied
         {
-            self.old.insert(key.into(), item.clone());
+            self.old.entry(key.into()).or_insert_with(|| item.clone());
+        }
+    }
+
+    /// A key is added whose revision would make it a part of the frozen contents.
+    pub fn keep_absent(&mut self, key: &[u8]) {
+        if self.emptied.is_none() && self.cursor.as_ref().is_none_or(|cursor| key > &**cursor) {
+            let too_new = || Item::new(key, [].into(), Index::MAX, Stay::FOREVER);
+            self.old.entry(key.into()).or_insert_with(too_new);
         }
     }
 
@@ -62,12 +71,12 @@ impl Frozen {
             };
             let is_current = current.peek().is_some_and(|(key, _)| **key == next);
             let now = if is_current { current.next().map(|(_, item)| item) } else { None };
-            let now = now.filter(|item| item.modified <= *applied);
             // If the key has changed, the present item is too new.
-            if let Some(item) = old.remove(&next).or_else(|| now.cloned()) {
+            let item = old.remove(&next).or_else(|| now.cloned());
+            if let Some(item) = item.filter(|item| item.modified <= *applied) {
                 put_blob(out, &next);
                 put_u64(out, item.modified);
-                put_u64(out, item.stay.number());
+                item.stay.encode(out);
                 if counted_since.is_some() {
                     let (created, version) = item.counts(*counted_since);
                     put_u64(out, created);

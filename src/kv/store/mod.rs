@@ -300,6 +300,16 @@ impl Store {
         Ok(())
     }
 
+    /// Adds a key that does not exist, with the revisions that it had in another cluster.
+    pub(super) fn add_backdated(&mut self, key: &[u8], item: Item) {
+        self.keep(key);
+        if let Some(frozen) = &mut self.frozen {
+            frozen.keep_absent(key);
+        }
+        self.count_work(key.len() + item.value.len());
+        self.contents.insert(key, item);
+    }
+
     /// Keeps the old item of a key before it changes, for the present snapshot and to undo the change.
     fn keep(&mut self, key: &[u8]) {
         if let Some(frozen) = &mut self.frozen {

@@ -76,6 +76,27 @@ impl TlsCredentials {
         Ok(TlsCredentials { client, server, nodes, clients, own, cas })
     }
 
+    /// For a client of etcd, which needs HTTP/2, and may speak nothing newer than TLS 1.2.
+    pub(crate) fn for_grpc(pem: &Pem<'_>) -> Result<Self, String> {
+        let credentials = Self::new(pem)?;
+        let provider = Arc::new(CryptoProvider {
+            cipher_suites: ring::ALL_CIPHER_SUITES.to_vec(),
+            ..provider()
+        });
+        let client = ClientConfig::builder_with_provider(provider.clone())
+            .with_safe_default_protocol_versions()
+            .map_err(in_words)?
+            .with_root_certificates(roots(&credentials.cas)?);
+        let mut client = match pem.own {
+            Some((_, key)) => client
+                .with_client_auth_cert(credentials.own.clone(), pem_files::key(key, &provider)?)
+                .map_err(in_words)?,
+            None => client.with_no_client_auth(),
+        };
+        client.alpn_protocols = vec![b"h2".to_vec()];
+        Ok(TlsCredentials { client: Arc::new(client), ..credentials })
+    }
+
     /// Whether the own certificate is that of the node with this name, and valid now.
     pub fn judge_own(&self, name: &str) -> Result<(), String> {
         self.judge_node(&self.own, name)

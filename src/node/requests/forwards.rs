@@ -116,14 +116,16 @@ impl Node {
         self.take_up(next);
     }
 
-    /// The leader has answered a forwarded request. Its client hears of a change of users once this node
-    /// has applied it too. So what the client does next sees it.
+    /// The leader has answered a forwarded request. Its client hears of a change of users or leases once
+    /// this node has applied it too. So what the client does next sees it, and so does the revision in
+    /// the header of an answer to a client of etcd.
     fn end_when_applied(&mut self, id: u64, answer: Answer) {
-        let changes_users = self.forwards.by_id.get(&id).is_some_and(|forwarded| {
-            matches!(&forwarded.request, Request::Write { command } if Command::changes_users(command))
+        let must_wait = self.forwards.by_id.get(&id).is_some_and(|forwarded| {
+            matches!(&forwarded.request, Request::Write { command }
+                if Command::changes_users(command) || Command::changes_leases(command))
         });
         match answer {
-            Answer::Written { index, .. } if changes_users && index > self.machine.applied() => {
+            Answer::Written { index, .. } if must_wait && index > self.machine.applied() => {
                 self.forwards.early_answers.push((index, id, answer));
             }
             answer => self.end_forward(id, answer),

@@ -13,7 +13,7 @@ pub(in crate::node) mod sequence;
 
 use crate::kv::{
     Answer, BackupRequest, Budget, Command, ENTRY_COPIES_BYTES_MAX, ENTRY_WORK_MAX, Executed,
-    Failure, FailureCode, LeaderHint, LeaseRequest, MemberRequest, Needs, ReadOp, Request,
+    Failure, FailureCode, LeaderHint, LeaseRequest, Load, MemberRequest, Needs, ReadOp, Request,
     RequestId, Seen, USERS_HAVE_CHANGED, USERS_LEVEL,
 };
 use crate::node::{
@@ -37,8 +37,8 @@ pub(in crate::node) struct Checked {
     growth_bytes: usize,
 }
 
-/// Ids of forwarded requests and of reads. They start at a random number. So an answer to a request of an
-/// earlier process of this node does not match one of this process.
+/// Ids of forwarded requests and of reads. They start at a random number. So an answer to a request of
+/// an earlier process of this node does not match one of this process.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::node) struct RequestIds {
     last: u64,
@@ -244,10 +244,16 @@ impl Node {
     pub(in crate::node) fn check(&self, request: &Request) -> Result<Checked, Failure> {
         let checked = match request {
             call if self.scripts.is_call(call) => Checked::default(),
+            Request::Write { command } if Load::is_one(command) => self.check_load(command)?,
             Request::Write { command } => self.check_command(command)?,
             read => {
-                if let Request::Lease(_) | Request::Member(MemberRequest::Level { .. }) = read {
-                    self.check_level(USERS_LEVEL)?;
+                match read {
+                    Request::Lease(request) => self.check_level(request.level())?,
+                    Request::Member(MemberRequest::Level { .. }) => {
+                        self.check_level(USERS_LEVEL)?
+                    }
+                    Request::Backup(BackupRequest::Begin) => self.check_complete()?,
+                    _ => {}
                 }
                 if let Request::Read(ReadOp::Stat(_) | ReadOp::Etcd(_)) = read {
                     self.check_versions()?;
@@ -277,6 +283,7 @@ impl Node {
         self.check_level(Command::level(bytes))?;
         if Command::needs_versions(bytes) {
             self.check_versions()?;
+            self.check_complete()?;
         }
         // Only a leader proposes it.
         let needs = if self.raft.is_leader() { command.needs(store) } else { Needs::default() };
@@ -295,6 +302,27 @@ impl Node {
             | Command::Lease(_)
             | Command::Compact { .. } => Checked { needs, growth_bytes, ..Checked::default() },
         })
+    }
+
+    fn check_load(&self, bytes: &[u8]) -> Result<Checked, Failure> {
+        let load = self.config.limits.decode_load(bytes)?;
+        if let Some(put) = load.longest_put() {
+            self.limits.smallest().check(&put, bytes.len(), &self.config.limits)?;
+            if self.raft.is_leader() {
+                self.capacity.check(&put, &self.machine, self.writes.growth_bytes())?;
+            }
+        }
+        self.check_level(Command::level(bytes))?;
+        self.check_versions()?;
+        Ok(Checked { needs: load.needs(), growth_bytes: load.growth_bytes(), ..Checked::default() })
+    }
+
+    /// Refuses what would take a part of a restore for the whole. A node that is behind cannot tell.
+    fn check_complete(&self) -> Result<(), Failure> {
+        match self.machine.is_incomplete() && self.has_applied_all_answered() {
+            true => Err(incomplete()),
+            false => Ok(()),
+        }
     }
 
     fn propose(&mut self, origin: Origin, mut command: Bytes, checked: Checked) {
@@ -518,6 +546,12 @@ pub fn request_bytes(request: &Request) -> usize {
 
 pub(in crate::node) fn failure(code: FailureCode, message: String) -> Failure {
     Failure { code, message, leader: None }
+}
+
+pub(crate) fn incomplete() -> Failure {
+    let what =
+        "a restore or an import is incomplete: wait for it, or run it again; nothing was done";
+    failure(FailureCode::NotPossible, what.to_owned())
 }
 
 pub(in crate::node) fn users_have_changed() -> Failure {

@@ -173,6 +173,9 @@ impl Node {
                 let what = "only a leader knows how long leases stay; ask without READONLY";
                 Answer::Failed(failure(FailureCode::NotPossible, what.to_string()))
             }
+            Request::Read(ReadOp::Etcd(_)) if self.machine.is_incomplete() => {
+                Answer::Failed(incomplete())
+            }
             Request::Read(op) => {
                 let answer_bytes = op.answer_bytes_max(&self.config.limits).min(bytes_max);
                 let mut budget = Budget::of(answer_bytes);

@@ -4,8 +4,9 @@
 use super::permissions::{Audited, BACKUP, Denial, Subject, check_all_keys};
 use crate::kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_range};
 use crate::kv::{
-    BackupRequest, Command, Condition, Key, KeyAccess, LeaseChange, LeaseRequest, MemberRequest,
-    Range, ReadOp, Request, TimedOp, Transaction, TransactionStep, User, UsersChange, WriteOp,
+    BackupRequest, Command, Condition, Key, KeyAccess, LeaseChange, LeaseRequest, Load, LoadStep,
+    MemberRequest, Range, ReadOp, Request, TimedOp, Transaction, TransactionStep, User,
+    UsersChange, WriteOp,
 };
 use crate::protocol::redis::find;
 
@@ -13,6 +14,7 @@ use crate::protocol::redis::find;
 /// ([`super::LeaseUse`]). Three kinds of request need less than [`check_request`] demands.
 pub(crate) fn admit_request(user: &User, request: &Request) -> Result<(), Denial> {
     match request {
+        Request::Write { command } if Load::is_one(command) => check_request(user, request),
         Request::Write { command } => match Command::decode(command) {
             Ok(Command::Lease(LeaseChange::End(_))) => check_subcommand(user, "lease", "revoke"),
             // Put, DeleteRange and Lock of etcd's API come as transactions, and need no `EXEC`.
@@ -56,6 +58,11 @@ pub(crate) fn check_leader_change(user: &User, txn: &[u8]) -> Result<(), Denial>
 pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
     match request {
         Request::Get { key } => check(user, "get", [&**key], KeyAccess::READ),
+        Request::Write { command } if Load::is_one(command) => {
+            check_name(user, "flushall")?;
+            check_name(user, "set")?;
+            check_subcommand(user, "lease", "grant").and(check_all_keys(user))
+        }
         // What cannot be read is refused for that.
         Request::Write { command } => {
             Command::decode(command).map_or(Ok(()), |command| check_write(user, command))
@@ -88,6 +95,14 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
     let (name, subcommand, key) = match request {
         Request::Member(request) => ("raft", member_subcommand(request), None),
         Request::Backup(BackupRequest::Begin) => return BACKUP.audited(None),
+        Request::Write { command } if Load::is_one(command) => {
+            match Load::decode(command).ok()?.step {
+                LoadStep::Begin { .. } => ("flushall", "", None),
+                LoadStep::Leases(_) => ("lease", "grant", None),
+                LoadStep::Keys(keys) => ("mset", "", Some(keys.first()?.key)),
+                LoadStep::Finish { .. } | LoadStep::Raise { .. } => return None,
+            }
+        }
         Request::Write { command } => match Command::decode(command).ok()? {
             Command::OpenSession => return None,
             Command::Users(UsersChange::Delete { .. }) => ("acl", "deluser", None),

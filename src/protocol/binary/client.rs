@@ -211,7 +211,7 @@ pub(super) fn read_request(
         MessageKind::Get => Ok(Request::Get { key: reader.blob("key")?.into() }),
         MessageKind::Write => {
             let command = reader.take(reader.rest().len(), "command")?;
-            Command::decode(command)?;
+            Command::check_form(command)?;
             Ok(Request::Write { command: command.into() })
         }
         MessageKind::Digest => Ok(Request::Digest),

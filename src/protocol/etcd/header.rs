@@ -45,6 +45,14 @@ pub fn revision_in(answer: &[u8]) -> u64 {
     split_header(answer).0
 }
 
+/// The same answer with another header.
+pub(crate) fn with_revision(answer: &[u8], responder: &Responder, revision: u64) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_header(&mut out, responder, revision);
+    out.extend_from_slice(split_header(answer).1);
+    out
+}
+
 /// The first number of this field, or 0.
 pub fn number_in(message: &[u8], field: u64) -> u64 {
     let mut fields = Fields::new(message).flatten();

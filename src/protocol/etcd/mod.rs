@@ -28,6 +28,7 @@ mod tests;
 
 pub(crate) use framing::framed_bytes;
 pub use framing::{message_prefix, next_message, timeout};
+pub(crate) use header::with_revision;
 pub use header::{
     Responder, number_in, only_range, only_response, put_header, revision_in, txn_of_delete,
     txn_of_put, txn_response_of_range, with_origin,

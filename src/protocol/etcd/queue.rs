@@ -59,7 +59,9 @@ pub(crate) fn end(name: &[u8]) -> Vec<u8> {
 }
 
 pub(crate) fn key(name: &[u8], lease: LeaseId) -> Vec<u8> {
-    [name, format!("/{lease:x}").as_bytes()].concat()
+    // As Go writes a signed number.
+    let (sign, digits) = (if (lease as i64) < 0 { "-" } else { "" }, (lease as i64).unsigned_abs());
+    [name, format!("/{sign}{digits:x}").as_bytes()].concat()
 }
 
 fn range(start: &[u8], end: &[u8], limit: u64) -> Vec<u8> {

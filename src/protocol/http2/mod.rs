@@ -16,6 +16,7 @@
 //! Clients that flood a server are stopped by the limits below. A flood of answers that a client does
 //! not read is for the caller: it must not call [`Http2::take`] while the outbox is full.
 
+mod client;
 mod frame;
 mod hpack;
 mod huffman;
@@ -25,6 +26,7 @@ mod sending;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use client::{Http2Client, Http2Response};
 pub use frame::Http2Error;
 pub use request::RequestHead;
 

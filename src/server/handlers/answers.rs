@@ -17,7 +17,7 @@ impl Handlers {
     pub fn answer(
         &mut self,
         ticket: Ticket,
-        answer: Answer,
+        mut answer: Answer,
         node: &mut Node,
         net: &mut Net,
         admission: &mut Admission,
@@ -40,13 +40,25 @@ impl Handlers {
                 return asked;
             }
         };
+        // Clients use these indexes with revisions: as fencing tokens, and to begin streams of changes.
+        match (&mut answer, asked.reply) {
+            (Answer::Digest { index, .. }, _)
+            | (
+                Answer::Value { index, .. }
+                | Answer::Written { index, .. }
+                | Answer::Found { index, .. },
+                ReplyTo::Request(_),
+            ) => *index = node.machine().revision_of(*index),
+            _ => {}
+        }
         let Some(outbox) = net.outbox(asked.conn) else { return asked };
         match (asked.reply, self.all.get_mut(&asked.conn)) {
             (_, None) => return asked,
             (ReplyTo::Request(id), Some(Handler::Binary(client))) => {
                 client.owed.answers -= 1;
                 client.owed.bytes -= asked.bytes();
-                let reply = ReplyFrame { id, body: ReplyBody::Answer(answer) };
+                let reply =
+                    ReplyFrame { id, body: ReplyBody::Answer(client.as_understood(answer)) };
                 frame::put_frame(outbox, |out| reply.encode(out));
             }
             (ReplyTo::Slot(slot, _), Some(Handler::Text(client))) => {

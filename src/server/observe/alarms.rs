@@ -146,6 +146,7 @@ fn advice(kind: ProblemKind) -> Option<&'static str> {
         | ProblemKind::StoreFull
         | ProblemKind::LimitsDiffer
         | ProblemKind::ClockBehind
+        | ProblemKind::LoadIncomplete
         | ProblemKind::Certificate => "",
         ProblemKind::Stopping
         | ProblemKind::Removed
@@ -172,6 +173,7 @@ fn over(kind: ProblemKind) -> &'static str {
         ProblemKind::LimitsDiffer => "has the limits of all members again",
         ProblemKind::ClockBehind => "has a clock that agrees with the log again",
         ProblemKind::Certificate => "has a valid certificate again",
+        ProblemKind::LoadIncomplete => "has no incomplete restore or import any more",
         _ => "is well again",
     }
 }

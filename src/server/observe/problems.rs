@@ -36,10 +36,11 @@ pub enum ProblemKind {
     ClockBehind,
     LogLinesLost,
     Certificate,
+    LoadIncomplete,
 }
 
 impl ProblemKind {
-    pub const ALL: [ProblemKind; 19] = [
+    pub const ALL: [ProblemKind; 20] = [
         ProblemKind::Stopping,
         ProblemKind::Removed,
         ProblemKind::NotAMember,
@@ -59,6 +60,7 @@ impl ProblemKind {
         ProblemKind::ClockBehind,
         ProblemKind::LogLinesLost,
         ProblemKind::Certificate,
+        ProblemKind::LoadIncomplete,
     ];
 
     /// As `INFO` and the metrics name it.
@@ -83,6 +85,7 @@ impl ProblemKind {
             ProblemKind::ClockBehind => "clock_behind",
             ProblemKind::LogLinesLost => "log_lines_lost",
             ProblemKind::Certificate => "certificate",
+            ProblemKind::LoadIncomplete => "load_incomplete",
         }
     }
 }
@@ -220,6 +223,11 @@ impl View<'_> {
         let mut add = |kind, what| problems.push(self.own(kind, Level::Degraded, what));
         if node.no_growth() == Some(NoGrowth::Store) {
             add(ProblemKind::StoreFull, NoGrowth::Store.in_words().to_string());
+        }
+        if node.machine().is_incomplete() {
+            let what = "a restore or an import is incomplete: wait for it, run it again, or remove all \
+                keys (FLUSHALL)";
+            add(ProblemKind::LoadIncomplete, what.to_string());
         }
         if let Some(what) = node.cluster_limits().trouble(&self.config.limits) {
             add(ProblemKind::LimitsDiffer, what);

@@ -17,7 +17,10 @@ use std::time::Instant;
 
 /// The other side of a connection.
 pub enum Met {
-    Client,
+    /// With the version of the protocol that both speak.
+    Client {
+        version: u16,
+    },
     Peer(node::Peer),
     /// It still has to prove that it knows the cluster's secret.
     Unproved(Box<node::Peer>, Box<Greetings>),
@@ -130,7 +133,7 @@ impl Peers {
             Speaker::Client { name } => {
                 net.mark_spoken(conn);
                 debug!("{conn}: client {name}");
-                Met::Client
+                Met::Client { version }
             }
             Speaker::Peer { node, incarnation, name, standing, address, limits, .. } => {
                 let peer = node::Peer {

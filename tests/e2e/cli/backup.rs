@@ -195,6 +195,8 @@ fn a_restore_that_was_killed_is_run_again() {
     await_condition("the first keys", || client.digest().unwrap().keys > 0);
     child.kill().expect("the process is ours");
     wait_for_exit(&mut child);
+    // A second run would remove this write with the rest of the first.
+    client.put(b"many/000000", "0-".repeat(100).as_bytes()).unwrap();
     let (status, _, said) = run(&mut cltraft(&fresh, &["restore", &file]));
     assert!(status == Some(3) && said.contains("--merge"), "{said}");
     let (status, told, _) = run(&mut cltraft(&fresh, &["restore", &file, "--merge"]));

@@ -1,8 +1,9 @@
-//! etcd's API at real nodes. Small clients here speak JSON and gRPC with plain sockets. Those that others
-//! have written need Python and etcdctl, which `cargo test` does not.
+//! etcd's API at real nodes. Small clients here speak JSON and gRPC with plain sockets. Those that
+//! others have written need Python and etcdctl, which `cargo test` does not.
 
 mod locks;
 mod mixed_locks;
+mod moving;
 mod transports;
 
 use crate::support::processes::{Cluster, QUICK, await_condition, run};
@@ -1085,7 +1086,8 @@ fn a_backup_has_the_roles_and_restores_them() {
     assert_eq!(post(&other, 0, "/v3/kv/range", JSON, r#"{"key":"YQ=="}"#).0, 400);
 }
 
-/// Runs a program of this folder beside a cluster. `ETCD_PYTHON` names another interpreter than `python3`.
+/// Runs a program of this folder beside a cluster. `ETCD_PYTHON` names another interpreter than
+/// `python3`.
 fn judged(script: &str, words: &[&str]) {
     let cluster = Cluster::start(3, &QUICK);
     cluster.await_leader();

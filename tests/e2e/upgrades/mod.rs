@@ -23,7 +23,9 @@ macro_rules! for_each_release {
 }
 
 mod folders;
+mod level_6;
 mod mixed;
+mod older_clients;
 mod packed;
 mod programs;
 

@@ -1,6 +1,7 @@
 //! raftkv beside a real etcd. The tests with etcd's clients are in `tests/e2e/etcd`.
 
 mod alerts;
+mod import;
 
 use crate::support::processes::{Cluster, STEADY, run};
 use std::process::Command;

@@ -139,7 +139,7 @@ files with other names. If the backup fails, all old ones stay. DIR needs disk s
 
 pub const RESTORE: CommandRow = CommandRow {
     name: "restore",
-    synonyms: &["load", "import"],
+    synonyms: &["load"],
     forms: &[("FILE", "write the keys of a backup into a cluster")],
     options: &[
         option("replace", "", "remove all keys of the cluster first"),
@@ -157,16 +157,16 @@ pub const RESTORE: CommandRow = CommandRow {
         option("cluster", "TEXT", "with --data-dir: as srvraft --cluster (raftkv)"),
     ],
     about: "\
-Checks all of FILE, and then writes its keys and values into the cluster, each exactly once.
+Checks all of FILE, and then writes its keys and values into the cluster. They keep their
+revisions, versions and leases, and the cluster's revisions go on above those of the backup.
 Without an option, a cluster with keys is refused, with exit status 3. At the end it compares
 the cluster's digest with that of the backup. Members, sessions and the cluster's id are not
 restored. '-' as FILE is standard input.
 
 --replace first removes all keys and leases, at one moment. Until the end, clients do not find
-keys that are not yet restored. They may write meanwhile. If a key is also in the backup, the
-later write counts. All others stay, and the command names some of them. For an exact copy,
-stop the clients first. After an interruption, run it again in the same way (without an
-option, with --merge).
+keys that are not yet restored. They may write meanwhile. What they write stays, and the
+command names some of those keys. For an exact copy, stop the clients first. etcd's clients
+are refused until the end. After an interruption, run the command again.
 
 --data-dir lets a new cluster begin with a backup, so that no client can be faster. It writes
 the data directory of the first initial member, raft-0, before that node starts. The others
@@ -220,5 +220,40 @@ any node, so keep it off the nodes.
         "cltraft certs tls",
         "cltraft certs tls --nodes raft-0 --hosts raft-0.example",
         "cltraft --tls-ca tls/ca.pem status",
+    ],
+};
+
+pub(crate) const IMPORT: CommandRow = CommandRow {
+    name: "import",
+    synonyms: &["migrate"],
+    forms: &[("--from-etcd ENDPOINTS", "copy the keys and leases of etcd into a cluster")],
+    options: &[
+        option("from-etcd", "ENDPOINTS", "members of etcd, as for etcdctl --endpoints"),
+        option("etcd-cacert", "FILE", "speak TLS with etcd, whose certificates come from this CA"),
+        option("etcd-cert", "FILE", "a client certificate for etcd"),
+        option("etcd-key", "FILE", "its private key"),
+        option("etcd-user", "NAME", "a user of etcd who may read all keys"),
+        option(
+            "etcd-password-file",
+            "FILE",
+            "a file with the password (else from ETCDCTL_PASSWORD)",
+        ),
+        option("replace", "", "remove all keys of the cluster first"),
+    ],
+    about: "\
+Copies one revision of etcd: all keys with their revisions and versions, and all leases with
+their ids and the time that they have left. The cluster's revisions go on above those of etcd.
+It only reads from etcd. Stop the clients of etcd first, because later writes are not copied.
+Neither are users, roles and older revisions.
+
+Without --replace, a cluster with keys is refused. Until the end, the cluster is marked as
+incomplete, and refuses etcd's clients. After an interruption, run the command again.
+
+Exit status: 0 if the copy is complete; 1 if clients have changed etcd meanwhile; 3 if nothing
+was changed; 4 if it failed half-way.
+",
+    examples: &[
+        "cltraft --servers 10.0.0.1:6000 import --from-etcd 10.0.1.1:2379",
+        "cltraft import --from-etcd etcd-0 --etcd-cacert ca.crt --etcd-cert a.crt --etcd-key a.key",
     ],
 };

@@ -2,8 +2,8 @@
 
 use super::prelude::*;
 use crate::kv::{
-    Command, EndedLeases, FoundLease, LEASE_TTL_MS_MAX, LeaseChange, LeaseId, LeaseRequest,
-    Request, USERS_LEVEL,
+    Command, EndedLeases, FoundLease, LEASE_ID_MAX, LEASE_TTL_MS_MAX, LeaseChange, LeaseId,
+    LeaseRequest, Request, USERS_LEVEL,
 };
 use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_error, put_integer, put_null,
@@ -56,6 +56,9 @@ pub enum LeaseReply {
 fn grant(args: &mut Args<'_>) -> Parsed {
     let [seconds] = args.take()?;
     let id = args.optional().map_or(Ok(0), lease_id)?;
+    if id > LEASE_ID_MAX {
+        return Err(NOT_POSITIVE.to_owned());
+    }
     let seconds = u64::try_from(integer(seconds)?).unwrap_or(0);
     let ttl_ms = seconds.checked_mul(1000).filter(|ms| (1..=LEASE_TTL_MS_MAX).contains(ms));
     let ttl_ms = ttl_ms.ok_or(if seconds == 0 { NOT_POSITIVE } else { NOT_AN_INTEGER })?;
@@ -82,7 +85,8 @@ fn ttl(args: &mut Args<'_>) -> Parsed {
 }
 
 pub(super) fn lease_id(text: &[u8]) -> Result<LeaseId, String> {
-    let id = LeaseId::try_from(integer(text)?).ok().filter(|id| *id > 0);
+    // Clients of etcd may have chosen a negative one.
+    let id = Some(integer(text)? as LeaseId).filter(|id| *id != 0);
     id.ok_or_else(|| NOT_POSITIVE.to_owned())
 }
 

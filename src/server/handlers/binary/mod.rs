@@ -1,10 +1,12 @@
 //! A client that speaks the binary protocol. Its requests are answered in any order, by their ids.
 
+mod older_backup;
+
 use super::change_streams::ChangeStream;
 use super::context::{Context, Question};
 use super::requests::ReplyTo;
 use super::users::{Login, NotAllowed, WRONG_PASSWORD};
-use crate::kv::{Answer, Failure, FailureCode};
+use crate::kv::{Answer, Failure, FailureCode, Request};
 use crate::node::Routing;
 use crate::protocol::acl::{self, Credentials};
 use crate::protocol::binary::client::{self, ReplyBody, ReplyFrame, RequestBody, RequestFrame};
@@ -12,6 +14,7 @@ use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::binary::frame::{self, FrameStep, Skip};
 use crate::server::admission::memory::{Charge, Total};
 use crate::server::admission::{Owed, Pause, Step};
+use older_backup::OlderBackup;
 
 #[derive(Debug)]
 pub struct BinaryClient {
@@ -24,13 +27,32 @@ pub struct BinaryClient {
     pub login: Login,
     /// The rest of a frame that is too long.
     skip: Option<Skip>,
+    /// Only for a client of an older release.
+    older_backup: Option<OlderBackup>,
 }
 
 impl BinaryClient {
     /// `all_kept`: bytes that are kept for all clients.
-    pub fn new(all_kept: &Total, login: Login) -> Self {
+    /// `protocol`: the version that the client speaks.
+    pub fn new(all_kept: &Total, login: Login, protocol: u16) -> Self {
+        let older_backup = OlderBackup::for_client(protocol, all_kept);
         let owed = Owed::default();
-        BinaryClient { owed, stream: None, kept: Charge::new(all_kept), login, skip: None }
+        BinaryClient {
+            owed,
+            stream: None,
+            kept: Charge::new(all_kept),
+            login,
+            skip: None,
+            older_backup,
+        }
+    }
+
+    /// An answer of the node in a form that this client can read.
+    pub fn as_understood(&mut self, answer: Answer) -> Answer {
+        match &mut self.older_backup {
+            Some(backup) => backup.answer(answer),
+            None => answer,
+        }
     }
 
     pub fn owed(&self) -> Owed {
@@ -38,7 +60,7 @@ impl BinaryClient {
     }
 
     pub fn kept_bytes(&self) -> usize {
-        self.kept.bytes()
+        self.kept.bytes() + self.older_backup.as_ref().map_or(0, OlderBackup::held_bytes)
     }
 }
 
@@ -120,7 +142,15 @@ impl Context<'_> {
                 let answer = self.admission.refuse_late();
                 self.reply(id, ReplyBody::Answer(answer))
             }
-            RequestBody::Ask(request) => {
+            RequestBody::Ask(mut request) => {
+                if let (Request::Backup(step), Some(backup)) =
+                    (&mut request, &mut client.older_backup)
+                {
+                    match backup.request(*step) {
+                        Ok(converted) => *step = converted,
+                        Err(answer) => return self.reply(id, ReplyBody::Answer(answer)),
+                    }
+                }
                 let (address, now) = (self.remote.ip(), self.now);
                 if let Some(answer) = self.admission.refuse_session(&request, address, now) {
                     return self.reply(id, ReplyBody::Answer(answer));

@@ -131,7 +131,7 @@ impl Context<'_> {
             return Err(failure(FailureCode::TooLarge, message));
         }
         let machine = self.node.machine();
-        let next = from.map_or(machine.applied() + 1, |from| from.max(1));
+        let next = from.map_or(machine.applied_revision() + 1, |from| from.max(1));
         let first = machine.history().first();
         if next < first {
             return Err(compacted(Compacted { first }, machine));
@@ -209,7 +209,7 @@ impl Handlers {
             return ended;
         }
         let machine = node.machine();
-        self.streams.look(machine.applied(), machine.history().first(), now);
+        self.streams.look(machine.applied_revision(), machine.history().first(), now);
         let state = can_stream(node, config);
         if state.is_err() {
             self.streams.look_at_all();
@@ -265,7 +265,7 @@ impl Handlers {
         }
         let mut fed = Fed::default();
         if room > 0
-            && stream.is_due(machine.applied(), half_closed, now)
+            && stream.is_due(machine.applied_revision(), half_closed, now)
             && let Some(outbox) = net.outbox(conn)
         {
             let before = outbox.len();
@@ -277,7 +277,7 @@ impl Handlers {
             fed.work += written + if written > 0 { SEND_WORK } else { 0 };
         }
         let is_full = net.outbox_len(conn) >= unread_max;
-        let waits_for = match stream.is_due(machine.applied(), half_closed, now) {
+        let waits_for = match stream.is_due(machine.applied_revision(), half_closed, now) {
             true if is_full => WaitsFor::Room(stream.next),
             true => WaitsFor::Turn,
             false => WaitsFor::Entries,
@@ -385,7 +385,7 @@ impl ChangeStream {
             self.next = batch.index + 1;
         }
         if is_level {
-            self.next = self.next.max(machine.applied() + 1);
+            self.next = self.next.max(machine.applied_revision() + 1);
             if self.is_worth_a_mark(half_closed, now) {
                 (self.told, self.told_at) = (self.next - 1, now);
                 self.is_mark_wanted = false;
@@ -411,7 +411,7 @@ fn compacted(forgotten: Compacted, machine: &Machine) -> Failure {
     let message = format!(
         "changes up to index {} are forgotten; {}",
         forgotten.first - 1,
-        advice(machine.applied() + 1)
+        advice(machine.applied_revision() + 1)
     );
     failure(FailureCode::Compacted, message)
 }

@@ -27,7 +27,7 @@ impl Handlers {
         net: &mut Net,
         outbox_max: usize,
     ) {
-        let conn = asked.conn;
+        let (conn, told) = (asked.conn, self.told_revision);
         let Some(client) = self.etcd_client(conn) else { return };
         client.owed.answers -= 1;
         client.owed.bytes -= asked.bytes();
@@ -47,7 +47,7 @@ impl Handlers {
                     self.go_on_with(place, request, answer, node, outbox, now);
                 }
                 (method, ..) => {
-                    let revision = client.answered((id, about), answer, node, outbox);
+                    let revision = client.answered((id, about, told), answer, node, outbox);
                     self.told_revision = self.told_revision.max(revision);
                     if method == Method::Compact && revision > 0 {
                         self.watches.compacted = self.watches.compacted.max(about);
@@ -62,18 +62,23 @@ impl Handlers {
 }
 
 impl EtcdClient {
-    /// Returns the revision that the client has heard.
+    /// Returns the revision that the client has heard. `told`: the newest that any has heard here.
     fn answered(
         &mut self,
-        (id, about): (CallId, u64),
+        (id, about, told): (CallId, u64, Index),
         answer: Answer,
         node: &Node,
         outbox: &mut Vec<u8>,
     ) -> Index {
         let Some(call) = self.calls.get(&id) else { return 0 };
         let mut revision = 0;
+        let has_own_revision = revision_of(call.method, &answer, node).is_some();
         match answer_of(call.method, about, answer, node, self.has_tls) {
-            Ok(message) => {
+            Ok(mut message) => {
+                // The leader's answers to writes may be ahead of this node's state.
+                if !has_own_revision && etcd::revision_in(&message) < told {
+                    message = etcd::with_revision(&message, &responder(node), told);
+                }
                 revision = etcd::revision_in(&message);
                 self.say(id, message, outbox);
             }
@@ -93,7 +98,7 @@ pub(super) fn answer_of(
     has_tls: bool,
 ) -> Result<Vec<u8>, RpcStatus> {
     let responder = responder(node);
-    let revision = node.machine().store().revision();
+    let revision = revision_of(method, &answer, node).unwrap_or(node.machine().store().revision());
     let mut message = Vec::new();
     etcd::put_header(&mut message, &responder, revision);
     match answer {
@@ -153,6 +158,23 @@ pub(super) fn answer_of(
         _ => return Err(RpcStatus::invalid("the node has answered something else".to_owned())),
     }
     Ok(message)
+}
+
+/// The revision at which keys were read or changed. This node may not have applied it yet, or may have
+/// applied later ones.
+fn revision_of(method: Method, answer: &Answer, node: &Node) -> Option<Index> {
+    match answer {
+        Answer::Written { outcome: Outcome::Etcd(Ok(response)), .. }
+        | Answer::Found { found: Found::Etcd(Ok(response)), .. } => {
+            Some(etcd::revision_in(response))
+        }
+        Answer::Written { outcome: Outcome::Counter(1..), index, .. }
+            if method == Method::LeaseRevoke =>
+        {
+            Some(node.machine().revision_of(*index))
+        }
+        _ => None,
+    }
 }
 
 fn status_of_failed(method: Method, failure: &Failure) -> RpcStatus {

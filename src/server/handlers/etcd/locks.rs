@@ -327,6 +327,7 @@ impl Handlers {
             }
             Ok(ClaimStep::Done(message)) => {
                 claiming.queued = None;
+                self.told_revision = self.told_revision.max(revision_in(&message));
                 client.say(id, message, out);
                 // An observer goes on.
                 self.woken.push((conn, id));

@@ -5,8 +5,8 @@ use super::auth::status_of_login;
 use super::locks::{end_or_change, read_leader};
 use super::{CallId, EtcdClient, Heard, HeardResult, responder};
 use crate::kv::{
-    Command, EndedLeases, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest, ReadOp, Request, Store,
-    User, etcd as store,
+    Command, EndedLeases, Found, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest, ReadOp, Request,
+    Store, User, etcd as store,
 };
 use crate::node::Routing;
 use crate::protocol::acl::{self, Credentials, Denial};
@@ -164,6 +164,13 @@ impl Context<'_> {
                 let ended = EndedLeases::to_bytes([(lease, 0)]);
                 let end = Command::Lease(LeaseChange::End(EndedLeases::new(&ended)));
                 self.ask_to_write(client, id, lease, end)
+            }
+            // No lease has this id, and a leader takes it for a malformed request.
+            Method::LeaseKeepAlive | Method::LeaseTimeToLive if lease == 0 => {
+                let is_renewal = method == Method::LeaseKeepAlive;
+                let found = if is_renewal { Found::Renewed(vec![0]) } else { Found::Lease(None) };
+                let answer = crate::kv::Answer::Found { found, index: 0, leader: 0 };
+                answer_of(method, 0, answer, self.node, client.has_tls).map(Heard::Answered)
             }
             _ => {
                 let request = match method {

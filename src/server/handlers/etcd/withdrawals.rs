@@ -172,7 +172,10 @@ fn write(txn: &[u8]) -> Request {
 }
 
 fn last_writer(node: &Node, revision: Index) -> LastWriter {
-    let Some(entry) = node.raft().log().get(revision) else { return LastWriter::Unknown };
+    let index = revision.checked_sub(node.machine().revision_of(0));
+    let Some(entry) = index.and_then(|index| node.raft().log().get(index)) else {
+        return LastWriter::Unknown;
+    };
     let Payload::Command(command) = &entry.payload else { return LastWriter::Other };
     let Ok(Command::Txn(txn)) = Command::decode(command) else { return LastWriter::Other };
     match number_in(txn.request, MARK) {
@@ -283,7 +286,7 @@ impl Handlers {
             // If its conditions did not hold, the key is read.
             (Some(_), _) => number_in(&response, 2) != 0,
             (None, None) => true,
-            (None, Some((own, _))) if node.machine().applied() < own.modified => {
+            (None, Some((own, _))) if node.machine().applied_revision() < own.modified => {
                 withdrawal.first_seen.get_or_insert((own.created, own.modified));
                 return self.withdrawals.failed.push(id);
             }

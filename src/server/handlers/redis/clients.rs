@@ -248,7 +248,7 @@ impl Context<'_> {
             }
             (Some(wanted), _) => {
                 info.caching = Some(wanted);
-                self.shared.tracking.insert(self.conn, self.node.machine().applied());
+                self.shared.tracking.insert(self.conn, self.node.machine().applied_revision());
             }
         }
         self.say_ok(client)

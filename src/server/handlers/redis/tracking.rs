@@ -99,7 +99,7 @@ impl Tracking {
 
     /// What has become old since the last call, for each client.
     fn take_old(&mut self, machine: &Machine) -> Vec<(ConnId, Old)> {
-        let applied = machine.applied();
+        let applied = machine.applied_revision();
         let from = std::mem::replace(&mut self.told, applied) + 1;
         if std::mem::take(&mut self.is_overflown) {
             return self.everything();

@@ -225,6 +225,7 @@ impl ScriptRunner {
         published: &mut Vec<Published>,
     ) {
         self.unapplied.look(term, context.node.machine().applied());
+        self.unapplied.revision_offset = context.node.machine().revision_of(0);
         while self.has_capacity()
             && self.knows_log(context.node)
             && let Some(job) = self.next(context.is_backlogged).and_then(|at| self.queue.remove(at))

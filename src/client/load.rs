@@ -1,0 +1,38 @@
+//! The entries of a restore or an import ([`crate::kv::Load`]).
+
+use super::call::Attempts;
+use super::{Client, ClientError, ErrorCause};
+use crate::kv::{Answer, Outcome, Request};
+
+/// What has become of a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Loaded {
+    Accepted,
+    Refused,
+    /// It was refused, but an earlier attempt may have been accepted.
+    RefusedAgain,
+}
+
+impl Client {
+    pub(crate) fn load(&mut self, command: Vec<u8>) -> Result<Loaded, ClientError> {
+        let mut call = Attempts::write(self.config.total_timeout);
+        match self.ask(Request::Write { command: command.into() }, &mut call)? {
+            Answer::Written { outcome: Outcome::Swapped(is_accepted), .. } => {
+                Ok(match (is_accepted, call.may_be_done) {
+                    (true, _) => Loaded::Accepted,
+                    (false, false) => Loaded::Refused,
+                    (false, true) => Loaded::RefusedAgain,
+                })
+            }
+            Answer::Written { outcome: Outcome::Refused(refusal), .. } => {
+                Err(self.give_up(ErrorCause::Refused(refusal), false))
+            }
+            other => Err(self.nonsense(&other, true)),
+        }
+    }
+
+    /// The random id of the cluster that has answered last.
+    pub(crate) fn founded_as(&self) -> Option<u64> {
+        self.founded
+    }
+}

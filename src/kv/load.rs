@@ -1,0 +1,360 @@
+//! Loads the state of another cluster through the log: `cltraft restore` and `cltraft import`.
+//!
+//! Keys keep their revisions and versions, so the revisions of this cluster must go on above those of
+//! the other one. A log has no gaps, so the state has an offset instead: the revision of an entry is its
+//! index plus that offset. The store and its history only see revisions, and Raft only sees indexes.
+//!
+//! A load takes many entries. From its first to its last one the state is marked as incomplete, so that
+//! nobody takes an interrupted load for a whole one. Each step may be repeated, and needs no session.
+//!
+//! A loaded key is no event, because its revision is in the past. So each step ends the history, and
+//! whoever follows the changes has to read the keys again.
+
+use super::lifetime::leases::{read_lease_id, read_ttl};
+use super::opcode::Opcode;
+use super::work::{BYTES_PER_WORK, OP_WORK};
+use super::{
+    Command, ITEM_BYTES, Item, LEASES_MAX, Lease, LeaseId, Needs, Outcome, Refusal, Stay, Store,
+    WriteOp,
+};
+use crate::raft::Index;
+use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
+
+const LOAD: u8 = Opcode::Load as u8;
+/// The highest revision that a load can have. Clients have signed numbers, and the log goes on after it.
+const LOADED_REVISION_MAX: Index = 1 << 62;
+/// The most keys or leases of one entry.
+pub(crate) const LOADED_ITEMS_MAX: usize = 1024;
+
+const BEGIN: u8 = 0;
+const LEASES: u8 = 1;
+const KEYS: u8 = 2;
+const FINISH: u8 = 3;
+const RAISE: u8 = 4;
+
+/// One entry of a load. Its outcome is [`Outcome::Swapped`]: whether it was accepted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Load<'a> {
+    /// Chosen at random by the client, and the same in all steps. Never 0.
+    pub id: u64,
+    pub step: LoadStep<'a>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum LoadStep<'a> {
+    /// Raises the revision above `above`. It removes what an incomplete load has left, unless other
+    /// writes have come since.
+    Begin {
+        above: Index,
+        existing: ExistingKeys,
+    },
+    Leases(Vec<LoadedLease>),
+    /// A key that exists stays as it is: a client has written it meanwhile, or this step is repeated.
+    Keys(Vec<LoadedKey<'a>>),
+    /// The state is complete. The source may have gone on meanwhile, so this raises the revision too.
+    Finish {
+        above: Index,
+    },
+    /// Only raises the revision of later entries, and belongs to no load.
+    Raise {
+        above: Index,
+    },
+}
+
+/// What a load does if the store has keys that no load has written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ExistingKeys {
+    Refuse = 0,
+    /// Removes them, and all leases.
+    Replace = 1,
+    /// Keeps them if they were written during an incomplete load. Refuses all others.
+    Resume = 2,
+}
+
+impl ExistingKeys {
+    fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        const WHAT: &str = "what a load does with existing keys";
+        let all = [ExistingKeys::Refuse, ExistingKeys::Replace, ExistingKeys::Resume];
+        all.get(usize::from(reader.u8(WHAT)?)).copied().ok_or(Malformed(WHAT))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LoadedLease {
+    pub id: LeaseId,
+    pub ttl_ms: u64,
+    /// How long it stays after the end of the load, unless it is renewed.
+    pub left_ms: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LoadedKey<'a> {
+    pub key: &'a [u8],
+    pub value: &'a [u8],
+    pub created: Index,
+    pub modified: Index,
+    pub version: u64,
+    pub stay: Stay,
+}
+
+impl LoadedLease {
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        [self.id, self.ttl_ms, self.left_ms].into_iter().for_each(|number| put_u64(out, number));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let (id, ttl_ms) = (read_lease_id(reader)?, read_ttl(reader)?);
+        Ok(LoadedLease {
+            id,
+            ttl_ms,
+            left_ms: reader.u64("time that a lease has left")?.min(ttl_ms),
+        })
+    }
+}
+
+impl<'a> LoadedKey<'a> {
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        put_blob(out, self.key);
+        [self.created, self.modified, self.version].into_iter().for_each(|it| put_u64(out, it));
+        self.stay.encode(out);
+        put_blob(out, self.value);
+    }
+
+    fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+        Ok(LoadedKey {
+            key: reader.blob("key")?,
+            created: read_revision(reader)?,
+            modified: read_revision(reader)?,
+            version: read_revision(reader)?,
+            stay: Stay::read(reader)?,
+            value: reader.blob("value")?,
+        })
+    }
+
+    /// Whether the key can have been written before this revision.
+    fn is_before(&self, revision: Index) -> bool {
+        self.version > 0 && (1..=self.modified).contains(&self.created) && self.modified < revision
+    }
+}
+
+fn read_revision(reader: &mut Reader<'_>) -> Result<Index, Malformed> {
+    let revision = reader.u64("revision")?;
+    if revision <= LOADED_REVISION_MAX { Ok(revision) } else { Err(Malformed("revision")) }
+}
+
+fn read_items<'a, T>(
+    reader: &mut Reader<'a>,
+    read: impl Fn(&mut Reader<'a>) -> Result<T, Malformed>,
+) -> Result<Vec<T>, Malformed> {
+    let mut items = Vec::new();
+    while !reader.is_empty() {
+        if items.len() == LOADED_ITEMS_MAX {
+            return Err(Malformed("load: number of keys or leases"));
+        }
+        items.push(read(reader)?);
+    }
+    Ok(items)
+}
+
+impl<'a> Load<'a> {
+    /// Whether a command is a step of a load. [`super::Command`] decodes all others.
+    pub fn is_one(command: &[u8]) -> bool {
+        command.first() == Some(&LOAD)
+    }
+
+    /// Keys or leases that are encoded one after the other may be appended to the result.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut out = vec![LOAD];
+        put_u64(&mut out, self.id);
+        match &self.step {
+            LoadStep::Begin { above, existing } => {
+                put_u8(&mut out, BEGIN);
+                put_u64(&mut out, *above);
+                put_u8(&mut out, *existing as u8);
+            }
+            LoadStep::Leases(leases) => {
+                put_u8(&mut out, LEASES);
+                leases.iter().for_each(|lease| lease.encode(&mut out));
+            }
+            LoadStep::Keys(keys) => {
+                put_u8(&mut out, KEYS);
+                keys.iter().for_each(|key| key.encode(&mut out));
+            }
+            LoadStep::Finish { above } => {
+                put_u8(&mut out, FINISH);
+                put_u64(&mut out, *above);
+            }
+            LoadStep::Raise { above } => {
+                put_u8(&mut out, RAISE);
+                put_u64(&mut out, *above);
+            }
+        }
+        out
+    }
+
+    pub fn decode(command: &'a [u8]) -> Result<Self, Malformed> {
+        let mut reader = Reader::new(command);
+        let (kind, id) = (reader.u8("command kind")?, reader.u64("id of a load")?);
+        if kind != LOAD || id == 0 {
+            return Err(Malformed("id of a load"));
+        }
+        let step = match reader.u8("step of a load")? {
+            BEGIN => LoadStep::Begin {
+                above: read_revision(&mut reader)?,
+                existing: ExistingKeys::read(&mut reader)?,
+            },
+            LEASES => LoadStep::Leases(read_items(&mut reader, LoadedLease::read)?),
+            KEYS => LoadStep::Keys(read_items(&mut reader, LoadedKey::read)?),
+            FINISH => LoadStep::Finish { above: read_revision(&mut reader)? },
+            RAISE => LoadStep::Raise { above: read_revision(&mut reader)? },
+            _ => return Err(Malformed("step of a load")),
+        };
+        reader.finish("command: bytes after its end")?;
+        Ok(Load { id, step })
+    }
+
+    /// A put of its longest key with its longest value, to check it against limits and quotas.
+    pub fn longest_put(&self) -> Option<Command<'a>> {
+        let key = self.keys().iter().map(|it| it.key).max_by_key(|key| key.len())?;
+        let value = self.keys().iter().map(|it| it.value).max_by_key(|value| value.len())?;
+        Some(Command::Write { request: None, op: WriteOp::Put { key, value } })
+    }
+
+    fn keys(&self) -> &[LoadedKey<'a>] {
+        if let LoadStep::Keys(keys) = &self.step { keys } else { &[] }
+    }
+
+    /// The most bytes that it adds to the store.
+    pub fn growth_bytes(&self) -> usize {
+        self.keys().iter().map(|it| ITEM_BYTES + it.key.len() + it.value.len()).sum()
+    }
+
+    pub fn needs(&self) -> Needs {
+        let items = self.keys().len().max(1) as u64;
+        let work = items * OP_WORK + self.growth_bytes() as u64 / BYTES_PER_WORK;
+        Needs { work, ..Needs::default() }
+    }
+}
+
+/// What loads have left in the state.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Loads {
+    /// The revision of an entry minus its index.
+    pub revision_offset: u64,
+    /// The id of the load that has begun and not finished; 0 if there is none.
+    incomplete: u64,
+    /// Other writes have changed keys since that load began.
+    has_other_writes: bool,
+}
+
+impl Loads {
+    pub fn is_incomplete(&self) -> bool {
+        self.incomplete != 0
+    }
+
+    /// All keys were removed, so nothing of an incomplete load is left.
+    pub fn abandon(&mut self) {
+        (self.incomplete, self.has_other_writes) = (0, false);
+    }
+
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        put_u64(out, self.revision_offset);
+        put_u64(out, self.incomplete);
+        put_bool(out, self.has_other_writes);
+    }
+
+    pub fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(Loads {
+            revision_offset: read_revision(reader)?,
+            incomplete: reader.u64("id of a load")?,
+            has_other_writes: reader.bool("whether others wrote during a load")?,
+        })
+    }
+
+    /// Applies the entry with this log index.
+    pub fn apply(&mut self, load: &Load<'_>, index: Index, store: &mut Store) -> Outcome {
+        store.add_work(OP_WORK);
+        // Each step leaves both revisions equal, and any other write of a key raises the newest.
+        let was_written = store.revisions.newest != store.revisions.oldest;
+        let has_other_writes = self.has_other_writes || was_written || !store.counts_versions();
+        match &load.step {
+            LoadStep::Raise { above } => {
+                self.raise(index, *above);
+                return Outcome::Swapped(true);
+            }
+            LoadStep::Begin { .. } if self.incomplete == load.id => return Outcome::Swapped(true),
+            LoadStep::Begin { above, existing } => {
+                let replaces = *existing == ExistingKeys::Replace;
+                let empties =
+                    replaces || store.is_empty() || (self.is_incomplete() && !has_other_writes);
+                let resumes = *existing == ExistingKeys::Resume && self.is_incomplete();
+                if !store.counts_versions() || !(empties || resumes) {
+                    return Outcome::Swapped(false);
+                }
+                if empties {
+                    store.flush(index + self.revision_offset);
+                    // Loaded keys were counted elsewhere, from the beginning.
+                    store.count_versions_since(Some(0));
+                }
+                if replaces {
+                    store.leases = Default::default();
+                }
+                self.raise(index, *above);
+                (self.incomplete, self.has_other_writes) = (load.id, !empties);
+            }
+            _ if self.incomplete != load.id => return Outcome::Swapped(false),
+            LoadStep::Leases(leases) => {
+                if !store.load_leases(leases, index + self.revision_offset) {
+                    return Outcome::Refused(Refusal::TooManyLeases);
+                }
+                self.has_other_writes = has_other_writes;
+            }
+            LoadStep::Keys(keys) => {
+                if !keys.iter().all(|key| key.is_before(index + self.revision_offset)) {
+                    return Outcome::Swapped(false);
+                }
+                keys.iter().for_each(|key| store.load_key(key));
+                self.has_other_writes = has_other_writes;
+            }
+            LoadStep::Finish { above } => {
+                self.raise(index, *above);
+                self.abandon();
+            }
+        }
+        store.begin_revisions(index + self.revision_offset);
+        store.history_mut().start_after(index + self.revision_offset);
+        Outcome::Swapped(true)
+    }
+
+    /// The entry with this index gets a revision above `above`.
+    fn raise(&mut self, index: Index, above: Index) {
+        self.revision_offset = self.revision_offset.max((above + 1).saturating_sub(index));
+    }
+}
+
+impl Store {
+    /// Returns false, and does nothing, if there would be too many.
+    fn load_leases(&mut self, leases: &[LoadedLease], granted_at: Index) -> bool {
+        let new = leases.iter().filter(|lease| self.leases.get(lease.id).is_none()).count();
+        if self.leases.len() + new > LEASES_MAX {
+            return false;
+        }
+        for lease in leases {
+            self.leases.insert(lease.id, Lease { ttl_ms: lease.ttl_ms, granted_at });
+        }
+        self.add_work(OP_WORK * leases.len() as u64);
+        true
+    }
+
+    fn load_key(&mut self, loaded: &LoadedKey<'_>) {
+        let LoadedKey { key, value, created, modified, version, stay } = *loaded;
+        let is_revoked = stay.lease().is_some_and(|id| self.leases.get(id).is_none());
+        if !is_revoked && self.item(key).is_none() {
+            let item = Item::new(key, value.into(), modified, stay);
+            self.add_backdated(key, item.counted(created, version));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,169 @@
+//! Converts a snapshot to an older version of the format, a piece at a time, for the `cltraft backup` of
+//! an older release. That program loads what it fetches, and refuses a version that it does not know.
+//!
+//! The result has the same keys, values and expiry times. Version 4 also has users, leases and the
+//! versions of keys. It has no sessions, because their outcomes may be of newer kinds. A revision offset
+//! becomes part of the applied index. A state whose users or leases would be lost is not converted.
+
+use super::{
+    Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION, VERSION_OF_KEYS, VERSION_OF_USERS,
+    read_head,
+};
+use crate::kv::machine::members_count_versions;
+use crate::kv::{FeatureLevel, LARGE_LEVEL, Sessions, USERS_LEVEL};
+use crate::raft::{Index, Membership};
+use crate::util::codec::Reader;
+
+/// The bytes of an item besides its key and value: two lengths, its last change and its lifetime.
+const ITEM_BYTES: u64 = 4 + 8 + 8 + 4;
+/// The revision that created an item, and its version.
+const VERSION_BYTES: usize = 16;
+
+#[derive(Debug)]
+pub(crate) struct Downgrade {
+    /// The newest version that the reader knows.
+    version: u8,
+    /// The length of the snapshot that is converted.
+    source_bytes: u64,
+    unread: Vec<u8>,
+    outline: Option<Outline>,
+    /// Whether the items lose their versions.
+    strips_versions: bool,
+    /// Bytes of the present field that are still to be copied, and then to be skipped.
+    copy: u64,
+    skip: usize,
+    is_at_key: bool,
+    /// Bytes that the result still lacks. Whatever follows the last key is left out.
+    missing: u64,
+}
+
+/// The applied index and the length of the result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Outline {
+    pub index: Index,
+    pub bytes: u64,
+}
+
+impl Downgrade {
+    /// Whether a program that speaks this version of the protocol may need it.
+    pub fn is_needed(protocol: FeatureLevel) -> bool {
+        protocol < LARGE_LEVEL
+    }
+
+    pub fn new(protocol: FeatureLevel, source_bytes: u64) -> Self {
+        Downgrade {
+            version: if protocol < USERS_LEVEL { VERSION_OF_KEYS } else { VERSION_OF_USERS },
+            source_bytes,
+            unread: Vec::new(),
+            outline: None,
+            strips_versions: false,
+            copy: 0,
+            skip: 0,
+            is_at_key: true,
+            missing: 0,
+        }
+    }
+
+    /// Known once the head was fed.
+    pub fn outline(&self) -> Option<Outline> {
+        self.outline
+    }
+
+    /// The memory that it holds, in bytes.
+    pub fn held_bytes(&self) -> usize {
+        self.unread.capacity()
+    }
+
+    /// Converts the next piece. The error says what the state has that the older version lacks.
+    pub fn feed(&mut self, piece: &[u8], out: &mut Vec<u8>) -> Result<(), &'static str> {
+        let mut unread = std::mem::take(&mut self.unread);
+        unread.extend_from_slice(piece);
+        let mut rest = &unread[..];
+        if self.outline.is_none() {
+            let mut reader = Reader::new(rest);
+            match read_head(&mut reader) {
+                Ok(head) => {
+                    let (bytes, after) = rest.split_at(rest.len() - reader.rest().len());
+                    self.convert_head(head, bytes, out)?;
+                    rest = after;
+                }
+                Err(Incomplete::NeedMore) if rest.len() < HEAD_BYTES_MAX => {
+                    self.unread = unread;
+                    return Ok(());
+                }
+                Err(_) => return Err("a snapshot that cannot be read"),
+            }
+        }
+        self.unread = self.convert_items(rest, out).to_vec();
+        Ok(())
+    }
+
+    fn convert_head(
+        &mut self,
+        head: Head,
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), &'static str> {
+        let source_item_bytes = self.source_bytes.saturating_sub(bytes.len() as u64);
+        let (before, figures) = (out.len(), head.figures);
+        if figures.version <= self.version {
+            out.extend_from_slice(bytes);
+            self.missing = source_item_bytes;
+            self.outline = Some(Outline { index: figures.applied, bytes: self.source_bytes });
+            return Ok(());
+        }
+        let has_only_keys = self.version == VERSION_OF_KEYS;
+        if figures.loads.is_incomplete() {
+            return Err("an incomplete restore or import");
+        } else if head.leases.has_negative_ids() {
+            return Err("leases with negative ids");
+        } else if has_only_keys && !head.leases.is_empty() {
+            return Err("leases");
+        } else if has_only_keys && !head.users.are_initial() {
+            return Err("users");
+        }
+        let has_versions = members_count_versions(&head.membership);
+        let version_bytes = if has_versions { figures.keys * VERSION_BYTES as u64 } else { 0 };
+        let item_bytes = match figures.version {
+            VERSION => figures.key_and_value_bytes + figures.keys * ITEM_BYTES + version_bytes,
+            _ => source_item_bytes,
+        };
+        self.strips_versions = has_versions && has_only_keys;
+        let stripped_bytes = if self.strips_versions { version_bytes } else { 0 };
+        self.missing = item_bytes.saturating_sub(stripped_bytes);
+        let level = if has_only_keys { 0 } else { head.membership.level.min(USERS_LEVEL) };
+        let membership = Membership { level, ..Membership::clone(&head.membership) };
+        let index = figures.applied_revision();
+        let figures = Figures { version: self.version, applied: index, ..figures };
+        figures.put(out, &membership, &Sessions::default(), &head.users, &head.leases);
+        self.outline = Some(Outline { index, bytes: (out.len() - before) as u64 + self.missing });
+        Ok(())
+    }
+
+    /// Returns the beginning of a length whose end is in the next piece.
+    fn convert_items<'a>(&mut self, mut rest: &'a [u8], out: &mut Vec<u8>) -> &'a [u8] {
+        while self.missing > 0 && !rest.is_empty() {
+            if !self.strips_versions {
+                self.copy = self.missing;
+            }
+            if self.copy > 0 {
+                let length = self.copy.min(self.missing).min(rest.len() as u64);
+                let (copied, after) = rest.split_at(length as usize);
+                out.extend_from_slice(copied);
+                (self.copy, self.missing, rest) =
+                    (self.copy - length, self.missing - length, after);
+            } else if self.skip > 0 {
+                let length = self.skip.min(rest.len());
+                (self.skip, rest) = (self.skip - length, &rest[length..]);
+            } else {
+                let Ok(length) = Reader::new(rest).u32("length") else { return rest };
+                (self.copy, self.skip) = match self.is_at_key {
+                    true => (4 + u64::from(length) + 8 + 8, VERSION_BYTES),
+                    false => (4 + u64::from(length), 0),
+                };
+                self.is_at_key = !self.is_at_key;
+            }
+        }
+        &[]
+    }
+}

@@ -1,0 +1,42 @@
+//! The `cltraft` of a release against a new cluster of this version.
+
+use super::{RELEASE_CC96E85, Release, Version, etcd_call};
+use crate::support::processes::{Cluster, STEADY, run};
+use crate::support::resp::Resp;
+
+for_each_release!(
+    #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+    its_backup_works_until_the_state_has_something_newer,
+);
+
+fn started() -> Cluster {
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    cluster
+}
+
+fn its_backup_works_until_the_state_has_something_newer(release: Release) {
+    let (source, cluster, older) = (started(), started(), Version::Released(release));
+    let file = cluster.data_dir(0).with_extension("backup");
+    let file = file.to_str().expect("text");
+    let succeeds = |version: Version, cluster, words: &[&str]| {
+        let (status, output, errors) = run(&mut version.cltraft(cluster, words));
+        assert_eq!(status, Some(0), "{words:?}: {errors}");
+        output
+    };
+    // Several pieces, and a history of etcd's.
+    (0..4_u8).for_each(|n| drop(source.client().put(&[n], &vec![n; 300_000]).expect("written")));
+    Resp::connect(&source, 0).expect(&[("SET a 1 EX 1000", "+OK"), ("APPEND a 2", ":2")]);
+    etcd_call(&source, 0, "kv/put", r#"{"key":"ZXRjZA==","value":"cHV0"}"#);
+    succeeds(older, &source, &["backup", file]);
+    assert!(succeeds(Version::Current, &cluster, &["restore", file]).ends_with("the same\n"));
+
+    // Now its revisions are above its log indexes.
+    succeeds(older, &cluster, &["backup", "--force", file]);
+    assert!(succeeds(older, &started(), &["restore", file]).ends_with("the same\n"));
+
+    let id = if release == RELEASE_CC96E85 { 5 } else { -5 };
+    etcd_call(&cluster, 0, "lease/grant", &format!(r#"{{"TTL":600,"ID":{id}}}"#));
+    let (status, _, errors) = run(&mut older.cltraft(&cluster, &["backup", "--force", file]));
+    assert!(status == Some(3) && errors.contains("upgrade cltraft"), "{errors}");
+}
