@@ -32,7 +32,7 @@ search_seeds() {
         tests --profile sim --test sim -- --exact clusters_keep_every_promise_under_every_fault
 }
 
-# Every order of events in the larger worlds of docs/reliability.md.
+# Every order of events in worlds that are too large for each change.
 search_explore() {
     local test bounds
     while read -r test bounds; do

@@ -1,4 +1,20 @@
 //! Compares raftkv with other servers under the same load, on one machine.
+//!
+//! Rounds of one program differ by up to 30 % on a small virtual machine, so compare two builds within
+//! one run (`--before`). These changes have been measured that way, and gain nothing or cost more than
+//! they gain:
+//!
+//! - Disk: syncing the leader's own log at once; a thread for syncs, which take 2 to 5 % of the
+//!   leader's time; syncing a snapshot only every 4 MiB, which multiplies the p99.9 by five; smaller
+//!   pieces of snapshots.
+//! - Groups: two groups of writers in turns; other sizes than 256 KiB; waiting for fewer writers;
+//!   replying after every 32 entries; followers that apply only when idle.
+//! - CPU: spinning before sleeping; pinning processes to cores; another congestion control, which helps
+//!   Redis as much.
+//! - Memory: huge pages, which cost an idle node megabytes; a hash table for keys, which costs 40 bytes
+//!   a key and the order; chunks of keys in the B-tree; less log in memory; one block for all of a
+//!   leader's commands; prefetching the state of connections.
+//! - Overload: refusing as much as possible. Refusing a small write costs half as much as executing it.
 
 mod costs;
 mod crowd;

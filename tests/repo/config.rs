@@ -1,5 +1,5 @@
 //! The server's command line. Errors say what is wrong and what to do. The tables in docs/operations.md
-//! agree with `--help`.
+//! and docs/cltraft.md agree with `--help`.
 
 use raftkv::cltraft::command_line::table;
 use raftkv::config::{Config, Invocation, UsageError, unknown_variables};
@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
-const DOCUMENT: &str = include_str!("../../docs/operations.md");
+const DOCUMENT: &str =
+    concat!(include_str!("../../docs/operations.md"), include_str!("../../docs/cltraft.md"));
 
 fn read(line: &str, env: &[(&str, &str)]) -> Result<Invocation, UsageError> {
     let args = line.split_whitespace().map(OsString::from);
@@ -240,7 +241,7 @@ fn the_document_has_no_option_that_does_not_exist() {
     for name in client {
         let row =
             told.iter().any(|row| row.split_whitespace().next() == Some(&format!("--{name}")));
-        assert!(row, "docs/operations.md has no row for cltraft's --{name}");
+        assert!(row, "docs/cltraft.md has no row for cltraft's --{name}");
     }
     for row in told {
         let name = row.trim_start_matches('-').split_whitespace().next().unwrap_or_default();

@@ -1,29 +1,36 @@
-//! The tests that `docs/reliability.md` names for each promise exist.
+//! Every promise of `docs/reliability.md` has tests in `promises.txt`, and these tests exist.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
+
+const DOCUMENT: &str = include_str!("../../docs/reliability.md");
+const TESTS: &str = include_str!("promises.txt");
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The rows of all tables: an id, a promise, and its tests.
-fn rows() -> Vec<[String; 3]> {
-    let text = fs::read_to_string(root().join("docs/reliability.md")).unwrap();
-    let cells = |line: &str| -> Vec<String> {
-        line.trim_matches('|').split('|').map(|cell| cell.trim().to_owned()).collect()
-    };
-    let is_id = |cell: &str| cell.chars().last().is_some_and(|last| last.is_ascii_digit());
-    let rows = text.lines().filter(|line| line.starts_with('|')).map(cells);
-    rows.filter(|row| is_id(&row[0]))
-        .map(|row| row.try_into().unwrap_or_else(|row| panic!("three cells: {row:?}")))
-        .collect()
+/// The ids of the document's list items that look like `- E1: ...`, sorted.
+fn promised_ids() -> Vec<&'static str> {
+    let is_id = |id: &&str| id.get(1..).is_some_and(|number| number.parse::<u32>().is_ok());
+    let items = DOCUMENT.lines().filter_map(|line| line.strip_prefix("- ")?.split_once(": "));
+    let mut ids: Vec<&str> = items.map(|(id, _)| id).filter(is_id).collect();
+    ids.sort_unstable();
+    ids
 }
 
-/// The names between backquotes.
-fn names(cell: &str) -> Vec<&str> {
-    cell.split('`').skip(1).step_by(2).collect()
+/// Each id of `promises.txt` with its tests, sorted.
+fn tests_by_id() -> Vec<(&'static str, Vec<&'static str>)> {
+    let mut found: Vec<(&str, Vec<&str>)> = Vec::new();
+    for line in TESTS.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        if line.starts_with(' ') {
+            found.last_mut().expect("an id comes first").1.push(line.trim());
+        } else {
+            found.push((line, Vec::new()));
+        }
+    }
+    found.sort_unstable();
+    found
 }
 
 /// Whether the file has a test of this name, written with or without proptest.
@@ -50,14 +57,15 @@ fn problem(name: &str) -> Option<String> {
 
 #[test]
 fn every_promise_names_tests_that_exist() {
-    let rows = rows();
-    let ids: BTreeSet<&String> = rows.iter().map(|[id, ..]| id).collect();
-    assert_eq!(ids.len(), rows.len(), "an id stands for one promise");
-    assert!(rows.len() > 50, "{} rows were understood", rows.len());
+    let tests = tests_by_id();
+    let mut ids: Vec<&str> = tests.iter().map(|(id, _)| *id).collect();
+    assert_eq!(ids, promised_ids(), "promises.txt and the document have the same ids");
+    ids.dedup();
+    assert_eq!(ids.len(), tests.len(), "an id stands for one promise");
+    assert!(ids.len() > 50, "{} promises were understood", ids.len());
     let mut problems = Vec::new();
-    for [id, promise, tests] in &rows {
-        let names = names(tests);
-        if names.is_empty() || promise.is_empty() {
+    for (id, names) in tests {
+        if names.is_empty() {
             problems.push(format!("{id} has no test"));
         }
         problems.extend(names.into_iter().filter_map(problem).map(|what| format!("{id}: {what}")));
@@ -68,7 +76,7 @@ fn every_promise_names_tests_that_exist() {
 #[test]
 fn a_name_without_a_test_is_noticed() {
     for name in [
-        "repo/promises.rs::rows",
+        "repo/promises.rs::root",
         "repo/promises.rs::no_such_function",
         "none.rs::a",
         "core/raft/golden/x.txt",

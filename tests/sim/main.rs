@@ -7,6 +7,47 @@
 //! - `SIM_SECONDS=60`: as many runs as begin within this time
 //! - `SIM_THREADS=1`: so many runs at once
 //! - `--profile sim`: compiles for longer, and runs faster
+//!
+//! Without `SIM_SEED`, each call simulates new clusters, so the latest change need not be the cause of
+//! a failure.
+//!
+//! # What no run reaches
+//!
+//! - The real disk, and the file `leave`: `tests/e2e/cluster/`, `tests/core/wal/`,
+//!   `tests/core/replica/`.
+//! - Users, limits of clients, questions about leases, full queues, long searches and expensive
+//!   entries: `tests/core/node/requests/`, `tests/core/kv/`, `tests/e2e/redis/`.
+//! - Nodes of older versions or with other limits: `tests/e2e/upgrades/`, `tests/core/node/requests/`.
+//! - Directories of other nodes or newer versions, a lost majority, and snapshots of more than one
+//!   block: `tests/core/wal/`, `tests/core/recover.rs`.
+//! - Rare refusals of membership changes and leadership transfers: `tests/core/raft/extensions/`.
+//! - Messages for people, and metrics: `tests/e2e/http/`, `tests/e2e/cluster/why.rs`.
+//!
+//! A replica that diverges is no random fault; `diverge.rs` has its scenarios.
+//!
+//! # Coverage and very long searches
+//!
+//! Both need the LLVM tools of the version that `rustc -vV` names. Profile-guided optimisation saves a
+//! third of the time:
+//!
+//! ```text
+//! sim() { cargo test --profile sim --target-dir target/fast --test sim clusters; }
+//! RUSTFLAGS="-C target-cpu=native -C profile-generate=$PWD/target/pgo" SIM_SEED=1 SIM_RUNS=300 sim
+//! llvm-profdata merge -o target/sim.profdata target/pgo
+//! RUSTFLAGS="-C target-cpu=native -C profile-use=$PWD/target/sim.profdata" SIM_RUNS=1000000 sim
+//! ```
+//!
+//! Fat LTO, one codegen unit, `-Z ub-checks=no` and a preloaded tcmalloc save more, and change neither
+//! the runs nor the assertions. This reports the lines and branches that the runs reach:
+//!
+//! ```text
+//! export CARGO_TARGET_DIR=target/coverage RUSTC_BOOTSTRAP=1 LLVM_PROFILE_FILE=$PWD/target/sim.profraw
+//! export RUSTFLAGS='-C instrument-coverage -Z coverage-options=branch'
+//! SIM_SEED=1 SIM_RUNS=250 cargo test --test sim clusters
+//! llvm-profdata merge -o target/sim.profdata target/sim.profraw
+//! sim=$(ls -t target/coverage/debug/deps/sim-* | grep -v '\.' | head -n 1)
+//! llvm-cov report --show-branch-summary --instr-profile=target/sim.profdata "$sim" src/raft src/node
+//! ```
 
 #[path = "../support"]
 mod support {

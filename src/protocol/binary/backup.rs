@@ -1,4 +1,4 @@
-//! The file of a backup (docs/backup.md): blocks with checksums, around the bytes of a snapshot.
+//! The file of a backup (wire-protocol.md): blocks with checksums, around the bytes of a snapshot.
 //!
 //! ```text
 //! magic "raftkvB", version 1 or 2

@@ -1,6 +1,48 @@
-//! Text scripts, `tests/core/raft/golden/*.txt`, drive small clusters of cores and print what happens. Each
-//! script explains and tests one behaviour. `UPDATE=1 cargo test --test core raft::golden` rewrites the
-//! output. `tests/core/raft/golden/README.md` explains it.
+//! The golden scripts in `golden/`. Each script drives a small cluster of Raft cores in memory, and
+//! prints what happens. It explains and tests one behaviour. The network and the disks do only what the
+//! script says.
+//!
+//! Lines that begin with `> ` are directives, and `#` lines explain. Everything else is output.
+//! `UPDATE=1 cargo test --test core raft::golden` rewrites the output. Then `git diff` shows what a
+//! change of the core means.
+//!
+//! # Output
+//!
+//! - `3@2 a`: the entry with index 3 and term 2, command `a`.
+//! - `1@2 leader: commit 3@2 a`: node 1, now leader in term 2, learns that the entry is committed.
+//! - `1 -> 2 AppendEntries term=2 prev=2@1 commit=2 round=0 [3@2 a]`: a message arrives; what it causes
+//!   follows.
+//! - `... LOST`: the message was dropped, its link is cut, or its receiver has crashed.
+//! - `2@2: 1@1 no-op | 3@2 a*`: a log: the bar follows the last committed entry, a star marks entries
+//!   that are not on disk.
+//!
+//! A heartbeat takes 2 ticks. An election timeout takes 10 to 20, always the same ones.
+//!
+//! # Directives
+//!
+//! - `cluster 3 [setting=n ...]`: begins a new cluster; settings are the limits of the configuration,
+//!   in bytes or messages.
+//! - `disk 1 term=3 log=1,1,2`: starts node 1 with this term and entries of these terms on its disk.
+//! - `elect 1`: elects node 1, and commits its no-op everywhere; prints only the result.
+//! - `campaign 1`: ticks only node 1, until it asks for pre-votes.
+//! - `tick 1,2 10`, `tick all 3`: ticks these nodes; their messages wait.
+//! - `run 30`: ticks all nodes, and delivers messages at once; prints no messages.
+//! - `propose 1 a b`: proposes commands at node 1, in one turn.
+//! - `read 1 r1 r2`: reads at node 1, in one turn.
+//! - `deliver`: delivers all messages, and those that they cause, until there are none.
+//! - `deliver 1->2`: delivers the messages that are in flight on this link.
+//! - `flight`: prints the messages that are in flight.
+//! - `drop 1->2`: loses the messages that are in flight on this link.
+//! - `keep 1->2`, `replay 1->2`: copies the messages that are in flight on a link; delivers the copies:
+//!   late, or a second time.
+//! - `cut 1->2`, `partition 1 | 2 3`, `heal`: cuts one direction; cuts both directions between two
+//!   groups; ends all cuts.
+//! - `hold 1`, `persist 1`, `release 1`: makes a disk slow; lets it finish one write; makes it fast
+//!   again.
+//! - `crash 1`, `restart 1`: ends and starts a node; what a slow disk was writing is lost.
+//! - `connected 1 2`, `unreachable 1 2`, `ended 1 2`: tells node 1 about its connection to node 2, or
+//!   that the process of node 2 has ended.
+//! - `log 1`, `status`: prints a log; prints all nodes.
 
 use crate::support::common::checker::Checker;
 use crate::support::common::cluster::{Cluster, Envelope, Server};

@@ -4,10 +4,52 @@
 //! - `EXPLORE="terms=3 writes=2" cargo test --profile sim --test sim explore::NAME`: a larger one
 //!
 //! If a rule is broken, the test prints the shortest list of events that leads there. The same command
-//! finds the same list again. docs/reliability.md says what is left out, and why.
+//! finds the same list again.
 //!
 //! `replicas.rs` runs single nodes, `mail.rs` is the network, `search.rs` combines them, and
 //! `rules.rs` has the promises.
+//!
+//! `terms` is the last term. The bootstrap is term 1, in which no leader works. The other bounds are
+//! `writes`, `reads`, `restarts`, `wipes`, `additions` and `removals`. `scripts/nightly.sh` lists
+//! larger worlds that can be visited as a whole, in about 500 MiB.
+//!
+//! # Events
+//!
+//! - A message arrives: late, twice, after newer ones, or never.
+//! - A node times out: it begins a new term, or only steps down.
+//! - A process restarts, between two turns, or after its early messages and before the sync.
+//! - The last voter loses its disk, and returns as another node.
+//! - A client writes or reads at any node that believes it leads.
+//! - An operator adds, promotes or removes a member.
+//!
+//! # What keeps the worlds small
+//!
+//! - Messages never leave the network, so a loss, a repetition or a delay is no event of its own. A
+//!   state needs no visit if one with the same nodes and more messages had one.
+//! - Older terms come first. A message of a newer term never leads to an event in an older one, so all
+//!   events of older terms could have happened first, with the same result. When a term begins, all
+//!   older messages, votes and leaders are dropped. At the end, the search checks that no old answer
+//!   changes a node.
+//! - Votes come before the work of the leader. A majority's votes are on disk by then, so nobody else
+//!   can win the term, and it no longer matters who voted for whom. The search does not see a node that
+//!   receives from the leader, restarts, and then votes in the same term.
+//!
+//! # What is left out without hiding anything
+//!
+//! - Numbers of ticks and random timeouts: a timeout may come at any time.
+//! - When a leader sends which entries: it may send any part of its log at any time.
+//! - Answers that change nothing at a node: they need not arrive.
+//! - How batches share the log on disk: `tests/core/wal/` cuts every batch everywhere.
+//! - Answers to pre-votes: everybody says yes. A node may change before it votes, so no promise depends
+//!   on them.
+//! - Which initial member acts first: they are alike.
+//!
+//! # What only the simulator covers
+//!
+//! - A read or a lost disk at a node in an older term, after a newer one has begun.
+//! - Several inputs in one turn.
+//! - Snapshots, forwarded requests, and a leader whose disk lags. So the planted bug
+//!   `own_unsynced_entry_counted` is not found here.
 
 mod drive;
 mod fingerprint;

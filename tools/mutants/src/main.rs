@@ -8,6 +8,16 @@
 //! Needs cargo-mutants, which makes the list. Works in `target/mutants`, and the next run goes on there.
 //! It begins with mutants that no run has judged, and judges missed ones again. Remove the folder to
 //! begin anew.
+//!
+//! The first argument is the time in seconds; further ones, such as `raft` or `kv/glob.rs`, limit the
+//! run to those parts of `src/`. A whole run takes several hours on two cores, and no file may change
+//! meanwhile. `tests.rs` has the settings that keep the tests fast. A mutant in a constant is first
+//! compared with `docs/limits.md`.
+//!
+//! For each mutant that is missed, write a test of the behaviour, or delete code that does nothing. If
+//! it behaves as the program does, add it to `equivalent.txt`, with the reason.
+//! `target/mutants/numbers.txt` numbers the mutants: with `MUTANT=n`, the test programs in
+//! `target/mutants/target` have that fault.
 
 mod alone;
 mod judge;
