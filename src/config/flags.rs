@@ -10,6 +10,8 @@ use std::time::Duration;
 /// The given values, each parsed alone. `check` compares them with each other.
 #[derive(Debug, Default)]
 pub struct Raw {
+    /// The flags that have a value from the command line or the environment.
+    pub given: BTreeSet<&'static str>,
     pub cluster: String,
     pub cluster_secret_file: Option<PathBuf>,
     pub cluster_secret_optional: bool,
@@ -336,7 +338,7 @@ pub const FLAGS: &[Flag] = &[
         name: "memory-limit",
         value: "SIZE",
         default: "",
-        help: "all memory that the node may use; without --store-bytes-max, that follows from it",
+        help: "all memory that the node may use, from 128MiB; sizes the buffers and the store",
         set: set!(memory_limit, |text| parse_size(text).map(Some)),
     },
     Flag {

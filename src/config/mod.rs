@@ -7,6 +7,7 @@ mod flags;
 mod help;
 mod leave;
 mod members;
+mod memory_limit;
 mod parse;
 mod recover;
 mod single;
@@ -163,8 +164,9 @@ impl Config {
             )));
         }
         let name = name_of(words, &env, "the node's name, such as raft-0")?;
+        let given = raw.given.clone();
         raw.check(name, env("MISUBDOMINIODNS").filter(|domain| !domain.is_empty()))
-            .map(|config| Invocation::Run(Box::new(config)))
+            .map(|config| Invocation::Run(Box::new(config.fit_memory_limit(&given))))
     }
 
     /// The text of `--help`.

@@ -20,6 +20,8 @@ pub fn read(
 ) -> Result<Typed, UsageError> {
     let mut raw = Box::<Raw>::default();
     let mut set = |flag: &Flag, source: &str, text: &str| {
+        // The source of a default is the bare name of its flag.
+        raw.given.extend((source != flag.name).then_some(flag.name));
         (flag.set)(&mut raw, text).map_err(|why| UsageError(format!("{source} '{text}': {why}")))
     };
     for flag in flags {

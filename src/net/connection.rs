@@ -91,6 +91,8 @@ pub(super) struct Connection {
     pub(super) withheld: bool,
     /// It has a grant: it may send more than others.
     pub(super) has_turn: bool,
+    /// The server has set memory aside for what it sends, so it needs no grant here.
+    pub(super) is_provided_for: bool,
     /// The socket may hold bytes, or its end.
     pub(super) may_read: bool,
     /// The poll has reported the end, so reading must go on until it finds that.
@@ -150,6 +152,7 @@ impl Connection {
             counted_kept: 0,
             withheld: false,
             has_turn: false,
+            is_provided_for: false,
             may_read: false,
             may_end: false,
             paused: false,

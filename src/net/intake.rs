@@ -18,6 +18,10 @@ use std::time::{Duration, Instant};
 /// Bytes that each client may always have in its inbox, however much the others have. A client with a
 /// grant gets this many more at a time, so no more than this is read beyond its request.
 const FEW_BYTES: usize = 4 * 1024;
+/// While the part for grants is still free, it gets a quarter of what it has sent, up to this many.
+/// A small limit has one grant, and
+/// a long request would take hundreds of turns.
+const GRANTED_BYTES: usize = 64 * 1024;
 /// The queue is used from the limit divided by this on.
 const FREE_PART: usize = 2;
 /// All clients with a grant together may use the limit divided by this, each for the longest request.
@@ -55,6 +59,12 @@ impl Intake {
             is_short: false,
             told: false,
         }
+    }
+
+    /// Bytes that a client with a grant is read at a time.
+    fn step_bytes(&self) -> usize {
+        let has_room = !self.is_short && self.bytes < self.max - self.max / TURNS_PART;
+        if has_room { GRANTED_BYTES } else { FEW_BYTES }
     }
 
     fn is_scarce(&self) -> bool {
@@ -98,6 +108,17 @@ impl Net {
         self.intake.is_short = is_short;
     }
 
+    /// Whether the caller has memory for the request that this client is sending, and takes its bytes
+    /// out of the inbox as they come. Then the client does not wait for the others.
+    pub(crate) fn set_provided_for(&mut self, conn: ConnId, is_provided_for: bool) {
+        let Some(connection) = self.get(conn) else { return };
+        connection.is_provided_for = is_provided_for;
+        if is_provided_for && std::mem::take(&mut connection.withheld) {
+            self.intake.waiting.retain(|waiting| *waiting != conn);
+            self.list_readable(conn);
+        }
+    }
+
     /// Clients that were closed because they did not complete their requests while others waited.
     pub fn unserved_closed(&self) -> u64 {
         self.intake.closed
@@ -113,13 +134,16 @@ impl Net {
     /// How many of `budget` bytes to read from a connection now. Puts the connection into the queue if
     /// it has to wait.
     pub(super) fn intake(&mut self, conn: ConnId, budget: usize) -> usize {
-        let is_scarce = self.intake.is_scarce();
+        let (is_scarce, step_bytes) = (self.intake.is_scarce(), self.intake.step_bytes());
         let Some(connection) = self.get(conn) else { return 0 };
         if !is_scarce || connection.peer.is_some() || connection.phase != Phase::Open {
             return budget;
         }
+        if connection.is_provided_for && connection.inbox.bytes().len() < GRANTED_BYTES {
+            return budget.min(GRANTED_BYTES);
+        }
         let few = match connection.has_turn {
-            true => FEW_BYTES,
+            true => step_bytes.min(FEW_BYTES.max(connection.inbox.bytes().len() / 4)),
             false => FEW_BYTES.saturating_sub(connection.inbox.bytes().len()),
         };
         if few == 0 && connection.wants_reading() {

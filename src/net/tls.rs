@@ -121,6 +121,15 @@ impl<S: Read> Read for Noting<S> {
     }
 }
 
+/// Reads like a socket on which nothing has arrived.
+struct NothingYet;
+
+impl Read for NothingYet {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        Err(ErrorKind::WouldBlock.into())
+    }
+}
+
 impl<S: Read + Write> TlsStream<S> {
     /// For a socket that was accepted.
     ///
@@ -232,6 +241,12 @@ impl<S: Read + Write> Read for TlsStream<S> {
         loop {
             match self.session.reader().read(place) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => self.receive()?,
+                Ok(bytes) if bytes < place.len() => {
+                    // rustls shrinks the buffer of a long record only before a read, and an idle
+                    // connection has none. So it gets one that finds nothing.
+                    let _ = self.session.read_tls(&mut NothingYet);
+                    return Ok(bytes);
+                }
                 read => return read,
             }
         }

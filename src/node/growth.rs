@@ -3,7 +3,10 @@
 //! the removal of expired keys go on. Writes are accepted again as soon as there is space.
 
 use super::requests::failure;
-use crate::kv::{Command, Failure, FailureCode, LeaseChange, Machine, STORE_IS_FULL, Seen, Store};
+use crate::kv::{
+    Command, ENTRY_COPIES_BYTES_MAX, Failure, FailureCode, LeaseChange, Machine, STORE_IS_FULL,
+    Seen, Store,
+};
 
 /// The free space on a node's disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -66,6 +69,9 @@ impl NoGrowth {
 pub(super) struct Capacity {
     is_disk_low: bool,
     store_bytes_max: Option<usize>,
+    /// Lower limits than the usual ones, for a node with little memory.
+    log_in_memory_bytes: Option<usize>,
+    entry_copies_bytes_max: Option<usize>,
 }
 
 impl Capacity {
@@ -81,7 +87,20 @@ impl Capacity {
         self.store_bytes_max = bytes_max;
     }
 
-    /// The same limit, for a node that has emptied its disk.
+    pub fn limit_memory(&mut self, log_bytes: usize, entry_copies_bytes: usize) {
+        self.log_in_memory_bytes = Some(log_bytes);
+        self.entry_copies_bytes_max = Some(entry_copies_bytes);
+    }
+
+    pub fn log_in_memory_bytes(&self, usual: usize) -> usize {
+        self.log_in_memory_bytes.map_or(usual, |bytes| bytes.min(usual))
+    }
+
+    pub fn entry_copies_bytes_max(&self) -> usize {
+        self.entry_copies_bytes_max.unwrap_or(ENTRY_COPIES_BYTES_MAX)
+    }
+
+    /// The same limits, for a node that has emptied its disk.
     pub fn with_empty_disk(&self) -> Self {
         Capacity { is_disk_low: false, ..*self }
     }

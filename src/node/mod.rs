@@ -385,6 +385,11 @@ impl Node {
         self.capacity.limit_store(bytes_max);
     }
 
+    /// Lowers what stays in memory of the applied log, and what an entry of this leader may copy.
+    pub(crate) fn limit_memory(&mut self, log_bytes: usize, entry_copies_bytes: usize) {
+        self.capacity.limit_memory(log_bytes, entry_copies_bytes);
+    }
+
     /// Sets the most memory for the newest changes, in bytes.
     pub fn limit_history(&mut self, bytes_max: usize) {
         self.machine.limit_history(bytes_max);

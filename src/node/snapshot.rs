@@ -105,7 +105,7 @@ impl Node {
 
     /// Drops entries from memory that are applied and on disk, but keeps the newest part.
     pub(super) fn evict_log(&mut self) {
-        let kept = log_in_memory_bytes(&self.config);
+        let kept = self.capacity.log_in_memory_bytes(log_in_memory_bytes(&self.config));
         self.raft.evict(self.machine.applied(), kept, EVICTED_PER_TURN);
     }
 

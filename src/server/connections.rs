@@ -56,6 +56,9 @@ impl<D: Disk> Server<D> {
                 break pause;
             }
         };
+        if let Handler::Etcd(client) = &handler {
+            self.net.set_provided_for(conn, client.has_grants());
+        }
         self.handlers.all.insert(conn, handler);
         match pause {
             Pause::NeedMore => self.close_if_done(conn),

@@ -97,6 +97,7 @@ impl<D: Disk> Server<D> {
         let departure = LeaveStage::at_start(is_leaving, now);
         replica.inputs().set_time(unix_ms());
         replica.inputs().limit_store(config.store_bytes_max);
+        replica.inputs().limit_memory(config.applied_log_bytes(), config.entry_copies_bytes_max());
         replica.inputs().limit_history(config.history_bytes_max);
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
         replica.inputs().enable_scripts();

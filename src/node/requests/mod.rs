@@ -12,9 +12,9 @@ pub(in crate::node) mod scripts;
 pub(in crate::node) mod sequence;
 
 use crate::kv::{
-    Answer, BackupRequest, Budget, Command, ENTRY_COPIES_BYTES_MAX, ENTRY_WORK_MAX, Executed,
-    Failure, FailureCode, LeaderHint, LeaseRequest, Load, MemberRequest, Needs, ReadOp, Request,
-    RequestId, Seen, USERS_HAVE_CHANGED, USERS_LEVEL,
+    Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, Executed, Failure, FailureCode,
+    LeaderHint, LeaseRequest, Load, MemberRequest, Needs, ReadOp, Request, RequestId, Seen,
+    USERS_HAVE_CHANGED, USERS_LEVEL,
 };
 use crate::node::{
     HeldRequest, Node, Origin, Outgoing, PeerMessage, PendingWrite, REQUESTS_MAX, Routing,
@@ -360,10 +360,11 @@ impl Node {
     /// Whether an entry with these needs may be proposed. Entries before it in the log may enlarge the
     /// values that it copies, but by no more than the log's own bytes in all.
     fn check_needs(&self, needs: Needs) -> Result<(), Failure> {
-        if needs.copies > ENTRY_COPIES_BYTES_MAX {
+        let copies_max = self.capacity.entry_copies_bytes_max();
+        if needs.copies > copies_max {
             let message = format!(
                 "the transaction appends to values of {} bytes in all, the limit is \
-                 {ENTRY_COPIES_BYTES_MAX}: nothing was done, send smaller transactions",
+                 {copies_max}: nothing was done, send smaller transactions",
                 needs.copies
             );
             return Err(failure(FailureCode::TooLarge, message));

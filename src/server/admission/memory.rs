@@ -11,10 +11,10 @@
 //!
 //! Allocated memory counts, not what is in it.
 
+use super::Admission;
 use super::greediest::{ClosedCount, Holder, greediest, sum};
-use super::{Admission, UNDER_WAY_BYTES_MAX};
 use crate::config::Config;
-use crate::kv::{ENTRY_COPIES_BYTES_MAX, Failure, FailureCode, SESSIONS_MAX};
+use crate::kv::{Failure, FailureCode, SESSIONS_MAX};
 use log::{info, warn};
 use std::cell::Cell;
 use std::fs;
@@ -253,8 +253,6 @@ fn near(max: usize) -> usize {
 
 /// The program, its stack, its tables of fixed size, and samples for the page.
 const PROGRAM_BYTES: usize = 16 * 1024 * 1024;
-/// The newest part of the log, and what one turn may add before it is dropped.
-const LOG_BYTES: usize = 16 * 1024 * 1024;
 /// What a session takes with its answer, at most.
 const SESSION_BYTES: usize = 512;
 /// Pieces of snapshots that are written, sent, received and read for backups.
@@ -269,12 +267,13 @@ pub fn needed(config: &Config) -> [(&'static str, usize); 9] {
         ("buffers", config.buffers_bytes_max),
         ("uncommitted", config.uncommitted_bytes_max),
         // What one turn brings is written at once, and what others have under way.
-        ("batch", 2 * UNDER_WAY_BYTES_MAX),
-        ("log", LOG_BYTES),
+        ("batch", 2 * config.under_way_bytes_max()),
+        // The newest part of the log, and what one turn may add before it is dropped.
+        ("log", 2 * config.applied_log_bytes()),
         ("history", config.history_bytes_max),
         ("sessions", SESSIONS_MAX * SESSION_BYTES),
         ("pieces", PIECES_BYTES),
-        ("entry", ENTRY_COPIES_BYTES_MAX),
+        ("entry", config.entry_copies_bytes_max()),
     ];
     let sum: usize = parts.iter().map(|(_, bytes)| bytes).sum::<usize>() + PROGRAM_BYTES;
     let [a, b, c, d, e, f, g, h] = parts;
@@ -287,7 +286,7 @@ pub fn needed_max(config: &Config) -> usize {
 }
 
 /// A store for which less is left is not worth a start.
-const STORE_BYTES_MIN: usize = 16 * 1024 * 1024;
+const STORE_BYTES_MIN: usize = 8 * 1024 * 1024;
 
 /// Without `--store-bytes-max`, derives it from `--memory-limit`, so that the kernel never has to
 /// kill the node. Everything that is stored may need its room twice: while a snapshot is taken and
@@ -303,7 +302,7 @@ pub fn limit_store(config: &mut Config) -> Result<(), String> {
     if limit < needed + least {
         return Err(format!(
             "--memory-limit is {}, but a node needs {} beside its data, and {} for the smallest store: \
-             allow more memory, or lower --buffers-bytes-max",
+             allow more memory, or lower the flags for buffers, history and the longest value",
             mib(limit),
             mib(needed),
             mib(least)
@@ -333,7 +332,12 @@ mod tests {
     use crate::config::Invocation;
 
     fn default_config() -> Config {
-        let args = ["raft-0", "--peers", "raft-0=127.0.0.1:6000"].map(Into::into);
+        config_with("")
+    }
+
+    fn config_with(flags: &str) -> Config {
+        let args = ["raft-0", "--peers", "raft-0=127.0.0.1:6000"];
+        let args = args.into_iter().chain(flags.split_whitespace()).map(Into::into);
         match Config::from_args(args, |_| None) {
             Ok(Invocation::Run(config)) => *config,
             other => panic!("{other:?}"),
@@ -383,11 +387,26 @@ mod tests {
         let store = with(Some(1024 * MIB), None).expect("enough").expect("a limit");
         let all = needed_max(&default_config()) + 2 * (store + store / ALLOCATOR_PART);
         assert!((1023 * MIB..=1024 * MIB).contains(&all), "{store}, {all}");
-        let refused = with(Some(512 * MIB), None).expect_err("the buffers alone need more");
-        assert!(
-            refused.starts_with("--memory-limit is 512 MiB, but a node needs 558 MiB"),
-            "{refused}"
-        );
+    }
+
+    #[test]
+    fn a_small_memory_limit_shrinks_what_no_flag_sets() {
+        const MIB: usize = 1024 * 1024;
+        let store_mib = |flags: &str| {
+            let mut config = config_with(flags);
+            limit_store(&mut config).map(|()| config.store_bytes_max.expect("a limit") / MIB)
+        };
+        // The manual has these figures.
+        for (limit, store) in [("128MiB", 15), ("256MiB", 43), ("512MiB", 97), ("1GiB", 207)] {
+            assert_eq!(store_mib(&format!("--memory-limit {limit}")), Ok(store), "{limit}");
+        }
+        assert_eq!(needed(&config_with("--memory-limit 8GiB")), needed(&default_config()));
+        let given = config_with("--memory-limit 256MiB --history-bytes 32MiB");
+        assert_eq!(given.history_bytes_max, 32 * MIB);
+        for flags in ["64MiB", "256MiB --buffers-bytes-max 256MiB"] {
+            let refused = store_mib(&format!("--memory-limit {flags}")).expect_err("too little");
+            assert!(refused.contains("MiB, but a node needs"), "{refused}");
+        }
     }
 
     #[test]

@@ -33,11 +33,6 @@ use std::net::IpAddr;
 use std::time::Instant;
 use uploads::UploadBudget;
 
-/// Bytes of the requests that all clients of this node may have under way, with their expected
-/// answers. Beyond it requests wait unread. It bounds what one turn copies, and what one node asks
-/// of the leader.
-pub const UNDER_WAY_BYTES_MAX: usize = 16 * 1024 * 1024;
-
 /// Connections beyond `--connections-max`: room for members however many clients there are, and for
 /// telling a client why it is refused.
 pub const HEADROOM: usize = 64;
@@ -89,6 +84,8 @@ pub struct Admission {
     pub uploads: UploadBudget,
     /// Bytes of all requests under way, with their expected answers.
     pub under_way: Total,
+    under_way_max: usize,
+    longest_request_bytes: usize,
     /// Requests that were rejected because they had waited too long.
     pub late: u64,
     sessions: SessionRate,
@@ -105,6 +102,8 @@ impl Admission {
             backlog: ReplyBacklog::new(config),
             uploads: UploadBudget::new(config),
             under_way: Total::default(),
+            under_way_max: config.under_way_bytes_max(),
+            longest_request_bytes: config.limits.value_bytes_max as usize,
             late: 0,
             sessions: SessionRate::new(Instant::now()),
             clients_max: config.connections_max,

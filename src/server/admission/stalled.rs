@@ -4,15 +4,15 @@
 //! There may be ten thousand of them. A turn looks only at those for which something has changed:
 //! an answer has come, their socket has taken some bytes, or there is room again for all.
 
-use super::{Admission, Load, UNDER_WAY_BYTES_MAX};
+use super::{Admission, Load};
 use crate::net::{ConnId, Net};
 use std::collections::BTreeSet;
 
 /// A client with at most so many bytes to serve and nothing under way goes on, although others have
 /// everything under way that all clients may have.
 const LITTLE_BYTES: usize = 4 * 1024;
-/// Room for such clients beyond the limit, as a part of it.
-const OVERTAKING_PART: usize = 8;
+/// Room for such clients beyond the limit, and beyond the long request that has crossed it.
+const OVERTAKING_BYTES: usize = 512 * 1024;
 
 #[derive(Debug, Default)]
 pub struct Stalled {
@@ -113,7 +113,7 @@ impl Admission {
 
     /// A client that sends little, and has nothing under way, does not wait for those that have much.
     fn may_overtake(&self, load: &Load) -> bool {
-        let room = UNDER_WAY_BYTES_MAX + UNDER_WAY_BYTES_MAX / OVERTAKING_PART;
+        let room = self.under_way_max + OVERTAKING_BYTES + self.longest_request_bytes;
         load.owed.answers == 0 && load.unread <= LITTLE_BYTES && self.under_way.get() < room
     }
 
@@ -126,7 +126,7 @@ impl Admission {
 
     /// Whether all clients have at least one `divisor`th under way of what they may have together.
     pub(super) fn is_under_way_full(&self, divisor: usize) -> bool {
-        self.under_way.get() >= UNDER_WAY_BYTES_MAX.div_ceil(divisor)
+        self.under_way.get() >= self.under_way_max.div_ceil(divisor)
     }
 }
 

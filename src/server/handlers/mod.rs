@@ -94,8 +94,6 @@ pub struct Handlers {
     woken: Vec<(ConnId, CallId)>,
     /// Those that could not find out, and ask again when there is a leader.
     leaderless_claims: BTreeSet<(ConnId, CallId)>,
-    /// When the clients of waiting ones give up, as far as they have said so.
-    claim_deadlines: BTreeMap<(ConnId, CallId), Instant>,
     pub withdrawals: etcd::Withdrawals,
     /// Clients of etcd with requests that wait until they have read.
     readers: BTreeSet<ConnId>,
@@ -271,7 +269,6 @@ impl Handlers {
             watches: Watches::new(kept),
             woken: Vec::new(),
             leaderless_claims: BTreeSet::new(),
-            claim_deadlines: BTreeMap::new(),
             withdrawals: etcd::Withdrawals::new(kept),
             readers: BTreeSet::new(),
             snapshots: BTreeMap::new(),
@@ -354,7 +351,6 @@ impl Handlers {
             // They find nobody.
             woken: _,
             leaderless_claims: _,
-            claim_deadlines: _,
             readers: _,
             snapshots: _,
             leaderless: _,

@@ -2,7 +2,7 @@
 //! share a connection with Raft's messages, and must neither delay nor displace them.
 //!
 //! So they wait here, and only a few at a time go into the outbox. A message of Raft never waits for
-//! more. A follower takes no more from its clients than `admission::UNDER_WAY_BYTES_MAX`, and a
+//! more. A follower takes no more from its clients than `Config::under_way_bytes_max`, and a
 //! leader carries out no more for a follower than [`PEER_ANSWERS_BYTES_MAX`]. This bounds the queue.
 
 use crate::node::PeerMessage;

@@ -344,3 +344,30 @@ fn all_kinds_of_client_memory_together_stay_within_memory_needed_max() {
     }
     await_condition("nothing to be left", || field(&cluster, node, "buffers_bytes") < 4 * MIB);
 }
+
+#[test]
+fn a_node_stays_within_a_memory_limit_of_128_mib_with_a_full_store_and_large_requests() {
+    let cluster = Cluster::start(1, &["--memory-limit", "128MiB", "--snapshot-log-bytes", "64MiB"]);
+    let node = cluster.await_leader();
+    let value = vec![b'v'; 1_000_000];
+    let set = |stream: &mut TcpStream, key: usize| {
+        ask(stream, &[b"SET", key.to_string().as_bytes(), &value])
+    };
+    let mut first = cluster.connect(node);
+    let keys = (0..100).take_while(|key| set(&mut first, *key) == "+OK").count();
+    assert!((12..=18).contains(&keys), "the store is full with {keys} keys");
+    for key in ["0", "1", "2", "3", "4", "5"] {
+        assert_eq!(ask(&mut first, &[b"DEL", key.as_bytes()]), ":1");
+    }
+    // Together they send more than the limit.
+    thread::scope(|scope| {
+        for client in 0..140 {
+            let mut stream = cluster.connect(node);
+            // The last one waits for all others.
+            stream.set_write_timeout(Some(10 * PATIENCE)).expect("a timeout is set");
+            stream.set_read_timeout(Some(10 * PATIENCE)).expect("a timeout is set");
+            scope.spawn(move || assert_eq!(set(&mut stream, 6 + client % 6), "+OK"));
+        }
+    });
+    assert!(cluster.peak_mib(node) < 128, "{} MiB", cluster.peak_mib(node));
+}

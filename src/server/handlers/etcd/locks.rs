@@ -309,12 +309,6 @@ impl Handlers {
             }
             step => step,
         };
-        if let (Ok(ClaimStep::Wait(..) | ClaimStep::Repeat), Some(deadline)) =
-            (&step, call.deadline)
-            && call.method != Method::Observe
-        {
-            self.claim_deadlines.insert((conn, id), deadline);
-        }
         match step {
             Err(status) => client.end(id, &status, out),
             Ok(ClaimStep::Ask) => self.ask_for_claim((conn, id), node, now),
@@ -373,15 +367,8 @@ impl Handlers {
         self.withdraw_abandoned(node, now);
     }
 
-    /// Once a tick: wakes the calls whose deadlines have passed, and repeats the requests that have
-    /// failed, if there is a leader to answer them.
+    /// Once a tick: repeats the requests that have failed, if there is a leader to answer them.
     pub fn tick_claims(&mut self, node: &mut Node, now: Instant) {
-        let Handlers { all, claim_deadlines, woken, .. } = self;
-        claim_deadlines.retain(|(conn, id), deadline| {
-            let Some(Handler::Etcd(client)) = all.get(conn) else { return false };
-            woken.extend((*deadline <= now).then_some((*conn, *id)));
-            now < *deadline && client.calls.contains_key(id)
-        });
         if node.raft().leader().is_some() {
             self.woken.extend(std::mem::take(&mut self.leaderless_claims));
             self.repeat_withdrawals(node, now);

@@ -138,6 +138,10 @@ impl Uploads {
 }
 
 impl EtcdClient {
+    pub fn has_grants(&self) -> bool {
+        self.uploads.has_grants()
+    }
+
     /// Lets the client send the rest of a message of `bytes` bytes.
     fn grant(&mut self, id: CallId, bytes: usize, out: &mut Vec<u8>, now: Instant) {
         let uploads = &mut self.uploads;
@@ -201,6 +205,7 @@ impl Handlers {
                 let Some(outbox) = net.outbox(conn) else { continue };
                 client.grant(id, bytes, outbox, now);
                 self.call_timers.schedule(conn, client, now);
+                net.set_provided_for(conn, true);
                 admission.note(conn);
                 skipped = 0;
             }

@@ -1,0 +1,74 @@
+//! `--memory-limit` shrinks the parts of a node's memory that no flag has set.
+//!
+//! Each part has its default from [`FULL_SIZE_BYTES`] on, and its smallest size at
+//! [`SMALLEST_SIZE_BYTES`]. In between it grows linearly. The smallest sizes still hold a few of the
+//! longest requests. `server::admission::memory` sums the parts, and gives the rest to the store.
+
+use super::Config;
+use crate::kv::ENTRY_COPIES_BYTES_MAX;
+use crate::protocol::binary::peer_frame_bytes_max;
+use std::collections::BTreeSet;
+
+const MIB: usize = 1024 * 1024;
+const FULL_SIZE_BYTES: usize = 1024 * 1024 * 1024;
+const SMALLEST_SIZE_BYTES: usize = 128 * 1024 * 1024;
+
+/// Bytes of the requests that all clients of this node may have in flight, with their expected
+/// answers. Beyond it requests wait unread. It bounds what one turn copies, and what one node asks
+/// of the leader.
+const UNDER_WAY_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The most that a node keeps of the applied log.
+const APPLIED_LOG_BYTES: usize = 8 * 1024 * 1024;
+
+impl Config {
+    fn scaled(&self, smallest: usize, full: usize) -> usize {
+        let limit = self.memory_limit.unwrap_or(FULL_SIZE_BYTES);
+        let above = limit.clamp(SMALLEST_SIZE_BYTES, FULL_SIZE_BYTES) - SMALLEST_SIZE_BYTES;
+        let growth =
+            full.saturating_sub(smallest) * above / (FULL_SIZE_BYTES - SMALLEST_SIZE_BYTES);
+        full.min(smallest + growth)
+    }
+
+    /// Shrinks the defaults. `given`: the flags that the user has set.
+    pub(super) fn fit_memory_limit(mut self, given: &BTreeSet<&str>) -> Self {
+        let fit = |flag: &str, smallest: usize, value: usize| match given.contains(flag) {
+            true => value,
+            false => self.scaled(smallest, value),
+        };
+        let frame = peer_frame_bytes_max(&self.limits);
+        let buffers_min = (24 * MIB).max(self.under_way_bytes_max() + 4 * frame);
+        let buffers = fit("buffers-bytes-max", buffers_min, self.buffers_bytes_max);
+        let part = |flag: &str, value: usize| match given.contains(flag) {
+            true => value.min(buffers / 2),
+            false => buffers / 4,
+        };
+        let unread = part("unread-bytes-max", self.unread_bytes_max);
+        let unserved = part("unserved-bytes-max", self.unserved_bytes_max);
+        // The clients of three nodes may have their longest requests in flight at once.
+        let uncommitted =
+            fit("uncommitted-bytes-max", (3 * frame).max(12 * MIB), self.uncommitted_bytes_max);
+        let history = fit("history-bytes", 4 * MIB, self.history_bytes_max);
+        let outbox = fit("client-outbox-bytes-max", MIB, self.client_outbox_bytes_max);
+        self.buffers_bytes_max = buffers;
+        (self.unread_bytes_max, self.unserved_bytes_max) = (unread, unserved);
+        self.uncommitted_bytes_max = uncommitted;
+        self.history_bytes_max = history;
+        self.client_outbox_bytes_max = outbox;
+        self
+    }
+
+    /// What all clients may have in flight, with the expected answers.
+    pub(crate) fn under_way_bytes_max(&self) -> usize {
+        self.scaled(2 * MIB, UNDER_WAY_BYTES_MAX)
+    }
+
+    /// What stays in memory of the log that is applied and on disk.
+    pub(crate) fn applied_log_bytes(&self) -> usize {
+        self.scaled(MIB, APPLIED_LOG_BYTES)
+    }
+
+    /// The long values that one entry may copy.
+    pub(crate) fn entry_copies_bytes_max(&self) -> usize {
+        self.scaled(4 * MIB, ENTRY_COPIES_BYTES_MAX)
+    }
+}
