@@ -211,8 +211,8 @@ fn what_is_no_change_of_leases_does_not_get_into_the_log() {
     for (bytes, is_valid) in [
         (grant(0, 1), true),
         (grant(LEASE_ID_MAX, LEASE_TTL_MS_MAX), true),
-        (grant(LEASE_ID_MAX + 1, 1), false),
-        (grant(u64::MAX, 1), false),
+        (grant(LEASE_ID_MAX + 1, 1), true),
+        (grant(u64::MAX, 1), true),
         (grant(1, 0), false),
         (grant(1, LEASE_TTL_MS_MAX + 1), false),
         (end(&EndedLeases::to_bytes([(5, 0), (6, 1)])), true),

@@ -2,7 +2,8 @@
 
 use super::*;
 use raftkv::kv::{
-    EndedLeases, FIRST_LEVEL, LEASE_KEYS_MAX, LEASES_MAX, LeaseChange, LeaseId, Loader, USERS_LEVEL,
+    EndedLeases, FIRST_LEVEL, LARGE_LEVEL, LEASE_KEYS_MAX, LEASES_MAX, LeaseChange, LeaseId,
+    Loader, USERS_LEVEL,
 };
 
 fn grant(machine: &mut Machine, id: LeaseId) -> Outcome {
@@ -182,7 +183,13 @@ fn a_command_that_gives_a_lease_to_a_key_is_known_by_its_first_byte() {
             reply: None,
         }))
     };
-    for (expiry, level) in [(Expiry::Never, FIRST_LEVEL), (Expiry::Lease(5), USERS_LEVEL)] {
+    let negative = LeaseChange::Grant { id: u64::MAX, ttl_ms: 1 };
+    assert_eq!(Command::level(&Command::Lease(negative).to_bytes()), LARGE_LEVEL);
+    for (expiry, level) in [
+        (Expiry::Never, FIRST_LEVEL),
+        (Expiry::Lease(5), USERS_LEVEL),
+        (Expiry::Lease(u64::MAX), LARGE_LEVEL),
+    ] {
         for mut bytes in [bytes(set(expiry)), transaction(expiry)] {
             assert_eq!(Command::level(&bytes), level);
             assert!(Command::decode(&bytes).is_ok());
