@@ -11,7 +11,7 @@ use raftkv::node;
 use raftkv::raft::node_id;
 use raftkv::recover::{self, RecoverError, while_running};
 use raftkv::replica::{Opened, Replica};
-use raftkv::server::{Server, ServerError, Syncs, TimedDisk, limit_store};
+use raftkv::server::{Server, ServerError, Syncs, TimedDisk, history_limits, limit_store};
 use raftkv::util::environment;
 use raftkv::util::stamp;
 use raftkv::util::version;
@@ -183,7 +183,7 @@ fn open_folder(config: &Config) -> Result<Folder, WalError> {
         snapshot_piece_bytes: node::SNAPSHOT_PIECE_BYTES,
     };
     let wal = WalConfig { segment_bytes: config.segment_bytes, salt_seed: identity.incarnation };
-    let (replica, opened) = Replica::open(node, disk, wal)?;
+    let (replica, opened) = Replica::open_within(node, disk, wal, history_limits(config))?;
     Ok(Folder { identity, replica, opened, syncs })
 }
 

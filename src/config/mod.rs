@@ -24,7 +24,7 @@ pub use recover::RecoverRequest;
 pub(crate) use single::HTTP_PORT_OFFSET;
 pub use tls::TlsConfig;
 
-use crate::kv::Limits;
+use crate::kv::{HISTORY_BYTES_MAX, HistoryLimits, Limits};
 use crate::protocol::binary::{PEER_BATCH_BYTES_MAX, peer_frame_bytes_max};
 use crate::raft::{self, NodeId};
 use crate::util::suggest::closest;
@@ -91,6 +91,8 @@ pub struct Config {
     pub store_bytes_max: Option<usize>,
     /// The memory for the newest changes.
     pub history_bytes_max: usize,
+    /// The same while clients write through etcd's API. It is larger unless `--history-bytes` is given.
+    pub long_history_bytes_max: usize,
     /// The age at which they are forgotten. 0: any.
     pub history_time: Duration,
     /// All memory that the node may use. `None`: no limit.
@@ -276,7 +278,8 @@ impl Raw {
             segment_bytes: self.segment_bytes.max(SEGMENT_BYTES_MIN),
             limits,
             store_bytes_max: self.store_bytes_max,
-            history_bytes_max: self.history_bytes,
+            history_bytes_max: self.history_bytes.unwrap_or(HISTORY_BYTES_MAX),
+            long_history_bytes_max: self.history_bytes.unwrap_or(HistoryLimits::default().long),
             history_time: self.history_time,
             memory_limit: self.memory_limit,
             append_bytes_max: self.append_bytes_max,

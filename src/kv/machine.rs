@@ -1,6 +1,7 @@
 //! The replicated state machine: committed log entries in, outcomes out. The same entries give the same
 //! state and outcomes on every node.
 
+use super::history::{HistoryLimits, HistorySaver};
 use super::load::{Load, Loads};
 use super::session::{Executed, Seen, Sessions};
 use super::store::Store;
@@ -40,6 +41,8 @@ pub struct Machine {
     pub(super) loads: Loads,
     /// The head of the snapshot that is being taken, until the first piece has it.
     snapshot_head: Option<Vec<u8>>,
+    /// What follows the keys of that snapshot.
+    snapshot_history: Option<HistorySaver>,
 }
 
 impl Machine {
@@ -92,7 +95,17 @@ impl Machine {
 
     /// Sets the most memory for the history of changes, in bytes.
     pub fn limit_history(&mut self, bytes_max: usize) {
-        self.store.history_mut().limit(bytes_max);
+        self.set_history_limits(HistoryLimits::fixed(bytes_max));
+    }
+
+    /// The same, with another limit while etcd's API is in use.
+    pub fn set_history_limits(&mut self, limits: HistoryLimits) {
+        self.store.history_mut().limit(limits);
+    }
+
+    /// The changes of this entry and earlier ones are too old for the long history.
+    pub(crate) fn shorten_history(&mut self, upto: Index) {
+        self.store.history_mut().shorten_upto(upto);
     }
 
     /// The newest entry that has changed keys, as far as this node remembers.
@@ -105,8 +118,9 @@ impl Machine {
 
     /// Forgets the changes of this entry and earlier ones. Nodes may remember different ones.
     pub fn forget_changes(&mut self, upto: Index) {
-        let upto = upto.min(self.applied_revision());
-        self.store.history_mut().forget_upto(upto);
+        let newest =
+            if self.counts_versions() { self.store.revision() } else { self.applied_revision() };
+        self.store.history_mut().forget_upto(upto.min(newest));
     }
 
     /// Prefetches the keys that are read or written next, all at the same time. This only saves time.
@@ -129,6 +143,7 @@ impl Machine {
                 Executed { index, outcome: self.store.change_leases(change, revision) }
             }
             Command::Txn(txn) => {
+                self.store.history_mut().note_etcd_write();
                 Executed { index, outcome: Outcome::Etcd(self.store.etcd_txn(txn, revision)) }
             }
             Command::Compact { revision } => {
@@ -176,7 +191,9 @@ impl Machine {
         membership: Rc<Membership>,
         loads: Loads,
     ) -> Self {
-        store.history_mut().start_after(applied + loads.revision_offset);
+        let last = applied + loads.revision_offset;
+        let newest = if store.counts_versions() { store.revision().min(last) } else { last };
+        store.history_mut().start_after(newest);
         Machine {
             store,
             sessions,
@@ -185,7 +202,7 @@ impl Machine {
             clock_ms,
             membership,
             loads,
-            snapshot_head: None,
+            ..Machine::default()
         }
     }
 
@@ -202,6 +219,13 @@ impl Machine {
 
     /// Begins a snapshot of the state as it is now; one that is being taken is abandoned.
     pub fn begin_snapshot(&mut self) {
+        self.begin_snapshot_within(usize::MAX);
+    }
+
+    /// The same, with about `history_bytes_max` of the long history at most.
+    pub(crate) fn begin_snapshot_within(&mut self, history_bytes_max: usize) {
+        self.snapshot_history =
+            HistorySaver::new(&self.store, history_bytes_max).filter(|_| self.saves_history());
         let mut head = Vec::new();
         snapshot::put_head(&mut head, self);
         self.snapshot_head = Some(head);
@@ -212,17 +236,32 @@ impl Machine {
     /// holds all sessions, and the last key of a piece is whole.
     pub fn snapshot_piece(&mut self, bytes_max: usize) -> (Vec<u8>, bool) {
         let mut piece = self.snapshot_head.take().unwrap_or_default();
-        let is_last = self.store.take_frozen(&mut piece, bytes_max);
+        let mut is_last = self.store.take_frozen(&mut piece, bytes_max);
+        if is_last && let Some(mut history) = self.snapshot_history.take() {
+            is_last = history.save(&self.store, &mut piece, bytes_max);
+            self.snapshot_history = (!is_last).then_some(history);
+        }
         (piece, is_last)
     }
 
-    /// The approximate size of a snapshot of the present state, in bytes.
+    /// Whether a snapshot would have the history. Older nodes could not read it.
+    pub(crate) fn saves_history(&self) -> bool {
+        self.history().is_long() && self.membership.level >= super::history::SAVED_LEVEL
+    }
+
+    /// The state is that of a snapshot, which has brought this history.
+    pub(super) fn with_history(mut self, history: History) -> Self {
+        self.store.history = history;
+        self
+    }
+
+    /// The approximate size of a snapshot of the present state, in bytes, without the history.
     pub fn snapshot_bytes(&self) -> usize {
         snapshot::size(self)
     }
 
     pub fn abandon_snapshot(&mut self) {
-        self.snapshot_head = None;
+        (self.snapshot_head, self.snapshot_history) = (None, None);
         self.store.thaw();
     }
 

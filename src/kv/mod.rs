@@ -34,7 +34,10 @@ pub use command::{
 pub use etcd::{EtcdError, EtcdResult, EtcdTxn};
 pub use execute::{EntryMoment, parse_integer};
 pub use growth::ITEM_BYTES;
-pub use history::{Change, ChangeRef, Compacted, EntryChanges, HISTORY_BYTES_MAX, History};
+pub use history::{
+    Change, ChangeRef, Compacted, EntryChanges, HISTORY_BYTES_MAX, History, HistoryLimits,
+};
+pub(crate) use history::{ChangeId, Hold};
 pub use lifetime::Stay;
 pub use lifetime::leases::{
     EndedLeases, LEASE_ID_MAX, LEASE_KEYS_MAX, LEASE_TTL_MS_MAX, LEASES_MAX, Lease, LeaseChange,

@@ -32,6 +32,7 @@ mod downgrade;
 
 pub(crate) use downgrade::Downgrade;
 
+use super::history::{HistoryLimits, HistoryLoader};
 use super::load::Loads;
 use super::machine::{check_members, members_count_versions};
 use super::session::{SESSION_VALUE_BYTES_MAX, Sessions};
@@ -144,6 +145,7 @@ pub struct Loader {
     unread: Vec<u8>,
     head: Option<Head>,
     store: Store,
+    history: HistoryLoader,
 }
 
 #[derive(Debug)]
@@ -156,6 +158,19 @@ struct Head {
 }
 
 impl Loader {
+    /// A loader that also keeps the history in the snapshot, within these limits.
+    pub(crate) fn with_history(limits: HistoryLimits) -> Self {
+        Loader { history: HistoryLoader::within(limits), ..Loader::default() }
+    }
+
+    /// Whether only the history can follow.
+    fn is_past_keys(&self) -> bool {
+        self.head.as_ref().is_some_and(|head| {
+            head.membership.level >= super::history::SAVED_LEVEL
+                && self.store.len() as u64 == head.figures.keys
+        })
+    }
+
     /// The next piece, in order.
     pub fn feed(&mut self, piece: &[u8]) -> Result<(), Malformed> {
         self.unread.extend_from_slice(piece);
@@ -179,7 +194,9 @@ impl Loader {
         let mut rest = &self.unread[..];
         let has_versions = self.store.counts_versions();
         let applied = self.head.as_ref().map_or(0, |head| head.figures.applied_revision());
-        while let Some((key, item, after)) = next_item(rest, has_versions)? {
+        while !self.is_past_keys()
+            && let Some((key, item, after)) = next_item(rest, has_versions)?
+        {
             if item.stay.lease().is_some_and(|id| self.store.leases.get(id).is_none()) {
                 return Err(Malformed("snapshot: lease of a key"));
             }
@@ -189,6 +206,9 @@ impl Loader {
             }
             self.store.load(key, item)?;
             rest = after;
+        }
+        if self.is_past_keys() {
+            rest = self.history.feed(rest, &self.store)?;
         }
         let read = self.unread.len() - rest.len();
         self.unread.drain(..read);
@@ -211,7 +231,12 @@ impl Loader {
             users,
             ..
         } = head;
-        Ok(Machine::restored(self.store, sessions, users, applied, clock_ms, membership, loads))
+        let machine =
+            Machine::restored(self.store, sessions, users, applied, clock_ms, membership, loads);
+        Ok(match self.history.finish(machine.store().revision())? {
+            Some(history) => machine.with_history(history),
+            None => machine,
+        })
     }
 }
 

@@ -127,6 +127,7 @@ impl Node {
         fresh.capacity = self.capacity.with_empty_disk();
         fresh.scripts.is_enabled = self.scripts.is_enabled;
         fresh.ids = self.ids;
+        fresh.aging = self.aging.restarted();
         fresh.wall_ms = self.wall_ms;
         std::mem::replace(self, fresh).give_up()
     }

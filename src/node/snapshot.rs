@@ -70,7 +70,7 @@ impl Node {
     pub fn begin_snapshot(&mut self) -> Position {
         self.log_growth.restart();
         self.snapshot_is_due = false;
-        self.machine.begin_snapshot();
+        self.machine.begin_snapshot_within(self.saved_history_bytes_max());
         let index = self.machine.applied();
         let term = self.raft.log().term_at(index).expect("what is applied is in the log");
         let position = Position { index, term };

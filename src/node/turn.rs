@@ -31,6 +31,8 @@ const FREED_BYTES_PER_TURN: usize = 64 * 1024 * 1024;
 /// A snapshot is due when the log since the last one has reached the configured size, and also this
 /// fraction of the state. Otherwise snapshots of a large state would cost many times its changes.
 const SNAPSHOT_STATE_FRACTION: usize = 4;
+/// The same for the history in a snapshot.
+const SNAPSHOT_HISTORY_FRACTION: usize = 2;
 
 impl Node {
     /// Whether the flush has any work, apart from what is deferred.
@@ -155,6 +157,7 @@ impl Node {
                 self.report(point);
             }
             let state = self.machine.store().bytes() / SNAPSHOT_STATE_FRACTION;
+            let state = state + self.saved_history_bytes() / SNAPSHOT_HISTORY_FRACTION;
             self.log_growth.add(cost_bytes, self.config.snapshot_log_bytes.max(state));
             if let Some(write) = self.writes.remove(index) {
                 assert_eq!(

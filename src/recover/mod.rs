@@ -185,7 +185,7 @@ fn replay<D: Disk>(
     recovered: &Recovered,
 ) -> Result<(Machine, Option<Index>), RecoverError> {
     let mut machine = match &recovered.snapshot {
-        Some(file) => replica::load(wal, file, SNAPSHOT_PIECE_BYTES)?,
+        Some(file) => replica::load(wal, file, SNAPSHOT_PIECE_BYTES, crate::kv::Loader::default())?,
         None => Machine::default(),
     };
     let mut changed_at = None;

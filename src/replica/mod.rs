@@ -20,7 +20,7 @@ mod taking;
 pub use new_cluster::{INDEX_JUMP, write_first_snapshot};
 pub(crate) use reading::load;
 
-use crate::kv::Machine;
+use crate::kv::{HistoryLimits, Loader, Machine};
 use crate::node::{self, DiskSpace, Divergence, Node, Outgoing, PeerMessage, Unreadable};
 use crate::raft::{Distrust, Entry, NodeId, Position, Ready, Restored, Waits};
 use crate::wal::{Disk, Recovered, SnapshotFile, Wal, WalConfig, WalError};
@@ -130,6 +130,16 @@ impl<D: Disk> Replica<D> {
         disk: D,
         wal: WalConfig,
     ) -> Result<(Self, Opened), WalError> {
+        Self::open_within(config, disk, wal, HistoryLimits::default())
+    }
+
+    /// The same, with these limits for the history.
+    pub fn open_within(
+        config: node::NodeConfig,
+        disk: D,
+        wal: WalConfig,
+        history: HistoryLimits,
+    ) -> Result<(Self, Opened), WalError> {
         let in_memory_bytes = node::log_in_memory_bytes(&config);
         let (mut wal, recovered) = Wal::open_within(disk, wal, in_memory_bytes)?;
         let Recovered {
@@ -143,10 +153,12 @@ impl<D: Disk> Replica<D> {
             lost_in_term,
             notes,
         } = recovered;
-        let machine = match snapshot {
-            Some(file) => load(&mut wal, &file, config.snapshot_piece_bytes)?,
+        let loader = Loader::with_history(history);
+        let mut machine = match snapshot {
+            Some(file) => load(&mut wal, &file, config.snapshot_piece_bytes, loader)?,
             None => Machine::default(),
         };
+        machine.set_history_limits(history);
         let restored = Restored {
             hard_state,
             snapshot: snapshot.map(|file| file.position),

@@ -113,8 +113,8 @@ pub(crate) fn load<D: Disk>(
     wal: &mut Wal<D>,
     file: &SnapshotFile,
     piece_bytes: usize,
+    mut loader: Loader,
 ) -> Result<Machine, WalError> {
-    let mut loader = Loader::default();
     let mut offset = 0;
     while offset < file.payload_bytes {
         let piece = wal.read_snapshot(file.position, offset, piece_bytes)?;

@@ -51,7 +51,8 @@ impl<D: Disk> Replica<D> {
             }
             self.wal.begin_snapshot(SnapshotKind::Incoming, chunk.position)?;
             let SnapshotChunk { term, position, .. } = chunk;
-            self.receiving = Some(Receiving { term, position, loader: Loader::default() });
+            let loader = Loader::with_history(self.node.machine().history().limits());
+            self.receiving = Some(Receiving { term, position, loader });
         }
         let progress = self.wal.snapshot_progress(SnapshotKind::Incoming);
         let have = progress.map_or(0, |(_, bytes)| bytes);

@@ -15,6 +15,9 @@ const FILL_RESERVE_TURNS: u64 = 64;
 const LOOKS_PER_SEGMENT: u64 = 16;
 /// Checksums add at most one part in this many to the payload of a snapshot.
 const CHECKSUMS_FRACTION: usize = 1024;
+/// The history in a snapshot takes at most one part in this many of the disk space that is to spare. The
+/// disk has up to three snapshots, and the log between them grows with the history.
+const SAVED_HISTORY_FRACTION: u64 = 4;
 /// Ticks between two attempts to write a snapshot to a full disk, be it this node's or a leader's. Also
 /// ticks until the node accepts a leader's snapshot again after one that could not be read.
 pub(super) const RETRY_TICKS: u64 = 256;
@@ -168,6 +171,7 @@ impl<D: Disk> Replica<D> {
         let wanted = whole.saturating_sub(written) + self.wal.segment_bytes();
         let more = if self.lacks_room { wanted / 8 } else { 0 };
         self.room = Some(Room { free, needed: wanted + more });
+        self.node.limit_saved_history(free.saturating_sub(wanted + more) / SAVED_HISTORY_FRACTION);
         Ok(free >= wanted + more)
     }
 

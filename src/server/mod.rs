@@ -30,6 +30,7 @@ use crate::replica::{Replica, Speech};
 use crate::util::stamp::unix_ms;
 use crate::wal::{Disk, Identity};
 use admission::Admission;
+use admission::history::LONG_HISTORY_TIME;
 use group_commit::GroupCommit;
 use handlers::redis::scripts::runner::ScriptRunner;
 use handlers::users::audit_trail::AuditTrail;
@@ -42,6 +43,7 @@ use read_rounds::ReadRounds;
 use signals::Stopping;
 use std::time::Instant;
 
+pub use admission::history::history_limits;
 pub use admission::memory::limit_store;
 pub use error::ServerError;
 pub use observe::timed_disk::{Syncs, TimedDisk};
@@ -98,7 +100,8 @@ impl<D: Disk> Server<D> {
         replica.inputs().set_time(unix_ms());
         replica.inputs().limit_store(config.store_bytes_max);
         replica.inputs().limit_memory(config.applied_log_bytes(), config.entry_copies_bytes_max());
-        replica.inputs().limit_history(config.history_bytes_max);
+        let long_ticks_max = config.ticks(LONG_HISTORY_TIME);
+        replica.inputs().set_history_limits(history_limits(&config), long_ticks_max);
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
         replica.inputs().enable_scripts();
         let admission = Admission::new(&config);

@@ -2,7 +2,7 @@
 
 use super::range::PAIR_BYTES;
 use crate::kv::history::{Effect, KeptAt, KeptChange, KeptItem, KeptValue};
-use crate::kv::{Compacted, Item, KeyStat, LeaseId, Store};
+use crate::kv::{ChangeId, Compacted, Item, KeyStat, LeaseId, Store};
 use crate::raft::Index;
 use crate::util::protobuf::{put_bytes, put_nested, put_number};
 
@@ -85,7 +85,22 @@ impl Store {
         if from < first {
             return Err(Compacted { first });
         }
-        Ok(self.history.since(from).filter_map(|kept| self.event(kept)))
+        Ok(self.events_at(ChangeId::first_of(from))?.map(|(_, event)| event))
+    }
+
+    /// The events from this one on, with their ids. It also has those that clients have given up, as
+    /// long as they are there.
+    pub(crate) fn events_at(
+        &self,
+        from: ChangeId,
+    ) -> Result<impl Iterator<Item = (ChangeId, Event<'_>)>, Compacted> {
+        if from.index < self.history.first_named() {
+            return Err(Compacted { first: self.compact_revision() });
+        }
+        let unfinished = self.history.unfinished();
+        let finished =
+            self.history.changes_at(from).take_while(move |it| Some(it.index) != unfinished);
+        Ok(finished.filter_map(|kept| Some((kept.id(), self.event(kept)?))))
     }
 
     fn event<'a>(&'a self, kept: KeptAt<'a>) -> Option<Event<'a>> {
@@ -121,7 +136,7 @@ impl Store {
     }
 
     /// The key as it was before a change; `None` if it did not exist.
-    pub(super) fn key_before<'a>(&'a self, change: &KeptChange<'a>) -> Option<KeyValue<'a>> {
+    pub(in crate::kv) fn key_before<'a>(&'a self, change: &KeptChange<'a>) -> Option<KeyValue<'a>> {
         let KeptItem { stat, value } = change.before?;
         let value = match (value, change.effect) {
             (KeptValue::Beginning, Effect::Set { value, .. }) => {

@@ -90,8 +90,10 @@ impl Store {
     }
 
     /// Events are complete from this revision on, and it and later ones can be read. The present
-    /// revision can always be read. Nodes may differ: one that has got a snapshot knows nothing from
-    /// before.
+    /// revision can always be read. Nodes may differ.
+    ///
+    /// While versions are counted, `compact_revision() <= revision() + 1` and `revision() <= applied`.
+    /// So a watch of what comes next can always begin, whatever entries have changed no key.
     pub fn compact_revision(&self) -> Index {
         self.revisions.oldest.max(self.history.first_named())
     }

@@ -6,28 +6,41 @@
 //! changes of one index are kept or forgotten together, so a reader that has seen an index can go on
 //! with the next.
 //!
-//! Applying the log fills the history, so every node has it. A snapshot does not contain it. After a
-//! snapshot was installed the history begins anew, and says so.
+//! Applying the log fills the history, so every node has it. It is no part of the replicated state:
+//! nodes may remember more or less ([`retention`]). While etcd's API is in use, snapshots carry it
+//! ([`saved`]). Otherwise it begins anew after a snapshot, and says so.
 
 mod change;
+mod index;
+mod page;
+mod past;
 mod record;
+mod retention;
 mod ring;
+mod saved;
 
 pub use change::{Change, ChangeRef};
-pub(super) use record::{Effect, KeptChange, KeptItem, KeptValue, SHARED_BYTES_MIN};
-pub(super) use ring::KeptAt;
-pub use ring::{HISTORY_BYTES_MAX, History};
+pub(crate) use page::ChangeId;
+pub(super) use page::KeptAt;
+pub(super) use record::{Effect, KeptChange, KeptItem, KeptValue};
+pub(crate) use retention::Hold;
+pub use retention::{HISTORY_BYTES_MAX, HistoryLimits};
+pub use ring::History;
+pub(super) use saved::{HistoryLoader, HistorySaver};
 
 use super::Store;
 use crate::raft::Index;
-use ring::ChangePlace;
+use page::Address;
+
+/// The level from which on snapshots may have the history.
+pub(super) const SAVED_LEVEL: super::FeatureLevel = 6;
 
 /// The changes of one index, at least one.
 #[derive(Clone)]
 pub struct EntryChanges<'a> {
     pub index: Index,
     store: &'a Store,
-    begin: ChangePlace,
+    begin: Address,
 }
 
 /// Some of the requested changes are forgotten.
@@ -47,12 +60,14 @@ impl Store {
         if from < first {
             return Err(Compacted { first });
         }
-        let mut changes = self.history.since(from).filter(|it| it.change.is_streamed());
+        let unfinished = self.history.unfinished();
+        let finished = self.history.since(from).take_while(move |it| Some(it.index) != unfinished);
+        let mut changes = finished.filter(|it| it.change.is_streamed());
         let mut next = changes.next();
         Ok(std::iter::from_fn(move || {
             let first = next.take()?;
             next = changes.find(|it| it.index != first.index);
-            Some(EntryChanges { index: first.index, store: self, begin: first.place })
+            Some(EntryChanges { index: first.index, store: self, begin: first.address })
         }))
     }
 }
@@ -60,7 +75,8 @@ impl Store {
 impl<'a> EntryChanges<'a> {
     pub fn changes(&self) -> impl Iterator<Item = ChangeRef<'a>> + use<'a> {
         let (index, store) = (self.index, self.store);
-        let all = store.history.changes_from(self.begin).take_while(move |it| it.index == index);
+        let all = store.history.changes_from(self.begin, ChangeId::default());
+        let all = all.take_while(move |it| it.index == index);
         all.filter_map(move |KeptAt { change: KeptChange { key, effect, .. }, .. }| match effect {
             Effect::Set { value, .. } => {
                 Some(ChangeRef::Set { key, value: store.kept_bytes(key, value) })

@@ -5,8 +5,14 @@ use crate::kv::{BUFFER_BYTES_MIN, Item, KeyStat, Stay, Value};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_u8, put_u32, put_u64};
 
-/// The history shares a value of at least this many bytes with the store. It copies a shorter one.
-pub(in crate::kv) const SHARED_BYTES_MIN: usize = BUFFER_BYTES_MIN;
+/// The short history shares a value of at least this many bytes with the store. It copies a shorter one,
+/// which lets the store overwrite it in place.
+pub(super) const SHARED_BYTES_MIN: usize = BUFFER_BYTES_MIN;
+/// The same for the long history, where memory matters more.
+pub(super) const LONG_SHARED_BYTES_MIN: usize = 64;
+
+/// The memory of a shared value besides its bytes: its allocation, and its place in a page.
+const SHARING_BYTES: usize = 32;
 
 /// The most bytes of a record besides its key and its copies of values.
 const RECORD_BYTES: usize = 112;
@@ -45,7 +51,11 @@ pub(in crate::kv) struct KeptItem<'a> {
 #[derive(Clone, Copy)]
 pub(in crate::kv) enum KeptValue<'a> {
     Copied(&'a [u8]),
-    Shared(&'a Value),
+    /// The first `length` bytes of a value.
+    Shared {
+        value: &'a Value,
+        length: usize,
+    },
     /// A buffer when it had this length. An append changes the buffer only after that.
     Buffer {
         id: BufferId,
@@ -69,8 +79,16 @@ impl<'a> KeptValue<'a> {
     pub fn of(value: &'a Value) -> Self {
         match value.buffer() {
             Some(id) => KeptValue::Buffer { id, length: value.len() },
-            None if value.len() >= SHARED_BYTES_MIN => KeptValue::Shared(value),
-            None => KeptValue::Copied(value),
+            None => KeptValue::Shared { value, length: value.len() },
+        }
+    }
+
+    fn copying_below(self, bytes: usize) -> Self {
+        match self {
+            KeptValue::Shared { value, length } if length < bytes => {
+                KeptValue::Copied(&value[..length])
+            }
+            other => other,
         }
     }
 
@@ -79,7 +97,7 @@ impl<'a> KeptValue<'a> {
     }
 
     fn shared_bytes(&self) -> usize {
-        if let KeptValue::Shared(value) = self { value.len() } else { 0 }
+        if let KeptValue::Shared { length, .. } = self { *length } else { 0 }
     }
 
     /// Shared values go to `shared`, and the record only has their places there.
@@ -90,9 +108,10 @@ impl<'a> KeptValue<'a> {
                 out.extend_from_slice(&[COPIED, length[0], length[1], length[2], length[3]]);
                 out.extend_from_slice(value);
             }
-            KeptValue::Shared(value) => {
+            KeptValue::Shared { value, length } => {
                 put_u8(out, SHARED);
                 put_u32(out, shared.len() as u32);
+                put_u32(out, length as u32);
                 shared.push(value.clone());
             }
             KeptValue::Buffer { id, length } => {
@@ -109,7 +128,8 @@ impl<'a> KeptValue<'a> {
             COPIED => KeptValue::Copied(reader.blob("value")?),
             SHARED => {
                 let value = shared.get(reader.u32("place of a value")? as usize);
-                KeptValue::Shared(value.ok_or(Malformed("place of a value"))?)
+                let value = value.ok_or(Malformed("place of a value"))?;
+                KeptValue::Shared { value, length: reader.u32("length")? as usize }
             }
             BUFFER => {
                 let id = reader.u64("buffer")?;
@@ -158,6 +178,36 @@ impl<'a> KeptChange<'a> {
     fn values(&self) -> [Option<KeptValue<'a>>; 2] {
         let new = if let Effect::Set { value, .. } = self.effect { Some(value) } else { None };
         [new, self.before.map(|before| before.value)]
+    }
+
+    /// The same change with copies of the values that are shorter than `bytes`.
+    pub fn copying_below(mut self, bytes: usize) -> Self {
+        if let Some(before) = &mut self.before {
+            before.value = before.value.copying_below(bytes);
+        }
+        if let Effect::Set { value, .. } = &mut self.effect {
+            *value = value.copying_below(bytes);
+        }
+        self
+    }
+
+    /// The memory that the change keeps alive, and the length of the value that it only borrows. A value
+    /// counts once, with the change that removes it from the store. Buffers count by themselves;
+    /// `newest_buffer` is the newest one that existed before the change.
+    pub fn owned_and_borrowed_bytes(&self, newest_buffer: BufferId) -> (usize, usize) {
+        let [new, old] = self.values().map(|value| value.map_or(0, |value| value.shared_bytes()));
+        let overhead = SHARING_BYTES * (usize::from(new > 0) + usize::from(old > 0));
+        let (owned, borrowed) = match (self.before, self.effect) {
+            (_, Effect::Rescheduled { .. }) => (0, old),
+            // An append to a buffer leaves nothing behind. Any other append has made a copy.
+            (Some(KeptItem { stat, value: KeptValue::Beginning }), Effect::Set { value, .. }) => {
+                let is_in_place =
+                    matches!(value, KeptValue::Buffer { id, .. } if id <= newest_buffer);
+                (if is_in_place { 0 } else { stat.value_bytes as usize }, new)
+            }
+            _ => (old, new),
+        };
+        (owned + overhead, borrowed)
     }
 
     /// The most bytes of its record.

@@ -1,17 +1,17 @@
-//! A bounded ring of changes, copied into pages. So recording a change allocates nothing. And forgetting
-//! the oldest ones does not read them, which would be slow as they are no longer in the cache.
+//! A bounded ring of changes, copied into pages. So recording a change in the short history allocates
+//! nothing. And forgetting the oldest ones does not read them, which would be slow as they are no longer
+//! in the cache. The long history gives that up for its index, and for sharing values with the store.
 
-use super::record::{Effect, KeptChange};
+use super::index::KeyIndex;
+use super::page::{Address, ChangeId, HistoryPage, KeptAt};
+use super::record::{Effect, KeptChange, KeptValue, LONG_SHARED_BYTES_MIN, SHARED_BYTES_MIN};
+use super::retention::{HISTORY_BYTES_MAX, HistoryLimits, Hold, Retention};
 use crate::kv::Value;
 use crate::kv::store::BufferId;
 use crate::raft::Index;
-use crate::util::codec::Reader;
+use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-
-/// The default of `--history-bytes`: the most memory for the history. A longer change is kept alone. If
-/// several changes of one index are longer together, none of them is kept.
-pub const HISTORY_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Changes are forgotten in pages of this size, in bytes. A longer change has a page of its own.
 const PAGE_BYTES: usize = 16 * 1024;
@@ -20,83 +20,98 @@ const PAGE_BYTES: usize = 16 * 1024;
 /// forgotten in small parts.
 const PAGE_VALUE_BYTES: usize = 256 * 1024;
 
+/// What a turn does for the history besides recording: pages that it forgets, and keys that it adds to
+/// an index that is behind or frees of one that was replaced. Each takes a few milliseconds.
+const FORGOTTEN_PAGES_PER_TURN: usize = 64;
+const INDEXED_PER_TURN: usize = 8 * 1024;
+
 pub struct History {
     pages: VecDeque<HistoryPage>,
+    /// The number of the oldest page.
+    oldest_page: i64,
     /// The memory of the last forgotten page, for the next one.
     spare: Vec<u8>,
     /// The memory of all pages and values.
     bytes: usize,
-    bytes_max: usize,
+    pub(super) retention: Retention,
+    /// Recording forgets old changes to stay below this many bytes. It is above the limit while the
+    /// history shrinks, which takes several turns.
+    ceiling: usize,
     /// The history is complete from this index on.
     first: Index,
     /// No keys were removed without their names from this index on.
     named_since: Index,
-    /// The entry that is being applied. 0: none, and nothing is recorded.
-    current: Index,
-    /// How many pages were ever forgotten.
-    forgotten: usize,
+    /// The next change of the entry that is being applied. Index 0: none, and nothing is recorded.
+    current: ChangeId,
+    /// That entry goes on in a later turn.
+    is_unfinished: bool,
     /// Where the changes of the current entry begin.
     mark: Mark,
-    /// Buffers that are no longer in the store.
-    buffers: BTreeMap<BufferId, Value>,
-    /// The entry that removed each of them, in order.
-    buffers_by_age: VecDeque<(Index, BufferId)>,
-    /// Bytes of all these buffers.
-    buffer_bytes: usize,
+    pub(super) index: KeyIndex,
+    /// The index has the changes before this address.
+    pub(super) indexed: Address,
+    /// A reader has searched much of a short history, which has no index of its own accord.
+    pub(super) index_is_wanted: Cell<bool>,
+    buffers: KeptBuffers,
     /// Bytes of long values and buffers since the last page began.
     page_value_bytes: usize,
+    /// Histories that this one has replaced, until their memory is freed.
+    replaced: Vec<History>,
 }
 
 impl Default for History {
     fn default() -> Self {
         History {
             pages: VecDeque::new(),
+            oldest_page: 0,
             spare: Vec::new(),
             bytes: 0,
-            bytes_max: HISTORY_BYTES_MAX,
+            retention: Retention::default(),
+            ceiling: HISTORY_BYTES_MAX,
             first: 0,
             named_since: 0,
-            current: 0,
-            forgotten: 0,
+            current: ChangeId::default(),
+            is_unfinished: false,
             mark: Mark::default(),
-            buffers: BTreeMap::new(),
-            buffers_by_age: VecDeque::new(),
-            buffer_bytes: 0,
+            index: KeyIndex::default(),
+            indexed: Address::default(),
+            index_is_wanted: Cell::new(false),
+            buffers: KeptBuffers::default(),
             page_value_bytes: 0,
+            replaced: Vec::new(),
         }
     }
 }
 
-/// Indexes with their changes, in order.
+/// Buffers that are no longer in the store.
 #[derive(Default)]
-struct HistoryPage {
-    bytes: Vec<u8>,
-    /// Long values, which the store shares or has shared.
-    shared: Vec<Value>,
-    /// The length of these values together. One that is there twice counts twice.
-    shared_bytes: usize,
-    last: Index,
+struct KeptBuffers {
+    by_id: BTreeMap<BufferId, Value>,
+    /// The entry that removed each of them, in order.
+    by_age: VecDeque<(Index, BufferId)>,
+    bytes: usize,
+    /// The newest buffer that a change names.
+    newest: BufferId,
+}
+
+impl KeptBuffers {
+    fn forget(&mut self, id: BufferId) {
+        self.bytes -= self.by_id.remove(&id).map_or(0, |value| value.len());
+    }
 }
 
 #[derive(Default)]
 struct Mark {
-    /// The number of the page, counted from the first one ever.
-    page: usize,
-    bytes: usize,
+    address: Address,
     shared: usize,
     shared_bytes: usize,
+    borrowed_bytes: usize,
     named_since: Index,
+    /// No change is newer.
+    newest: Index,
 }
 
-/// Where a change begins: its page, among the present ones, and the byte in it.
-pub(super) type ChangePlace = (usize, usize);
-
-/// A change with its index and place.
-pub(in crate::kv) struct KeptAt<'a> {
-    pub index: Index,
-    pub change: KeptChange<'a>,
-    pub(super) place: ChangePlace,
-}
+// Reading.
 
 impl History {
     /// The history is complete from this index on.
@@ -111,98 +126,16 @@ impl History {
 
     /// Memory of what is kept, in bytes. The store shares some of it.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.buffers.bytes + self.index.bytes()
     }
 
-    pub(in crate::kv) fn bytes_max(&self) -> usize {
-        self.bytes_max
+    /// Whether etcd's API is in use.
+    pub(crate) fn is_long(&self) -> bool {
+        self.retention.etcd_write.is_some()
     }
 
-    /// Sets the most memory for the history, in bytes.
-    pub(in crate::kv) fn limit(&mut self, bytes_max: usize) {
-        self.bytes_max = bytes_max;
-        self.forget_oldest();
-    }
-
-    pub(super) fn changes_from(&self, mut place: ChangePlace) -> impl Iterator<Item = KeptAt<'_>> {
-        std::iter::from_fn(move || {
-            let mut page = self.pages.get(place.0)?;
-            while place.1 == page.bytes.len() {
-                place = (place.0 + 1, 0);
-                page = self.pages.get(place.0)?;
-            }
-            let mut reader = Reader::new(&page.bytes[place.1..]);
-            let (index, change) =
-                KeptChange::read(&mut reader, &page.shared).expect("it is kept as it was written");
-            let kept = KeptAt { index, change, place };
-            place.1 = page.bytes.len() - reader.rest().len();
-            Some(kept)
-        })
-    }
-
-    /// The changes of this index and later ones that are there.
-    pub(in crate::kv) fn since(&self, from: Index) -> impl Iterator<Item = KeptAt<'_>> {
-        let page = self.pages.partition_point(|page| page.last < from);
-        self.changes_from((page, 0)).skip_while(move |it| it.index < from)
-    }
-
-    /// Begins anew after this state.
-    pub(in crate::kv) fn start_after(&mut self, applied: Index) {
-        let bytes_max = self.bytes_max;
-        *self = History { first: applied + 1, bytes_max, ..History::default() };
-    }
-
-    /// The next changes belong to the entry at `index`.
-    pub(in crate::kv) fn begin(&mut self, index: Index) {
-        self.current = index;
-        let page = self.forgotten + self.pages.len();
-        self.mark = match self.pages.back() {
-            None => Mark { page, ..Mark::default() },
-            Some(last) => Mark {
-                page: page - 1,
-                bytes: last.bytes.len(),
-                shared: last.shared.len(),
-                shared_bytes: last.shared_bytes,
-                named_since: 0,
-            },
-        };
-        self.mark.named_since = self.named_since;
-    }
-
-    /// Whether changes of the current entry are kept. They are not while a snapshot is loaded, or if the
-    /// entry has too many.
-    fn is_recording(&self) -> bool {
-        self.current != 0 && self.first <= self.current
-    }
-
-    pub(in crate::kv) fn record(&mut self, change: KeptChange<'_>) {
-        if !self.is_recording() {
-            return;
-        }
-        let shared_bytes = change.shared_bytes();
-        self.make_room(change.record_bytes(), shared_bytes);
-        let page = self.pages.back_mut().expect("there is room for it");
-        change.encode(self.current, &mut page.bytes, &mut page.shared);
-        page.last = self.current;
-        page.shared_bytes += shared_bytes;
-        self.bytes += shared_bytes;
-        self.page_value_bytes += shared_bytes;
-        if let Effect::Flushed = change.effect {
-            self.named_since = self.current + 1;
-        }
-        self.forget_oldest();
-    }
-
-    /// Keeps to the limit.
-    pub(in crate::kv) fn forget_oldest(&mut self) {
-        while self.pages.len() > 1 && self.bytes > self.bytes_max {
-            self.forget_page();
-        }
-        if self.first > self.current || self.buffer_bytes > self.bytes_max {
-            while !self.pages.is_empty() {
-                self.forget_page();
-            }
-        }
+    pub(crate) fn limits(&self) -> HistoryLimits {
+        self.retention.limits
     }
 
     /// The newest index with changes, as far as they are there.
@@ -210,33 +143,178 @@ impl History {
         self.pages.back().map_or(0, |page| page.last)
     }
 
-    /// Forgets the changes of this index and earlier ones.
-    pub(in crate::kv) fn forget_upto(&mut self, index: Index) {
-        while self.pages.front().is_some_and(|page| page.last <= index) {
-            self.forget_page();
+    /// The entry that is partly applied. Nobody may see its changes yet.
+    pub(in crate::kv) fn unfinished(&self) -> Option<Index> {
+        self.is_unfinished.then_some(self.current.index)
+    }
+
+    /// Protects the changes of this index and later ones.
+    pub(in crate::kv) fn hold(&self, from: Index) -> Hold {
+        self.retention.hold(from)
+    }
+
+    pub(super) fn page(&self, number: i64) -> Option<&HistoryPage> {
+        self.pages.get(usize::try_from(number - self.oldest_page).ok()?)
+    }
+
+    /// The address after the newest change.
+    pub(super) fn end(&self) -> Address {
+        let page = self.oldest_page + self.pages.len() as i64;
+        let in_last = |last: &HistoryPage| Address { page: page - 1, offset: last.bytes.len() };
+        self.pages.back().map_or(Address { page, offset: 0 }, in_last)
+    }
+
+    pub(super) fn change_at(&self, at: Address) -> (Index, KeptChange<'_>) {
+        let page = self.page(at.page).expect("the index names no forgotten page");
+        let (index, change, _) = page.change_at(at.offset);
+        (index, change)
+    }
+
+    /// The changes from this address on. `id` is that of the first one, if the caller needs the ids.
+    pub(super) fn changes_from(
+        &self,
+        at: Address,
+        id: ChangeId,
+    ) -> impl Iterator<Item = KeptAt<'_>> {
+        let later = (at.page + 1..).map_while(|number| Some(self.page(number)?.all(number)));
+        self.page(at.page)
+            .into_iter()
+            .flat_map(move |page| page.changes(at, id))
+            .chain(later.flatten())
+    }
+
+    /// This change and later ones that are there.
+    pub(in crate::kv) fn changes_at(&self, from: ChangeId) -> impl Iterator<Item = KeptAt<'_>> {
+        let at = self.pages.partition_point(|page| page.first <= from).saturating_sub(1);
+        let at = at + usize::from(self.pages.get(at).is_some_and(|page| page.last < from.index));
+        let first = self.pages.get(at).map_or(from, |page| page.first);
+        let address = Address { page: self.oldest_page + at as i64, offset: 0 };
+        self.changes_from(address, first).skip_while(move |it| it.id() < from)
+    }
+
+    /// The changes of this index and later ones that are there.
+    pub(in crate::kv) fn since(&self, from: Index) -> impl Iterator<Item = KeptAt<'_>> {
+        self.changes_at(ChangeId::first_of(from))
+    }
+
+    /// A buffer that is no longer in the store.
+    pub(in crate::kv) fn kept_buffer(&self, id: BufferId) -> Option<&Value> {
+        self.buffers.by_id.get(&id)
+    }
+}
+
+// Recording.
+
+impl History {
+    /// Begins anew. No key has changed since the entry at `newest`.
+    pub(in crate::kv) fn start_after(&mut self, newest: Index) {
+        let old = std::mem::replace(self, History { first: newest + 1, ..History::default() });
+        self.succeed(old);
+    }
+
+    /// This history has replaced `old`, and takes over its limits and its readers.
+    pub(in crate::kv) fn succeed(&mut self, mut old: History) {
+        self.retention.inherit(&old.retention);
+        self.ceiling = self.retention.bytes_max().max(self.bytes());
+        self.replaced.append(&mut old.replaced);
+        if !old.pages.is_empty() {
+            self.replaced.push(old);
         }
-        self.first = self.first.max(index + 1);
+    }
+
+    /// The next changes belong to the entry at `index`.
+    pub(in crate::kv) fn begin(&mut self, index: Index) {
+        self.current = ChangeId::first_of(index);
+        let last = self.pages.back();
+        self.mark = Mark {
+            address: self.end(),
+            shared: last.map_or(0, |last| last.shared.len()),
+            shared_bytes: last.map_or(0, |last| last.shared_bytes),
+            borrowed_bytes: last.map_or(0, |last| last.borrowed_bytes),
+            named_since: self.named_since,
+            newest: self.newest().max(self.first.saturating_sub(1)),
+        };
+    }
+
+    /// The current entry has come through etcd's API.
+    pub(in crate::kv) fn note_etcd_write(&mut self) {
+        self.retention.etcd_write = Some(self.current.index);
+        self.ceiling = self.ceiling.max(self.retention.bytes_max());
+    }
+
+    /// Whether the current entry goes on in a later turn. Until it is finished, all its changes are
+    /// kept, and streams do not see them.
+    pub(in crate::kv) fn set_unfinished(&mut self, is_unfinished: bool) {
+        self.is_unfinished = is_unfinished;
+    }
+
+    /// The store and the history share a value of at least this many bytes.
+    pub(in crate::kv) fn shared_bytes_min(&self) -> usize {
+        if self.is_long() { LONG_SHARED_BYTES_MIN } else { SHARED_BYTES_MIN }
+    }
+
+    /// Whether changes of the current entry are kept. They are not while a snapshot is loaded, or if the
+    /// entry has too many.
+    fn is_recording(&self) -> bool {
+        self.current.index != 0 && self.first <= self.current.index
+    }
+
+    pub(in crate::kv) fn record(&mut self, change: KeptChange<'_>) {
+        if !self.is_recording() {
+            return;
+        }
+        let (bytes_before, is_long) = (self.bytes(), self.is_long());
+        let change = change.copying_below(self.shared_bytes_min());
+        let (shared_bytes, borrowed_bytes) = match is_long {
+            true => change.owned_and_borrowed_bytes(self.buffers.newest),
+            false => (change.shared_bytes(), 0),
+        };
+        self.make_room(change.record_bytes(), shared_bytes);
+        let page = self.pages.back_mut().expect("there is room for it");
+        change.encode(self.current.index, &mut page.bytes, &mut page.shared);
+        page.last = self.current.index;
+        page.shared_bytes += shared_bytes;
+        page.borrowed_bytes += borrowed_bytes;
+        self.current = self.current.next();
+        self.bytes += shared_bytes;
+        self.page_value_bytes += shared_bytes;
+        match change.effect {
+            Effect::Set { value: KeptValue::Buffer { id, .. }, .. } => {
+                self.buffers.newest = self.buffers.newest.max(id);
+            }
+            Effect::Flushed => self.note_flush(),
+            _ => {}
+        }
+        if is_long || self.index_is_wanted.get() {
+            // One more than was added, so that an index that is behind catches up.
+            self.index_some(2);
+        }
+        self.retention.burst_bytes += self.bytes() - bytes_before;
+        self.forget_oldest();
+    }
+
+    /// The store is emptied, so only the history holds the values that it has borrowed.
+    fn note_flush(&mut self) {
+        // Streams go on. Readers of etcd's events cannot.
+        self.named_since = self.current.index + 1;
+        let with_borrowed = self.pages.iter_mut().filter(|page| page.borrowed_bytes > 0);
+        for page in with_borrowed {
+            let bytes = std::mem::take(&mut page.borrowed_bytes);
+            page.shared_bytes += bytes;
+            self.bytes += bytes;
+            self.ceiling = self.ceiling.saturating_add(bytes);
+        }
+        self.mark.shared_bytes += std::mem::take(&mut self.mark.borrowed_bytes);
     }
 
     /// The current entry removes a buffer from the store. Readers of earlier changes still need it.
     pub(in crate::kv) fn keep_buffer(&mut self, value: &Value) {
         let Some(id) = value.buffer().filter(|_| self.is_recording()) else { return };
-        self.bytes += value.len();
-        self.buffer_bytes += value.len();
+        self.buffers.bytes += value.len();
         self.page_value_bytes += value.len();
-        self.buffers.insert(id, value.clone());
-        self.buffers_by_age.push_back((self.current, id));
-    }
-
-    fn forget_buffer(&mut self, id: BufferId) {
-        let bytes = self.buffers.remove(&id).map_or(0, |value| value.len());
-        self.bytes -= bytes;
-        self.buffer_bytes -= bytes;
-    }
-
-    /// A buffer that is no longer in the store.
-    pub(in crate::kv) fn kept_buffer(&self, id: BufferId) -> Option<&Value> {
-        self.buffers.get(&id)
+        self.retention.burst_bytes += value.len();
+        self.buffers.by_id.insert(id, value.clone());
+        self.buffers.by_age.push_back((self.current.index, id));
     }
 
     /// Makes sure that the last page has room for `bytes` more, and for long values of this length.
@@ -247,53 +325,207 @@ impl History {
             return;
         }
         self.page_value_bytes = 0;
-        let mut page =
-            HistoryPage { bytes: std::mem::take(&mut self.spare), ..HistoryPage::default() };
+        let spare = std::mem::take(&mut self.spare);
+        let mut page = HistoryPage { bytes: spare, first: self.current, ..HistoryPage::default() };
         page.bytes.reserve_exact(bytes.max(PAGE_BYTES));
         self.bytes += page.bytes.capacity();
         self.pages.push_back(page);
     }
 
-    /// Forgets the oldest page.
-    fn forget_page(&mut self) {
-        let Some(mut page) = self.pages.pop_front() else { return };
-        self.forgotten += 1;
-        self.first = page.last + 1;
-        self.bytes -= page.bytes.capacity() + page.shared_bytes;
-        // Only changes up to its removal from the store name a buffer.
-        while let Some((index, id)) = self.buffers_by_age.front().copied()
-            && index < self.first
-        {
-            self.buffers_by_age.pop_front();
-            self.forget_buffer(id);
-        }
-        if page.bytes.capacity() == PAGE_BYTES {
-            page.bytes.clear();
-            self.spare = page.bytes;
+    /// Adds up to this many changes to the index.
+    fn index_some(&mut self, mut changes: usize) {
+        while changes > 0 && self.indexed < self.end() {
+            let Address { page: number, offset } = self.indexed;
+            let page = &self.pages[(number - self.oldest_page) as usize];
+            if offset == page.bytes.len() {
+                self.indexed = Address { page: number + 1, offset: 0 };
+                continue;
+            }
+            let (_, change, end) = page.change_at(offset);
+            self.index.add(change.key, self.indexed);
+            self.indexed.offset = end;
+            changes -= 1;
         }
     }
 
     /// The current entry is undone. Forgets its changes, and does not record those that undo it.
     pub(in crate::kv) fn take_back(&mut self) {
-        while self.forgotten + self.pages.len() > self.mark.page + 1
+        let begin = self.mark.address.max(Address { page: self.oldest_page, offset: 0 });
+        for number in (begin.page..=self.indexed.page).rev() {
+            let Some(page) = self.pages.get((number - self.oldest_page) as usize) else { continue };
+            let undone = page.all(number).filter(|it| (begin..self.indexed).contains(&it.address));
+            for kept in undone.collect::<Vec<_>>().into_iter().rev() {
+                self.index.remove(kept.change.key, kept.address);
+            }
+        }
+        while self.end().page > self.mark.address.page
             && let Some(page) = self.pages.pop_back()
         {
-            self.bytes -= page.bytes.capacity() + page.shared_bytes;
+            self.bytes -= page.counted_bytes();
         }
         if let Some(page) = self.pages.back_mut() {
-            page.bytes.truncate(self.mark.bytes);
+            page.bytes.truncate(self.mark.address.offset);
             page.shared.truncate(self.mark.shared);
             self.bytes -= page.shared_bytes - self.mark.shared_bytes;
-            (page.shared_bytes, page.last) = (self.mark.shared_bytes, self.current - 1);
+            (page.shared_bytes, page.last) = (self.mark.shared_bytes, self.mark.newest);
+            page.borrowed_bytes = self.mark.borrowed_bytes;
         }
-        while let Some((index, id)) = self.buffers_by_age.back().copied()
-            && index == self.current
+        self.indexed = self.indexed.min(self.end());
+        while let Some((index, id)) = self.buffers.by_age.back().copied()
+            && index == self.current.index
         {
-            self.buffers_by_age.pop_back();
-            self.forget_buffer(id);
+            self.buffers.by_age.pop_back();
+            self.buffers.forget(id);
         }
         self.named_since = self.mark.named_since;
-        self.current = 0;
+        self.first = self.first.min(self.mark.newest + 1);
+        (self.current, self.is_unfinished) = (ChangeId::default(), false);
+    }
+
+    /// Adds a page of a snapshot, which is older than all others.
+    pub(super) fn load_page(&mut self, page: HistoryPage) {
+        self.oldest_page -= 1;
+        for kept in page.all(self.oldest_page).collect::<Vec<_>>().into_iter().rev() {
+            self.index.add(kept.change.key, kept.address);
+        }
+        self.bytes += page.counted_bytes();
+        self.pages.push_front(page);
+        self.indexed = self.end();
+    }
+
+    /// The pages of a snapshot are loaded, and are complete from `first` on.
+    pub(super) fn loaded(&mut self, first: Index, etcd_write: Index) {
+        self.first = first;
+        self.retention.etcd_write = Some(etcd_write);
+        self.ceiling = self.retention.bytes_max().max(self.bytes());
+    }
+}
+
+// Forgetting.
+
+impl History {
+    pub(in crate::kv) fn limit(&mut self, limits: HistoryLimits) {
+        self.retention.limits = limits;
+        self.ceiling = self.retention.bytes_max();
+        self.forget_oldest();
+    }
+
+    /// The oldest index whose changes a reader or the current entry still needs.
+    fn needed_from(&self) -> Index {
+        let held = self.retention.held_from(self.first);
+        held.into_iter().chain(self.unfinished()).min().unwrap_or(Index::MAX)
+    }
+
+    /// Whether the oldest page has to go for the history to fit into `bytes_max`.
+    fn exceeds(&self, bytes_max: usize) -> bool {
+        let is_alone = self.pages.len() == 1 && self.buffers.bytes <= bytes_max;
+        self.bytes() > bytes_max && !is_alone
+    }
+
+    /// Makes room for what was just recorded.
+    pub(in crate::kv) fn forget_oldest(&mut self) {
+        if self.bytes() <= self.ceiling {
+            return;
+        }
+        let needed_from = self.needed_from();
+        while self.exceeds(self.ceiling)
+            && self.pages.front().is_some_and(|page| page.last < needed_from)
+        {
+            self.forget_page();
+        }
+        if self.current.index != 0 && !self.is_recording() {
+            // A part of an entry's changes is of no use.
+            self.forget_some(0);
+        }
+    }
+
+    /// Forgets the changes of this index and earlier ones, as soon as no reader holds them.
+    pub(in crate::kv) fn forget_upto(&mut self, index: Index) {
+        self.retention.expired = self.retention.expired.max(index);
+        self.forget_some(0);
+    }
+
+    /// The changes of this index and earlier ones stay only as far as the short history has room.
+    pub(in crate::kv) fn shorten_upto(&mut self, index: Index) {
+        self.retention.aged = index;
+    }
+
+    /// Ends a turn. Clients have given up the revisions before `compacted`, and the store has
+    /// `data_bytes`.
+    pub(in crate::kv) fn maintain(&mut self, compacted: Index, data_bytes: usize) {
+        self.retention.data_bytes = data_bytes;
+        if !self.is_unfinished && self.retention.burst_bytes > 0 {
+            self.retention.end_burst(self.first, self.newest());
+        }
+        self.forget_some(compacted);
+        if self.retention.etcd_write.is_some_and(|index| index < self.first) {
+            self.retention.etcd_write = None;
+            self.index_is_wanted.set(false);
+        }
+        self.ceiling = self.retention.bytes_max().max(self.bytes());
+        if self.is_long() || self.index_is_wanted.get() {
+            self.index_some(INDEXED_PER_TURN);
+        }
+        if let Some(old) = self.replaced.last_mut() {
+            old.pages.truncate(old.pages.len().saturating_sub(FORGOTTEN_PAGES_PER_TURN));
+            if old.index.drop_some(INDEXED_PER_TURN) && old.pages.is_empty() {
+                self.replaced.pop();
+            }
+        }
+    }
+
+    /// Forgets a turn's share of the pages that have to go.
+    fn forget_some(&mut self, compacted: Index) {
+        let Retention { limits, expired, aged, .. } = self.retention;
+        if expired >= self.first {
+            self.first = self.first.max(self.needed_from().min(expired + 1));
+        }
+        let bytes_max = self.retention.bytes_max();
+        for _ in 0..FORGOTTEN_PAGES_PER_TURN {
+            let Some(last) = self.pages.front().map(|page| page.last) else { return };
+            let needed_from = self.needed_from();
+            let has_to_go = if last < self.first {
+                true
+            } else if last >= needed_from {
+                let allowed = bytes_max.saturating_add(self.retention.allowance(needed_from));
+                self.exceeds(allowed) && self.unfinished() != Some(last)
+            } else {
+                // Streams of changes know nothing of compaction, and keep what they have without it.
+                self.exceeds(bytes_max)
+                    || last < compacted && self.exceeds(limits.short.min(HISTORY_BYTES_MAX))
+                    || last <= aged && self.exceeds(limits.short)
+            };
+            if !has_to_go {
+                return;
+            }
+            self.forget_page();
+        }
+    }
+
+    /// Forgets the oldest page.
+    fn forget_page(&mut self) {
+        let Some(mut page) = self.pages.pop_front() else { return };
+        let number = self.oldest_page;
+        if self.indexed > (Address { page: number, offset: 0 }) {
+            for kept in page.all(number).take_while(|it| it.address < self.indexed) {
+                self.index.remove(kept.change.key, kept.address);
+            }
+        }
+        self.oldest_page += 1;
+        self.indexed = self.indexed.max(Address { page: self.oldest_page, offset: 0 });
+        self.first = self.first.max(page.last + 1);
+        self.bytes -= page.counted_bytes();
+        // Only changes up to its removal from the store name a buffer.
+        while let Some((index, id)) = self.buffers.by_age.front().copied()
+            && index < self.first
+        {
+            self.buffers.by_age.pop_front();
+            self.buffers.forget(id);
+        }
+        if page.bytes.capacity() == PAGE_BYTES {
+            page.bytes.clear();
+            self.spare = page.bytes;
+        }
     }
 }
 

@@ -14,7 +14,7 @@ pub use garbage::FreeBudget;
 pub use key::Key;
 pub use value::{BUFFER_BYTES_MIN, BufferId, Value};
 
-use super::history::{Effect, KeptChange, KeptItem, KeptValue, SHARED_BYTES_MIN};
+use super::history::{Effect, KeptChange, KeptItem, KeptValue};
 use super::work::{BYTES_PER_WORK, OP_WORK};
 use super::{History, KeyStat, LeaseId, Leases, Stay};
 use crate::raft::Index;
@@ -216,7 +216,7 @@ impl Store {
     pub(super) fn kept_bytes<'a>(&'a self, key: &[u8], value: KeptValue<'a>) -> &'a [u8] {
         let (id, length) = match value {
             KeptValue::Copied(value) => return value,
-            KeptValue::Shared(value) => return value,
+            KeptValue::Shared { value, length } => return &value[..length],
             KeptValue::Beginning => return b"",
             KeptValue::Buffer { id, length } => (id, length),
         };
@@ -352,8 +352,8 @@ impl Store {
         self.keep(key);
         self.note_change(modified);
         // The history shares a long value.
-        let shared = (value.len() >= SHARED_BYTES_MIN).then(|| Value::from(value));
-        let kept = shared.as_ref().map_or(KeptValue::Copied(value), KeptValue::Shared);
+        let shared = (value.len() >= self.history.shared_bytes_min()).then(|| Value::from(value));
+        let kept = shared.as_ref().map_or(KeptValue::Copied(value), KeptValue::of);
         let effect = Effect::Set { stay, value: kept };
         let (since, history) = (self.contents.counted_since, &mut self.history);
         let value_and_shared = (value, shared.as_ref());
@@ -480,7 +480,7 @@ impl Store {
 
     /// Frees another store little by little, like flushed items.
     pub(super) fn free_slowly(&mut self, mut other: Store) {
-        self.history.limit(other.history.bytes_max());
+        self.history.succeed(std::mem::take(&mut other.history));
         other.thaw();
         self.garbage.append(other.garbage);
         self.garbage.add_contents(other.contents);
@@ -489,6 +489,7 @@ impl Store {
     /// Frees some of the memory that the store no longer uses.
     pub(super) fn free_some(&mut self, budget: FreeBudget) {
         self.garbage.free_some(budget);
+        self.history.maintain(self.revisions.oldest, self.stored_bytes());
     }
 
     /// Items that the store no longer uses, but has not freed yet.

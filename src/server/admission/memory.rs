@@ -288,6 +288,16 @@ pub fn needed_max(config: &Config) -> usize {
 /// A store for which less is left is not worth a start.
 const STORE_BYTES_MIN: usize = 8 * 1024 * 1024;
 
+/// The memory that so many bytes of data may need.
+fn of_store(bytes: usize) -> usize {
+    2 * (bytes + bytes / ALLOCATOR_PART)
+}
+
+/// The most bytes of data with which a node stays within `limit`.
+pub(super) fn data_bytes_max(config: &Config, limit: usize) -> usize {
+    limit.saturating_sub(needed_max(config)) / of_store(ALLOCATOR_PART) * ALLOCATOR_PART
+}
+
 /// Without `--store-bytes-max`, derives it from `--memory-limit`, so that the kernel never has to
 /// kill the node. Everything that is stored may need its room twice: while a snapshot is taken and
 /// every value changes, or while a leader's snapshot replaces the state.
@@ -297,7 +307,6 @@ const STORE_BYTES_MIN: usize = 8 * 1024 * 1024;
 /// Says what is missing if no room is left for data.
 pub fn limit_store(config: &mut Config) -> Result<(), String> {
     let (Some(limit), None) = (config.memory_limit, config.store_bytes_max) else { return Ok(()) };
-    let of_store = |bytes: usize| 2 * (bytes + bytes / ALLOCATOR_PART);
     let (needed, least) = (needed_max(config), of_store(STORE_BYTES_MIN));
     if limit < needed + least {
         return Err(format!(
@@ -308,7 +317,7 @@ pub fn limit_store(config: &mut Config) -> Result<(), String> {
             mib(least)
         ));
     }
-    let store_bytes_max = (limit - needed) / of_store(ALLOCATOR_PART) * ALLOCATOR_PART;
+    let store_bytes_max = data_bytes_max(config, limit);
     info!("the store may have {}, as --memory-limit is {}", mib(store_bytes_max), mib(limit));
     config.store_bytes_max = Some(store_bytes_max);
     Ok(())

@@ -13,6 +13,7 @@
 
 pub mod fair_queue;
 pub mod greediest;
+pub mod history;
 pub mod memory;
 pub mod open_files;
 pub mod reply_backlog;

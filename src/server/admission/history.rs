@@ -1,0 +1,23 @@
+//! The memory for the history of changes.
+//!
+//! The short history has its own part of what a node needs ([`super::memory::needed`]). Under
+//! `--memory-limit`, the long one only borrows what the data leave of theirs. So it never makes the
+//! store smaller.
+
+use super::memory::data_bytes_max;
+use crate::config::Config;
+use crate::kv::HistoryLimits;
+use std::time::Duration;
+
+/// Without `--history-time`, older changes stay only as far as the short history has room. Kubernetes
+/// compacts those that are ten minutes old at the latest.
+pub const LONG_HISTORY_TIME: Duration = Duration::from_secs(15 * 60);
+
+/// The limits that the flags give the history.
+pub fn history_limits(config: &Config) -> HistoryLimits {
+    HistoryLimits {
+        short: config.history_bytes_max,
+        long: config.long_history_bytes_max,
+        with_data: config.memory_limit.map_or(usize::MAX, |limit| data_bytes_max(config, limit)),
+    }
+}
