@@ -309,7 +309,7 @@ pub const FLAGS: &[Flag] = &[
     Flag {
         name: "value-bytes-max",
         value: "SIZE",
-        default: "1MiB",
+        default: "1536KiB",
         help: "longest value; the smallest limit among all nodes counts",
         set: set!(value_bytes_max, parse_size_u32),
     },

@@ -505,6 +505,11 @@ impl<'a> Command<'a> {
     /// The oldest version of the protocol whose nodes can apply it.
     pub fn level(bytes: &[u8]) -> FeatureLevel {
         let Some(first) = bytes.first() else { return FIRST_LEVEL };
+        if *first == Opcode::EtcdTxn as u8
+            && bytes[1..].starts_with(&EtcdTxn::UNLIMITED.to_be_bytes())
+        {
+            return LARGE_LEVEL;
+        }
         let of_flags = if first & NAMES_LEASE != 0 { USERS_LEVEL } else { FIRST_LEVEL };
         let may_name_lease = of_flags == USERS_LEVEL || *first == Opcode::GrantLease as u8;
         if may_name_lease && Command::decode(bytes).is_ok_and(|it| it.names_negative_lease()) {

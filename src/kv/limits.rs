@@ -8,8 +8,8 @@ use super::{
 
 /// Default limit of a key, in bytes.
 pub const KEY_BYTES_MAX: usize = 4 * 1024;
-/// Default limit of a value, in bytes.
-pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
+/// Default limit of a value, in bytes. etcd accepts requests of this size.
+pub const VALUE_BYTES_MAX: usize = 1536 * 1024;
 
 /// Largest key and value that a node accepts. All nodes of a cluster should have the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,7 +108,9 @@ impl Limits {
             let (key_bytes, value_bytes) = txn.longest();
             within("key", key_bytes, self.key_bytes_max)?;
             within("value", value_bytes, self.value_bytes_max)?;
-            few("bytes of answers", txn.answer_bytes_max as usize, ETCD_ANSWER_BYTES_MAX)?;
+            if !txn.is_unlimited() {
+                few("bytes of answers", txn.answer_bytes_max as usize, ETCD_ANSWER_BYTES_MAX)?;
+            }
             check_txn(txn.request).map_err(refused_by_etcd)?;
         }
         Ok(command)

@@ -1,14 +1,16 @@
 //! The replicated state machine: committed log entries in, outcomes out. The same entries give the same
 //! state and outcomes on every node.
 
+use super::etcd::Reply;
 use super::history::{HistoryLimits, HistorySaver};
 use super::load::{Load, Loads};
+use super::resumed::{AwaitedReply, Resumable, Resumer};
 use super::session::{Executed, Seen, Sessions};
 use super::store::Store;
 use super::{
-    Command, EntryMoment, FIRST_LEVEL, FeatureLevel, FreeBudget, History, LARGE_LEVEL,
-    NEWEST_LEVEL, Outcome, Refusal, RequestId, USERS_LEVEL, Users, VERSIONS_LEVEL, WriteOp,
-    snapshot,
+    Command, EntryMoment, EtcdError, FIRST_LEVEL, FeatureLevel, FreeBudget, History, LARGE_LEVEL,
+    LeaseChange, LeaseRequest, NEWEST_LEVEL, Outcome, ReadOp, Refusal, Request, RequestId,
+    USERS_LEVEL, Users, VERSIONS_LEVEL, WriteOp, snapshot,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
@@ -43,15 +45,39 @@ pub struct Machine {
     snapshot_head: Option<Vec<u8>>,
     /// What follows the keys of that snapshot.
     snapshot_history: Option<HistorySaver>,
+    resumer: Resumer,
+}
+
+/// How far an entry is applied.
+pub(crate) enum Progress {
+    /// The same entry has to be applied again.
+    Partly,
+    Whole(Option<Executed>),
 }
 
 impl Machine {
     /// Applies the next entry of the log. An error means that the entry is not a command, which every
     /// leader checks before it proposes one.
     pub fn apply(&mut self, entry: &Entry) -> Result<Option<Executed>, Malformed> {
+        loop {
+            if let Progress::Whole(executed) = self.apply_some(entry, true)? {
+                return Ok(executed);
+            }
+        }
+    }
+
+    /// The same, but only as much of a large entry as fits into a turn. Unless `is_answered`, nobody looks
+    /// at the outcome, so it may lack its answer.
+    pub(crate) fn apply_some(
+        &mut self,
+        entry: &Entry,
+        is_answered: bool,
+    ) -> Result<Progress, Malformed> {
         assert_eq!(entry.index, self.applied + 1, "entries are applied in order, each once");
         let revision = self.revision_of(entry.index);
-        self.store.history_mut().begin(revision);
+        if !self.is_applying() {
+            self.store.history_mut().begin(revision);
+        }
         let executed = match &entry.payload {
             Payload::Noop => None,
             Payload::Members(membership) => {
@@ -63,10 +89,47 @@ impl Machine {
                 let outcome = self.loads.apply(&Load::decode(bytes)?, entry.index, &mut self.store);
                 Some(Executed { index: entry.index, outcome })
             }
-            Payload::Command(bytes) => Some(self.execute(entry.index, Command::decode(bytes)?)),
+            Payload::Command(bytes) => {
+                match self.execute(entry.index, Command::decode(bytes)?, is_answered) {
+                    None => return Ok(Progress::Partly),
+                    executed => executed,
+                }
+            }
         };
         self.applied = entry.index;
-        Ok(executed)
+        Ok(Progress::Whole(executed))
+    }
+
+    /// Whether the entry after [`Machine::applied`] is partly applied. Then nobody may read the keys, open
+    /// a view, or begin a snapshot.
+    pub fn is_applying(&self) -> bool {
+        self.resumer.digest_before().is_some()
+    }
+
+    /// Sets how much work a turn spends on one large entry.
+    pub fn limit_entry_work(&mut self, work_per_turn: u64) {
+        self.resumer.work_per_turn = work_per_turn;
+    }
+
+    /// Asks for the reply to the transaction with this tag, in case it is too long for its outcome.
+    pub(crate) fn await_reply(&mut self, tag: u64) -> AwaitedReply {
+        self.resumer.await_reply(tag)
+    }
+
+    /// Begins to answer a range of etcd's, a transaction that only reads, or a request for the keys of a
+    /// lease, from the present state.
+    pub(crate) fn begin_reply(&mut self, request: &Request) -> Result<Reply, EtcdError> {
+        assert!(!self.is_applying(), "no reader sees a part of an entry");
+        let store = &mut self.store;
+        match request {
+            Request::Read(ReadOp::Etcd(range)) => Reply::to_range(store, range),
+            Request::Lease(LeaseRequest::Find { id, .. }) => Reply::to_lease(store, *id),
+            Request::Write { command } => match Command::decode(command)? {
+                Command::Txn(txn) => Reply::to_txn(store, txn.request),
+                _ => Err(EtcdError::Malformed),
+            },
+            _ => Err(EtcdError::Malformed),
+        }
     }
 
     /// This state becomes the beginning of another cluster, whose log goes on after `index`.
@@ -81,6 +144,7 @@ impl Machine {
     }
 
     fn set_membership(&mut self, revision: Index, membership: Rc<Membership>) {
+        self.store.has_large_leases = membership.level >= LARGE_LEVEL;
         self.membership = membership;
         let counts = members_count_versions(&self.membership);
         if counts != self.counts_versions() {
@@ -129,7 +193,30 @@ impl Machine {
         self.store.look_ahead(keys)
     }
 
-    fn execute(&mut self, index: Index, command: Command<'_>) -> Executed {
+    /// `None`: the command continues in the next turn.
+    fn execute(
+        &mut self,
+        index: Index,
+        command: Command<'_>,
+        is_answered: bool,
+    ) -> Option<Executed> {
+        let resumable = match command {
+            Command::Txn(txn) if txn.is_unlimited() => {
+                self.store.history_mut().note_etcd_write();
+                Resumable::Txn(txn)
+            }
+            Command::Lease(LeaseChange::End(ended)) if self.store.has_large_leases => {
+                Resumable::EndLeases(ended)
+            }
+            command => return Some(self.execute_at_once(index, command)),
+        };
+        let (digest, revision) = (self.digest(), self.revision_of(index));
+        let outcome =
+            self.resumer.resume(&mut self.store, (resumable, revision), is_answered, digest);
+        outcome.map(|outcome| Executed { index, outcome })
+    }
+
+    fn execute_at_once(&mut self, index: Index, command: Command<'_>) -> Executed {
         let revision = self.revision_of(index);
         match command {
             Command::OpenSession => {
@@ -194,6 +281,7 @@ impl Machine {
         let last = applied + loads.revision_offset;
         let newest = if store.counts_versions() { store.revision().min(last) } else { last };
         store.history_mut().start_after(newest);
+        store.has_large_leases = membership.level >= LARGE_LEVEL;
         Machine {
             store,
             sessions,
@@ -209,6 +297,7 @@ impl Machine {
     /// This state has replaced `old`. [`Machine::free_some`] frees the memory of `old`.
     pub fn free_slowly(&mut self, old: Machine) {
         self.store.free_slowly(old.store);
+        self.resumer.take_over(old.resumer);
     }
 
     /// Frees some memory of items that were flushed, replaced or deleted. Freeing all at once would take
@@ -224,6 +313,7 @@ impl Machine {
 
     /// The same, with about `history_bytes_max` of the long history at most.
     pub(crate) fn begin_snapshot_within(&mut self, history_bytes_max: usize) {
+        assert!(!self.is_applying(), "no snapshot has a part of an entry");
         self.snapshot_history =
             HistorySaver::new(&self.store, history_bytes_max).filter(|_| self.saves_history());
         let mut head = Vec::new();
@@ -295,6 +385,9 @@ impl Machine {
     /// A hash of what all nodes must have alike: keys and values, leases, and users if somebody has
     /// changed them. A node that knows neither leases nor users has the same hash while there are none.
     pub fn digest(&self) -> u64 {
+        if let Some(digest) = self.resumer.digest_before() {
+            return digest;
+        }
         let leases = self.store.leases().digest();
         self.store.digest().wrapping_add(self.users.digest()).wrapping_add(leases)
     }

@@ -17,6 +17,7 @@ mod outcome;
 mod read;
 mod read_codec;
 mod request;
+mod resumed;
 mod session;
 mod snapshot;
 mod store;
@@ -46,6 +47,7 @@ pub use lifetime::leases::{
 pub use lifetime::timed::{EXPIRED_PER_ENTRY_MAX, EXPIRES_AT_MAX, Expiry, TimeCondition, TimedOp};
 pub use limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
 pub(crate) use load::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
+pub(crate) use machine::Progress;
 pub use machine::{Machine, check_members};
 pub(crate) use opcode::Opcode;
 pub use outcome::{Outcome, Refusal, StepOutcome};
@@ -55,9 +57,11 @@ pub use request::{
     LeaderHint, LeaseRequest, MemberRequest, Range, ReadOp, Request, STORE_IS_FULL,
     USERS_HAVE_CHANGED,
 };
+pub(crate) use resumed::{AwaitedReply, SHORT_ANSWER_BYTES_MAX};
 pub use session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Sessions};
 pub(crate) use snapshot::Downgrade;
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
+pub(crate) use store::VIEW_BYTES_MAX;
 pub use store::{BUFFER_BYTES_MIN, FreeBudget, Item, Key, LOOK_AHEAD_KEYS, Store, Value};
 pub use transaction::{
     STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, Steps, Transaction, TransactionStep,

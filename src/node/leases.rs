@@ -15,7 +15,7 @@
 use super::requests::failure;
 use super::{Node, Origin};
 use crate::kv::{
-    Answer, Command, EndedLeases, Executed, Failure, FailureCode, Found, FoundLease, Key,
+    Answer, Command, EndedLeases, Executed, Failure, FailureCode, Found, FoundLease,
     LEASE_KEYS_MAX, Lease, LeaseChange, LeaseId, LeaseRequest, Load, LoadStep, Outcome,
     USERS_LEVEL,
 };
@@ -241,11 +241,13 @@ impl Node {
         let left_ticks = timer.ends_at_ticks.saturating_sub(self.now_ticks);
         let left_ms = u128::from(left_ticks) * self.config.tick.as_micros() / 1000;
         let left_ms = u64::try_from(left_ms).unwrap_or(u64::MAX).min(lease.ttl_ms);
-        let keys: Vec<_> = match with_keys {
-            true => store.keys_of_lease(id).iter().map(Key::share).collect(),
-            false => Vec::new(),
-        };
-        self.fits(keys.iter().map(|key| size_of::<u32>() + key.len()).sum())?;
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        // A lease may have millions of keys, so this stops at the first one that does not fit.
+        for key in store.leased(id).filter(|_| with_keys).into_iter().flatten() {
+            bytes += size_of::<u32>() + key.len();
+            self.fits(bytes)?;
+            keys.push(key.share());
+        }
         Ok(Found::Lease(Some(FoundLease { ttl_ms: lease.ttl_ms, left_ms, keys })))
     }
 
@@ -254,7 +256,7 @@ impl Node {
         if bytes <= bytes_max {
             return Ok(());
         }
-        let what = format!("the answer has {bytes} bytes, the limit is {bytes_max} bytes");
+        let what = format!("the answer has at least {bytes} bytes, the limit is {bytes_max} bytes");
         Err(failure(FailureCode::TooLarge, what))
     }
 }

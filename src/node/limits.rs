@@ -8,6 +8,9 @@ use crate::kv::{Command, Failure, Limits};
 use crate::raft::{Membership, NodeId};
 use std::collections::BTreeMap;
 
+/// The default limit of a value in version 0.1.0, in bytes.
+const FIRST_VALUE_BYTES_MAX: u32 = 1024 * 1024;
+
 /// What all members of the cluster accept, as far as this node knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterLimits {
@@ -104,7 +107,11 @@ impl AnnouncedLimits {
         self.others.retain(|id, _| membership.contains(*id) || peers.contains(*id));
         match peer.limits {
             Some(limits) => drop(self.others.insert(peer.id, limits)),
-            // An older version, which announces none.
+            // Version 0.1.0 announces none. If this node has its defaults, so has that one.
+            None if self.own == Limits::default() => {
+                let limits = Limits { value_bytes_max: FIRST_VALUE_BYTES_MAX, ..self.own };
+                self.others.insert(peer.id, limits);
+            }
             None => drop(self.others.remove(&peer.id)),
         }
         self.update(membership);

@@ -32,6 +32,7 @@ pub use growth::{DiskSpace, NoGrowth};
 pub use limits::ClusterLimits;
 pub use members::{Applicant, Standing};
 pub use peers::{Peer, STANDING_VERSION};
+pub(crate) use requests::incomplete;
 pub use requests::request_bytes;
 pub(crate) use requests::scripts::{SCRIPT_CALL, ScriptRequest, ScriptSite};
 pub use requests::sequence::{RequestKind, Sequence};

@@ -5,7 +5,9 @@
 
 use super::snapshot::entry_at;
 use super::{Node, Outgoing, PeerMessage, Unreadable};
-use crate::kv::{Command, Executed, FreeBudget, LOOK_AHEAD_KEYS, Load, Outcome, check_members};
+use crate::kv::{
+    Command, Executed, FreeBudget, LOOK_AHEAD_KEYS, Load, Outcome, Progress, check_members,
+};
 use crate::raft::{Distrust, Entry, Index, Message, NodeId, Payload, Ready, Waits};
 use crate::util::codec::Malformed;
 
@@ -53,7 +55,8 @@ impl Node {
         self.evict_log();
         self.ask_for_own_reads();
         self.release_held();
-        if !self.scripts.defers_writes {
+        // Renewals of leases wait for an entry that is partly applied, and so does their end.
+        if !self.scripts.defers_writes && !self.machine.is_applying() {
             self.remove_expired();
             self.end_leases();
         }
@@ -80,11 +83,18 @@ impl Node {
             self.confirm_read(read.id);
         }
         self.apply_committed()?;
-        self.carry_out_own_reads();
-        self.search();
+        if !self.machine.is_applying() {
+            self.carry_out_own_reads();
+            self.search();
+        }
         self.free_some();
         let messages = std::mem::take(&mut self.messages);
         Ok(Outgoing { messages, answers: std::mem::take(&mut self.answers) })
+    }
+
+    /// Sets how much work ([`crate::kv::Needs`]) a turn spends on one large entry. It changes no result.
+    pub fn limit_entry_work(&mut self, work_per_turn: u64) {
+        self.machine.limit_entry_work(work_per_turn);
     }
 
     fn free_some(&mut self) {
@@ -114,6 +124,8 @@ impl Node {
         let (mut bytes, mut looked_ahead) = (0, 0);
         let upto = self.raft.commit_index().min(self.machine.applied() + APPLY_ENTRIES_PER_TURN);
         let work_max = self.machine.store().work() + APPLY_WORK_PER_TURN;
+        // A turn that completes a large entry begins no other. So readers and snapshots get their turn.
+        let upto = if self.machine.is_applying() { self.machine.applied() + 1 } else { upto };
         while self.machine.applied() < upto
             && bytes < APPLY_BYTES_PER_TURN
             && self.machine.store().work() < work_max
@@ -131,8 +143,12 @@ impl Node {
             let (term, cost_bytes) = (entry.term, entry.cost_bytes());
             let removes_expired = matches!(&entry.payload,
                 Payload::Command(command) if Command::removes_expired(command));
-            let executed =
-                self.machine.apply(entry).map_err(|cause| Unreadable { index, cause })?;
+            let progress = self.machine.apply_some(entry, self.writes.contains(index));
+            let Progress::Whole(executed) =
+                progress.map_err(|cause| Unreadable { index, cause })?
+            else {
+                break;
+            };
             bytes += cost_bytes;
             if removes_expired
                 && let Some(Executed { outcome: Outcome::Counter(keys), .. }) = executed

@@ -59,7 +59,9 @@ impl<D: Disk> Replica<D> {
     /// Writes more of this node's snapshot, or begins one if it is due.
     pub(super) fn take_snapshot(&mut self, ticks: u64) -> Result<(), WalError> {
         let Some(position) = self.taking else {
-            let is_possible = self.tidying.is_none() && !self.waits_for_space();
+            let is_possible = self.tidying.is_none()
+                && !self.waits_for_space()
+                && !self.node.machine().is_applying();
             if is_possible && (self.node.wants_snapshot() || self.needs_snapshot_for_space()) {
                 let position = self.node.begin_snapshot();
                 self.taking = Some(position);

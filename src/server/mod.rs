@@ -167,6 +167,7 @@ impl<D: Disk> Server<D> {
         let has_work = self.replica.has_work()
             || self.handlers.streams.has_work()
             || self.handlers.watches.has_work()
+            || self.handlers.long_answers.has_work()
             || self.handlers.withdrawals.has_work()
             || self.handlers.pubsub.has_work()
             || self.admission.has_work()
@@ -316,6 +317,10 @@ impl<D: Disk> Server<D> {
         handlers.tell_old_keys(replica.node().machine(), net);
         handlers.deliver_published(net);
         handlers.grant_uploads(net, admission, now);
+        for conn in handlers.resume_long_answers(replica.inputs(), net, outbox_max, now) {
+            self.admission.note(conn);
+            self.close_if_done(conn);
+        }
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.do_what_clients_want(now);
         // Before anybody else is served: answers must not wait for other clients' commands.

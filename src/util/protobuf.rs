@@ -144,9 +144,36 @@ pub fn put_bytes(out: &mut Vec<u8>, field: u64, bytes: &[u8]) {
 
 /// A message, an element of a list, or one of several alternatives: it is there even if it is empty.
 pub fn put_message(out: &mut Vec<u8>, field: u64, message: &[u8]) {
-    put_varint(out, field << 3 | BYTES);
-    put_varint(out, message.len() as u64);
+    put_message_head(out, field, message.len() as u64);
     out.extend_from_slice(message);
+}
+
+/// What stands before a message of this many bytes.
+pub(crate) fn put_message_head(out: &mut Vec<u8>, field: u64, bytes: u64) {
+    put_varint(out, field << 3 | BYTES);
+    put_varint(out, bytes);
+}
+
+fn varint_bytes(number: u64) -> u64 {
+    u64::from((number | 1).ilog2() / 7 + 1)
+}
+
+/// The length of what [`put_number`] writes for a field below 16.
+pub(crate) fn number_bytes(number: u64) -> u64 {
+    if number == 0 { 0 } else { 1 + varint_bytes(number) }
+}
+
+/// The same for [`put_message`] and a message of this many bytes.
+pub(crate) fn message_bytes(bytes: u64) -> u64 {
+    1 + varint_bytes(bytes) + bytes
+}
+
+/// For a field that is a number or a message: its number, the length of its head, and how many bytes follow
+/// that. A number is all head. `None`: the head is not complete.
+pub(crate) fn field_head(bytes: &[u8]) -> Option<(u64, usize, u64)> {
+    let mut fields = Fields(bytes);
+    let (tag, number) = (fields.varint().ok()?, fields.varint().ok()?);
+    Some((tag >> 3, bytes.len() - fields.0.len(), if tag & 7 == BYTES { number } else { 0 }))
 }
 
 /// Like [`put_message`], but `put` writes the message in place. Its length takes four bytes, whatever it

@@ -28,7 +28,7 @@ fn the_page_has_the_table_of_the_code() {
 #[test]
 fn its_limits_are_those_of_the_code() {
     let keys = format!("Keys have up to {} KiB", KEY_BYTES_MAX / 1024);
-    let values = format!("values up to {} MiB", VALUE_BYTES_MAX / 1024 / 1024);
+    let values = format!("values up to {} MiB", VALUE_BYTES_MAX as f64 / 1024.0 / 1024.0);
     for words in [keys, values, format!("up to {ARGUMENTS_MAX} words")] {
         assert!(DOCUMENT.contains(&words), "{words}");
     }

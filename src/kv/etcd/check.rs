@@ -88,6 +88,48 @@ pub(crate) fn is_single_write(txn: &[u8]) -> bool {
     read.is_ok() && compares == 0 && writes <= 1
 }
 
+/// What a request may do, in any of its branches. It decides how a node executes the request.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Profile {
+    pub writes: bool,
+    /// Its answer may have keys.
+    pub lists_keys: bool,
+    /// A range in it asks for the newest state of the cluster.
+    pub is_linearizable: bool,
+    /// It looks at keys that it does not name, or at a given revision.
+    pub searches: bool,
+}
+
+impl Profile {
+    /// Of a `RangeRequest` that has passed [`check_range`].
+    pub fn of_range(range: &[u8]) -> Self {
+        let mut profile = Profile::default();
+        RangeRequest::read(range).iter().for_each(|range| profile.add_range(range));
+        profile
+    }
+
+    /// Of a `TxnRequest` that has passed [`check_txn`].
+    pub fn of_txn(txn: &[u8]) -> Self {
+        let mut profile = Profile::default();
+        let _ = TxnRequest(txn).visit(TXN_OPS_MAX, &mut |part| match part {
+            TxnPart::Op(EtcdOp::Range(range)) => profile.add_range(&range),
+            TxnPart::Op(EtcdOp::Put(PutRequest { prev_kv, .. }))
+            | TxnPart::Op(EtcdOp::Delete(DeleteRequest { prev_kv, .. })) => {
+                profile.writes = true;
+                profile.lists_keys |= prev_kv;
+            }
+            TxnPart::Compare(_) | TxnPart::Op(EtcdOp::Txn(_) | EtcdOp::Empty) => {}
+        });
+        profile
+    }
+
+    fn add_range(&mut self, range: &RangeRequest<'_>) {
+        self.lists_keys = true;
+        self.is_linearizable |= !range.is_serializable;
+        self.searches |= range.is_search();
+    }
+}
+
 /// As [`touched`], for a `RangeRequest`; `None` if it cannot be read.
 pub fn touched_by_range(range: &[u8]) -> Option<Touch<'_>> {
     let KeyRange { key, range_end } = RangeRequest::read(range).ok()?.keys;

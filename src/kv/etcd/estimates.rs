@@ -1,10 +1,12 @@
-//! What requests cost, before anybody carries them out. The leader refuses what would take too long.
+//! What requests cost, before anybody carries them out. That is needed for those that
+//! must fit into one turn, which the leader refuses if they would take too long. An unlimited transaction
+//! is metered while it is applied, and counts here only with its own length.
 
 use super::range::{ETCD_ANSWER_BYTES_MAX, PAIR_BYTES};
-use super::request::{EtcdOp, KeyRange, RangeRequest, TxnPart, TxnRequest};
+use super::request::{Compare, EtcdOp, KeyRange, RangeRequest, TxnPart, TxnRequest};
 use super::{EtcdTxn, TXN_OPS_MAX};
 use crate::kv::work::{BYTES_PER_WORK, OP_WORK};
-use crate::kv::{ENTRY_WORK_MAX, RANGE_WORK_MAX, Range, Store};
+use crate::kv::{ENTRY_WORK_MAX, RANGE_WORK_MAX, Range, SHORT_ANSWER_BYTES_MAX, Store};
 
 /// The length of an answer is estimated from this many keys.
 const SAMPLED_KEYS: usize = 128;
@@ -40,11 +42,17 @@ impl<'a> EtcdTxn<'a> {
         self.each_part(&mut |part| {
             ops += 1;
             match part {
-                TxnPart::Compare(compare) => searched += store.search_steps(compare.keys),
-                TxnPart::Op(EtcdOp::Range(range)) => searched += store.search_steps(range.keys),
+                _ if self.is_unlimited() => {}
+                TxnPart::Compare(Compare { keys, .. })
+                | TxnPart::Op(EtcdOp::Range(RangeRequest { keys, .. })) => {
+                    // All searches share one limit, and so does this estimate.
+                    let keys_max = (RANGE_WORK_MAX - searched) / Range::KEY_STEPS;
+                    searched +=
+                        store.items(keys.bounds()).take(keys_max).count() * Range::KEY_STEPS;
+                }
                 TxnPart::Op(EtcdOp::Delete(delete)) if !store.flushes(&delete) => {
                     // With more, it is too much in any case.
-                    let keys_max = (ENTRY_WORK_MAX / OP_WORK) as usize + 1;
+                    let keys_max = ((ENTRY_WORK_MAX / OP_WORK) as usize + 1).saturating_sub(ops);
                     for (key, _) in store.items(delete.keys.bounds()).take(keys_max) {
                         ops += 1;
                         deleted_bytes += key.len();
@@ -54,8 +62,7 @@ impl<'a> EtcdTxn<'a> {
             }
         });
         let bytes = self.request.len() + self.answer_bytes(store) + deleted_bytes;
-        let searched = searched.min(RANGE_WORK_MAX) as u64;
-        ops as u64 * OP_WORK + bytes as u64 / BYTES_PER_WORK + searched
+        ops as u64 * OP_WORK + bytes as u64 / BYTES_PER_WORK + searched as u64
     }
 
     /// The most bytes that it adds to the present store, whatever its conditions say.
@@ -73,10 +80,15 @@ impl<'a> EtcdTxn<'a> {
 
     /// About the length of the longest answer that this state can give, in bytes.
     pub fn answer_bytes(&self, store: &Store) -> usize {
+        let bytes_max = match self.is_unlimited() {
+            true => SHORT_ANSWER_BYTES_MAX,
+            false => self.answer_bytes_max as usize,
+        };
         let mut bytes = ANSWER_BYTES;
         self.each_part(&mut |part| {
             bytes += ANSWER_BYTES
                 + match part {
+                    _ if bytes >= bytes_max => 0,
                     TxnPart::Op(EtcdOp::Range(range)) => store.answer_to_range(&range),
                     TxnPart::Op(EtcdOp::Put(put)) if put.prev_kv => {
                         let keys = KeyRange::of(put.key);
@@ -89,7 +101,7 @@ impl<'a> EtcdTxn<'a> {
                     _ => 0,
                 };
         });
-        bytes.min(self.answer_bytes_max as usize)
+        bytes.min(bytes_max)
     }
 
     /// Whether it has a put.
@@ -101,11 +113,6 @@ impl<'a> EtcdTxn<'a> {
 }
 
 impl Store {
-    fn search_steps(&self, keys: KeyRange<'_>) -> usize {
-        let keys_max = RANGE_WORK_MAX / Range::KEY_STEPS;
-        self.items(keys.bounds()).take(keys_max).count() * Range::KEY_STEPS
-    }
-
     /// About the length of the answer to a `RangeRequest`, in bytes.
     pub(in crate::kv) fn range_answer_bytes(&self, request: &[u8]) -> usize {
         RangeRequest::read(request).map_or(0, |range| self.answer_to_range(&range))

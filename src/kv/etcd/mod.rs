@@ -6,20 +6,36 @@
 //!
 //! Requests and answers are etcd's protobuf messages (`etcdserverpb`) all the way. A request lies in the
 //! log as its client sent it, and each node reads it there.
+//!
+//! Work is metered while it is done, and continues in a later turn: `scan.rs` walks through keys,
+//! `reply.rs` produces answers, and `writing.rs` applies transactions. `range.rs` and `transaction.rs`
+//! execute a request within one turn or refuse it. They serve the binary protocol, the node's own short
+//! requests, and log entries below feature level 6, whose results must never change.
 
+mod branches;
 mod check;
 mod estimates;
 mod event;
+mod listing;
 mod range;
+mod reply;
 mod request;
+mod scan;
+mod sorting;
+#[cfg(test)]
+mod tests;
 mod transaction;
+mod writing;
 
+pub(crate) use check::{Profile, is_single_write, leased_puts};
 pub use check::{Touch, TouchKind, check_range, check_txn, touched, touched_by_range};
-pub(crate) use check::{is_single_write, leased_puts};
 pub use event::{Event, KeyValue};
 pub use range::ETCD_ANSWER_BYTES_MAX;
+pub(crate) use reply::Reply;
 pub(super) use request::RangeRequest;
+pub(crate) use scan::{Halt, Slice};
 pub use transaction::{EtcdTxn, NAMED_DELETES_MAX, TXN_OPS_MAX, TXN_PARTS_MAX};
+pub(super) use writing::{DELETED_TOGETHER, TxnWriter};
 
 use crate::kv::Store;
 use crate::raft::Index;
@@ -119,7 +135,7 @@ impl Store {
 const HEADER_BYTES_MAX: usize = 16;
 
 /// The first field of each answer.
-fn put_header(out: &mut Vec<u8>, revision: Index) {
+pub(super) fn put_header(out: &mut Vec<u8>, revision: Index) {
     const REVISION: u64 = 3;
     let mut header = Vec::new();
     put_number(&mut header, REVISION, revision);

@@ -62,7 +62,7 @@ pub enum SortTarget {
     Value,
 }
 
-/// A `RangeRequest`. Whether it may be out of date is not the store's business.
+/// A `RangeRequest`.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RangeRequest<'a> {
     pub keys: KeyRange<'a>,
@@ -72,6 +72,8 @@ pub struct RangeRequest<'a> {
     pub revision: i64,
     pub sort_order: u64,
     pub sort_target: u64,
+    /// The answer may be out of date.
+    pub is_serializable: bool,
     pub keys_only: bool,
     pub count_only: bool,
     /// For each, 0: no bound.
@@ -96,6 +98,29 @@ impl<'a> RangeRequest<'a> {
         Ok(range)
     }
 
+    /// All of these keys, in order.
+    pub fn of(keys: KeyRange<'a>) -> Self {
+        RangeRequest { keys, ..RangeRequest::default() }
+    }
+
+    /// The same request for other keys.
+    pub fn with_keys<'b>(&self, keys: KeyRange<'b>) -> RangeRequest<'b> {
+        RangeRequest {
+            keys,
+            limit: self.limit,
+            revision: self.revision,
+            sort_order: self.sort_order,
+            sort_target: self.sort_target,
+            is_serializable: self.is_serializable,
+            keys_only: self.keys_only,
+            count_only: self.count_only,
+            min_mod_revision: self.min_mod_revision,
+            max_mod_revision: self.max_mod_revision,
+            min_create_revision: self.min_create_revision,
+            max_create_revision: self.max_create_revision,
+        }
+    }
+
     fn set(&mut self, field: u64, number: u64) {
         let signed = number as i64;
         match field {
@@ -103,6 +128,7 @@ impl<'a> RangeRequest<'a> {
             4 => self.revision = signed,
             5 => self.sort_order = number,
             6 => self.sort_target = number,
+            7 => self.is_serializable = number != 0,
             8 => self.keys_only = number != 0,
             9 => self.count_only = number != 0,
             10 => self.min_mod_revision = signed,

@@ -10,10 +10,10 @@ use super::request::{
 };
 use super::{EtcdError, EtcdResult, HEADER_BYTES_MAX, KeyValue, put_header};
 use crate::kv::work::OP_WORK;
-use crate::kv::{Budget, Key, Range, Refusal, Stay, Store};
+use crate::kv::{Budget, Command, Key, Range, Refusal, Stay, Store};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_u32};
-use crate::util::protobuf::{put_message, put_nested, put_number};
+use crate::util::protobuf::{FieldValue, Fields, put_message, put_nested, put_number, put_varint};
 use std::cmp::Ordering;
 use std::fmt;
 
@@ -31,13 +31,44 @@ pub const NAMED_DELETES_MAX: usize = 32 * 1024;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct EtcdTxn<'a> {
     /// If the answer would be longer than this many bytes, nothing is done. The limit is in the log
-    /// because all nodes must come to the same result.
+    /// because all nodes must come to the same result. `u32::MAX`: there is no limit, neither on the
+    /// answer nor on the work ([`EtcdTxn::unlimited_bytes`]).
     pub answer_bytes_max: u32,
     /// A `TxnRequest`.
     pub request: &'a [u8],
 }
 
+/// The field of the tag, which `TxnRequest` does not have.
+const TAG: u64 = 1023;
+
 impl<'a> EtcdTxn<'a> {
+    /// The [`EtcdTxn::answer_bytes_max`] of a transaction that is applied over as many turns as it needs.
+    pub(in crate::kv) const UNLIMITED: u32 = u32::MAX;
+
+    /// The command for a `TxnRequest` of any cost, which needs feature level 6. By a tag other than 0, the
+    /// node of its client recognises it in the log.
+    pub fn unlimited_bytes(request: &[u8], tag: u64) -> Vec<u8> {
+        let mut command = Vec::with_capacity(request.len() + 20);
+        Command::Txn(EtcdTxn { answer_bytes_max: Self::UNLIMITED, request: b"" })
+            .encode(&mut command);
+        // Also a 0 is written, so that the client's bytes never come first.
+        put_varint(&mut command, TAG << 3);
+        put_varint(&mut command, tag);
+        command.extend_from_slice(request);
+        command
+    }
+
+    pub(crate) fn is_unlimited(&self) -> bool {
+        self.answer_bytes_max == Self::UNLIMITED
+    }
+
+    pub(in crate::kv) fn tag(&self) -> u64 {
+        match Fields::new(self.request).next() {
+            Some(Ok((TAG, FieldValue::Number(tag)))) => tag,
+            _ => 0,
+        }
+    }
+
     pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
         put_u32(out, self.answer_bytes_max);
         out.extend_from_slice(self.request);
@@ -254,11 +285,12 @@ impl Store {
 }
 
 impl Compare<'_> {
-    const VALUE: u64 = 3;
+    pub(super) const VALUE: u64 = 3;
     /// The field of the number or value that belongs to the target 0. Those of the others follow.
     const FIRST_FIELD: u64 = 4;
 
-    fn holds(&self, pair: &KeyValue<'_>) -> bool {
+    #[inline]
+    pub(super) fn holds(&self, pair: &KeyValue<'_>) -> bool {
         // What belongs to another target does not count.
         let is_meant = self.number.0 == self.target.wrapping_add(Compare::FIRST_FIELD);
         let (number, value) = if is_meant { (self.number.1, self.value) } else { (0, &b""[..]) };

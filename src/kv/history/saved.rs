@@ -114,14 +114,15 @@ fn put_change(store: &Store, kept: &KeptAt<'_>, out: &mut Vec<u8>) {
     put_u64(out, kept.index);
     put_blob(out, key);
     put_u8(out, kind);
-    put_u64(out, stay.number());
+    stay.encode(out);
     put_u32(out, length);
     let Some(KeptItem { stat, value }) = before else { return put_u8(out, NOTHING) };
     let is_prefix = kind == RESCHEDULED || matches!(value, KeptValue::Beginning);
     put_u8(out, if is_prefix { PREFIX } else { OTHER_VALUE });
-    for number in [stat.create_revision, stat.mod_revision, stat.version, stat.stay.number()] {
+    for number in [stat.create_revision, stat.mod_revision, stat.version] {
         put_u64(out, number);
     }
+    stat.stay.encode(out);
     put_u32(out, stat.value_bytes);
     if !is_prefix {
         out.extend_from_slice(store.kept_bytes(key, value));
@@ -261,7 +262,7 @@ fn read_change<'a>(
 ) -> Result<Loaded<'a>, Malformed> {
     const WHAT: &str = "snapshot: a change in the history";
     let (index, key, kind) = (reader.u64(WHAT)?, reader.blob(WHAT)?, reader.u8(WHAT)?);
-    let (stay, length) = (Stay::from_number(reader.u64(WHAT)?), reader.u32(WHAT)? as usize);
+    let (stay, length) = (Stay::read(reader)?, reader.u32(WHAT)? as usize);
     let (new, was) = (value_after(key), reader.u8(WHAT)?);
     let mut before = None;
     if was != NOTHING {
@@ -269,7 +270,7 @@ fn read_change<'a>(
             create_revision: reader.u64(WHAT)?,
             mod_revision: reader.u64(WHAT)?,
             version: reader.u64(WHAT)?,
-            stay: Stay::from_number(reader.u64(WHAT)?),
+            stay: Stay::read(reader)?,
             value_bytes: reader.u32(WHAT)?,
         };
         let value = (was == OTHER_VALUE).then(|| reader.take(stat.value_bytes as usize, WHAT));

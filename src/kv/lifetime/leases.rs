@@ -20,7 +20,7 @@ pub type LeaseId = u64;
 pub const LEASE_ID_MAX: LeaseId = i64::MAX as u64;
 /// The most leases of a cluster.
 pub const LEASES_MAX: usize = 128 * 1024;
-/// The most keys of a lease. They all go in one entry.
+/// The most keys of a lease below feature level 6, where they all go in one turn.
 pub const LEASE_KEYS_MAX: usize = 16 * 1024;
 /// The longest time to live, in milliseconds: some 100 years.
 pub const LEASE_TTL_MS_MAX: u64 = 100 * 366 * 24 * 3600 * 1000;
@@ -186,7 +186,9 @@ impl<'a> LeaseChange<'a> {
         match self {
             LeaseChange::Grant { .. } => OP_WORK,
             LeaseChange::End(ended) => {
-                let keys = |(id, _)| 1 + store.leased_keys(id) as u64;
+                // The keys of large leases are metered while they are deleted.
+                let keys_of = |id| if store.has_large_leases { 0 } else { store.leased_keys(id) };
+                let keys = |(id, _)| 1 + keys_of(id) as u64;
                 ended.iter().map(keys).sum::<u64>() * OP_WORK
             }
         }
@@ -259,7 +261,7 @@ impl Store {
             return Err(Refusal::UnknownLease);
         }
         let has_it = self.item(key).is_some_and(|item| item.stay.lease() == Some(id));
-        if !has_it && self.leased_keys(id) >= LEASE_KEYS_MAX {
+        if !has_it && !self.has_large_leases && self.leased_keys(id) >= LEASE_KEYS_MAX {
             return Err(Refusal::LeaseIsFull);
         }
         Ok(())

@@ -8,11 +8,14 @@ mod key;
 mod pages;
 mod scratch;
 mod value;
+mod views;
 
 pub use contents::{Item, LOOK_AHEAD_KEYS};
 pub use garbage::FreeBudget;
 pub use key::Key;
 pub use value::{BUFFER_BYTES_MIN, BufferId, Value};
+pub(crate) use views::VIEW_BYTES_MAX;
+pub(super) use views::View;
 
 use super::history::{Effect, KeptChange, KeptItem, KeptValue};
 use super::work::{BYTES_PER_WORK, OP_WORK};
@@ -25,18 +28,22 @@ use garbage::Garbage;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Bound;
+use views::Views;
 use xxhash_rust::xxh3::xxh3_64;
 
 #[derive(Debug, Default)]
 pub struct Store {
     contents: Contents,
     frozen: Option<Frozen>,
+    views: Views,
     garbage: Garbage,
     undo: Option<Undo>,
     /// Of etcd's clients. They are kept while the versions of keys are counted.
     pub(super) revisions: Revisions,
     pub(super) history: History,
     pub(super) leases: Leases,
+    /// The members have agreed on feature level 6, so a lease may have any number of keys.
+    pub(super) has_large_leases: bool,
     meter: Meter,
 }
 
@@ -310,8 +317,10 @@ impl Store {
         self.contents.insert(key, item);
     }
 
-    /// Keeps the old item of a key before it changes, for the present snapshot and to undo the change.
+    /// Keeps the old item of a key before it changes, for views, for the present snapshot and to undo the
+    /// change.
     fn keep(&mut self, key: &[u8]) {
+        self.views.keep_old(key, &self.contents);
         if let Some(frozen) = &mut self.frozen {
             frozen.keep_old(key, &self.contents);
         }
@@ -415,6 +424,7 @@ impl Store {
             return;
         }
         self.note_change(at);
+        self.views.lose_all();
         self.contents.buffers().for_each(|value| self.history.keep_buffer(value));
         self.history.record(KeptChange { key: b"", before: None, effect: Effect::Flushed });
         let mut emptied = Contents::default();
@@ -482,6 +492,7 @@ impl Store {
     pub(super) fn free_slowly(&mut self, mut other: Store) {
         self.history.succeed(std::mem::take(&mut other.history));
         other.thaw();
+        self.views.take_over(other.views);
         self.garbage.append(other.garbage);
         self.garbage.add_contents(other.contents);
     }
@@ -490,6 +501,7 @@ impl Store {
     pub(super) fn free_some(&mut self, budget: FreeBudget) {
         self.garbage.free_some(budget);
         self.history.maintain(self.revisions.oldest, self.stored_bytes());
+        self.views.free_some(budget);
     }
 
     /// Items that the store no longer uses, but has not freed yet.

@@ -200,6 +200,10 @@ impl Node {
     }
 
     pub(in crate::node) fn expire_forwards(&mut self) {
+        // The leader is busy with the same large entry, so this time does not count.
+        if self.machine.is_applying() {
+            self.forwards.by_id.values_mut().for_each(|forwarded| forwarded.deadline_ticks += 1);
+        }
         while let Some(id) = self.forwards.first_expired(self.now_ticks) {
             self.fail_forward(id, "the leader did not answer in time");
         }

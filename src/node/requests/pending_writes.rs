@@ -33,6 +33,10 @@ impl PendingWrites {
         self.writes.len()
     }
 
+    pub fn contains(&self, index: Index) -> bool {
+        self.writes.get(&index).is_some()
+    }
+
     pub fn work(&self) -> u64 {
         self.work
     }

@@ -1,6 +1,8 @@
 //! Reads: when each is carried out, and when its answer may leave.
 
 use super::*;
+use crate::kv::etcd::Reply;
+use crate::kv::{AwaitedReply, EtcdError};
 
 #[derive(Debug)]
 pub(in crate::node) struct PendingRead {
@@ -94,7 +96,7 @@ impl Node {
         read.is_confirmed = true;
         if let Some(PendingRead { wanted: Wanted::Request(Request::Lease(request)), .. }) =
             self.reads.get(&id)
-            && let Some(index) = self.lease_settled_at(request)
+            && let Some(index) = self.lease_settled_at(request).or(self.keys_settled_at(request))
         {
             self.early_reads.insert((index, id));
             return;
@@ -105,6 +107,23 @@ impl Node {
         {
             self.answer_read(id, read);
         }
+    }
+
+    /// The entry that is partly applied, if the request would see its keys.
+    fn keys_settled_at(&self, request: &LeaseRequest) -> Option<Index> {
+        let sees_keys = matches!(request, LeaseRequest::Find { with_keys: true, .. });
+        (sees_keys && self.machine.is_applying()).then(|| self.machine.applied() + 1)
+    }
+
+    /// See [`crate::kv::Machine::begin_reply`]. The caller has made sure that enough is applied.
+    pub(crate) fn begin_reply(&mut self, request: &Request) -> Result<Reply, EtcdError> {
+        self.machine.begin_reply(request)
+    }
+
+    /// A tag for a transaction, and the place where its reply will be if this node applies it.
+    pub(crate) fn await_reply(&mut self) -> (u64, AwaitedReply) {
+        let tag = self.next_id();
+        (tag, self.machine.await_reply(tag))
     }
 
     /// Carries out some of the searches. The others wait for the next turn, so that turns stay short and
@@ -148,6 +167,9 @@ impl Node {
         if !self.has_state() {
             let what = format!("{} has no state to read from; ask another", self.config.name);
             return Answer::Failed(failure(FailureCode::NoLeader, what));
+        }
+        if self.machine.is_applying() {
+            return Answer::Failed(overloaded("a large write is being applied".to_owned()));
         }
         let number = self.next_id();
         let (answer, steps) = self.read_answer(request, number, usize::MAX);

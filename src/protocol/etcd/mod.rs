@@ -18,6 +18,7 @@ mod framing;
 mod header;
 mod json;
 mod json_splitter;
+mod json_stream;
 mod method;
 pub(crate) mod queue;
 pub mod requests;
@@ -35,6 +36,7 @@ pub use header::{
 };
 pub use json::{from_json, to_json};
 pub(crate) use json_splitter::JsonSplitter;
+pub(crate) use json_stream::JsonStream;
 pub use method::Method;
 pub use schema::Schema;
 pub use status::{

@@ -192,6 +192,13 @@ impl Http2 {
         self.unsent
     }
 
+    /// How many more bytes of a body the client's windows would take now.
+    pub(crate) fn room_of(&self, stream: StreamId) -> usize {
+        let Some(open) = self.streams.get(&stream) else { return 0 };
+        let window = self.window.min(self.initial_window + open.window).max(0) as usize;
+        window.saturating_sub(open.unsent)
+    }
+
     pub fn unsent_of(&self, stream: StreamId) -> usize {
         self.streams.get(&stream).map_or(0, |stream| stream.unsent)
     }

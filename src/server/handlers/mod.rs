@@ -94,6 +94,7 @@ pub struct Handlers {
     woken: Vec<(ConnId, CallId)>,
     /// Those that could not find out, and ask again when there is a leader.
     leaderless_claims: BTreeSet<(ConnId, CallId)>,
+    pub long_answers: etcd::LongAnswers,
     pub withdrawals: etcd::Withdrawals,
     /// Clients of etcd with requests that wait until they have read.
     readers: BTreeSet<ConnId>,
@@ -271,6 +272,7 @@ impl Handlers {
             leaderless_claims: BTreeSet::new(),
             withdrawals: etcd::Withdrawals::new(kept),
             readers: BTreeSet::new(),
+            long_answers: etcd::LongAnswers::new(&admission.memory.calls),
             snapshots: BTreeMap::new(),
             leaderless: Leaderless::default(),
             pings: Pings::default(),
@@ -352,6 +354,7 @@ impl Handlers {
             woken: _,
             leaderless_claims: _,
             readers: _,
+            long_answers: _,
             snapshots: _,
             leaderless: _,
             pings: _,

@@ -29,6 +29,8 @@ use raftkv::raft::{AppendOutcome, Entry, Member, Membership, Message, Payload, n
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+const EXAMPLE_LIMITS: Limits = Limits { key_bytes_max: 4096, value_bytes_max: 1_048_576 };
+
 const TEXT: &str = include_str!("../../../docs/text-protocol.md");
 
 const CLUSTER: u64 = 0x5af3_107a_4000_c0de;
@@ -95,9 +97,9 @@ fn welcome(node: u64, incarnation: u64) -> HelloReply {
         node,
         incarnation,
         name: format!("raft-{node}"),
-        frame_bytes_max: client_frame_bytes_max(&Limits::default()) as u32,
-        key_bytes_max: Limits::default().key_bytes_max,
-        value_bytes_max: Limits::default().value_bytes_max,
+        frame_bytes_max: client_frame_bytes_max(&EXAMPLE_LIMITS) as u32,
+        key_bytes_max: EXAMPLE_LIMITS.key_bytes_max,
+        value_bytes_max: EXAMPLE_LIMITS.value_bytes_max,
         standing: Standing::Member { cluster_id: FOUNDED },
         address: format!("raft-{node}.raft-service:6000"),
         nonce: None,
@@ -159,7 +161,7 @@ fn hello_examples() -> Vec<(&'static str, Example)> {
         name: "raft-1".to_owned(),
         standing: Standing::Empty,
         address: "raft-1.raft-service:6000".to_owned(),
-        limits: Some(Limits { key_bytes_max: 4096, value_bytes_max: 1_048_576 }),
+        limits: Some(EXAMPLE_LIMITS),
         nonce: None,
     };
     let mut with_secret = peer.clone();

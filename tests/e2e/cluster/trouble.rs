@@ -193,15 +193,15 @@ fn a_member_with_smaller_limits_deposes_no_leader_and_is_named() {
     let term = cluster.info(leader).expect("it answers")["raft_term"].clone();
     for node in [leader, 2 - leader] {
         let refused = set(&cluster, node, 2 << 20);
-        assert!(refused.contains("the limit is 1048576 bytes"), "{refused}");
+        assert!(refused.contains("the limit is 1572864 bytes"), "{refused}");
         assert!(refused.contains("raft-1 takes no more") && refused.contains("nothing was done"));
     }
     assert_eq!(set(&cluster, leader, 1 << 20), "+OK");
     assert_eq!(cluster.nc(leader, "MULTI\nAPPEND k x\nEXEC\n").lines().count(), 4);
     let info = cluster.info(leader).expect("it answers");
     assert_eq!(info["raft_term"], term, "nobody was deposed");
-    assert!(info["limits_differ"].contains("raft-1 takes 1048576"), "{}", info["limits_differ"]);
-    assert!(cluster.nc(leader, "WHY\n").contains("and raft-1 takes 1048576"));
+    assert!(info["limits_differ"].contains("raft-1 takes 1572864"), "{}", info["limits_differ"]);
+    assert!(cluster.nc(leader, "WHY\n").contains("and raft-1 takes 1572864"));
     await_condition("the log to say it", || cluster.log(leader).contains("raft-1 takes"));
     // raft-1 gets the value, too, although it would not accept it from a client. It comes with the log,
     // and with a snapshot.
@@ -228,7 +228,7 @@ fn a_member_with_smaller_limits_deposes_no_leader_and_is_named() {
         &cluster.address(leader),
         "status",
     ]));
-    assert!(status.1.contains("raft-1 takes 1048576") || status.2.contains("raft-1 takes 1048576"));
+    assert!(status.1.contains("raft-1 takes 1572864") || status.2.contains("raft-1 takes 1572864"));
 }
 
 #[test]

@@ -150,7 +150,7 @@ clusters:
 #[test]
 #[ignore = "needs kube-apiserver, kubectl, helm, openssl and ss"]
 fn kubernetes_keeps_its_objects_in_raftkv_and_accepts_our_manifests() {
-    let mut store = Cluster::start(3, &[&STEADY[..], &["--value-bytes-max", "2MiB"]].concat());
+    let mut store = Cluster::start(3, &STEADY);
     store.await_leader();
     let server = ApiServer::start(&store);
     server.assert_only_on_loopback();

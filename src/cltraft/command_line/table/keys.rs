@@ -26,7 +26,7 @@ pub const PUT: CommandRow = CommandRow {
     about: "\
 Writes VALUE, whatever KEY held before. If VALUE is '-', it is read from standard input.
 Put -- before a key or value that begins with '-'. By default, a key has up to 4 KiB and a
-value up to 1 MiB.
+value up to 1.5 MiB.
 ",
     examples: &[
         "cltraft put colour blue",

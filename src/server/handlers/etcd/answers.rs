@@ -47,6 +47,11 @@ impl Handlers {
                     self.go_on_with(place, request, answer, node, outbox, now);
                 }
                 (method, ..) => {
+                    let (place, now) = ((conn, id), asked.arrived);
+                    let answer = self.answer_or_read_on((place, about), answer, node, now);
+                    let (Some(answer), Some(client)) = (answer, self.etcd_client(conn)) else {
+                        return;
+                    };
                     let revision = client.answered((id, about, told), answer, node, outbox);
                     self.told_revision = self.told_revision.max(revision);
                     if method == Method::Compact && revision > 0 {
@@ -108,7 +113,6 @@ pub(super) fn answer_of(
             let found = found.map_err(status_of)?;
             match method {
                 Method::Leader => put_leader(&mut message, leader_in(&found)?),
-                Method::Txn => return Ok(etcd::txn_response_of_range(&found, &responder)),
                 _ => return Ok(etcd::with_origin(&found, &responder)),
             }
         }

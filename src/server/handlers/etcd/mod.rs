@@ -13,7 +13,9 @@ mod gateway;
 mod grpc;
 mod leaderless;
 mod locks;
+mod long_answers;
 mod maintenance;
+mod pieces;
 mod pings;
 mod requests;
 pub mod snapshots;
@@ -37,7 +39,7 @@ use crate::protocol::acl::{self, Credentials};
 use crate::protocol::etcd::{Method, Responder, RpcStatus, timeout};
 use crate::protocol::http2::StreamId;
 use crate::raft::Index;
-use crate::server::admission::memory::Charge;
+use crate::server::admission::memory::{Charge, Total};
 use crate::server::admission::{Owed, Pause, Step};
 use call_metrics::CallMeter;
 use gateway::OpenBody;
@@ -51,6 +53,7 @@ use watches::Watches;
 use wire::{AnswerPlace, CallWire};
 
 pub use leaderless::{ELECTIONS_WITHOUT_LEADER, Leaderless};
+pub use long_answers::LongAnswers;
 pub use maintenance::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 pub use pings::Pings;
 pub use timers::CallTimers;
@@ -94,6 +97,8 @@ pub struct EtcdClient {
     snapshot_calls: usize,
     /// The sum of `kept_bytes` of all calls.
     calls_bytes: usize,
+    /// The memory of its long answers.
+    long_bytes: Total,
     /// All memory of this connection but its answers.
     kept: Charge,
     /// Answers that wait for the client's windows.
@@ -132,6 +137,10 @@ struct EtcdCall {
     next_watch: i64,
     /// What it waits for, if that is a lock or an election.
     claiming: Option<Box<Claiming>>,
+    /// Its answer, if that may be long.
+    long: Option<Box<long_answers::LongAnswer>>,
+    /// The message that is being sent in pieces, if it is sent as JSON.
+    json_pieces: Option<Box<pieces::JsonPieces>>,
     /// Its request, if that waits until this node knows enough. Before it, the version of the users when
     /// the call came.
     later: Option<(Index, Box<[u8]>)>,
@@ -210,7 +219,8 @@ impl EtcdClient {
 
     /// Whether it still gets something after its last byte. Watches end with it.
     pub fn owes_answers(&self) -> bool {
-        self.owed.answers > 0 || self.wire.unsent() > 0 || self.snapshot_calls > 0
+        let streams = self.snapshot_calls > 0 || self.long_bytes.get() > 0;
+        self.owed.answers > 0 || self.wire.unsent() > 0 || streams
     }
 
     /// Whether the connection ends once all answers are out. A watch keeps it open.
@@ -219,7 +229,7 @@ impl EtcdClient {
     }
 
     pub fn held_and_kept_bytes(&self) -> (usize, usize) {
-        (self.held.bytes(), self.kept.bytes())
+        (self.held.bytes(), self.kept.bytes() + self.long_bytes.get())
     }
 
     fn recount(&mut self) {
@@ -264,6 +274,8 @@ impl EtcdClient {
     fn remove_call(&mut self, id: CallId) {
         let Some(call) = self.calls.remove(&id) else { return };
         self.calls_bytes -= call.kept_bytes;
+        // HTTP/1 can only break off a message by closing the connection.
+        self.is_leaving |= call.json_pieces.is_some();
         self.snapshot_calls -= usize::from(call.method == Method::Snapshot && call.is_heard);
         if let Some(deadline) = call.deadline {
             self.deadlines.remove(&(deadline, id));
@@ -333,6 +345,7 @@ impl Context<'_> {
             clock: self.now,
             snapshot_calls: 0,
             calls_bytes: 0,
+            long_bytes: Total::default(),
             kept: Charge::new(&self.admission.memory.calls),
             held: Charge::new(&self.admission.backlog.held),
             number,
@@ -362,6 +375,7 @@ impl Context<'_> {
         let outbox_max = filled_to(self.admission.unread_bytes_max());
         let room = outbox_max.saturating_sub(self.unsent + self.out.len());
         client.wire.push(self.out, room);
+        self.shared.long_answers.wake(self.conn);
         client.recount();
         self.has_more = client.wire.unsent() > 0 || self.out.len() >= room;
         match step {
@@ -405,6 +419,8 @@ impl Context<'_> {
             has_begun: false,
             next_watch: 0,
             claiming: None,
+            long: None,
+            json_pieces: None,
             later: None,
         };
         client.calls.insert(id, Box::new(call));
@@ -486,5 +502,6 @@ impl Handlers {
         let Some(client) = self.etcd_client(conn) else { return };
         client.push(conn, net, outbox_max);
         self.watches.has_room(conn);
+        self.long_answers.wake(conn);
     }
 }

@@ -3,10 +3,12 @@
 use super::answers::answer_of;
 use super::auth::status_of_login;
 use super::locks::{end_or_change, read_leader};
+use super::long_answers::Wanted;
 use super::{CallId, EtcdClient, Heard, HeardResult, responder};
+use crate::kv::etcd::Profile;
 use crate::kv::{
-    Command, EndedLeases, Found, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest, ReadOp, Request,
-    Store, User, etcd as store,
+    Command, EndedLeases, EtcdTxn, Found, LARGE_LEVEL, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest,
+    ReadOp, Request, Store, User, etcd as store,
 };
 use crate::node::Routing;
 use crate::protocol::acl::{self, Credentials, Denial};
@@ -20,7 +22,6 @@ use crate::server::handlers::context::Context;
 use crate::server::handlers::requests::ReplyTo;
 use crate::server::handlers::users::denials::Asker;
 use crate::server::handlers::users::{Login, NotAllowed, WRONG_PASSWORD};
-use crate::util::protobuf::{FieldValue, Fields};
 
 /// Milliseconds of a second: etcd counts the time to live of leases in seconds.
 const MS_PER_SECOND: u64 = 1000;
@@ -59,13 +60,10 @@ impl Context<'_> {
         let method = call.method;
         call.meter.received(message.len());
         match method {
-            Method::Range => self.hear_range(client, id, method, message),
+            Method::Range => self.hear_range(client, id, message),
             Method::Put => self.ask_txn(client, id, &etcd::txn_of_put(message)),
             Method::DeleteRange => self.ask_txn(client, id, &etcd::txn_of_delete(message)),
-            Method::Txn => match etcd::only_range(message) {
-                Some(range) => self.hear_range(client, id, method, range),
-                None => self.ask_txn(client, id, message),
-            },
+            Method::Txn => self.ask_txn(client, id, message),
             Method::Compact => {
                 let revision = CompactRequest::read(message)?.revision.max(0) as u64;
                 self.ask_to_write(client, id, revision, Command::Compact { revision })
@@ -93,34 +91,46 @@ impl Context<'_> {
         }
     }
 
-    /// A range, or a transaction that is nothing else. The Go client's software transactional memory
-    /// reads so, at the revision of its first read.
-    fn hear_range(
+    fn hear_range(&mut self, client: &mut EtcdClient, id: CallId, message: &[u8]) -> HeardResult {
+        store::check_range(message).map_err(status_of)?;
+        let (profile, request) =
+            (Profile::of_range(message), Request::Read(ReadOp::Etcd(message.into())));
+        // The leader can answer for one key while this node is far behind.
+        if profile.is_linearizable && !profile.searches {
+            return self.ask_when_read(client, id, request);
+        }
+        self.read_here(client, id, request, profile)
+    }
+
+    fn read_here(
         &mut self,
         client: &mut EtcdClient,
         id: CallId,
-        method: Method,
-        message: &[u8],
+        request: Request,
+        profile: Profile,
     ) -> HeardResult {
-        store::check_range(message).map_err(status_of)?;
-        let request = Request::Read(ReadOp::Etcd(message.into()));
-        if !is_serializable(message) || self.has_told_more() {
-            return self.ask_when_read(client, id, request);
-        }
-        self.may(client, id, &request)?;
-        let answer = self.node.read_locally(&request);
-        match answer_of(method, 0, answer, self.node, client.has_tls) {
-            // Another node has told the client of it.
-            Err(status) if status == RpcStatus::FUTURE_REVISION => {
-                self.ask_when_read(client, id, request)
-            }
-            answer => answer.map(Heard::Answered),
-        }
+        self.config.limits.check(&request).map_err(|failure| etcd::status_of_failure(&failure))?;
+        let is_local = profile.lists_keys && !profile.is_linearizable && !self.has_told_more();
+        self.read_long(client, id, request, is_local)
     }
 
     fn ask_txn(&mut self, client: &mut EtcdClient, id: CallId, txn: &[u8]) -> HeardResult {
-        let request = self.request_of_txn(txn)?;
-        self.ask_when_read(client, id, request)
+        let profile = Profile::of_txn(txn);
+        if !profile.writes {
+            return self.read_here(client, id, self.request_of_txn(txn)?, profile);
+        }
+        if self.node.raft().membership().level < LARGE_LEVEL {
+            return self.ask_when_read(client, id, self.request_of_txn(txn)?);
+        }
+        store::check_txn(txn).map_err(status_of)?;
+        let mut tag = 0;
+        if profile.lists_keys {
+            let awaited;
+            (tag, awaited) = self.node.await_reply();
+            self.expect_long(client, id, Wanted::Written(awaited));
+        }
+        let command = EtcdTxn::unlimited_bytes(txn, tag).into();
+        self.ask_when_read(client, id, Request::Write { command })
     }
 
     fn ask_leader_change(
@@ -287,13 +297,6 @@ impl Handlers {
             }
         }
     }
-}
-
-/// Whether a `RangeRequest` may be answered from this node's state, however old that is.
-fn is_serializable(message: &[u8]) -> bool {
-    const SERIALIZABLE: u64 = 7;
-    let mut fields = Fields::new(message).flatten();
-    fields.any(|(number, value)| number == SERIALIZABLE && value != FieldValue::Number(0))
 }
 
 impl EtcdClient {

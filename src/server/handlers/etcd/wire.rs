@@ -8,7 +8,7 @@ use crate::protocol::etcd::{Code, Method, RpcStatus, message_prefix, to_json};
 use crate::protocol::http1::{AfterAnswer, put_chunk, put_json_head};
 use crate::protocol::http2::Http2;
 
-const GRPC_TYPE: (&str, &str) = ("content-type", "application/grpc");
+pub(super) const GRPC_TYPE: (&str, &str) = ("content-type", "application/grpc");
 
 /// What a client speaks.
 pub enum CallWire {
@@ -20,7 +20,7 @@ pub enum CallWire {
 #[derive(Debug)]
 pub struct JsonWire {
     /// What the client has no room for yet.
-    waiting: Vec<u8>,
+    pub(super) waiting: Vec<u8>,
     /// What happens to the connection after the present answer.
     pub connection: AfterAnswer,
 }

@@ -201,7 +201,7 @@ impl Context<'_> {
     ) -> Step {
         let version = client.version();
         self.shared.requests.work += format.work() as u64;
-        if client.info.read_only && !request.is_write() {
+        if client.info.read_only && !request.is_write() && !self.node.machine().is_applying() {
             let answer = self.node.read_locally(&request);
             self.shared.counts.read(&answer);
             self.shared.counts.local_reads += 1;

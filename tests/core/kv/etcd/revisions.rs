@@ -2,6 +2,7 @@
 
 use super::*;
 use raftkv::kv::etcd::{Event, KeyValue};
+use raftkv::kv::{EtcdTxn, LARGE_LEVEL};
 
 /// What happens next.
 #[derive(Debug, Clone)]
@@ -108,18 +109,28 @@ fn commit_and_compare(machine: &mut Machine, asked: &TxnOf) {
     if check_txn(&request).is_err() || lacks(&before, asked, machine) {
         return;
     }
-    let bytes = Command::txn_bytes(&request, ETCD_ANSWER_BYTES_MAX as u32);
+    let is_unlimited = machine.membership().level >= LARGE_LEVEL;
+    let bytes = match is_unlimited {
+        true => EtcdTxn::unlimited_bytes(&request, 0),
+        false => Command::txn_bytes(&request, ETCD_ANSWER_BYTES_MAX as u32),
+    };
     let command = Command::decode(&bytes).expect("a transaction");
     let Needs { work, .. } = command.needs(machine.store());
     let (growth, size) = (command.growth_bytes(machine.store()), machine.store().stored_bytes());
     let worked = machine.store().work();
-    let answer = answer_to(machine, command).expect("nothing is in its way");
-    assert!(machine.store().work() - worked <= work, "{asked:?}");
+    let outcome = apply(machine, command).outcome;
+    assert!(is_unlimited || machine.store().work() - worked <= work, "{asked:?}");
     assert!(machine.store().stored_bytes() <= size + growth, "{asked:?}");
     let mut expected = before.clone();
     let told = model::txn(&before, &mut expected, asked, machine.applied());
-    assert_eq!(read_txn(&answer), told, "{asked:?}");
     assert_eq!(present(machine.store()), expected, "{asked:?}");
+    let answer = match outcome {
+        Outcome::Etcd(answer) => answer.expect("nothing is in its way"),
+        // It is too long for an outcome.
+        Outcome::Refused(Refusal::AnswerForgotten) if is_unlimited => return,
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(read_txn(&answer), told, "{asked:?}");
     assert_eq!(revision(&answer), machine.store().revision());
 }
 
@@ -176,8 +187,13 @@ proptest! {
         steps in prop::collection::vec(step(), 1..40),
         asked in prop::collection::vec(range(), 3),
         history_bytes in prop_oneof![Just(usize::MAX), Just(20_000_usize)],
+        work_per_turn in prop::option::of(1..2000_u64),
     ) {
         let mut machine = founded();
+        if let Some(work) = work_per_turn {
+            agree(&mut machine, LARGE_LEVEL);
+            machine.limit_entry_work(work);
+        }
         machine.limit_history(history_bytes);
         let mut states = BTreeMap::from([(machine.store().revision(), State::new())]);
         for step in &steps {

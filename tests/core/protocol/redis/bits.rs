@@ -65,10 +65,10 @@ fn a_bit_is_written_among_the_others() {
         ("SETBIT bitmap 31 0", ":0"),
         ("GET bitmap", "$4 40\0\0"),
         // The last bit of the longest value.
-        ("SETBIT long 8388607 1", ":0"),
-        ("STRLEN long", ":1048576"),
-        ("SETBIT long 8388608 1", "-ERR string exceeds maximum allowed size (proto-max-bulk-len)"),
-        ("STRLEN long", ":1048576"),
+        ("SETBIT long 12582911 1", ":0"),
+        ("STRLEN long", ":1572864"),
+        ("SETBIT long 12582912 1", "-ERR string exceeds maximum allowed size (proto-max-bulk-len)"),
+        ("STRLEN long", ":1572864"),
     ]);
 }
 

@@ -24,8 +24,8 @@ fn a_part_of_a_value_is_overwritten() {
         ("SETRANGE nothing 2 ", ":0"),
         ("EXISTS nothing", ":0"),
         ("SETRANGE a -1 x", "-ERR offset is out of range"),
-        ("SETRANGE long 1048575 x", ":1048576"),
-        ("SETRANGE long 1048576 x", TOO_LONG),
+        ("SETRANGE long 1572863 x", ":1572864"),
+        ("SETRANGE long 1572864 x", TOO_LONG),
         ("SETRANGE long 9223372036854775807 x", TOO_LONG),
     ]);
 }

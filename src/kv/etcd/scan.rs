@@ -1,0 +1,200 @@
+//! Walks through keys that can stop after any key and continue in a later turn.
+
+use super::request::KeyBounds;
+use super::{EtcdError, KeyValue};
+use crate::kv::history::Hold;
+use crate::kv::store::View;
+use crate::kv::{Item, Key, Store};
+use crate::raft::Index;
+use crate::util::codec::Malformed;
+use std::ops::Bound;
+use std::rc::Rc;
+
+/// The work of passing a key, and of also looking at its item; see `work.rs`.
+const PASSED_WORK: u64 = 8;
+pub(super) const ITEM_WORK: u64 = 32;
+/// The work of finding the first key.
+const SEEK_WORK: u64 = 256;
+/// What a key takes on top if it is looked up among old items or in the history.
+const CHANGED_WORK: u64 = 64;
+
+/// The share of a turn that a request gets. Work is charged after it is done, so each slice makes
+/// progress, however small it is.
+#[derive(Debug)]
+pub(crate) struct Slice {
+    spent: u64,
+    work_max: u64,
+    /// The memory that a sorted read may take for its next batch of keys.
+    pub sort_bytes_max: usize,
+}
+
+impl Slice {
+    pub fn of(work_max: u64) -> Self {
+        Slice { spent: 0, work_max, sort_bytes_max: 0 }
+    }
+
+    #[inline]
+    pub fn spend(&mut self, work: u64) {
+        self.spent += work;
+    }
+
+    pub fn spent(&self) -> u64 {
+        self.spent
+    }
+
+    #[inline]
+    pub fn check(&self) -> Result<(), Halt> {
+        if self.spent < self.work_max { Ok(()) } else { Err(Halt::Paused) }
+    }
+}
+
+/// Why work has stopped before its end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Halt {
+    /// The slice is used up. The same call continues in the next one.
+    Paused,
+    /// The store can no longer show the state that was being read.
+    Lost,
+    Refused(EtcdError),
+}
+
+impl From<EtcdError> for Halt {
+    fn from(error: EtcdError) -> Self {
+        Halt::Refused(error)
+    }
+}
+
+impl From<Malformed> for Halt {
+    fn from(malformed: Malformed) -> Self {
+        Halt::Refused(malformed.into())
+    }
+}
+
+/// The state that is read.
+#[derive(Clone)]
+pub(super) enum Source {
+    /// Only for the entry that is being applied, because nothing else changes keys meanwhile.
+    Present,
+    View(View),
+    Past {
+        revision: Index,
+        _hold: Rc<Hold>,
+    },
+}
+
+/// A key that a walk passes.
+#[derive(Clone, Copy)]
+pub(super) enum Passed<'a> {
+    /// With the entry since which versions are counted.
+    Stored(&'a Key, &'a Item, Option<Index>),
+    Remembered(&'a KeyValue<'a>),
+}
+
+impl<'a> Passed<'a> {
+    #[inline]
+    pub fn pair(self) -> KeyValue<'a> {
+        match self {
+            Passed::Stored(key, item, counted_since) => KeyValue::of(key, item, counted_since),
+            Passed::Remembered(pair) => *pair,
+        }
+    }
+}
+
+/// How far a walk has come.
+#[derive(Default)]
+pub(super) struct Cursor {
+    after: Option<Key>,
+    is_descending: bool,
+}
+
+impl Cursor {
+    pub fn new(is_descending: bool) -> Self {
+        Cursor { after: None, is_descending }
+    }
+
+    /// Shows the remaining keys to `visit`, until it returns false. A later call continues after the last
+    /// key that was shown.
+    pub fn walk(
+        &mut self,
+        (store, source): (&Store, &Source),
+        (mut from, mut to): KeyBounds<'_>,
+        slice: &mut Slice,
+        mut visit: impl FnMut(Passed<'_>, &mut Slice) -> bool,
+    ) -> Result<(), Halt> {
+        slice.spend(SEEK_WORK);
+        let after = self.after.take();
+        if let Some(after) = &after {
+            *(if self.is_descending { &mut to } else { &mut from }) = Bound::Excluded(after);
+        }
+        let bounds = (from, to);
+        match source {
+            Source::Present => {
+                let items = store.items(bounds).map(|(key, item)| (key, Some(item)));
+                self.walk_items(items, store.counted_since(), slice, visit)
+            }
+            Source::View(view) if view.is_lost() => Err(Halt::Lost),
+            Source::View(view) => {
+                let (items, changed) = (store.items(bounds), store.changed_under(view, bounds));
+                let since = view.counted_since();
+                if self.is_descending {
+                    let merged = merge(items.rev(), changed.rev(), |a, b| a >= b);
+                    return self.walk_items(merged, since, slice, visit);
+                }
+                self.walk_items(merge(items, changed, |a, b| a <= b), since, slice, visit)
+            }
+            Source::Past { revision, .. } => {
+                let keys = store.keys_at(*revision, bounds, self.is_descending);
+                for (key, pair) in keys.map_err(|_| EtcdError::Compacted)? {
+                    slice.spend(CHANGED_WORK);
+                    let goes_on = pair.is_none_or(|pair| visit(Passed::Remembered(&pair), slice));
+                    if !goes_on || slice.check().is_err() {
+                        return self.stop_after(key.into(), goes_on);
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    #[inline]
+    fn walk_items<'a>(
+        &mut self,
+        items: impl Iterator<Item = (&'a Key, Option<&'a Item>)>,
+        counted_since: Option<Index>,
+        slice: &mut Slice,
+        mut visit: impl FnMut(Passed<'_>, &mut Slice) -> bool,
+    ) -> Result<(), Halt> {
+        for (key, item) in items {
+            slice.spend(if item.is_some() { PASSED_WORK } else { CHANGED_WORK });
+            let goes_on =
+                item.is_none_or(|item| visit(Passed::Stored(key, item, counted_since), slice));
+            if !goes_on || slice.check().is_err() {
+                return self.stop_after(key.clone(), goes_on);
+            }
+        }
+        Ok(())
+    }
+
+    fn stop_after(&mut self, key: Key, is_paused: bool) -> Result<(), Halt> {
+        self.after = Some(key);
+        if is_paused { Err(Halt::Paused) } else { Ok(()) }
+    }
+}
+
+/// The present items, but `changed` for the keys that it has. `is_first` says the order of both.
+fn merge<'a>(
+    present: impl Iterator<Item = (&'a Key, &'a Item)>,
+    mut changed: impl Iterator<Item = (&'a Key, Option<&'a Item>)>,
+    is_first: impl Fn(&Key, &Key) -> bool,
+) -> impl Iterator<Item = (&'a Key, Option<&'a Item>)> {
+    let (mut present, mut next_changed) = (present.peekable(), changed.next());
+    std::iter::from_fn(move || {
+        if let Some((key, _)) = next_changed
+            && present.peek().is_none_or(|(other, _)| is_first(key, other))
+        {
+            present.next_if(|(other, _)| *other == key);
+            return std::mem::replace(&mut next_changed, changed.next());
+        }
+        present.next().map(|(key, item)| (key, Some(item)))
+    })
+}

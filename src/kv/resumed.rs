@@ -1,0 +1,194 @@
+//! Entries that are applied over several turns: transactions of etcd's clients, and the end of leases.
+//!
+//! Between two slices the keys are in a state that no client may see. So [`super::Machine::is_applying`]
+//! holds all readers back, and the revision and the digest stay those of the entry before. Nothing of
+//! this is durable: after a crash, the entry is applied again from its beginning.
+
+use super::etcd::{DELETED_TOGETHER, Halt, Reply, Slice, TxnWriter, put_header};
+use super::{EndedLeases, EtcdTxn, Key, Lease, LeaseChange, Outcome, Refusal, Store};
+use crate::raft::Index;
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::{Rc, Weak};
+
+/// The work on one entry per turn. Deleting keys takes about four nanoseconds for each unit.
+const ENTRY_WORK_PER_TURN: u64 = 2_000_000;
+
+/// The longest answer that a leader puts into the outcome of a transaction, and the most work for it. A
+/// longer one is read by the node of its client.
+pub(crate) const SHORT_ANSWER_BYTES_MAX: usize = 64 * 1024;
+const SHORT_ANSWER_WORK: u64 = 128 * 1024;
+
+/// Receives the reply to a transaction when this node applies it. Dropping it withdraws the wish.
+#[derive(Default)]
+pub(crate) struct AwaitedReply(Rc<Cell<Option<Reply>>>);
+
+impl AwaitedReply {
+    pub fn take(&self) -> Option<Reply> {
+        self.0.take()
+    }
+}
+
+/// What an entry that is partly applied has done so far.
+struct Unfinished {
+    task: Task,
+    /// The revision of the store with its changes.
+    revision: Index,
+    digest_before: u64,
+}
+
+enum Task {
+    Txn(Box<TxnWriter>),
+    EndLeases { deleted: u64 },
+}
+
+/// The commands that may take several turns.
+#[derive(Clone, Copy)]
+pub(super) enum Resumable<'a> {
+    Txn(EtcdTxn<'a>),
+    EndLeases(EndedLeases<'a>),
+}
+
+pub(super) struct Resumer {
+    unfinished: Option<Unfinished>,
+    /// By the tag of their transaction. Tags rise.
+    awaited: BTreeMap<u64, Weak<Cell<Option<Reply>>>>,
+    pub work_per_turn: u64,
+}
+
+impl Default for Resumer {
+    fn default() -> Self {
+        Resumer { unfinished: None, awaited: BTreeMap::new(), work_per_turn: ENTRY_WORK_PER_TURN }
+    }
+}
+
+impl Resumer {
+    /// While an entry is partly applied: the digest of the machine before it.
+    pub fn digest_before(&self) -> Option<u64> {
+        self.unfinished.as_ref().map(|unfinished| unfinished.digest_before)
+    }
+
+    /// Continues for a state that has replaced that of `old`.
+    pub fn take_over(&mut self, old: Resumer) {
+        *self = Resumer { unfinished: None, ..old };
+    }
+
+    pub fn await_reply(&mut self, tag: u64) -> AwaitedReply {
+        while self.awaited.first_key_value().is_some_and(|(_, slot)| slot.strong_count() == 0) {
+            self.awaited.pop_first();
+        }
+        let awaited = AwaitedReply::default();
+        self.awaited.insert(tag, Rc::downgrade(&awaited.0));
+        awaited
+    }
+
+    /// Applies the next slice of the entry at this index. Returns its outcome after the last one. The
+    /// outcome of a transaction has an answer only if `is_answered`.
+    pub fn resume(
+        &mut self,
+        store: &mut Store,
+        (command, at): (Resumable<'_>, Index),
+        is_answered: bool,
+        digest_before: u64,
+    ) -> Option<Outcome> {
+        let revision_before = store.revision();
+        let mut task = match (self.unfinished.take(), command) {
+            (Some(Unfinished { task, revision, .. }), _) => {
+                store.revisions.newest = revision;
+                task
+            }
+            (None, Resumable::Txn(txn)) => {
+                let is_awaited = self.awaited.contains_key(&txn.tag());
+                Task::Txn(Box::new(TxnWriter::new(is_answered || is_awaited)))
+            }
+            (None, Resumable::EndLeases(_)) => Task::EndLeases { deleted: 0 },
+        };
+        let slice = &mut Slice::of(self.work_per_turn);
+        store.history.set_unfinished(true);
+        let outcome = match (&mut task, command) {
+            (Task::Txn(writer), Resumable::Txn(txn)) => {
+                match writer.resume(store, (txn, at), slice) {
+                    Ok(()) => {
+                        Some(self.deliver(store, writer.reply.take(), txn.tag(), is_answered))
+                    }
+                    Err(Halt::Refused(error)) => Some(Outcome::Etcd(Err(error))),
+                    Err(Halt::Paused) => None,
+                    Err(Halt::Lost) => unreachable!("an entry reads the present state"),
+                }
+            }
+            (Task::EndLeases { deleted }, Resumable::EndLeases(ended)) => {
+                end_leases(store, (ended, at), slice, deleted).ok()
+            }
+            _ => unreachable!("an entry is resumed with its own command"),
+        };
+        store.history.set_unfinished(outcome.is_none());
+        if outcome.is_none() {
+            let revision = std::mem::replace(&mut store.revisions.newest, revision_before);
+            self.unfinished = Some(Unfinished { task, revision, digest_before });
+        }
+        outcome
+    }
+
+    /// Puts a short answer into the outcome, and gives any other to the caller that awaits it here.
+    fn deliver(
+        &mut self,
+        store: &mut Store,
+        mut reply: Option<Reply>,
+        tag: u64,
+        is_answered: bool,
+    ) -> Outcome {
+        let slot = self.awaited.remove(&tag).and_then(|slot| slot.upgrade());
+        let wanted = reply.as_mut().filter(|_| is_answered);
+        if let Some(answer) = wanted.and_then(|reply| short_answer(store, reply)) {
+            return Outcome::Etcd(Ok(answer));
+        }
+        if let Some(slot) = slot {
+            slot.set(reply);
+        }
+        Outcome::Refused(Refusal::AnswerForgotten)
+    }
+}
+
+fn short_answer(store: &mut Store, reply: &mut Reply) -> Option<Vec<u8>> {
+    let mut slice = Slice::of(SHORT_ANSWER_WORK);
+    slice.sort_bytes_max = usize::MAX;
+    let measured = reply.measure(store, &mut slice);
+    store.add_work(2 * slice.spent());
+    let bytes = measured.ok().filter(|bytes| *bytes <= SHORT_ANSWER_BYTES_MAX as u64)?;
+    let mut answer = Vec::with_capacity(bytes as usize + 16);
+    put_header(&mut answer, reply.revision);
+    // Measuring has passed the same keys, so this is little work, too.
+    let mut slice = Slice::of(u64::MAX);
+    slice.sort_bytes_max = usize::MAX;
+    reply.write(store, &mut slice, &mut answer, usize::MAX).ok().map(|_| answer)
+}
+
+/// Deletes the keys of the leases, and then the leases.
+fn end_leases(
+    store: &mut Store,
+    (ended, at): (EndedLeases<'_>, Index),
+    slice: &mut Slice,
+    deleted: &mut u64,
+) -> Result<Outcome, Halt> {
+    for (id, granted_at) in ended.iter() {
+        let is_meant = |lease: Lease| [0, lease.granted_at].contains(&granted_at);
+        while let Some(leased) = store.leased(id)
+            && store.leases.get(id).is_some_and(is_meant)
+        {
+            let keys: Vec<Key> = leased.iter().take(DELETED_TOGETHER).cloned().collect();
+            store.delete_some(&keys, at, slice, deleted)?;
+        }
+    }
+    Ok(match store.change_leases(LeaseChange::End(ended), at) {
+        Outcome::Counter(_) => Outcome::Counter(*deleted as i64),
+        refused => refused,
+    })
+}
+
+/// Shows no contents: this is not part of the state.
+impl fmt::Debug for Resumer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Resumer").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,451 @@
+//! Answers that may be long: ranges, transactions, and the keys of a lease.
+//!
+//! This node reads them from its own state, also as a follower. A call goes through these stages:
+//!
+//! 1. It waits for the node, which says what entry must be applied here first. For a write, that is the
+//!    write itself, and the leader's answer is enough if it is short.
+//! 2. Its [`Reply`] is measured, because a message begins with its length.
+//! 3. The reply is written as far as the client has room for it, so unread answers take no memory.
+//!
+//! Stages 2 and 3 run in slices. Calls take turns, and new ones come first, as most are short. The state
+//! of a call is in its [`super::EtcdCall`], so its work stops when it is cancelled.
+
+use super::answers::answer_of;
+use super::wire::CallWire;
+use super::{CallId, EtcdClient, Heard, HeardResult, filled_to, responder};
+use crate::kv::etcd::{Halt, Reply, Slice};
+use crate::kv::{
+    Answer, AwaitedReply, EtcdError, Failure, FailureCode, Found, LeaseRequest, Outcome, Refusal,
+    Request, SHORT_ANSWER_BYTES_MAX, VIEW_BYTES_MAX, versions_not_counted,
+};
+use crate::net::{ConnId, Net};
+use crate::node::{Node, incomplete, request_bytes};
+use crate::protocol::etcd::{Code, Method, RpcStatus, put_header, status_of, status_of_failure};
+use crate::raft::Index;
+use crate::server::admission::memory::{Charge, Total};
+use crate::server::handlers::context::Context;
+use crate::server::handlers::users::leases::DeferredRequest;
+use crate::server::handlers::{Handler, Handlers};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::{Duration, Instant};
+
+/// The work on all long answers per turn ([`crate::kv::Needs`]), some milliseconds.
+const LONG_ANSWERS_WORK_PER_TURN: u64 = 4_000_000;
+/// The work on one call before the next one has its turn: at first, and later.
+const FIRST_SLICE_WORK: u64 = 128 * 1024;
+const SLICE_WORK: u64 = 512 * 1024;
+/// The work of looking at a call at all.
+const CALL_WORK: u64 = 2000;
+/// How many times as much work a byte is as JSON.
+const JSON_WORK_TIMES: u64 = 8;
+
+/// The memory of all sorted reads together. Each takes up to half of what is left.
+const SORTING_BYTES_MAX: usize = 24 * 1024 * 1024;
+/// An answer of at most this many bytes is sent whatever the client's windows say, as all short ones are.
+const UNASKED_BYTES_MAX: usize = 4 * 1024;
+
+/// How long a call waits for this node to catch up.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+/// While views keep more than [`VIEW_BYTES_MAX`], a call ends if its client reads nothing for this long.
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often both are checked.
+const CHECK_PERIOD: Duration = Duration::from_secs(1);
+
+type Place = (ConnId, CallId);
+
+/// What a call wants to know.
+pub(super) enum Wanted {
+    /// A range, a transaction that only reads, or the keys of a lease.
+    Read(Request),
+    /// The result of a transaction that this node has passed on.
+    Written(AwaitedReply),
+}
+
+pub(super) struct LongAnswer {
+    wanted: Wanted,
+    /// What has to be applied here first. 0: nothing, as the read is serializable.
+    after: Index,
+    /// The fields that precede the reply. Empty: only a header with the reply's revision.
+    head: Vec<u8>,
+    reply: Option<Reply>,
+    is_sending: bool,
+    /// When it began, or when its client last took some of it.
+    moved_at: Instant,
+    /// Its memory, as a part of that of all calls, of all long answers, and of its connection's.
+    kept: [Charge; 3],
+}
+
+/// Which calls have a long answer, by what they wait for.
+pub struct LongAnswers {
+    /// For this entry to be applied.
+    behind: BTreeSet<(Index, Place)>,
+    /// For their first slice, and for another one.
+    fresh: VecDeque<Place>,
+    ready: VecDeque<Place>,
+    /// For their client to read.
+    blocked: BTreeMap<ConnId, Vec<CallId>>,
+    checked_at: Option<Instant>,
+    kept: Total,
+    bytes: Total,
+}
+
+/// What a call waits for after its slice.
+enum Next {
+    Slice,
+    Entry(Index),
+    Client,
+    /// The node, as the call has to ask it what it must have applied.
+    Barrier,
+    Nothing,
+}
+
+/// What a slice works with.
+struct Turn<'a> {
+    node: &'a mut Node,
+    outbox: &'a mut Vec<u8>,
+    /// What the outbox takes.
+    room: usize,
+    slice: Slice,
+    now: Instant,
+}
+
+impl LongAnswers {
+    pub fn new(kept: &Total) -> Self {
+        LongAnswers {
+            behind: BTreeSet::new(),
+            fresh: VecDeque::new(),
+            ready: VecDeque::new(),
+            blocked: BTreeMap::new(),
+            checked_at: None,
+            kept: kept.clone(),
+            bytes: Total::default(),
+        }
+    }
+
+    pub fn has_work(&self) -> bool {
+        !self.fresh.is_empty() || !self.ready.is_empty()
+    }
+
+    /// The client may have room for more.
+    pub fn wake(&mut self, conn: ConnId) {
+        let calls = self.blocked.remove(&conn).into_iter().flatten();
+        self.ready.extend(calls.map(|id| (conn, id)));
+    }
+
+    fn begin(&self, client_bytes: &Total, wanted: Wanted, now: Instant) -> Box<LongAnswer> {
+        let kept = [&self.kept, &self.bytes, client_bytes].map(Charge::new);
+        let (head, reply) = (Vec::new(), None);
+        let mut long =
+            LongAnswer { wanted, after: 0, head, reply, is_sending: false, moved_at: now, kept };
+        long.recount();
+        Box::new(long)
+    }
+
+    /// Queues the calls that need not wait any more. Now and then it queues all, for their timeouts.
+    fn release(&mut self, node: &Node, now: Instant) {
+        let machine = node.machine();
+        while !machine.is_applying()
+            && let Some(&(_, place)) = self.behind.first().filter(|it| it.0 <= machine.applied())
+        {
+            self.behind.pop_first();
+            self.fresh.push_back(place);
+        }
+        if now >= *self.checked_at.get_or_insert(now) + CHECK_PERIOD {
+            self.checked_at = Some(now);
+            self.ready.extend(std::mem::take(&mut self.behind).into_iter().map(|(_, place)| place));
+            while let Some(conn) = self.blocked.keys().next().copied() {
+                self.wake(conn);
+            }
+        }
+    }
+
+    /// The next call and its slice. New calls get the first half of a turn, and what others leave.
+    fn next(&mut self, spent: u64) -> Option<(Place, Slice)> {
+        let is_fresh = !self.fresh.is_empty()
+            && (spent < LONG_ANSWERS_WORK_PER_TURN / 2 || self.ready.is_empty());
+        let (queue, work) = match is_fresh {
+            true => (&mut self.fresh, FIRST_SLICE_WORK),
+            false => (&mut self.ready, SLICE_WORK),
+        };
+        let mut slice = Slice::of(work);
+        slice.sort_bytes_max = SORTING_BYTES_MAX.saturating_sub(self.bytes.get()) / 2;
+        Some((queue.pop_front()?, slice))
+    }
+}
+
+impl LongAnswer {
+    fn recount(&mut self) {
+        let request =
+            if let Wanted::Read(request) = &self.wanted { request_bytes(request) } else { 0 };
+        let reply = self.reply.as_ref().map_or(0, Reply::held_bytes);
+        let bytes = size_of::<LongAnswer>() + request + reply;
+        self.kept.iter_mut().for_each(|charge| charge.set(bytes));
+    }
+
+    /// The status of a call whose state the store no longer has.
+    fn lost(&self) -> RpcStatus {
+        let message = match self.wanted {
+            Wanted::Read(_) => {
+                "the keys have changed too much while the answer was read: ask again"
+            }
+            Wanted::Written(_) => return RpcStatus::TIMED_OUT,
+        };
+        RpcStatus { code: Code::Unavailable, message: message.into() }
+    }
+
+    /// One slice of the call's work.
+    fn resume(
+        &mut self,
+        client: &mut EtcdClient,
+        (id, method): (CallId, Method),
+        turn: &mut Turn<'_>,
+    ) -> Result<Next, RpcStatus> {
+        if self.reply.is_none() {
+            let machine = turn.node.machine();
+            if machine.is_applying() || machine.applied() < self.after {
+                let is_late =
+                    !machine.is_applying() && turn.now >= self.moved_at + CATCH_UP_TIMEOUT;
+                return if is_late {
+                    Err(RpcStatus::TIMED_OUT)
+                } else {
+                    Ok(Next::Entry(self.after))
+                };
+            }
+            self.check_access(client, id, turn.node)?;
+        }
+        let is_read = matches!(self.wanted, Wanted::Read(_));
+        match self.open(method, turn.node).and_then(|()| self.send(client, id, turn)) {
+            Ok(Next::Client)
+                if turn.now >= self.moved_at + UNREAD_TIMEOUT
+                    && turn.node.machine().store().view_bytes() > VIEW_BYTES_MAX =>
+            {
+                Err(self.lost())
+            }
+            Ok(next) => Ok(next),
+            Err(Halt::Paused) => Ok(Next::Slice),
+            // The client has seen nothing yet, so a later state is as good.
+            Err(Halt::Lost) if is_read && !self.is_sending => {
+                self.reply = None;
+                Ok(Next::Slice)
+            }
+            Err(Halt::Lost) => Err(self.lost()),
+            // Another node may have told the client of that revision.
+            Err(Halt::Refused(EtcdError::FutureRevision)) if self.after == 0 => {
+                self.reply = None;
+                Ok(Next::Barrier)
+            }
+            Err(Halt::Refused(EtcdError::TooLarge)) if !is_read => Err(self.lost()),
+            Err(Halt::Refused(EtcdError::NoVersions)) => {
+                Err(status_of_failure(&versions_not_counted()))
+            }
+            Err(Halt::Refused(error)) => Err(status_of(error)),
+        }
+    }
+
+    /// Whether the present state may be read. The users may have changed since the call came.
+    fn check_access(&self, client: &EtcdClient, id: CallId, node: &Node) -> Result<(), RpcStatus> {
+        match &self.wanted {
+            Wanted::Read(_) if !node.has_state() => Err(RpcStatus::NO_LEADER),
+            Wanted::Read(_) if node.machine().is_incomplete() => {
+                Err(status_of_failure(&incomplete()))
+            }
+            Wanted::Read(request) if !client.may_still(id, request, node.machine().users()) => {
+                Err(RpcStatus::PERMISSION_DENIED)
+            }
+            Wanted::Read(_) | Wanted::Written(_) => Ok(()),
+        }
+    }
+
+    fn open(&mut self, method: Method, node: &mut Node) -> Result<(), Halt> {
+        if self.reply.is_none() {
+            let mut reply = match &self.wanted {
+                Wanted::Read(request) => node.begin_reply(request)?,
+                // Without a reply, this node has got the entry in a snapshot.
+                Wanted::Written(awaited) => awaited.take().ok_or(Halt::Lost)?,
+            };
+            if matches!(method, Method::Put | Method::DeleteRange) {
+                reply.unwrap_operation();
+            }
+            self.reply = Some(reply);
+        }
+        Ok(())
+    }
+
+    fn send(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        turn: &mut Turn<'_>,
+    ) -> Result<Next, Halt> {
+        let Turn { node, outbox, room, slice, now } = turn;
+        let (store, reply) = (node.machine().store(), self.reply.as_mut().expect("it was opened"));
+        let window = client.wire.room_of(id);
+        let mut piece = Vec::new();
+        if !self.is_sending {
+            let bytes = reply.measure(store, slice)?;
+            piece.clone_from(&self.head);
+            if piece.is_empty() {
+                put_header(&mut piece, &responder(node), reply.revision);
+            }
+            let bytes =
+                u32::try_from(bytes + piece.len() as u64).map_err(|_| EtcdError::TooLarge)?;
+            let whole_max = window.min(*room).clamp(UNASKED_BYTES_MAX, SHORT_ANSWER_BYTES_MAX);
+            self.moved_at = *now;
+            // A few keys may lie far apart, so even a short answer may take several slices.
+            if bytes as usize <= whole_max
+                && reply.write(store, slice, &mut piece, usize::MAX) == Ok(true)
+            {
+                client.say(id, piece, outbox);
+                return Ok(Next::Nothing);
+            }
+            client.begin_message(id, bytes, outbox);
+            self.is_sending = true;
+        }
+        let bytes_max = window.min(*room).saturating_sub(piece.len());
+        let written = match bytes_max {
+            0 => Ok(false),
+            _ => reply.write(store, slice, &mut piece, bytes_max),
+        };
+        if !piece.is_empty() {
+            self.moved_at = *now;
+            client.send_piece(id, piece);
+        }
+        if written? {
+            client.end_message(id, outbox);
+            return Ok(Next::Nothing);
+        }
+        Ok(if bytes_max == 0 { Next::Client } else { Next::Slice })
+    }
+}
+
+impl Context<'_> {
+    /// Begins a call that only reads. `is_local`: this node's state will do, however old it is.
+    pub(super) fn read_long(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        request: Request,
+        is_local: bool,
+    ) -> HeardResult {
+        self.may(client, id, &request)?;
+        self.expect_long(client, id, Wanted::Read(request));
+        if !is_local {
+            return self.pass_on(client, id, 0, DeferredRequest::barrier());
+        }
+        self.shared.long_answers.fresh.push_back((self.conn, id));
+        Ok(Heard::Waits)
+    }
+
+    pub(super) fn expect_long(&mut self, client: &mut EtcdClient, id: CallId, wanted: Wanted) {
+        if let Some(call) = client.calls.get_mut(&id) {
+            call.long = Some(self.shared.long_answers.begin(&client.long_bytes, wanted, self.now));
+        }
+    }
+}
+
+impl Handlers {
+    /// The node has answered a call. Returns the answer, unless a long one follows.
+    pub(super) fn answer_or_read_on(
+        &mut self,
+        (place @ (conn, id), about): (Place, u64),
+        answer: Answer,
+        node: &mut Node,
+        now: Instant,
+    ) -> Option<Answer> {
+        let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return Some(answer) };
+        let Some(call) = client.calls.get_mut(&id) else { return Some(answer) };
+        let Some(mut long) = call.long.take() else {
+            let is_too_long =
+                matches!(answer, Answer::Failed(Failure { code: FailureCode::TooLarge, .. }));
+            if call.method != Method::LeaseTimeToLive || !is_too_long {
+                return Some(answer);
+            }
+            // The leader only has to say how long the lease stays. Its keys are here, too.
+            let find = |with_keys| Request::Lease(LeaseRequest::Find { id: about, with_keys });
+            let wanted = Wanted::Read(find(true));
+            call.long = Some(self.long_answers.begin(&client.long_bytes, wanted, now));
+            self.ask_for_call(place, find(false), node, now);
+            return None;
+        };
+        long.after = match (&long.wanted, &answer) {
+            (
+                Wanted::Read(Request::Lease(LeaseRequest::Find { id, .. })),
+                Answer::Found { found: Found::Lease(lease), index, .. },
+            ) => {
+                let (is_there, index) = (lease.is_some(), *index);
+                long.head = answer_of(call.method, *id, answer, node, false).unwrap_or_default();
+                if !is_there {
+                    long.reply = Some(Reply::default());
+                }
+                index
+            }
+            (Wanted::Read(_), Answer::Found { index, .. }) => *index,
+            (
+                _,
+                Answer::Written {
+                    outcome: Outcome::Refused(Refusal::AnswerForgotten), index, ..
+                },
+            ) => *index,
+            _ => return Some(answer),
+        };
+        self.long_answers.behind.insert((long.after, place));
+        call.long = Some(long);
+        None
+    }
+
+    /// Once a turn: gives slices to the calls that can go on. Returns the connections of those that have
+    /// ended.
+    pub fn resume_long_answers(
+        &mut self,
+        node: &mut Node,
+        net: &mut Net,
+        outbox_max: usize,
+        now: Instant,
+    ) -> Vec<ConnId> {
+        self.long_answers.release(node, now);
+        let (mut spent, mut ended) = (0, Vec::new());
+        while spent < LONG_ANSWERS_WORK_PER_TURN
+            && let Some((place @ (conn, id), slice)) = self.long_answers.next(spent)
+        {
+            spent += CALL_WORK;
+            let room = filled_to(outbox_max).saturating_sub(net.outbox_len(conn));
+            let (Some(client), Some(outbox)) = (self.etcd_client(conn), net.outbox(conn)) else {
+                continue;
+            };
+            let is_json = matches!(client.wire, CallWire::Json(_));
+            let mut turn = Turn { node, outbox, room, slice, now };
+            let next = client.resume_long_answer(id, &mut turn);
+            spent += turn.slice.spent() * if is_json { JSON_WORK_TIMES } else { 1 };
+            client.push(conn, net, outbox_max);
+            match next {
+                Next::Slice => self.long_answers.ready.push_back(place),
+                Next::Entry(index) => drop(self.long_answers.behind.insert((index, place))),
+                Next::Client => {
+                    self.long_answers.blocked.entry(conn).or_default().push(id);
+                    net.tell_when_drained(conn);
+                }
+                Next::Barrier => self.ask_for_call(place, DeferredRequest::barrier(), node, now),
+                Next::Nothing => ended.push(conn),
+            }
+        }
+        ended
+    }
+}
+
+impl EtcdClient {
+    fn resume_long_answer(&mut self, id: CallId, turn: &mut Turn<'_>) -> Next {
+        let Some(call) = self.calls.get_mut(&id) else { return Next::Nothing };
+        let (Some(mut long), method) = (call.long.take(), call.method) else {
+            return Next::Nothing;
+        };
+        let next = long.resume(self, (id, method), turn).unwrap_or_else(|status| {
+            self.end(id, &status, turn.outbox);
+            Next::Nothing
+        });
+        if let Some(call) = self.calls.get_mut(&id) {
+            long.recount();
+            call.long = Some(long);
+        }
+        next
+    }
+}

@@ -1,0 +1,97 @@
+//! Sends one message of an answer in pieces, so that a long one is never in memory as a whole.
+
+use super::wire::{CallWire, GRPC_TYPE};
+use super::{CallId, EtcdClient};
+use crate::protocol::etcd::{JsonStream, RpcStatus};
+use crate::protocol::http1::{AfterAnswer, put_chunk, put_json_head};
+
+/// HTTP/1.0 has no chunks. There, the end of the connection is the end of the body.
+const HEAD_UNTIL_CLOSE: &[u8] = b"HTTP/1.1 200 \r\nContent-Type: application/json\r\n\
+    X-Content-Type-Options: nosniff\r\nConnection: close\r\n\r\n";
+
+/// A message that is being sent as JSON.
+pub(super) struct JsonPieces {
+    stream: JsonStream,
+    is_chunked: bool,
+}
+
+impl JsonPieces {
+    fn put(&self, text: &[u8], out: &mut Vec<u8>) {
+        match self.is_chunked {
+            // An empty chunk would end the body.
+            true if text.is_empty() => {}
+            true => put_chunk(text, out),
+            false => out.extend_from_slice(text),
+        }
+    }
+}
+
+impl CallWire {
+    /// How many more bytes of this call the client's windows would take now.
+    pub fn room_of(&self, call: CallId) -> usize {
+        match self {
+            CallWire::Grpc(http2) => http2.room_of(call),
+            CallWire::Json(_) if self.unsent() > 0 => 0,
+            CallWire::Json(_) => usize::MAX,
+        }
+    }
+}
+
+impl EtcdClient {
+    /// Begins a message of this many bytes. Nothing else may be sent on the call until it has ended.
+    pub(super) fn begin_message(&mut self, id: CallId, bytes: u32, out: &mut Vec<u8>) {
+        let Some(call) = self.calls.get_mut(&id) else { return };
+        let (is_first, method) = (!std::mem::replace(&mut call.has_begun, true), call.method);
+        match &mut self.wire {
+            CallWire::Grpc(http2) => {
+                if is_first {
+                    http2.respond(id, 200, &[GRPC_TYPE], false, out);
+                }
+                http2.send(id, [&[0][..], &bytes.to_be_bytes()].concat());
+            }
+            CallWire::Json(json) => {
+                let is_chunked = method.answers_many() || json.connection == AfterAnswer::Keep;
+                if !is_chunked {
+                    json.waiting.extend_from_slice(HEAD_UNTIL_CLOSE);
+                    self.is_leaving = true;
+                } else if is_first {
+                    put_json_head(200, None, json.connection, &mut json.waiting);
+                }
+                let mut text = Vec::from(if method.answers_many() { "{\"result\":" } else { "" });
+                let stream = JsonStream::begin(method.response(), bytes.into(), &mut text);
+                let pieces = JsonPieces { stream, is_chunked };
+                pieces.put(&text, &mut json.waiting);
+                call.json_pieces = Some(Box::new(pieces));
+            }
+        }
+    }
+
+    /// The next bytes of the message. They may be cut anywhere.
+    pub(super) fn send_piece(&mut self, id: CallId, piece: Vec<u8>) {
+        let pieces = self.calls.get_mut(&id).and_then(|call| call.json_pieces.as_mut());
+        match (&mut self.wire, pieces) {
+            (CallWire::Grpc(http2), _) => http2.send(id, piece),
+            (CallWire::Json(json), Some(pieces)) => {
+                let mut text = Vec::with_capacity(2 * piece.len());
+                // What a node has written itself can be read.
+                let _ = pieces.stream.feed(&piece, &mut text);
+                pieces.put(&text, &mut json.waiting);
+            }
+            (CallWire::Json(_), None) => {}
+        }
+    }
+
+    /// The message is complete. It is the whole answer, unless the method has many.
+    pub(super) fn end_message(&mut self, id: CallId, out: &mut Vec<u8>) {
+        let Some(call) = self.calls.get_mut(&id) else { return };
+        let answers_many = call.method.answers_many();
+        if let (CallWire::Json(json), Some(pieces)) = (&mut self.wire, call.json_pieces.take())
+            && pieces.is_chunked
+        {
+            put_chunk(if answers_many { b"}\n" } else { b"" }, &mut json.waiting);
+        }
+        if !answers_many {
+            self.end(id, &RpcStatus::OK, out);
+        }
+    }
+}
