@@ -20,6 +20,7 @@ mod costs;
 mod crowd;
 mod failover;
 mod fairness;
+mod large;
 mod limits;
 mod load;
 mod overload;
@@ -57,6 +58,8 @@ Commands:
   sweep     how raftkv grows: --by values|clients|nodes|keys
   snapshot  SET at a fixed rate (--rate), with and without a snapshot of all keys, and the longest
             turns; for a GiB: --keys 1000000 --value-bytes 1024 --rate 6000 --seconds 60
+  large     a list, a count and a deletion of very many keys, under a writer; for 2 GB:
+            --keys 2000000 --value-bytes 1000
   fairness  63 ordinary clients of raftkv, alone and beside one greedy client of each kind
   costs     what scripts and reads at a follower cost the leader, beside SET and GET
   overload  raftkv under twice the load that it can take, alone and beside clients that misbehave
@@ -143,6 +146,7 @@ fn run() -> Result<(), String> {
         "sweep" => sweep::run(&options),
         "rejoin" => rejoin::run(&options),
         "snapshot" => snapshot::run(&options),
+        "large" => large::run(&options),
         "fairness" => fairness::run(&options),
         "phases" => phases::run(&options),
         "limits" => limits::run(&options),

@@ -39,6 +39,12 @@ pub fn resident_kib(pid: u32) -> u64 {
     field(&status, "VmRSS:").unwrap_or(0)
 }
 
+/// The most memory that was ever resident, in KiB.
+pub fn peak_kib(pid: u32) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    field(&status, "VmHWM:").unwrap_or(0)
+}
+
 /// Share of all CPU time that the hypervisor gave to others, between two calls of `cpu_times`.
 pub fn steal_percent(before: (u64, u64), after: (u64, u64)) -> f64 {
     100.0 * (after.0 - before.0) as f64 / (after.1 - before.1).max(1) as f64

@@ -27,6 +27,9 @@ pub struct Etcd {
     is_ready: bool,
     stream: u32,
     taken_bytes: u32,
+    /// The first five bytes of data, and how many have come in all.
+    first_prefix: Vec<u8>,
+    data_bytes: u64,
     /// The streams, oldest first.
     open: VecDeque<u32>,
     /// Whether each ended stream had data.
@@ -35,7 +38,14 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    fn call(&mut self, path: &[u8], message: &[u8], out: &mut Vec<u8>) {
+    /// After the only call of a connection: the length of its message, if all of it has come.
+    pub fn only_message_bytes(&self) -> Result<u64, String> {
+        let announced = self.first_prefix.get(1..5).map(|length| u64::from(be32(length)));
+        let whole = announced.filter(|bytes| bytes + 5 == self.data_bytes);
+        whole.ok_or(format!("the answer ends after {} bytes", self.data_bytes))
+    }
+
+    pub fn call(&mut self, path: &[u8], message: &[u8], out: &mut Vec<u8>) {
         self.stream += if self.stream == 0 { 1 } else { 2 };
         self.open.push_back(self.stream);
         // POST, http, then fields that the connection's table does not remember.
@@ -121,8 +131,14 @@ impl Wire for Etcd {
             DATA => {
                 self.data.insert(stream, true);
                 self.taken_bytes += length as u32;
+                self.data_bytes += length as u64;
+                self.first_prefix.extend(payload.iter().take(5 - self.first_prefix.len()));
                 if self.taken_bytes >= GIVE_BACK_BYTES {
                     put_frame(out, WINDOW_UPDATE, 0, 0, &self.taken_bytes.to_be_bytes());
+                    // One answer may be longer than the window of its stream.
+                    if self.stream == 1 && self.data_bytes > u64::from(WINDOW_BYTES / 2) {
+                        put_frame(out, WINDOW_UPDATE, 0, stream, &self.taken_bytes.to_be_bytes());
+                    }
                     self.taken_bytes = 0;
                 }
             }
