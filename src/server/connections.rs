@@ -297,6 +297,10 @@ impl<D: Disk> Server<D> {
             self.handlers.streams.note(conn);
             let outbox_max = self.admission.unread_bytes_max();
             self.handlers.send_more(conn, &mut self.net, outbox_max);
+            // That may have been the end of its last answer.
+            if matches!(self.handlers.all.get(&conn), Some(Handler::Etcd(_))) {
+                self.close_if_done(conn);
+            }
         }
         let (net, handlers) = (&self.net, &self.handlers);
         let load_of = |conn| -> Load {
