@@ -15,7 +15,10 @@ fn a_write_beyond_another_members_limits_is_refused_and_names_it() {
     let mut node = leader();
     let value = vec![0; 1000];
     meets(&mut node, 2, None);
-    meets(&mut node, 3, Some((4096, 1 << 20)));
+    assert_eq!(node.cluster_limits().limits.value_bytes_max, 1 << 20, "the default of 0.1.0");
+    let usual = Some((4096, Limits::default().value_bytes_max));
+    meets(&mut node, 2, usual);
+    meets(&mut node, 3, usual);
     assert_eq!(refusal(&mut node, put(&value)), None, "nobody takes less");
     assert_eq!(node.cluster_limits().trouble(&Limits::default()), None);
     meets(&mut node, 3, Some((4096, 999)));
