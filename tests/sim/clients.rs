@@ -189,7 +189,8 @@ impl Clients {
         if let Some(watched) = self.clients[id].watched.take() {
             if request.is_none() && self.rng.bool() {
                 let ((key, modified), value) = (&watched[0], self.value(swarm));
-                let swap = Swap { key: key.to_vec(), modified: *modified, value };
+                let clears = (modified % 4 != 1).then(|| (vec![key[0] + 1], vec![key[0] + 4]));
+                let swap = Swap { key: key.to_vec(), modified: *modified, value, clears };
                 return Request::Write { command: swap.command().into() };
             }
             return self.transaction(request, &watched, swarm);

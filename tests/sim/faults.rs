@@ -34,6 +34,8 @@ faults! {
     RequestLost: "client's request lost",
     AnswerLost: "answer to a client lost",
     ProcessKilled: "process killed between turns",
+    EndedWhileApplying: "process ended with an entry partly applied",
+    SnapshotWhileApplying: "snapshot written beside a partly applied entry",
     PowerCut: "power cut",
     PowerCutOfAll: "power cut of all nodes",
     PowerCutOfSeveral: "power cut of some nodes at once",

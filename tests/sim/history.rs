@@ -48,7 +48,7 @@ fn ops(record: &Record, keys: &[Vec<u8>]) -> Vec<Op> {
         Request::Write { command } => {
             let wanted = match Command::decode(command) {
                 Ok(Command::Write { op, .. }) => op,
-                Ok(Command::Txn(txn)) => return vec![swap(record, &Swap::read(txn.request))],
+                Ok(Command::Txn(txn)) => return swap(record, keys, &Swap::read(txn.request)),
                 _ => return Vec::new(),
             };
             let outcome = answer.map(|answer| match answer {
@@ -60,15 +60,20 @@ fn ops(record: &Record, keys: &[Vec<u8>]) -> Vec<Op> {
     }
 }
 
-/// A transaction that puts a key, or does nothing. This check does not know revisions.
-fn swap(record: &Record, swap: &Swap) -> Op {
+/// A transaction that puts a key and may delete others, or does nothing. This check does not know
+/// revisions.
+fn swap(record: &Record, keys: &[Vec<u8>], swap: &Swap) -> Vec<Op> {
     let answer = record.answer.as_ref().map(|(_, answer)| answer);
     let failed = Swap::outcome(0, false);
     match answer {
         Some(Answer::Written { outcome, .. }) if without_header(outcome) == failed => {
-            op(record, &swap.key, Call::Get, None)
+            vec![op(record, &swap.key, Call::Get, None)]
         }
-        answer => op(record, &swap.key, Call::Put(swap.value.clone()), answer.map(|_| Res::Put)),
+        answer => {
+            let cleared = keys.iter().filter(|key| swap.deletes(key)).map(|key| (key, Call::Clear));
+            let calls = cleared.chain([(&swap.key, Call::Put(swap.value.clone()))]);
+            calls.map(|(key, call)| op(record, key, call, answer.map(|_| Res::Put))).collect()
+        }
     }
 }
 

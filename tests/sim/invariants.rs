@@ -190,7 +190,8 @@ impl Judge {
         view.term = raft.term();
         view.applied = applied;
         let (digest, expected) = (node.machine().store().digest(), self.reference.digest(applied));
-        if !self.differing.contains(&id) {
+        // What clients see while an entry is partly applied is checked with their answers.
+        if !self.differing.contains(&id) && !node.machine().is_applying() {
             assert_eq!(Some(digest), expected, "the state of node {id:x} at {applied}");
         }
     }

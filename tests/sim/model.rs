@@ -100,12 +100,7 @@ impl Model {
             Command::Users(_) | Command::Compact { .. } => unreachable!("no client sends it"),
             Command::Txn(txn) => {
                 self.check_once(bytes, entry.index, &command);
-                let Swap { key, modified, value } = Swap::read(txn.request);
-                let is_done = self.version(&key, entry.index) == modified;
-                if is_done {
-                    self.set(&key, entry.index, Some(&value), Stay::FOREVER);
-                }
-                (entry.index, Swap::outcome(entry.index, is_done))
+                (entry.index, self.swap(entry.index, &Swap::read(txn.request)))
             }
             Command::Lease(change) => (entry.index, self.change_leases(entry.index, change)),
             Command::Write { request: None, op } => {
@@ -115,6 +110,20 @@ impl Model {
             Command::Write { request: Some(id), op } => self.execute_once(entry.index, id, op),
         };
         self.log.push(Some((bytes.clone(), executed)));
+    }
+
+    fn swap(&mut self, index: Index, swap: &Swap) -> Outcome {
+        let is_done = self.version(&swap.key, index) == swap.modified;
+        if is_done {
+            self.set(&swap.key, index, Some(&swap.value), Stay::FOREVER);
+        }
+        if !is_done || swap.clears.is_none() {
+            return Swap::outcome(index, is_done);
+        }
+        let exists = |key: &&Vec<u8>| swap.deletes(key) && self.value_at(key, index).is_some();
+        let keys: Vec<Vec<u8>> = self.versions.keys().filter(exists).cloned().collect();
+        keys.iter().for_each(|key| self.remove(key, index));
+        Swap::outcome_of_clearing(index, keys.len())
     }
 
     fn execute_once(&mut self, index: Index, id: RequestId, op: WriteOp<'_>) -> Executed {

@@ -1,6 +1,7 @@
 //! Transactions of etcd's clients: a key gets a value if nobody has changed it since the client looked.
+//! Some also delete a range, and are applied over several turns.
 
-use raftkv::kv::{Command, Outcome};
+use raftkv::kv::{Command, EtcdTxn, Outcome};
 use raftkv::raft::Index;
 use raftkv::util::protobuf::{Fields, put_bytes, put_message, put_nested, put_number};
 
@@ -15,6 +16,8 @@ pub struct Swap {
     /// 0: the key does not exist.
     pub modified: Index,
     pub value: Vec<u8>,
+    /// It also deletes the keys from the first of these on and before the second.
+    pub clears: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 /// The field with this number.
@@ -38,7 +41,16 @@ impl Swap {
                 put_bytes(out, 2, &self.value);
             });
         });
-        Command::txn_bytes(&request, ANSWER_BYTES_MAX)
+        let Some((from, to)) = &self.clears else {
+            return Command::txn_bytes(&request, ANSWER_BYTES_MAX);
+        };
+        put_nested(&mut request, 2, |out| {
+            put_nested(out, 3, |out| {
+                put_bytes(out, 1, from);
+                put_bytes(out, 2, to);
+            });
+        });
+        EtcdTxn::unlimited_bytes(&request, 0)
     }
 
     pub fn read(request: &[u8]) -> Self {
@@ -46,7 +58,31 @@ impl Swap {
         let mut fields = Fields::new(compare).map(|field| field.expect("it can be read"));
         let modified = fields.find(|(number, _)| *number == 6);
         let modified = modified.map_or(0, |(_, value)| value.number().expect("a number"));
-        Swap { key: bytes(put, 1).to_vec(), modified, value: bytes(put, 2).to_vec() }
+        let second = Fields::new(request).flatten().filter(|(number, _)| *number == 2).nth(1);
+        let clears = second.map(|(_, operation)| {
+            let delete = bytes(operation.bytes().expect("an operation"), 3);
+            (bytes(delete, 1).to_vec(), bytes(delete, 2).to_vec())
+        });
+        Swap { key: bytes(put, 1).to_vec(), modified, value: bytes(put, 2).to_vec(), clears }
+    }
+
+    pub fn deletes(&self, key: &[u8]) -> bool {
+        self.clears.as_ref().is_some_and(|(from, to)| &from[..] <= key && key < &to[..])
+    }
+
+    /// The outcome at this index of one that has deleted a range with this many keys.
+    pub fn outcome_of_clearing(index: Index, deleted: usize) -> Outcome {
+        let (mut answer, mut header) = (Vec::new(), Vec::new());
+        put_number(&mut answer, 2, 1);
+        put_number(&mut header, 3, index);
+        for (kind, deleted) in [(2, 0), (3, deleted)] {
+            let (mut response, mut operation) = (Vec::new(), Vec::new());
+            put_message(&mut response, 1, &header);
+            put_number(&mut response, 2, deleted as u64);
+            put_message(&mut operation, kind, &response);
+            put_message(&mut answer, 3, &operation);
+        }
+        Outcome::Etcd(Ok(answer))
     }
 
     /// The outcome at this index, without the revision of the whole store.

@@ -67,7 +67,11 @@ impl World {
         let mut disk = self.host(id).disk.clone();
         let found = Identity::load_or_create(&mut disk, CLUSTER_ID, id, &name(id), seed)?;
         let config = self.node_config(id, node_id(id, found.incarnation), seed);
-        let (replica, opened) = Replica::open(config, disk, wal)?;
+        let (mut replica, opened) = Replica::open(config, disk, wal)?;
+        // Most processes take a turn for each key of a transaction or of a lease that ends.
+        if !seed.is_multiple_of(4) {
+            replica.inputs().limit_entry_work(1);
+        }
         self.trace.tell(self.now, || format!("{id} is {found:x?} and has {opened:?}"));
         let known = self.host(id).identity.get_or_insert_with(|| found.clone());
         assert_eq!(*known, found, "node {id} is another one without having lost its disk");
@@ -167,6 +171,10 @@ impl World {
         self.process(id).expect("it is its turn").replica.inputs().set_time(wall_ms);
         self.take_in(id);
         self.ask_for_pipeline(id);
+        let replica = &self.process_ref(id).expect("it is its turn").replica;
+        if replica.node().machine().is_applying() && replica.storage().is_taking_snapshot {
+            self.faults.add(Fault::SnapshotWhileApplying);
+        }
         let ticked = self.tick(id);
         self.flush(id, ticked);
     }
@@ -475,6 +483,9 @@ impl World {
             return;
         }
         self.trace.event(self.now, &[8, id], || format!("{id} ends: {ending:?}"));
+        if self.process_ref(id).is_some_and(|it| it.replica.node().machine().is_applying()) {
+            self.faults.add(Fault::EndedWhileApplying);
+        }
         self.judge.ended(self.known_node_of(id), under_way);
         self.host(id).state = State::Down { powered: ending == Ending::Process };
         self.drop_connections(id);
