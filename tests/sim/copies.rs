@@ -139,7 +139,7 @@ impl World {
     fn check_backup(&mut self) {
         let Backup { index, received, .. } = std::mem::take(&mut self.copies.backup);
         let expected = self.judge.reference.snapshot(index);
-        assert!(*received == *expected, "a backup has another state at {index}");
+        assert!(expected.admits(0, &received, true), "a backup has another state at {index}");
         self.faults.add(Fault::BackupMade);
     }
 }

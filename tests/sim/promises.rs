@@ -115,10 +115,9 @@ impl Judge {
                 );
                 let name = snapshot_name(position);
                 assert!(disk.has_snapshot(&name), "node {id:x} sends a snapshot that may be lost");
-                let whole = self.reference.snapshot(*index);
-                let rest = whole.get(*offset as usize..).expect("an offset in the snapshot");
-                assert!(rest.starts_with(data), "node {id:x} sends another state at {index}");
-                assert_eq!(rest.len() == data.len(), *done, "node {id:x}: the end of a snapshot");
+                let is_right =
+                    self.reference.snapshot(*index).admits(*offset as usize, data, *done);
+                assert!(is_right, "node {id:x} sends another state at {index}");
             }
             _ => panic!("sent before it was synced: {message:?} of node {id:x}"),
         }

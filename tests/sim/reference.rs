@@ -36,7 +36,7 @@ pub struct Reference {
     digests: Vec<u64>,
     /// Applies the log a second time, from one snapshot to the next.
     snapshotter: Machine,
-    snapshots: BTreeMap<Index, Rc<[u8]>>,
+    snapshots: BTreeMap<Index, Rc<Snapshot>>,
 }
 
 impl Default for Reference {
@@ -124,8 +124,8 @@ impl Reference {
         self.digests.get(index as usize).copied()
     }
 
-    /// The bytes of the snapshot at a committed index. They are the same on every replica.
-    pub fn snapshot(&mut self, index: Index) -> Rc<[u8]> {
+    /// The snapshot at a committed index.
+    pub fn snapshot(&mut self, index: Index) -> Rc<Snapshot> {
         if let Some(known) = self.snapshots.get(&index) {
             return known.clone();
         }
@@ -135,15 +135,46 @@ impl Reference {
         for entry in &self.entries[self.snapshotter.applied() as usize..index as usize] {
             self.snapshotter.apply(entry).expect("it was applied before");
         }
-        self.snapshotter.begin_snapshot();
-        let mut bytes = Vec::new();
-        loop {
-            let (piece, is_last) = self.snapshotter.snapshot_piece(usize::MAX);
-            bytes.extend_from_slice(&piece);
-            if is_last {
-                break;
+        let whole = snapshot_of(&mut self.snapshotter);
+        // This loader leaves the history out.
+        let mut loader = raftkv::kv::Loader::default();
+        loader.feed(&whole).expect("a sound snapshot");
+        let state = snapshot_of(&mut loader.finish().expect("a whole snapshot"));
+        assert!(whole.starts_with(&state), "the state at {index} changes when it is loaded");
+        let snapshot = Snapshot { may_have_history: whole.len() > state.len(), state };
+        self.snapshots.entry(index).or_insert(snapshot.into()).clone()
+    }
+}
+
+pub struct Snapshot {
+    /// These bytes are the same on every replica.
+    state: Vec<u8>,
+    /// As much of it as the replica remembers. [`Reference::check_revisions`] checks it when loaded.
+    may_have_history: bool,
+}
+
+impl Snapshot {
+    /// Whether a replica's snapshot can have these bytes at `offset`, and can end or go on after them.
+    pub fn admits(&self, offset: usize, bytes: &[u8], is_end: bool) -> bool {
+        let rest = self.state.get(offset..).unwrap_or_default();
+        match bytes.len() < rest.len() {
+            true => rest.starts_with(bytes) && !is_end,
+            false => {
+                let ends_with_state = is_end && offset + bytes.len() == self.state.len();
+                bytes.starts_with(rest) && (ends_with_state || self.may_have_history)
             }
         }
-        self.snapshots.entry(index).or_insert(bytes.into()).clone()
+    }
+}
+
+fn snapshot_of(machine: &mut Machine) -> Vec<u8> {
+    machine.begin_snapshot();
+    let mut bytes = Vec::new();
+    loop {
+        let (piece, is_last) = machine.snapshot_piece(usize::MAX);
+        bytes.extend_from_slice(&piece);
+        if is_last {
+            return bytes;
+        }
     }
 }
