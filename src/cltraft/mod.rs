@@ -108,7 +108,7 @@ pub fn main() -> ExitCode {
     match action {
         Action::Command(command) => run(&options, &command, config),
         Action::Import(plan) => {
-            lines::stderr().set_patience(PATIENCE);
+            lines::stderr().set_patience(SLOW_READER_TIMEOUT);
             let mut client = Client::new(config.clone()).on_change(tell_no_leader(options.lang));
             let imported =
                 import::import(&mut client, &config, &plan, options.output, &mut io::stdout());
