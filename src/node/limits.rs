@@ -50,7 +50,12 @@ impl ClusterLimits {
         };
         let Limits { key_bytes_max: keys, value_bytes_max: values } = self.limits;
         let keys = line("keys", &self.of_keys, keys, own.key_bytes_max);
+        // The defaults differ during an upgrade from 0.1.0. No operator has made a mistake then, and a
+        // rolling upgrade waits for a cluster without problems after each node.
+        let are_defaults = values == FIRST_VALUE_BYTES_MAX
+            && own.value_bytes_max == Limits::default().value_bytes_max;
         let values = line("values", &self.of_values, values, own.value_bytes_max);
+        let values = values.filter(|_| !are_defaults);
         let both: Vec<String> = keys.into_iter().chain(values).collect();
         (!both.is_empty()).then(|| {
             format!(
