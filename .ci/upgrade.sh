@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Data directories and backups of every release, and clusters that mix each release with this version.
+# Data directories, backups and interfaces of every release, and clusters that mix each with this version.
 
 # shellcheck source=.ci/tools.sh
 source .ci/tools.sh
@@ -13,3 +13,20 @@ e2e_tests upgrades::folders::release_
 
 step "mixed clusters"
 e2e_tests --ignored upgrades::mixed::
+
+step "the releases' cltraft against this version"
+e2e_tests --ignored upgrades::older_clients::
+
+step "command lines, JSON, routes, metrics and commands of the releases"
+cargo build --bins
+current=${CARGO_TARGET_DIR:-target}/debug
+interfaces=tests/e2e/upgrades/interfaces
+for fixtures in tests/e2e/upgrades/fixtures/*/; do
+    commit=$(basename "$fixtures")
+    release=$RAFTKV_RELEASES/$commit
+    check=("$interfaces/interface.py" check "$interfaces/$commit.txt")
+    # The release itself proves that its file is true.
+    "${check[@]}" "$release/srvraft" "$release/cltraft"
+    "${check[@]}" "$current/srvraft" "$current/cltraft"
+    "${check[@]}" "$current/srvraft" "$release/cltraft"
+done

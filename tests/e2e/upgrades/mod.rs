@@ -1,7 +1,8 @@
 //! The releases and this version: data directories, backups, and clusters of both.
 //!
 //! `fixtures/COMMIT/` was written by the programs of that release. The tests of `mixed.rs` run those
-//! programs, which `scripts/releases.sh` builds.
+//! programs, which `scripts/releases.sh` builds. `interfaces/COMMIT.txt` has what scripts can see of the
+//! release, and `.ci/upgrade.sh` checks it.
 
 /// Makes a module for each release, in which each of these functions is a test.
 macro_rules! for_each_release {
