@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # What the stages of .ci/run share. Each stage sources this file from the root of the repository.
 #
-# Packages of PyPI and conda-forge go into target/tools, so they are always installed when they are
-# missing. Debian's packages change the system, so they are installed only if CI is set. A tool that
+# Packages of PyPI, conda-forge and crates.io go into target/tools, so they are always installed when
+# they are missing. Debian's packages change the system, so they are installed only if CI is set. A tool that
 # cannot be had fails the stage.
 
 set -euo pipefail
@@ -63,6 +63,15 @@ need_conda() {
     rm -rf "$directory"
     micromamba create --yes --quiet --prefix "$directory" --channel conda-forge "$@"
     printf '%s\n' "$*" >"$directory/packages"
+}
+
+# need_crate NAME VERSION: installs a program of crates.io into $TOOLS/NAME/bin. It runs for a moment, so
+# optimising it would take longer.
+need_crate() {
+    local directory=$TOOLS/$1
+    is_installed "$directory" "$2" && return
+    CARGO_PROFILE_DEV_DEBUG=0 cargo install --quiet --debug --locked --root "$directory" --version "$2" "$1"
+    printf '%s\n' "$2" >"$directory/packages"
 }
 
 # e2e_tests ARGUMENT...: runs the end-to-end tests that match. A filter that matches nothing must not pass

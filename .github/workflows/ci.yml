@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test, interop, upgrade]
+        stage: [lint, test, interop, upgrade, install]
     container:
       image: rust:1.95-bookworm
       # The tests make namespaces, use IPv6 on loopback, and need a process 1 that reaps orphans.

@@ -21,6 +21,7 @@ mod dialer;
 pub mod dns;
 mod intake;
 mod listener;
+pub(crate) mod notify;
 mod peers;
 mod resolve_blocking;
 mod resolver;

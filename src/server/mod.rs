@@ -24,6 +24,7 @@ mod sockets;
 pub use crate::compat::server::*;
 use crate::config::Config;
 use crate::kv::Answer;
+use crate::net::notify::notify;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
 use crate::node::{Outgoing, Ticket};
 use crate::replica::{Replica, Speech};
@@ -127,6 +128,7 @@ impl<D: Disk> Server<D> {
 
     /// Runs until a signal asks it to stop.
     pub fn run(&mut self) -> Result<(), ServerError> {
+        notify("READY=1");
         let (mut events, mut ended) = (Vec::new(), Instant::now());
         loop {
             let deadline = self.deadline(ended);

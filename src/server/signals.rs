@@ -2,6 +2,7 @@
 
 use super::{Server, observe};
 use crate::kv::{Answer, Failure, FailureCode};
+use crate::net::notify::notify;
 use crate::net::{Asks, asks, signal_name};
 use crate::wal::Disk;
 use log::info;
@@ -51,6 +52,7 @@ impl<D: Disk> Server<D> {
 
     /// A leader hands over first, and what waits is answered, for as long as that may take.
     fn begin_to_stop(&mut self, signal: i32, now: Instant) {
+        notify("STOPPING=1");
         let why = signal_name(signal);
         let outbox_max = self.admission.unread_bytes_max();
         self.handlers.end_claims(self.replica.inputs(), &mut self.net, outbox_max, now);
