@@ -14,7 +14,7 @@ pub const INTRODUCTION: &str = "\
 Without NAME and --peers, it is a single node, raft-0, on 127.0.0.1:6000, with its page on port
 6100 and its data in ./data/raft-0. It can grow into a cluster later.
 
-NAME ends in the node's number, such as raft-0; it may also come from MINOMBREPOD.
+NAME ends in the node's number, such as raft-0; the default is MINOMBREPOD or RAFTKV_NAME.
 Every flag may also be given in the environment: RAFTKV_LISTEN for --listen.
 TIME is a number with ms, s, m or h; SIZE a number of bytes, or with KiB, MiB or GiB. KB, MB and
 GB mean the same.

@@ -299,14 +299,18 @@ impl Raw {
     }
 }
 
-/// The name on the command line, or that of the pod.
+/// For a service whose command line is fixed.
+const NAME_VARIABLE: &str = "RAFTKV_NAME";
+
+/// The name on the command line, that of the pod, or that of the environment.
 fn name_of(
     words: Vec<String>,
     env: &dyn Fn(&str) -> Option<String>,
     what: &str,
 ) -> Result<String, UsageError> {
     let name = words.into_iter().next();
-    let name = name.or_else(|| env("MINOMBREPOD").filter(|name| !name.is_empty()));
+    let given = |variable| env(variable).filter(|name| !name.is_empty());
+    let name = name.or_else(|| given("MINOMBREPOD")).or_else(|| given(NAME_VARIABLE));
     name.ok_or_else(|| UsageError(format!("NAME is missing: {what}")))
 }
 
@@ -329,7 +333,8 @@ fn variable(flag: &str) -> String {
 }
 
 /// Variables of the client and of `run.sh`. A node may find them in its environment.
-const OTHER_VARIABLES: [&str; 9] = [
+const OTHER_VARIABLES: [&str; 10] = [
+    NAME_VARIABLE,
     "RAFTKV_BIN",
     "RAFTKV_CLIENT_BASE",
     "RAFTKV_CLIENT_LISTEN",

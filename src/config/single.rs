@@ -2,7 +2,7 @@
 //! loopback address.
 
 use super::flags::Raw;
-use super::{Config, PORT, variable};
+use super::{Config, NAME_VARIABLE, PORT, variable};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The name of the first member of any cluster, so that the node can grow into one.
@@ -14,7 +14,7 @@ pub const HTTP_PORT_OFFSET: u16 = 100;
 /// fail, and not begin a cluster of its own.
 pub fn is_meant(raw: &Raw, words: &[String], env: &dyn Fn(&str) -> Option<String>) -> bool {
     let is_set = |name| env(name).is_some_and(|value: String| !value.is_empty());
-    let is_of_several = ["MINOMBREPOD", "MISUBDOMINIODNS"].into_iter().any(is_set);
+    let is_of_several = ["MINOMBREPOD", "MISUBDOMINIODNS", NAME_VARIABLE].into_iter().any(is_set);
     words.is_empty() && raw.peers.is_none() && !is_of_several
 }
 
