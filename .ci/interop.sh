@@ -22,7 +22,8 @@ export PYTHONDONTWRITEBYTECODE=1
 step "cargo build"
 cargo test --test e2e --no-run
 # Its test would build this client, too, but would take the cores from the tests beside it.
-cargo build --locked --manifest-path tests/interop/redis/languages/rust/Cargo.toml --target-dir target/tmp/redis-rs
+cargo build --locked --examples --manifest-path tests/interop/redis/languages/rust/Cargo.toml \
+    --target-dir target/tmp/redis-rs
 
 step "Kubernetes manifests, chart, alerts and dashboard"
 "$TOOLS/python-kubernetes/bin/python" tests/interop/kubernetes/manifests.py

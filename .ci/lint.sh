@@ -31,8 +31,8 @@ actionlint
 
 step "cargo clippy"
 cargo clippy --all-targets -- -D warnings
-cargo clippy --manifest-path bench/Cargo.toml --target-dir target -- -D warnings
-cargo clippy --manifest-path tools/mutants/Cargo.toml --target-dir target -- -D warnings
+cargo clippy --examples --manifest-path bench/Cargo.toml --target-dir target -- -D warnings
+cargo clippy --examples --manifest-path tools/mutants/Cargo.toml --target-dir target -- -D warnings
 
 step "cargo doc"
 RUSTDOCFLAGS="-D warnings" cargo doc --no-deps

@@ -36,6 +36,7 @@ shift "$(($# < 2 ? $# : 2))"
 [[ $seconds =~ ^[1-9][0-9]*$ ]] || fail "SECONDS is a number above 0, not '$seconds'"
 [[ $target == all || -f fuzz_targets/$target.rs ]] || fail "no target '$target'; there are:" "$(targets)"
 cargo fuzz --version >/dev/null 2>&1 || fail "cargo-fuzz is missing: cargo install cargo-fuzz --locked"
+ln --symbolic --force manifest.toml Cargo.toml
 
 if [[ $target != all ]]; then
     run "$target" "$seconds" "$@"

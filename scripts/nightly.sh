@@ -74,7 +74,9 @@ search_load() {
 
 search_planted() { tools/planted/run.sh; }
 
-search_mutants() { cargo run --release --manifest-path tools/mutants/Cargo.toml -- "$DURATION_SECONDS"; }
+search_mutants() {
+    cargo run --release --manifest-path tools/mutants/Cargo.toml --example mutants -- "$DURATION_SECONDS"
+}
 
 search_fuzz() {
     local targets=(fuzz/fuzz_targets/*.rs)

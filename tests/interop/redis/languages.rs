@@ -69,9 +69,9 @@ fn go_locks_hold_while_the_leader_dies() {
 fn rust_locks_hold_while_the_leader_dies() {
     let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/redis-rs");
     let built = Command::new(env!("CARGO"))
-        .args(["build", "--locked", "--target-dir", target, "--manifest-path"])
+        .args(["build", "--locked", "--examples", "--target-dir", target, "--manifest-path"])
         .arg(format!("{FOLDER}/rust/Cargo.toml"))
         .status();
     assert!(built.is_ok_and(|status| status.success()), "the package can be built");
-    count_under_a_lock(&[&format!("{target}/debug/redis-rs-lock")], "");
+    count_under_a_lock(&[&format!("{target}/debug/examples/redis-rs-lock")], "");
 }
