@@ -31,6 +31,7 @@ actionlint
 
 step "cargo clippy"
 cargo clippy --all-targets -- -D warnings
+cargo clippy --lib --no-default-features -- -D warnings
 cargo clippy --examples --manifest-path bench/Cargo.toml --target-dir target -- -D warnings
 cargo clippy --examples --manifest-path tools/mutants/Cargo.toml --target-dir target -- -D warnings
 

@@ -1,5 +1,5 @@
-//! Public paths of earlier releases, for what has moved or was renamed since. Each module re-exports its part of this
-//! file. New code uses the paths that stand here.
+//! Public paths of earlier releases, for what has moved or was renamed since. Each module re-exports its
+//! part of this file. New code uses the paths that stand here.
 
 pub(crate) mod root {
     pub use crate::util::{
@@ -21,6 +21,7 @@ pub(crate) mod client {
     pub use crate::client::{ErrorCause as Why, LeaderChange as Change};
 }
 
+#[cfg(feature = "server")]
 pub(crate) mod config {
     pub use crate::config::InitialMember as Member;
 }
@@ -53,10 +54,23 @@ pub(crate) mod raft {
     pub use crate::raft::{MembershipChange as Change, RaftConfig as Config};
 }
 
+#[cfg(feature = "server")]
 pub(crate) mod recover {
     pub use crate::recover::RecoveryReport as Report;
 }
 
+#[cfg(feature = "server")]
 pub(crate) mod server {
     pub use crate::protocol::http1::histogram::{Histogram, SECONDS};
+}
+
+#[cfg(feature = "server")]
+pub(crate) mod cltraft {
+    pub use crate::cltraft::command_line::{args, help, servers, suggest, units};
+    pub use crate::cltraft::demo_client::{self as main_job, lang, ledger};
+}
+
+#[cfg(feature = "server")]
+pub(crate) mod status {
+    pub use crate::cltraft::status::ServerReport as Report;
 }

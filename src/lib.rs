@@ -1,4 +1,6 @@
 #![forbid(unsafe_code)]
+// The modules that the client needs also have what only the server uses.
+#![cfg_attr(not(feature = "server"), allow(dead_code, unused_imports))]
 //! raftkv is a replicated key/value store that Redis and etcd clients use unchanged, and that loses no
 //! acknowledged write. This crate has its server, its command-line client, and the Rust library
 //! [`client`].
@@ -18,21 +20,26 @@
 //! ARCHITECTURE.md is their map.
 
 pub mod client;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod cltraft;
 mod compat;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod config;
 #[doc(hidden)]
 pub mod json;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod kubernetes;
 #[doc(hidden)]
 pub mod kv;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod linearizable;
 #[doc(hidden)]
 pub mod lines;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod load;
 #[doc(hidden)]
@@ -43,12 +50,16 @@ pub mod node;
 pub mod protocol;
 #[doc(hidden)]
 pub mod raft;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod recover;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod replica;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod script;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod server;
 #[doc(hidden)]

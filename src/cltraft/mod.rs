@@ -30,8 +30,7 @@ mod users;
 mod verify;
 mod why;
 
-/// The earlier name of [`demo_client`].
-pub use demo_client as main_job;
+pub use crate::compat::cltraft::*;
 
 use crate::client::{Client, ClientConfig, ClientError, LeaderChange, joined};
 use crate::kubernetes::Api;

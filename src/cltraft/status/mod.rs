@@ -7,6 +7,7 @@ use super::colour;
 use super::members::Listed;
 use super::table::{MISSING, aligned, cell, line};
 use crate::cltraft::command_line::units::{format_bytes, format_seconds};
+pub use crate::compat::status::*;
 use crate::json::Object;
 use std::collections::{BTreeMap, BTreeSet};
 
