@@ -119,6 +119,7 @@ impl DemoPlan {
         let mut command = Command::new(program);
         command.args([&name, "--listen", &address, "--advertise", &address]);
         command.args(["--http", &self.page(number), "--peers", &peers.join(",")]);
+        command.args(["--http-keys", "on"]);
         command.arg("--data-dir").arg(self.file(&name));
         // Nodes that are only started one by one have no secret.
         if self.file("run/secret").exists() {

@@ -153,7 +153,8 @@ impl Config {
             _ => {}
         }
         if single::is_meant(&raw, &words, &env) {
-            let env = |name: &str| single::variable_or_default(name, &env);
+            let has_http = raw.http.is_some();
+            let env = |name: &str| single::variable_or_default(name, has_http, &env);
             if let Typed::Values(again, _) = typed::read(&flags, args, &env, unknown_flag)? {
                 raw = again;
             }

@@ -18,9 +18,18 @@ pub fn is_meant(raw: &Raw, words: &[String], env: &dyn Fn(&str) -> Option<String
     words.is_empty() && raw.peers.is_none() && !is_of_several
 }
 
-/// The environment, with the default of `--listen` for such a node.
-pub fn variable_or_default(name: &str, env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
-    let default = || (name == variable("listen")).then(|| format!("127.0.0.1:{PORT}"));
+/// The environment, with the defaults for such a node. Unless somebody gives the page an address, only
+/// those reach it who reach the node itself, so it may show keys.
+pub fn variable_or_default(
+    name: &str,
+    has_http: bool,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Option<String> {
+    let default = || match name {
+        _ if name == variable("listen") => Some(format!("127.0.0.1:{PORT}")),
+        _ if name == variable("http-keys") && !has_http => Some("on".to_owned()),
+        _ => None,
+    };
     env(name).filter(|value| !value.is_empty()).or_else(default)
 }
 
