@@ -42,7 +42,7 @@ pub struct Raw {
     pub key_bytes_max: u32,
     pub value_bytes_max: u32,
     pub store_bytes_max: Option<usize>,
-    pub history_bytes: Option<usize>,
+    pub history_bytes: usize,
     pub history_time: Duration,
     pub memory_limit: Option<usize>,
     pub append_bytes_max: usize,
@@ -323,9 +323,9 @@ pub const FLAGS: &[Flag] = &[
     Flag {
         name: "history-bytes",
         value: "SIZE",
-        default: "",
-        help: "for streams and old revisions; if not given 32MiB, or 1GiB while etcd's API is in use",
-        set: set!(history_bytes, |text| parse_size(text).map(Some)),
+        default: "32MiB",
+        help: "for streams and old revisions; if not given, 1GiB while etcd's API is in use",
+        set: set!(history_bytes, parse_size),
     },
     Flag {
         name: "history-time",

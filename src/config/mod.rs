@@ -24,7 +24,7 @@ pub use recover::RecoverRequest;
 pub(crate) use single::HTTP_PORT_OFFSET;
 pub use tls::TlsConfig;
 
-use crate::kv::{HISTORY_BYTES_MAX, HistoryLimits, Limits};
+use crate::kv::{HistoryLimits, Limits};
 use crate::protocol::binary::{PEER_BATCH_BYTES_MAX, peer_frame_bytes_max};
 use crate::raft::{self, NodeId};
 use crate::util::suggest::closest;
@@ -279,8 +279,11 @@ impl Raw {
             segment_bytes: self.segment_bytes.max(SEGMENT_BYTES_MIN),
             limits,
             store_bytes_max: self.store_bytes_max,
-            history_bytes_max: self.history_bytes.unwrap_or(HISTORY_BYTES_MAX),
-            long_history_bytes_max: self.history_bytes.unwrap_or(HistoryLimits::default().long),
+            history_bytes_max: self.history_bytes,
+            long_history_bytes_max: match self.given.contains("history-bytes") {
+                true => self.history_bytes,
+                false => HistoryLimits::default().long,
+            },
             history_time: self.history_time,
             memory_limit: self.memory_limit,
             append_bytes_max: self.append_bytes_max,

@@ -336,7 +336,7 @@ impl Machine {
 
     /// Whether a snapshot would have the history. Older nodes could not read it.
     pub(crate) fn saves_history(&self) -> bool {
-        self.history().is_long() && self.membership.level >= super::history::SAVED_LEVEL
+        self.history().is_long() && self.membership.level >= super::LARGE_LEVEL
     }
 
     /// The state is that of a snapshot, which has brought this history.

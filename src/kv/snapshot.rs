@@ -166,7 +166,7 @@ impl Loader {
     /// Whether only the history can follow.
     fn is_past_keys(&self) -> bool {
         self.head.as_ref().is_some_and(|head| {
-            head.membership.level >= super::history::SAVED_LEVEL
+            head.membership.level >= super::LARGE_LEVEL
                 && self.store.len() as u64 == head.figures.keys
         })
     }

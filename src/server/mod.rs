@@ -310,9 +310,9 @@ impl<D: Disk> Server<D> {
         // Users who have lost a permission get nothing more.
         self.do_what_clients_want(now);
         let Server { handlers, replica, net, config, admission, .. } = self;
-        let ended = handlers.feed_streams(replica.node(), net, config, now);
+        let mut ended = handlers.feed_streams(replica.node(), net, config, now);
         let outbox_max = admission.unread_bytes_max();
-        handlers.feed_watches(replica.node(), net, outbox_max, now);
+        ended.extend(handlers.feed_watches(replica.node(), net, admission, now));
         handlers.wake_claims(replica.inputs(), now);
         handlers.go_on_with_put_off(replica.inputs(), net, outbox_max, now);
         handlers.go_on_with_snapshots(replica.inputs(), net, outbox_max, now);

@@ -172,6 +172,7 @@ impl Judge {
     pub fn look(&mut self, node: &Node) {
         let raft = node.raft();
         let id = raft.id();
+        check_revision_bounds(id, node.machine());
         let look = Look::at(node);
         if self.views.get(&id).is_some_and(|view| view.looked_at.as_ref() == Some(&look)) {
             return;
@@ -372,4 +373,15 @@ fn payload_hash(entry: &Entry) -> u64 {
     let mut bytes = Vec::with_capacity(PAYLOAD_BYTES);
     put_payload(&mut bytes, &entry.payload);
     xxh3_64(&bytes)
+}
+
+/// The history reaches up to the newest revision, which is applied. So a watch of what comes next can
+/// always begin, and so can one at the revision that a cancelled watch is told.
+fn check_revision_bounds(id: NodeId, machine: &raftkv::kv::Machine) {
+    let (store, applied) = (machine.store(), machine.applied());
+    let (first, revision) = (store.compact_revision(), store.revision());
+    assert!(revision <= applied, "node {id:x} has revision {revision} at {applied}");
+    let newest = if machine.counts_versions() { revision } else { applied };
+    assert!(first <= newest + 1, "the history of node {id:x} begins at {first}, after {newest}");
+    assert!(store.events_since(first).is_ok(), "node {id:x} lacks the events from {first} on");
 }

@@ -56,7 +56,13 @@ impl<'a> KeyValue<'a> {
 impl Event<'_> {
     /// More than its encoding can take.
     pub fn bytes_max(&self) -> usize {
-        let values = self.put.iter().chain(&self.before).map(|pair| pair.value.len());
+        self.bytes_max_with(true)
+    }
+
+    /// The same with or without what it has replaced.
+    pub(crate) fn bytes_max_with(&self, with_before: bool) -> usize {
+        let before = self.before.iter().filter(|_| with_before);
+        let values = self.put.iter().chain(before).map(|pair| pair.value.len());
         2 * (PAIR_BYTES + self.key.len()) + values.sum::<usize>()
     }
 

@@ -1,14 +1,10 @@
 //! Reads of keys in order, at the present revision or an earlier one.
-//!
-//! An earlier state is the present one, except for keys that have changed since. What such a key was is
-//! with its first change after that revision in the history.
 
-use super::request::{KeyRange, RangeRequest, SortTarget};
+use super::request::{RangeRequest, SortTarget};
 use super::{EtcdError, EtcdResult, KeyValue, put_header};
 use crate::kv::{Budget, Item, Key, Range, Store};
 use crate::raft::Index;
 use crate::util::protobuf::{put_nested, put_number};
-use std::collections::BTreeMap;
 
 /// The longest answer to a range or a transaction, in bytes.
 pub const ETCD_ANSWER_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -19,11 +15,8 @@ pub(super) const PAIR_BYTES: usize = 80;
 /// Most answers have one short value.
 const ANSWER_BYTES_EXPECTED: usize = 256;
 
-/// Steps for a key that is only counted, and for a change in the history.
+/// Steps for a key that is only counted, or that did not exist at the revision.
 const PASSED_STEPS: usize = 8;
-
-/// Keys that have changed after some revision, as they were then. `None`: the key did not exist.
-type Overlay<'a> = BTreeMap<&'a [u8], Option<KeyValue<'a>>>;
 
 /// A key at the wanted revision.
 enum KeyThen<'a> {
@@ -47,11 +40,14 @@ impl Store {
         out: &mut Vec<u8>,
     ) -> Result<(), EtcdError> {
         let (target, is_descending) = range.order()?;
-        let overlay = self.overlay(range, budget)?;
         let is_plain = target == SortTarget::Key && !is_descending && !range.has_filters();
         let limit = range.limit_or_max();
         let (mut count, mut found) = (0, Vec::new());
-        for then in self.versions(range.keys, overlay) {
+        for then in self.versions(range)? {
+            let Some(then) = then else {
+                budget.spend(PASSED_STEPS)?;
+                continue;
+            };
             count += 1;
             // One more than wanted tells that there are more.
             if range.count_only || is_plain && found.len() > limit {
@@ -91,58 +87,22 @@ impl Store {
         Ok(())
     }
 
-    /// Refuses revisions that are not there.
-    fn overlay(
-        &self,
-        range: &RangeRequest<'_>,
-        budget: &mut Budget,
-    ) -> Result<Overlay<'_>, EtcdError> {
-        let mut overlay = Overlay::new();
-        let revision = Index::try_from(range.revision).unwrap_or(0);
-        if revision > self.revision() {
-            return Err(EtcdError::FutureRevision);
-        }
-        if revision == 0 || revision == self.revision() {
-            return Ok(overlay);
-        }
-        if revision < self.revisions.oldest || revision + 1 < self.history.first_named() {
-            return Err(EtcdError::Compacted);
-        }
-        for kept in self.history.since(revision + 1) {
-            budget.spend(PASSED_STEPS)?;
-            let key = kept.change.key;
-            if range.keys.contains(key) && !overlay.contains_key(key) {
-                budget.spend(Range::KEY_STEPS)?;
-                overlay.insert(key, self.key_before(&kept.change));
-            }
-        }
-        Ok(overlay)
-    }
-
-    /// The keys at the revision of the overlay, in order.
+    /// The keys of the range at its revision, in order. `None`: a key that did not exist then.
     fn versions<'a>(
         &'a self,
-        keys: KeyRange<'_>,
-        overlay: Overlay<'a>,
-    ) -> impl Iterator<Item = KeyThen<'a>> {
-        let mut present = self.items(keys.bounds()).peekable();
-        let mut past = overlay.into_iter().peekable();
-        std::iter::from_fn(move || {
-            loop {
-                let is_past = match (past.peek(), present.peek()) {
-                    (Some((changed, _)), Some((key, _))) => *changed <= &***key,
-                    (changed, _) => changed.is_some(),
-                };
-                if !is_past {
-                    return present.next().map(|(key, item)| KeyThen::Present(key, item));
-                }
-                let (changed, before) = past.next()?;
-                present.next_if(|(key, _)| ***key == *changed);
-                if let Some(before) = before {
-                    return Some(KeyThen::Past(before));
-                }
-            }
-        })
+        range: &RangeRequest<'_>,
+    ) -> Result<impl Iterator<Item = Option<KeyThen<'a>>> + use<'a>, EtcdError> {
+        let (revision, bounds) =
+            (Index::try_from(range.revision).unwrap_or(0), range.keys.bounds());
+        let (mut present, mut past) = (None, None);
+        if revision == 0 || revision == self.revision() {
+            present = Some(self.items(bounds).map(|(key, item)| Some(KeyThen::Present(key, item))));
+        } else {
+            self.check_revision(revision)?;
+            let keys = self.keys_at(revision, bounds, false).map_err(|_| EtcdError::Compacted)?;
+            past = Some(keys.map(|(_, pair)| pair.map(KeyThen::Past)));
+        }
+        Ok(present.into_iter().flatten().chain(past.into_iter().flatten()))
     }
 }
 

@@ -18,6 +18,8 @@ mod record;
 mod retention;
 mod ring;
 mod saved;
+#[cfg(test)]
+mod tests;
 
 pub use change::{Change, ChangeRef};
 pub(crate) use page::ChangeId;
@@ -31,9 +33,6 @@ pub(super) use saved::{HistoryLoader, HistorySaver};
 use super::Store;
 use crate::raft::Index;
 use page::Address;
-
-/// The level from which on snapshots may have the history.
-pub(super) const SAVED_LEVEL: super::FeatureLevel = 6;
 
 /// The changes of one index, at least one.
 #[derive(Clone)]

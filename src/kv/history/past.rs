@@ -35,8 +35,8 @@ impl Store {
         self.history.hold(revision + 1)
     }
 
-    /// No key within `bounds` has changed from `from` on before the result. `None`: the index cannot tell
-    /// that quickly.
+    /// No key within `bounds` has changed from `from` on before the result. `None`: the index cannot
+    /// tell that quickly.
     pub(crate) fn next_change(&self, from: Index, bounds: KeyBounds<'_>) -> Option<Index> {
         let history = &self.history;
         let mut next = self.revision() + 1;

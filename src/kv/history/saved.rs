@@ -9,7 +9,7 @@
 //! version 1, index 8 of the newest write through etcd's API
 //! any number of blocks: 1, length 4, number 4 of the oldest change among those of its entry, changes
 //! change: index 8, key (length 4, bytes), kind 1 (0 set, 1 deleted, 2 new lifetime), lifetime 8,
-//!   length 4 of the new value, what was before 1 (0 nothing, 1 another value, 2 a prefix of the new one);
+//!   length 4 of the new value, what was before 1 (0 nothing, 1 another value, 2 a prefix of it);
 //!   unless nothing: create revision 8, mod revision 8, version 8, lifetime 8, length 4 of the value;
 //!   for another value: its bytes
 //! end: 0, index 8 from which on the changes are complete

@@ -4,9 +4,9 @@
 //! `--memory-limit`, the long one only borrows what the data leave of theirs. So it never makes the
 //! store smaller.
 
-use super::memory::data_bytes_max;
+use super::memory::{ALLOCATOR_PART, data_bytes_max};
 use crate::config::Config;
-use crate::kv::HistoryLimits;
+use crate::kv::{History, HistoryLimits};
 use std::time::Duration;
 
 /// Without `--history-time`, older changes stay only as far as the short history has room. Kubernetes
@@ -20,4 +20,11 @@ pub fn history_limits(config: &Config) -> HistoryLimits {
         long: config.long_history_bytes_max,
         with_data: config.memory_limit.map_or(usize::MAX, |limit| data_bytes_max(config, limit)),
     }
+}
+
+/// What the history may take beyond [`super::memory::needed`] and the data's share of `--memory-limit`.
+pub fn long_history_bytes(config: &Config, history: &History) -> usize {
+    let bytes = config.long_history_bytes_max.saturating_sub(config.history_bytes_max);
+    let is_needed = history.is_long() && config.memory_limit.is_none();
+    if is_needed { bytes + bytes / ALLOCATOR_PART } else { 0 }
 }

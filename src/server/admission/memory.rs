@@ -258,7 +258,7 @@ const SESSION_BYTES: usize = 512;
 /// Pieces of snapshots that are written, sent, received and read for backups.
 const PIECES_BYTES: usize = 8 * 1024 * 1024;
 /// The allocator wastes this part of the memory, at most.
-const ALLOCATOR_PART: usize = 8;
+pub(super) const ALLOCATOR_PART: usize = 8;
 
 /// The most memory that a node takes beside its data, in its parts. The data are `keyspace_bytes`
 /// and about 150 bytes for each key, and while a snapshot is taken, again what changes meanwhile.

@@ -62,6 +62,12 @@ impl Admission {
         if self.is_backlog_scarce() { max.min(FEW_UNREAD_BYTES) } else { max }
     }
 
+    /// How many more unread bytes all clients may have before each may have only little.
+    pub fn spare_unread_bytes(&self) -> usize {
+        let spare = (self.backlog.max / 2).saturating_sub(self.backlog.bytes());
+        if self.memory.is_short() { 0 } else { spare }
+    }
+
     /// Whether each client may have only little unread, because all together have much.
     pub(super) fn is_backlog_scarce(&self) -> bool {
         self.memory.is_short() || self.backlog.bytes() >= self.backlog.max / 2

@@ -14,6 +14,7 @@ use crate::protocol::etcd::Method;
 use crate::protocol::redis::REDIS_VERSION;
 use crate::raft::{Member, NodeId, Role, number};
 use crate::server::admission::Admission;
+use crate::server::admission::history::long_history_bytes;
 use crate::server::admission::memory::{self, Buffers, CONNECTION_BYTES, PEER_BYTES};
 use crate::util::stamp::unix_ms;
 use std::fmt::Display;
@@ -141,10 +142,13 @@ impl View<'_> {
         ]);
         let part = |(name, bytes)| (format!("buffers_{name}_bytes"), format!("{bytes}"));
         section.extend(buffers.parts().map(part));
-        let needed_max = memory::needed_max(self.config).to_string();
+        let long = long_history_bytes(self.config, self.node.machine().history());
+        let needed_max = (memory::needed_max(self.config) + long).to_string();
         section.push(("memory_needed_max_bytes".to_string(), needed_max));
         let part = |(name, bytes)| (format!("memory_needed_{name}_bytes"), format!("{bytes}"));
-        section.extend(memory::needed(self.config).map(part));
+        let with_long =
+            |(name, bytes)| (name, if name == "history" { bytes + long } else { bytes });
+        section.extend(memory::needed(self.config).map(with_long).map(part));
         section
     }
 

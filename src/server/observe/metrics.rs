@@ -7,6 +7,7 @@ use crate::lines;
 use crate::node::NoGrowth;
 use crate::protocol::http1::exposition::{Decimal, Exposition};
 use crate::raft::{NodeId, Role};
+use crate::server::admission::history::long_history_bytes;
 use crate::server::admission::memory;
 use crate::server::handlers::Handler;
 
@@ -180,7 +181,8 @@ fn put_connections(view: &View<'_>, out: &mut Exposition) {
     let help = "The limit of what all connections together have this node hold.";
     out.gauge("raftkv_buffers_max_bytes", help, view.config.buffers_bytes_max);
     let help = "The most memory that this node needs beside its data.";
-    out.gauge("raftkv_memory_needed_max_bytes", help, memory::needed_max(view.config));
+    let long = long_history_bytes(view.config, view.node.machine().history());
+    out.gauge("raftkv_memory_needed_max_bytes", help, memory::needed_max(view.config) + long);
     let help = "Connections that were closed because all together had this node hold too much.";
     out.counter(
         "raftkv_buffers_connections_closed_total",

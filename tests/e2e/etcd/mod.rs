@@ -6,6 +6,7 @@ mod locks;
 mod mixed_locks;
 mod moving;
 mod transports;
+mod watches;
 
 use crate::support::processes::{Cluster, QUICK, await_condition, run};
 use crate::support::resp::Resp;

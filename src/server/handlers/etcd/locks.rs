@@ -9,7 +9,7 @@ use super::withdrawals::{
     AbandonedKeys, CREATED, QueuedKey, compare, is_transient, own_and_holder,
 };
 use super::{CallId, EtcdClient, HeardResult, responder};
-use crate::kv::{Answer, Command, Found, LeaseChange, Outcome, ReadOp, Request};
+use crate::kv::{Answer, Command, EtcdError, Found, LeaseChange, Outcome, ReadOp, Request};
 use crate::net::{ConnId, Net};
 use crate::node::{Node, Routing};
 use crate::protocol::etcd::queue::{self, QueuePosition};
@@ -41,6 +41,9 @@ pub struct Claiming {
     lease: u64,
     /// When the key was made; or what an observer was told last.
     revision: Index,
+    /// The revision at which an observer looks; 0: the present one. It looks at every revision that has
+    /// changed the election, so that it misses no proclamation.
+    observed_at: Index,
     /// Its key, from the moment it may exist until the client is given the lock.
     queued: Option<QueuedKey>,
     abandoned: AbandonedKeys,
@@ -88,7 +91,16 @@ impl Claiming {
             },
         };
         let (name, value, lease) = (claim.name.to_vec(), claim.value.to_vec(), claim.lease as u64);
-        Ok(Claiming { stage, name, value, lease, revision: 0, queued: None, abandoned })
+        Ok(Claiming {
+            stage,
+            name,
+            value,
+            lease,
+            revision: 0,
+            observed_at: 0,
+            queued: None,
+            abandoned,
+        })
     }
 
     /// The request that belongs to its stage. `origin`: the connection, and the number of its client.
@@ -106,7 +118,11 @@ impl Claiming {
             ClaimStage::Looking => {
                 Request::Read(ReadOp::Etcd(queue::up_to(&self.name, self.revision).into()))
             }
-            ClaimStage::Observing => read_leader(&self.name),
+            ClaimStage::Observing => {
+                let mut range = queue::holder(&self.name);
+                put_number(&mut range, 4, self.observed_at);
+                Request::Read(ReadOp::Etcd(range.into()))
+            }
         }
     }
 
@@ -127,6 +143,12 @@ impl Claiming {
                 return Err(status_of(error));
             }
             Answer::Written { outcome: Outcome::Etcd(Ok(response)), .. } => response,
+            Answer::Found { found: Found::Etcd(Err(EtcdError::Compacted)), .. }
+                if self.observed_at > 0 =>
+            {
+                self.observed_at = 0;
+                return Ok(ClaimStep::Ask);
+            }
             Answer::Found { found: Found::Etcd(found), .. } => found.map_err(status_of)?,
             Answer::Failed(failure)
                 if self.stage == ClaimStage::Looking && is_transient(failure.code) =>
@@ -143,10 +165,11 @@ impl Claiming {
                     .map(ClaimStep::Done);
             }
         };
-        let seen = revision_in(&response);
+        let seen = if self.observed_at > 0 { self.observed_at } else { revision_in(&response) };
         let mut message = Vec::new();
         put_header(&mut message, &responder(node), seen);
         if self.stage == ClaimStage::Observing {
+            self.observed_at = seen;
             return Ok(self.observed(&response, message));
         }
         let key = queue::key(&self.name, self.lease);
@@ -205,7 +228,7 @@ impl Claiming {
         let revision = leader.map_or(0, |leader| number_in(leader, 3));
         if revision == 0 || revision == self.revision {
             let keys = WatchedKeys::new(&queue::prefix(&self.name), &queue::end(&self.name));
-            return ClaimStep::Wait(vec![keys], revision_in(response));
+            return ClaimStep::Wait(vec![keys], self.observed_at);
         }
         self.revision = revision;
         answers::put_leader(&mut message, leader.unwrap_or_default());
@@ -356,6 +379,16 @@ impl Handlers {
         client.owed.bytes += self.requests.ask(node, login, place, request, routing, (now, false));
         client.owed.answers += 1;
         call.asked += 1;
+    }
+
+    /// A key that the call waits for has changed at this revision. 0: at one that is forgotten.
+    pub(super) fn wake_claim(&mut self, (conn, id): (ConnId, CallId), revision: Index) {
+        let call = self.etcd_client(conn).and_then(|client| client.calls.get_mut(&id));
+        let claiming = call.and_then(|call| call.claiming.as_mut());
+        if let Some(observer) = claiming.filter(|it| it.stage == ClaimStage::Observing) {
+            observer.observed_at = revision;
+        }
+        self.woken.push((conn, id));
     }
 
     /// Once a turn: calls whose keys have changed look again, and calls that have ended leave their

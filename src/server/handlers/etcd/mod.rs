@@ -23,6 +23,10 @@ mod timers;
 mod uploads;
 mod watch_calls;
 mod watch_feed;
+mod watch_queue;
+mod watch_ranges;
+mod watch_response;
+mod watch_scan;
 #[cfg(test)]
 mod watch_tests;
 pub mod watches;
@@ -67,9 +71,6 @@ const CALL_BYTES: usize = size_of::<EtcdCall>() + 128;
 /// A call that outlives its message may keep this many copies of it: the name of a lock, for example, is
 /// also in its key and in the range that it watches.
 const MESSAGE_COPIES: usize = 4;
-/// Bytes of answers that a client may leave unread on one call. Then the watches of this call wait, but
-/// not those that share the connection with long answers.
-const UNREAD_ANSWERS_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// How far answers fill the outbox of a connection, if it may have as much.
 const OUTBOX_BYTES: usize = 256 * 1024;
@@ -203,8 +204,7 @@ impl EtcdClient {
         watches.of(conn).all(|(call, keys)| {
             let named = self.calls.get(&call).and_then(|call| call.login.as_ref());
             let user = named.unwrap_or(&self.login).user(users);
-            let end = keys.end();
-            let check = |user: &User| acl::check_watch(user, keys.start(), end.as_deref());
+            let check = |user: &User| acl::check_watch(user, keys.start(), keys.end());
             user.is_some_and(|user| acl::check_sets(user, check).is_ok())
         })
     }
@@ -372,6 +372,8 @@ impl Context<'_> {
             CallWire::Grpc(_) => self.take_grpc(client),
             CallWire::Json(_) => self.take_gateway(client),
         };
+        // The frame may have opened a window.
+        self.shared.watches.has_room(self.conn);
         let outbox_max = filled_to(self.admission.unread_bytes_max());
         let room = outbox_max.saturating_sub(self.unsent + self.out.len());
         client.wire.push(self.out, room);

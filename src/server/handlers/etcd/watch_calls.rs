@@ -1,18 +1,38 @@
 //! `Watch`: its client begins and cancels watches, and asks how far they are.
 
+use super::watch_queue::DEFERRED_ANSWER_BYTES;
 use super::watches::{Wanted, Watch, WatchedKeys};
 use super::{CallId, EtcdClient, Heard, HeardResult};
+use crate::kv::{EtcdError, USERS_LEVEL};
 use crate::protocol::acl;
 use crate::protocol::etcd::answers::{NO_WATCH, WatchAnswer};
 use crate::protocol::etcd::requests::{WatchCreate, WatchRequest};
-use crate::protocol::etcd::{RpcStatus, status_of_failure};
+use crate::protocol::etcd::{RpcStatus, status_of, status_of_failure};
 use crate::server::handlers::context::Context;
 
-/// What a watch takes besides its keys.
-const WATCH_BYTES: usize = 256;
+/// The memory of a watch besides its keys.
+const WATCH_BYTES: usize = 512;
 
 impl Context<'_> {
     pub(super) fn hear_watch(
+        &mut self,
+        client: &mut EtcdClient,
+        id: CallId,
+        message: &[u8],
+    ) -> HeardResult {
+        let call = (self.conn, id);
+        match self.take_watch_request(client, id, message)? {
+            Heard::Answered(answer) if self.shared.watches.is_responding(call) => {
+                let kept = self.admission.may_keep(DEFERRED_ANSWER_BYTES + answer.len());
+                kept.map_err(|failure| status_of_failure(&failure))?;
+                self.shared.watches.defer(call, answer);
+                Ok(Heard::Waits)
+            }
+            heard => Ok(heard),
+        }
+    }
+
+    fn take_watch_request(
         &mut self,
         client: &mut EtcdClient,
         id: CallId,
@@ -28,7 +48,7 @@ impl Context<'_> {
                 Ok(Heard::Waits)
             }
             WatchRequest::Progress => {
-                self.shared.watches.want_mark((self.conn, id));
+                self.shared.watches.request_progress((self.conn, id));
                 Ok(Heard::Waits)
             }
             WatchRequest::Unknown => Ok(Heard::Waits),
@@ -61,14 +81,18 @@ impl Context<'_> {
         if !self.node.has_state() {
             return Err(RpcStatus::NO_LEADER);
         }
+        let has_applied = self.node.machine().applied() > 0;
+        if has_applied && self.node.raft().membership().level < USERS_LEVEL {
+            // The store has no revisions, so the watch would stay silent.
+            return Err(status_of(EtcdError::NoVersions));
+        }
         if wanted.start_revision < 0 {
             return self.refuse_watch(&RpcStatus::COMPACTED.message);
         }
         let keys = WatchedKeys::new(wanted.key, wanted.range_end);
-        let end = keys.end();
-        let allowed = self
-            .check_user(client, id, |user, _| acl::check_watch(user, keys.start(), end.as_deref()));
-        let bytes = WATCH_BYTES + wanted.key.len() + wanted.range_end.len();
+        let allowed =
+            self.check_user(client, id, |user, _| acl::check_watch(user, keys.start(), keys.end()));
+        let bytes = WATCH_BYTES + keys.start().len() + keys.end().map_or(0, <[u8]>::len);
         let kept = self.admission.may_keep(bytes).map_err(|failure| status_of_failure(&failure));
         if let Err(status) = allowed.and(kept) {
             // The other watches of the call go on. Clients compare the text.
@@ -102,8 +126,8 @@ impl Context<'_> {
                 no_deletes: wanted.without_deletes,
             },
             next,
-            wants_marks: wanted.progress_notify,
-            takes_parts: wanted.fragment,
+            wants_progress: wanted.progress_notify,
+            takes_fragments: wanted.fragment,
             told_at: self.now,
             bytes,
         };

@@ -1,272 +1,162 @@
 //! Watches: their clients get each change of their keys, once and in order.
 //!
-//! Most watches are *level*: they have everything that was told. Each change is handed to those that
-//! want it. Watches that want the same are a group, and get the same bytes. The others are *behind*:
-//! they began in the past, or their client has not read. Each goes through the history by itself, as far
-//! as a turn goes, until it is level. If the history no longer has what a watch needs, the watch ends,
-//! and its client reads the keys again.
+//! A watch is a position in the history, and has no queue of events. Watches at the same position share
+//! a [`Scan`]. Usually there is one, at the newest revision. A watch that begins in the past starts
+//! another, which takes in those that it meets on its way.
 //!
-//! A mark says how far a watch is. It leaves only after all changes up to there.
+//! If a response is long, or its client has no room for it, the watch leaves its scan and waits in the
+//! [`CallQueue`] of its call. Once the response is out, it goes on from where it was. It ends only if
+//! the history no longer has what it needs; its client then reads the keys again.
+//!
+//! A progress notification says how far a watch is. It leaves only after all events up to there.
 
 use super::CallId;
 use super::locks::WAKING_WATCHES;
-use crate::kv::{Store, etcd::Event};
+use super::watch_queue::CallQueue;
+use super::watch_response::{LastEncoded, Piece};
+use super::watch_scan::{Delivery, LOOK_WORK, MESSAGE_WORK, Scan, Span};
+use crate::kv::{ChangeId, Hold, Store};
 use crate::net::ConnId;
-use crate::protocol::etcd::answers::put_event;
+use crate::protocol::etcd::answers::{NO_WATCH, WatchAnswer};
+use crate::protocol::etcd::{Responder, put_header};
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
-use std::rc::Rc;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
+pub use super::watch_ranges::{Wanted, WatchedKeys};
+
 /// A call on a connection, and a watch of it.
-type CallPlace = (ConnId, CallId);
+pub(super) type CallPlace = (ConnId, CallId);
 pub type WatchPlace = (ConnId, CallId, i64);
 
-/// What all watches may cost per turn, in bytes that are copied.
-pub(super) const WORK_PER_TURN: usize = 4 * 1024 * 1024;
-/// The work of looking at a change that nobody wants, and of a message.
-const LOOK_WORK: usize = 16;
-const MESSAGE_WORK: usize = 256;
-/// A response with so many bytes of changes is sent, unless more changes have the same revision.
-const RESPONSE_BYTES: usize = 256 * 1024;
 /// How often a client that wants it is told how far a watch is, if there are no changes.
 pub(super) const MARK_PERIOD: Duration = Duration::from_secs(10);
 
-/// One key, or those from `start` on and before `end`. Single keys come first.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum WatchedKeys {
-    One(Box<[u8]>),
-    /// An empty `end`: all keys from `start` on.
-    Range {
-        start: Box<[u8]>,
-        end: Box<[u8]>,
-    },
-}
-
-impl WatchedKeys {
-    pub fn new(key: &[u8], range_end: &[u8]) -> Self {
-        match range_end {
-            [] => WatchedKeys::One(key.into()),
-            // A single 0 stands for the end of all keys, and as a key for the first one.
-            end => {
-                let end = if end == [0] { &[] } else { end };
-                WatchedKeys::Range { start: key.into(), end: end.into() }
-            }
-        }
-    }
-
-    pub fn start(&self) -> &[u8] {
-        match self {
-            WatchedKeys::One(start) | WatchedKeys::Range { start, .. } => start,
-        }
-    }
-
-    /// `None`: there is no end.
-    pub fn end(&self) -> Option<Vec<u8>> {
-        match self {
-            WatchedKeys::One(key) => Some([key, &[0][..]].concat()),
-            WatchedKeys::Range { end, .. } => (!end.is_empty()).then(|| end.to_vec()),
-        }
-    }
-
-    /// Whether the range ends before it begins.
-    pub fn are_none(&self) -> bool {
-        matches!(self, WatchedKeys::Range { start, end } if !end.is_empty() && end <= start)
-    }
-
-    pub fn contain(&self, key: &[u8]) -> bool {
-        match self {
-            WatchedKeys::One(one) => **one == *key,
-            WatchedKeys::Range { start, end } => {
-                **start <= *key && (end.is_empty() || *key < **end)
-            }
-        }
-    }
-}
-
-/// Which changes a watch wants, and how.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Wanted {
-    pub keys: WatchedKeys,
-    pub with_before: bool,
-    pub no_puts: bool,
-    pub no_deletes: bool,
-}
+/// By how much a scan may exceed its work to send what it has gathered.
+const OVERDRAFT_WORK: usize = 1024 * 1024;
 
 #[derive(Debug)]
 pub struct Watch {
     pub wanted: Wanted,
-    /// It has everything before this revision.
+    /// The first revision that it wants. Later: where it goes on after it has waited.
     pub next: Index,
-    pub wants_marks: bool,
-    /// Its client takes a long response in parts.
-    pub takes_parts: bool,
+    pub wants_progress: bool,
+    pub takes_fragments: bool,
     /// When a response left.
     pub told_at: Instant,
-    /// What it takes.
+    /// The memory that it takes.
     pub bytes: usize,
 }
 
 impl Watch {
     /// Wakes a call that waits in the node.
     pub fn waking(keys: WatchedKeys, next: Index, now: Instant) -> Self {
-        let wanted = Wanted::all_of(keys);
-        Watch { wanted, next, wants_marks: false, takes_parts: false, told_at: now, bytes: 0 }
+        let wanted = Wanted { keys, with_before: false, no_puts: false, no_deletes: false };
+        Watch {
+            wanted,
+            next,
+            wants_progress: false,
+            takes_fragments: false,
+            told_at: now,
+            bytes: 0,
+        }
     }
 }
 
-impl Wanted {
-    /// Every change of these keys. In a map, it comes before all others for the same keys.
-    fn all_of(keys: WatchedKeys) -> Self {
-        Wanted { keys, with_before: false, no_puts: false, no_deletes: false }
-    }
+type ScanId = u64;
 
-    fn has(&self, event: &Event<'_>) -> bool {
-        let is_filtered = if event.put.is_some() { self.no_puts } else { self.no_deletes };
-        !is_filtered && self.keys.contain(event.key)
-    }
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum WatchState {
+    Scanning(ScanId),
+    /// In the queue of its call, with these events. `None`: it is to be told that they are gone.
+    Waiting(Option<Span>),
+    /// Its response is being sent.
+    Sending,
 }
 
-/// Level watches that want the same.
-type Groups = BTreeMap<Wanted, BTreeSet<WatchPlace>>;
+/// The calls that watches send to.
+pub(super) trait Outlet {
+    /// How many more bytes the call takes now. `None`: it has ended.
+    fn room(&mut self, call: CallPlace) -> Option<usize>;
+    /// Sends a `WatchResponse`.
+    fn send(&mut self, call: CallPlace, message: Vec<u8>);
+    /// Sends a part of one.
+    fn send_piece(&mut self, call: CallPlace, piece: Piece);
+    /// Ends a call whose message cannot be completed.
+    fn abort(&mut self, call: CallPlace);
+    /// A key that the call waits for has changed at this revision. 0: at one that is forgotten.
+    fn wake(&mut self, call: CallPlace, revision: Index);
+}
 
-/// The groups that want this event.
-fn takers<'a>(
-    level: &'a Groups,
-    event: &Event<'_>,
-) -> impl Iterator<Item = (&'a Wanted, &'a BTreeSet<WatchPlace>)> {
-    let key = WatchedKeys::new(event.key, b"");
-    let of_key = level.range(Wanted::all_of(key.clone())..);
-    let of_key = of_key.take_while(move |(wanted, _)| wanted.keys == key);
-    let of_ranges = level.range(Wanted::all_of(WatchedKeys::new(b"", b"\0"))..);
-    of_key.chain(of_ranges).filter(|(wanted, _)| wanted.has(event))
+/// What a turn has for the watches.
+pub(super) struct Feed<'a> {
+    pub store: &'a Store,
+    pub outlet: &'a mut dyn Outlet,
+    pub responder: Responder,
+    /// The newest revision that clients have heard of here. The store may not have reached it yet.
+    pub told_revision: Index,
+    pub now: Instant,
+    pub work: usize,
+}
+
+impl Feed<'_> {
+    pub fn send(
+        &mut self,
+        call: CallPlace,
+        revision: Index,
+        answer: WatchAnswer<'_>,
+        events: &[u8],
+    ) {
+        let mut message = Vec::with_capacity(64 + events.len());
+        put_header(&mut message, &self.responder, revision);
+        answer.put(&mut message);
+        message.extend_from_slice(events);
+        self.work = self.work.saturating_sub(MESSAGE_WORK + message.len());
+        self.outlet.send(call, message);
+    }
+
+    fn has_room(&mut self, call: CallPlace, bytes: usize) -> bool {
+        self.work > 0 && self.outlet.room(call).is_some_and(|room| room > bytes)
+    }
 }
 
 #[derive(Debug, Default)]
 pub struct Watches {
-    pub(super) all: BTreeMap<WatchPlace, Watch>,
-    level: Groups,
-    /// Those that begin at a revision which is still to come.
-    future: BTreeSet<(Index, WatchPlace)>,
-    /// Those that go through the history in this turn, and those whose client has to read first.
-    pub(super) behind: BTreeSet<WatchPlace>,
-    pub(super) full: BTreeSet<WatchPlace>,
-    /// Calls that want a mark as soon as all their watches are level.
-    pub(super) marks: BTreeSet<CallPlace>,
-    /// The level ones have everything up to this index.
-    pub(super) seen: Index,
-    /// There is more for them.
-    is_late: bool,
+    pub(super) all: BTreeMap<WatchPlace, (Watch, WatchState)>,
+    scans: BTreeMap<ScanId, Scan>,
+    /// The scans by their positions. Those beyond the newest revision wait for it.
+    positions: BTreeMap<ChangeId, ScanId>,
+    last_scan: ScanId,
+    /// The scans between the oldest and the newest take turns. The next one is after this position.
+    served: ChangeId,
+    /// What the oldest scan needs, and from which revision on.
+    hold: Option<(Index, Hold)>,
+    /// Of the calls that have one.
+    pub(super) queues: BTreeMap<CallPlace, CallQueue>,
+    /// Calls whose queues can go on, in turns.
+    pub(super) ready: VecDeque<CallPlace>,
+    /// Connections whose clients have read.
+    pub(super) drained: BTreeSet<ConnId>,
+    pub(super) encoded: LastEncoded,
+    /// Calls that have asked for progress, each with the watch that was last found not to be ready.
+    progress: BTreeMap<CallPlace, i64>,
     /// A client was told that everything before it is gone. This node may still have it for a moment.
     pub(super) compacted: Index,
-    /// The watch that went through the history last. The next one comes after it.
-    pub(super) served_last: Option<WatchPlace>,
-    /// What the last one has read there, in this turn.
-    past: Option<Past>,
-    /// When it was last looked who wants a mark.
-    pub(super) looked_at: Option<Instant>,
-    kept: Charge,
+    /// When all watches were last checked for what is due by time.
+    checked_at: Option<Instant>,
+    /// The next turn has something to do without further input.
+    is_late: bool,
+    pub(super) kept: Charge,
 }
 
-/// A part of the history, for one watch after the other: those of a client fall behind together.
-#[derive(Debug)]
-struct Past {
-    wanted: Wanted,
-    from: Index,
-    batch: Rc<WatchBatch>,
-    /// What comes after it.
-    next: Index,
+pub(super) fn watches_of((conn, call): CallPlace) -> RangeInclusive<WatchPlace> {
+    (conn, call, i64::MIN)..=(conn, call, i64::MAX)
 }
 
-impl Past {
-    /// Changes up to `seen`, as many as fit into a response and a turn.
-    fn read(
-        wanted: Wanted,
-        from: Index,
-        seen: Index,
-        store: &Store,
-        work: &mut usize,
-    ) -> Option<Past> {
-        let (mut batch, mut passed, mut looked) = (WatchBatch::default(), from, 0);
-        let mut next = from.max(seen + 1);
-        for event in store.events_since(from).ok()? {
-            let is_enough = looked >= *work || batch.events.len() >= RESPONSE_BYTES;
-            if event.revision > seen || (event.revision != passed && is_enough) {
-                next = event.revision;
-                break;
-            }
-            passed = event.revision;
-            if wanted.has(&event) {
-                batch.go_on_to(event.revision);
-                encode_event(&event, wanted.with_before, &mut batch.events);
-            }
-            looked += LOOK_WORK;
-        }
-        *work = work.saturating_sub(looked);
-        Some(Past { wanted, from, batch: batch.into(), next })
-    }
-}
-
-/// What groups get of a turn.
-#[derive(Default)]
-struct Gathered<'a> {
-    batches: BTreeMap<&'a Wanted, WatchBatch>,
-    /// Groups that the turn cannot serve, and what they need next.
-    late: BTreeMap<&'a Wanted, Index>,
-}
-
-impl<'a> Gathered<'a> {
-    fn add(&mut self, event: &Event<'_>, level: &'a Groups, work: &mut usize) {
-        let mut encoded = [const { Vec::new() }; 2];
-        for (wanted, places) in takers(level, event) {
-            let bytes = &mut encoded[usize::from(wanted.with_before)];
-            if bytes.is_empty() {
-                encode_event(event, wanted.with_before, bytes);
-            }
-            let batch = self.batches.entry(wanted).or_default();
-            let message = if batch.events.is_empty() { MESSAGE_WORK } else { 0 };
-            let needed = (message + bytes.len()) * places.len();
-            if *work == 0 || needed > WORK_PER_TURN {
-                batch.take_back(event.revision);
-                self.late.entry(wanted).or_insert(event.revision);
-            } else if !self.late.contains_key(wanted) {
-                batch.go_on_to(event.revision);
-                batch.events.extend_from_slice(bytes);
-                *work = work.saturating_sub(needed);
-            }
-        }
-    }
-}
-
-/// What a watch gets of a turn.
-#[derive(Debug, Default)]
-pub(super) struct WatchBatch {
-    pub events: Vec<u8>,
-    /// The revision of the last event, and where its events begin.
-    pub revision: Index,
-    begin: usize,
-    /// The revision before that.
-    before: Index,
-}
-
-impl WatchBatch {
-    /// The next events belong to this revision.
-    fn go_on_to(&mut self, revision: Index) {
-        if revision != self.revision {
-            (self.before, self.revision) = (self.revision, revision);
-            self.begin = self.events.len();
-        }
-    }
-
-    /// Takes back what belongs to this revision. A response never has a part of one.
-    fn take_back(&mut self, revision: Index) {
-        if self.revision == revision {
-            self.events.truncate(self.begin);
-            self.revision = self.before;
-        }
-    }
+pub(super) fn calls_of(conn: ConnId) -> RangeInclusive<CallPlace> {
+    (conn, 0)..=(conn, CallId::MAX)
 }
 
 impl Watches {
@@ -278,14 +168,14 @@ impl Watches {
         self.all.len()
     }
 
-    /// Whether the next turn has something to do without further input.
-    pub fn has_work(&self) -> bool {
-        self.is_late || !self.behind.is_empty()
+    /// Whether a turn can leave the watches out.
+    pub(super) fn are_none(&self) -> bool {
+        self.all.is_empty() && self.queues.is_empty() && self.progress.is_empty()
     }
 
-    /// The revision up to which level watches have everything.
-    pub fn told(&self, store: &Store) -> Index {
-        if self.all.is_empty() { store.revision() } else { self.seen.min(store.revision()) }
+    /// Whether the next turn has something to do without further input.
+    pub fn has_work(&self) -> bool {
+        !self.are_none() && (self.is_late || !self.ready.is_empty() || !self.drained.is_empty())
     }
 
     pub fn contains(&self, place: WatchPlace) -> bool {
@@ -293,202 +183,290 @@ impl Watches {
     }
 
     pub fn insert(&mut self, place: WatchPlace, watch: Watch, store: &Store) {
-        if self.all.is_empty() {
-            self.seen = store.revision();
-        }
+        self.remove(place);
         self.kept.add(watch.bytes);
-        let is_behind = watch.next <= self.seen;
-        self.all.insert(place, watch);
-        if is_behind {
-            self.behind.insert(place);
+        let next = watch.next;
+        self.all.insert(place, (watch, WatchState::Sending));
+        if next < store.compact_revision().max(self.compacted) {
+            self.enqueue(place, None, store);
         } else {
-            self.be_level(place);
-        }
-    }
-
-    fn be_level(&mut self, place: WatchPlace) {
-        let Some(watch) = self.all.get(&place) else { return };
-        if watch.next > self.seen + 1 {
-            self.future.insert((watch.next, place));
-        } else if let Some(places) = self.level.get_mut(&watch.wanted) {
-            places.insert(place);
-        } else {
-            self.level.insert(watch.wanted.clone(), BTreeSet::from([place]));
-        }
-    }
-
-    /// It is no longer level, or has gone.
-    fn take_out(&mut self, place: WatchPlace) {
-        let Some(watch) = self.all.get(&place) else { return };
-        if self.behind.remove(&place)
-            || self.full.remove(&place)
-            || self.future.remove(&(watch.next, place))
-        {
-            return;
-        }
-        if let Some(places) = self.level.get_mut(&watch.wanted) {
-            places.remove(&place);
-            if places.is_empty() {
-                self.level.remove(&watch.wanted);
-            }
+            self.join_scan(place);
+            self.is_late |= next <= store.revision();
+            self.renew_hold(store);
         }
     }
 
     /// Returns whether there was such a watch.
     pub fn remove(&mut self, place: WatchPlace) -> bool {
-        self.take_out(place);
-        let removed = self.all.remove(&place);
-        self.kept.take(removed.as_ref().map_or(0, |watch| watch.bytes));
-        removed.is_some()
+        self.leave_scan(place);
+        let Some((watch, state)) = self.all.remove(&place) else { return false };
+        self.kept.take(watch.bytes);
+        if let Some(queue) = self.queues.get_mut(&(place.0, place.1)) {
+            queue.remove(place.2, state);
+        }
+        true
     }
 
-    pub fn end_call(&mut self, (conn, call): CallPlace) {
-        self.marks.remove(&(conn, call));
-        for place in places_in(&self.all, (conn, call, i64::MIN), (conn, call, i64::MAX)) {
+    pub fn end_call(&mut self, call: CallPlace) {
+        self.progress.remove(&call);
+        self.drop_queue(call);
+        while let Some((&place, _)) = self.all.range(watches_of(call)).next() {
             self.remove(place);
         }
     }
 
     pub fn forget(&mut self, conn: ConnId) {
-        self.marks.retain(|(of, _)| *of != conn);
-        for place in places_in(&self.all, (conn, 0, i64::MIN), (conn, CallId::MAX, i64::MAX)) {
-            self.remove(place);
-        }
+        let watches = self.all.range((conn, 0, i64::MIN)..=(conn, CallId::MAX, i64::MAX));
+        let mut calls: BTreeSet<CallPlace> =
+            watches.map(|((_, call, _), _)| (conn, *call)).collect();
+        calls.extend(self.progress.range(calls_of(conn)).map(|(call, _)| call));
+        calls.extend(self.queues.range(calls_of(conn)).map(|(call, _)| call));
+        calls.into_iter().for_each(|call| self.end_call(call));
     }
 
     /// What the client of a connection watches, with the call of each watch.
     pub fn of(&self, conn: ConnId) -> impl Iterator<Item = (CallId, &WatchedKeys)> {
         let all = self.all.range((conn, 0, i64::MIN)..=(conn, CallId::MAX, i64::MAX));
         let told = all.filter(|((_, _, watch_id), _)| !WAKING_WATCHES.contains(watch_id));
-        told.map(|((_, call, _), watch)| (*call, &watch.wanted.keys))
+        told.map(|((_, call, _), (watch, _))| (*call, &watch.wanted.keys))
     }
 
-    /// Its client has read.
-    pub fn has_room(&mut self, conn: ConnId) {
-        if !self.full.is_empty() {
-            let (from, to) = ((conn, 0, i64::MIN), (conn, CallId::MAX, i64::MAX));
-            let waited: Vec<WatchPlace> = self.full.range(from..=to).copied().collect();
-            for place in waited {
-                self.full.remove(&place);
-                self.behind.insert(place);
-            }
-        }
+    pub fn request_progress(&mut self, call: CallPlace) {
+        self.progress.entry(call).or_insert(NO_WATCH);
     }
 
-    pub fn want_mark(&mut self, call: CallPlace) {
-        self.marks.insert(call);
-    }
-
-    /// From now on it goes through the history by itself.
-    pub(super) fn fall_behind(&mut self, place: WatchPlace, next: Index) {
-        self.take_out(place);
-        if let Some(watch) = self.all.get_mut(&place) {
-            watch.next = watch.next.max(next);
-            self.behind.insert(place);
+    /// Once a turn: watches get what is new, as far as their clients read and the work allows.
+    pub(super) fn feed(&mut self, feed: &mut Feed<'_>) {
+        // Each part has a share that the others cannot use up, and leaves them what it does not need.
+        let (share, mut left) = (feed.work.div_ceil(4), 0);
+        let mut with_share = |watches: &mut Watches, part: fn(&mut Watches, &mut Feed<'_>)| {
+            feed.work = left + share;
+            part(watches, feed);
+            left = feed.work;
+        };
+        with_share(self, |watches, feed| watches.run_scans(feed, Watches::oldest_scan));
+        with_share(self, |watches, feed| watches.run_scans(feed, Watches::next_scan));
+        with_share(self, |watches, feed| watches.run_scans(feed, Watches::newest_scan));
+        with_share(self, Watches::serve_queues);
+        feed.work += share;
+        self.send_progress(feed);
+        self.is_late = self.newest_scan(feed.store).is_some() || feed.work == 0;
+        self.renew_hold(feed.store);
+        if self.queues.is_empty() {
+            self.encoded = LastEncoded::default();
         }
     }
+}
 
-    /// New changes for the level ones, as far as the turn goes: for each group what all of it gets.
-    pub(super) fn batches(
-        &mut self,
-        store: &Store,
-        work: &mut usize,
-    ) -> Vec<(Vec<WatchPlace>, WatchBatch)> {
-        self.past = None;
-        let Watches { level, seen, is_late, .. } = self;
-        let mut gathered = Gathered::default();
-        *is_late = false;
-        match store.events_since(*seen + 1) {
-            Err(_) => gathered.late.extend(level.keys().map(|wanted| (wanted, *seen + 1))),
-            Ok(events) => {
-                for event in events {
-                    *is_late = event.revision != *seen && *work == 0;
-                    if *is_late {
-                        break;
-                    }
-                    *seen = event.revision;
-                    *work = work.saturating_sub(LOOK_WORK);
-                    gathered.add(&event, level, work);
-                }
-            }
-        }
-        if !*is_late {
-            *seen = (*seen).max(store.revision());
-        }
-        let Gathered { batches, late } = gathered;
-        let places = |wanted| level[wanted].iter().copied().collect::<Vec<_>>();
-        let late: Vec<_> = late.into_iter().map(|(wanted, next)| (places(wanted), next)).collect();
-        let batches = batches.into_iter().filter(|(_, batch)| !batch.events.is_empty());
-        let batches = batches.map(|(wanted, batch)| (places(wanted), batch)).collect();
-        for (places, next) in late {
-            places.into_iter().for_each(|place| self.fall_behind(place, next));
-        }
-        self.reach_future();
-        batches
+// Scans.
+
+impl Watches {
+    /// The positions of the scans that have events ahead, from `from` on.
+    fn due(&self, from: ChangeId, store: &Store) -> impl DoubleEndedIterator<Item = ChangeId> {
+        let end = ChangeId::first_of(store.revision() + 1);
+        self.positions.range(from.min(end)..end).map(|(at, _)| *at)
     }
 
-    /// Those that began in the future, which is now, go on like the others.
-    fn reach_future(&mut self) {
-        while let Some((next, place)) = self.future.first().copied()
-            && next <= self.seen
+    /// The same without the newest one.
+    fn behind(&self, from: ChangeId, store: &Store) -> Option<ChangeId> {
+        let mut due = self.due(from, store);
+        due.next_back();
+        due.next()
+    }
+
+    /// It takes in all others on its way, so the history is read once for all of them.
+    fn oldest_scan(&mut self, store: &Store) -> Option<ChangeId> {
+        self.behind(ChangeId::default(), store)
+    }
+
+    fn next_scan(&mut self, store: &Store) -> Option<ChangeId> {
+        let next = self.behind(self.served.next(), store);
+        self.served = next.or_else(|| self.oldest_scan(store))?;
+        Some(self.served)
+    }
+
+    /// It has the watches that keep up.
+    fn newest_scan(&mut self, store: &Store) -> Option<ChangeId> {
+        self.due(ChangeId::default(), store).next_back()
+    }
+
+    fn run_scans(&mut self, feed: &mut Feed<'_>, pick: fn(&mut Self, &Store) -> Option<ChangeId>) {
+        while feed.work > 0
+            && let Some(at) = pick(self, feed.store)
         {
-            self.future.pop_first();
-            self.behind.insert(place);
+            self.run_scan(at, feed);
         }
     }
 
-    /// The next changes of a watch that is behind. `None`: the history does not have them any more.
-    pub(super) fn catch_up(
+    /// Lets a scan go on, at most up to the next one.
+    fn run_scan(&mut self, at: ChangeId, feed: &mut Feed<'_>) {
+        let ahead = self.due(ChangeId::first_of(at.index + 1), feed.store).next();
+        let stop = ahead.map_or(feed.store.revision() + 1, |ahead| ahead.index);
+        let id = self.positions[&at];
+        let scan = self.scans.get_mut(&id).expect("every position has its scan");
+        let Ok(deliveries) = scan.advance(feed.store, stop, &mut feed.work) else {
+            for place in scan.places().collect::<Vec<_>>() {
+                self.enqueue(place, None, feed.store);
+            }
+            return;
+        };
+        let next = scan.at;
+        self.positions.remove(&at);
+        self.place_scan(id, next);
+        // The last revision may exceed the scan's share. A little of that is cheaper than to queue it.
+        feed.work += OVERDRAFT_WORK;
+        for delivery in deliveries {
+            delivery
+                .places
+                .iter()
+                .for_each(|place| self.deliver(*place, &delivery, next.index, feed));
+        }
+        feed.work = feed.work.saturating_sub(OVERDRAFT_WORK);
+    }
+
+    /// A scan has reached `at`. If another one is there, the larger takes in the smaller.
+    fn place_scan(&mut self, id: ScanId, at: ChangeId) {
+        let Some(other) = self.positions.insert(at, id) else { return };
+        let is_larger = self.scans[&id].watches() >= self.scans[&other].watches();
+        let (larger, smaller) = if is_larger { (id, other) } else { (other, id) };
+        self.positions.insert(at, larger);
+        let smaller = self.scans.remove(&smaller).expect("every position has its scan");
+        for place in smaller.places() {
+            self.all.get_mut(&place).expect("it is in a scan").1 = WatchState::Scanning(larger);
+        }
+        self.scans.get_mut(&larger).expect("every position has its scan").absorb(smaller);
+    }
+
+    /// Sends a response, or lets the watch wait with it and go on at `next` afterwards.
+    fn deliver(
         &mut self,
         place: WatchPlace,
-        store: &Store,
-        work: &mut usize,
-    ) -> Option<Rc<WatchBatch>> {
-        let compacted = self.compacted;
-        let watch = self.all.get_mut(&place).filter(|watch| watch.next >= compacted)?;
-        let is_same = |past: &Past| past.from == watch.next && past.wanted == watch.wanted;
-        if self.past.as_ref().is_some_and(is_same) {
-            *work = work.saturating_sub(LOOK_WORK);
-        } else {
-            let (wanted, from) = (watch.wanted.clone(), watch.next);
-            self.past = Some(Past::read(wanted, from, self.seen, store, work)?);
+        delivery: &Delivery,
+        next: Index,
+        feed: &mut Feed<'_>,
+    ) {
+        let (conn, call, watch_id) = place;
+        let (watch, _) = self.all.get_mut(&place).expect("it is in a scan");
+        if WAKING_WATCHES.contains(&watch_id) {
+            feed.outlet.wake((conn, call), delivery.span.first.index);
+            self.remove(place);
+            return;
         }
-        let past = self.past.as_ref()?;
-        let batch = Rc::clone(&past.batch);
-        *work = work.saturating_sub(batch.events.len());
-        watch.next = past.next.min(self.seen + 1);
-        if past.next > self.seen {
-            self.behind.remove(&place);
-            self.be_level(place);
+        match &delivery.events {
+            Some(events)
+                if !self.queues.contains_key(&(conn, call))
+                    && feed.has_room((conn, call), events.len()) =>
+            {
+                watch.told_at = feed.now;
+                let answer = WatchAnswer { watch_id, ..Default::default() };
+                feed.send((conn, call), delivery.span.last.index, answer, events);
+            }
+            _ => {
+                watch.next = next;
+                self.enqueue(place, Some(delivery.span), feed.store);
+            }
         }
-        Some(batch)
     }
 
-    /// Those that are behind, beginning after the one that was served last.
-    pub(super) fn in_turn(&self) -> Vec<WatchPlace> {
-        let after = self.served_last.map_or(Bound::Unbounded, Bound::Excluded);
-        let had_their_turn =
-            self.behind.iter().take_while(|place| Some(**place) <= self.served_last);
-        self.behind.range((after, Bound::Unbounded)).chain(had_their_turn).copied().collect()
+    /// The watch goes on at its next revision.
+    pub(super) fn join_scan(&mut self, place: WatchPlace) {
+        let (watch, state) = self.all.get_mut(&place).expect("the watch exists");
+        let at = ChangeId::first_of(watch.next);
+        let id = *self.positions.entry(at).or_insert_with(|| {
+            self.last_scan += 1;
+            self.last_scan
+        });
+        self.scans.entry(id).or_insert_with(|| Scan::new(at)).add(&watch.wanted, place);
+        *state = WatchState::Scanning(id);
     }
 
-    /// Whether all watches of a call have everything up to `seen`.
-    pub(super) fn is_level(&self, (conn, call): CallPlace) -> bool {
-        let range = (conn, call, i64::MIN)..=(conn, call, i64::MAX);
-        self.behind.range(range.clone()).next().is_none() && self.full.range(range).next().is_none()
+    pub(super) fn leave_scan(&mut self, place: WatchPlace) {
+        let Some((watch, WatchState::Scanning(id))) = self.all.get(&place) else { return };
+        let scan = self.scans.get_mut(id).expect("a scan lasts as long as its watches");
+        scan.remove(&watch.wanted, place);
+        if scan.watches() == 0 {
+            self.positions.remove(&scan.at);
+            self.scans.remove(id);
+        }
+        if self.scans.is_empty() {
+            self.hold = None;
+        }
+    }
+
+    /// Protects what the scans need until the next turn, whatever is applied before it.
+    fn renew_hold(&mut self, store: &Store) {
+        let oldest = self.positions.first_key_value().map(|(at, _)| at.index);
+        if oldest != self.hold.as_ref().map(|(from, _)| *from) {
+            self.hold = oldest.map(|from| (from, store.hold(from.saturating_sub(1))));
+        }
     }
 }
 
-/// As a field of a `WatchResponse`.
-fn encode_event(event: &Event<'_>, with_before: bool, out: &mut Vec<u8>) {
-    out.reserve(event.bytes_max());
-    put_event(out, |out| event.encode(with_before, out));
-}
+// Progress.
 
-fn places_in(
-    all: &BTreeMap<WatchPlace, Watch>,
-    from: WatchPlace,
-    to: WatchPlace,
-) -> Vec<WatchPlace> {
-    all.range((Bound::Included(from), Bound::Included(to))).map(|(place, _)| *place).collect()
+impl Watches {
+    /// Whether the watch has had every event up to `revision`, and wants those right after it. Its
+    /// client would resume there.
+    fn is_at(&self, state: WatchState, revision: Index) -> bool {
+        let next = ChangeId::first_of(revision + 1);
+        matches!(state, WatchState::Scanning(id) if self.positions.get(&next) == Some(&id))
+    }
+
+    /// A watch of the call that is not at `revision`. `suspect` is checked first.
+    fn not_at(&self, call: CallPlace, suspect: i64, feed: &mut Feed<'_>) -> Option<i64> {
+        let revision = feed.store.revision();
+        if self.positions.keys().all(|at| *at == ChangeId::first_of(revision + 1)) {
+            return None;
+        }
+        let suspect = self.all.get_key_value(&(call.0, call.1, suspect));
+        let mut watches = suspect.into_iter().chain(self.all.range(watches_of(call)));
+        let found = watches.find(|(_, (_, state))| {
+            feed.work = feed.work.saturating_sub(LOOK_WORK / 4);
+            !self.is_at(*state, revision)
+        });
+        found.map(|(place, _)| place.2)
+    }
+
+    fn send_progress(&mut self, feed: &mut Feed<'_>) {
+        let revision = feed.store.revision();
+        let mut progress = std::mem::take(&mut self.progress);
+        progress.retain(|call, suspect| {
+            if revision < feed.told_revision || self.queues.contains_key(call) {
+                return true;
+            }
+            let late = self.not_at(*call, *suspect, feed);
+            *suspect = late.unwrap_or(NO_WATCH);
+            let is_due = late.is_none() && feed.has_room(*call, 0);
+            if is_due {
+                feed.send(
+                    *call,
+                    revision,
+                    WatchAnswer { watch_id: NO_WATCH, ..Default::default() },
+                    &[],
+                );
+            }
+            !is_due
+        });
+        self.progress = progress;
+        if self.checked_at.is_some_and(|at| feed.now < at + MARK_PERIOD / 10) {
+            return;
+        }
+        self.checked_at = Some(feed.now);
+        self.release_stalled(feed.now);
+        let is_due = |(place, (watch, state)): (&WatchPlace, &(Watch, WatchState))| {
+            let is_due = watch.wants_progress && feed.now >= watch.told_at + MARK_PERIOD;
+            (is_due && self.is_at(*state, revision)).then_some(*place)
+        };
+        for place in self.all.iter().filter_map(is_due).collect::<Vec<_>>() {
+            let (call, watch_id) = ((place.0, place.1), place.2);
+            if !self.queues.contains_key(&call) && feed.has_room(call, 0) {
+                self.all.entry(place).and_modify(|(watch, _)| watch.told_at = feed.now);
+                feed.send(call, revision, WatchAnswer { watch_id, ..Default::default() }, &[]);
+            }
+        }
+        if feed.work == 0 {
+            // The others follow in the next turn.
+            self.checked_at = None;
+        }
+    }
 }

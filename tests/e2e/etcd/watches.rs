@@ -1,0 +1,74 @@
+//! Watches and old revisions across snapshots and restarts, and observers of an election.
+
+use super::{JSON, begin_post, call, number, read_head};
+use crate::support::processes::{Cluster, STEADY};
+use raftkv::util::base64;
+use std::io::{BufRead, BufReader};
+use std::net::TcpStream;
+
+fn put(cluster: &Cluster, node: usize, value: &str) -> u64 {
+    let body = format!(r#"{{"key":"YQ==","value":"{}"}}"#, base64::encode(value.as_bytes()));
+    number(&call(cluster, node, "/v3/kv/put", &body), "revision")
+}
+
+fn stream(cluster: &Cluster, node: usize, path: &str, body: &str) -> BufReader<TcpStream> {
+    let mut stream = begin_post(cluster, node, path, JSON, body);
+    assert_eq!(read_head(&mut stream), 200);
+    stream
+}
+
+/// The next values of keys in a stream.
+fn values(stream: &mut BufReader<TcpStream>, count: usize) -> Vec<String> {
+    let mut values = Vec::new();
+    while values.len() < count {
+        let mut line = String::new();
+        assert!(stream.read_line(&mut line).expect("a chunk") > 0, "the stream has ended");
+        assert!(!line.contains("canceled"), "{line}");
+        for rest in line.split("\"value\":\"").skip(1) {
+            let value = base64::decode(rest.split('"').next().expect("its end").as_bytes());
+            values.push(String::from_utf8(value.expect("base64")).expect("text"));
+        }
+    }
+    values
+}
+
+#[test]
+fn nodes_that_restart_or_are_sent_a_snapshot_serve_the_revisions_before_it() {
+    let flags = [&STEADY[..], &["--snapshot-log-bytes", "16KiB"]].concat();
+    let mut cluster = Cluster::start(3, &flags);
+    let leader = cluster.await_leader();
+    let (absent, restarted) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.await_same_applied();
+    cluster.kill(absent);
+    let written: Vec<String> = (0..60).map(|number| format!("{number:04}").repeat(1000)).collect();
+    let revisions: Vec<u64> = written.iter().map(|value| put(&cluster, leader, value)).collect();
+    cluster.start_node(absent);
+    cluster.await_same_applied();
+    cluster.kill(restarted);
+    cluster.start_node(restarted);
+    cluster.await_same_applied();
+    for node in [absent, restarted] {
+        let files = std::fs::read_dir(cluster.data_dir(node)).expect("its directory");
+        let mut names = files.map(|file| file.expect("a file").file_name());
+        assert!(names.any(|name| name.to_string_lossy().starts_with("snapshot-0")));
+        let first = revisions[0];
+        let wanted = format!(r#"{{"create_request":{{"key":"YQ==","start_revision":"{first}"}}}}"#);
+        assert_eq!(values(&mut stream(&cluster, node, "/v3/watch", &wanted), 60), written);
+        let range = format!(r#"{{"key":"YQ==","range_end":"Yg==","revision":"{first}"}}"#);
+        assert_eq!(number(&call(&cluster, node, "/v3/kv/range", &range), "mod_revision"), first);
+    }
+}
+
+#[test]
+fn an_observer_is_told_every_proclamation_however_quickly_they_come() {
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    let mut redis = crate::support::resp::Resp::connect(&cluster, 0);
+    redis.expect(&[("SET e/1 first", "+OK")]);
+    let mut observer = stream(&cluster, 0, "/v3/election/observe", r#"{"name":"ZQ=="}"#);
+    assert_eq!(values(&mut observer, 1), ["first"]);
+    let proclaimed: Vec<String> = (0..20).map(|number| number.to_string()).collect();
+    let pipeline: Vec<String> = proclaimed.iter().map(|value| format!("SET e/1 {value}")).collect();
+    pipeline.iter().for_each(|line| redis.send_line(line));
+    assert_eq!(values(&mut observer, 20), proclaimed);
+}
