@@ -172,6 +172,7 @@ impl<D: Disk> Server<D> {
             || self.handlers.long_answers.has_work()
             || self.handlers.withdrawals.has_work()
             || self.handlers.pubsub.has_work()
+            || self.handlers.hashes.has_work(self.replica.node())
             || self.admission.has_work()
             || self.handlers.script_runner.has_work(self.replica.node(), &is_backlogged);
         let waits = [self.group_commit.deadline(), self.read_rounds.deadline()];
@@ -319,7 +320,9 @@ impl<D: Disk> Server<D> {
         handlers.tell_old_keys(replica.node().machine(), net);
         handlers.deliver_published(net);
         handlers.grant_uploads(net, admission, now);
-        for conn in handlers.resume_long_answers(replica.inputs(), net, outbox_max, now) {
+        let hashed = handlers.advance_hashes(replica.node(), net, outbox_max);
+        let answered = handlers.resume_long_answers(replica.inputs(), net, outbox_max, now);
+        for conn in answered.into_iter().chain(hashed) {
             self.admission.note(conn);
             self.close_if_done(conn);
         }

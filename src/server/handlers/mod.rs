@@ -100,6 +100,7 @@ pub struct Handlers {
     readers: BTreeSet<ConnId>,
     /// Calls of etcd's clients that fetch a snapshot.
     snapshots: BTreeMap<(ConnId, CallId), SnapshotCall>,
+    pub hashes: etcd::hashes::Hashes,
     leaderless: Leaderless,
     pings: Pings,
     call_timers: etcd::CallTimers,
@@ -274,6 +275,7 @@ impl Handlers {
             readers: BTreeSet::new(),
             long_answers: etcd::LongAnswers::new(&admission.memory.calls),
             snapshots: BTreeMap::new(),
+            hashes: Default::default(),
             leaderless: Leaderless::default(),
             pings: Pings::default(),
             call_timers: etcd::CallTimers::default(),
@@ -356,6 +358,7 @@ impl Handlers {
             readers: _,
             long_answers: _,
             snapshots: _,
+            hashes: _,
             leaderless: _,
             pings: _,
             call_timers: _,

@@ -1,7 +1,7 @@
 //! Calls about the cluster and this node. What etcd's operators do by hand, a node does by itself, so
 //! some calls have nothing to do.
 
-use super::{CallId, EtcdClient, Heard, HeardResult};
+use super::{CallId, EtcdClient, Heard, HeardResult, hashes};
 use crate::kv::{MemberRequest, Request};
 use crate::node::Node;
 use crate::protocol::acl;
@@ -47,13 +47,16 @@ impl Context<'_> {
                 put_members(self.node, client.has_tls, 2, &mut answer);
             }
             Method::Status => self.put_status(&mut answer),
+            // Below feature level 4 there are no revisions, and only the present state has a hash.
+            Method::HashKv if self.node.machine().counts_versions() => {
+                let revision = match requests::requested_number(message)? as i64 {
+                    ..=0 => self.newest_revision(),
+                    revision => revision as u64,
+                };
+                return self.shared.hashes.begin(self.conn, id, revision);
+            }
             Method::Hash | Method::HashKv => {
-                let machine = self.node.machine();
-                let digest = machine.digest();
-                let hash = digest as u32 ^ (digest >> 32) as u32;
-                let (first, last) =
-                    (machine.store().compact_revision(), machine.store().revision());
-                answers::put_hash(&mut answer, hash, first, last);
+                answers::put_hash(&mut answer, hashes::folded(self.node.machine().digest()), 0, 0);
             }
             Method::MemberRemove | Method::MemberPromote | Method::MoveLeader => {
                 let wanted = requests::requested_number(message)?;

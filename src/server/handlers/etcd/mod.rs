@@ -11,6 +11,7 @@ pub mod call_metrics;
 mod deferred;
 mod gateway;
 mod grpc;
+pub mod hashes;
 mod leaderless;
 mod locks;
 mod long_answers;
@@ -94,7 +95,7 @@ pub struct EtcdClient {
     timer: Option<Instant>,
     /// When HTTP/2 was last told that time has passed.
     clock: Instant,
-    /// Calls that fetch a snapshot.
+    /// Calls that fetch a snapshot or a hash ([`outlives_request`]).
     snapshot_calls: usize,
     /// The sum of `kept_bytes` of all calls.
     calls_bytes: usize,
@@ -276,7 +277,7 @@ impl EtcdClient {
         self.calls_bytes -= call.kept_bytes;
         // HTTP/1 can only break off a message by closing the connection.
         self.is_leaving |= call.json_pieces.is_some();
-        self.snapshot_calls -= usize::from(call.method == Method::Snapshot && call.is_heard);
+        self.snapshot_calls -= usize::from(outlives_request(call.method) && call.is_heard);
         if let Some(deadline) = call.deadline {
             self.deadlines.remove(&(deadline, id));
         }
@@ -316,6 +317,12 @@ impl EtcdClient {
         }
         self.recount();
     }
+}
+
+/// Whether this node works on the call by itself over several turns, so that a client that has closed
+/// its side of the connection is still owed the answer.
+fn outlives_request(method: Method) -> bool {
+    matches!(method, Method::Snapshot | Method::HashKv)
 }
 
 /// How far answers fill an outbox, in bytes. What is there already can no longer take turns.
@@ -452,7 +459,7 @@ impl Context<'_> {
                     call.kept_bytes += MESSAGE_COPIES * message.len();
                     client.calls_bytes += MESSAGE_COPIES * message.len();
                 }
-                client.snapshot_calls += usize::from(method == Method::Snapshot);
+                client.snapshot_calls += usize::from(outlives_request(method));
                 call.is_heard = true;
                 self.hear(client, id, message)
             }
