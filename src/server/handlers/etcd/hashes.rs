@@ -77,9 +77,10 @@ struct HashCall {
 impl HashCall {
     /// Whether the revision is in the log and not applied yet. A client may know it from the leader.
     fn is_early(&self, node: &Node) -> bool {
-        let raft = node.raft();
-        let is_coming = raft.leader().is_some() && self.revision <= raft.log().last().index;
-        is_coming && self.revision > node.machine().applied()
+        let (raft, machine) = (node.raft(), node.machine());
+        let newest = machine.revision_of(raft.log().last().index);
+        let is_coming = raft.leader().is_some() && self.revision <= newest;
+        is_coming && self.revision > machine.applied_revision()
     }
 
     fn advance(&mut self, node: &Node) -> HeardResult {

@@ -88,6 +88,10 @@ impl Context<'_> {
             })?,
         };
         let machine = self.node.machine();
+        if machine.is_applying() {
+            let reason = "A large write is being applied. Nothing was read: try again.";
+            return Err((Status::Unavailable, reason.to_owned()));
+        }
         let user = machine.users().get(&name).ok_or((Status::Unauthorized, String::new()))?;
         let mut viewer = Viewer::new(user, machine.store());
         let answer = viewer.answer(route, &request.query);
