@@ -3,6 +3,7 @@
 mod commands;
 mod config;
 mod limits;
+mod manual;
 mod page_policy;
 mod promises;
 mod public_paths;
