@@ -130,7 +130,7 @@ impl<D: Disk> Server<D> {
             about: &about,
             now,
         };
-        let step = handler.take_in(&mut context);
+        let step = handler.receive(&mut context);
         let Context { consumed, has_spoken, must_speak, has_more, .. } = context;
         let said = out.len();
         if said > 0
@@ -335,7 +335,7 @@ impl<D: Disk> Server<D> {
         if self.handlers.want_nothing() {
             return;
         }
-        for message in self.handlers.take_published() {
+        for message in self.handlers.redis.take_published() {
             self.peers.publish(&mut self.net, &message, now);
         }
         for (conn, reason) in self.handlers.take_unwanted() {

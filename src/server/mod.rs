@@ -107,7 +107,7 @@ impl<D: Disk> Server<D> {
         replica.inputs().enable_scripts();
         let admission = Admission::new(&config);
         let mut handlers = Handlers::new(&config, &admission, net.local_addr());
-        handlers.audit = AuditTrail::open(&config).map_err(ServerError::Audit)?;
+        handlers.access.set_audit(AuditTrail::open(&config).map_err(ServerError::Audit)?);
         Ok(Server {
             handlers,
             admission,
@@ -168,13 +168,10 @@ impl<D: Disk> Server<D> {
         let is_backlogged = |peer| self.peers.is_backlogged(peer);
         let has_work = self.replica.has_work()
             || self.handlers.streams.has_work()
-            || self.handlers.watches.has_work()
-            || self.handlers.long_answers.has_work()
-            || self.handlers.withdrawals.has_work()
-            || self.handlers.pubsub.has_work()
-            || self.handlers.hashes.has_work(self.replica.node())
+            || self.handlers.etcd.has_work(self.replica.node())
+            || self.handlers.redis.pubsub().has_work()
             || self.admission.has_work()
-            || self.handlers.script_runner.has_work(self.replica.node(), &is_backlogged);
+            || self.handlers.redis.script_runner().has_work(self.replica.node(), &is_backlogged);
         let waits = [self.group_commit.deadline(), self.read_rounds.deadline()];
         let timer = waits.into_iter().flatten().fold(self.next_tick, Instant::min);
         if has_work { now } else { timer.max(now) }
@@ -213,8 +210,8 @@ impl<D: Disk> Server<D> {
         for conn in self.handlers.expire_calls(&mut self.net, &mut self.admission, now) {
             self.close_if_done(conn);
         }
-        self.handlers.tick_claims(self.replica.inputs(), now);
-        while let Some(conn) = self.handlers.penalties.next_ended(now) {
+        self.handlers.tick_waiters(self.replica.inputs(), now);
+        while let Some(conn) = self.handlers.access.penalties.next_ended(now) {
             self.admission.note(conn);
         }
         // Lines that standard error did not take, and how many they were.
@@ -224,7 +221,7 @@ impl<D: Disk> Server<D> {
 
     fn run_scripts(&mut self) {
         let Server { handlers, replica, peers, admission, .. } = self;
-        if !handlers.script_runner.is_idle(replica.node()) {
+        if !handlers.redis.script_runner().is_idle(replica.node()) {
             let is_backlogged = |peer| peers.is_backlogged(peer);
             handlers.run_scripts(replica.inputs(), &is_backlogged, admission);
         }
@@ -312,20 +309,9 @@ impl<D: Disk> Server<D> {
         self.do_what_clients_want(now);
         let Server { handlers, replica, net, config, admission, .. } = self;
         let mut ended = handlers.feed_streams(replica.node(), net, config, now);
-        let outbox_max = admission.unread_bytes_max();
-        ended.extend(handlers.feed_watches(replica.node(), net, admission, now));
-        handlers.wake_claims(replica.inputs(), now);
-        handlers.go_on_with_put_off(replica.inputs(), net, outbox_max, now);
-        handlers.go_on_with_snapshots(replica.inputs(), net, outbox_max, now);
+        ended.extend(handlers.continue_calls(replica.inputs(), net, admission, now));
         handlers.tell_old_keys(replica.node().machine(), net);
         handlers.deliver_published(net);
-        handlers.grant_uploads(net, admission, now);
-        let hashed = handlers.advance_hashes(replica.node(), net, outbox_max);
-        let answered = handlers.resume_long_answers(replica.inputs(), net, outbox_max, now);
-        for conn in answered.into_iter().chain(hashed) {
-            self.admission.note(conn);
-            self.close_if_done(conn);
-        }
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.do_what_clients_want(now);
         // Before anybody else is served: answers must not wait for other clients' commands.

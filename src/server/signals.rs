@@ -55,7 +55,7 @@ impl<D: Disk> Server<D> {
         notify("STOPPING=1");
         let why = signal_name(signal);
         let outbox_max = self.admission.unread_bytes_max();
-        self.handlers.end_claims(self.replica.inputs(), &mut self.net, outbox_max, now);
+        self.handlers.end_waiters(self.replica.inputs(), &mut self.net, outbox_max, now);
         if self.begin_to_leave(now) {
             info!("{} leaves the cluster for good, and then stops: {why}", self.config.name);
             self.stopping = Some(Stopping { why, until: None });
@@ -69,7 +69,7 @@ impl<D: Disk> Server<D> {
     /// Whether keys of waiters for locks are still being removed. After the handover, this node sends no
     /// more requests.
     fn is_withdrawing(&self, now: Instant) -> bool {
-        self.handlers.withdrawals.delay_stop(self.config.election * 2, now)
+        self.handlers.etcd.delays_stop(self.config.election * 2, now)
     }
 
     /// Returns when the node ends at the latest.

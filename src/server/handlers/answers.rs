@@ -28,7 +28,7 @@ impl Handlers {
             false => self.counts.read(&answer),
         }
         let form = match asked.reply {
-            ReplyTo::Slot(_, form) => self.cursors.with_cursor(form, &answer),
+            ReplyTo::Slot(_, form) => self.redis.with_cursor(form, &answer),
             ReplyTo::Request(_) => Reply::default(),
             ReplyTo::Call(call, about) => {
                 let outbox_max = admission.unread_bytes_max();
@@ -120,7 +120,7 @@ impl Handlers {
         let routing = client.sequence.routing(client.info.id);
         let place = (asked.conn, ReplyTo::Slot(slot, form));
         let origin = (asked.arrived, asked.is_silent);
-        let bytes = requests.ask(node, &mut client.info.login, place, request, routing, origin);
+        let bytes = requests.submit(node, &mut client.info.login, place, request, routing, origin);
         client.awaited_bytes = client.awaited_bytes - asked.bytes() + bytes;
         None
     }

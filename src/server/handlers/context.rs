@@ -4,16 +4,13 @@ use super::Handlers;
 use super::redis::RedisHandler;
 use super::users::Login;
 use crate::config::Config;
-use crate::kv::Failure;
 use crate::net::ConnId;
 use crate::node::Node;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::http1;
-use crate::protocol::redis::resp::{self, Version};
-use crate::protocol::redis::{
-    self, Clients, ConfigQuery, FourLetterWord, RaftQuery, SentinelQuery,
-};
-use crate::server::admission::{Admission, Load, Owed, Step};
+use crate::protocol::redis::resp::Version;
+use crate::protocol::redis::{Clients, ConfigQuery, FourLetterWord, RaftQuery, SentinelQuery};
+use crate::server::admission::{Admission, Load, Owed};
 use std::net::SocketAddr;
 use std::time::Instant;
 
@@ -152,68 +149,5 @@ impl Context<'_> {
         let mut answer = Vec::new();
         self.about.answer(question, &moment, version, &mut answer);
         answer
-    }
-
-    /// Answers a text client at once, after its earlier commands.
-    pub fn say(
-        &mut self,
-        client: &mut RedisHandler,
-        write: impl FnOnce(&mut Vec<u8>, Version),
-    ) -> Step {
-        let mut reply = Vec::new();
-        write(&mut reply, client.version());
-        self.said(client, reply)
-    }
-
-    pub(super) fn said(&mut self, client: &mut RedisHandler, reply: Vec<u8>) -> Step {
-        self.shared.counts.errors += u64::from(resp::is_error(&reply));
-        if self.is_silent && client.aside.is_none() {
-            return Ok(());
-        }
-        client.answer_at_once(reply);
-        client.write_ready(self.out);
-        Ok(())
-    }
-
-    pub fn say_ok(&mut self, client: &mut RedisHandler) -> Step {
-        self.say(client, |out, _| resp::put_simple(out, "OK"))
-    }
-
-    pub fn say_number(&mut self, client: &mut RedisHandler, number: i64) -> Step {
-        self.say(client, |out, _| resp::put_integer(out, number))
-    }
-
-    pub fn say_error(&mut self, client: &mut RedisHandler, error: &str) -> Step {
-        self.say(client, |out, _| resp::put_error(out, error))
-    }
-
-    /// The same in the words that text clients expect of the store.
-    pub fn say_failed(&mut self, client: &mut RedisHandler, failure: Failure) -> Step {
-        let answer = crate::kv::Answer::Failed(failure);
-        self.say(client, |out, _| redis::answer_to_resp(&answer, redis::Reply::default(), out))
-    }
-
-    pub fn say_about(&mut self, client: &mut RedisHandler, question: &Question<'_>) -> Step {
-        let reply = self.answer_about(question, Some(client));
-        self.said(client, reply)
-    }
-
-    /// Ends the change stream and the subscriptions of a client.
-    pub fn stop_listening(&mut self, client: &mut RedisHandler) {
-        client.stop_listening();
-        self.shared.streams.forget(self.conn);
-        self.shared.pubsub.forget(self.conn);
-    }
-
-    /// Reads nothing more. The connection closes after the answers to what came before.
-    pub fn leave(&mut self, client: &mut RedisHandler) {
-        client.leave();
-        self.stop_listening(client);
-    }
-
-    /// The bytes make no sense from here on: says so and leaves.
-    pub fn last_words(&mut self, client: &mut RedisHandler, error: &str) -> Step {
-        self.leave(client);
-        self.say_error(client, error)
     }
 }

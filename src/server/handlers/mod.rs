@@ -1,13 +1,16 @@
-//! The handler on one connection: bytes in, requests to the node, replies out.
+//! The handler of one connection: bytes in, requests to the node, replies out.
 //!
-//! [`Handler::take_in`] takes in one message at a time. It sees the rest of the server only
-//! through a [`Context`]: the unread bytes, the node, what all handlers share, and a buffer
-//! for replies. So a test can run a handler without a socket.
+//! Each protocol has a directory, and takes the same steps:
 //!
-//! An incomplete message is left where it is, and tried again when more bytes have come. A wrong
-//! one ends its connection, with a reason, and nothing more.
+//! 1. `receive` cuts the next message out of the unread bytes. An incomplete one is left where it is.
+//!    A malformed one ends its connection, with a reason, and nothing more.
+//! 2. `dispatch` finds out what the message asks for, and whether its user may do that. It answers at
+//!    once, or makes a request for the node.
+//! 3. `submit` passes the request to the node, under a ticket ([`requests`]).
+//! 4. [`Handlers::answer`] brings the node's answer back to the handler, which encodes it.
 //!
-//! The node answers later. [`Handlers::answer`] brings its answers to the clients.
+//! A handler sees the rest of the server only through a [`Context`]: the unread bytes, the node, what all
+//! handlers share, and a buffer for replies. So a test can run a handler without a socket.
 
 mod answers;
 pub mod binary;
@@ -25,35 +28,25 @@ pub mod users;
 
 use crate::config::Config;
 use crate::net::ConnId;
-use crate::node::{self, PeerMessage};
+use crate::node;
 use crate::protocol::binary::frame::MAGIC;
 use crate::protocol::binary::proof::Greetings;
 use crate::protocol::http1::{Status, put_error};
 use crate::protocol::sniff::{Sniffed, sniff};
-use crate::raft::{Index, NodeId};
-use crate::script::Scripts;
+use crate::raft::NodeId;
 use crate::server::admission::{Admission, Load, Owed, Pause, Step};
 use binary::BinaryClient;
 use by_connection::ByConnection;
 use change_streams::queue::StreamQueue;
 use context::Context;
 use counts::ClientCounts;
-use etcd::snapshots::SnapshotCall;
-use etcd::watches::Watches;
-use etcd::{CallId, EtcdClient, Leaderless, Pings};
-use redis::RedisHandler;
+use etcd::{EtcdClient, EtcdState};
 use redis::clients::ClientInfo;
-use redis::scan_cursors::ScanCursors;
-use redis::scripts::runner::ScriptRunner;
-use redis::subscriptions::pubsub::{self, PubSub};
-use redis::tracking::Tracking;
+use redis::{RedisHandler, RedisState};
 use requests::Requests;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Instant;
-use users::audit_trail::AuditTrail;
-use users::denials::Denials;
-use users::penalties::Penalties;
+use users::Access;
 
 /// What both sides have agreed on so far.
 #[derive(Debug)]
@@ -87,44 +80,15 @@ pub enum Handler {
 pub struct Handlers {
     pub all: ByConnection<Handler>,
     pub requests: Requests,
-    pub cursors: ScanCursors,
     pub streams: StreamQueue,
-    pub watches: Watches,
-    /// Calls of etcd's clients that have waited for a lock, and may have it now.
-    woken: Vec<(ConnId, CallId)>,
-    /// Those that could not find out, and ask again when there is a leader.
-    leaderless_claims: BTreeSet<(ConnId, CallId)>,
-    pub long_answers: etcd::LongAnswers,
-    pub withdrawals: etcd::Withdrawals,
-    /// Clients of etcd with requests that wait until they have read.
-    readers: BTreeSet<ConnId>,
-    /// Calls of etcd's clients that fetch a snapshot.
-    snapshots: BTreeMap<(ConnId, CallId), SnapshotCall>,
-    pub hashes: etcd::hashes::Hashes,
-    leaderless: Leaderless,
-    pings: Pings,
-    call_timers: etcd::CallTimers,
-    /// The newest revision in an answer to a client of etcd.
-    told_revision: Index,
-    pub pubsub: PubSub,
-    pub tracking: Tracking,
+    pub redis: RedisState,
+    pub etcd: EtcdState,
+    pub access: Access,
     pub counts: ClientCounts,
-    pub denials: Denials,
-    /// `None`: nobody wants one.
-    pub audit: Option<AuditTrail>,
-    /// The version of the users that open connections were checked against.
-    users_version: Index,
-    pub penalties: Penalties,
-    pub scripts: Scripts,
-    pub script_runner: ScriptRunner,
     /// The address that clients dial.
     local_address: SocketAddr,
-    /// The most unread bytes of a client that gets messages without asking.
-    pushed_bytes_max: usize,
     /// Text connections since the start.
     text_clients: u64,
-    /// Messages for all other members.
-    published: Vec<PeerMessage>,
     /// Connections to close, and why.
     unwanted: Vec<(ConnId, &'static str)>,
     /// An empty buffer for the next replies.
@@ -133,20 +97,20 @@ pub struct Handlers {
 
 impl Handler {
     /// Takes in the next message of a client.
-    pub fn take_in(&mut self, context: &mut Context<'_>) -> Step {
-        if context.shared.penalties.holds(context.conn) {
+    pub fn receive(&mut self, context: &mut Context<'_>) -> Step {
+        if context.shared.access.penalties.holds(context.conn) {
             return Err(Pause::Stalled);
         }
         match self {
             Handler::Undecided => self.decide(context),
-            Handler::Binary(client) => context.take_binary(client),
-            Handler::Text(client) => context.take_text(client),
+            Handler::Binary(client) => client.receive(context),
+            Handler::Text(client) => client.receive(context),
             Handler::Http if etcd::is_call(context) => {
                 *self = Handler::Etcd(Box::new(context.new_gateway_client()));
                 Ok(())
             }
-            Handler::Http => context.take_http(),
-            Handler::Etcd(client) => context.take_etcd(client),
+            Handler::Http => context.receive_http(),
+            Handler::Etcd(client) => client.receive(context),
             Handler::AwaitingHello
             | Handler::AwaitingWelcome { .. }
             | Handler::AwaitingProof { .. }
@@ -262,37 +226,16 @@ impl Handler {
 
 impl Handlers {
     pub fn new(config: &Config, admission: &Admission, local_address: SocketAddr) -> Self {
-        let kept = &admission.memory.kept;
         Handlers {
             all: ByConnection::default(),
             requests: Requests::new(&admission.under_way),
-            cursors: ScanCursors::new(kept),
             streams: StreamQueue::default(),
-            watches: Watches::new(kept),
-            woken: Vec::new(),
-            leaderless_claims: BTreeSet::new(),
-            withdrawals: etcd::Withdrawals::new(kept),
-            readers: BTreeSet::new(),
-            long_answers: etcd::LongAnswers::new(&admission.memory.calls),
-            snapshots: BTreeMap::new(),
-            hashes: Default::default(),
-            leaderless: Leaderless::default(),
-            pings: Pings::default(),
-            call_timers: etcd::CallTimers::default(),
-            told_revision: 0,
-            pubsub: PubSub::new(kept),
-            tracking: Tracking::new(kept),
+            redis: RedisState::new(config, &admission.memory.kept),
+            etcd: EtcdState::new(admission),
+            access: Access::default(),
             counts: ClientCounts::default(),
-            denials: Denials::default(),
-            audit: None,
-            users_version: 0,
-            penalties: Penalties::default(),
-            scripts: Scripts::default(),
-            script_runner: ScriptRunner::new(config),
             local_address,
-            pushed_bytes_max: pubsub::UNREAD_OUTBOXES * config.client_outbox_bytes_max,
             text_clients: 0,
-            published: Vec::new(),
             unwanted: Vec::new(),
             scratch: Vec::new(),
         }
@@ -301,7 +244,7 @@ impl Handlers {
     /// What a client has this node keep. `unsent`, `unread`: bytes in its outbox and inbox.
     pub fn load(&self, conn: ConnId, unsent: usize, unread: usize) -> Load {
         let Some(handler) = self.all.get(&conn) else { return Load::default() };
-        let is_blocked = handler.is_blocked() || self.penalties.holds(conn);
+        let is_blocked = handler.is_blocked() || self.access.penalties.holds(conn);
         Load { owed: handler.owed(), unsent, unread, is_blocked }
     }
 
@@ -326,12 +269,7 @@ impl Handlers {
 
     /// Whether there is nothing to publish and no connection to close.
     pub fn want_nothing(&self) -> bool {
-        self.published.is_empty() && self.unwanted.is_empty()
-    }
-
-    /// Messages for all other members since the last call.
-    pub fn take_published(&mut self) -> Vec<PeerMessage> {
-        std::mem::take(&mut self.published)
+        !self.redis.has_published() && self.unwanted.is_empty()
     }
 
     /// Connections to close since the last call, and why.
@@ -339,51 +277,11 @@ impl Handlers {
         std::mem::take(&mut self.unwanted)
     }
 
-    /// The connection has ended. All fields are named, so that the compiler asks the author of a
-    /// new one whether it keeps something for a connection.
+    /// The connection has ended. Its requests stay until the node answers them.
     pub fn forget(&mut self, conn: ConnId) {
-        let Handlers {
-            all,
-            streams,
-            watches,
-            pubsub,
-            tracking,
-            // By ticket. The node's answer removes it, and finds nobody.
-            requests: _,
-            // They outlive their connections.
-            withdrawals: _,
-            // They find nobody.
-            woken: _,
-            leaderless_claims: _,
-            readers: _,
-            long_answers: _,
-            snapshots: _,
-            hashes: _,
-            leaderless: _,
-            pings: _,
-            call_timers: _,
-            told_revision: _,
-            // Valid on any connection.
-            cursors: _,
-            counts: _,
-            denials: _,
-            audit: _,
-            users_version: _,
-            scripts: _,
-            script_runner: _,
-            // Each has an end, and finds nobody then.
-            penalties: _,
-            local_address: _,
-            pushed_bytes_max: _,
-            text_clients: _,
-            published: _,
-            unwanted: _,
-            scratch: _,
-        } = self;
-        all.remove(&conn);
-        streams.forget(conn);
-        watches.forget(conn);
-        pubsub.forget(conn);
-        tracking.forget(conn);
+        self.all.remove(&conn);
+        self.streams.forget(conn);
+        self.etcd.forget(conn);
+        self.redis.forget(conn);
     }
 }

@@ -91,7 +91,7 @@ impl Requests {
     /// Passes a request on to the node. Returns the bytes that it has under way. Its command and its
     /// keys were checked before. The leases that it uses are checked here, for all protocols.
     #[inline]
-    pub fn ask(
+    pub fn submit(
         &mut self,
         node: &mut Node,
         login: &mut Login,
@@ -171,30 +171,32 @@ impl Handlers {
     }
 }
 
-impl Context<'_> {
+impl RedisHandler {
     /// Passes a request of a text client on to the node, after its earlier ones.
-    pub fn ask_for(
+    pub fn submit(
         &mut self,
-        client: &mut RedisHandler,
+        context: &mut Context<'_>,
         reply: ReplyTo,
         kind: RequestKind,
         request: Request,
     ) {
-        let led_term = self.node.term_in_charge();
-        let routing = client.sequence.routing(client.info.id);
-        let deferred = self.shared.requests.deferred.len();
-        client.awaited_bytes += self.ask(&mut client.info.login, reply, request, routing);
-        let last_index = self.node.raft().log().last().index;
-        match self.shared.requests.deferred.len() > deferred {
+        let led_term = context.node.term_in_charge();
+        let routing = self.sequence.routing(self.info.id);
+        let deferred = context.shared.requests.deferred.len();
+        self.awaited_bytes += context.submit(&mut self.info.login, reply, request, routing);
+        let last_index = context.node.raft().log().last().index;
+        match context.shared.requests.deferred.len() > deferred {
             // Later commands must not overtake it.
-            true => client.sequence.asked(RequestKind::Alone, None, last_index),
-            false => client.sequence.asked(kind, led_term, last_index),
+            true => self.sequence.asked(RequestKind::Alone, None, last_index),
+            false => self.sequence.asked(kind, led_term, last_index),
         }
     }
+}
 
+impl Context<'_> {
     /// Passes a request on to the node. Returns the bytes that it has under way.
     #[inline]
-    pub fn ask(
+    pub fn submit(
         &mut self,
         login: &mut Login,
         reply: ReplyTo,
@@ -202,6 +204,6 @@ impl Context<'_> {
         routing: Routing,
     ) -> usize {
         let (place, origin) = ((self.conn, reply), (self.now, self.is_silent));
-        self.shared.requests.ask(self.node, login, place, request, routing, origin)
+        self.shared.requests.submit(self.node, login, place, request, routing, origin)
     }
 }

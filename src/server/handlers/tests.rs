@@ -107,7 +107,7 @@ impl Scene {
                 about: &Stub,
                 now: self.now,
             };
-            let step = self.handler.take_in(&mut context);
+            let step = self.handler.receive(&mut context);
             heard += context.consumed;
             if step.is_err() {
                 return (heard, String::from_utf8(out).expect("text"));

@@ -59,7 +59,7 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.gauge("etcd_debugging_mvcc_current_revision", "The newest revision.", store.revision());
     let help = "The oldest revision that can be read.";
     out.gauge("etcd_debugging_mvcc_compact_revision", help, store.compact_revision());
-    let watches = view.handlers.watches.len();
+    let watches = view.handlers.etcd.watches().len();
     out.gauge("etcd_debugging_mvcc_watcher_total", "Watches at this node.", watches);
     let streams = view.watch_streams();
     out.gauge("etcd_debugging_mvcc_watch_stream_total", "Open Watch calls.", streams);

@@ -96,9 +96,9 @@ impl View<'_> {
             ("unserved_bytes", &self.net.clients_unserved()),
             ("unserved_clients_closed", &self.net.unserved_closed()),
             ("change_streams", &self.handlers.streams.len()),
-            ("pubsub_clients", &self.handlers.pubsub.clients()),
-            ("tracking_clients", &self.handlers.tracking.clients()),
-            ("etcd_watches", &self.handlers.watches.len()),
+            ("pubsub_clients", &self.handlers.redis.pubsub().clients()),
+            ("tracking_clients", &self.handlers.redis.tracking().clients()),
+            ("etcd_watches", &self.handlers.etcd.watches().len()),
             ("etcd_watch_streams", &self.watch_streams()),
         ])
     }
@@ -171,7 +171,7 @@ impl View<'_> {
     pub fn used_memory(&self) -> usize {
         let store = self.node.machine().store();
         let data = store.stored_bytes() + store.garbage_bytes() + store.history().bytes();
-        let scripts = self.handlers.scripts.bytes() + self.handlers.script_runner.bytes();
+        let scripts = self.handlers.redis.script_bytes();
         data + self.buffers().total() + scripts
     }
 
@@ -197,10 +197,10 @@ impl View<'_> {
             ("rejected_peer_messages", &self.peers.rejected),
             ("acl_access_denied_auth", &self.handlers.counts.wrong_passwords),
             ("acl_access_denied", &self.handlers.counts.denied),
-            ("pubsub_channels", &self.handlers.pubsub.channels()),
-            ("pubsub_patterns", &self.handlers.pubsub.patterns()),
-            ("pubsub_messages_dropped", &self.handlers.pubsub.dropped()),
-            ("tracking_total_keys", &self.handlers.tracking.keys()),
+            ("pubsub_channels", &self.handlers.redis.pubsub().channels()),
+            ("pubsub_patterns", &self.handlers.redis.pubsub().patterns()),
+            ("pubsub_messages_dropped", &self.handlers.redis.pubsub().dropped()),
+            ("tracking_total_keys", &self.handlers.redis.tracking().keys()),
         ])
     }
 

@@ -130,7 +130,7 @@ fn put_requests(view: &View<'_>, out: &mut Exposition) {
     out.gauge("raftkv_requests_pending", "Requests that have no answer yet.", pending);
     let help =
         "Watches of etcd's clients at this node, including one per waiting lock or election.";
-    out.gauge("raftkv_watches", help, view.handlers.watches.len());
+    out.gauge("raftkv_watches", help, view.handlers.etcd.watches().len());
     out.gauge("raftkv_change_streams", "Open CHANGES streams.", view.handlers.streams.len());
     let help = "Writes that this node, leading, has put into the log.";
     out.counter("raftkv_proposals_total", help, tally.proposals);

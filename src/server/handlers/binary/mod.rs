@@ -64,132 +64,137 @@ impl BinaryClient {
     }
 }
 
-impl Context<'_> {
+impl BinaryClient {
     /// Takes in the next frame of a binary client.
-    pub fn take_binary(&mut self, client: &mut BinaryClient) -> Step {
-        if let Some(skip) = &mut client.skip {
-            let skipped = skip.advance(self.unread.len());
+    pub fn receive(&mut self, context: &mut Context<'_>) -> Step {
+        if let Some(skip) = &mut self.skip {
+            let skipped = skip.advance(context.unread.len());
             let is_done = skip.is_done();
-            self.consume(skipped);
+            context.consume(skipped);
             if !is_done {
                 return Err(Pause::NeedMore);
             }
-            client.skip = None;
+            self.skip = None;
         }
-        if self.is_full(client.owed) {
+        if context.is_full(self.owed) {
             return Err(Pause::Stalled);
         }
-        let bytes_max = client_frame_bytes_max(&self.config.limits);
-        let (request, consumed) = match frame::next_frame(self.unread, bytes_max) {
+        let bytes_max = client_frame_bytes_max(&context.config.limits);
+        let (request, consumed) = match frame::next_frame(context.unread, bytes_max) {
             Ok(FrameStep::NeedMore { .. }) => return Err(Pause::NeedMore),
             Ok(FrameStep::Frame { payload, consumed }) => (RequestFrame::decode(payload), consumed),
             Ok(FrameStep::Oversized { head, payload_bytes, skip }) => {
-                client.skip = Some(skip);
-                let failure = self.config.limits.frame_too_large(payload_bytes);
+                self.skip = Some(skip);
+                let failure = context.config.limits.frame_too_large(payload_bytes);
                 return match client::request_id(head) {
-                    Some(id) => self.reply_failed(id, failure),
+                    Some(id) => reply_failed(context, id, failure),
                     None => Err(Pause::Close(failure.message)),
                 };
             }
             Err(error) => return Err(Pause::Close(error.to_string())),
         };
-        self.consume(consumed);
-        self.shared.counts.requests += 1;
+        context.consume(consumed);
+        context.shared.counts.requests += 1;
         match request {
-            Ok(RequestFrame { id, body }) => self.take_request(client, id, body),
+            Ok(RequestFrame { id, body }) => self.dispatch(context, id, body),
             Err(bad) => match bad.id {
                 Some(id) => {
                     let (code, message) = (FailureCode::Malformed, bad.malformed.to_string());
-                    self.reply_failed(id, Failure { code, message, leader: None })
+                    reply_failed(context, id, Failure { code, message, leader: None })
                 }
                 None => Err(Pause::Close(bad.malformed.to_string())),
             },
         }
     }
 
-    /// Whether its user may do that. It has the same rules as the text command that does the same.
-    fn check_body(&self, login: &mut Login, body: &RequestBody) -> Result<(), NotAllowed> {
-        let users = self.node.machine().users();
-        login.check(users, |user| match body {
-            RequestBody::Ask(request) => acl::admit_request(user, request),
-            RequestBody::Status => acl::check_status(user),
-            RequestBody::Changes { prefix, .. } => acl::check_changes(user, prefix),
-            RequestBody::LogIn { .. } => Ok(()),
-        })
-    }
-
-    fn take_request(&mut self, client: &mut BinaryClient, id: u64, body: RequestBody) -> Step {
+    fn dispatch(&mut self, context: &mut Context<'_>, id: u64, body: RequestBody) -> Step {
         if let RequestBody::LogIn { user, password } = &body {
             return self.log_in_binary(
-                client,
+                context,
                 id,
                 &Credentials::new(Some(user.as_bytes()), password),
             );
         }
-        if let Err(refused) = self.check_body(&mut client.login, &body) {
+        if let Err(refused) = check_body(context, &mut self.login, &body) {
             if let NotAllowed::Denied(denial) = &refused {
-                self.note_denial(client.login.name(), None, denial, "toplevel");
+                context.note_denial(self.login.name(), None, denial, "toplevel");
             }
-            let message = format!("{}; nothing was done", refused.error(client.login.name()));
+            let message = format!("{}; nothing was done", refused.error(self.login.name()));
             let code = FailureCode::NotPossible;
-            return self.reply_failed(id, Failure { code, message, leader: None });
+            return reply_failed(context, id, Failure { code, message, leader: None });
         }
         if let RequestBody::Ask(request) = &body {
-            self.audit(client.login.name(), || acl::audited_request(request));
+            context.audit(self.login.name(), || acl::audited_request(request));
         }
         match body {
-            RequestBody::Ask(_) if self.admission.is_late() => {
-                let answer = self.admission.refuse_late();
-                self.reply(id, ReplyBody::Answer(answer))
+            RequestBody::Ask(_) if context.admission.is_late() => {
+                let answer = context.admission.refuse_late();
+                reply(context, id, ReplyBody::Answer(answer))
             }
             RequestBody::Ask(mut request) => {
                 if let (Request::Backup(step), Some(backup)) =
-                    (&mut request, &mut client.older_backup)
+                    (&mut request, &mut self.older_backup)
                 {
                     match backup.request(*step) {
                         Ok(converted) => *step = converted,
-                        Err(answer) => return self.reply(id, ReplyBody::Answer(answer)),
+                        Err(answer) => return reply(context, id, ReplyBody::Answer(answer)),
                     }
                 }
-                let (address, now) = (self.remote.ip(), self.now);
-                if let Some(answer) = self.admission.refuse_session(&request, address, now) {
-                    return self.reply(id, ReplyBody::Answer(answer));
+                let (address, now) = (context.remote.ip(), context.now);
+                if let Some(answer) = context.admission.refuse_session(&request, address, now) {
+                    return reply(context, id, ReplyBody::Answer(answer));
                 }
-                client.owed.answers += 1;
+                self.owed.answers += 1;
                 let reply = ReplyTo::Request(id);
-                client.owed.bytes += self.ask(&mut client.login, reply, request, Routing::Redirect);
+                self.owed.bytes +=
+                    context.submit(&mut self.login, reply, request, Routing::Redirect);
                 Ok(())
             }
             RequestBody::Status => {
-                let reply = self.answer_about(&Question::Status(id), None);
-                self.out.extend_from_slice(&reply);
+                let reply = context.answer_about(&Question::Status(id), None);
+                context.out.extend_from_slice(&reply);
                 Ok(())
             }
             RequestBody::Changes { prefix, from } => {
-                self.stream_to_binary(client, id, prefix, from)
+                self.stream_to_binary(context, id, prefix, from)
             }
             RequestBody::LogIn { .. } => unreachable!("it was just looked at"),
         }
     }
 
-    fn log_in_binary(&mut self, client: &mut BinaryClient, id: u64, wanted: &Credentials) -> Step {
-        let Err(error) = client.login.log_in(self.node.machine().users(), wanted) else {
-            return self.reply(id, ReplyBody::LoggedIn);
+    fn log_in_binary(&mut self, context: &mut Context<'_>, id: u64, wanted: &Credentials) -> Step {
+        let Err(error) = self.login.log_in(context.node.machine().users(), wanted) else {
+            return reply(context, id, ReplyBody::LoggedIn);
         };
         if error == WRONG_PASSWORD {
-            self.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
+            context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
         }
         let (code, message) = (FailureCode::NotPossible, format!("{error}; nothing was done"));
-        self.reply_failed(id, Failure { code, message, leader: None })
+        reply_failed(context, id, Failure { code, message, leader: None })
     }
+}
 
-    fn reply_failed(&mut self, id: u64, failure: Failure) -> Step {
-        self.reply(id, ReplyBody::Answer(Answer::Failed(failure)))
-    }
+/// Whether its user may do that. It has the same rules as the text command that does the same.
+fn check_body(
+    context: &Context<'_>,
+    login: &mut Login,
+    body: &RequestBody,
+) -> Result<(), NotAllowed> {
+    let users = context.node.machine().users();
+    login.check(users, |user| match body {
+        RequestBody::Ask(request) => acl::admit_request(user, request),
+        RequestBody::Status => acl::check_status(user),
+        RequestBody::Changes { prefix, .. } => acl::check_changes(user, prefix),
+        RequestBody::LogIn { .. } => Ok(()),
+    })
+}
 
-    /// An answer that does not need the node.
-    fn reply(&mut self, id: u64, body: ReplyBody) -> Step {
-        frame::put_frame(self.out, |out| ReplyFrame { id, body }.encode(out));
-        Ok(())
-    }
+fn reply_failed(context: &mut Context<'_>, id: u64, failure: Failure) -> Step {
+    reply(context, id, ReplyBody::Answer(Answer::Failed(failure)))
+}
+
+/// An answer that does not need the node.
+fn reply(context: &mut Context<'_>, id: u64, body: ReplyBody) -> Step {
+    frame::put_frame(context.out, |out| ReplyFrame { id, body }.encode(out));
+    Ok(())
 }

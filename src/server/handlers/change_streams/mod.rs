@@ -72,73 +72,75 @@ enum Form {
     Frames(u64, usize),
 }
 
-impl Context<'_> {
+impl RedisHandler {
     /// `CHANGES` of a text client.
     pub fn stream_to_text(
         &mut self,
-        client: &mut RedisHandler,
+        context: &mut Context<'_>,
         prefix: Vec<u8>,
         from: Option<Index>,
     ) -> Step {
-        match self.begin_stream(prefix, from, Form::Resp(client.version())) {
+        match begin_stream(context, prefix, from, Form::Resp(self.version())) {
             Ok(stream) => {
-                self.say(client, |out, _| stream.put_begun(out))?;
-                client.stream = Some(stream);
-                self.shared.streams.insert(self.conn);
+                context.say(self, |out, _| stream.put_begun(out))?;
+                self.stream = Some(stream);
+                context.shared.streams.insert(context.conn);
                 Ok(())
             }
-            Err(failure) => self.say_failed(client, failure),
+            Err(failure) => context.say_failed(self, failure),
         }
     }
+}
 
+impl BinaryClient {
     /// The same of a binary client.
     pub fn stream_to_binary(
         &mut self,
-        client: &mut BinaryClient,
+        context: &mut Context<'_>,
         id: u64,
         prefix: Vec<u8>,
         from: Option<Index>,
     ) -> Step {
-        let frame_bytes = FRAME_CHANGES_BYTES.min(client_frame_bytes_max(&self.config.limits));
+        let frame_bytes = FRAME_CHANGES_BYTES.min(client_frame_bytes_max(&context.config.limits));
         let form = Form::Frames(id, frame_bytes);
-        let begun = match &client.stream {
+        let begun = match &self.stream {
             Some(_) => Err(second_stream()),
-            None => self.begin_stream(prefix, from, form),
+            None => begin_stream(context, prefix, from, form),
         };
         match begun {
             Ok(stream) => {
-                stream.put_begun(self.out);
-                client.kept.set(stream.kept_bytes());
-                client.stream = Some(stream);
-                self.shared.streams.insert(self.conn);
+                stream.put_begun(context.out);
+                self.kept.set(stream.kept_bytes());
+                self.stream = Some(stream);
+                context.shared.streams.insert(context.conn);
             }
-            Err(failure) => form.put_end(self.out, failure),
+            Err(failure) => form.put_end(context.out, failure),
         }
         Ok(())
     }
+}
 
-    fn begin_stream(
-        &mut self,
-        prefix: Vec<u8>,
-        from: Option<Index>,
-        form: Form,
-    ) -> Result<ChangeStream, Failure> {
-        can_stream(self.node, self.config)?;
-        self.admission.may_keep(STREAM_BYTES + prefix.len())?;
-        let max = self.config.limits.key_bytes_max;
-        if prefix.len() > max as usize {
-            let message = format!("prefix of {} bytes, keys have up to {max}", prefix.len());
-            return Err(failure(FailureCode::TooLarge, message));
-        }
-        let machine = self.node.machine();
-        let next = from.map_or(machine.applied_revision() + 1, |from| from.max(1));
-        let first = machine.history().first();
-        if next < first {
-            return Err(compacted(Compacted { first }, machine));
-        }
-        let (told, told_at) = (next - 1, self.now);
-        Ok(ChangeStream { prefix, form, next, told, told_at, is_mark_wanted: false })
+fn begin_stream(
+    context: &mut Context<'_>,
+    prefix: Vec<u8>,
+    from: Option<Index>,
+    form: Form,
+) -> Result<ChangeStream, Failure> {
+    can_stream(context.node, context.config)?;
+    context.admission.may_keep(STREAM_BYTES + prefix.len())?;
+    let max = context.config.limits.key_bytes_max;
+    if prefix.len() > max as usize {
+        let message = format!("prefix of {} bytes, keys have up to {max}", prefix.len());
+        return Err(failure(FailureCode::TooLarge, message));
     }
+    let machine = context.node.machine();
+    let next = from.map_or(machine.applied_revision() + 1, |from| from.max(1));
+    let first = machine.history().first();
+    if next < first {
+        return Err(compacted(Compacted { first }, machine));
+    }
+    let (told, told_at) = (next - 1, context.now);
+    Ok(ChangeStream { prefix, form, next, told, told_at, is_mark_wanted: false })
 }
 
 /// Whether this node may show what it has applied.

@@ -27,7 +27,7 @@ impl Handlers {
         net: &mut Net,
         outbox_max: usize,
     ) {
-        let (conn, told) = (asked.conn, self.told_revision);
+        let (conn, told) = (asked.conn, self.etcd.told_revision);
         let Some(client) = self.etcd_client(conn) else { return };
         client.owed.answers -= 1;
         client.owed.bytes -= asked.bytes();
@@ -35,12 +35,12 @@ impl Handlers {
         let Some(outbox) = net.outbox(conn) else { return };
         if let Some(call) = client.calls.get_mut(&id) {
             call.asked -= 1;
-            match (call.method, call.claiming.is_some(), call.later.take()) {
+            match (call.method, call.waiter.is_some(), call.later.take()) {
                 (Method::Snapshot, ..) => {
                     self.snapshot_answered((conn, id), answer, node, outbox);
                 }
                 (_, true, _) => {
-                    self.claim_answered((conn, id), answer, node, (outbox, is_closed));
+                    self.waiter_answered((conn, id), answer, node, (outbox, is_closed));
                 }
                 (.., Some((known, message))) => {
                     let (place, request, now) = ((conn, id), (known, &*message), asked.arrived);
@@ -53,9 +53,9 @@ impl Handlers {
                         return;
                     };
                     let revision = client.answered((id, about, told), answer, node, outbox);
-                    self.told_revision = self.told_revision.max(revision);
+                    self.etcd.told_revision = self.etcd.told_revision.max(revision);
                     if method == Method::Compact && revision > 0 {
-                        self.watches.compacted = self.watches.compacted.max(about);
+                        self.etcd.watches.compacted = self.etcd.watches.compacted.max(about);
                     }
                 }
             }

@@ -1,7 +1,7 @@
 //! Users, roles and tokens. Each call first waits until this node knows all that any node had answered
 //! before. So a client may make its calls at several nodes, one after the other.
 
-use super::{CallId, EtcdClient, HeardResult, responder};
+use super::{CallId, DispatchResult, EtcdClient, responder};
 use crate::kv::{Answer, ReadOp, Request};
 use crate::net::ConnId;
 use crate::node::Node;
@@ -24,19 +24,19 @@ enum AuthStep {
     Ask(Request),
 }
 
-impl Context<'_> {
-    pub(super) fn hear_later(
+impl EtcdClient {
+    pub(super) fn dispatch_later(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         message: &[u8],
-    ) -> HeardResult {
-        if let Some(call) = client.calls.get_mut(&id) {
-            let known = self.node.machine().users().version();
+    ) -> DispatchResult {
+        if let Some(call) = self.calls.get_mut(&id) {
+            let known = context.node.machine().users().version();
             call.later = Some((known, message.into()));
         }
         // A read of no keys. Its answer names the entry that this node needs.
-        self.pass_on(client, id, 0, Request::Read(ReadOp::Versions(Vec::new())))
+        self.submit(context, id, 0, Request::Read(ReadOp::Versions(Vec::new())))
     }
 }
 
@@ -66,7 +66,7 @@ impl Handlers {
             _ => Err(RpcStatus::NOT_DONE),
         };
         match (next, self.etcd_client(conn)) {
-            (Ok(AuthStep::Ask(request)), _) => self.ask_for_call((conn, id), request, node, now),
+            (Ok(AuthStep::Ask(request)), _) => self.submit_for_call((conn, id), request, node, now),
             (Ok(AuthStep::Answer(message)), Some(client)) => client.say(id, message, out),
             (Err(status), Some(client)) => client.end(id, &status, out),
             (_, None) => {}

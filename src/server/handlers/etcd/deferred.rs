@@ -1,7 +1,7 @@
 //! Requests with long answers wait until their client has read earlier ones. One connection may carry
 //! the calls of a whole program, so its other calls do not wait for that.
 
-use super::{CallId, EtcdClient, Heard, HeardResult};
+use super::{CallId, DispatchResult, Dispatched, EtcdClient};
 use crate::kv::{Command, Request};
 use crate::net::Net;
 use crate::node::Node;
@@ -20,63 +20,63 @@ impl EtcdClient {
     }
 }
 
-impl Context<'_> {
+impl EtcdClient {
     /// As `ask_node`, now or later.
     pub(super) fn ask_when_read(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         request: Request,
-    ) -> HeardResult {
-        self.may(client, id, &request)?;
-        let may_have_more = client.may_have_more(self.admission.unread_bytes_max());
-        if (may_have_more && client.put_off.is_empty())
-            || self.answer_bytes(&request) <= SHORT_BYTES
+    ) -> DispatchResult {
+        self.may(context, id, &request)?;
+        let may_have_more = self.may_have_more(context.admission.unread_bytes_max());
+        if (may_have_more && self.deferred.is_empty())
+            || answer_bytes(context, &request) <= SHORT_BYTES
         {
-            return self.pass_on(client, id, 0, request);
+            return self.submit(context, id, 0, request);
         }
-        client.put_off.push_back((id, request));
-        self.shared.readers.insert(self.conn);
-        Ok(Heard::Waits)
+        self.deferred.push_back((id, request));
+        context.shared.etcd.readers.insert(context.conn);
+        Ok(Dispatched::Waits)
     }
+}
 
-    /// About how long the answer will be.
-    fn answer_bytes(&self, request: &Request) -> usize {
-        let store = self.node.machine().store();
-        match request {
-            Request::Read(op) => op.answer_bytes(store, &self.config.limits),
-            Request::Write { command } => match Command::decode(command) {
-                Ok(Command::Txn(txn)) => txn.answer_bytes(store),
-                _ => 0,
-            },
+/// About how long the answer will be.
+fn answer_bytes(context: &Context<'_>, request: &Request) -> usize {
+    let store = context.node.machine().store();
+    match request {
+        Request::Read(op) => op.answer_bytes(store, &context.config.limits),
+        Request::Write { command } => match Command::decode(command) {
+            Ok(Command::Txn(txn)) => txn.answer_bytes(store),
             _ => 0,
-        }
+        },
+        _ => 0,
     }
 }
 
 impl Handlers {
     /// Once a turn: asks for what was put off, as far as its clients have read.
-    pub fn go_on_with_put_off(
+    pub fn submit_deferred(
         &mut self,
         node: &mut Node,
         net: &mut Net,
         outbox_max: usize,
         now: Instant,
     ) {
-        for conn in self.readers.clone() {
+        for conn in self.etcd.readers.clone() {
             while let Some(client) = self.etcd_client(conn)
                 && client.may_have_more(outbox_max)
-                && let Some((id, request)) = client.put_off.pop_front()
+                && let Some((id, request)) = client.deferred.pop_front()
             {
                 if client.may_still(id, &request, node.machine().users()) {
-                    self.ask_for_call((conn, id), request, node, now);
+                    self.submit_for_call((conn, id), request, node, now);
                 } else if let Some(outbox) = net.outbox(conn) {
                     client.end(id, &RpcStatus::PERMISSION_DENIED, outbox);
                     client.push(conn, net, outbox_max);
                 }
             }
-            if self.etcd_client(conn).is_none_or(|client| client.put_off.is_empty()) {
-                self.readers.remove(&conn);
+            if self.etcd_client(conn).is_none_or(|client| client.deferred.is_empty()) {
+                self.etcd.readers.remove(&conn);
             }
         }
     }

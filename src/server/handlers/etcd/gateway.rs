@@ -28,75 +28,59 @@ pub fn is_call(unread: &[u8]) -> bool {
     unread.starts_with(b"POST ")
 }
 
-impl Context<'_> {
+impl EtcdClient {
     /// Takes in the head of the next request, or the next piece of its body.
-    pub(super) fn take_gateway(&mut self, client: &mut EtcdClient) -> Step {
-        let mut body = match client.body.take() {
+    pub(super) fn receive_json(&mut self, context: &mut Context<'_>) -> Step {
+        let mut body = match self.body.take() {
             Some(body) => body,
-            None if is_call(self.unread) => self.take_head(client)?,
+            None if is_call(context.unread) => self.take_head(context)?,
             None => {
-                self.login = client.login.clone();
-                return self.take_http();
+                context.login = self.login.clone();
+                return context.receive_http();
             }
         };
-        let step = match self.take_body(client, &mut body) {
+        let step = match self.take_body(context, &mut body) {
             // A step that has consumed something counts as served.
-            Err(Pause::NeedMore) if self.consumed > 0 => Ok(()),
+            Err(Pause::NeedMore) if context.consumed > 0 => Ok(()),
             step => step,
         };
         match body.reader.is_done() {
-            true => self.end_body(client),
-            false => client.body = Some(body),
+            true => self.end_body(context),
+            false => self.body = Some(body),
         }
         step
     }
 
-    fn take_head(&mut self, client: &mut EtcdClient) -> Result<OpenBody, Pause> {
-        let (head, consumed) = match http1::next_head(self.unread) {
+    fn take_head(&mut self, context: &mut Context<'_>) -> Result<OpenBody, Pause> {
+        let (head, consumed) = match http1::next_head(context.unread) {
             Ok(Some(found)) => found,
             Ok(None) => return Err(Pause::NeedMore),
-            Err(status) => return Err(self.refuse_last(status)),
+            Err(status) => return Err(refuse_last(context, status)),
         };
         let (request, body) = (&head.request, head.request.body.unwrap_or_default());
-        let method = self.call_in(request, body);
-        let bytes_max = client_frame_bytes_max(&self.config.limits);
+        let method = call_in(context, request, body);
+        let bytes_max = client_frame_bytes_max(&context.config.limits);
         if body.bytes > bytes_max && !method.is_ok_and(Method::hears_many) {
-            return Err(self.refuse_last(http1::Status::ContentTooLarge));
+            return Err(refuse_last(context, http1::Status::ContentTooLarge));
         }
-        self.consume(consumed);
-        self.shared.counts.requests += 1;
-        let CallWire::Json(json) = &mut client.wire else { unreachable!("it speaks JSON") };
+        context.consume(consumed);
+        context.shared.counts.requests += 1;
+        let CallWire::Json(json) = &mut self.wire else { unreachable!("it speaks JSON") };
         json.connection = request.connection;
-        client.is_leaving = request.connection == AfterAnswer::Close;
-        if body.is_expected && (head.is_chunked || self.unread.len() < body.bytes) {
-            self.out.extend_from_slice(http1::CONTINUE);
+        self.is_leaving = request.connection == AfterAnswer::Close;
+        if body.is_expected && (head.is_chunked || context.unread.len() < body.bytes) {
+            context.out.extend_from_slice(http1::CONTINUE);
         }
         match method {
-            Ok(method) => self.begin_json_call(client, method, &head),
-            Err(status) => http1::put_refusal(status, request, self.out),
+            Ok(method) => self.begin_json_call(context, method, &head),
+            Err(status) => http1::put_refusal(status, request, context.out),
         }
         let reader =
             if head.is_chunked { BodyReader::ChunkSize } else { BodyReader::Rest(body.bytes) };
         Ok(OpenBody { reader, splitter: JsonSplitter::default() })
     }
 
-    fn refuse_last(&mut self, status: http1::Status) -> Pause {
-        http1::put_error(status, self.out);
-        Pause::CloseAfterFlush
-    }
-
-    /// Pages of other sites cannot send JSON without asking, and have no name for this node.
-    fn call_in(&self, request: &HttpRequest, body: HttpBody) -> Result<Method, http1::Status> {
-        if !body.is_json {
-            return Err(http1::Status::UnsupportedMediaType);
-        }
-        if !self.answer_about(&Question::IsForeign(request), None).is_empty() {
-            return Err(http1::Status::Misdirected);
-        }
-        Method::of_http(&request.path).ok_or(http1::Status::NotFound)
-    }
-
-    fn begin_json_call(&mut self, client: &mut EtcdClient, method: Method, head: &RequestHead) {
+    fn begin_json_call(&mut self, context: &mut Context<'_>, method: Method, head: &RequestHead) {
         let HttpRequest { token, credentials, .. } = &head.request;
         let options = CallOptions {
             token: token.as_deref(),
@@ -104,56 +88,56 @@ impl Context<'_> {
             timeout: head.grpc_timeout.as_deref(),
             needs_leader: head.needs_leader,
         };
-        if let Err(status) = self.begin_call(client, CALL, method, &options) {
-            self.shared.counts.calls.refuse(method, status.code, self.now);
+        if let Err(status) = self.begin_call(context, CALL, method, &options) {
+            context.shared.counts.calls.refuse(method, status.code, context.now);
             let place = AnswerPlace { call: CALL, method, is_first: true };
-            client.wire.end(place, &status, self.out);
+            self.wire.end(place, &status, context.out);
         }
     }
 
     /// Takes in one line between chunks, or data up to the end of one message.
-    fn take_body(&mut self, client: &mut EtcdClient, body: &mut OpenBody) -> Step {
+    fn take_body(&mut self, context: &mut Context<'_>, body: &mut OpenBody) -> Step {
         if body.reader.is_done() {
             return Ok(());
         }
-        let data = body.reader.data(self.unread);
+        let data = body.reader.data(context.unread);
         let consumed = match data {
-            [] => match body.reader.skip_framing(self.unread) {
+            [] => match body.reader.skip_framing(context.unread) {
                 Ok(line) => line.ok_or(Pause::NeedMore)?,
                 // An answer has begun or ended, so another one would be misread.
-                Err(_) if client.calls.get(&CALL).is_none_or(|call| call.has_begun) => {
+                Err(_) if self.calls.get(&CALL).is_none_or(|call| call.has_begun) => {
                     return Err(Pause::CloseAfterFlush);
                 }
-                Err(status) => return Err(self.refuse_last(status)),
+                Err(status) => return Err(refuse_last(context, status)),
             },
             _ => {
-                let used = self.take_json_text(client, body, data).unwrap_or_else(|status| {
-                    self.take_message(client, CALL, Err(status));
+                let used = self.take_json_text(context, body, data).unwrap_or_else(|status| {
+                    self.take_message(context, CALL, Err(status));
                     data.len()
                 });
                 body.reader.advance(used);
                 used
             }
         };
-        self.consume(consumed);
+        context.consume(consumed);
         Ok(())
     }
 
     /// Returns how many bytes of `data` it has used. That is 0 if a long message has to wait.
     fn take_json_text(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         body: &mut OpenBody,
         data: &[u8],
     ) -> Result<usize, RpcStatus> {
-        let Some(call) = client.calls.get(&CALL) else { return Ok(data.len()) };
-        let (is_stream, collected) = (call.method.hears_many(), client.uploads.len_of(CALL));
+        let Some(call) = self.calls.get(&CALL) else { return Ok(data.len()) };
+        let (is_stream, collected) = (call.method.hears_many(), self.uploads.len_of(CALL));
         let blank = data.len() - data.trim_ascii_start().len();
         if is_stream && body.splitter.is_between_messages() && blank > 0 {
             return Ok(blank);
         }
-        let bytes_max = client_frame_bytes_max(&self.config.limits);
-        let allowed = if client.uploads.is_granted(CALL) { bytes_max } else { SHORT_MESSAGE_BYTES };
+        let bytes_max = client_frame_bytes_max(&context.config.limits);
+        let allowed = if self.uploads.is_granted(CALL) { bytes_max } else { SHORT_MESSAGE_BYTES };
         if collected >= bytes_max {
             return Err(RpcStatus::TOO_LARGE);
         }
@@ -162,36 +146,56 @@ impl Context<'_> {
                 BodyReader::Rest(left) => bytes_max.min(left.saturating_add(collected)),
                 _ => bytes_max,
             };
-            self.ask_for_grant(client, CALL, bytes);
+            self.ask_for_grant(context, CALL, bytes);
             return Ok(0);
         }
         let data = &data[..data.len().min(allowed - collected)];
         let end = if is_stream { body.splitter.end_in(data)? } else { None };
         let used = end.unwrap_or(data.len());
-        let mut text = client.uploads.take(CALL);
+        let mut text = self.uploads.take(CALL);
         text.extend_from_slice(&data[..used]);
         match end {
-            Some(_) => self.take_json_message(client, &text),
-            None => client.uploads.keep(CALL, text, self.now),
+            Some(_) => self.take_json_message(context, &text),
+            None => self.uploads.keep(CALL, text, context.now),
         }
         Ok(used)
     }
 
     /// What is left of the body is a message: the only one, or one that was cut short.
-    fn end_body(&mut self, client: &mut EtcdClient) {
-        let text = client.uploads.take(CALL);
-        if !text.is_empty() || client.calls.get(&CALL).is_some_and(|call| !call.is_heard) {
-            self.take_json_message(client, &text);
+    fn end_body(&mut self, context: &mut Context<'_>) {
+        let text = self.uploads.take(CALL);
+        if !text.is_empty() || self.calls.get(&CALL).is_some_and(|call| !call.is_heard) {
+            self.take_json_message(context, &text);
         }
-        if let Some(call) = client.calls.get_mut(&CALL) {
+        if let Some(call) = self.calls.get_mut(&CALL) {
             call.is_said = true;
-            client.end_if_done(CALL, self.out);
+            self.end_if_done(CALL, context.out);
         }
     }
 
-    fn take_json_message(&mut self, client: &mut EtcdClient, text: &[u8]) {
-        let Some(call) = client.calls.get(&CALL) else { return };
+    fn take_json_message(&mut self, context: &mut Context<'_>, text: &[u8]) {
+        let Some(call) = self.calls.get(&CALL) else { return };
         let message = from_json(call.method.request(), text).map_err(RpcStatus::invalid);
-        self.take_message(client, CALL, message.as_deref().map_err(Clone::clone));
+        self.take_message(context, CALL, message.as_deref().map_err(Clone::clone));
     }
+}
+
+fn refuse_last(context: &mut Context<'_>, status: http1::Status) -> Pause {
+    http1::put_error(status, context.out);
+    Pause::CloseAfterFlush
+}
+
+/// Pages of other sites cannot send JSON without asking, and have no name for this node.
+fn call_in(
+    context: &Context<'_>,
+    request: &HttpRequest,
+    body: HttpBody,
+) -> Result<Method, http1::Status> {
+    if !body.is_json {
+        return Err(http1::Status::UnsupportedMediaType);
+    }
+    if !context.answer_about(&Question::IsForeign(request), None).is_empty() {
+        return Err(http1::Status::Misdirected);
+    }
+    Method::of_http(&request.path).ok_or(http1::Status::NotFound)
 }

@@ -10,45 +10,51 @@ use crate::protocol::http2::{Http2Event, Http2Step, RequestHead};
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::Context;
 
-impl Context<'_> {
+impl EtcdClient {
     /// Takes in the next frame.
-    pub(super) fn take_grpc(&mut self, client: &mut EtcdClient) -> Step {
-        let CallWire::Grpc(http2) = &mut client.wire else { unreachable!("it speaks HTTP/2") };
-        let seconds = self.now.saturating_duration_since(client.clock).as_secs();
+    pub(super) fn receive_grpc(&mut self, context: &mut Context<'_>) -> Step {
+        let CallWire::Grpc(http2) = &mut self.wire else { unreachable!("it speaks HTTP/2") };
+        let seconds = context.now.saturating_duration_since(self.clock).as_secs();
         if seconds > 0 {
             http2.pass_seconds(seconds as usize);
-            client.clock = self.now;
+            self.clock = context.now;
         }
-        let unread = self.unread;
-        let (consumed, event) = match http2.take(unread, self.out) {
+        let unread = context.unread;
+        let (consumed, event) = match http2.take(unread, context.out) {
             Http2Step::NeedMore => return Err(Pause::NeedMore),
             Http2Step::Taken { consumed, event } => (consumed, event),
             Http2Step::Close(reason) => {
-                log::debug!("{}: {reason}", self.conn);
+                log::debug!("{}: {reason}", context.conn);
                 return Err(Pause::CloseAfterFlush);
             }
         };
         match event {
             None => {}
             Some(Http2Event::Request { stream, head, is_end }) => {
-                self.shared.counts.requests += 1;
+                context.shared.counts.requests += 1;
                 let kind = head.header("content-type").unwrap_or_default();
                 match kind.starts_with("application/grpc") {
-                    true => self.take_call(client, stream, &head, is_end),
-                    false => self.take_page(client, stream, &head),
+                    true => self.take_call(context, stream, &head, is_end),
+                    false => self.take_page(context, stream, &head),
                 }
             }
             Some(Http2Event::Data { stream, bytes, is_end }) => {
-                self.take_data(client, stream, bytes, is_end);
+                self.take_data(context, stream, bytes, is_end);
             }
-            Some(Http2Event::Reset { stream }) => self.forget_call(client, stream),
-            Some(Http2Event::Ping) => self.shared.pings.note(self.conn, self.now),
+            Some(Http2Event::Reset { stream }) => self.forget_call(context, stream),
+            Some(Http2Event::Ping) => context.shared.etcd.pings.note(context.conn, context.now),
         }
-        self.consume(consumed);
+        context.consume(consumed);
         Ok(())
     }
 
-    fn take_call(&mut self, client: &mut EtcdClient, id: CallId, head: &RequestHead, is_end: bool) {
+    fn take_call(
+        &mut self,
+        context: &mut Context<'_>,
+        id: CallId,
+        head: &RequestHead,
+        is_end: bool,
+    ) {
         let said = head.header("token").or(head.header("authorization"));
         let credentials = said.and_then(|value| http1::authorization(value.as_bytes()));
         let options = CallOptions {
@@ -59,69 +65,69 @@ impl Context<'_> {
         };
         let method = Method::of_grpc(&head.path);
         let begun = match method {
-            Some(method) => self.begin_call(client, id, method, &options),
+            Some(method) => self.begin_call(context, id, method, &options),
             None => Err(RpcStatus::unimplemented(&head.path)),
         };
         if let Err(status) = begun {
             if let Some(method) = method {
-                self.shared.counts.calls.refuse(method, status.code, self.now);
+                context.shared.counts.calls.refuse(method, status.code, context.now);
             }
             let method = method.unwrap_or(Method::Range);
             let place = AnswerPlace { call: id, method, is_first: true };
-            return client.wire.end(place, &status, self.out);
+            return self.wire.end(place, &status, context.out);
         }
-        if let Some(call) = client.calls.get_mut(&id) {
+        if let Some(call) = self.calls.get_mut(&id) {
             call.has_encoding = head.header("grpc-encoding").is_some_and(|name| name != "identity");
         }
         if is_end {
-            self.take_data(client, id, &[], true);
+            self.take_data(context, id, &[], true);
         }
     }
 
     /// A part of the body: messages, cut anywhere.
-    fn take_data(&mut self, client: &mut EtcdClient, id: CallId, bytes: &[u8], is_end: bool) {
-        let Some(call) = client.calls.get_mut(&id) else { return };
+    fn take_data(&mut self, context: &mut Context<'_>, id: CallId, bytes: &[u8], is_end: bool) {
+        let Some(call) = self.calls.get_mut(&id) else { return };
         call.is_said |= is_end;
         // Its request is being executed, so only the answer to that is true, whatever follows.
         if call.is_heard && !call.method.hears_many() {
             return;
         }
-        let mut part = client.uploads.take(id);
+        let mut part = self.uploads.take(id);
         let rest = if part.is_empty() {
-            self.take_messages(client, id, bytes).to_vec()
+            self.take_messages(context, id, bytes).to_vec()
         } else {
             part.extend_from_slice(bytes);
-            match self.take_messages(client, id, &part) {
+            match self.take_messages(context, id, &part) {
                 rest if rest.len() < part.len() => rest.to_vec(),
                 _ => part,
             }
         };
-        let Some(call) = client.calls.get(&id) else { return };
+        let Some(call) = self.calls.get(&id) else { return };
         if is_end && !rest.is_empty() {
             let status = RpcStatus::against_protocol("unexpected EOF in a message");
-            return self.take_message(client, id, Err(status));
+            return self.take_message(context, id, Err(status));
         }
         if is_end && !call.is_heard && !call.method.hears_many() {
             let status = RpcStatus::against_protocol("the call has no request message");
-            return self.take_message(client, id, Err(status));
+            return self.take_message(context, id, Err(status));
         }
         let long = framed_bytes(&rest).filter(|bytes| *bytes > SHORT_MESSAGE_BYTES);
-        client.uploads.keep(id, rest, self.now);
+        self.uploads.keep(id, rest, context.now);
         if let Some(bytes) = long {
-            self.ask_for_grant(client, id, bytes);
+            self.ask_for_grant(context, id, bytes);
         }
-        client.end_if_done(id, self.out);
+        self.end_if_done(id, context.out);
     }
 
     /// Takes in the whole messages at the front of `body`, and returns what follows them.
     fn take_messages<'a>(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         mut body: &'a [u8],
     ) -> &'a [u8] {
-        let bytes_max = client_frame_bytes_max(&self.config.limits);
-        while let Some(call) = client.calls.get(&id)
+        let bytes_max = client_frame_bytes_max(&context.config.limits);
+        while let Some(call) = self.calls.get(&id)
             && let Some(&flag) = body.first()
         {
             let message = match next_message(body, bytes_max) {
@@ -138,28 +144,28 @@ impl Context<'_> {
                 }
                 Err(status) => Err(status),
             };
-            self.take_message(client, id, message);
+            self.take_message(context, id, message);
         }
         body
     }
 
     /// A probe, or a browser.
-    fn take_page(&mut self, client: &mut EtcdClient, id: CallId, head: &RequestHead) {
-        let CallWire::Grpc(http2) = &mut client.wire else { return };
+    fn take_page(&mut self, context: &mut Context<'_>, id: CallId, head: &RequestHead) {
+        let CallWire::Grpc(http2) = &mut self.wire else { return };
         let is_head = head.method == "HEAD";
         if !is_head && head.method != "GET" {
-            return http2.respond(id, 405, &[], true, self.out);
+            return http2.respond(id, 405, &[], true, context.out);
         }
         let mut request = HttpRequest::new(&head.path, &head.authority, is_head);
         let said = head.header("authorization").unwrap_or_default();
         request.credentials = http1::authorization(said.as_bytes());
-        self.login = client.login.clone();
-        let response = self.answer_http(&request);
-        let CallWire::Grpc(http2) = &mut client.wire else { return };
+        context.login = self.login.clone();
+        let response = context.answer_http(&request);
+        let CallWire::Grpc(http2) = &mut self.wire else { return };
         let (status, headers, body) = http1::parts_of_response(&response);
         let headers: Vec<(&str, &str)> =
             headers.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-        http2.respond(id, status, &headers, body.is_empty(), self.out);
+        http2.respond(id, status, &headers, body.is_empty(), context.out);
         if !body.is_empty() {
             http2.send(id, body.to_vec());
             http2.finish(id, &[]);

@@ -3,7 +3,7 @@
 //! It reads the whole store, so it goes on over many turns while writes continue. One call is served at
 //! a time, for a bounded amount of work per turn.
 
-use super::{CallId, Heard, HeardResult, responder};
+use super::{CallId, DispatchResult, Dispatched, responder};
 use crate::kv::{EtcdError, Hold, Store};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
@@ -83,16 +83,16 @@ impl HashCall {
         is_coming && self.revision > machine.applied_revision()
     }
 
-    fn advance(&mut self, node: &Node) -> HeardResult {
+    fn advance(&mut self, node: &Node) -> DispatchResult {
         let store = node.machine().store();
         if !self.partial.advance(store, self.revision).map_err(status_of)? {
-            return Ok(Heard::Waits);
+            return Ok(Dispatched::Waits);
         }
         let mut answer = Vec::new();
         put_header(&mut answer, &responder(node), store.revision());
         let oldest = store.compact_revision().min(self.revision);
         answers::put_hash(&mut answer, folded(self.partial.hash), oldest, self.revision);
-        Ok(Heard::Answered(answer))
+        Ok(Dispatched::Answered(answer))
     }
 }
 
@@ -101,12 +101,12 @@ impl HashCall {
 pub struct Hashes(VecDeque<HashCall>);
 
 impl Hashes {
-    pub(super) fn begin(&mut self, conn: ConnId, id: CallId, revision: Index) -> HeardResult {
+    pub(super) fn begin(&mut self, conn: ConnId, id: CallId, revision: Index) -> DispatchResult {
         if self.0.len() >= HASH_CALLS_MAX {
             return Err(RpcStatus::TOO_MANY_REQUESTS);
         }
         self.0.push_back(HashCall { conn, id, revision, partial: PartialHash::default() });
-        Ok(Heard::Waits)
+        Ok(Dispatched::Waits)
     }
 
     pub fn has_work(&self, node: &Node) -> bool {
@@ -122,12 +122,12 @@ impl Handlers {
         net: &mut Net,
         outbox_max: usize,
     ) -> Option<ConnId> {
-        let at = self.hashes.0.iter().position(|call| !call.is_early(node))?;
-        let mut call = self.hashes.0.remove(at)?;
+        let at = self.etcd.hashes.0.iter().position(|call| !call.is_early(node))?;
+        let mut call = self.etcd.hashes.0.remove(at)?;
         let client = self.etcd_client(call.conn).filter(|it| it.calls.contains_key(&call.id))?;
         let heard = call.advance(node);
-        if matches!(heard, Ok(Heard::Waits)) {
-            self.hashes.0.push_front(call);
+        if matches!(heard, Ok(Dispatched::Waits)) {
+            self.etcd.hashes.0.push_front(call);
             return None;
         }
         client.heard(call.id, heard, net.outbox(call.conn)?);

@@ -35,14 +35,14 @@ impl Handlers {
         now: Instant,
     ) {
         if has_leader {
-            self.leaderless = Leaderless::default();
+            self.etcd.leaderless = Leaderless::default();
             return;
         }
-        let since = *self.leaderless.since.get_or_insert(now);
-        if self.leaderless.is_long || now < since + patience {
+        let since = *self.etcd.leaderless.since.get_or_insert(now);
+        if self.etcd.leaderless.is_long || now < since + patience {
             return;
         }
-        self.leaderless.is_long = true;
+        self.etcd.leaderless.is_long = true;
         for conn in self.all.keys() {
             self.end_streams(conn, net, outbox_max);
         }
@@ -55,6 +55,6 @@ impl Handlers {
             ended.iter().for_each(|id| client.end(*id, &RpcStatus::NO_LEADER, outbox));
         }
         client.push(conn, net, outbox_max);
-        ended.into_iter().for_each(|id| self.watches.end_call((conn, id)));
+        ended.into_iter().for_each(|id| self.etcd.watches.end_call((conn, id)));
     }
 }

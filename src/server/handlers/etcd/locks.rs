@@ -8,7 +8,7 @@ use super::watches::{Watch, WatchedKeys};
 use super::withdrawals::{
     AbandonedKeys, CREATED, QueuedKey, compare, is_transient, own_and_holder,
 };
-use super::{CallId, EtcdClient, HeardResult, responder};
+use super::{CallId, DispatchResult, EtcdClient, responder};
 use crate::kv::{Answer, Command, EtcdError, Found, LeaseChange, Outcome, ReadOp, Request};
 use crate::net::{ConnId, Net};
 use crate::node::{Node, Routing};
@@ -33,7 +33,7 @@ pub const WAKING_WATCHES: [i64; 2] = [i64::MIN, i64::MIN + 1];
 
 /// A call that waits for a lock or an election, or for news of one.
 #[derive(Debug)]
-pub struct Claiming {
+pub struct Waiter {
     stage: ClaimStage,
     /// Of the lock or the election.
     name: Vec<u8>,
@@ -49,7 +49,7 @@ pub struct Claiming {
     abandoned: AbandonedKeys,
 }
 
-impl Drop for Claiming {
+impl Drop for Waiter {
     fn drop(&mut self) {
         self.abandoned.borrow_mut().extend(self.queued.take());
     }
@@ -68,7 +68,7 @@ enum ClaimStage {
 }
 
 /// What follows an answer of the node.
-enum ClaimStep {
+enum WaitStep {
     /// The request of the next stage.
     Ask,
     /// The same request again, once there is a leader.
@@ -78,7 +78,7 @@ enum ClaimStep {
     Done(Vec<u8>),
 }
 
-impl Claiming {
+impl Waiter {
     fn new(method: Method, message: &[u8], abandoned: AbandonedKeys) -> Result<Self, RpcStatus> {
         let (stage, claim) = match method {
             Method::Observe => {
@@ -91,7 +91,7 @@ impl Claiming {
             },
         };
         let (name, value, lease) = (claim.name.to_vec(), claim.value.to_vec(), claim.lease as u64);
-        Ok(Claiming {
+        Ok(Waiter {
             stage,
             name,
             value,
@@ -132,11 +132,11 @@ impl Claiming {
         answer: Answer,
         method: Method,
         node: &Node,
-    ) -> Result<ClaimStep, RpcStatus> {
+    ) -> Result<WaitStep, RpcStatus> {
         let response = match answer {
             Answer::Written { outcome: Outcome::Counter(lease), .. } => {
                 (self.lease, self.stage) = (lease as u64, ClaimStage::Entering);
-                return Ok(ClaimStep::Ask);
+                return Ok(WaitStep::Ask);
             }
             Answer::Written { outcome: Outcome::Etcd(Err(error)), .. } => {
                 self.queued = None;
@@ -147,13 +147,13 @@ impl Claiming {
                 if self.observed_at > 0 =>
             {
                 self.observed_at = 0;
-                return Ok(ClaimStep::Ask);
+                return Ok(WaitStep::Ask);
             }
             Answer::Found { found: Found::Etcd(found), .. } => found.map_err(status_of)?,
             Answer::Failed(failure)
                 if self.stage == ClaimStage::Looking && is_transient(failure.code) =>
             {
-                return Ok(ClaimStep::Repeat);
+                return Ok(WaitStep::Repeat);
             }
             other => {
                 if self.stage == ClaimStage::Entering
@@ -162,7 +162,7 @@ impl Claiming {
                     self.queued = None;
                 }
                 return super::answers::answer_of(method, 0, other, node, false)
-                    .map(ClaimStep::Done);
+                    .map(WaitStep::Done);
             }
         };
         let seen = if self.observed_at > 0 { self.observed_at } else { revision_in(&response) };
@@ -180,7 +180,7 @@ impl Claiming {
                     queued.written = Some((own.created, own.modified));
                 }
                 if own.key != holder.key {
-                    return Ok(ClaimStep::Ask);
+                    return Ok(WaitStep::Ask);
                 }
                 QueuePosition::First
             }
@@ -199,7 +199,7 @@ impl Claiming {
         method: Method,
         key: &[u8],
         mut message: Vec<u8>,
-    ) -> Result<ClaimStep, RpcStatus> {
+    ) -> Result<WaitStep, RpcStatus> {
         match position {
             QueuePosition::Gone => {
                 self.queued = None;
@@ -208,7 +208,7 @@ impl Claiming {
             }
             QueuePosition::Behind(ahead) => {
                 let keys = [&ahead[..], key].map(|key| WatchedKeys::new(key, b""));
-                Ok(ClaimStep::Wait(keys.into(), revision_in(&message)))
+                Ok(WaitStep::Wait(keys.into(), revision_in(&message)))
             }
             QueuePosition::First => {
                 let (name, revision, lease) = (&self.name[..], self.revision, self.lease as i64);
@@ -217,22 +217,22 @@ impl Claiming {
                     Method::Lock => answers::put_lock(&mut message, key),
                     _ => answers::put_leader_key(&mut message, &leader),
                 }
-                Ok(ClaimStep::Done(message))
+                Ok(WaitStep::Done(message))
             }
         }
     }
 
     /// An observer is told of each leader, and of each value that a leader proclaims.
-    fn observed(&mut self, response: &[u8], mut message: Vec<u8>) -> ClaimStep {
+    fn observed(&mut self, response: &[u8], mut message: Vec<u8>) -> WaitStep {
         let leader = part(response, &[2]);
         let revision = leader.map_or(0, |leader| number_in(leader, 3));
         if revision == 0 || revision == self.revision {
             let keys = WatchedKeys::new(&queue::prefix(&self.name), &queue::end(&self.name));
-            return ClaimStep::Wait(vec![keys], self.observed_at);
+            return WaitStep::Wait(vec![keys], self.observed_at);
         }
         self.revision = revision;
         answers::put_leader(&mut message, leader.unwrap_or_default());
-        ClaimStep::Done(message)
+        WaitStep::Done(message)
     }
 }
 
@@ -268,35 +268,35 @@ pub fn part<'a>(message: &'a [u8], path: &[u64]) -> Option<&'a [u8]> {
     path.iter().try_fold(message, |message, wanted| queue::parts(message, *wanted).next())
 }
 
-impl Context<'_> {
-    pub(super) fn hear_claim(
+impl EtcdClient {
+    pub(super) fn dispatch_wait(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         method: Method,
         message: &[u8],
-    ) -> HeardResult {
-        if method != Method::Observe && self.shared.withdrawals.stopping_since.is_some() {
+    ) -> DispatchResult {
+        if method != Method::Observe && context.shared.etcd.withdrawals.stopping_since.is_some() {
             return Err(RpcStatus::STOPPED.for_write());
         }
         // A client that cancels a call and makes the next one finds the old key gone.
-        self.shared.withdraw_abandoned(self.node, self.now);
-        let abandoned = self.shared.withdrawals.abandoned.clone();
-        let mut claiming = Claiming::new(method, message, abandoned)?;
-        let origin = (self.conn, client.number);
+        context.shared.withdraw_abandoned(context.node, context.now);
+        let abandoned = context.shared.etcd.withdrawals.abandoned.clone();
+        let mut waiter = Waiter::new(method, message, abandoned)?;
+        let origin = (context.conn, self.number);
         // It needs what a client needs that queues by itself: to read the queue, and to write its key.
-        self.may(client, id, &read_leader(&claiming.name))?;
-        if claiming.stage != ClaimStage::Observing {
-            self.may(client, id, &QueuedKey::new(&claiming.name, claiming.lease, origin).put())?;
+        self.may(context, id, &read_leader(&waiter.name))?;
+        if waiter.stage != ClaimStage::Observing {
+            self.may(context, id, &QueuedKey::new(&waiter.name, waiter.lease, origin).put())?;
         }
-        let request = claiming.request(origin);
-        let heard = match claiming.stage {
-            ClaimStage::Granting => self.ask_node(client, id, 0, request),
-            _ => self.pass_on(client, id, 0, request),
+        let request = waiter.request(origin);
+        let heard = match waiter.stage {
+            ClaimStage::Granting => self.ask_node(context, id, 0, request),
+            _ => self.submit(context, id, 0, request),
         };
-        match client.calls.get_mut(&id) {
-            Some(call) if heard.is_ok() => call.claiming = Some(Box::new(claiming)),
-            _ => claiming.queued = None,
+        match self.calls.get_mut(&id) {
+            Some(call) if heard.is_ok() => call.waiter = Some(Box::new(waiter)),
+            _ => waiter.queued = None,
         }
         heard
     }
@@ -305,7 +305,7 @@ impl Context<'_> {
 impl Handlers {
     /// The node has answered a call that waits for a lock, or for news of an election. `is_closed`: the
     /// client has closed its side of the connection.
-    pub(super) fn claim_answered(
+    pub(super) fn waiter_answered(
         &mut self,
         (conn, id): (ConnId, CallId),
         answer: Answer,
@@ -313,14 +313,14 @@ impl Handlers {
         (out, is_closed): (&mut Vec<u8>, bool),
     ) {
         let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return };
-        let name = client.calls.get(&id).and_then(|call| Some(&call.claiming.as_ref()?.name));
+        let name = client.calls.get(&id).and_then(|call| Some(&call.waiter.as_ref()?.name));
         let may_hear = name
             .is_some_and(|name| client.may_still(id, &read_leader(name), node.machine().users()));
         let Some(call) = client.calls.get_mut(&id) else { return };
-        let Some(claiming) = &mut call.claiming else { return };
+        let Some(waiter) = &mut call.waiter else { return };
         let now = Instant::now();
         let ended = |code, message: &'static str| Err(RpcStatus { code, message: message.into() });
-        let step = match claiming.go_on(answer, call.method, node) {
+        let step = match waiter.go_on(answer, call.method, node) {
             Err(status) => Err(status),
             // It may have lost the permission while it waited.
             _ if !may_hear => Err(RpcStatus::PERMISSION_DENIED),
@@ -334,37 +334,37 @@ impl Handlers {
         };
         match step {
             Err(status) => client.end(id, &status, out),
-            Ok(ClaimStep::Ask) => self.ask_for_claim((conn, id), node, now),
-            Ok(ClaimStep::Repeat) => drop(self.leaderless_claims.insert((conn, id))),
-            Ok(ClaimStep::Wait(keys, seen)) => {
+            Ok(WaitStep::Ask) => self.submit_for_waiter((conn, id), node, now),
+            Ok(WaitStep::Repeat) => drop(self.etcd.leaderless_waiters.insert((conn, id))),
+            Ok(WaitStep::Wait(keys, seen)) => {
                 for (keys, watch_id) in keys.into_iter().zip(WAKING_WATCHES) {
                     let watch = Watch::waking(keys, seen + 1, now);
-                    self.watches.insert((conn, id, watch_id), watch, node.machine().store());
+                    self.etcd.watches.insert((conn, id, watch_id), watch, node.machine().store());
                 }
             }
-            Ok(ClaimStep::Done(message)) => {
-                claiming.queued = None;
-                self.told_revision = self.told_revision.max(revision_in(&message));
+            Ok(WaitStep::Done(message)) => {
+                waiter.queued = None;
+                self.etcd.told_revision = self.etcd.told_revision.max(revision_in(&message));
                 client.say(id, message, out);
                 // An observer goes on.
-                self.woken.push((conn, id));
+                self.etcd.woken.push((conn, id));
             }
         }
     }
 
     /// Sends the request of the call's stage, unless one is in flight.
-    fn ask_for_claim(&mut self, (conn, id): (ConnId, CallId), node: &mut Node, now: Instant) {
+    fn submit_for_waiter(&mut self, (conn, id): (ConnId, CallId), node: &mut Node, now: Instant) {
         let Some(client) = self.etcd_client(conn) else { return };
         let origin = (conn, client.number);
         let call = client.calls.get_mut(&id).filter(|call| call.asked == 0);
-        if let Some(request) = call.and_then(|call| Some(call.claiming.as_mut()?.request(origin))) {
-            self.watches.end_call((conn, id));
-            self.ask_for_call((conn, id), request, node, now);
+        if let Some(request) = call.and_then(|call| Some(call.waiter.as_mut()?.request(origin))) {
+            self.etcd.watches.end_call((conn, id));
+            self.submit_for_call((conn, id), request, node, now);
         }
     }
 
     /// The next request of a call that needs several.
-    pub(super) fn ask_for_call(
+    pub(super) fn submit_for_call(
         &mut self,
         (conn, id): (ConnId, CallId),
         request: Request,
@@ -376,7 +376,8 @@ impl Handlers {
         let routing = Routing::Forward { client: client.number, after: 0 };
         let place = (conn, ReplyTo::Call(id, 0));
         let login = call.login.as_mut().unwrap_or(&mut client.login);
-        client.owed.bytes += self.requests.ask(node, login, place, request, routing, (now, false));
+        client.owed.bytes +=
+            self.requests.submit(node, login, place, request, routing, (now, false));
         client.owed.answers += 1;
         call.asked += 1;
     }
@@ -384,33 +385,33 @@ impl Handlers {
     /// A key that the call waits for has changed at this revision. 0: at one that is forgotten.
     pub(super) fn wake_claim(&mut self, (conn, id): (ConnId, CallId), revision: Index) {
         let call = self.etcd_client(conn).and_then(|client| client.calls.get_mut(&id));
-        let claiming = call.and_then(|call| call.claiming.as_mut());
-        if let Some(observer) = claiming.filter(|it| it.stage == ClaimStage::Observing) {
+        let waiter = call.and_then(|call| call.waiter.as_mut());
+        if let Some(observer) = waiter.filter(|it| it.stage == ClaimStage::Observing) {
             observer.observed_at = revision;
         }
-        self.woken.push((conn, id));
+        self.etcd.woken.push((conn, id));
     }
 
     /// Once a turn: calls whose keys have changed look again, and calls that have ended leave their
     /// queues.
-    pub fn wake_claims(&mut self, node: &mut Node, now: Instant) {
-        for place in std::mem::take(&mut self.woken) {
-            self.ask_for_claim(place, node, now);
+    pub fn wake_waiters(&mut self, node: &mut Node, now: Instant) {
+        for place in std::mem::take(&mut self.etcd.woken) {
+            self.submit_for_waiter(place, node, now);
         }
         self.withdraw_abandoned(node, now);
     }
 
     /// Once a tick: repeats the requests that have failed, if there is a leader to answer them.
-    pub fn tick_claims(&mut self, node: &mut Node, now: Instant) {
+    pub fn tick_waiters(&mut self, node: &mut Node, now: Instant) {
         if node.raft().leader().is_some() {
-            self.woken.extend(std::mem::take(&mut self.leaderless_claims));
+            self.etcd.woken.extend(std::mem::take(&mut self.etcd.leaderless_waiters));
             self.repeat_withdrawals(node, now);
         }
     }
 
     /// The node is about to stop: Lock and Campaign calls fail now, while it can remove their keys.
-    pub fn end_claims(&mut self, node: &mut Node, net: &mut Net, outbox_max: usize, now: Instant) {
-        self.withdrawals.stopping_since = Some(now);
+    pub fn end_waiters(&mut self, node: &mut Node, net: &mut Net, outbox_max: usize, now: Instant) {
+        self.etcd.withdrawals.stopping_since = Some(now);
         for conn in self.all.keys() {
             let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { continue };
             let Some(outbox) = net.outbox(conn) else { continue };
@@ -420,7 +421,7 @@ impl Handlers {
                 .filter(|(_, call)| matches!(call.method, Method::Lock | Method::Campaign));
             for id in waiting.map(|(id, _)| *id).collect::<Vec<_>>() {
                 client.end(id, &RpcStatus::STOPPED.for_write(), outbox);
-                self.watches.end_call((conn, id));
+                self.etcd.watches.end_call((conn, id));
             }
             client.push(conn, net, outbox_max);
         }

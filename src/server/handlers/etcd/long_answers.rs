@@ -12,7 +12,7 @@
 
 use super::answers::answer_of;
 use super::wire::CallWire;
-use super::{CallId, EtcdClient, Heard, HeardResult, filled_to, responder};
+use super::{CallId, DispatchResult, Dispatched, EtcdClient, filled_to, responder};
 use crate::kv::etcd::{Halt, Reply, Slice};
 use crate::kv::{
     Answer, AwaitedReply, EtcdError, Failure, FailureCode, Found, LeaseRequest, Outcome, Refusal,
@@ -318,27 +318,28 @@ impl LongAnswer {
     }
 }
 
-impl Context<'_> {
+impl EtcdClient {
     /// Begins a call that only reads. `is_local`: this node's state will do, however old it is.
     pub(super) fn read_long(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         request: Request,
         is_local: bool,
-    ) -> HeardResult {
-        self.may(client, id, &request)?;
-        self.expect_long(client, id, Wanted::Read(request));
+    ) -> DispatchResult {
+        self.may(context, id, &request)?;
+        self.expect_long(context, id, Wanted::Read(request));
         if !is_local {
-            return self.pass_on(client, id, 0, DeferredRequest::barrier());
+            return self.submit(context, id, 0, DeferredRequest::barrier());
         }
-        self.shared.long_answers.fresh.push_back((self.conn, id));
-        Ok(Heard::Waits)
+        context.shared.etcd.long_answers.fresh.push_back((context.conn, id));
+        Ok(Dispatched::Waits)
     }
 
-    pub(super) fn expect_long(&mut self, client: &mut EtcdClient, id: CallId, wanted: Wanted) {
-        if let Some(call) = client.calls.get_mut(&id) {
-            call.long = Some(self.shared.long_answers.begin(&client.long_bytes, wanted, self.now));
+    pub(super) fn expect_long(&mut self, context: &mut Context<'_>, id: CallId, wanted: Wanted) {
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.long =
+                Some(context.shared.etcd.long_answers.begin(&self.long_bytes, wanted, context.now));
         }
     }
 }
@@ -363,8 +364,8 @@ impl Handlers {
             // The leader only has to say how long the lease stays. Its keys are here, too.
             let find = |with_keys| Request::Lease(LeaseRequest::Find { id: about, with_keys });
             let wanted = Wanted::Read(find(true));
-            call.long = Some(self.long_answers.begin(&client.long_bytes, wanted, now));
-            self.ask_for_call(place, find(false), node, now);
+            call.long = Some(self.etcd.long_answers.begin(&client.long_bytes, wanted, now));
+            self.submit_for_call(place, find(false), node, now);
             return None;
         };
         long.after = match (&long.wanted, &answer) {
@@ -388,7 +389,7 @@ impl Handlers {
             ) => *index,
             _ => return Some(answer),
         };
-        self.long_answers.behind.insert((long.after, place));
+        self.etcd.long_answers.behind.insert((long.after, place));
         call.long = Some(long);
         None
     }
@@ -402,10 +403,10 @@ impl Handlers {
         outbox_max: usize,
         now: Instant,
     ) -> Vec<ConnId> {
-        self.long_answers.release(node, now);
+        self.etcd.long_answers.release(node, now);
         let (mut spent, mut ended) = (0, Vec::new());
         while spent < LONG_ANSWERS_WORK_PER_TURN
-            && let Some((place @ (conn, id), slice)) = self.long_answers.next(spent)
+            && let Some((place @ (conn, id), slice)) = self.etcd.long_answers.next(spent)
         {
             spent += CALL_WORK;
             let room = filled_to(outbox_max).saturating_sub(net.outbox_len(conn));
@@ -418,13 +419,13 @@ impl Handlers {
             spent += turn.slice.spent() * if is_json { JSON_WORK_TIMES } else { 1 };
             client.push(conn, net, outbox_max);
             match next {
-                Next::Slice => self.long_answers.ready.push_back(place),
-                Next::Entry(index) => drop(self.long_answers.behind.insert((index, place))),
+                Next::Slice => self.etcd.long_answers.ready.push_back(place),
+                Next::Entry(index) => drop(self.etcd.long_answers.behind.insert((index, place))),
                 Next::Client => {
-                    self.long_answers.blocked.entry(conn).or_default().push(id);
+                    self.etcd.long_answers.blocked.entry(conn).or_default().push(id);
                     net.tell_when_drained(conn);
                 }
-                Next::Barrier => self.ask_for_call(place, DeferredRequest::barrier(), node, now),
+                Next::Barrier => self.submit_for_call(place, DeferredRequest::barrier(), node, now),
                 Next::Nothing => ended.push(conn),
             }
         }

@@ -1,7 +1,7 @@
 //! Calls about the cluster and this node. What etcd's operators do by hand, a node does by itself, so
 //! some calls have nothing to do.
 
-use super::{CallId, EtcdClient, Heard, HeardResult, hashes};
+use super::{CallId, DispatchResult, Dispatched, EtcdClient, hashes};
 use crate::kv::{MemberRequest, Request};
 use crate::node::Node;
 use crate::protocol::acl;
@@ -18,62 +18,67 @@ pub const ETCD_VERSION: &str = "3.6.14";
 /// etcd gives the versions of its cluster and of its storage without a patch level.
 pub const ETCD_CLUSTER_VERSION: &str = "3.6.0";
 
-impl Context<'_> {
+impl EtcdClient {
     pub(super) fn maintain(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         method: Method,
         message: &[u8],
-    ) -> HeardResult {
-        self.may_maintain(client, id, method, message)?;
-        let mut answer = self.header_only();
+    ) -> DispatchResult {
+        self.may_maintain(context, id, method, message)?;
+        let mut answer = context.header_only();
         match method {
             // Space is used again by itself. This answer has no header.
             Method::Defragment => answer.clear(),
             Method::Alarm => match AlarmRequest::read(message)? {
                 AlarmRequest::List { of_space: true } => {
-                    let members = self.node.members_without_room();
+                    let members = context.node.members_without_room();
                     members.for_each(|id| answers::put_alarm(&mut answer, id));
                 }
                 // They end when there is room again.
                 AlarmRequest::List { .. } | AlarmRequest::End => {}
                 AlarmRequest::Begin => return Err(RpcStatus::unimplemented("to raise an alarm")),
             },
-            Method::MemberList => put_members(self.node, client.has_tls, 2, &mut answer),
-            Method::MemberAdd => return self.add_member(client, id, message, answer),
+            Method::MemberList => put_members(context.node, self.has_tls, 2, &mut answer),
+            Method::MemberAdd => return self.add_member(context, id, message, answer),
             Method::MemberUpdate => {
-                self.check_new_address(message)?;
-                put_members(self.node, client.has_tls, 2, &mut answer);
+                check_new_address(context, message)?;
+                put_members(context.node, self.has_tls, 2, &mut answer);
             }
-            Method::Status => self.put_status(&mut answer),
+            Method::Status => put_status(context, &mut answer),
             // Below feature level 4 there are no revisions, and only the present state has a hash.
-            Method::HashKv if self.node.machine().counts_versions() => {
+            Method::HashKv if context.node.machine().counts_versions() => {
                 let revision = match requests::requested_number(message)? as i64 {
-                    ..=0 => self.newest_revision(),
+                    ..=0 => context.newest_revision(),
                     revision => revision as u64,
                 };
-                return self.shared.hashes.begin(self.conn, id, revision);
+                return context.shared.etcd.hashes.begin(context.conn, id, revision);
             }
             Method::Hash | Method::HashKv => {
-                answers::put_hash(&mut answer, hashes::folded(self.node.machine().digest()), 0, 0);
+                answers::put_hash(
+                    &mut answer,
+                    hashes::folded(context.node.machine().digest()),
+                    0,
+                    0,
+                );
             }
             Method::MemberRemove | Method::MemberPromote | Method::MoveLeader => {
                 let wanted = requests::requested_number(message)?;
-                let request = Request::Member(self.member_request(method, wanted)?);
-                return self.ask_node(client, id, 0, request);
+                let request = Request::Member(member_request(context, method, wanted)?);
+                return self.ask_node(context, id, 0, request);
             }
-            Method::Snapshot => return self.begin_snapshot(client, id),
+            Method::Snapshot => return self.begin_snapshot(context, id),
             _ => return Err(RpcStatus::unimplemented("this call")),
         }
-        Ok(Heard::Answered(answer))
+        Ok(Dispatched::Answered(answer))
     }
 
     /// Every user may see members, status and alarms, but nobody without a name. The rest is for those
     /// who may change the members.
     fn may_maintain(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         method: Method,
         message: &[u8],
@@ -84,23 +89,9 @@ impl Context<'_> {
             _ => true,
         };
         let change = Request::Member(MemberRequest::Add { name: String::new() });
-        self.check_user(client, id, |user, _| match is_for_all {
+        self.check_user(context, id, |user, _| match is_for_all {
             true => Ok(()),
             false => acl::check_request(user, &change),
-        })
-    }
-
-    fn member_request(&self, method: Method, id: NodeId) -> Result<MemberRequest, RpcStatus> {
-        let members = &self.node.raft().membership().members;
-        let member = members.get(&id).ok_or(match method {
-            Method::MoveLeader => RpcStatus::BAD_TRANSFEREE,
-            _ => RpcStatus::MEMBER_NOT_FOUND,
-        })?;
-        let name = member.name.clone();
-        Ok(match method {
-            Method::MemberRemove => MemberRequest::Remove { name },
-            Method::MemberPromote => MemberRequest::Promote { name },
-            _ => MemberRequest::Transfer { to: Some(name) },
         })
     }
 
@@ -108,72 +99,90 @@ impl Context<'_> {
     /// node must wait already.
     fn add_member(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         message: &[u8],
         mut answer: Vec<u8>,
-    ) -> HeardResult {
+    ) -> DispatchResult {
         let address = requests::peer_address(message, 1)?;
-        let members = &self.node.raft().membership().members;
+        let members = &context.node.raft().membership().members;
         if members.values().any(|member| member.address == address) {
             return Err(RpcStatus::PEER_URL_EXISTS);
         }
-        let waiting = self.node.waiting_at(address).map(|peer| (peer.id, peer.name.clone()));
+        let waiting = context.node.waiting_at(address).map(|peer| (peer.id, peer.name.clone()));
         let (new, name) = waiting.unwrap_or_default();
         let request = Request::Member(MemberRequest::Add { name });
-        if self.config.auto_members {
-            self.may(client, id, &request)?;
+        if context.config.auto_members {
+            self.may(context, id, &request)?;
             const IS_LEARNER: u64 = 2;
             let is_learner = etcd::number_in(message, IS_LEARNER) != 0;
-            put_new_member(self.node, client.has_tls, (new, address, is_learner), &mut answer);
-            return Ok(Heard::Answered(answer));
+            put_new_member(context.node, self.has_tls, (new, address, is_learner), &mut answer);
+            return Ok(Dispatched::Answered(answer));
         }
         if new == 0 {
             let what = format!("no node at {address} waits to join: start it first, then add it");
             return Err(RpcStatus::refused(what));
         }
-        self.ask_node(client, id, new, request)
+        self.ask_node(context, id, new, request)
     }
+}
 
-    /// A member has the address with which it has joined.
-    fn check_new_address(&self, message: &[u8]) -> Result<(), RpcStatus> {
-        let members = &self.node.raft().membership().members;
-        let member = members.get(&requests::requested_number(message)?);
-        let Member { name, address, .. } = member.ok_or(RpcStatus::MEMBER_NOT_FOUND)?;
-        if requests::peer_address(message, 2)? == address {
-            return Ok(());
-        }
-        Err(RpcStatus::refused(format!(
-            "{name} stays at {address}: nothing was done. To move it, let the name lead elsewhere, or \
+fn member_request(
+    context: &Context<'_>,
+    method: Method,
+    id: NodeId,
+) -> Result<MemberRequest, RpcStatus> {
+    let members = &context.node.raft().membership().members;
+    let member = members.get(&id).ok_or(match method {
+        Method::MoveLeader => RpcStatus::BAD_TRANSFEREE,
+        _ => RpcStatus::MEMBER_NOT_FOUND,
+    })?;
+    let name = member.name.clone();
+    Ok(match method {
+        Method::MemberRemove => MemberRequest::Remove { name },
+        Method::MemberPromote => MemberRequest::Promote { name },
+        _ => MemberRequest::Transfer { to: Some(name) },
+    })
+}
+
+/// A member has the address with which it has joined.
+fn check_new_address(context: &Context<'_>, message: &[u8]) -> Result<(), RpcStatus> {
+    let members = &context.node.raft().membership().members;
+    let member = members.get(&requests::requested_number(message)?);
+    let Member { name, address, .. } = member.ok_or(RpcStatus::MEMBER_NOT_FOUND)?;
+    if requests::peer_address(message, 2)? == address {
+        return Ok(());
+    }
+    Err(RpcStatus::refused(format!(
+        "{name} stays at {address}: nothing was done. To move it, let the name lead elsewhere, or \
              remove the member and start it there with an empty folder"
-        )))
-    }
+    )))
+}
 
-    fn put_status(&self, out: &mut Vec<u8>) {
-        let raft = self.node.raft();
-        // In the words of etcd.
-        let no_leader = raft.leader().is_none().then(|| "etcdserver: no leader".to_owned());
-        let alarms = self.node.members_without_room();
-        let alarms = alarms.map(|id| format!("memberID:{id} alarm:NOSPACE"));
-        let errors: Vec<String> = no_leader.into_iter().chain(alarms).collect();
-        let store = self.node.machine().store();
-        let bytes = store.stored_bytes() as u64;
-        StatusAnswer {
-            version: ETCD_VERSION,
-            db_bytes: bytes,
-            db_bytes_in_use: bytes,
-            db_bytes_max: self.config.store_bytes_max.unwrap_or(0) as u64,
-            leader: raft.leader().unwrap_or(0),
-            commit_index: raft.commit_index(),
-            applied_index: self.node.machine().applied(),
-            term: raft.term(),
-            errors: &errors,
-            is_learner: !raft.membership().is_voter(raft.id()),
-        }
-        .put(out);
-        const STORAGE_VERSION: u64 = 11;
-        put_bytes(out, STORAGE_VERSION, ETCD_CLUSTER_VERSION.as_bytes());
+fn put_status(context: &Context<'_>, out: &mut Vec<u8>) {
+    let raft = context.node.raft();
+    // In the words of etcd.
+    let no_leader = raft.leader().is_none().then(|| "etcdserver: no leader".to_owned());
+    let alarms = context.node.members_without_room();
+    let alarms = alarms.map(|id| format!("memberID:{id} alarm:NOSPACE"));
+    let errors: Vec<String> = no_leader.into_iter().chain(alarms).collect();
+    let store = context.node.machine().store();
+    let bytes = store.stored_bytes() as u64;
+    StatusAnswer {
+        version: ETCD_VERSION,
+        db_bytes: bytes,
+        db_bytes_in_use: bytes,
+        db_bytes_max: context.config.store_bytes_max.unwrap_or(0) as u64,
+        leader: raft.leader().unwrap_or(0),
+        commit_index: raft.commit_index(),
+        applied_index: context.node.machine().applied(),
+        term: raft.term(),
+        errors: &errors,
+        is_learner: !raft.membership().is_voter(raft.id()),
     }
+    .put(out);
+    const STORAGE_VERSION: u64 = 11;
+    put_bytes(out, STORAGE_VERSION, ETCD_CLUSTER_VERSION.as_bytes());
 }
 
 /// The answer to MemberAdd: the new member, and all of them.

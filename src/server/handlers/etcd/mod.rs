@@ -20,6 +20,7 @@ mod pieces;
 mod pings;
 mod requests;
 pub mod snapshots;
+mod state;
 mod timers;
 mod uploads;
 mod watch_calls;
@@ -48,7 +49,7 @@ use crate::server::admission::memory::{Charge, Total};
 use crate::server::admission::{Owed, Pause, Step};
 use call_metrics::CallMeter;
 use gateway::OpenBody;
-use locks::Claiming;
+use locks::Waiter;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
@@ -61,6 +62,7 @@ pub use leaderless::{ELECTIONS_WITHOUT_LEADER, Leaderless};
 pub use long_answers::LongAnswers;
 pub use maintenance::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 pub use pings::Pings;
+pub use state::EtcdState;
 pub use timers::CallTimers;
 pub use withdrawals::Withdrawals;
 
@@ -81,7 +83,7 @@ pub struct EtcdClient {
     /// Boxed, as most clients have one at a time, and the map makes room for several.
     calls: BTreeMap<CallId, Box<EtcdCall>>,
     /// Requests that wait until it has read more, with their calls.
-    put_off: VecDeque<(CallId, Request)>,
+    deferred: VecDeque<(CallId, Request)>,
     /// As the connection says. A call may have a token of another user.
     login: Login,
     /// Requests without an answer, and their bytes with those of the expected answers.
@@ -138,7 +140,7 @@ struct EtcdCall {
     /// The id of its next watch.
     next_watch: i64,
     /// What it waits for, if that is a lock or an election.
-    claiming: Option<Box<Claiming>>,
+    waiter: Option<Box<Waiter>>,
     /// Its answer, if that may be long.
     long: Option<Box<long_answers::LongAnswer>>,
     /// The message that is being sent in pieces, if it is sent as JSON.
@@ -164,16 +166,16 @@ impl fmt::Debug for EtcdClient {
 }
 
 /// What becomes of a message.
-enum Heard {
+enum Dispatched {
     /// The node, or something that happens later, answers.
     Waits,
     Answered(Vec<u8>),
 }
 
-type HeardResult = Result<Heard, RpcStatus>;
+type DispatchResult = Result<Dispatched, RpcStatus>;
 
 impl EtcdClient {
-    /// Over HTTP/2, long answers do not keep other requests waiting ([`put_off`]).
+    /// Over HTTP/2, long answers do not keep other requests waiting ([`deferred`]).
     pub fn owed(&self) -> Owed {
         match self.wire {
             CallWire::Grpc(_) => Owed { bytes: 0, ..self.owed },
@@ -239,8 +241,8 @@ impl EtcdClient {
             CallWire::Json(_) => 0,
         };
         let own = wire + self.calls_bytes + self.uploads.allocated_bytes();
-        let put_off = self.put_off.iter().map(|(_, request)| request_bytes(request));
-        self.kept.set(own + put_off.sum::<usize>());
+        let deferred = self.deferred.iter().map(|(_, request)| request_bytes(request));
+        self.kept.set(own + deferred.sum::<usize>());
         self.held.set(self.wire.unsent());
     }
 
@@ -292,16 +294,16 @@ impl EtcdClient {
             && call.is_said
             && call.asked == 0
             && (call.method == Method::LeaseKeepAlive || !call.is_heard)
-            && self.put_off.iter().all(|(waiting, _)| *waiting != id)
+            && self.deferred.iter().all(|(waiting, _)| *waiting != id)
         {
             self.end(id, &RpcStatus::OK, out);
         }
     }
 
-    fn heard(&mut self, id: CallId, heard: HeardResult, out: &mut Vec<u8>) {
+    fn heard(&mut self, id: CallId, heard: DispatchResult, out: &mut Vec<u8>) {
         match heard {
-            Ok(Heard::Waits) => {}
-            Ok(Heard::Answered(message)) => self.say(id, message, out),
+            Ok(Dispatched::Waits) => {}
+            Ok(Dispatched::Answered(message)) => self.say(id, message, out),
             Err(status) => self.end(id, &status, out),
         }
     }
@@ -342,7 +344,7 @@ impl Context<'_> {
         EtcdClient {
             wire,
             calls: BTreeMap::new(),
-            put_off: VecDeque::new(),
+            deferred: VecDeque::new(),
             login: std::mem::take(&mut self.login).for_etcd(),
             owed: Owed::default(),
             uploads: Uploads::new(self.admission),
@@ -369,26 +371,28 @@ impl Context<'_> {
     pub fn new_gateway_client(&mut self) -> EtcdClient {
         self.new_etcd_client(CallWire::json())
     }
+}
 
+impl EtcdClient {
     /// Takes in the next frame or request.
-    pub fn take_etcd(&mut self, client: &mut EtcdClient) -> Step {
-        if client.is_blocked() || self.is_full(client.owed()) {
+    pub fn receive(&mut self, context: &mut Context<'_>) -> Step {
+        if self.is_blocked() || context.is_full(self.owed()) {
             return Err(Pause::Stalled);
         }
-        let step = match &client.wire {
-            CallWire::Grpc(_) => self.take_grpc(client),
-            CallWire::Json(_) => self.take_gateway(client),
+        let step = match &self.wire {
+            CallWire::Grpc(_) => self.receive_grpc(context),
+            CallWire::Json(_) => self.receive_json(context),
         };
         // The frame may have opened a window.
-        self.shared.watches.has_room(self.conn);
-        let outbox_max = filled_to(self.admission.unread_bytes_max());
-        let room = outbox_max.saturating_sub(self.unsent + self.out.len());
-        client.wire.push(self.out, room);
-        self.shared.long_answers.wake(self.conn);
-        client.recount();
-        self.has_more = client.wire.unsent() > 0 || self.out.len() >= room;
+        context.shared.etcd.watches.has_room(context.conn);
+        let outbox_max = filled_to(context.admission.unread_bytes_max());
+        let room = outbox_max.saturating_sub(context.unsent + context.out.len());
+        self.wire.push(context.out, room);
+        context.shared.etcd.long_answers.wake(context.conn);
+        self.recount();
+        context.has_more = self.wire.unsent() > 0 || context.out.len() >= room;
         match step {
-            Ok(()) if client.is_leaving() && !client.owes_answers() => Err(Pause::CloseAfterFlush),
+            Ok(()) if self.is_leaving() && !self.owes_answers() => Err(Pause::CloseAfterFlush),
             step => step,
         }
     }
@@ -397,26 +401,26 @@ impl Context<'_> {
     /// connection whose calls take too much memory is closed like any other.
     fn begin_call(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         method: Method,
         options: &CallOptions<'_>,
     ) -> Result<(), RpcStatus> {
         let malformed = || RpcStatus::against_protocol("malformed grpc-timeout");
         let wait = options.timeout.map(|text| timeout(text).ok_or_else(malformed)).transpose()?;
-        if options.needs_leader && self.shared.leaderless.is_long {
+        if options.needs_leader && context.shared.etcd.leaderless.is_long {
             return Err(RpcStatus::NO_LEADER);
         }
-        let login = self.caller(client, options.token, options.credentials)?;
-        let deadline = wait.and_then(|wait| self.now.checked_add(wait));
+        let login = self.caller(context, options.token, options.credentials)?;
+        let deadline = wait.and_then(|wait| context.now.checked_add(wait));
         if let Some(deadline) = deadline {
-            client.deadlines.insert((deadline, id));
-            self.shared.call_timers.schedule(self.conn, client, self.now);
+            self.deadlines.insert((deadline, id));
+            context.shared.etcd.call_timers.schedule(context.conn, self, context.now);
         }
-        client.calls_bytes += CALL_BYTES;
+        self.calls_bytes += CALL_BYTES;
         let call = EtcdCall {
             method,
-            meter: self.shared.counts.calls.start(method, self.now),
+            meter: context.shared.counts.calls.start(method, context.now),
             kept_bytes: CALL_BYTES,
             has_encoding: false,
             login,
@@ -427,24 +431,24 @@ impl Context<'_> {
             is_said: false,
             has_begun: false,
             next_watch: 0,
-            claiming: None,
+            waiter: None,
             long: None,
             json_pieces: None,
             later: None,
         };
-        client.calls.insert(id, Box::new(call));
+        self.calls.insert(id, Box::new(call));
         Ok(())
     }
 
     /// Takes in a whole message of a call, or ends the call because its next message cannot be read.
     fn take_message(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         message: Result<&[u8], RpcStatus>,
     ) {
-        client.uploads.release(id);
-        let Some(call) = client.calls.get_mut(&id) else { return };
+        self.uploads.release(id);
+        let Some(call) = self.calls.get_mut(&id) else { return };
         let method = call.method;
         let heard = match message {
             Err(status) => Err(status),
@@ -457,17 +461,17 @@ impl Context<'_> {
                     || matches!(method, Method::Lock | Method::Campaign | Method::Observe)
                 {
                     call.kept_bytes += MESSAGE_COPIES * message.len();
-                    client.calls_bytes += MESSAGE_COPIES * message.len();
+                    self.calls_bytes += MESSAGE_COPIES * message.len();
                 }
-                client.snapshot_calls += usize::from(outlives_request(method));
+                self.snapshot_calls += usize::from(outlives_request(method));
                 call.is_heard = true;
-                self.hear(client, id, message)
+                self.dispatch(context, id, message)
             }
         };
         if heard.is_err() {
-            self.shared.watches.end_call((self.conn, id));
+            context.shared.etcd.watches.end_call((context.conn, id));
         }
-        client.heard(id, heard, self.out);
+        self.heard(id, heard, context.out);
     }
 }
 
@@ -510,7 +514,7 @@ impl Handlers {
     pub fn send_more(&mut self, conn: ConnId, net: &mut Net, outbox_max: usize) {
         let Some(client) = self.etcd_client(conn) else { return };
         client.push(conn, net, outbox_max);
-        self.watches.has_room(conn);
-        self.long_answers.wake(conn);
+        self.etcd.watches.has_room(conn);
+        self.etcd.long_answers.wake(conn);
     }
 }

@@ -23,10 +23,10 @@ impl Pings {
 
 impl Handlers {
     pub fn answer_pings(&mut self, net: &mut Net, now: Instant) {
-        while let Some((due, conn)) = self.pings.0.front().copied()
+        while let Some((due, conn)) = self.etcd.pings.0.front().copied()
             && due <= now
         {
-            self.pings.0.pop_front();
+            self.etcd.pings.0.pop_front();
             if let Some(client) = self.etcd_client(conn)
                 && let CallWire::Grpc(http2) = &mut client.wire
                 && let Some(outbox) = net.outbox(conn)

@@ -4,7 +4,7 @@ use super::answers::answer_of;
 use super::auth::status_of_login;
 use super::locks::{end_or_change, read_leader};
 use super::long_answers::Wanted;
-use super::{CallId, EtcdClient, Heard, HeardResult, responder};
+use super::{CallId, DispatchResult, Dispatched, EtcdClient, responder};
 use crate::kv::etcd::Profile;
 use crate::kv::{
     Command, EndedLeases, EtcdTxn, Found, LARGE_LEVEL, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest,
@@ -26,138 +26,146 @@ use crate::server::handlers::users::{Login, NotAllowed, WRONG_PASSWORD};
 /// Milliseconds of a second: etcd counts the time to live of leases in seconds.
 const MS_PER_SECOND: u64 = 1000;
 
-impl Context<'_> {
+impl EtcdClient {
     /// Who makes a call, if it says so: by a token, or by name and password.
     pub(super) fn caller(
-        &mut self,
-        client: &EtcdClient,
+        &self,
+        context: &mut Context<'_>,
         token: Option<&str>,
         credentials: Option<&Credentials>,
     ) -> Result<Option<Login>, RpcStatus> {
-        let users = self.node.machine().users();
+        let users = context.node.machine().users();
         if let Some(wanted) = credentials {
-            return client.login.with_password(users, wanted).map(Some).map_err(|error| {
+            return self.login.with_password(users, wanted).map(Some).map_err(|error| {
                 if error == WRONG_PASSWORD {
-                    self.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
+                    context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
                 }
                 status_of_login(error)
             });
         }
-        match token.map(|token| Login::of_token(token, self.node)) {
+        match token.map(|token| Login::of_token(token, context.node)) {
             Some(None) if !users.are_open() => Err(RpcStatus::INVALID_TOKEN),
             login => Ok(login.flatten()),
         }
     }
 
     /// Takes in a whole message.
-    pub(super) fn hear(
+    pub(super) fn dispatch(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         message: &[u8],
-    ) -> HeardResult {
-        let Some(call) = client.calls.get_mut(&id) else { return Ok(Heard::Waits) };
+    ) -> DispatchResult {
+        let Some(call) = self.calls.get_mut(&id) else { return Ok(Dispatched::Waits) };
         let method = call.method;
         call.meter.received(message.len());
         match method {
-            Method::Range => self.hear_range(client, id, message),
-            Method::Put => self.ask_txn(client, id, &etcd::txn_of_put(message)),
-            Method::DeleteRange => self.ask_txn(client, id, &etcd::txn_of_delete(message)),
-            Method::Txn => self.ask_txn(client, id, message),
+            Method::Range => self.dispatch_range(context, id, message),
+            Method::Put => self.dispatch_txn(context, id, &etcd::txn_of_put(message)),
+            Method::DeleteRange => self.dispatch_txn(context, id, &etcd::txn_of_delete(message)),
+            Method::Txn => self.dispatch_txn(context, id, message),
             Method::Compact => {
                 let revision = CompactRequest::read(message)?.revision.max(0) as u64;
-                self.ask_to_write(client, id, revision, Command::Compact { revision })
+                self.ask_to_write(context, id, revision, Command::Compact { revision })
             }
-            Method::Watch => self.hear_watch(client, id, message),
+            Method::Watch => self.dispatch_watch(context, id, message),
             Method::Lock | Method::Campaign | Method::Observe => {
                 if method != Method::Observe {
                     let name = requested_bytes(message)?;
-                    self.check_user(client, id, |user, _| acl::check_lock(user, name))?;
+                    self.check_user(context, id, |user, _| acl::check_lock(user, name))?;
                 }
-                self.hear_claim(client, id, method, message)
+                self.dispatch_wait(context, id, method, message)
             }
-            Method::Unlock => self.ask_txn(client, id, &end_or_change(method, message)?),
+            Method::Unlock => self.dispatch_txn(context, id, &end_or_change(method, message)?),
             Method::Resign | Method::Proclaim => {
-                self.ask_leader_change(client, id, &end_or_change(method, message)?)
+                self.ask_leader_change(context, id, &end_or_change(method, message)?)
             }
-            Method::Leader => self.ask_node(client, id, 0, read_leader(requested_bytes(message)?)),
+            Method::Leader => self.ask_node(context, id, 0, read_leader(requested_bytes(message)?)),
             Method::LeaseGrant
             | Method::LeaseRevoke
             | Method::LeaseKeepAlive
             | Method::LeaseTimeToLive
-            | Method::LeaseLeases => self.hear_lease(client, id, method, message),
-            _ if method.is_about_users() => self.hear_later(client, id, message),
-            _ => self.maintain(client, id, method, message),
+            | Method::LeaseLeases => self.dispatch_lease(context, id, method, message),
+            _ if method.is_about_users() => self.dispatch_later(context, id, message),
+            _ => self.maintain(context, id, method, message),
         }
     }
 
-    fn hear_range(&mut self, client: &mut EtcdClient, id: CallId, message: &[u8]) -> HeardResult {
+    fn dispatch_range(
+        &mut self,
+        context: &mut Context<'_>,
+        id: CallId,
+        message: &[u8],
+    ) -> DispatchResult {
         store::check_range(message).map_err(status_of)?;
         let (profile, request) =
             (Profile::of_range(message), Request::Read(ReadOp::Etcd(message.into())));
         // The leader can answer for one key while this node is far behind.
         if profile.is_linearizable && !profile.searches {
-            return self.ask_when_read(client, id, request);
+            return self.ask_when_read(context, id, request);
         }
-        self.read_here(client, id, request, profile)
+        self.read_here(context, id, request, profile)
     }
 
     fn read_here(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         request: Request,
         profile: Profile,
-    ) -> HeardResult {
-        self.config.limits.check(&request).map_err(|failure| etcd::status_of_failure(&failure))?;
-        let is_local = profile.lists_keys && !profile.is_linearizable && !self.has_told_more();
-        self.read_long(client, id, request, is_local)
+    ) -> DispatchResult {
+        context
+            .config
+            .limits
+            .check(&request)
+            .map_err(|failure| etcd::status_of_failure(&failure))?;
+        let is_local = profile.lists_keys && !profile.is_linearizable && !has_told_more(context);
+        self.read_long(context, id, request, is_local)
     }
 
-    fn ask_txn(&mut self, client: &mut EtcdClient, id: CallId, txn: &[u8]) -> HeardResult {
+    fn dispatch_txn(
+        &mut self,
+        context: &mut Context<'_>,
+        id: CallId,
+        txn: &[u8],
+    ) -> DispatchResult {
         let profile = Profile::of_txn(txn);
         if !profile.writes {
-            return self.read_here(client, id, self.request_of_txn(txn)?, profile);
+            return self.read_here(context, id, request_of_txn(context, txn)?, profile);
         }
-        if self.node.raft().membership().level < LARGE_LEVEL {
-            return self.ask_when_read(client, id, self.request_of_txn(txn)?);
+        if context.node.raft().membership().level < LARGE_LEVEL {
+            return self.ask_when_read(context, id, request_of_txn(context, txn)?);
         }
         store::check_txn(txn).map_err(status_of)?;
         let mut tag = 0;
         if profile.lists_keys {
             let awaited;
-            (tag, awaited) = self.node.await_reply();
-            self.expect_long(client, id, Wanted::Written(awaited));
+            (tag, awaited) = context.node.await_reply();
+            self.expect_long(context, id, Wanted::Written(awaited));
         }
         let command = EtcdTxn::unlimited_bytes(txn, tag).into();
-        self.ask_when_read(client, id, Request::Write { command })
+        self.ask_when_read(context, id, Request::Write { command })
     }
 
     fn ask_leader_change(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         txn: &[u8],
-    ) -> HeardResult {
-        let request = self.request_of_txn(txn)?;
-        self.check_user(client, id, |user, _| acl::check_leader_change(user, txn))?;
-        self.audit(client.login_of(id).name(), || acl::audited_request(&request));
-        self.pass_on(client, id, 0, request)
+    ) -> DispatchResult {
+        let request = request_of_txn(context, txn)?;
+        self.check_user(context, id, |user, _| acl::check_leader_change(user, txn))?;
+        context.audit(self.login_of(id).name(), || acl::audited_request(&request));
+        self.submit(context, id, 0, request)
     }
 
-    fn request_of_txn(&self, txn: &[u8]) -> Result<Request, RpcStatus> {
-        store::check_txn(txn).map_err(status_of)?;
-        let bytes_max = self.config.limits.answer_bytes_max() as u32;
-        Ok(Request::Write { command: Command::txn_bytes(txn, bytes_max).into() })
-    }
-
-    fn hear_lease(
+    fn dispatch_lease(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         method: Method,
         message: &[u8],
-    ) -> HeardResult {
+    ) -> DispatchResult {
         let lease = requested_number(message)?;
         match method {
             Method::LeaseGrant => {
@@ -168,19 +176,19 @@ impl Context<'_> {
                     return Err(RpcStatus::LEASE_TTL_TOO_LARGE);
                 }
                 let grant = Command::Lease(LeaseChange::Grant { id: lease as u64, ttl_ms });
-                self.ask_to_write(client, id, ttl, grant)
+                self.ask_to_write(context, id, ttl, grant)
             }
             Method::LeaseRevoke => {
                 let ended = EndedLeases::to_bytes([(lease, 0)]);
                 let end = Command::Lease(LeaseChange::End(EndedLeases::new(&ended)));
-                self.ask_to_write(client, id, lease, end)
+                self.ask_to_write(context, id, lease, end)
             }
             // No lease has this id, and a leader takes it for a malformed request.
             Method::LeaseKeepAlive | Method::LeaseTimeToLive if lease == 0 => {
                 let is_renewal = method == Method::LeaseKeepAlive;
                 let found = if is_renewal { Found::Renewed(vec![0]) } else { Found::Lease(None) };
                 let answer = crate::kv::Answer::Found { found, index: 0, leader: 0 };
-                answer_of(method, 0, answer, self.node, client.has_tls).map(Heard::Answered)
+                answer_of(method, 0, answer, context.node, self.has_tls).map(Dispatched::Answered)
             }
             _ => {
                 let request = match method {
@@ -191,92 +199,85 @@ impl Context<'_> {
                         LeaseRequest::Find { id: lease, with_keys }
                     }
                 };
-                self.ask_node(client, id, lease, Request::Lease(request))
+                self.ask_node(context, id, lease, Request::Lease(request))
             }
         }
     }
 
     pub(super) fn ask_to_write(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         about: u64,
         command: Command<'_>,
-    ) -> HeardResult {
-        self.ask_node(client, id, about, Request::Write { command: command.to_bytes().into() })
+    ) -> DispatchResult {
+        self.ask_node(context, id, about, Request::Write { command: command.to_bytes().into() })
     }
 
     /// Passes a request on to the node. `about`: what its answer does not say, but its client wants to
     /// hear.
     pub(super) fn ask_node(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         about: u64,
         request: Request,
-    ) -> HeardResult {
-        self.may(client, id, &request)?;
-        self.pass_on(client, id, about, request)
+    ) -> DispatchResult {
+        self.may(context, id, &request)?;
+        self.submit(context, id, about, request)
     }
 
     /// The same for a request that needs no permission.
-    pub(super) fn pass_on(
+    pub(super) fn submit(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         about: u64,
         request: Request,
-    ) -> HeardResult {
-        let routing = Routing::Forward { client: client.number, after: 0 };
-        let bytes = self.ask(client.login_of(id), ReplyTo::Call(id, about), request, routing);
-        client.owed.bytes += bytes;
-        client.owed.answers += 1;
-        if let Some(call) = client.calls.get_mut(&id) {
+    ) -> DispatchResult {
+        let routing = Routing::Forward { client: self.number, after: 0 };
+        let bytes = context.submit(self.login_of(id), ReplyTo::Call(id, about), request, routing);
+        self.owed.bytes += bytes;
+        self.owed.answers += 1;
+        if let Some(call) = self.calls.get_mut(&id) {
             call.asked += 1;
         }
-        Ok(Heard::Waits)
+        Ok(Dispatched::Waits)
     }
 
     /// Whether the user of this call may do that.
     pub(super) fn may(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         request: &Request,
     ) -> Result<(), RpcStatus> {
-        self.check_user(client, id, |user, _| acl::admit_request(user, request))?;
-        self.audit(client.login_of(id).name(), || acl::audited_request(request));
+        self.check_user(context, id, |user, _| acl::admit_request(user, request))?;
+        context.audit(self.login_of(id).name(), || acl::audited_request(request));
         Ok(())
     }
 
     /// Refuses a call whose user does not pass this check.
     pub(super) fn check_user(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         check: impl Fn(&User, &Store) -> Result<(), Denial>,
     ) -> Result<(), RpcStatus> {
-        let (machine, login) = (self.node.machine(), client.login_of(id));
+        let (machine, login) = (context.node.machine(), self.login_of(id));
         let checked = login.check(machine.users(), |user| check(user, machine.store()));
         checked.map_err(|refused| {
             let user = login.name();
-            let asker = Asker { user, client: None, remote: self.remote, at: self.now };
-            self.shared.refuse(asker, refused)
+            let asker = Asker { user, client: None, remote: context.remote, at: context.now };
+            context.shared.refuse(asker, refused)
         })
     }
+}
 
+impl Context<'_> {
     /// The newest revision that this node knows of. The leader's answers may be ahead of its state.
     pub(super) fn newest_revision(&self) -> Index {
-        self.node.machine().store().revision().max(self.shared.told_revision)
-    }
-
-    /// Whether clients have heard here of something that this node applies a moment later. Without a
-    /// leader, it may take long.
-    fn has_told_more(&self) -> bool {
-        let store = self.node.machine().store();
-        let is_behind = self.newest_revision() > store.revision()
-            || self.shared.watches.compacted > store.compact_revision();
-        is_behind && self.node.raft().leader().is_some()
+        self.node.machine().store().revision().max(self.shared.etcd.told_revision)
     }
 
     /// The beginning of an answer that says nothing but the revision.
@@ -285,6 +286,21 @@ impl Context<'_> {
         etcd::put_header(&mut message, &responder(self.node), self.newest_revision());
         message
     }
+}
+
+fn request_of_txn(context: &Context<'_>, txn: &[u8]) -> Result<Request, RpcStatus> {
+    store::check_txn(txn).map_err(status_of)?;
+    let bytes_max = context.config.limits.answer_bytes_max() as u32;
+    Ok(Request::Write { command: Command::txn_bytes(txn, bytes_max).into() })
+}
+
+/// Whether clients have heard here of something that this node applies a moment later. Without a
+/// leader, it may take long.
+fn has_told_more(context: &Context<'_>) -> bool {
+    let store = context.node.machine().store();
+    let is_behind = context.newest_revision() > store.revision()
+        || context.shared.etcd.watches.compacted > store.compact_revision();
+    is_behind && context.node.raft().leader().is_some()
 }
 
 impl Handlers {

@@ -106,19 +106,19 @@ impl SnapshotCall {
     }
 }
 
-impl Context<'_> {
+impl super::EtcdClient {
     pub(super) fn begin_snapshot(
         &mut self,
-        client: &mut super::EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
-    ) -> super::HeardResult {
-        if self.shared.snapshots.len() >= SNAPSHOT_CALLS_MAX {
+    ) -> super::DispatchResult {
+        if context.shared.etcd.snapshots.len() >= SNAPSHOT_CALLS_MAX {
             return Err(RpcStatus::TOO_MANY_REQUESTS);
         }
         let next = BackupRequest::Begin;
-        let heard = self.ask_node(client, id, 0, Request::Backup(next))?;
-        let call = SnapshotCall { next, next_at: self.now, asked_at: self.now, file: None };
-        self.shared.snapshots.insert((self.conn, id), call);
+        let heard = self.ask_node(context, id, 0, Request::Backup(next))?;
+        let call = SnapshotCall { next, next_at: context.now, asked_at: context.now, file: None };
+        context.shared.etcd.snapshots.insert((context.conn, id), call);
         Ok(heard)
     }
 }
@@ -132,7 +132,7 @@ impl Handlers {
         outbox: &mut Vec<u8>,
     ) {
         let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return };
-        let Some(call) = self.snapshots.get_mut(&place) else { return };
+        let Some(call) = self.etcd.snapshots.get_mut(&place) else { return };
         let end = match call.hear(answer, node) {
             Ok(message) => {
                 if let Some(message) = message {
@@ -144,7 +144,7 @@ impl Handlers {
         };
         if let Some(status) = end {
             client.end(id, &status, outbox);
-            self.snapshots.remove(&place);
+            self.etcd.snapshots.remove(&place);
         }
     }
 
@@ -156,7 +156,7 @@ impl Handlers {
         outbox_max: usize,
         now: Instant,
     ) {
-        let Handlers { all, snapshots, .. } = self;
+        let (all, snapshots) = (&self.all, &mut self.etcd.snapshots);
         let is_there = |(conn, id): &(ConnId, CallId)| match all.get(conn) {
             Some(Handler::Etcd(client)) => client.calls.contains_key(id),
             _ => false,
@@ -166,9 +166,9 @@ impl Handlers {
         for place @ (conn, id) in places {
             match self.next_step(place, node, net, now) {
                 Ok(None) => {}
-                Ok(Some(step)) => self.ask_for_call(place, Request::Backup(step), node, now),
+                Ok(Some(step)) => self.submit_for_call(place, Request::Backup(step), node, now),
                 Err(status) => {
-                    self.snapshots.remove(&place);
+                    self.etcd.snapshots.remove(&place);
                     let Some(client) = self.etcd_client(conn) else { continue };
                     if let Some(outbox) = net.outbox(conn) {
                         client.end(id, &status, outbox);
@@ -188,7 +188,7 @@ impl Handlers {
         now: Instant,
     ) -> Result<Option<BackupRequest>, RpcStatus> {
         let Some(Handler::Etcd(client)) = self.all.get(&conn) else { return Ok(None) };
-        let Some(call) = self.snapshots.get_mut(&place) else { return Ok(None) };
+        let Some(call) = self.etcd.snapshots.get_mut(&place) else { return Ok(None) };
         if client.calls.get(&id).is_none_or(|call| call.asked > 0) || now < call.next_at {
             return Ok(None);
         }

@@ -84,7 +84,7 @@ impl Handlers {
         now: Instant,
     ) -> Vec<ConnId> {
         let mut changed = Vec::new();
-        for conn in self.call_timers.take_due(now) {
+        for conn in self.etcd.call_timers.take_due(now) {
             let Some(client) = self.all.get_mut(&conn).and_then(super::as_etcd) else { continue };
             client.timer = None;
             if net.silence(conn).is_none() {
@@ -95,13 +95,13 @@ impl Handlers {
                 let Some(outbox) = net.outbox(conn) else { continue };
                 for (id, status) in &expired {
                     client.end(*id, status, outbox);
-                    self.watches.end_call((conn, *id));
+                    self.etcd.watches.end_call((conn, *id));
                 }
                 client.push(conn, net, admission.unread_bytes_max());
                 admission.note(conn);
                 changed.push(conn);
             }
-            self.call_timers.schedule(conn, client, now);
+            self.etcd.call_timers.schedule(conn, client, now);
         }
         changed
     }

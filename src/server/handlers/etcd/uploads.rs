@@ -155,31 +155,31 @@ impl EtcdClient {
     }
 }
 
-impl Context<'_> {
+impl EtcdClient {
     /// The next message of a call has at most `bytes` bytes, and is not short. It gets a grant now or
     /// in a later turn.
-    pub(super) fn ask_for_grant(&mut self, client: &mut EtcdClient, id: CallId, bytes: usize) {
-        if client.uploads.is_granted(id) || client.uploads.waiting.contains_key(&id) {
+    pub(super) fn ask_for_grant(&mut self, context: &mut Context<'_>, id: CallId, bytes: usize) {
+        if self.uploads.is_granted(id) || self.uploads.waiting.contains_key(&id) {
             return;
         }
-        let budget = &self.admission.uploads;
+        let budget = &context.admission.uploads;
         if budget.waiting.is_empty()
-            && budget.is_within_part(&client.uploads.account, bytes)
-            && self.admission.may_grant(bytes)
+            && budget.is_within_part(&self.uploads.account, bytes)
+            && context.admission.may_grant(bytes)
         {
-            client.grant(id, bytes, self.out, self.now);
-            return self.shared.call_timers.schedule(self.conn, client, self.now);
+            self.grant(id, bytes, context.out, context.now);
+            return context.shared.etcd.call_timers.schedule(context.conn, self, context.now);
         }
-        if !self.admission.memory.has_room_for_waiting_calls() {
-            return client.end(id, &RpcStatus::TOO_MANY_REQUESTS, self.out);
+        if !context.admission.memory.has_room_for_waiting_calls() {
+            return self.end(id, &RpcStatus::TOO_MANY_REQUESTS, context.out);
         }
-        client.uploads.waiting.insert(id, bytes);
-        match &mut client.wire {
+        self.uploads.waiting.insert(id, bytes);
+        match &mut self.wire {
             CallWire::Grpc(http2) => http2.hold_window(id),
-            CallWire::Json(_) => client.uploads.overrun = Some(id),
+            CallWire::Json(_) => self.uploads.overrun = Some(id),
         }
-        if !std::mem::replace(&mut client.uploads.is_queued, true) {
-            self.admission.uploads.waiting.push_back(self.conn);
+        if !std::mem::replace(&mut self.uploads.is_queued, true) {
+            context.admission.uploads.waiting.push_back(context.conn);
         }
     }
 }
@@ -204,7 +204,7 @@ impl Handlers {
             } else {
                 let Some(outbox) = net.outbox(conn) else { continue };
                 client.grant(id, bytes, outbox, now);
-                self.call_timers.schedule(conn, client, now);
+                self.etcd.call_timers.schedule(conn, client, now);
                 net.set_provided_for(conn, true);
                 admission.note(conn);
                 skipped = 0;

@@ -2,7 +2,7 @@
 
 use super::watch_queue::DEFERRED_ANSWER_BYTES;
 use super::watches::{Wanted, Watch, WatchedKeys};
-use super::{CallId, EtcdClient, Heard, HeardResult};
+use super::{CallId, DispatchResult, Dispatched, EtcdClient};
 use crate::kv::{EtcdError, USERS_LEVEL};
 use crate::protocol::acl;
 use crate::protocol::etcd::answers::{NO_WATCH, WatchAnswer};
@@ -13,20 +13,20 @@ use crate::server::handlers::context::Context;
 /// The memory of a watch besides its keys.
 const WATCH_BYTES: usize = 512;
 
-impl Context<'_> {
-    pub(super) fn hear_watch(
+impl EtcdClient {
+    pub(super) fn dispatch_watch(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         message: &[u8],
-    ) -> HeardResult {
-        let call = (self.conn, id);
-        match self.take_watch_request(client, id, message)? {
-            Heard::Answered(answer) if self.shared.watches.is_responding(call) => {
-                let kept = self.admission.may_keep(DEFERRED_ANSWER_BYTES + answer.len());
+    ) -> DispatchResult {
+        let call = (context.conn, id);
+        match self.take_watch_request(context, id, message)? {
+            Dispatched::Answered(answer) if context.shared.etcd.watches.is_responding(call) => {
+                let kept = context.admission.may_keep(DEFERRED_ANSWER_BYTES + answer.len());
                 kept.map_err(|failure| status_of_failure(&failure))?;
-                self.shared.watches.defer(call, answer);
-                Ok(Heard::Waits)
+                context.shared.etcd.watches.defer(call, answer);
+                Ok(Dispatched::Waits)
             }
             heard => Ok(heard),
         }
@@ -34,89 +34,72 @@ impl Context<'_> {
 
     fn take_watch_request(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         message: &[u8],
-    ) -> HeardResult {
+    ) -> DispatchResult {
         match WatchRequest::read(message)? {
-            WatchRequest::Create(wanted) => self.create_watch(client, id, &wanted),
+            WatchRequest::Create(wanted) => self.create_watch(context, id, &wanted),
             WatchRequest::Cancel { watch_id } => {
-                if self.shared.watches.remove((self.conn, id, watch_id)) {
+                if context.shared.etcd.watches.remove((context.conn, id, watch_id)) {
                     let answer = WatchAnswer { watch_id, is_canceled: true, ..Default::default() };
-                    return Ok(Heard::Answered(self.about_watch(&answer)));
+                    return Ok(Dispatched::Answered(about_watch(context, &answer)));
                 }
-                Ok(Heard::Waits)
+                Ok(Dispatched::Waits)
             }
             WatchRequest::Progress => {
-                self.shared.watches.request_progress((self.conn, id));
-                Ok(Heard::Waits)
+                context.shared.etcd.watches.request_progress((context.conn, id));
+                Ok(Dispatched::Waits)
             }
-            WatchRequest::Unknown => Ok(Heard::Waits),
+            WatchRequest::Unknown => Ok(Dispatched::Waits),
         }
-    }
-
-    fn about_watch(&self, answer: &WatchAnswer<'_>) -> Vec<u8> {
-        let mut message = self.header_only();
-        answer.put(&mut message);
-        message
-    }
-
-    fn refuse_watch(&self, cancel_reason: &str) -> HeardResult {
-        let answer = WatchAnswer {
-            watch_id: NO_WATCH,
-            is_created: true,
-            is_canceled: true,
-            cancel_reason,
-            ..Default::default()
-        };
-        Ok(Heard::Answered(self.about_watch(&answer)))
     }
 
     fn create_watch(
         &mut self,
-        client: &mut EtcdClient,
+        context: &mut Context<'_>,
         id: CallId,
         wanted: &WatchCreate<'_>,
-    ) -> HeardResult {
-        if !self.node.has_state() {
+    ) -> DispatchResult {
+        if !context.node.has_state() {
             return Err(RpcStatus::NO_LEADER);
         }
-        let has_applied = self.node.machine().applied() > 0;
-        if has_applied && self.node.raft().membership().level < USERS_LEVEL {
+        let has_applied = context.node.machine().applied() > 0;
+        if has_applied && context.node.raft().membership().level < USERS_LEVEL {
             // The store has no revisions, so the watch would stay silent.
             return Err(status_of(EtcdError::NoVersions));
         }
         if wanted.start_revision < 0 {
-            return self.refuse_watch(&RpcStatus::COMPACTED.message);
+            return refuse_watch(context, &RpcStatus::COMPACTED.message);
         }
         let keys = WatchedKeys::new(wanted.key, wanted.range_end);
-        let allowed =
-            self.check_user(client, id, |user, _| acl::check_watch(user, keys.start(), keys.end()));
+        let allowed = self
+            .check_user(context, id, |user, _| acl::check_watch(user, keys.start(), keys.end()));
         let bytes = WATCH_BYTES + keys.start().len() + keys.end().map_or(0, <[u8]>::len);
-        let kept = self.admission.may_keep(bytes).map_err(|failure| status_of_failure(&failure));
+        let kept = context.admission.may_keep(bytes).map_err(|failure| status_of_failure(&failure));
         if let Err(status) = allowed.and(kept) {
             // The other watches of the call go on. Clients compare the text.
-            return self.refuse_watch(&status.to_string());
+            return refuse_watch(context, &status.to_string());
         }
-        let Some(call) = client.calls.get_mut(&id) else { return Ok(Heard::Waits) };
-        let place = |watch_id| (self.conn, id, watch_id);
+        let Some(call) = self.calls.get_mut(&id) else { return Ok(Dispatched::Waits) };
+        let place = |watch_id| (context.conn, id, watch_id);
         let mut watch_id = wanted.watch_id;
         if keys.are_none() {
-            return self.refuse_watch("mvcc: watcher range is empty");
+            return refuse_watch(context, "mvcc: watcher range is empty");
         }
         if watch_id == 0 {
-            while self.shared.watches.contains(place(call.next_watch)) {
+            while context.shared.etcd.watches.contains(place(call.next_watch)) {
                 call.next_watch += 1;
             }
             watch_id = call.next_watch;
             call.next_watch += 1;
-        } else if self.shared.watches.contains(place(watch_id)) {
-            return self.refuse_watch("mvcc: duplicate watch ID provided on the WatchStream");
+        } else if context.shared.etcd.watches.contains(place(watch_id)) {
+            return refuse_watch(context, "mvcc: duplicate watch ID provided on the WatchStream");
         }
-        let store = self.node.machine().store();
+        let store = context.node.machine().store();
         let next = match u64::try_from(wanted.start_revision) {
             Ok(revision @ 1..) => revision,
-            _ => self.newest_revision() + 1,
+            _ => context.newest_revision() + 1,
         };
         let watch = Watch {
             wanted: Wanted {
@@ -128,18 +111,35 @@ impl Context<'_> {
             next,
             wants_progress: wanted.progress_notify,
             takes_fragments: wanted.fragment,
-            told_at: self.now,
+            told_at: context.now,
             bytes,
         };
-        self.shared.watches.insert(place(watch_id), watch, store);
+        context.shared.etcd.watches.insert(place(watch_id), watch, store);
         let answer = WatchAnswer { watch_id, is_created: true, ..Default::default() };
-        Ok(Heard::Answered(self.about_watch(&answer)))
+        Ok(Dispatched::Answered(about_watch(context, &answer)))
     }
 
     /// The client has ended the call.
-    pub(super) fn forget_call(&mut self, client: &mut EtcdClient, id: CallId) {
-        self.shared.watches.end_call((self.conn, id));
-        self.shared.leaderless_claims.remove(&(self.conn, id));
-        client.remove_call(id);
+    pub(super) fn forget_call(&mut self, context: &mut Context<'_>, id: CallId) {
+        context.shared.etcd.watches.end_call((context.conn, id));
+        context.shared.etcd.leaderless_waiters.remove(&(context.conn, id));
+        self.remove_call(id);
     }
+}
+
+fn about_watch(context: &Context<'_>, answer: &WatchAnswer<'_>) -> Vec<u8> {
+    let mut message = context.header_only();
+    answer.put(&mut message);
+    message
+}
+
+fn refuse_watch(context: &Context<'_>, cancel_reason: &str) -> DispatchResult {
+    let answer = WatchAnswer {
+        watch_id: NO_WATCH,
+        is_created: true,
+        is_canceled: true,
+        cancel_reason,
+        ..Default::default()
+    };
+    Ok(Dispatched::Answered(about_watch(context, &answer)))
 }

@@ -37,10 +37,11 @@ impl Handlers {
         admission: &Admission,
         now: Instant,
     ) -> Vec<ConnId> {
-        if self.watches.are_none() {
+        if self.etcd.watches.are_none() {
             return Vec::new();
         }
-        let (mut watches, told_revision) = (std::mem::take(&mut self.watches), self.told_revision);
+        let (mut watches, told_revision) =
+            (std::mem::take(&mut self.etcd.watches), self.etcd.told_revision);
         let mut clients = Clients { handlers: self, net, admission, aborted: Vec::new() };
         let (store, responder) = (node.machine().store(), responder(node));
         let outlet = &mut clients;
@@ -52,7 +53,7 @@ impl Handlers {
             now,
             work: WORK_PER_TURN,
         });
-        clients.handlers.watches = watches;
+        clients.handlers.etcd.watches = watches;
         clients.aborted
     }
 }

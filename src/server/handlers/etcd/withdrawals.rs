@@ -232,31 +232,31 @@ impl Withdrawals {
 impl Handlers {
     /// Begins to remove the keys of the calls that have ended since the last time.
     pub(super) fn withdraw_abandoned(&mut self, node: &mut Node, now: Instant) {
-        for queued in self.withdrawals.abandoned.take() {
-            let mut kept = Charge::new(&self.withdrawals.kept);
+        for queued in self.etcd.withdrawals.abandoned.take() {
+            let mut kept = Charge::new(&self.etcd.withdrawals.kept);
             kept.set(WITHDRAWAL_BYTES + queued.name.len() + queued.key.len());
             let created = queued.written.filter(|(created, modified)| created == modified);
             let removal = created.map(|(_, modified)| queued.delete(modified));
-            queued.written.into_iter().for_each(|write| self.withdrawals.writes.note(write));
+            queued.written.into_iter().for_each(|write| self.etcd.withdrawals.writes.note(write));
             let withdrawal = Withdrawal { queued, removal, first_seen: None, _kept: kept };
-            let id = self.withdrawals.all.insert(withdrawal);
+            let id = self.etcd.withdrawals.all.insert(withdrawal);
             self.ask_to_withdraw(id, node, now);
         }
     }
 
     pub(super) fn repeat_withdrawals(&mut self, node: &mut Node, now: Instant) {
-        for id in std::mem::take(&mut self.withdrawals.failed) {
+        for id in std::mem::take(&mut self.etcd.withdrawals.failed) {
             self.ask_to_withdraw(id, node, now);
         }
     }
 
     fn ask_to_withdraw(&mut self, id: usize, node: &mut Node, now: Instant) {
-        let Withdrawal { queued, removal, .. } = &self.withdrawals.all[id];
+        let Withdrawal { queued, removal, .. } = &self.etcd.withdrawals.all[id];
         let request = removal.as_deref().map_or_else(|| write(&queued.reads()), write);
         let (conn, client) = queued.origin;
         let routing = Routing::Forward { client, after: 0 };
         let (login, place) = (&mut Login::of_operator(), (conn, ReplyTo::Withdrawal(id)));
-        self.requests.ask(node, login, place, request, routing, (now, false));
+        self.requests.submit(node, login, place, request, routing, (now, false));
     }
 
     pub(in crate::server::handlers) fn withdrawal_answered(
@@ -270,28 +270,28 @@ impl Handlers {
             Answer::Failed(failure)
                 if is_transient(failure.code) || failure.code == FailureCode::ShuttingDown =>
             {
-                return self.withdrawals.failed.push(id);
+                return self.etcd.withdrawals.failed.push(id);
             }
             // A leader that has just restarted may not have applied the feature level yet.
             Answer::Failed(failure)
                 if failure.code == FailureCode::NotPossible && node.machine().counts_versions() =>
             {
-                return self.withdrawals.failed.push(id);
+                return self.etcd.withdrawals.failed.push(id);
             }
             // No repetition would help. The key goes with its lease.
-            _ => return drop(self.withdrawals.all.remove(id)),
+            _ => return drop(self.etcd.withdrawals.all.remove(id)),
         };
-        let withdrawal = &mut self.withdrawals.all[id];
+        let withdrawal = &mut self.etcd.withdrawals.all[id];
         let is_done = match (withdrawal.removal.take(), own_and_holder(&response)) {
             // If its conditions did not hold, the key is read.
             (Some(_), _) => number_in(&response, 2) != 0,
             (None, None) => true,
             (None, Some((own, _))) if node.machine().applied_revision() < own.modified => {
                 withdrawal.first_seen.get_or_insert((own.created, own.modified));
-                return self.withdrawals.failed.push(id);
+                return self.etcd.withdrawals.failed.push(id);
             }
             (None, Some((own, holder))) => {
-                let (queued, writes) = (&withdrawal.queued, &mut self.withdrawals.writes);
+                let (queued, writes) = (&withdrawal.queued, &mut self.etcd.withdrawals.writes);
                 let seen = [(own.created, own.created), (own.created, own.modified)];
                 for write in seen.into_iter().chain(withdrawal.first_seen) {
                     if last_writer(node, write.1) == LastWriter::Call(queued.mark) {
@@ -306,7 +306,7 @@ impl Handlers {
             }
         };
         match is_done {
-            true => drop(self.withdrawals.all.remove(id)),
+            true => drop(self.etcd.withdrawals.all.remove(id)),
             false => self.ask_to_withdraw(id, node, Instant::now()),
         }
     }

@@ -19,34 +19,11 @@ const DATA_NEEDS_TLS: &str =
     "This port shows no data, because it has no TLS. Open the page on the node's main port.";
 
 impl Context<'_> {
-    /// The user of the connection, if it may see the page. That shows what `INFO` shows.
-    fn connection_user(&self) -> Option<String> {
-        let may = |user: &User| acl::check_sets(user, acl::check_status).is_ok();
-        let user = self.login.user(self.node.machine().users());
-        user.is_some_and(may).then(|| self.login.name().to_owned())
-    }
-
-    /// The user that the request names with its password, if it may see the page.
-    fn request_user(&mut self, request: &HttpRequest) -> Result<String, Status> {
-        let wanted = request.credentials.as_ref().filter(|_| self.login.may_send_passwords());
-        let wanted = wanted.ok_or(Status::Unauthorized)?;
-        let Some((name, user)) = acl::user_of(self.node.machine().users(), wanted) else {
-            self.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
-            return Err(Status::Unauthorized);
-        };
-        let name = name.to_owned();
-        if let Err(denial) = acl::check_sets(user, acl::check_status) {
-            self.note_denial(&name, None, &denial, "toplevel");
-            return Err(Status::Forbidden);
-        }
-        Ok(name)
-    }
-
     /// The whole response to a request for a page.
     pub fn answer_http(&mut self, request: &HttpRequest) -> Vec<u8> {
         let mut response = Vec::new();
         if let Some(route) = Route::of(&request.path) {
-            let (status, content_type, body) = match self.read_data(route, request) {
+            let (status, content_type, body) = match read_data(self, route, request) {
                 Ok(json) => (Status::Ok, "application/json", json + "\n"),
                 Err((status, reason)) => (status, PLAIN_TEXT, reason + "\n"),
             };
@@ -55,8 +32,8 @@ impl Context<'_> {
             return response;
         }
         if !request.is_probe()
-            && self.connection_user().is_none()
-            && let Err(status) = self.request_user(request)
+            && connection_user(self).is_none()
+            && let Err(status) = request_user(self, request)
         {
             put_refusal(status, request, &mut response);
             return response;
@@ -64,53 +41,9 @@ impl Context<'_> {
         self.answer_about(&Question::Http(request), None)
     }
 
-    /// Operators open the port of `--http` to probes and scrapers, whom the main port's firewall and
-    /// certificates keep out. So it shows data only on request, and never around TLS.
-    fn read_data(
-        &mut self,
-        route: Route,
-        request: &HttpRequest,
-    ) -> Result<String, (Status, String)> {
-        let foreign = self.answer_about(&Question::IsForeign(request), None);
-        if !foreign.is_empty() {
-            return Err((Status::Misdirected, String::from_utf8_lossy(&foreign).trim_end().into()));
-        }
-        if self.is_http_only && (self.config.tls.is_some() || !self.config.http_keys) {
-            let reason = if self.config.tls.is_some() { DATA_NEEDS_TLS } else { DATA_IS_OFF };
-            return Err((Status::Forbidden, reason.to_owned()));
-        }
-        // With `login`, the answer 401 makes a browser ask for a password although the page needs none.
-        let names_user = request.credentials.is_some() || request.query == "login";
-        let name = match self.connection_user().filter(|_| !names_user) {
-            Some(name) => name,
-            None => self.request_user(request).map_err(|status| {
-                (status, "This needs the name and password of a user who may run INFO.".to_owned())
-            })?,
-        };
-        let machine = self.node.machine();
-        if machine.is_applying() {
-            let reason = "A large write is being applied. Nothing was read: try again.";
-            return Err((Status::Unavailable, reason.to_owned()));
-        }
-        let user = machine.users().get(&name).ok_or((Status::Unauthorized, String::new()))?;
-        let mut viewer = Viewer::new(user, machine.store());
-        let answer = viewer.answer(route, &request.query);
-        self.shared.requests.work += viewer.work();
-        answer.map(|object| object.finish()).map_err(|refusal| match refusal {
-            Refusal::Invalid(name) => {
-                (Status::BadRequest, format!("'{name}' is missing or invalid."))
-            }
-            Refusal::NoSuchKey => (Status::NotFound, "There is no such key.".to_owned()),
-            Refusal::Denied(denial) => {
-                self.note_denial(&name, None, &denial, "toplevel");
-                (Status::Forbidden, clean(&denial.error(&name)))
-            }
-        })
-    }
-
     /// Takes in the next request. It waits for nothing, and takes nothing of what other clients may
     /// ask: a probe is answered whatever they do.
-    pub fn take_http(&mut self) -> Step {
+    pub fn receive_http(&mut self) -> Step {
         if self.unsent + self.out.len() >= self.admission.unread_bytes_max() {
             return Err(Pause::Stalled);
         }
@@ -143,4 +76,69 @@ impl Context<'_> {
             }
         }
     }
+}
+
+/// The user of the connection, if it may see the page. That shows what `INFO` shows.
+fn connection_user(context: &Context<'_>) -> Option<String> {
+    let may = |user: &User| acl::check_sets(user, acl::check_status).is_ok();
+    let user = context.login.user(context.node.machine().users());
+    user.is_some_and(may).then(|| context.login.name().to_owned())
+}
+
+/// The user that the request names with its password, if it may see the page.
+fn request_user(context: &mut Context<'_>, request: &HttpRequest) -> Result<String, Status> {
+    let wanted = request.credentials.as_ref().filter(|_| context.login.may_send_passwords());
+    let wanted = wanted.ok_or(Status::Unauthorized)?;
+    let Some((name, user)) = acl::user_of(context.node.machine().users(), wanted) else {
+        context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
+        return Err(Status::Unauthorized);
+    };
+    let name = name.to_owned();
+    if let Err(denial) = acl::check_sets(user, acl::check_status) {
+        context.note_denial(&name, None, &denial, "toplevel");
+        return Err(Status::Forbidden);
+    }
+    Ok(name)
+}
+
+/// Operators open the port of `--http` to probes and scrapers, whom the main port's firewall and
+/// certificates keep out. So it shows data only on request, and never around TLS.
+fn read_data(
+    context: &mut Context<'_>,
+    route: Route,
+    request: &HttpRequest,
+) -> Result<String, (Status, String)> {
+    let foreign = context.answer_about(&Question::IsForeign(request), None);
+    if !foreign.is_empty() {
+        return Err((Status::Misdirected, String::from_utf8_lossy(&foreign).trim_end().into()));
+    }
+    if context.is_http_only && (context.config.tls.is_some() || !context.config.http_keys) {
+        let reason = if context.config.tls.is_some() { DATA_NEEDS_TLS } else { DATA_IS_OFF };
+        return Err((Status::Forbidden, reason.to_owned()));
+    }
+    // With `login`, the answer 401 makes a browser ask for a password although the page needs none.
+    let names_user = request.credentials.is_some() || request.query == "login";
+    let name = match connection_user(context).filter(|_| !names_user) {
+        Some(name) => name,
+        None => request_user(context, request).map_err(|status| {
+            (status, "This needs the name and password of a user who may run INFO.".to_owned())
+        })?,
+    };
+    let machine = context.node.machine();
+    if machine.is_applying() {
+        let reason = "A large write is being applied. Nothing was read: try again.";
+        return Err((Status::Unavailable, reason.to_owned()));
+    }
+    let user = machine.users().get(&name).ok_or((Status::Unauthorized, String::new()))?;
+    let mut viewer = Viewer::new(user, machine.store());
+    let answer = viewer.answer(route, &request.query);
+    context.shared.requests.work += viewer.work();
+    answer.map(|object| object.finish()).map_err(|refusal| match refusal {
+        Refusal::Invalid(name) => (Status::BadRequest, format!("'{name}' is missing or invalid.")),
+        Refusal::NoSuchKey => (Status::NotFound, "There is no such key.".to_owned()),
+        Refusal::Denied(denial) => {
+            context.note_denial(&name, None, &denial, "toplevel");
+            (Status::Forbidden, clean(&denial.error(&name)))
+        }
+    })
 }

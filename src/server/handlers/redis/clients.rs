@@ -169,38 +169,38 @@ impl Handlers {
     }
 }
 
-impl Context<'_> {
-    pub fn client_command(&mut self, client: &mut RedisHandler, command: ClientCommand) -> Step {
-        let info = &mut client.info;
+impl RedisHandler {
+    pub fn client_command(&mut self, context: &mut Context<'_>, command: ClientCommand) -> Step {
+        let info = &mut self.info;
         match command {
             ClientCommand::Id => {
                 let id = info.id as i64;
-                return self.say_number(client, id);
+                return context.say_number(self, id);
             }
-            ClientCommand::Info => return self.say_about(client, &Question::Client),
+            ClientCommand::Info => return context.say_about(self, &Question::Client),
             ClientCommand::List(clients) => {
-                return self.say_about(client, &Question::Clients(&clients));
+                return context.say_about(self, &Question::Clients(&clients));
             }
             ClientCommand::Kill(clients) => {
-                let closed = self.kill(client, &clients);
-                return self.say_number(client, closed as i64);
+                let closed = self.kill(context, &clients);
+                return context.say_number(self, closed as i64);
             }
             ClientCommand::KillAt(address) => {
                 let clients = Clients { address: Some(address), ..Clients::default() };
-                if self.kill(client, &clients) == 0 {
-                    return self.say_error(client, "ERR No such client");
+                if self.kill(context, &clients) == 0 {
+                    return context.say_error(self, "ERR No such client");
                 }
             }
-            ClientCommand::Unblock => return self.say_number(client, 0),
+            ClientCommand::Unblock => return context.say_number(self, 0),
             ClientCommand::GetName => {
                 let name = info.name.clone();
-                return self.say(client, |out, version| match name.as_str() {
+                return context.say(self, |out, version| match name.as_str() {
                     "" => resp::put_null(out, version),
                     name => resp::put_bulk(out, name.as_bytes()),
                 });
             }
             ClientCommand::Help => {
-                return self.say(client, |out, _| resp::put_lines(out, CLIENT_HELP));
+                return context.say(self, |out, _| resp::put_lines(out, CLIENT_HELP));
             }
             ClientCommand::SetName(name) => info.name = name,
             ClientCommand::SetLibraryName(name) => info.library_name = name,
@@ -210,55 +210,59 @@ impl Context<'_> {
             ClientCommand::Replies(replies) => {
                 info.replies = replies;
                 // Only ON is answered.
-                self.is_silent = replies != Replies::On;
+                context.is_silent = replies != Replies::On;
             }
-            ClientCommand::Tracking(wanted) => return self.set_tracking(client, wanted),
-            ClientCommand::Cache(is_cached) => return self.set_caching(client, is_cached),
+            ClientCommand::Tracking(wanted) => return self.set_tracking(context, wanted),
+            ClientCommand::Cache(is_cached) => return self.set_caching(context, is_cached),
             ClientCommand::TrackingInfo => {
                 let (caching, differs) = (info.caching, info.caching_differs);
-                return self
-                    .say(client, |out, version| put_tracking(out, version, caching, differs));
+                return context
+                    .say(self, |out, version| put_tracking(out, version, caching, differs));
             }
             ClientCommand::GetRedirection => {
                 let redirection = if info.caching.is_some() { 0 } else { -1 };
-                return self.say_number(client, redirection);
+                return context.say_number(self, redirection);
             }
         }
-        self.say_ok(client)
+        context.say_ok(self)
     }
 
-    fn set_tracking(&mut self, client: &mut RedisHandler, wanted: Option<Caching>) -> Step {
-        let info = &mut client.info;
+    fn set_tracking(&mut self, context: &mut Context<'_>, wanted: Option<Caching>) -> Step {
+        let info = &mut self.info;
         match (wanted, info.caching) {
             (None, _) => {
                 (info.caching, info.caching_differs) = (None, false);
-                self.shared.tracking.forget(self.conn);
+                context.shared.redis.tracking.forget(context.conn);
             }
             (Some(_), _) if info.version == Version::Resp2 => {
                 let error =
                     "ERR tracking needs RESP3, in which a client is told of changes: HELLO 3";
-                return self.say_error(client, error);
+                return context.say_error(self, error);
             }
             (Some(wanted), Some(caching))
                 if wanted != caching && wanted != Caching::All && caching != Caching::All =>
             {
                 let error = "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this \
                              client, and then re-enabling it with a different mode.";
-                return self.say_error(client, error);
+                return context.say_error(self, error);
             }
             (Some(wanted), _) => {
                 info.caching = Some(wanted);
-                self.shared.tracking.insert(self.conn, self.node.machine().applied_revision());
+                context
+                    .shared
+                    .redis
+                    .tracking
+                    .insert(context.conn, context.node.machine().applied_revision());
             }
         }
-        self.say_ok(client)
+        context.say_ok(self)
     }
 
-    fn set_caching(&mut self, client: &mut RedisHandler, is_cached: bool) -> Step {
-        let error = match (is_cached, client.info.caching) {
+    fn set_caching(&mut self, context: &mut Context<'_>, is_cached: bool) -> Step {
+        let error = match (is_cached, self.info.caching) {
             (true, Some(Caching::OptIn)) | (false, Some(Caching::OptOut)) => {
-                client.info.caching_differs = true;
-                return self.say_ok(client);
+                self.info.caching_differs = true;
+                return context.say_ok(self);
             }
             (true, Some(Caching::OptOut)) => {
                 "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."
@@ -271,21 +275,21 @@ impl Context<'_> {
                  OPTIN or OPTOUT mode enabled"
             }
         };
-        self.say_error(client, error)
+        context.say_error(self, error)
     }
 
     /// Closes the connections that are meant. Returns how many they are.
-    fn kill(&mut self, client: &mut RedisHandler, clients: &Clients) -> usize {
-        let (local, now) = (self.shared.local_address, self.now);
-        let others = self.shared.text_clients();
+    fn kill(&mut self, context: &mut Context<'_>, clients: &Clients) -> usize {
+        let (local, now) = (context.shared.local_address, context.now);
+        let others = context.shared.text_clients();
         let others = others.filter(|(_, other)| other.is_one_of(clients, local, now));
         let others: Vec<_> =
             others.map(|(conn, _)| (conn, "a client has said CLIENT KILL")).collect();
         let count = others.len();
-        self.shared.unwanted.extend(others);
-        let is_me = !clients.not_me && client.is_one_of(clients, local, now);
+        context.shared.unwanted.extend(others);
+        let is_me = !clients.not_me && self.is_one_of(clients, local, now);
         if is_me {
-            self.leave(client);
+            context.leave(self);
         }
         count + usize::from(is_me)
     }

@@ -29,92 +29,96 @@ const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client a
     authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to \
     authenticate the client and select the RESP protocol version at the same time";
 
-impl Context<'_> {
+impl RedisHandler {
     /// Takes in the next command of a text client.
-    pub fn take_text(&mut self, client: &mut RedisHandler) -> Step {
-        if client.is_leaving() {
+    pub fn receive(&mut self, context: &mut Context<'_>) -> Step {
+        if self.is_leaving() {
             return Err(Pause::NeedMore);
         }
-        self.skip_rest(client)?;
+        self.skip_rest(context)?;
         // Commands that need no store wait too: a script may publish, and is remembered for `EVALSHA`.
-        if client.running.is_some() {
-            client.is_blocked = true;
+        if self.running.is_some() {
+            self.is_blocked = true;
             return Err(Pause::Stalled);
         }
-        if self.is_full(client.owed()) {
+        if context.is_full(self.owed()) {
             return Err(Pause::Stalled);
         }
-        let is_line = self.unread.first() != Some(&b'*');
+        let is_line = context.unread.first() != Some(&b'*');
         let mut words = Vec::new();
-        match resp::next_command(self.unread, &mut words, &TextLimits::new(&self.config.limits)) {
+        match resp::next_command(
+            context.unread,
+            &mut words,
+            &TextLimits::new(&context.config.limits),
+        ) {
             TextStep::NeedMore { .. } => Err(Pause::NeedMore),
             TextStep::Empty { consumed } => {
-                self.consume(consumed);
+                context.consume(consumed);
                 Ok(())
             }
             TextStep::Oversized { error, consumed, skip } => {
-                self.consume(consumed);
-                client.skip = Some(skip);
-                client.collected.fail();
-                self.say_error(client, &error)
+                context.consume(consumed);
+                self.skip = Some(skip);
+                self.collected.fail();
+                context.say_error(self, &error)
             }
-            TextStep::Error(resp::ProtocolError(error)) => self.last_words(client, &error),
+            TextStep::Error(resp::ProtocolError(error)) => context.last_words(self, &error),
             TextStep::CrossProtocol => {
                 Err(Pause::Close("an HTTP request: this port takes no POST and no Host".into()))
             }
             TextStep::Command { args, consumed } => {
-                self.take_command(client, &Words { args, bytes: consumed, is_line })
+                self.dispatch(context, &Words { args, bytes: consumed, is_line })
             }
         }
     }
 
     /// Drops what has come of a command that is too long.
-    fn skip_rest(&mut self, client: &mut RedisHandler) -> Step {
-        let Some(skip) = &mut client.skip else { return Ok(()) };
-        let dropped = skip.advance(self.unread);
+    fn skip_rest(&mut self, context: &mut Context<'_>) -> Step {
+        let Some(skip) = &mut self.skip else { return Ok(()) };
+        let dropped = skip.advance(context.unread);
         let is_done = skip.is_done();
         match dropped {
-            Ok(dropped) => self.consume(dropped),
-            Err(resp::ProtocolError(error)) => return self.last_words(client, &error),
+            Ok(dropped) => context.consume(dropped),
+            Err(resp::ProtocolError(error)) => return context.last_words(self, &error),
         }
         if !is_done {
             return Err(Pause::NeedMore);
         }
-        client.skip = None;
+        self.skip = None;
         Ok(())
     }
 
-    fn take_command(&mut self, client: &mut RedisHandler, words: &Words<'_>) -> Step {
+    fn dispatch(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
         let checked = Call::new(&words.args).and_then(|call| {
-            self.check_command(client, &call)?;
+            self.check_command(context, &call)?;
             Ok(call)
         });
         let call = match checked {
             Ok(call) => call,
-            Err(error) => return self.refuse_command(client, words, &error),
+            Err(error) => return self.refuse_command(context, words, &error),
         };
-        let mut action = call.action(&self.node.cluster_limits().limits);
+        let mut action = call.action(&context.node.cluster_limits().limits);
         if let Action::Script(script) = action {
-            action = self.shorten_script(client, script);
+            action = self.shorten_script(context, script);
         }
-        if !client.collected.is_queueing() && self.admission.is_late() && may_be_shed(&action) {
-            self.consume_command(client, words, Some(call.command));
-            let answer = self.admission.refuse_late();
-            return self.answer_now(client, &answer, &Shape::Plain.into());
+        if !self.collected.is_queueing() && context.admission.is_late() && may_be_shed(&action) {
+            self.consume_command(context, words, Some(call.command));
+            let answer = context.admission.refuse_late();
+            return self.answer_now(context, &answer, &Shape::Plain.into());
         }
-        if let Some(kind) = client.collected.kind(&action) {
+        if let Some(kind) = self.collected.kind(&action) {
             // With READONLY this node answers from its present state: after all earlier writes.
-            let led_term = if client.info.read_only { None } else { self.node.term_in_charge() };
-            client.is_blocked = client.sequence.must_wait(kind, led_term);
-            if client.is_blocked {
+            let led_term = if self.info.read_only { None } else { context.node.term_in_charge() };
+            self.is_blocked = self.sequence.must_wait(kind, led_term);
+            if self.is_blocked {
                 return Err(Pause::Stalled);
             }
         }
-        self.consume_command(client, words, Some(call.command));
+        self.consume_command(context, words, Some(call.command));
         let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
-        let step = self.execute(client, &call, action, words.is_line);
-        if !is_caching && !client.collected.is_queueing() {
-            client.info.end_caching();
+        let step = self.execute(context, &call, action, words.is_line);
+        if !is_caching && !self.collected.is_queueing() {
+            self.info.end_caching();
         }
         step
     }
@@ -122,180 +126,178 @@ impl Context<'_> {
     /// The command is used up, whether it succeeds or not.
     fn consume_command(
         &mut self,
-        client: &mut RedisHandler,
+        context: &mut Context<'_>,
         words: &Words<'_>,
         row: Option<&'static Row>,
     ) {
-        self.consume(words.bytes);
-        self.shared.counts.requests += 1;
-        self.is_silent = client.info.note_command(CommandName::new(row, &words.args), self.now);
+        context.consume(words.bytes);
+        context.shared.counts.requests += 1;
+        context.is_silent = self.info.note_command(CommandName::new(row, &words.args), context.now);
     }
 
     fn refuse_command(
         &mut self,
-        client: &mut RedisHandler,
+        context: &mut Context<'_>,
         words: &Words<'_>,
         error: &str,
     ) -> Step {
-        let is_first = words.is_line && client.is_new();
-        self.consume_command(client, words, None);
+        let is_first = words.is_line && self.is_new();
+        self.consume_command(context, words, None);
         // Another protocol: from here on every reply would belong to the command before it.
         if let Some(error) = is_first.then(|| redis::other_protocol(&words.args)).flatten() {
-            return self.last_words(client, &error);
+            return context.last_words(self, &error);
         }
-        client.collected.fail();
-        self.say_error(client, error)
+        self.collected.fail();
+        context.say_error(self, error)
     }
 
     fn execute(
         &mut self,
-        client: &mut RedisHandler,
+        context: &mut Context<'_>,
         call: &Call<'_>,
         action: Action,
         is_line: bool,
     ) -> Step {
         let step = match action {
-            Action::Transaction(command) => self.transaction_command(client, call, command),
+            Action::Transaction(command) => self.transaction_command(context, call, command),
             // As in Redis, these also take effect after `MULTI`.
             Action::Local(local @ (Local::Quit | Local::Reset)) => {
-                self.answer_locally(client, local)
+                self.answer_locally(context, local)
             }
-            action if client.collected.is_queueing() => self.queue(client, call, action),
+            action if self.collected.is_queueing() => self.queue(context, call, action),
             Action::Store { request, format } => {
-                if client.info.is_tracked() && !request.is_write() {
-                    self.shared.tracking.track_read(self.conn, call.keys());
+                if self.info.is_tracked() && !request.is_write() {
+                    context.shared.redis.tracking.track_read(context.conn, call.keys());
                 }
                 // `ask_store` counts what it keeps, so the most common path skips the recount.
-                return self.ask_store(client, request, format);
+                return self.ask_store(context, request, format);
             }
             Action::Scan { cursor, range } => {
-                match self.shared.cursors.resume_scan(cursor, range) {
-                    Ok(request) => self.ask_store(client, request, Shape::Scan.into()),
-                    Err(error) => self.say_error(client, error),
+                match context.shared.redis.cursors.resume_scan(cursor, range) {
+                    Ok(request) => self.ask_store(context, request, Shape::Scan.into()),
+                    Err(error) => context.say_error(self, error),
                 }
             }
-            Action::Edit(edit) => self.begin_edit(client, edit),
-            Action::Script(script) => self.begin_script(client, script),
+            Action::Edit(edit) => self.begin_edit(context, edit),
+            Action::Script(script) => self.begin_script(context, script),
             // The answer to a read proves that this connection's earlier writes are committed.
             Action::Local(Local::Wait) => {
-                let replicas = i64::from(self.sure_replicas());
+                let replicas = i64::from(sure_replicas(context));
                 let format = Format::with(move |_, _, out| resp::put_integer(out, replicas));
-                self.ask_store(client, Request::Digest, format)
+                self.ask_store(context, Request::Digest, format)
             }
             // As ZooKeeper answers: the text alone, then the end of the connection.
             Action::Local(Local::Word(word)) if is_line => {
-                self.leave(client);
-                self.say_about(client, &Question::RawWord(word))
+                context.leave(self);
+                context.say_about(self, &Question::RawWord(word))
             }
-            Action::Local(local) => self.answer_locally(client, local),
+            Action::Local(local) => self.answer_locally(context, local),
         };
-        client.recount();
+        self.recount();
         step
     }
 
     fn ask_store(
         &mut self,
-        client: &mut RedisHandler,
+        context: &mut Context<'_>,
         request: Request,
         mut format: Format,
     ) -> Step {
-        let version = client.version();
-        self.shared.requests.work += format.work() as u64;
-        if client.info.read_only && !request.is_write() && !self.node.machine().is_applying() {
-            let answer = self.node.read_locally(&request);
-            self.shared.counts.read(&answer);
-            self.shared.counts.local_reads += 1;
+        let version = self.version();
+        context.shared.requests.work += format.work() as u64;
+        if self.info.read_only && !request.is_write() && !context.node.machine().is_applying() {
+            let answer = context.node.read_locally(&request);
+            context.shared.counts.read(&answer);
+            context.shared.counts.local_reads += 1;
             if let Format::Shape(shape) = &mut format {
-                *shape = self
+                *shape = context
                     .shared
+                    .redis
                     .cursors
                     .with_cursor(Reply { shape: *shape, version }, &answer)
                     .shape;
             }
-            return self.answer_now(client, &answer, &format);
+            return self.answer_now(context, &answer, &format);
         }
-        if let Some(answer) = self.admission.refuse_session(&request, self.remote.ip(), self.now) {
-            return self.answer_now(client, &answer, &format);
+        if let Some(answer) =
+            context.admission.refuse_session(&request, context.remote.ip(), context.now)
+        {
+            return self.answer_now(context, &answer, &format);
         }
-        let (slot, kind) = (client.next_slot(), RequestKind::of(&request));
+        let (slot, kind) = (self.next_slot(), RequestKind::of(&request));
         let shape = match format {
             Format::Shape(shape) => shape,
             Format::Custom(formatter) => {
-                client.collected.format_with(slot, formatter);
-                client.recount();
+                self.collected.format_with(slot, formatter);
+                self.recount();
                 Shape::Plain
             }
         };
-        self.ask_for(client, ReplyTo::Slot(slot, Reply { shape, version }), kind, request);
+        self.submit(context, ReplyTo::Slot(slot, Reply { shape, version }), kind, request);
         Ok(())
     }
 
-    fn answer_now(&mut self, client: &mut RedisHandler, answer: &Answer, format: &Format) -> Step {
-        self.say(client, |out, version| format.put_answer(answer, version, out))
+    fn answer_now(&mut self, context: &mut Context<'_>, answer: &Answer, format: &Format) -> Step {
+        context.say(self, |out, version| format.put_answer(answer, version, out))
     }
 
     /// Answers a command that does not need the store.
-    pub fn answer_locally(&mut self, client: &mut RedisHandler, local: Local) -> Step {
+    pub fn answer_locally(&mut self, context: &mut Context<'_>, local: Local) -> Step {
         match local {
-            Local::Ok => self.say_ok(client),
-            Local::Ping(message) => self.pong(client, message),
-            Local::Echo(message) => self.say(client, |out, _| resp::put_bulk(out, &message)),
+            Local::Ok => context.say_ok(self),
+            Local::Ping(message) => self.pong(context, message),
+            Local::Echo(message) => context.say(self, |out, _| resp::put_bulk(out, &message)),
             Local::Wait => {
-                let replicas = self.sure_replicas();
-                self.say_number(client, i64::from(replicas))
+                let replicas = sure_replicas(context);
+                context.say_number(self, i64::from(replicas))
             }
-            Local::Time => self.say(client, |out, _| put_time(out)),
+            Local::Time => context.say(self, |out, _| put_time(out)),
             Local::Help { topics } => match redis::help_on(&topics) {
-                Ok(text) => self.say(client, |out, version| resp::put_text(out, version, &text)),
-                Err(error) => self.say_error(client, &error),
+                Ok(text) => context.say(self, |out, version| resp::put_text(out, version, &text)),
+                Err(error) => context.say_error(self, &error),
             },
             Local::Commands(query) => {
-                self.say(client, |out, version| query.put_reply(out, version))
+                context.say(self, |out, version| query.put_reply(out, version))
             }
-            Local::Error(error) => self.say_error(client, &error),
-            Local::Hello(greeting) => self.greet(client, greeting),
-            Local::Auth(credentials) => self.authenticate(client, &credentials),
-            Local::Acl(query) => self.answer_acl(client, query),
-            Local::Client(command) => self.client_command(client, command),
-            Local::Scripts(query) => self.answer_about_scripts(client, query),
+            Local::Error(error) => context.say_error(self, &error),
+            Local::Hello(greeting) => self.greet(context, greeting),
+            Local::Auth(credentials) => self.authenticate(context, &credentials),
+            Local::Acl(query) => self.answer_acl(context, query),
+            Local::Client(command) => self.client_command(context, command),
+            Local::Scripts(query) => self.answer_about_scripts(context, query),
             Local::ReadOnly(read_only) => {
-                client.info.read_only = read_only;
-                self.say_ok(client)
+                self.info.read_only = read_only;
+                context.say_ok(self)
             }
-            Local::Reset => self.reset(client),
+            Local::Reset => self.reset(context),
             Local::Quit => {
-                self.leave(client);
-                self.say_ok(client)
+                context.leave(self);
+                context.say_ok(self)
             }
-            Local::Changes { prefix, from } => self.stream_to_text(client, prefix, from),
-            Local::Subscribe(command) => self.subscribe(client, command),
-            Local::Publish { channel, message } => self.publish(client, channel, message),
-            Local::PubSub(query) => self.ask_pubsub(client, &query),
-            Local::Raft(RaftQuery::Expect(id)) => self.expect_cluster(client, id),
-            Local::Raft(query) => self.say_about(client, &Question::Raft(query)),
+            Local::Changes { prefix, from } => self.stream_to_text(context, prefix, from),
+            Local::Subscribe(command) => self.subscribe(context, command),
+            Local::Publish { channel, message } => self.publish(context, channel, message),
+            Local::PubSub(query) => self.ask_pubsub(context, &query),
+            Local::Raft(RaftQuery::Expect(id)) => self.expect_cluster(context, id),
+            Local::Raft(query) => context.say_about(self, &Question::Raft(query)),
             Local::Info { sections } => {
-                self.say_about(client, &Question::Info { sections: &sections })
+                context.say_about(self, &Question::Info { sections: &sections })
             }
-            Local::Why => self.say_about(client, &Question::Why),
-            Local::Config(query) => self.say_about(client, &Question::Config(&query)),
-            Local::Word(word) => self.say_about(client, &Question::Word(word)),
-            Local::Sentinel(query) => self.say_about(client, &Question::Sentinel(&query)),
+            Local::Why => context.say_about(self, &Question::Why),
+            Local::Config(query) => context.say_about(self, &Question::Config(&query)),
+            Local::Word(word) => context.say_about(self, &Question::Word(word)),
+            Local::Sentinel(query) => context.say_about(self, &Question::Sentinel(&query)),
             Local::Role => {
-                let as_sentinel = client.info.asks_sentinel;
-                self.say_about(client, &Question::Role { as_sentinel })
+                let as_sentinel = self.info.asks_sentinel;
+                context.say_about(self, &Question::Role { as_sentinel })
             }
         }
     }
 
-    /// How many other nodes have everything that is committed: the rest of a majority.
-    fn sure_replicas(&self) -> u32 {
-        (self.node.raft().membership().voter_count() / 2) as u32
-    }
-
-    fn pong(&mut self, client: &mut RedisHandler, message: Option<Vec<u8>>) -> Step {
+    fn pong(&mut self, context: &mut Context<'_>, message: Option<Vec<u8>>) -> Step {
         // Among pushed messages of RESP2 the reply has to look like one.
-        let is_among_pushes = client.version() == Version::Resp2 && client.context().is_some();
-        self.say(client, |out, _| match message {
+        let is_among_pushes = self.version() == Version::Resp2 && self.context().is_some();
+        context.say(self, |out, _| match message {
             message if is_among_pushes => {
                 resp::put_array(out, 2);
                 resp::put_bulk(out, b"pong");
@@ -306,32 +308,32 @@ impl Context<'_> {
         })
     }
 
-    fn reset(&mut self, client: &mut RedisHandler) -> Step {
-        client.info.reset();
-        client.collected.forget();
-        self.stop_listening(client);
-        self.shared.tracking.forget(self.conn);
-        self.is_silent = false;
-        self.say(client, |out, _| resp::put_simple(out, "RESET"))
+    fn reset(&mut self, context: &mut Context<'_>) -> Step {
+        self.info.reset();
+        self.collected.forget();
+        context.stop_listening(self);
+        context.shared.redis.tracking.forget(context.conn);
+        context.is_silent = false;
+        context.say(self, |out, _| resp::put_simple(out, "RESET"))
     }
 
     /// `HELLO`: its reply is the first in the new version of RESP.
-    fn greet(&mut self, client: &mut RedisHandler, greeting: Greeting) -> Step {
+    fn greet(&mut self, context: &mut Context<'_>, greeting: Greeting) -> Step {
         let Greeting { version, name, credentials } = greeting;
         if let Some(credentials) = credentials
-            && let Err(error) = self.log_in(client, &credentials)
+            && let Err(error) = self.log_in(context, &credentials)
         {
-            return self.say_error(client, error);
+            return context.say_error(self, error);
         }
-        if !client.info.login.is_known(self.node.machine().users()) {
-            return self.say_error(client, HELLO_WITHOUT_LOGIN);
+        if !self.info.login.is_known(context.node.machine().users()) {
+            return context.say_error(self, HELLO_WITHOUT_LOGIN);
         }
-        let info = &mut client.info;
+        let info = &mut self.info;
         info.version = version.unwrap_or(info.version);
         info.name = name.unwrap_or_else(|| std::mem::take(&mut info.name));
         let id = info.id as i64;
-        let leads = self.node.raft().is_leader();
-        self.say(client, |out, version| {
+        let leads = context.node.raft().is_leader();
+        context.say(self, |out, version| {
             resp::put_map(out, version, 7);
             let mut field = |name: &str, value: &str| {
                 resp::put_bulk(out, name.as_bytes());
@@ -354,12 +356,12 @@ impl Context<'_> {
     /// `RAFT CLUSTER id`. Sessions, changes and versions of keys are named by log indexes, which
     /// mean nothing in another cluster. So a client of another one is refused, and nothing that it
     /// has sent after this is executed.
-    fn expect_cluster(&mut self, client: &mut RedisHandler, wanted: u64) -> Step {
-        let ours = self.node.raft().membership().cluster_id;
+    fn expect_cluster(&mut self, context: &mut Context<'_>, wanted: u64) -> Step {
+        let ours = context.node.raft().membership().cluster_id;
         if ours == wanted {
-            return self.say_ok(client);
+            return context.say_ok(self);
         }
-        let name = &self.config.name;
+        let name = &context.config.name;
         let error = match ours {
             0 => {
                 format!("WRONGCLUSTER {name} belongs to no cluster yet; ask another node, or later")
@@ -369,8 +371,13 @@ impl Context<'_> {
                  the keys again and open new sessions"
             ),
         };
-        self.last_words(client, &error)
+        context.last_words(self, &error)
     }
+}
+
+/// How many other nodes have everything that is committed: the rest of a majority.
+fn sure_replicas(context: &Context<'_>) -> u32 {
+    (context.node.raft().membership().voter_count() / 2) as u32
 }
 
 /// Whether an overloaded node may refuse it. What costs the store nothing is always answered.

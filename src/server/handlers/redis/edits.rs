@@ -64,13 +64,13 @@ impl Editing {
     }
 }
 
-impl Context<'_> {
-    pub fn begin_edit(&mut self, client: &mut RedisHandler, edit: Edit) -> Step {
-        let request = edit.read(&self.node.cluster_limits().limits);
-        client.editing = Some(Box::new(Editing { edit, tries: 1, reply: None }));
-        let slot = client.next_slot();
-        let reply = Reply { version: client.version(), ..Reply::default() };
-        self.ask_for(client, ReplyTo::Slot(slot, reply), RequestKind::Alone, request);
+impl RedisHandler {
+    pub fn begin_edit(&mut self, context: &mut Context<'_>, edit: Edit) -> Step {
+        let request = edit.read(&context.node.cluster_limits().limits);
+        self.editing = Some(Box::new(Editing { edit, tries: 1, reply: None }));
+        let slot = self.next_slot();
+        let reply = Reply { version: self.version(), ..Reply::default() };
+        self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Alone, request);
         Ok(())
     }
 }

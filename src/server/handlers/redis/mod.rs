@@ -6,11 +6,15 @@
 pub mod clients;
 pub mod commands;
 pub mod edits;
+mod replies;
 pub mod scan_cursors;
 pub mod scripts;
+mod state;
 pub mod subscriptions;
 pub mod tracking;
 pub mod transactions;
+
+pub use state::RedisState;
 
 use super::change_streams::ChangeStream;
 use crate::node::Sequence;

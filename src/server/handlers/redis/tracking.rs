@@ -154,12 +154,12 @@ impl Old {
 impl Handlers {
     /// Once a turn: tells clients which of their cached keys have changed.
     pub fn tell_old_keys(&mut self, machine: &Machine, net: &mut Net) {
-        if self.tracking.clients.is_empty() {
+        if self.redis.tracking.clients.is_empty() {
             return;
         }
-        for (conn, old) in self.tracking.take_old(machine) {
+        for (conn, old) in self.redis.tracking.take_old(machine) {
             let version = self.text_client(conn).map(|client| client.version());
-            if version == Some(Version::Resp3) && self.tracking.clients.contains(&conn) {
+            if version == Some(Version::Resp3) && self.redis.tracking.clients.contains(&conn) {
                 self.push_to(conn, old.message(), net);
             }
         }

@@ -61,7 +61,7 @@ impl Context<'_> {
 
 impl Handlers {
     pub fn audit_allowed(&mut self, asker: Asker<'_>, find: impl FnOnce() -> Option<Audited>) {
-        let Some(trail) = &self.audit else { return };
+        let Some(trail) = &self.access.audit else { return };
         let has_writes = trail.has_writes;
         if let Some(audited) = find().filter(|audited| audited.is_admin || has_writes) {
             let event = if audited.is_admin { "admin" } else { "write" };
@@ -79,7 +79,7 @@ impl Handlers {
         what: &str,
         key: Option<&[u8]>,
     ) {
-        let Some(trail) = &mut self.audit else { return };
+        let Some(trail) = &mut self.access.audit else { return };
         let address = remote.to_string();
         let mut object = Object::default()
             .with("at_ms", unix_ms())

@@ -112,7 +112,7 @@ impl Handlers {
         self.counts.denied += 1;
         let (reason, object) = (denial.reason(), denial.object());
         self.audit_event(asker.remote, "denied", asker.user, reason, Some(object.as_bytes()));
-        self.denials.note_entry(asker, reason, context, &object);
+        self.access.denials.note_entry(asker, reason, context, &object);
     }
 
     /// The connection is not read for a while. The log hears of it once a minute at most, so that
@@ -120,8 +120,8 @@ impl Handlers {
     pub fn note_wrong_password(&mut self, conn: ConnId, asker: Asker<'_>) {
         let Asker { user, remote, at, .. } = asker;
         self.counts.wrong_passwords += 1;
-        self.penalties.begin(conn, at);
-        let told_at = &mut self.denials.told_at;
+        self.access.penalties.begin(conn, at);
+        let told_at = &mut self.access.denials.told_at;
         if told_at.is_none_or(|told| at.saturating_duration_since(told) >= SAME_WITHIN) {
             *told_at = Some(at);
             warn!(
@@ -132,7 +132,7 @@ impl Handlers {
             );
         }
         self.audit_event(remote, "wrong password", user, "auth", None);
-        self.denials.note_entry(asker, "auth", "toplevel", "AUTH");
+        self.access.denials.note_entry(asker, "auth", "toplevel", "AUTH");
     }
 }
 

@@ -19,6 +19,23 @@ use crate::protocol::redis::{Call, Flag};
 use crate::raft::Index;
 use crate::server::admission::Step;
 
+/// What this node remembers of its users' doings.
+#[derive(Default)]
+pub struct Access {
+    denials: denials::Denials,
+    /// `None`: nobody wants one.
+    audit: Option<audit_trail::AuditTrail>,
+    /// The version of the users that open connections were checked against.
+    users_version: crate::raft::Index,
+    pub penalties: penalties::Penalties,
+}
+
+impl Access {
+    pub fn set_audit(&mut self, audit: Option<audit_trail::AuditTrail>) {
+        self.audit = audit;
+    }
+}
+
 /// With this name, a client takes the node for a Redis Sentinel, and gets a sentinel's answers.
 const SENTINEL_USER: &str = "sentinel";
 
@@ -232,15 +249,15 @@ impl NotAllowed {
     }
 }
 
-impl Context<'_> {
+impl RedisHandler {
     /// Whether a text client may send this command now.
     pub fn check_command(
         &mut self,
-        client: &mut RedisHandler,
+        context: &mut Context<'_>,
         call: &Call<'_>,
     ) -> Result<(), String> {
-        let users = self.node.machine().users();
-        let login = &mut client.info.login;
+        let users = context.node.machine().users();
+        let login = &mut self.info.login;
         let checked = match call.command.has(Flag::NoAuth) {
             true => Ok(()),
             false => login.check(users, |user| acl::admit_call(user, call)),
@@ -248,38 +265,38 @@ impl Context<'_> {
         if let Err(refused) = checked {
             let error = refused.error(login.name());
             if let NotAllowed::Denied(denial) = refused {
-                let context = if client.collected.is_queueing() { "multi" } else { "toplevel" };
-                let ClientInfo { login, id, .. } = &client.info;
-                self.note_denial(login.name(), Some(*id), &denial, context);
+                let place = if self.collected.is_queueing() { "multi" } else { "toplevel" };
+                let ClientInfo { login, id, .. } = &self.info;
+                context.note_denial(login.name(), Some(*id), &denial, place);
             }
             return Err(error);
         }
-        if self.shared.audit.is_some() {
-            self.audit(client.info.login.name(), || acl::audited_call(call));
+        if context.shared.access.audit.is_some() {
+            context.audit(self.info.login.name(), || acl::audited_call(call));
         }
-        client.context().map_or(Ok(()), |context| context.check_row(call.command))
+        self.context().map_or(Ok(()), |context| context.check_row(call.command))
     }
 
     /// `AUTH`.
-    pub fn authenticate(&mut self, client: &mut RedisHandler, wanted: &Credentials) -> Step {
-        match self.log_in(client, wanted) {
-            Ok(()) => self.say_ok(client),
-            Err(error) => self.say_error(client, error),
+    pub fn authenticate(&mut self, context: &mut Context<'_>, wanted: &Credentials) -> Step {
+        match self.log_in(context, wanted) {
+            Ok(()) => context.say_ok(self),
+            Err(error) => context.say_error(self, error),
         }
     }
 
     pub fn log_in(
         &mut self,
-        client: &mut RedisHandler,
+        context: &mut Context<'_>,
         wanted: &Credentials,
     ) -> Result<(), &'static str> {
-        let info = &mut client.info;
-        let result = info.login.log_in(self.node.machine().users(), wanted);
+        let info = &mut self.info;
+        let result = info.login.log_in(context.node.machine().users(), wanted);
         match result {
             Ok(()) => info.asks_sentinel |= wanted.name.as_deref() == Some(SENTINEL_USER),
             Err(WRONG_PASSWORD) => {
                 let name = wanted.name.as_deref().unwrap_or(DEFAULT_USER);
-                self.note_wrong_password(name, Some(client.info.id));
+                context.note_wrong_password(name, Some(self.info.id));
             }
             Err(_) => {}
         }

@@ -9,17 +9,17 @@ use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use ring::rand::{SecureRandom, SystemRandom};
 
-impl Context<'_> {
-    pub fn answer_acl(&mut self, client: &mut RedisHandler, query: AclQuery) -> Step {
-        let users = self.node.machine().users();
-        let (mut reply, version) = (Vec::new(), client.version());
+impl RedisHandler {
+    pub fn answer_acl(&mut self, context: &mut Context<'_>, query: AclQuery) -> Step {
+        let users = context.node.machine().users();
+        let (mut reply, version) = (Vec::new(), self.version());
         let out = &mut reply;
         match query {
             AclQuery::Cat(names) => {
                 resp::put_array(out, names.len());
                 names.iter().for_each(|name| resp::put_bulk(out, name.as_bytes()));
             }
-            AclQuery::DryRun { user, args } => match self.try_command(&user, &args) {
+            AclQuery::DryRun { user, args } => match try_command(context, &user, &args) {
                 Ok(None) => resp::put_simple(out, "OK"),
                 Ok(Some(denied)) => resp::put_bulk(out, denied.as_bytes()),
                 Err(error) => resp::put_error(out, &error),
@@ -32,36 +32,40 @@ impl Context<'_> {
             AclQuery::Help => resp::put_lines(out, ACL_HELP),
             AclQuery::List => acl::put_rules(out, users),
             AclQuery::Log(entries_max) => {
-                self.shared.denials.put(out, version, entries_max, self.now);
+                context.shared.access.denials.put(out, version, entries_max, context.now);
             }
             AclQuery::ResetLog => {
-                self.shared.denials.clear();
+                context.shared.access.denials.clear();
                 resp::put_simple(out, "OK");
             }
             AclQuery::Users => acl::put_users(out, users),
-            AclQuery::WhoAmI => resp::put_bulk(out, client.info.login.name().as_bytes()),
+            AclQuery::WhoAmI => resp::put_bulk(out, self.info.login.name().as_bytes()),
         }
-        self.say(client, |out, _| *out = reply)
+        context.say(self, |out, _| *out = reply)
     }
+}
 
-    /// `ACL DRYRUN`: why the user may not run the command, if so.
-    fn try_command(&self, name: &str, args: &[Vec<u8>]) -> Result<Option<String>, String> {
-        let user = self.node.machine().users().get(name);
-        let user = user.ok_or_else(|| format!("ERR User '{name}' not found"))?;
-        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-        if redis::find(args[0]).is_none() {
-            return Err(format!("ERR Command '{}' not found", String::from_utf8_lossy(args[0])));
-        }
-        let call = Call::new(&args)?;
-        let checked = acl::check_sets(user, |user| acl::admit_call(user, &call));
-        let checked = checked.and_then(|()| {
-            let action = call.action(&self.node.cluster_limits().limits);
-            let Action::Store { request, .. } = action else { return Ok(()) };
-            let store = self.node.machine().store();
-            LeaseUse::of(&request, store).map_or(Ok(()), |used| used.check(user, store, &mut 0))
-        });
-        Ok(checked.err().map(|denial| denial.in_words(name)))
+/// `ACL DRYRUN`: why the user may not run the command, if so.
+fn try_command(
+    context: &Context<'_>,
+    name: &str,
+    args: &[Vec<u8>],
+) -> Result<Option<String>, String> {
+    let user = context.node.machine().users().get(name);
+    let user = user.ok_or_else(|| format!("ERR User '{name}' not found"))?;
+    let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+    if redis::find(args[0]).is_none() {
+        return Err(format!("ERR Command '{}' not found", String::from_utf8_lossy(args[0])));
     }
+    let call = Call::new(&args)?;
+    let checked = acl::check_sets(user, |user| acl::admit_call(user, &call));
+    let checked = checked.and_then(|()| {
+        let action = call.action(&context.node.cluster_limits().limits);
+        let Action::Store { request, .. } = action else { return Ok(()) };
+        let store = context.node.machine().store();
+        LeaseUse::of(&request, store).map_or(Ok(()), |used| used.check(user, store, &mut 0))
+    });
+    Ok(checked.err().map(|denial| denial.in_words(name)))
 }
 
 fn new_password(digits: usize) -> String {

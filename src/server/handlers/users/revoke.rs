@@ -11,7 +11,7 @@ const NO_LONGER: &str = "its user may no longer do what it does";
 impl Handlers {
     /// Once a turn: closes connections that have lost their user, or what they listen to.
     pub fn apply_users(&mut self, users: &Users) {
-        if users.version() == std::mem::replace(&mut self.users_version, users.version()) {
+        if users.version() == std::mem::replace(&mut self.access.users_version, users.version()) {
             return;
         }
         let lost = self.all.iter().filter_map(|(conn, handler)| {
@@ -21,7 +21,7 @@ impl Handlers {
                     client.stream.is_some() || !client.subscriptions.is_empty(),
                 ),
                 Handler::Binary(client) => (&client.login, client.stream.is_some()),
-                Handler::Etcd(client) if !client.may_go_on(conn, &self.watches, users) => {
+                Handler::Etcd(client) if !client.may_go_on(conn, self.etcd.watches(), users) => {
                     return Some((conn, NO_LONGER));
                 }
                 _ => return None,
@@ -44,7 +44,7 @@ impl Handlers {
         let prefix = handler.stream_prefix();
         let may = |check: &dyn Fn(&User) -> bool| user.rule_sets().any(check);
         prefix.is_none_or(|prefix| may(&|user| acl::check_changes(user, prefix).is_ok()))
-            && self.pubsub.names(conn).all(|(name, is_pattern)| match is_pattern {
+            && self.redis.pubsub().names(conn).all(|(name, is_pattern)| match is_pattern {
                 true => may(&|user| user.may_use_channel_pattern(name)),
                 false => may(&|user| user.may_use_channel(name)),
             })

@@ -153,10 +153,10 @@ fn with_store(object: Object, view: &View<'_>) -> Object {
         .with("bytes", machine.store().bytes())
         .with("leases", machine.store().leases().len());
     let watchers = Object::default()
-        .with("watches", view.handlers.watches.len())
+        .with("watches", view.handlers.etcd.watches().len())
         .with("watch_streams", view.watch_streams())
         .with("change_streams", view.handlers.streams.len())
-        .with("subscribers", view.handlers.pubsub.clients());
+        .with("subscribers", view.handlers.redis.pubsub().clients());
     object
         .with("store", store)
         .with("watchers", watchers)

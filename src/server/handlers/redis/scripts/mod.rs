@@ -44,95 +44,95 @@ pub struct RunningScript {
     may_have_effect: bool,
 }
 
-impl Context<'_> {
+impl RedisHandler {
     /// A script that only releases a lock becomes the command that does so.
-    pub fn shorten_script(&mut self, client: &mut RedisHandler, call: ScriptCall) -> Action {
+    pub fn shorten_script(&mut self, context: &mut Context<'_>, call: ScriptCall) -> Action {
         let ([key], [value], true, None) =
             (&call.keys[..], &call.arguments[..], call.may_write, call.request)
         else {
             return Action::Script(call);
         };
-        let scripts = &mut self.shared.scripts;
+        let scripts = &mut context.shared.redis.scripts;
         let script = match &call.script {
             ScriptName::Text(text) => is_release(text).then(|| Rc::new(Script::new(text.clone()))),
             ScriptName::Hash(hash) => scripts.find(hash).filter(|script| script.is_release),
         };
         // What its user may do depends on the commands of the script.
         if let Some(script) = script
-            && !client.collected.is_queueing()
-            && client.info.login.is_unrestricted(self.node.machine().users())
+            && !self.collected.is_queueing()
+            && self.info.login.is_unrestricted(context.node.machine().users())
             && scripts.load(&script).is_ok()
         {
             let words: [&[u8]; 3] = [b"DELIFEQ", key, value];
             let release = redis::Call::new(&words).expect("DELIFEQ takes a key and a value");
-            return release.action(&self.node.cluster_limits().limits);
+            return release.action(&context.node.cluster_limits().limits);
         }
         Action::Script(call)
     }
 
-    pub fn begin_script(&mut self, client: &mut RedisHandler, call: ScriptCall) -> Step {
+    pub fn begin_script(&mut self, context: &mut Context<'_>, call: ScriptCall) -> Step {
         let ScriptCall { script, keys, arguments, may_write, request } = call;
         let sends_text = matches!(script, ScriptName::Text(_));
         let script = match script {
             ScriptName::Text(text) => Some(Rc::new(Script::new(text))),
-            ScriptName::Hash(hash) => self.shared.scripts.find(&hash),
+            ScriptName::Hash(hash) => context.shared.redis.scripts.find(&hash),
         };
-        let Some(script) = script else { return self.say_error(client, NO_SCRIPT) };
-        if let Err(error) = self.load_script(&script) {
-            return self.say_error(client, &error);
+        let Some(script) = script else { return context.say_error(self, NO_SCRIPT) };
+        if let Err(error) = load_script(context, &script) {
+            return context.say_error(self, &error);
         }
-        let (version, caller) = (client.version(), client.info.login.caller());
+        let (version, caller) = (self.version(), self.info.login.caller());
         let (hash, text) = (&script.hash, sends_text.then(|| script.text()));
         let call = Call { version, may_write, request, caller, hash, keys, arguments, text };
         let call = Bytes::from(call.to_bytes());
         // A command always fits, but the text of `EVALSHA` comes on top.
         if !sends_text && call.len() + script.text().len() > CALL_BYTES_MAX {
-            return self.say_error(client, TOO_LONG);
+            return context.say_error(self, TOO_LONG);
         }
         let without_text = (!sends_text).then(|| (call.clone(), script));
         let may_have_effect = may_write || request.is_some();
-        client.running = Some(Box::new(RunningScript { without_text, may_have_effect }));
-        let reply = ReplyTo::Slot(client.next_slot(), Reply { version, ..Reply::default() });
-        self.ask_for(client, reply, RequestKind::Alone, Request::Write { command: call });
+        self.running = Some(Box::new(RunningScript { without_text, may_have_effect }));
+        let reply = ReplyTo::Slot(self.next_slot(), Reply { version, ..Reply::default() });
+        self.submit(context, reply, RequestKind::Alone, Request::Write { command: call });
         Ok(())
     }
 
-    /// The client pays for the time of compiling.
-    fn load_script(&mut self, script: &Rc<Script>) -> Result<(), String> {
-        let began = Instant::now();
-        let loaded = self.shared.scripts.load(script);
-        self.shared.requests.work += began.elapsed().as_nanos() as u64 * WORK_PER_NANOSECOND;
-        loaded
-    }
-
-    pub fn answer_about_scripts(&mut self, client: &mut RedisHandler, query: ScriptQuery) -> Step {
-        let scripts = &mut self.shared.scripts;
+    pub fn answer_about_scripts(&mut self, context: &mut Context<'_>, query: ScriptQuery) -> Step {
+        let scripts = &mut context.shared.redis.scripts;
         match query {
             ScriptQuery::Load(text) => {
                 let script = Rc::new(Script::new(text));
-                match self.load_script(&script) {
-                    Ok(()) => self.say(client, |out, _| put_bulk(out, script.hash.as_bytes())),
-                    Err(error) => self.say_error(client, &error),
+                match load_script(context, &script) {
+                    Ok(()) => context.say(self, |out, _| put_bulk(out, script.hash.as_bytes())),
+                    Err(error) => context.say_error(self, &error),
                 }
             }
             ScriptQuery::Exists(hashes) => {
                 let known: Vec<bool> =
                     hashes.iter().map(|hash| scripts.find(hash).is_some()).collect();
-                self.say(client, |out, _| {
+                context.say(self, |out, _| {
                     put_array(out, known.len());
                     known.iter().for_each(|known| put_integer(out, i64::from(*known)));
                 })
             }
             ScriptQuery::Flush => {
                 scripts.flush();
-                self.say_ok(client)
+                context.say_ok(self)
             }
             // Nobody can ask while one runs.
             ScriptQuery::Kill => {
-                self.say_error(client, "NOTBUSY No scripts in execution right now.")
+                context.say_error(self, "NOTBUSY No scripts in execution right now.")
             }
         }
     }
+}
+
+/// The client pays for the time of compiling.
+fn load_script(context: &mut Context<'_>, script: &Rc<Script>) -> Result<(), String> {
+    let began = Instant::now();
+    let loaded = context.shared.redis.scripts.load(script);
+    context.shared.requests.work += began.elapsed().as_nanos() as u64 * WORK_PER_NANOSECOND;
+    loaded
 }
 
 impl Handlers {
@@ -143,7 +143,7 @@ impl Handlers {
         is_backlogged: &dyn Fn(NodeId) -> bool,
         admission: &mut Admission,
     ) {
-        let Handlers { script_runner, scripts, pubsub, .. } = self;
+        let super::RedisState { script_runner, scripts, pubsub, .. } = &mut self.redis;
         let published =
             script_runner.run(&mut RunnerContext { node, scripts, pubsub, is_backlogged });
         self.publish_all(published, admission);
@@ -157,7 +157,7 @@ impl Handlers {
         node: &mut Node,
         admission: &mut Admission,
     ) {
-        let published = self.script_runner.answer(ticket, answer, node);
+        let published = self.redis.script_runner.answer(ticket, answer, node);
         self.publish_all(published, admission);
     }
 
@@ -182,7 +182,7 @@ impl Handlers {
             client.running = Some(running);
             let routing = client.sequence.routing(client.info.id);
             let (place, origin) = ((asked.conn, asked.reply), (asked.arrived, asked.is_silent));
-            let bytes = self.requests.ask(
+            let bytes = self.requests.submit(
                 node,
                 &mut Login::of_operator(),
                 place,

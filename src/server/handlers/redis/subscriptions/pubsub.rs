@@ -25,34 +25,38 @@ pub const UNREAD_OUTBOXES: usize = 8;
 /// Work that a publisher pays for each receiver.
 const DELIVERY_WORK: u64 = 1024;
 
-impl Context<'_> {
-    pub fn subscribe(&mut self, client: &mut RedisHandler, command: Subscribe) -> Step {
+impl RedisHandler {
+    pub fn subscribe(&mut self, context: &mut Context<'_>, command: Subscribe) -> Step {
         let bytes = command.names.iter().map(|name| NAME_BYTES + name.len()).sum();
         if command.wanted
-            && let Err(failure) = self.admission.may_keep(bytes)
+            && let Err(failure) = context.admission.may_keep(bytes)
         {
-            return self.say_failed(client, failure);
+            return context.say_failed(self, failure);
         }
         let mut reply = Vec::new();
-        self.shared.pubsub.change(self.conn, command, &mut reply, client.version());
-        client.subscriptions = self.shared.pubsub.subscriptions(self.conn);
+        context.shared.redis.pubsub.change(context.conn, command, &mut reply, self.version());
+        self.subscriptions = context.shared.redis.pubsub.subscriptions(context.conn);
         // It is a message, so a client that wants no replies gets it as well.
-        self.is_silent = false;
-        self.say(client, |out, _| out.extend_from_slice(&reply))
+        context.is_silent = false;
+        context.say(self, |out, _| out.extend_from_slice(&reply))
     }
 
-    pub fn ask_pubsub(&mut self, client: &mut RedisHandler, query: &PubSubQuery) -> Step {
+    pub fn ask_pubsub(&mut self, context: &mut Context<'_>, query: &PubSubQuery) -> Step {
         let mut reply = Vec::new();
-        self.shared.requests.work += self.shared.pubsub.channels() as u64;
-        self.shared.pubsub.put_reply(query, self.config.limits.answer_bytes_max(), &mut reply);
-        self.say(client, |out, _| out.extend_from_slice(&reply))
+        context.shared.requests.work += context.shared.redis.pubsub.channels() as u64;
+        context.shared.redis.pubsub.put_reply(
+            query,
+            context.config.limits.answer_bytes_max(),
+            &mut reply,
+        );
+        context.say(self, |out, _| out.extend_from_slice(&reply))
     }
 
     /// `PUBLISH`. The reply is the number of receivers at this node, as in a Redis cluster.
-    pub fn publish(&mut self, client: &mut RedisHandler, channel: Name, message: Rc<[u8]>) -> Step {
-        match self.shared.announce(channel, message, self.admission) {
-            Ok(count) => self.say_number(client, count as i64),
-            Err(failure) => self.say_failed(client, failure),
+    pub fn publish(&mut self, context: &mut Context<'_>, channel: Name, message: Rc<[u8]>) -> Step {
+        match context.shared.announce(channel, message, context.admission) {
+            Ok(count) => context.say_number(self, count as i64),
+            Err(failure) => context.say_failed(self, failure),
         }
     }
 }
@@ -60,8 +64,8 @@ impl Context<'_> {
 impl Handlers {
     /// How many would get a message at this node.
     pub fn listeners(&mut self, channel: &[u8]) -> usize {
-        let count = self.pubsub.receivers(channel).len();
-        self.requests.work += self.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
+        let count = self.redis.pubsub.receivers(channel).len();
+        self.requests.work += self.redis.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
         count
     }
 
@@ -73,9 +77,9 @@ impl Handlers {
         message: Rc<[u8]>,
         admission: &mut Admission,
     ) -> Result<usize, Failure> {
-        let receivers = self.pubsub.receivers(&channel);
+        let receivers = self.redis.pubsub.receivers(&channel);
         let count = receivers.len();
-        self.requests.work += self.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
+        self.requests.work += self.redis.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
         let post = Post {
             channel: Rc::clone(&channel),
             message: Rc::clone(&message),
@@ -83,46 +87,46 @@ impl Handlers {
         };
         if count > 0 {
             admission.may_keep(post.bytes())?;
-            if !self.pubsub.has_room(post.bytes()) {
+            if !self.redis.pubsub.has_room(post.bytes()) {
                 let message =
                     "too many messages wait to be delivered; nothing was done, try again later";
                 let (code, message) = (FailureCode::Overloaded, message.to_string());
                 return Err(Failure { code, message, leader: None });
             }
-            self.pubsub.push(post);
+            self.redis.pubsub.push(post);
         }
-        self.published.push(PeerMessage::Published { channel, message });
+        self.redis.published.push(PeerMessage::Published { channel, message });
         Ok(count)
     }
 
     /// A client of another member has published this.
     pub fn hear_published(&mut self, channel: Name, message: Rc<[u8]>, admission: &Admission) {
-        if self.pubsub.clients() == 0 {
+        if self.redis.pubsub.clients() == 0 {
             return;
         }
         let post = Post { channel, message, receivers: None };
-        match self.pubsub.has_room(post.bytes()) && !admission.is_memory_refused() {
-            true => self.pubsub.push(post),
-            false => self.pubsub.drop_one(),
+        match self.redis.pubsub.has_room(post.bytes()) && !admission.is_memory_refused() {
+            true => self.redis.pubsub.push(post),
+            false => self.redis.pubsub.drop_one(),
         }
     }
 
     /// A message of this node for its own subscribers.
     pub fn tell_here(&mut self, channel: &str, message: &str) {
         let (channel, message) = (channel.as_bytes().into(), message.as_bytes().into());
-        self.pubsub.push(Post { channel, message, receivers: None });
+        self.redis.pubsub.push(Post { channel, message, receivers: None });
     }
 
     /// Once a turn: messages reach their subscribers, as far as a turn goes.
     pub fn deliver_published(&mut self, net: &mut Net) {
         let mut delivered = 0;
         while delivered < DELIVERED_PER_TURN
-            && let Some(next) = self.pubsub.next()
+            && let Some(next) = self.redis.pubsub.next()
         {
             delivered += match next {
                 Delivery::Looked { cost_bytes } => cost_bytes,
                 Delivery::Tell { receiver, channel, message } => {
-                    if self.pubsub.is_wanted(&receiver, &channel) {
+                    if self.redis.pubsub.is_wanted(&receiver, &channel) {
                         self.tell_published(receiver, &channel, &message, net);
                     }
                     DELIVERY_BYTES + message.len()
@@ -151,7 +155,7 @@ impl Handlers {
 
     /// Sends a message that answers no command. It waits behind the answers to earlier commands.
     pub fn push_to(&mut self, conn: ConnId, message: Vec<u8>, net: &mut Net) {
-        let pushed_max = self.pushed_bytes_max;
+        let pushed_max = self.redis.pushed_bytes_max;
         let Some(client) = self.text_client(conn) else { return };
         client.answer_at_once(message);
         if let Some(outbox) = net.outbox(conn) {

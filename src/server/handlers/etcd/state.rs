@@ -1,0 +1,98 @@
+//! What all clients of etcd share, and the work for them that no message begins.
+
+use super::hashes::Hashes;
+use super::snapshots::SnapshotCall;
+use super::watches::Watches;
+use super::{CallId, CallTimers, Leaderless, LongAnswers, Pings, Withdrawals};
+use crate::net::{ConnId, Net};
+use crate::node::Node;
+use crate::raft::Index;
+use crate::server::admission::Admission;
+use crate::server::handlers::Handlers;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// Except for watches, what a connection leaves here finds nobody in its next turn, and goes then.
+pub struct EtcdState {
+    pub(super) watches: Watches,
+    /// Calls that have waited for a lock, and may have it now.
+    pub(super) woken: Vec<(ConnId, CallId)>,
+    /// Those that could not find out, and ask again when there is a leader.
+    pub(super) leaderless_waiters: BTreeSet<(ConnId, CallId)>,
+    pub(super) withdrawals: Withdrawals,
+    pub(super) long_answers: LongAnswers,
+    /// Clients with requests that wait until they have read.
+    pub(super) readers: BTreeSet<ConnId>,
+    /// Calls that fetch a snapshot.
+    pub(super) snapshots: BTreeMap<(ConnId, CallId), SnapshotCall>,
+    pub(super) hashes: Hashes,
+    pub(super) leaderless: Leaderless,
+    pub(super) pings: Pings,
+    pub(super) call_timers: CallTimers,
+    /// The newest revision in an answer.
+    pub(super) told_revision: Index,
+}
+
+impl EtcdState {
+    pub fn new(admission: &Admission) -> Self {
+        EtcdState {
+            watches: Watches::new(&admission.memory.kept),
+            woken: Vec::new(),
+            leaderless_waiters: BTreeSet::new(),
+            withdrawals: Withdrawals::new(&admission.memory.kept),
+            long_answers: LongAnswers::new(&admission.memory.calls),
+            readers: BTreeSet::new(),
+            snapshots: BTreeMap::new(),
+            hashes: Hashes::default(),
+            leaderless: Leaderless::default(),
+            pings: Pings::default(),
+            call_timers: CallTimers::default(),
+            told_revision: 0,
+        }
+    }
+
+    pub fn watches(&self) -> &Watches {
+        &self.watches
+    }
+
+    pub fn has_work(&self, node: &Node) -> bool {
+        self.watches.has_work()
+            || self.long_answers.has_work()
+            || self.withdrawals.has_work()
+            || self.hashes.has_work(node)
+    }
+
+    /// Whether keys of waiters for locks are still being removed, for at most `timeout`.
+    pub fn delays_stop(&self, timeout: Duration, now: Instant) -> bool {
+        self.withdrawals.delay_stop(timeout, now)
+    }
+
+    /// The connection has ended.
+    pub fn forget(&mut self, conn: ConnId) {
+        self.watches.forget(conn);
+    }
+}
+
+impl Handlers {
+    /// Once a turn: continues the calls that outlast one. Returns the connections that may be done.
+    pub fn continue_calls(
+        &mut self,
+        node: &mut Node,
+        net: &mut Net,
+        admission: &mut Admission,
+        now: Instant,
+    ) -> Vec<ConnId> {
+        let outbox_max = admission.unread_bytes_max();
+        let mut ended = self.feed_watches(node, net, admission, now);
+        self.wake_waiters(node, now);
+        self.submit_deferred(node, net, outbox_max, now);
+        self.go_on_with_snapshots(node, net, outbox_max, now);
+        self.grant_uploads(net, admission, now);
+        let hashed = self.advance_hashes(node, net, outbox_max);
+        for conn in self.resume_long_answers(node, net, outbox_max, now).into_iter().chain(hashed) {
+            admission.note(conn);
+            ended.push(conn);
+        }
+        ended
+    }
+}

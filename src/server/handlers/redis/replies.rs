@@ -1,0 +1,73 @@
+//! Replies that need no answer of the node.
+
+use super::RedisHandler;
+use crate::kv::Failure;
+use crate::protocol::redis;
+use crate::protocol::redis::resp::{self, Version};
+use crate::server::admission::Step;
+use crate::server::handlers::context::{Context, Question};
+
+impl Context<'_> {
+    /// Answers a text client at once, after its earlier commands.
+    pub fn say(
+        &mut self,
+        client: &mut RedisHandler,
+        write: impl FnOnce(&mut Vec<u8>, Version),
+    ) -> Step {
+        let mut reply = Vec::new();
+        write(&mut reply, client.version());
+        self.said(client, reply)
+    }
+
+    pub fn said(&mut self, client: &mut RedisHandler, reply: Vec<u8>) -> Step {
+        self.shared.counts.errors += u64::from(resp::is_error(&reply));
+        if self.is_silent && client.aside.is_none() {
+            return Ok(());
+        }
+        client.answer_at_once(reply);
+        client.write_ready(self.out);
+        Ok(())
+    }
+
+    pub fn say_ok(&mut self, client: &mut RedisHandler) -> Step {
+        self.say(client, |out, _| resp::put_simple(out, "OK"))
+    }
+
+    pub fn say_number(&mut self, client: &mut RedisHandler, number: i64) -> Step {
+        self.say(client, |out, _| resp::put_integer(out, number))
+    }
+
+    pub fn say_error(&mut self, client: &mut RedisHandler, error: &str) -> Step {
+        self.say(client, |out, _| resp::put_error(out, error))
+    }
+
+    /// The same in the words that text clients expect of the store.
+    pub fn say_failed(&mut self, client: &mut RedisHandler, failure: Failure) -> Step {
+        let answer = crate::kv::Answer::Failed(failure);
+        self.say(client, |out, _| redis::answer_to_resp(&answer, redis::Reply::default(), out))
+    }
+
+    pub fn say_about(&mut self, client: &mut RedisHandler, question: &Question<'_>) -> Step {
+        let reply = self.answer_about(question, Some(client));
+        self.said(client, reply)
+    }
+
+    /// Ends the change stream and the subscriptions of a client.
+    pub fn stop_listening(&mut self, client: &mut RedisHandler) {
+        client.stop_listening();
+        self.shared.streams.forget(self.conn);
+        self.shared.redis.pubsub.forget(self.conn);
+    }
+
+    /// Reads nothing more. The connection closes after the answers to what came before.
+    pub fn leave(&mut self, client: &mut RedisHandler) {
+        client.leave();
+        self.stop_listening(client);
+    }
+
+    /// The bytes make no sense from here on: says so and leaves.
+    pub fn last_words(&mut self, client: &mut RedisHandler, error: &str) -> Step {
+        self.leave(client);
+        self.say_error(client, error)
+    }
+}

@@ -1,0 +1,78 @@
+//! What all Redis clients share.
+
+use super::scan_cursors::ScanCursors;
+use super::scripts::runner::ScriptRunner;
+use super::subscriptions::pubsub::{self, PubSub};
+use super::tracking::Tracking;
+use crate::config::Config;
+use crate::kv::Answer;
+use crate::net::ConnId;
+use crate::node::PeerMessage;
+use crate::protocol::redis::Reply;
+use crate::script::Scripts;
+use crate::server::admission::memory::Total;
+
+pub struct RedisState {
+    /// They are valid on any connection.
+    pub(super) cursors: ScanCursors,
+    pub(super) pubsub: PubSub,
+    pub(super) tracking: Tracking,
+    pub(super) scripts: Scripts,
+    pub(super) script_runner: ScriptRunner,
+    /// The most unread bytes of a client that gets messages without asking.
+    pub(super) pushed_bytes_max: usize,
+    /// Messages for all other members.
+    pub(super) published: Vec<PeerMessage>,
+}
+
+impl RedisState {
+    /// `kept`: the memory that is kept for all clients.
+    pub fn new(config: &Config, kept: &Total) -> Self {
+        RedisState {
+            cursors: ScanCursors::new(kept),
+            pubsub: PubSub::new(kept),
+            tracking: Tracking::new(kept),
+            scripts: Scripts::default(),
+            script_runner: ScriptRunner::new(config),
+            pushed_bytes_max: pubsub::UNREAD_OUTBOXES * config.client_outbox_bytes_max,
+            published: Vec::new(),
+        }
+    }
+
+    pub fn pubsub(&self) -> &PubSub {
+        &self.pubsub
+    }
+
+    pub fn tracking(&self) -> &Tracking {
+        &self.tracking
+    }
+
+    pub fn script_runner(&self) -> &ScriptRunner {
+        &self.script_runner
+    }
+
+    /// The memory of compiled and waiting scripts.
+    pub fn script_bytes(&self) -> usize {
+        self.scripts.bytes() + self.script_runner.bytes()
+    }
+
+    /// Gives the answer to a `SCAN` its cursor.
+    pub fn with_cursor(&mut self, form: Reply, answer: &Answer) -> Reply {
+        self.cursors.with_cursor(form, answer)
+    }
+
+    pub fn has_published(&self) -> bool {
+        !self.published.is_empty()
+    }
+
+    /// Messages for all other members since the last call.
+    pub fn take_published(&mut self) -> Vec<PeerMessage> {
+        std::mem::take(&mut self.published)
+    }
+
+    /// The connection has ended.
+    pub fn forget(&mut self, conn: ConnId) {
+        self.pubsub.forget(conn);
+        self.tracking.forget(conn);
+    }
+}
