@@ -152,11 +152,9 @@ impl Node {
         }
         let what = "this node has dropped its state; nothing was read, try again".to_string();
         self.fail_own_reads(u64::MAX, &failure(FailureCode::NoLeader, what));
-        self.early_reads.clear();
-        let searches = std::mem::take(&mut self.searches).into_iter().map(|(_, search)| search);
-        for read in std::mem::take(&mut self.reads).into_values().chain(searches) {
+        for origin in std::mem::take(&mut self.reads).into_origins() {
             let what = "this node has dropped its state; ask another".to_string();
-            self.answer(read.origin, Answer::Failed(failure(FailureCode::ShuttingDown, what)));
+            self.answer(origin, Answer::Failed(failure(FailureCode::ShuttingDown, what)));
         }
         // Other nodes wait for the answers to what they have forwarded.
         self.messages.retain(|(_, message)| matches!(message, PeerMessage::ForwardReply { .. }));

@@ -40,8 +40,7 @@ pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 
 use crate::kv::{self, Answer, Limits, Machine, Request};
 use crate::raft::{
-    self, Distrust, Entry, Index, Membership, Message, NodeId, Position, Raft, ReadId, Restored,
-    Term,
+    self, Distrust, Entry, Index, Membership, Message, NodeId, Position, Raft, Restored, Term,
 };
 use crate::util::codec::Malformed;
 use audit::{Audit, Point};
@@ -57,23 +56,18 @@ use peers::{PeerStatus, Peers};
 use requests::RequestIds;
 use requests::forwards::Forwards;
 use requests::held::{Held, HeldRequest};
-use requests::in_order::InOrder;
 use requests::order::RequestOrder;
 use requests::own_reads::OwnReads;
 pub use requests::pending_writes::PENDING_WORK_MAX;
 use requests::pending_writes::{PendingWrite, PendingWrites};
-use requests::reads::PendingRead;
+use requests::reads::Reads;
 use requests::scripts::ScriptRouting;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// How many requests may wait for an answer. At the limit, new ones are refused as not done.
 pub const REQUESTS_MAX: usize = 65_536;
-
-/// Steps that searches through keys may take per turn. Once they are used up, further searches wait for
-/// the next turn. The last search may exceed the limit by its own cost.
-const SEARCH_STEPS_PER_TURN: u64 = kv::RANGE_WORK_MAX as u64 / 4;
 
 /// The usual [`NodeConfig::snapshot_piece_bytes`]: a piece of this size is written in a millisecond.
 pub const SNAPSHOT_PIECE_BYTES: usize = 256 * 1024;
@@ -191,13 +185,7 @@ pub struct Node {
     ids: RequestIds,
     /// Writes in this leader's log, by index.
     writes: PendingWrites,
-    reads: InOrder<ReadId, PendingRead>,
-    /// Reads that wait until an entry is applied, by its index.
-    early_reads: BTreeSet<(Index, ReadId)>,
-    /// Confirmed reads that look at many keys. They wait here, so that short reads can overtake them.
-    searches: VecDeque<(ReadId, PendingRead)>,
-    /// Steps that all searches together have taken.
-    search_steps: u64,
+    reads: Reads,
     forwards: Forwards,
     order: RequestOrder,
     own_reads: OwnReads,
@@ -282,10 +270,7 @@ impl Node {
             aging: Aging::default(),
             lease_timers: LeaseTimers::default(),
             writes: PendingWrites::default(),
-            reads: InOrder::default(),
-            early_reads: BTreeSet::new(),
-            searches: VecDeque::new(),
-            search_steps: 0,
+            reads: Reads::default(),
             forwards: Forwards::default(),
             order: RequestOrder::default(),
             own_reads: OwnReads::default(),
@@ -326,14 +311,14 @@ impl Node {
 
     /// Requests that have no answer yet.
     pub fn requests_pending(&self) -> usize {
-        let reads = self.reads.len() + self.searches.len();
+        let reads = self.reads.len();
         let with_others = self.forwards.len() + self.order.waiting() + self.own_reads.len();
         self.writes.len() + reads + with_others + self.held.len() + self.scripts.waiting()
     }
 
     /// Steps that searches through keys have taken since this process started.
     pub fn search_steps(&self) -> u64 {
-        self.search_steps
+        self.reads.search_steps()
     }
 
     pub fn tally(&self) -> Tally {

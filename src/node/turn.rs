@@ -43,7 +43,7 @@ impl Node {
             || !self.messages.is_empty()
             || !self.answers.is_empty()
             || self.has_backup_reads()
-            || !self.searches.is_empty()
+            || self.reads.has_searches()
             || self.may_release_held()
             || self.leader_to_ask().is_some()
             || self.machine.applied() < self.raft.commit_index()

@@ -3,7 +3,7 @@
 
 pub(in crate::node) mod forwards;
 pub(in crate::node) mod held;
-pub(in crate::node) mod in_order;
+mod in_order;
 pub(in crate::node) mod order;
 pub(in crate::node) mod own_reads;
 pub(in crate::node) mod pending_writes;
@@ -18,7 +18,6 @@ use crate::kv::{
 };
 use crate::node::{
     HeldRequest, Node, Origin, Outgoing, PeerMessage, PendingWrite, REQUESTS_MAX, Routing,
-    SEARCH_STEPS_PER_TURN,
 };
 use crate::raft::{self, Bytes, Index, NodeId, Payload, ProposeError, ReadId, number};
 use own_reads::may_be_read_here;

@@ -13,7 +13,6 @@
 //! before its question.
 
 use crate::kv::{Answer, Failure, FailureCode, Found, ReadOp, Request};
-use crate::node::requests::reads::{PendingRead, Wanted};
 use crate::node::requests::{failure, overloaded, users_have_changed};
 use crate::node::{HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
 use crate::raft::{Index, NodeId, Term, number};
@@ -275,7 +274,7 @@ impl Node {
         {
             self.own_reads.answered.pop_front();
             for read in self.own_reads.take_below(end) {
-                self.carry_out_own_read(read, index);
+                self.carry_out_own_read(read);
             }
         }
         if self.own_reads.waiting.len() < before {
@@ -283,7 +282,7 @@ impl Node {
         }
     }
 
-    fn carry_out_own_read(&mut self, read: OwnRead, index: Index) {
+    fn carry_out_own_read(&mut self, read: OwnRead) {
         let OwnRead { ticket, users, request, .. } = read;
         let origin = Origin::Client { ticket, users };
         if !self.is_allowed_still(origin, &request) {
@@ -300,11 +299,7 @@ impl Node {
         let id = self.next_id();
         match self.carry_out_read(&request, id) {
             Some(answer) => self.answer(origin, answer),
-            None => {
-                let wanted = Wanted::Request(request);
-                let search = PendingRead { origin, wanted, index, is_confirmed: true };
-                self.searches.push_back((id, search));
-            }
+            None => self.reads.add_search(id, origin, request),
         }
     }
 }

@@ -3,22 +3,70 @@
 use super::*;
 use crate::kv::etcd::Reply;
 use crate::kv::{AwaitedReply, EtcdError};
+use std::collections::{BTreeSet, VecDeque};
 
-#[derive(Debug)]
-pub(in crate::node) struct PendingRead {
-    pub(in crate::node) origin: Origin,
-    pub(in crate::node) wanted: Wanted,
-    /// It sees the state after this entry. A search may see a later one.
-    pub(in crate::node) index: Index,
-    /// This node has proved that it still led after the read arrived.
-    pub(in crate::node) is_confirmed: bool,
+/// Steps that searches through keys may take per turn. Once they are used up, further searches wait for
+/// the next turn. The last search may exceed the limit by its own cost.
+const SEARCH_STEPS_PER_TURN: u64 = crate::kv::RANGE_WORK_MAX as u64 / 4;
+
+/// The reads that wait for a proof of leadership, for an entry, or for their turn.
+#[derive(Debug, Default)]
+pub(in crate::node) struct Reads {
+    pending: in_order::InOrder<ReadId, PendingRead>,
+    /// Those that wait until an entry is applied, by its index.
+    early: BTreeSet<(Index, ReadId)>,
+    /// Confirmed reads that look at many keys. They wait here, so that short reads can overtake them.
+    searches: VecDeque<Search>,
+    /// Steps that all searches together have taken.
+    search_steps: u64,
 }
 
 #[derive(Debug)]
-pub(in crate::node) enum Wanted {
+struct PendingRead {
+    origin: Origin,
+    wanted: Wanted,
+    /// It sees the state after this entry. A search may see a later one.
+    index: Index,
+    /// This node has proved that it still led after the read arrived.
+    is_confirmed: bool,
+}
+
+#[derive(Debug)]
+enum Wanted {
     /// The answer was read already. It is valid if this node led at that time.
     Found(Answer),
     Request(Request),
+}
+
+#[derive(Debug)]
+struct Search {
+    id: ReadId,
+    origin: Origin,
+    request: Request,
+}
+
+impl Reads {
+    pub fn len(&self) -> usize {
+        self.pending.len() + self.searches.len()
+    }
+
+    pub fn has_searches(&self) -> bool {
+        !self.searches.is_empty()
+    }
+
+    pub fn search_steps(&self) -> u64 {
+        self.search_steps
+    }
+
+    pub fn add_search(&mut self, id: ReadId, origin: Origin, request: Request) {
+        self.searches.push_back(Search { id, origin, request });
+    }
+
+    /// Everybody who waits for an answer.
+    pub fn into_origins(self) -> impl Iterator<Item = Origin> {
+        let searches = self.searches.into_iter().map(|search| search.origin);
+        self.pending.into_values().map(|read| read.origin).chain(searches)
+    }
 }
 
 impl Node {
@@ -48,9 +96,9 @@ impl Node {
         let is_applied = index == self.machine.applied();
         let found = if is_applied { self.carry_out_read(&request, id) } else { None };
         let wanted = found.map_or(Wanted::Request(request), Wanted::Found);
-        self.reads.insert(id, PendingRead { origin, wanted, index, is_confirmed: false });
+        self.reads.pending.insert(id, PendingRead { origin, wanted, index, is_confirmed: false });
         if !is_applied {
-            self.early_reads.insert((index, id));
+            self.reads.early.insert((index, id));
         }
         value_bytes
     }
@@ -67,13 +115,13 @@ impl Node {
 
     /// The entry at this index has just been applied.
     pub(in crate::node) fn carry_out_reads(&mut self, index: Index) {
-        while let Some(&(_, id)) = self.early_reads.first().filter(|read| read.0 <= index) {
-            self.early_reads.pop_first();
-            let found = self.reads.get(&id).and_then(|read| match &read.wanted {
+        while let Some(&(_, id)) = self.reads.early.first().filter(|read| read.0 <= index) {
+            self.reads.early.pop_first();
+            let found = self.reads.pending.get(&id).and_then(|read| match &read.wanted {
                 Wanted::Request(request) => self.carry_out_read(request, id),
                 Wanted::Found(_) => None,
             });
-            let Some(read) = self.reads.get_mut(&id) else { continue };
+            let Some(read) = self.reads.pending.get_mut(&id) else { continue };
             if let Some(answer) = found {
                 read.wanted = Wanted::Found(answer);
             }
@@ -85,25 +133,25 @@ impl Node {
 
     /// The read fails, because this node may not lead any more.
     pub(in crate::node) fn abort_read(&mut self, id: ReadId) {
-        let Some(read) = self.reads.remove(&id) else { return };
-        self.early_reads.remove(&(read.index, id));
+        let Some(read) = self.reads.pending.remove(&id) else { return };
+        self.reads.early.remove(&(read.index, id));
         self.fail_not_leader(read.origin);
     }
 
     /// This node has proved that it still led after that read arrived.
     pub(in crate::node) fn confirm_read(&mut self, id: ReadId) {
-        let Some(read) = self.reads.get_mut(&id) else { return };
+        let Some(read) = self.reads.pending.get_mut(&id) else { return };
         read.is_confirmed = true;
         if let Some(PendingRead { wanted: Wanted::Request(Request::Lease(request)), .. }) =
-            self.reads.get(&id)
+            self.reads.pending.get(&id)
             && let Some(index) = self.lease_settled_at(request).or(self.keys_settled_at(request))
         {
-            self.early_reads.insert((index, id));
+            self.reads.early.insert((index, id));
             return;
         }
-        let Some(read) = self.reads.get(&id) else { return };
+        let Some(read) = self.reads.pending.get(&id) else { return };
         if read.index <= self.machine.applied()
-            && let Some(read) = self.reads.remove(&id)
+            && let Some(read) = self.reads.pending.remove(&id)
         {
             self.answer_read(id, read);
         }
@@ -129,20 +177,18 @@ impl Node {
     /// Carries out some of the searches. The others wait for the next turn, so that turns stay short and
     /// other reads are not delayed.
     pub(in crate::node) fn search(&mut self) {
-        let upto = self.search_steps + SEARCH_STEPS_PER_TURN;
-        while self.search_steps < upto
-            && let Some((id, search)) = self.searches.pop_front()
+        let upto = self.reads.search_steps + SEARCH_STEPS_PER_TURN;
+        while self.reads.search_steps < upto
+            && let Some(Search { id, origin, request }) = self.reads.searches.pop_front()
         {
-            if let Wanted::Request(request) = &search.wanted {
-                // Nothing else reaches the other node while a long answer is on its way.
-                let bytes_max = match search.origin {
-                    Origin::Peer { .. } => self.config.limits.answer_bytes_max(),
-                    Origin::Client { .. } => usize::MAX,
-                };
-                let (answer, steps) = self.read_answer(request, id, bytes_max);
-                self.search_steps += steps;
-                self.answer(search.origin, answer);
-            }
+            // Nothing else reaches the other node while a long answer is on its way.
+            let bytes_max = match origin {
+                Origin::Peer { .. } => self.config.limits.answer_bytes_max(),
+                Origin::Client { .. } => usize::MAX,
+            };
+            let (answer, steps) = self.read_answer(&request, id, bytes_max);
+            self.reads.search_steps += steps;
+            self.answer(origin, answer);
         }
     }
 
@@ -154,7 +200,7 @@ impl Node {
             Wanted::Request(Request::Lease(request)) => {
                 return self.answer_about_leases(read.origin, &request);
             }
-            Wanted::Request(_) => return self.searches.push_back((id, read)),
+            Wanted::Request(request) => return self.reads.add_search(id, read.origin, request),
         };
         self.answer(read.origin, answer);
     }
@@ -173,7 +219,7 @@ impl Node {
         }
         let number = self.next_id();
         let (answer, steps) = self.read_answer(request, number, usize::MAX);
-        self.search_steps += steps;
+        self.reads.search_steps += steps;
         answer
     }
 
