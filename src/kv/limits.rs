@@ -68,7 +68,10 @@ impl Limits {
         let (key_bytes, value_bytes) = match command {
             Command::Write { op, .. } => (op.key_bytes(), op.value_bytes()),
             Command::Txn(txn) => txn.longest(),
-            _ => (0, 0),
+            Command::OpenSession
+            | Command::Users(_)
+            | Command::Lease(_)
+            | Command::Compact { .. } => (0, 0),
         };
         within("key", key_bytes, self.key_bytes_max)?;
         within("value", value_bytes, self.value_bytes_max)?;
@@ -135,7 +138,17 @@ impl Limits {
             WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } => {
                 self.check_transaction(transaction)
             }
-            _ => Ok(()),
+            WriteOp::Put { .. }
+            | WriteOp::Delete { .. }
+            | WriteOp::CompareAndSet { .. }
+            | WriteOp::Increment { .. }
+            | WriteOp::Set { .. }
+            | WriteOp::Remove { .. }
+            | WriteOp::PutMany { .. }
+            | WriteOp::DeleteMany { .. }
+            | WriteOp::Append { .. }
+            | WriteOp::Flush
+            | WriteOp::Timed { op: TimedOp::Set { .. } | TimedOp::Expire { .. }, .. } => Ok(()),
         }
     }
 

@@ -112,7 +112,14 @@ impl ReadOp {
     pub fn answer_bytes_max(&self, limits: &Limits) -> usize {
         match self {
             ReadOp::Etcd(_) => ETCD_ANSWER_BYTES_MAX,
-            _ => limits.answer_bytes_max(),
+            ReadOp::Values(_)
+            | ReadOp::Lengths(_)
+            | ReadOp::Range(_)
+            | ReadOp::RandomKey
+            | ReadOp::Expiry(_)
+            | ReadOp::Versions(_)
+            | ReadOp::Digest
+            | ReadOp::Stat(_) => limits.answer_bytes_max(),
         }
     }
 
@@ -141,7 +148,13 @@ impl ReadOp {
             ReadOp::Etcd(request) => {
                 RangeRequest::read(request).is_ok_and(|range| range.is_search())
             }
-            _ => false,
+            ReadOp::Values(_)
+            | ReadOp::Lengths(_)
+            | ReadOp::RandomKey
+            | ReadOp::Expiry(_)
+            | ReadOp::Versions(_)
+            | ReadOp::Digest
+            | ReadOp::Stat(_) => false,
         }
     }
 
@@ -181,7 +194,20 @@ impl WriteOp<'_> {
                     transaction.steps.iter().map(|step| STEP_ANSWER_BYTES + bytes(step)).sum();
                 sum.min(transaction.answer_bytes_max as usize)
             }
-            _ => 0,
+            WriteOp::Put { .. }
+            | WriteOp::Delete { .. }
+            | WriteOp::CompareAndSet { .. }
+            | WriteOp::Increment { .. }
+            | WriteOp::Set { .. }
+            | WriteOp::Remove { .. }
+            | WriteOp::PutMany { .. }
+            | WriteOp::DeleteMany { .. }
+            | WriteOp::Append { .. }
+            | WriteOp::Flush
+            | WriteOp::Timed {
+                op: TimedOp::Set { .. } | TimedOp::Expire { .. } | TimedOp::RemoveExpired { .. },
+                ..
+            } => 0,
         }
     }
 }

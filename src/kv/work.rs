@@ -83,7 +83,19 @@ impl WriteOp<'_> {
             WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } => {
                 transaction.needs(store)
             }
-            _ => self.own_needs(),
+            WriteOp::Put { .. }
+            | WriteOp::Delete { .. }
+            | WriteOp::CompareAndSet { .. }
+            | WriteOp::Increment { .. }
+            | WriteOp::Set { .. }
+            | WriteOp::Remove { .. }
+            | WriteOp::PutMany { .. }
+            | WriteOp::DeleteMany { .. }
+            | WriteOp::Flush
+            | WriteOp::Timed {
+                op: TimedOp::Set { .. } | TimedOp::Expire { .. } | TimedOp::RemoveExpired { .. },
+                ..
+            } => self.own_needs(),
         }
     }
 
@@ -100,7 +112,16 @@ impl WriteOp<'_> {
             WriteOp::Append { key, value, .. } => {
                 Needs::op(key.len() + value.len() + BUFFER_BYTES_MIN)
             }
-            _ => Needs::op(self.key_bytes() + self.value_bytes()),
+            WriteOp::Put { .. }
+            | WriteOp::Delete { .. }
+            | WriteOp::CompareAndSet { .. }
+            | WriteOp::Set { .. }
+            | WriteOp::Remove { .. }
+            | WriteOp::Flush
+            | WriteOp::Timed {
+                op: TimedOp::Set { .. } | TimedOp::Expire { .. } | TimedOp::Transaction(_),
+                ..
+            } => Needs::op(self.key_bytes() + self.value_bytes()),
         }
     }
 }
@@ -143,7 +164,14 @@ impl ReadOp {
     pub fn search_work(&self, store: &Store) -> usize {
         match self {
             ReadOp::Range(range) => range.search_work(store),
-            _ => 0,
+            ReadOp::Values(_)
+            | ReadOp::Lengths(_)
+            | ReadOp::RandomKey
+            | ReadOp::Expiry(_)
+            | ReadOp::Versions(_)
+            | ReadOp::Digest
+            | ReadOp::Stat(_)
+            | ReadOp::Etcd(_) => 0,
         }
     }
 }
