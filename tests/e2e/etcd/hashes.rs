@@ -64,5 +64,5 @@ fn a_hash_covers_versions_and_refuses_revisions_that_are_not_there() {
         let error = format!("etcdserver: mvcc: required revision {error}");
         assert!(status == 400 && answer.contains(&error), "{answer}");
     }
-    assert!(!call(&cluster, 0, "/v3/maintenance/hash", "{}").contains("_revision"));
+    assert!(call(&cluster, 0, "/v3/maintenance/hash", "{}").contains("hash_revision"));
 }

@@ -59,8 +59,8 @@ impl EtcdClient {
                 answers::put_hash(
                     &mut answer,
                     hashes::folded(context.node.machine().digest()),
-                    0,
-                    0,
+                    context.node.machine().store().compact_revision(),
+                    context.newest_revision(),
                 );
             }
             Method::MemberRemove | Method::MemberPromote | Method::MoveLeader => {
