@@ -22,6 +22,7 @@ mod members;
 mod peers;
 mod requests;
 mod snapshot;
+mod start;
 mod turn;
 mod users;
 
@@ -209,6 +210,8 @@ pub struct Node {
     newer: NewerEntries,
     /// Entries up to this one may change users.
     users_known_at: Index,
+    /// `None` once it is applied.
+    start_backlog: Option<start::StartBacklog>,
     /// When the present snapshot is on disk, the log after this position stays.
     keeps_log_after: Position,
     /// The term this node leads, as of the last input.
@@ -259,6 +262,7 @@ impl Node {
         let mut rng = fastrand::Rng::with_seed(config.raft.seed);
         assert_eq!(machine.applied(), raft.commit_index(), "the state is that of the snapshot");
         let mut node = Node {
+            start_backlog: Some(start::StartBacklog::new(raft.log().last().index)),
             raft,
             machine,
             ids: RequestIds::new(&mut rng),

@@ -83,6 +83,7 @@ impl Node {
             self.confirm_read(read.id);
         }
         self.apply_committed()?;
+        self.note_catch_up();
         if !self.machine.is_applying() {
             self.carry_out_own_reads();
             self.search();

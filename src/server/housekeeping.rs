@@ -88,7 +88,7 @@ impl<D: Disk> Server<D> {
         records.meters.look_at_leader(raft.term(), raft.leader());
         let patience = config.election * ELECTIONS_WITHOUT_LEADER;
         let room = (&mut *net, admission.unread_bytes_max());
-        handlers.look_at_leader(raft.leader().is_some(), patience, room, now);
+        handlers.look_at_leader(node, patience, room, now);
         for what in peers.take_news() {
             records.log_lines.events.note(EventKind::Connection, what);
         }

@@ -66,6 +66,10 @@ impl RpcStatus {
     pub const NOT_DONE: Self = known(Code::Unavailable, "there is no connection available");
     /// Also ends a watch whose client asked for a leader (`hasleader`).
     pub const NO_LEADER: Self = known(Code::Unavailable, "etcdserver: no leader");
+    /// For streams at a node that has just started. clientv3 resumes them, at another node if it knows
+    /// one. After [`Self::NO_LEADER`] it would not, and Kubernetes would list all keys again.
+    pub(crate) const CATCHING_UP: Self =
+        known(Code::Unavailable, "raftkv: this node is catching up; not done, try again");
     pub const TIMED_OUT: Self = known(Code::Unavailable, "etcdserver: request timed out");
     /// Only for calls that may be repeated.
     pub(crate) const DEADLINE_EXCEEDED: Self =

@@ -1,7 +1,7 @@
 //! Watches and old revisions across snapshots and restarts, and observers of an election.
 
-use super::{JSON, begin_post, call, number, read_head};
-use crate::support::processes::{Cluster, STEADY};
+use super::{JSON, begin_post, call, number, post, read_head};
+use crate::support::processes::{Cluster, STEADY, await_condition};
 use raftkv::util::base64;
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
@@ -57,6 +57,32 @@ fn nodes_that_restart_or_are_sent_a_snapshot_serve_the_revisions_before_it() {
         let range = format!(r#"{{"key":"YQ==","range_end":"Yg==","revision":"{first}"}}"#);
         assert_eq!(number(&call(&cluster, node, "/v3/kv/range", &range), "mod_revision"), first);
     }
+}
+
+#[test]
+fn a_restarted_node_lets_watches_retry_until_it_has_caught_up() {
+    const FROM_NOW: &str = r#"{"create_request":{"key":"YQ=="}}"#;
+    let mut cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_leader();
+    put(&cluster, leader, "in the snapshot");
+    cluster.await_same_applied();
+    super::snapshot(&cluster, leader);
+    put(&cluster, leader, "in the log");
+    (0..3).for_each(|node| cluster.kill(node));
+    cluster.start_node(leader);
+    await_condition("it listens", || cluster.info(leader).is_some());
+    let (status, body) = post(&cluster, leader, "/v3/watch", JSON, FROM_NOW);
+    assert_eq!(status, 503, "{body}");
+    // clientv3 gives a watch up after "no leader".
+    assert!(body.contains("catching up") && !body.contains("no leader"), "{body}");
+    (0..3).filter(|node| *node != leader).for_each(|node| cluster.start_node(node));
+    cluster.await_leader();
+    await_condition("it has caught up", || {
+        read_head(&mut begin_post(&cluster, leader, "/v3/watch", JSON, FROM_NOW)) == 200
+    });
+    let mut watch = stream(&cluster, leader, "/v3/watch", FROM_NOW);
+    put(&cluster, leader, "new");
+    assert_eq!(values(&mut watch, 1), ["new"]);
 }
 
 #[test]

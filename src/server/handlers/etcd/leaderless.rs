@@ -3,7 +3,8 @@
 
 use super::{CallId, EtcdClient};
 use crate::net::{ConnId, Net};
-use crate::protocol::etcd::RpcStatus;
+use crate::node::Node;
+use crate::protocol::etcd::{Method, RpcStatus};
 use crate::server::handlers::Handlers;
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,15 @@ pub const ELECTIONS_WITHOUT_LEADER: u32 = 6;
 pub struct Leaderless {
     since: Option<Instant>,
     pub is_long: bool,
+}
+
+/// A node that waits for its first leader has not lost one. etcd would not listen yet, so clients keep
+/// their streams.
+pub(super) fn status_without_leader(method: Method, node: &Node) -> RpcStatus {
+    match method.answers_many() && !node.has_caught_up_once() {
+        true => RpcStatus::CATCHING_UP,
+        false => RpcStatus::NO_LEADER,
+    }
 }
 
 impl EtcdClient {
@@ -29,12 +39,12 @@ impl Handlers {
     /// Ends streams that need a leader, if there was none for `patience`.
     pub fn look_at_leader(
         &mut self,
-        has_leader: bool,
+        node: &Node,
         patience: Duration,
         (net, outbox_max): (&mut Net, usize),
         now: Instant,
     ) {
-        if has_leader {
+        if node.raft().leader().is_some() {
             self.etcd.leaderless = Leaderless::default();
             return;
         }
@@ -43,16 +53,17 @@ impl Handlers {
             return;
         }
         self.etcd.leaderless.is_long = true;
+        let status = status_without_leader(Method::Watch, node);
         for conn in self.all.keys() {
-            self.end_streams(conn, net, outbox_max);
+            self.end_streams(conn, &status, net, outbox_max);
         }
     }
 
-    fn end_streams(&mut self, conn: ConnId, net: &mut Net, outbox_max: usize) {
+    fn end_streams(&mut self, conn: ConnId, status: &RpcStatus, net: &mut Net, outbox_max: usize) {
         let Some(client) = self.etcd_client(conn) else { return };
         let ended = client.streams_with_leader();
         if let Some(outbox) = net.outbox(conn) {
-            ended.iter().for_each(|id| client.end(*id, &RpcStatus::NO_LEADER, outbox));
+            ended.iter().for_each(|id| client.end(*id, status, outbox));
         }
         client.push(conn, net, outbox_max);
         ended.into_iter().for_each(|id| self.etcd.watches.end_call((conn, id)));

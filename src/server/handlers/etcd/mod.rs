@@ -409,7 +409,7 @@ impl EtcdClient {
         let malformed = || RpcStatus::against_protocol("malformed grpc-timeout");
         let wait = options.timeout.map(|text| timeout(text).ok_or_else(malformed)).transpose()?;
         if options.needs_leader && context.shared.etcd.leaderless.is_long {
-            return Err(RpcStatus::NO_LEADER);
+            return Err(leaderless::status_without_leader(method, context.node));
         }
         let login = self.caller(context, options.token, options.credentials)?;
         let deadline = wait.and_then(|wait| context.now.checked_add(wait));

@@ -61,11 +61,13 @@ impl EtcdClient {
         id: CallId,
         wanted: &WatchCreate<'_>,
     ) -> DispatchResult {
-        if !context.node.has_state() {
-            return Err(RpcStatus::NO_LEADER);
+        // At an old state, a watch from now on would get changes from before its creation.
+        let knows_present = context.node.has_caught_up_once()
+            || context.newest_revision() > context.node.machine().store().revision();
+        if !context.node.has_state() || (wanted.start_revision == 0 && !knows_present) {
+            return Err(RpcStatus::CATCHING_UP);
         }
-        let has_applied = context.node.machine().applied() > 0;
-        if has_applied && context.node.raft().membership().level < USERS_LEVEL {
+        if context.node.raft().membership().level < USERS_LEVEL {
             // The store has no revisions, so the watch would stay silent.
             return Err(status_of(EtcdError::NoVersions));
         }
