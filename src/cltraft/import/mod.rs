@@ -16,7 +16,7 @@ use crate::json::Object;
 use crate::kv::{ExistingKeys, LeaseId};
 use crate::raft::Index;
 use etcd::Etcd;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::Write;
 
 /// The distance from etcd's revision to the first one here. etcd may go on for a while, and a client
@@ -32,7 +32,8 @@ struct Copied {
     keys: u64,
     keys_with_lease: u64,
     bytes: u64,
-    leases: BTreeSet<LeaseId>,
+    /// With the number of their keys.
+    leases: BTreeMap<LeaseId, u64>,
 }
 
 /// How etcd differs from the copy at its end.
@@ -41,7 +42,7 @@ struct Changes {
     revision: Index,
     written: u64,
     deleted: u64,
-    /// Keys with a lease that are gone. Their leases end here too.
+    /// Keys that are gone with their leases. Those end here too.
     expired: u64,
 }
 
@@ -98,7 +99,7 @@ pub fn import(
 impl Copied {
     fn copy(&mut self, etcd: &mut Etcd<'_>, sink: &mut Sink<'_>, total: u64) -> Result<(), String> {
         for id in etcd.lease_ids()? {
-            self.leases.insert(id);
+            self.leases.insert(id, 0);
             sink.add_lease(etcd.lease(id)?)?;
         }
         let mut progress = ProgressLine::on_stderr();
@@ -106,9 +107,10 @@ impl Copied {
             if let Some(id) = key.stay.lease() {
                 self.keys_with_lease += 1;
                 // It has ended since the revision.
-                if self.leases.insert(id) {
+                if !self.leases.contains_key(&id) {
                     sink.add_lease(etcd.lease(id)?)?;
                 }
+                *self.leases.entry(id).or_default() += 1;
             }
             self.keys += 1;
             self.bytes += (key.key.len() + key.value.len()) as u64;
@@ -129,17 +131,24 @@ impl Copied {
         if changes.revision == self.revision {
             return Ok(changes);
         }
-        let (mut kept, mut kept_with_lease) = (0, 0);
+        let (mut kept, mut gone_by_lease) = (0, self.leases.clone());
         // Revision 0 is the present one, which cannot be compacted.
         etcd.visit_keys(0, false, |_, key| {
             let is_old = key.created <= self.revision;
             changes.written += u64::from(key.modified > self.revision);
             kept += u64::from(is_old);
-            kept_with_lease += u64::from(is_old && key.stay.lease().is_some());
+            if let Some(gone) = key.stay.lease().and_then(|id| gone_by_lease.get_mut(&id)) {
+                *gone = gone.saturating_sub(u64::from(is_old));
+            }
             Ok(())
         })?;
         let gone = self.keys.saturating_sub(kept);
-        changes.expired = self.keys_with_lease.saturating_sub(kept_with_lease).min(gone);
+        // A key that was deleted while its lease lives, such as a released lock, would stay here for as
+        // long as the lease is renewed.
+        for id in etcd.lease_ids()? {
+            gone_by_lease.remove(&id);
+        }
+        changes.expired = gone_by_lease.values().sum::<u64>().min(gone);
         changes.deleted = gone - changes.expired;
         Ok(changes)
     }

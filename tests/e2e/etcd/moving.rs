@@ -5,8 +5,10 @@ use super::{JSON, begin_post, call, number, post, read_head};
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
 use crate::support::resp::Resp;
 use raftkv::util::base64;
-use std::io::BufRead;
+use std::io::{BufRead, Read, Write, copy};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
+use std::thread;
 
 fn b64(text: &str) -> String {
     base64::encode(text.as_bytes())
@@ -167,6 +169,42 @@ fn an_import_keeps_revisions_versions_and_leases() {
     let report = succeeds(&cluster, &["import", "--replace", "--from-etcd", &from]);
     assert!(report.starts_with("5 keys (") && report.contains(" 2 leases "), "{report}");
     check_goes_on_from(&source, &cluster);
+}
+
+/// Imports through a proxy, which makes this call at the source as soon as the leases are asked for.
+fn import_overtaken_by(path: &str, request: &str) -> (Option<i32>, String) {
+    let (source, cluster) = (source(), started(1));
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let from = listener.local_addr().expect("its address").to_string();
+    let mut server = TcpStream::connect(source.address(0)).expect("the source listens");
+    thread::scope(|scope| {
+        let import = scope.spawn(|| cltraft(&cluster, &["import", "--from-etcd", &from]));
+        let (mut client, _) = listener.accept().expect("the import connects");
+        let [mut answers, mut to_client] =
+            [&server, &client].map(|socket| socket.try_clone().expect("a socket"));
+        scope.spawn(move || copy(&mut answers, &mut to_client));
+        let (mut buffer, mut change) = ([0; 4096], Some((path, request)));
+        while let Ok(length @ 1..) = client.read(&mut buffer) {
+            if String::from_utf8_lossy(&buffer[..length]).contains("LeaseLeases")
+                && let Some((path, request)) = change.take()
+            {
+                call(&source, 0, path, request);
+            }
+            server.write_all(&buffer[..length]).expect("the source reads");
+        }
+        let _ = server.shutdown(Shutdown::Both);
+        let (status, _, errors) = import.join().expect("the import ends");
+        (status, errors)
+    })
+}
+
+#[test]
+fn an_import_tells_a_released_lock_from_a_lease_that_has_ended() {
+    let unlock = format!(r#"{{"key":"{}"}}"#, b64("32/20"));
+    let (status, errors) = import_overtaken_by("/v3/lock/unlock", &unlock);
+    assert!(status == Some(1) && errors.contains("and 1 deleted"), "{errors}");
+    let (status, errors) = import_overtaken_by("/v3/lease/revoke", r#"{"ID":32}"#);
+    assert!(status == Some(0) && errors.contains("2 keys with a lease have left"), "{errors}");
 }
 
 #[test]
