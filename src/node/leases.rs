@@ -12,7 +12,7 @@
 //!   leader answers its first renewal.
 //! - A renewal that meets an entry that ends the lease waits for that entry.
 
-use super::requests::failure;
+use super::requests::{failure, incomplete};
 use super::{Node, Origin};
 use crate::kv::{
     Answer, Command, EndedLeases, Executed, Failure, FailureCode, Found, FoundLease,
@@ -212,6 +212,13 @@ impl Node {
                 self.fits(ids.len() * size_of::<LeaseId>()).map(|()| Found::Leases(ids))
             }
         };
+        // The lease may still be on its way, and its owner would give it up for good.
+        let is_premature = |found: &Found| match found {
+            Found::Renewed(ttls_ms) => self.machine.is_incomplete() && ttls_ms.contains(&0),
+            Found::Lease(None) => self.machine.is_incomplete(),
+            _ => false,
+        };
+        let found = found.and_then(|it| if is_premature(&it) { Err(incomplete()) } else { Ok(it) });
         let (index, leader) = (self.machine.applied(), number(self.raft.id()));
         self.answer(
             origin,

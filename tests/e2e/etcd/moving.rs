@@ -220,6 +220,8 @@ fn an_import_that_fails_half_way_is_marked_and_can_be_repeated() {
         ("/v3/kv/range", ALL_KEYS),
         ("/v3/kv/range", r#"{"key":"aw=="}"#),
         ("/v3/kv/put", r#"{"key":"aw=="}"#),
+        ("/v3/lease/keepalive", r#"{"ID":9}"#),
+        ("/v3/lease/timetolive", r#"{"ID":9}"#),
     ] {
         let (status, answer) = post(&cluster, 0, path, JSON, request);
         assert!(status != 200 && answer.contains("is incomplete"), "{path}: {answer}");
