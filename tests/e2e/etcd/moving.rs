@@ -1,7 +1,7 @@
 //! What must hold for clients that come from etcd, or back from a backup: revisions, versions and
 //! leases. The source of an import is a cluster of raftkv here, and a real etcd in `tests/interop/etcd`.
 
-use super::{JSON, begin_post, call, number, post, read_head};
+use super::{JSON, begin_post, call, get, number, post, read_head};
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
 use crate::support::resp::Resp;
 use raftkv::util::base64;
@@ -226,6 +226,7 @@ fn an_import_that_fails_half_way_is_marked_and_can_be_repeated() {
         let (status, answer) = post(&cluster, 0, path, JSON, request);
         assert!(status != 200 && answer.contains("is incomplete"), "{path}: {answer}");
     }
+    assert_eq!(["/health", "/readyz"].map(|path| get(&cluster, 0, path)), [503, 200]);
     let (status, _, errors) = cltraft(&cluster, &["backup", "-"]);
     assert!(status == Some(3) && errors.contains("is incomplete"), "{errors}");
     await_condition("WHY to say it", || cluster.nc(0, "why\n").contains("is incomplete"));
