@@ -322,7 +322,9 @@ impl Loads {
             }
         }
         store.begin_revisions(index + self.revision_offset);
-        store.history_mut().start_after(index + self.revision_offset);
+        // The last step changes no key, so a watch can begin at its revision.
+        let is_finished = !self.is_incomplete();
+        store.history_mut().start_after(index + self.revision_offset - u64::from(is_finished));
         Outcome::Swapped(true)
     }
 

@@ -140,7 +140,9 @@ impl Machine {
         self.set_membership(index, membership);
         self.store.begin_revisions(index);
         self.applied = index;
-        self.store.history_mut().start_after(index);
+        // A watch can begin at the first revision, which has no events.
+        let has_revisions = self.counts_versions();
+        self.store.history_mut().start_after(index - u64::from(has_revisions));
     }
 
     fn set_membership(&mut self, revision: Index, membership: Rc<Membership>) {
@@ -280,7 +282,9 @@ impl Machine {
     ) -> Self {
         let last = applied + loads.revision_offset;
         let newest = if store.counts_versions() { store.revision().min(last) } else { last };
-        store.history_mut().start_after(newest);
+        // An entry that begins the revisions has no events to forget, unless it has loaded keys.
+        let is_first = store.revisions.oldest == last && !loads.is_incomplete();
+        store.history_mut().start_after(newest.saturating_sub(is_first.into()));
         store.has_large_leases = membership.level >= LARGE_LEVEL;
         Machine {
             store,

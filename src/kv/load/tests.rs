@@ -143,3 +143,21 @@ fn a_new_cluster_begins_above_the_revision_without_an_offset() {
     assert_eq!((machine.applied(), machine.applied_revision()), (1011, 1011));
     assert_eq!(machine.level(), VERSIONS_LEVEL);
 }
+
+/// An observer of an election watches from the revision in the header of a read, not from the next one.
+#[test]
+fn a_watch_can_begin_at_the_first_revision_after_a_load_and_in_a_new_cluster() {
+    let has_present_events = |machine: &mut Machine| {
+        let revision = machine.store().revision();
+        [&reloaded(machine), &*machine].map(|it| it.store().events_since(revision).is_ok())
+    };
+    let mut machine = machine();
+    assert!(accepts(&mut machine, 1, begin(100)));
+    assert!(accepts(&mut machine, 1, keys(b"k", Stay::FOREVER)));
+    assert_eq!(has_present_events(&mut machine), [false; 2], "the loaded key is no event");
+    assert!(accepts(&mut machine, 1, LoadStep::Finish { above: 0 }));
+    assert_eq!(has_present_events(&mut machine), [true; 2]);
+    let membership = Rc::clone(machine.membership());
+    machine.begin_cluster(machine.applied_revision() + 10, membership);
+    assert_eq!(has_present_events(&mut machine), [true; 2]);
+}
