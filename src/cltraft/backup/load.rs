@@ -2,7 +2,7 @@
 //! this, and `kv/load.rs` describes the entries.
 
 use super::super::commands::Trouble;
-use crate::client::{Client, ClientConfig, ClientError, Loaded};
+use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded};
 use crate::kv::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
 use crate::raft::Index;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -17,6 +17,7 @@ const KEY_OVERHEAD_BYTES: usize = 48;
 const WRITERS: usize = 8;
 
 const TAKEN_OVER: &str = "another restore or import has begun, or somebody has removed all keys";
+const RAISE_LIMITS: &str = "Start all nodes with a higher --key-bytes-max or --value-bytes-max";
 
 /// A load that has begun. The cluster is marked as incomplete until [`Loading::run`] has succeeded.
 pub(in crate::cltraft) struct Loading {
@@ -96,7 +97,15 @@ fn write_batches(config: &ClientConfig, batches: &Mutex<Receiver<Vec<u8>>>) -> R
 }
 
 fn write(client: &mut Client, command: Vec<u8>) -> Result<(), String> {
-    match client.load(command).map_err(|error| error.to_string())? {
+    let in_words = |error: ClientError| match &error {
+        ClientError::NotDone { why: ErrorCause::Rejected(why), .. }
+            if why.contains("too large") =>
+        {
+            format!("{error}\n{RAISE_LIMITS}")
+        }
+        _ => error.to_string(),
+    };
+    match client.load(command).map_err(in_words)? {
         Loaded::Accepted => Ok(()),
         Loaded::Refused | Loaded::RefusedAgain => Err(TAKEN_OVER.to_owned()),
     }

@@ -216,6 +216,7 @@ fn an_import_that_fails_half_way_is_marked_and_can_be_repeated() {
     let import = ["import", "--from-etcd", &source.address(0)];
     let (status, _, errors) = cltraft(&cluster, &import);
     assert!(status == Some(4) && errors.contains("value of 2000 bytes"), "{errors}");
+    assert!(errors.contains("--value-bytes-max"), "{errors}");
     for (path, request) in [
         ("/v3/kv/range", ALL_KEYS),
         ("/v3/kv/range", r#"{"key":"aw=="}"#),
