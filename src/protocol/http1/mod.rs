@@ -58,6 +58,8 @@ pub(crate) struct RequestHead {
     pub(crate) request: HttpRequest,
     /// Its body comes in chunks, and has no length.
     pub(crate) is_chunked: bool,
+    /// Its client can read an answer in chunks, which HTTP/1.0 does not have.
+    pub(crate) reads_chunks: bool,
     pub(crate) grpc_timeout: Option<String>,
     /// `Grpc-Metadata-Hasleader`
     pub(crate) needs_leader: bool,
@@ -396,7 +398,8 @@ fn parse_head(head: &[u8]) -> Result<RequestHead, Status> {
     let request =
         HttpRequest { body: is_post.then_some(body), connection, credentials, token, ..request };
     let (needs_leader, skipped_bytes) = (fields.needs_leader, if is_post { 0 } else { body.bytes });
-    Ok(RequestHead { request, is_chunked, grpc_timeout, needs_leader, skipped_bytes })
+    let reads_chunks = minor > 0;
+    Ok(RequestHead { request, is_chunked, reads_chunks, grpc_timeout, needs_leader, skipped_bytes })
 }
 
 /// What remains of `/path?query`, or of `http://host/path?query` (section 3.2.2), without the host.

@@ -302,3 +302,16 @@ fn concurrent_long_puts_all_succeed_within_a_small_budget() {
         }
     });
 }
+
+/// Proxies often speak HTTP/1.0 to their servers.
+#[test]
+fn a_stream_over_http_1_0_has_no_chunks_and_ends_with_its_connection() {
+    let cluster = one_node(&[]);
+    let mut gateway = Gateway::connect(&cluster);
+    gateway.send("POST /v3/lease/keepalive HTTP/1.0\r\nConnection: keep-alive\r\n");
+    gateway.send("Content-Length: 8\r\n\r\n{\"ID\":7}");
+    assert_eq!(gateway.response().0, 200);
+    let mut body = String::new();
+    gateway.0.read_to_string(&mut body).expect("the node closes the connection");
+    assert!(body.starts_with(r#"{"result":"#) && body.ends_with("\"ID\":\"7\"}}\n"), "{body}");
+}

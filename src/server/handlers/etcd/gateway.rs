@@ -66,8 +66,10 @@ impl EtcdClient {
         context.consume(consumed);
         context.shared.counts.requests += 1;
         let CallWire::Json(json) = &mut self.wire else { unreachable!("it speaks JSON") };
-        json.connection = request.connection;
-        self.is_leaving = request.connection == AfterAnswer::Close;
+        let ends_with_close = !head.reads_chunks && method.is_ok_and(Method::answers_many);
+        json.connection = if ends_with_close { AfterAnswer::Close } else { request.connection };
+        json.reads_chunks = head.reads_chunks;
+        self.is_leaving = json.connection == AfterAnswer::Close;
         if body.is_expected && (head.is_chunked || context.unread.len() < body.bytes) {
             context.out.extend_from_slice(http1::CONTINUE);
         }

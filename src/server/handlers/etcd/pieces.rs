@@ -3,27 +3,11 @@
 use super::wire::{CallWire, GRPC_TYPE};
 use super::{CallId, EtcdClient};
 use crate::protocol::etcd::{JsonStream, RpcStatus};
-use crate::protocol::http1::{AfterAnswer, put_chunk, put_json_head};
-
-/// HTTP/1.0 has no chunks. There, the end of the connection is the end of the body.
-const HEAD_UNTIL_CLOSE: &[u8] = b"HTTP/1.1 200 \r\nContent-Type: application/json\r\n\
-    X-Content-Type-Options: nosniff\r\nConnection: close\r\n\r\n";
+use crate::protocol::http1::AfterAnswer;
 
 /// A message that is being sent as JSON.
 pub(super) struct JsonPieces {
     stream: JsonStream,
-    is_chunked: bool,
-}
-
-impl JsonPieces {
-    fn put(&self, text: &[u8], out: &mut Vec<u8>) {
-        match self.is_chunked {
-            // An empty chunk would end the body.
-            true if text.is_empty() => {}
-            true => put_chunk(text, out),
-            false => out.extend_from_slice(text),
-        }
-    }
 }
 
 impl CallWire {
@@ -50,18 +34,18 @@ impl EtcdClient {
                 http2.send(id, [&[0][..], &bytes.to_be_bytes()].concat());
             }
             CallWire::Json(json) => {
-                let is_chunked = method.answers_many() || json.connection == AfterAnswer::Keep;
-                if !is_chunked {
-                    json.waiting.extend_from_slice(HEAD_UNTIL_CLOSE);
-                    self.is_leaving = true;
-                } else if is_first {
-                    put_json_head(200, None, json.connection, &mut json.waiting);
+                // A connection that closes anyway needs no chunks for a single message.
+                json.reads_chunks &= method.answers_many() || json.connection == AfterAnswer::Keep;
+                self.is_leaving |= !json.reads_chunks;
+                if is_first {
+                    json.begin_body();
                 }
                 let mut text = Vec::from(if method.answers_many() { "{\"result\":" } else { "" });
                 let stream = JsonStream::begin(method.response(), bytes.into(), &mut text);
-                let pieces = JsonPieces { stream, is_chunked };
-                pieces.put(&text, &mut json.waiting);
-                call.json_pieces = Some(Box::new(pieces));
+                if !text.is_empty() {
+                    json.put_part(&text);
+                }
+                call.json_pieces = Some(Box::new(JsonPieces { stream }));
             }
         }
     }
@@ -75,7 +59,9 @@ impl EtcdClient {
                 let mut text = Vec::with_capacity(2 * piece.len());
                 // What a node has written itself can be read.
                 let _ = pieces.stream.feed(&piece, &mut text);
-                pieces.put(&text, &mut json.waiting);
+                if !text.is_empty() {
+                    json.put_part(&text);
+                }
             }
             (CallWire::Json(_), None) => {}
         }
@@ -85,10 +71,8 @@ impl EtcdClient {
     pub(super) fn end_message(&mut self, id: CallId, out: &mut Vec<u8>) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         let answers_many = call.method.answers_many();
-        if let (CallWire::Json(json), Some(pieces)) = (&mut self.wire, call.json_pieces.take())
-            && pieces.is_chunked
-        {
-            put_chunk(if answers_many { b"}\n" } else { b"" }, &mut json.waiting);
+        if let (CallWire::Json(json), Some(_)) = (&mut self.wire, call.json_pieces.take()) {
+            json.put_part(if answers_many { b"}\n" } else { b"" });
         }
         if !answers_many {
             self.end(id, &RpcStatus::OK, out);

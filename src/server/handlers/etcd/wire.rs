@@ -10,6 +10,10 @@ use crate::protocol::http2::Http2;
 
 pub(super) const GRPC_TYPE: (&str, &str) = ("content-type", "application/grpc");
 
+/// HTTP/1.0 has no chunks. There, the end of the connection is the end of the body.
+const HEAD_UNTIL_CLOSE: &[u8] = b"HTTP/1.1 200 \r\nContent-Type: application/json\r\n\
+    X-Content-Type-Options: nosniff\r\nConnection: close\r\n\r\n";
+
 /// What a client speaks.
 pub enum CallWire {
     Grpc(Box<Http2>),
@@ -23,6 +27,8 @@ pub struct JsonWire {
     pub(super) waiting: Vec<u8>,
     /// What happens to the connection after the present answer.
     pub connection: AfterAnswer,
+    /// Otherwise a body without a length ends with the connection.
+    pub reads_chunks: bool,
 }
 
 /// The place of a message or an end in the answer to a call.
@@ -37,7 +43,7 @@ pub struct AnswerPlace {
 impl CallWire {
     pub fn json() -> Self {
         let (waiting, connection) = (Vec::new(), AfterAnswer::Keep);
-        CallWire::Json(JsonWire { waiting, connection })
+        CallWire::Json(JsonWire { waiting, connection, reads_chunks: true })
     }
 
     /// Bytes that the client has no room for.
@@ -99,6 +105,22 @@ impl CallWire {
 }
 
 impl JsonWire {
+    /// Begins an answer whose length is not known.
+    pub(super) fn begin_body(&mut self) {
+        match self.reads_chunks {
+            true => put_json_head(200, None, self.connection, &mut self.waiting),
+            false => self.waiting.extend_from_slice(HEAD_UNTIL_CLOSE),
+        }
+    }
+
+    /// The next part of such an answer. An empty one is its end.
+    pub(super) fn put_part(&mut self, text: &[u8]) {
+        match self.reads_chunks {
+            true => put_chunk(text, &mut self.waiting),
+            false => self.waiting.extend_from_slice(text),
+        }
+    }
+
     fn say(&mut self, at: AnswerPlace, message: &[u8]) {
         let mut body = Vec::new();
         // What a node has written itself can be read.
@@ -107,9 +129,9 @@ impl JsonWire {
             return self.respond(200, &body);
         }
         if at.is_first {
-            put_json_head(200, None, self.connection, &mut self.waiting);
+            self.begin_body();
         }
-        put_chunk(&[b"{\"result\":", &body[..], b"}\n"].concat(), &mut self.waiting);
+        self.put_part(&[b"{\"result\":", &body[..], b"}\n"].concat());
     }
 
     fn end(&mut self, at: AnswerPlace, status: &RpcStatus) {
@@ -121,9 +143,9 @@ impl JsonWire {
             (false, _) if !at.method.answers_many() => {}
             (false, is_ok) => {
                 if !is_ok {
-                    put_chunk(&[b"{\"error\":", &body[..], b"}\n"].concat(), &mut self.waiting);
+                    self.put_part(&[b"{\"error\":", &body[..], b"}\n"].concat());
                 }
-                put_chunk(b"", &mut self.waiting);
+                self.put_part(b"");
             }
         }
     }
