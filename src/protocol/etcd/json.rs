@@ -13,7 +13,7 @@ use crate::util::protobuf::{FieldValue, Fields, put_message, put_varint};
 /// The deepest nesting of messages in a request. A transaction in a transaction is two levels deeper.
 const JSON_NESTING_MAX: usize = 32;
 
-/// The bytes of a request. A text without anything is an empty one, as for etcd.
+/// The bytes of a request. A text without anything, or `null`, is an empty one, as for etcd.
 ///
 /// # Errors
 ///
@@ -21,7 +21,7 @@ const JSON_NESTING_MAX: usize = 32;
 pub fn from_json(schema: &Schema, text: &[u8]) -> Result<Vec<u8>, String> {
     let text = std::str::from_utf8(text).map_err(|error| format!("the request: {error}"))?;
     let (mut json, mut out) = (Json::new(text), Vec::new());
-    if json.rest().is_empty() {
+    if matches!(json.rest().trim_ascii_end(), "" | "null") {
         return Ok(out);
     }
     let read = put_object(schema, &mut json, JSON_NESTING_MAX, &mut out);
@@ -80,7 +80,10 @@ fn put_value(
             put_message(out, number, &inner);
         }
         ValueKind::Bytes => {
-            let bytes = base64::decode(json.string()?.as_bytes());
+            // Many encoders break their lines, and Go's decoder skips that.
+            let text = json.string()?;
+            let joined = || base64::decode(text.replace(['\r', '\n'], "").as_bytes());
+            let bytes = base64::decode(text.as_bytes()).or_else(joined);
             put_message(out, number, &bytes.ok_or(Malformed("base64"))?);
         }
         ValueKind::Text => put_message(out, number, json.string()?.as_bytes()),

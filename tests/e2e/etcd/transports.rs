@@ -315,3 +315,19 @@ fn a_stream_over_http_1_0_has_no_chunks_and_ends_with_its_connection() {
     gateway.0.read_to_string(&mut body).expect("the node closes the connection");
     assert!(body.starts_with(r#"{"result":"#) && body.ends_with("\"ID\":\"7\"}}\n"), "{body}");
 }
+
+#[test]
+fn line_breaks_in_base64_a_null_request_and_an_empty_line_after_a_body_are_accepted() {
+    let cluster = one_node(&[]);
+    let mut gateway = Gateway::connect(&cluster);
+    for (path, body, expected) in [
+        ("/v3/kv/put", r#"{"key":"Zm9v\n","value":"YmFy\r\nYmFy\r\n"}"#, "revision"),
+        ("/v3/kv/range", r#"{"key":"Zm9v"}"#, r#""value":"YmFyYmFy""#),
+        ("/v3/maintenance/status", "null", "raftIndex"),
+    ] {
+        gateway.post(path, body);
+        gateway.send("\r\n");
+        let (status, answer) = gateway.response();
+        assert!(status == 200 && answer.contains(expected), "{path}: {answer}");
+    }
+}

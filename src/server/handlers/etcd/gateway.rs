@@ -23,9 +23,9 @@ pub struct OpenBody {
     splitter: JsonSplitter,
 }
 
-/// Whether the next request is one.
+/// Whether the next request is one. Some clients send an empty line after a body.
 pub fn is_call(unread: &[u8]) -> bool {
-    unread.starts_with(b"POST ")
+    unread.trim_ascii_start().starts_with(b"POST ")
 }
 
 impl EtcdClient {
