@@ -125,6 +125,18 @@ fn sum(samples: &BTreeMap<String, f64>, name: &str, values: &[&str]) -> f64 {
 }
 
 #[test]
+fn an_answer_that_is_sent_in_pieces_is_counted() {
+    const VALUE_BYTES: usize = 900_000;
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    cluster.client().put(b"a", &vec![b'v'; VALUE_BYTES]).expect("it is written");
+    etcd_call(&cluster, 0, "kv/range", r#"{"key":"AA==","range_end":"AA=="}"#);
+    let all = metrics(&cluster, 0);
+    assert_eq!(sum(&all, "grpc_server_msg_sent_total", &["Range"]), 1.0);
+    assert!(all["etcd_network_client_grpc_sent_bytes_total"] > VALUE_BYTES as f64);
+}
+
+#[test]
 fn calls_are_counted_by_method_and_code_however_they_end() {
     let cluster = Cluster::start(1, &QUICK);
     cluster.await_leader();

@@ -26,6 +26,7 @@ impl EtcdClient {
     pub(super) fn begin_message(&mut self, id: CallId, bytes: u32, out: &mut Vec<u8>) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         let (is_first, method) = (!std::mem::replace(&mut call.has_begun, true), call.method);
+        call.meter.sent(bytes as usize);
         match &mut self.wire {
             CallWire::Grpc(http2) => {
                 if is_first {
