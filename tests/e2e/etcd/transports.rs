@@ -239,6 +239,35 @@ fn a_deadline_ends_every_kind_of_call_and_a_write_says_that_its_outcome_is_unkno
 }
 
 #[test]
+fn a_json_call_does_not_get_the_answer_to_the_one_that_timed_out_before_it() {
+    let mut cluster = Cluster::start(3, &["--election", "5s"]);
+    let leader = cluster.await_leader();
+    let revision = number(&call(&cluster, leader, "/v3/kv/put", r#"{"key":"YQ=="}"#), "revision");
+    let mut gateway = Gateway(BufReader::new(cluster.connect(leader)));
+    let mut redis = Resp::connect(&cluster, leader);
+    let followers = [1, 2].map(|step| (leader + step) % 3);
+    followers.into_iter().for_each(|node| cluster.kill(node));
+    // The hash waits for this write, which is in the log and cannot be committed yet.
+    let mut writer = Grpc::connect(&cluster, leader);
+    writer.begin(PUT, None, &put_request("b", 0));
+    writer.begin(STATUS, None, &[]);
+    writer.next_status();
+    let body = format!(r#"{{"revision":"{}"}}"#, revision + 1);
+    let headers = format!("Grpc-Timeout: 100m\r\nContent-Length: {}\r\n", body.len());
+    gateway.head("/v3/maintenance/hashkv", &headers);
+    gateway.send(&body);
+    assert_ne!(gateway.response().0, 200);
+    gateway.post("/v3/watch", r#"{"create_request":{"key":"Yw=="}}"#);
+    assert_eq!(gateway.response().0, 200);
+    assert!(gateway.next_chunk().contains(r#""created":true"#));
+    cluster.start_node(followers[0]);
+    await_condition("the write is applied", || redis.ask("EXISTS b") == ":1");
+    redis.expect(&[("SET c new", "+OK")]);
+    let next = gateway.next_chunk();
+    assert!(next.contains(r#""events""#), "{next}");
+}
+
+#[test]
 fn thousands_of_streams_are_counted_and_can_be_cancelled_at_once() {
     const STREAMS: usize = 3000;
     let cluster = one_node(&[]);

@@ -6,15 +6,12 @@
 
 use super::uploads::SHORT_MESSAGE_BYTES;
 use super::wire::{AnswerPlace, CallWire};
-use super::{CallId, CallOptions, EtcdClient};
+use super::{CallOptions, EtcdClient};
 use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::etcd::{JsonSplitter, Method, RpcStatus, from_json};
 use crate::protocol::http1::{self, AfterAnswer, BodyReader, HttpBody, HttpRequest, RequestHead};
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::{Context, Question};
-
-/// HTTP/1 has one call at a time.
-const CALL: CallId = 1;
 
 /// The body of the present request, until its last byte has arrived.
 #[derive(Debug)]
@@ -90,9 +87,10 @@ impl EtcdClient {
             timeout: head.grpc_timeout.as_deref(),
             needs_leader: head.needs_leader,
         };
-        if let Err(status) = self.begin_call(context, CALL, method, &options) {
+        self.json_call = self.json_call.wrapping_add(1);
+        if let Err(status) = self.begin_call(context, self.json_call, method, &options) {
             context.shared.counts.calls.refuse(method, status.code, context.now);
-            let place = AnswerPlace { call: CALL, method, is_first: true };
+            let place = AnswerPlace { call: self.json_call, method, is_first: true };
             self.wire.end(place, &status, context.out);
         }
     }
@@ -107,14 +105,14 @@ impl EtcdClient {
             [] => match body.reader.skip_framing(context.unread) {
                 Ok(line) => line.ok_or(Pause::NeedMore)?,
                 // An answer has begun or ended, so another one would be misread.
-                Err(_) if self.calls.get(&CALL).is_none_or(|call| call.has_begun) => {
+                Err(_) if self.calls.get(&self.json_call).is_none_or(|call| call.has_begun) => {
                     return Err(Pause::CloseAfterFlush);
                 }
                 Err(status) => return Err(refuse_last(context, status)),
             },
             _ => {
                 let used = self.take_json_text(context, body, data).unwrap_or_else(|status| {
-                    self.take_message(context, CALL, Err(status));
+                    self.take_message(context, self.json_call, Err(status));
                     data.len()
                 });
                 body.reader.advance(used);
@@ -132,14 +130,16 @@ impl EtcdClient {
         body: &mut OpenBody,
         data: &[u8],
     ) -> Result<usize, RpcStatus> {
-        let Some(call) = self.calls.get(&CALL) else { return Ok(data.len()) };
-        let (is_stream, collected) = (call.method.hears_many(), self.uploads.len_of(CALL));
+        let Some(call) = self.calls.get(&self.json_call) else { return Ok(data.len()) };
+        let (is_stream, collected) =
+            (call.method.hears_many(), self.uploads.len_of(self.json_call));
         let blank = data.len() - data.trim_ascii_start().len();
         if is_stream && body.splitter.is_between_messages() && blank > 0 {
             return Ok(blank);
         }
         let bytes_max = client_frame_bytes_max(&context.config.limits);
-        let allowed = if self.uploads.is_granted(CALL) { bytes_max } else { SHORT_MESSAGE_BYTES };
+        let allowed =
+            if self.uploads.is_granted(self.json_call) { bytes_max } else { SHORT_MESSAGE_BYTES };
         if collected >= bytes_max {
             return Err(RpcStatus::TOO_LARGE);
         }
@@ -148,37 +148,37 @@ impl EtcdClient {
                 BodyReader::Rest(left) => bytes_max.min(left.saturating_add(collected)),
                 _ => bytes_max,
             };
-            self.ask_for_grant(context, CALL, bytes);
+            self.ask_for_grant(context, self.json_call, bytes);
             return Ok(0);
         }
         let data = &data[..data.len().min(allowed - collected)];
         let end = if is_stream { body.splitter.end_in(data)? } else { None };
         let used = end.unwrap_or(data.len());
-        let mut text = self.uploads.take(CALL);
+        let mut text = self.uploads.take(self.json_call);
         text.extend_from_slice(&data[..used]);
         match end {
             Some(_) => self.take_json_message(context, &text),
-            None => self.uploads.keep(CALL, text, context.now),
+            None => self.uploads.keep(self.json_call, text, context.now),
         }
         Ok(used)
     }
 
     /// What is left of the body is a message: the only one, or one that was cut short.
     fn end_body(&mut self, context: &mut Context<'_>) {
-        let text = self.uploads.take(CALL);
-        if !text.is_empty() || self.calls.get(&CALL).is_some_and(|call| !call.is_heard) {
+        let text = self.uploads.take(self.json_call);
+        if !text.is_empty() || self.calls.get(&self.json_call).is_some_and(|call| !call.is_heard) {
             self.take_json_message(context, &text);
         }
-        if let Some(call) = self.calls.get_mut(&CALL) {
+        if let Some(call) = self.calls.get_mut(&self.json_call) {
             call.is_said = true;
-            self.end_if_done(CALL, context.out);
+            self.end_if_done(self.json_call, context.out);
         }
     }
 
     fn take_json_message(&mut self, context: &mut Context<'_>, text: &[u8]) {
-        let Some(call) = self.calls.get(&CALL) else { return };
+        let Some(call) = self.calls.get(&self.json_call) else { return };
         let message = from_json(call.method.request(), text).map_err(RpcStatus::invalid);
-        self.take_message(context, CALL, message.as_deref().map_err(Clone::clone));
+        self.take_message(context, self.json_call, message.as_deref().map_err(Clone::clone));
     }
 }
 

@@ -91,6 +91,9 @@ pub struct EtcdClient {
     uploads: Uploads,
     /// Over HTTP/1, while a request has not ended.
     body: Option<OpenBody>,
+    /// Over HTTP/1, the newest call. Each has its own id, because queues may still name one that has
+    /// timed out.
+    json_call: CallId,
     /// Of the calls that have one.
     deadlines: BTreeSet<(Instant, CallId)>,
     /// When [`CallTimers`] looks at this connection next.
@@ -349,6 +352,7 @@ impl Context<'_> {
             owed: Owed::default(),
             uploads: Uploads::new(self.admission),
             body: None,
+            json_call: 0,
             deadlines: BTreeSet::new(),
             timer: None,
             clock: self.now,
