@@ -15,6 +15,8 @@ const PASSED_WORK: u64 = 8;
 pub(super) const ITEM_WORK: u64 = 32;
 /// The work of finding the first key.
 const SEEK_WORK: u64 = 256;
+/// What it takes on top to find a revision within a page of the history.
+const PAST_SEEK_WORK: u64 = 4096;
 /// What a key takes on top if it is looked up among old items or in the history.
 const CHANGED_WORK: u64 = 64;
 
@@ -122,6 +124,17 @@ impl Cursor {
         mut visit: impl FnMut(Passed<'_>, &mut Slice) -> bool,
     ) -> Result<(), Halt> {
         slice.spend(SEEK_WORK);
+        if let Source::Past { revision, .. } = source {
+            // A node that has dropped its state has neither the keys nor their history.
+            if *revision > store.revision() {
+                return Err(Halt::Lost);
+            }
+            let Some(work) = store.search_work(*revision) else {
+                slice.spend(slice.work_max);
+                return Err(Halt::Paused);
+            };
+            slice.spend(PAST_SEEK_WORK + work);
+        }
         let after = self.after.take();
         if let Some(after) = &after {
             *(if self.is_descending { &mut to } else { &mut from }) = Bound::Excluded(after);

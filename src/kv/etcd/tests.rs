@@ -110,6 +110,20 @@ fn ranges_read_the_state_at_which_they_began_however_it_changes() {
     }
 }
 
+#[test]
+fn a_range_at_an_old_revision_waits_for_the_index_instead_of_searching_all_changes() {
+    let mut changing = Changing::new(0);
+    changing.write(b"x", Some(b"old"));
+    let mut request = ALL_FROM_M.to_vec();
+    put_number(&mut request, 4, changing.store.revision());
+    (0..5000).for_each(|_| changing.write(b"x", Some(b"new")));
+    let mut reply = Reply::to_range(&mut changing.store, &request).expect("it is remembered");
+    assert_eq!(reply.measure(&changing.store, &mut Slice::of(1_000_000)), Err(Halt::Paused));
+    changing.store.free_some(FreeBudget::of(1, usize::MAX));
+    assert!(reply.measure(&changing.store, &mut Slice::of(1_000_000)).is_ok());
+    assert!(changing.finish(reply).windows(3).any(|bytes| bytes == b"old"));
+}
+
 const ALL_FROM_M: &[u8] = b"\x0a\x01m\x12\x01\0";
 
 #[test]

@@ -14,6 +14,9 @@ use std::ops::{Bound, RangeBounds};
 /// A reader that has to search more changes than this asks for an index.
 const SEARCHED_CHANGES_MAX: usize = 1024;
 
+/// The work of reading one change in such a search; see `work.rs`.
+const SEARCHED_WORK: u64 = 64;
+
 /// The most keys of a range that are looked up to find its next change.
 const PROBED_KEYS_MAX: usize = 64;
 
@@ -53,6 +56,21 @@ impl Store {
             next = next.min(history.change_at(first).0);
         }
         keys.next().is_none().then_some(next)
+    }
+
+    /// The work that [`Store::keys_at`] spends on changes that the index lacks. `None`: they are too many
+    /// for a turn, so the reader has to wait. The index grows at the end of each turn.
+    pub(crate) fn search_work(&self, revision: Index) -> Option<u64> {
+        let history = &self.history;
+        let Some(first) = history.since(revision + 1).next() else { return Some(0) };
+        let unindexed =
+            history.changes_from(first.address.max(history.indexed), ChangeId::default());
+        let count = unindexed.take(SEARCHED_CHANGES_MAX + 1).count();
+        if count > SEARCHED_CHANGES_MAX {
+            history.index_is_wanted.set(true);
+            return None;
+        }
+        Some(count as u64 * SEARCHED_WORK)
     }
 
     /// The keys at `revision`, in order. A key that exists only before or after it comes without a

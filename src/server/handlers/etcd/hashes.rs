@@ -43,6 +43,9 @@ impl PartialHash {
             store.check_revision(revision)?;
             self.hold = Some(store.hold(revision));
         }
+        if store.search_work(revision).is_none() {
+            return Ok(false);
+        }
         let cursor = self.cursor.take();
         let bounds =
             (cursor.as_deref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
