@@ -165,7 +165,12 @@ impl Node {
             return;
         }
         let store = self.machine.store();
-        let due = self.lease_timers.due(self.now_ticks, |id| store.leased_keys(id));
+        let mut due = self.lease_timers.due(self.now_ticks, |id| store.leased_keys(id));
+        if !due.is_empty() {
+            // A renewal that came in time may still wait for entries behind a large one.
+            let renewed = self.reads.renewed_leases();
+            due.retain(|id| !renewed.contains(id));
+        }
         if due.is_empty() {
             return;
         }

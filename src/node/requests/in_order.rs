@@ -22,6 +22,10 @@ impl<K, V> InOrder<K, V> {
         self.items.len()
     }
 
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        self.items.iter().map(|(_, value)| value)
+    }
+
     pub fn into_values(self) -> impl Iterator<Item = V> {
         self.items.into_iter().map(|(_, value)| value)
     }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::kv::etcd::Reply;
-use crate::kv::{AwaitedReply, EtcdError};
+use crate::kv::{AwaitedReply, EtcdError, LeaseId};
 use std::collections::{BTreeSet, VecDeque};
 
 /// Steps that searches through keys may take per turn. Once they are used up, further searches wait for
@@ -60,6 +60,15 @@ impl Reads {
 
     pub fn add_search(&mut self, id: ReadId, origin: Origin, request: Request) {
         self.searches.push_back(Search { id, origin, request });
+    }
+
+    /// The leases that waiting requests want to renew.
+    pub fn renewed_leases(&self) -> BTreeSet<LeaseId> {
+        let ids = self.pending.values().flat_map(|read| match &read.wanted {
+            Wanted::Request(Request::Lease(LeaseRequest::KeepAlive { ids })) => ids.as_slice(),
+            _ => &[],
+        });
+        ids.copied().collect()
     }
 
     /// Everybody who waits for an answer.

@@ -2,7 +2,8 @@
 
 use super::*;
 use raftkv::kv::{
-    Condition, Expiry, Found, FoundLease, LeaseChange, LeaseId, LeaseRequest, TimedOp,
+    Condition, EndedLeases, Expiry, Found, FoundLease, LARGE_LEVEL, LeaseChange, LeaseId,
+    LeaseRequest, MemberRequest, TimedOp,
 };
 use raftkv::raft::{AppendOutcome, Entry, Payload};
 
@@ -85,6 +86,32 @@ fn a_renewal_gives_a_lease_its_whole_time_and_writes_nothing() {
     let lease = found(ask(&mut replica, find)).expect("it is there");
     assert!((250..=320).contains(&lease.left_ms), "{lease:?}");
     assert_eq!(lease.keys, [b"a"[..].into()]);
+}
+
+#[test]
+fn a_lease_does_not_end_while_its_renewal_waits_behind_a_large_entry() {
+    let mut replica = alone();
+    let raise = Request::Member(MemberRequest::Level { level: LARGE_LEVEL });
+    assert!(matches!(ask(&mut replica, raise), Answer::Member { .. }));
+    ask(&mut replica, grant(6));
+    for number in 0..2 * TTL_TICKS {
+        ask(&mut replica, set(&number.to_be_bytes(), 6));
+    }
+    replica.inputs().limit_entry_work(1);
+    let ended = EndedLeases::to_bytes([(6, 0)]);
+    let end = Command::Lease(LeaseChange::End(EndedLeases::new(&ended))).to_bytes();
+    replica.inputs().request(1, Request::Write { command: end.into() }, Routing::Redirect);
+    replica.inputs().request(2, set(b"b", 5), Routing::Redirect);
+    tick(&mut replica, 5);
+    assert!(replica.node().machine().is_applying());
+    replica.inputs().request(3, keep(5), Routing::Redirect);
+    let answer = loop {
+        replica.inputs().tick();
+        if let Some((_, answer)) = turn(&mut replica).answers.into_iter().find(|it| it.0 == 3) {
+            break answer;
+        }
+    };
+    assert_eq!((renewed(answer), leases(&replica)), (TTL_MS, 1));
 }
 
 /// The new leader does not know when its predecessor has renewed the lease.
