@@ -152,7 +152,7 @@ impl Resumer {
 
 fn short_answer(store: &mut Store, reply: &mut Reply) -> Option<Vec<u8>> {
     let mut slice = Slice::of(SHORT_ANSWER_WORK);
-    slice.sort_bytes_max = usize::MAX;
+    slice.sort_bytes_free = usize::MAX;
     let measured = reply.measure(store, &mut slice);
     store.add_work(2 * slice.spent());
     let bytes = measured.ok().filter(|bytes| *bytes <= SHORT_ANSWER_BYTES_MAX as u64)?;
@@ -160,7 +160,7 @@ fn short_answer(store: &mut Store, reply: &mut Reply) -> Option<Vec<u8>> {
     put_header(&mut answer, reply.revision);
     // Measuring has passed the same keys, so this is little work, too.
     let mut slice = Slice::of(u64::MAX);
-    slice.sort_bytes_max = usize::MAX;
+    slice.sort_bytes_free = usize::MAX;
     reply.write(store, &mut slice, &mut answer, usize::MAX).ok().map(|_| answer)
 }
 

@@ -142,7 +142,17 @@ impl Listing {
             + key.len()
             + range_end.len()
             + copied.map_or(0, |(value, ..)| value.len())
-            + self.sorter.as_ref().map_or(0, |sorter| sorter.bytes())
+            + self.batch_bytes()
+    }
+
+    /// The part of it that is for sorting.
+    pub fn batch_bytes(&self) -> usize {
+        self.sorter.as_ref().map_or(0, |sorter| sorter.bytes())
+    }
+
+    /// Frees that part, at the price of another pass.
+    pub fn drop_batch(&mut self) {
+        self.sorter.iter_mut().for_each(|sorter| sorter.drop_batch());
     }
 
     /// Returns the length of all that [`Listing::write`] writes.
@@ -183,6 +193,7 @@ impl Listing {
                 let pair = passed.pair();
                 if selection.admits(&pair) {
                     *admitted += 1;
+                    sorter.iter_mut().for_each(|sorter| sorter.expect(passed));
                     *bytes += if *admitted <= limit { selection.listed_bytes(pair) } else { 0 };
                 }
             }
@@ -252,7 +263,7 @@ impl Listing {
                 }
             }
             let Some(next) = sorter.take(slice) else {
-                sorter.begin_pass(*left, slice.sort_bytes_max);
+                sorter.begin_pass(*left, slice)?;
                 continue;
             };
             *left -= 1;

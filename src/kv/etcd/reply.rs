@@ -170,6 +170,24 @@ impl Reply {
         self.parts.capacity() * size_of::<Part>() + listings.sum::<usize>() + request
     }
 
+    /// The part of it that is for sorting.
+    pub fn batch_bytes(&self) -> usize {
+        let batches = self.parts.iter().map(|part| match part {
+            Part::Keys(listing) => listing.batch_bytes(),
+            _ => 0,
+        });
+        batches.sum()
+    }
+
+    /// Frees that part. The keys that were in it are sorted again when they are needed.
+    pub fn drop_batches(&mut self) {
+        for part in &mut self.parts {
+            if let Part::Keys(listing) = part {
+                listing.drop_batch();
+            }
+        }
+    }
+
     fn choose(&mut self, store: &Store, slice: &mut Slice) -> Result<(), Halt> {
         let Some((request, branches, source)) = self.choosing.as_deref_mut() else { return Ok(()) };
         let (request, source) = (Rc::clone(request), source.clone());

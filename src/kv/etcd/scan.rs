@@ -26,13 +26,18 @@ const CHANGED_WORK: u64 = 64;
 pub(crate) struct Slice {
     spent: u64,
     work_max: u64,
-    /// The memory that a sorted read may take for its next batch of keys.
-    pub sort_bytes_max: usize,
+    /// The memory that is free for the batches of sorted reads.
+    pub sort_bytes_free: usize,
+    /// Each batch costs a pass through the range, so a read that wants more than this many bytes pauses
+    /// rather than take less.
+    pub sort_bytes_min: usize,
+    /// It has paused for that reason.
+    pub lacks_memory: bool,
 }
 
 impl Slice {
     pub fn of(work_max: u64) -> Self {
-        Slice { spent: 0, work_max, sort_bytes_max: 0 }
+        Slice { spent: 0, work_max, sort_bytes_free: 0, sort_bytes_min: 0, lacks_memory: false }
     }
 
     #[inline]

@@ -5,7 +5,7 @@
 
 use super::KeyValue;
 use super::request::SortTarget;
-use super::scan::{Cursor, Passed, Slice};
+use super::scan::{Cursor, Halt, Passed, Slice};
 use crate::kv::work::BYTES_PER_WORK;
 use crate::kv::{Key, Value};
 use std::cmp::Ordering;
@@ -39,6 +39,8 @@ pub(super) struct Sorter {
     bytes: usize,
     bytes_max: usize,
     keys_max: usize,
+    /// The memory that the largest key of the range takes in a batch.
+    key_bytes_max: usize,
     /// Keys were left out of the batch, so it takes none that come after its last one.
     is_cut: bool,
     is_first_batch: bool,
@@ -59,19 +61,25 @@ fn compare((target, is_descending): Order, a: &KeyValue<'_>, b: &KeyValue<'_>) -
     if is_descending { order.reverse() } else { order }.then_with(|| a.key.cmp(b.key))
 }
 
+/// The memory of a key in a batch. What comes from the history is copied.
+fn ranked_bytes(passed: Passed<'_>) -> usize {
+    match passed {
+        Passed::Stored(..) => RANKED_BYTES,
+        Passed::Remembered(pair) => RANKED_BYTES + pair.key.len() + pair.value.len(),
+    }
+}
+
 impl Ranked {
     fn of(passed: Passed<'_>, order: Order) -> Self {
         let pair = passed.pair();
-        let (key, value, copied) = match passed {
-            Passed::Stored(key, item, _) => (key.clone(), item.value.clone(), 0),
-            Passed::Remembered(_) => {
-                (pair.key.into(), pair.value.into(), pair.key.len() + pair.value.len())
-            }
+        let (key, value) = match passed {
+            Passed::Stored(key, item, _) => (key.clone(), item.value.clone()),
+            Passed::Remembered(_) => (pair.key.into(), pair.value.into()),
         };
         let KeyValue { create_revision, mod_revision, version, lease, .. } = pair;
         let numbers =
             KeyValue { key: b"", value: b"", create_revision, mod_revision, version, lease };
-        Ranked { order, key, value, numbers, bytes: RANKED_BYTES + copied }
+        Ranked { order, key, value, numbers, bytes: ranked_bytes(passed) }
     }
 
     pub fn pair(&self) -> KeyValue<'_> {
@@ -107,6 +115,7 @@ impl Sorter {
             bytes: 0,
             bytes_max: 0,
             keys_max: 0,
+            key_bytes_max: RANKED_BYTES,
             is_cut: false,
             is_first_batch: false,
             pass: None,
@@ -116,20 +125,36 @@ impl Sorter {
 
     /// The memory that it takes, or will take by the end of its pass.
     pub fn bytes(&self) -> usize {
-        self.bytes.max(self.bytes_max.min(self.keys_max.saturating_mul(RANKED_BYTES)))
+        self.bytes.max(self.bytes_max)
     }
 
-    /// Begins a pass for up to `keys_max` keys after the last one that was taken.
-    pub fn begin_pass(&mut self, keys_max: usize, bytes_max: usize) {
-        *self = Sorter {
-            bytes_max: bytes_max.max(BATCH_BYTES_MIN),
-            keys_max,
-            is_first_batch: self.taken.is_none(),
-            // Keys and their revisions often rise together. Then the first ones that a pass meets stay.
-            pass: Some(Cursor::new(self.order.1)),
-            taken: self.taken.take(),
-            ..Sorter::new(self.order)
-        };
+    /// Call it for each key of the range before the first pass.
+    pub fn expect(&mut self, passed: Passed<'_>) {
+        self.key_bytes_max = self.key_bytes_max.max(ranked_bytes(passed));
+    }
+
+    /// Frees the batch. The next key needs another pass.
+    pub fn drop_batch(&mut self) {
+        let (taken, key_bytes_max) = (self.taken.take(), self.key_bytes_max);
+        *self = Sorter { taken, key_bytes_max, ..Sorter::new(self.order) };
+    }
+
+    /// Begins a pass for up to `keys_max` keys after the last one that was taken. Its batch takes half of
+    /// the free memory at most.
+    pub fn begin_pass(&mut self, keys_max: usize, slice: &mut Slice) -> Result<(), Halt> {
+        self.drop_batch();
+        let wanted = keys_max.saturating_mul(self.key_bytes_max);
+        let granted = wanted.min((slice.sort_bytes_free / 2).max(BATCH_BYTES_MIN));
+        if granted < wanted.min(slice.sort_bytes_min) {
+            slice.lacks_memory = true;
+            return Err(Halt::Paused);
+        }
+        slice.sort_bytes_free = slice.sort_bytes_free.saturating_sub(granted);
+        (self.bytes_max, self.keys_max) = (granted, keys_max);
+        self.is_first_batch = self.taken.is_none();
+        // Keys and their revisions often rise together. Then the first ones that a pass meets stay.
+        self.pass = Some(Cursor::new(self.order.1));
+        Ok(())
     }
 
     /// The pass has come to this key.
@@ -171,9 +196,9 @@ impl Sorter {
 
     /// The next key is the first one again.
     pub fn rewind(&mut self) {
-        match self.is_first_batch {
-            true => self.taken = None,
-            false => *self = Sorter::new(self.order),
+        self.taken = None;
+        if !self.is_first_batch {
+            self.drop_batch();
         }
     }
 }

@@ -76,6 +76,9 @@ impl Changing {
                 Ok(false) | Err(Halt::Paused) => self.change(),
                 Err(halt) => panic!("{halt:?}"),
             }
+            if written == Ok(false) && self.rng.u8(..8) == 0 {
+                reply.drop_batches();
+            }
         }
         assert_eq!(answer.len() as u64, length);
         answer
@@ -125,6 +128,30 @@ fn a_range_at_an_old_revision_waits_for_the_index_instead_of_searching_all_chang
 }
 
 const ALL_FROM_M: &[u8] = b"\x0a\x01m\x12\x01\0";
+
+#[test]
+fn a_sorted_range_reserves_the_memory_for_its_copies_or_waits_for_it() {
+    let mut changing = Changing::new(0);
+    (0..50).for_each(|number| changing.write(&[b'x', number], Some(&[0; 10_000])));
+    let mut request = ALL_FROM_M.to_vec();
+    for (field, number) in [(3, 40), (4, changing.store.revision()), (6, 3)] {
+        put_number(&mut request, field, number);
+    }
+    changing.write(b"a", Some(b"later"));
+    let mut reply = Reply::to_range(&mut changing.store, &request).expect("it is remembered");
+    let slice_with = |free| {
+        let mut slice = Slice::of(u64::MAX);
+        (slice.sort_bytes_free, slice.sort_bytes_min) = (free, 300_000);
+        slice
+    };
+    let mut slice = slice_with(500_000);
+    assert_eq!(reply.measure(&changing.store, &mut slice), Err(Halt::Paused));
+    assert!(slice.lacks_memory && reply.batch_bytes() == 0);
+    let mut slice = slice_with(1_000_000);
+    assert!(reply.measure(&changing.store, &mut slice).is_ok());
+    assert!(reply.batch_bytes() > 400_000);
+    assert_eq!(reply.batch_bytes() + slice.sort_bytes_free, 1_000_000);
+}
 
 #[test]
 fn a_view_keeps_one_old_item_of_a_key_and_none_outside_its_range() {

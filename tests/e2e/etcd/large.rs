@@ -182,6 +182,22 @@ fn lists_that_nobody_reads_take_no_memory_and_delay_no_other_call() {
 }
 
 #[test]
+fn sorted_lists_that_nobody_reads_give_their_memory_to_one_that_is_read() {
+    let (cluster, follower) = filled(&[]);
+    let by_version = prefix(&[(5, 2), (6, 1)]);
+    let mut idle = Vec::new();
+    for _ in 0..12 {
+        let mut grpc = Grpc::connect(&cluster, follower);
+        let stream = grpc.begin(&format!("{KV}Range"), None, &by_version);
+        while grpc.next().0 != HEADERS {}
+        idle.push((grpc, stream));
+    }
+    assert_are_all_keys(&all(&Grpc::connect(&cluster, follower).kv("Range", &by_version), 2));
+    let (mut first, stream) = idle.swap_remove(0);
+    assert_are_all_keys(&all(&first.answer(stream).0[5..], 2));
+}
+
+#[test]
 fn a_serializable_transaction_needs_no_majority() {
     let mut cluster = Cluster::start(3, &QUICK);
     cluster.await_leader();

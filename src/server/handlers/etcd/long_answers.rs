@@ -41,6 +41,11 @@ const JSON_WORK_TIMES: u64 = 8;
 
 /// The memory of all sorted reads together. Each takes up to half of what is left.
 const SORTING_BYTES_MAX: usize = 24 * 1024 * 1024;
+/// If that is less than this, and less than it wants, it waits. Small batches would need so many passes
+/// that concurrent reads took much longer than the same reads in turn.
+const SORTING_BYTES_MIN: usize = 2 * 1024 * 1024;
+/// While one waits, calls whose clients do not read give up their memory this often.
+const RECLAIM_PERIOD: Duration = Duration::from_millis(100);
 /// An answer of at most this many bytes is sent whatever the client's windows say, as all short ones are.
 const UNASKED_BYTES_MAX: usize = 4 * 1024;
 
@@ -71,8 +76,10 @@ pub(super) struct LongAnswer {
     is_sending: bool,
     /// When it began, or when its client last took some of it.
     moved_at: Instant,
-    /// Its memory, as a part of that of all calls, of all long answers, and of its connection's.
-    kept: [Charge; 3],
+    /// Its memory, as a part of that of all calls, and of its connection's.
+    kept: [Charge; 2],
+    /// The part of it that is for sorting.
+    sorting: Charge,
 }
 
 /// Which calls have a long answer, by what they wait for.
@@ -84,9 +91,12 @@ pub struct LongAnswers {
     ready: VecDeque<Place>,
     /// For their client to read.
     blocked: BTreeMap<ConnId, Vec<CallId>>,
+    /// For memory to sort in.
+    unsorted: VecDeque<Place>,
     checked_at: Option<Instant>,
+    reclaimed_at: Option<Instant>,
     kept: Total,
-    bytes: Total,
+    sorting: Total,
 }
 
 /// What a call waits for after its slice.
@@ -94,6 +104,7 @@ enum Next {
     Slice,
     Entry(Index),
     Client,
+    Memory,
     /// The node, as the call has to ask it what it must have applied.
     Barrier,
     Nothing,
@@ -116,14 +127,27 @@ impl LongAnswers {
             fresh: VecDeque::new(),
             ready: VecDeque::new(),
             blocked: BTreeMap::new(),
+            unsorted: VecDeque::new(),
             checked_at: None,
+            reclaimed_at: None,
             kept: kept.clone(),
-            bytes: Total::default(),
+            sorting: Total::default(),
         }
     }
 
     pub fn has_work(&self) -> bool {
-        !self.fresh.is_empty() || !self.ready.is_empty()
+        !self.fresh.is_empty()
+            || !self.ready.is_empty()
+            || (!self.unsorted.is_empty() && self.may_sort())
+    }
+
+    fn sort_bytes_free(&self) -> usize {
+        SORTING_BYTES_MAX.saturating_sub(self.sorting.get())
+    }
+
+    /// Whether there is memory for the next batch of any sorted read.
+    fn may_sort(&self) -> bool {
+        self.sort_bytes_free() / 2 >= SORTING_BYTES_MIN
     }
 
     /// The client may have room for more.
@@ -133,10 +157,18 @@ impl LongAnswers {
     }
 
     fn begin(&self, client_bytes: &Total, wanted: Wanted, now: Instant) -> Box<LongAnswer> {
-        let kept = [&self.kept, &self.bytes, client_bytes].map(Charge::new);
-        let (head, reply) = (Vec::new(), None);
-        let mut long =
-            LongAnswer { wanted, after: 0, head, reply, is_sending: false, moved_at: now, kept };
+        let kept = [&self.kept, client_bytes].map(Charge::new);
+        let (head, reply, sorting) = (Vec::new(), None, Charge::new(&self.sorting));
+        let mut long = LongAnswer {
+            wanted,
+            after: 0,
+            head,
+            reply,
+            is_sending: false,
+            moved_at: now,
+            kept,
+            sorting,
+        };
         long.recount();
         Box::new(long)
     }
@@ -163,12 +195,15 @@ impl LongAnswers {
     fn next(&mut self, spent: u64) -> Option<(Place, Slice)> {
         let is_fresh = !self.fresh.is_empty()
             && (spent < LONG_ANSWERS_WORK_PER_TURN / 2 || self.ready.is_empty());
+        let has_memory = !self.unsorted.is_empty() && self.may_sort();
+        let sort_bytes_free = self.sort_bytes_free();
         let (queue, work) = match is_fresh {
+            _ if has_memory => (&mut self.unsorted, FIRST_SLICE_WORK),
             true => (&mut self.fresh, FIRST_SLICE_WORK),
             false => (&mut self.ready, SLICE_WORK),
         };
         let mut slice = Slice::of(work);
-        slice.sort_bytes_max = SORTING_BYTES_MAX.saturating_sub(self.bytes.get()) / 2;
+        (slice.sort_bytes_free, slice.sort_bytes_min) = (sort_bytes_free, SORTING_BYTES_MIN);
         Some((queue.pop_front()?, slice))
     }
 }
@@ -180,6 +215,12 @@ impl LongAnswer {
         let reply = self.reply.as_ref().map_or(0, Reply::held_bytes);
         let bytes = size_of::<LongAnswer>() + request + reply;
         self.kept.iter_mut().for_each(|charge| charge.set(bytes));
+        self.sorting.set(self.reply.as_ref().map_or(0, Reply::batch_bytes));
+    }
+
+    fn drop_batches(&mut self) {
+        self.reply.iter_mut().for_each(Reply::drop_batches);
+        self.recount();
     }
 
     /// The status of a call whose state the store no longer has.
@@ -222,6 +263,11 @@ impl LongAnswer {
                 Err(self.lost())
             }
             Ok(next) => Ok(next),
+            Err(Halt::Paused) if turn.slice.lacks_memory => {
+                // Otherwise transactions with several ranges could wait for each other.
+                self.drop_batches();
+                Ok(Next::Memory)
+            }
             Err(Halt::Paused) => Ok(Next::Slice),
             // The client has seen nothing yet, so a later state is as good.
             Err(Halt::Lost) if is_read && !self.is_sending => {
@@ -403,6 +449,7 @@ impl Handlers {
         outbox_max: usize,
         now: Instant,
     ) -> Vec<ConnId> {
+        self.reclaim_sort_memory(now);
         self.etcd.long_answers.release(node, now);
         let (mut spent, mut ended) = (0, Vec::new());
         while spent < LONG_ANSWERS_WORK_PER_TURN
@@ -425,11 +472,34 @@ impl Handlers {
                     self.etcd.long_answers.blocked.entry(conn).or_default().push(id);
                     net.tell_when_drained(conn);
                 }
+                Next::Memory => self.etcd.long_answers.unsorted.push_back(place),
                 Next::Barrier => self.submit_for_call(place, DeferredRequest::barrier(), node, now),
                 Next::Nothing => ended.push(conn),
             }
         }
         ended
+    }
+
+    /// Takes memory from calls that wait for their clients, until a call that waits for memory has enough.
+    fn reclaim_sort_memory(&mut self, now: Instant) {
+        let answers = &mut self.etcd.long_answers;
+        if answers.unsorted.is_empty()
+            || answers.reclaimed_at.is_some_and(|at| now < at + RECLAIM_PERIOD)
+        {
+            return;
+        }
+        answers.reclaimed_at = Some(now);
+        for (conn, ids) in &answers.blocked {
+            let Some(client) = self.all.get_mut(conn).and_then(super::as_etcd) else { continue };
+            for id in ids {
+                if answers.may_sort() {
+                    return;
+                }
+                if let Some(long) = client.calls.get_mut(id).and_then(|call| call.long.as_mut()) {
+                    long.drop_batches();
+                }
+            }
+        }
     }
 }
 
