@@ -191,7 +191,7 @@ fn ttl(client: &mut Client, key: &[u8], to: &mut To<'_>) -> Result<Exit, Trouble
     let object = Object::default().bytes("key", key).with("exists", stay.is_some());
     let expires_at = stay.map(Stay::expires_at).filter(|at| *at != 0);
     let left = expires_at.map(|at| Duration::from_millis(at.saturating_sub(now)));
-    let lease = stay.and_then(Stay::lease);
+    let lease = stay.and_then(Stay::lease).map(|id| id as i64);
     to.json(|| {
         let left = left.map(|left| left.as_millis() as u64);
         object.with("milliseconds", left).with("lease", lease)

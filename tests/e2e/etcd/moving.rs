@@ -247,6 +247,7 @@ fn negative_lease_ids_work_at_a_follower_and_survive_a_snapshot() {
     }
     let lock = call(&cluster, node, "/v3/lock/lock", r#"{"name":"bA==","lease":"-5"}"#);
     assert!(lock.contains(&b64("l/-5")), "{lock}");
+    assert_eq!(succeeds(&cluster, &["ttl", "l/-5"]), "with lease -5\n");
     backup_of(&cluster);
     let leader = cluster.await_leader();
     cluster.kill(leader);

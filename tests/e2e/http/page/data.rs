@@ -147,6 +147,15 @@ fn the_port_for_http_shows_data_only_if_the_operator_says_so() {
 }
 
 #[test]
+fn a_negative_lease_id_is_shown_with_its_sign() {
+    let cluster = one_node(&[]);
+    etcd_call(&cluster, 0, "lease/grant", r#"{"ID":-9,"TTL":600}"#);
+    assert_eq!(cluster.nc(0, "SET a 1 LEASE -9\n"), "+OK\r\n");
+    assert_eq!(column(&read(&cluster, "/leases.json"), "leases", "id"), ["-9"]);
+    assert_eq!(column(&read(&cluster, "/keys.json"), "keys", "lease"), ["-9"]);
+}
+
+#[test]
 fn a_lock_is_shown_with_its_holder_and_its_waiters() {
     let cluster = one_node(&[]);
     for id in [3, 26, 40] {

@@ -85,7 +85,7 @@ impl Viewer<'_> {
                 object.with("expires_at_ms", Some(stat.stay.expires_at()).filter(|at| *at > 0));
         }
         if may_stat {
-            let lease = stat.stay.lease().map(|id| id.to_string());
+            let lease = stat.stay.lease().map(|id| (id as i64).to_string());
             object = object.with("lease", lease.as_ref()).with("mod_revision", stat.mod_revision);
         }
         object

@@ -37,7 +37,7 @@ impl Viewer<'_> {
             let first = self.store.leased(id).and_then(|keys| keys.first());
             first.inspect(|key| self.look_at(key));
             let row = Object::default()
-                .with("id", &id.to_string())
+                .with("id", &(id as i64).to_string())
                 .with("ttl_ms", lease.ttl_ms)
                 .with("keys", self.store.leased_keys(id))
                 .with("first_key", first.map(|key| text::line(key)).as_ref());
