@@ -246,3 +246,18 @@ fn after_a_snapshot_without_a_history_the_events_begin_right_after_its_revision(
     through_redis(&mut loaded, b"a", b"2");
     assert_eq!(events(loaded.store(), revision + 1).len(), 1);
 }
+
+#[test]
+fn a_read_far_back_in_the_short_history_waits_for_the_index() {
+    let mut machine = bootstrapped();
+    let old = write(&mut machine, WriteOp::Put { key: b"old", value: b"" });
+    for number in 0..2000_u32 {
+        write(&mut machine, WriteOp::Put { key: &number.to_be_bytes(), value: b"" });
+    }
+    let newest = machine.store().revision();
+    assert!(!machine.store().awaits_index(newest - 10), "few changes are searched");
+    assert!(machine.store().awaits_index(old));
+    machine.free_some(FreeBudget::of(usize::MAX, usize::MAX));
+    assert!(!machine.store().awaits_index(old));
+    assert_eq!(keys_at(machine.store(), old, false).len(), 1);
+}
