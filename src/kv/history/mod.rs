@@ -40,7 +40,12 @@ pub struct EntryChanges<'a> {
     pub index: Index,
     store: &'a Store,
     begin: Address,
+    /// How many changes of the index come before `begin`.
+    nth: u32,
 }
+
+/// Up to so many changes of an entry are read to get past them. Beyond that, a search is faster.
+const STEPPED_CHANGES: u32 = 1024;
 
 /// Some of the requested changes are forgotten.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,29 +65,55 @@ impl Store {
             return Err(Compacted { first });
         }
         let unfinished = self.history.unfinished();
-        let finished = self.history.since(from).take_while(move |it| Some(it.index) != unfinished);
-        let mut changes = finished.filter(|it| it.change.is_streamed());
+        let streamed_since = move |from: Index| {
+            let all = self.history.since(from);
+            all.take_while(move |it| Some(it.index) != unfinished)
+                .filter(|it| it.change.is_streamed())
+        };
+        let mut changes = streamed_since(from);
         let mut next = changes.next();
         Ok(std::iter::from_fn(move || {
             let first = next.take()?;
-            next = changes.find(|it| it.index != first.index);
-            Some(EntryChanges { index: first.index, store: self, begin: first.address })
+            let KeptAt { index, nth, address: begin, .. } = first;
+            next = changes.find(|it| it.index != index || it.nth > STEPPED_CHANGES);
+            if next.as_ref().is_some_and(|it| it.index == index) {
+                changes = streamed_since(index + 1);
+                next = changes.next();
+            }
+            Some(EntryChanges { index, store: self, begin, nth })
         }))
     }
 }
 
 impl<'a> EntryChanges<'a> {
     pub fn changes(&self) -> impl Iterator<Item = ChangeRef<'a>> + use<'a> {
+        self.numbered_from(0).map(|(_, change)| change)
+    }
+
+    /// The changes with their numbers in the entry, from that number on.
+    pub(crate) fn numbered_from(
+        &self,
+        from: u32,
+    ) -> impl Iterator<Item = (u32, ChangeRef<'a>)> + use<'a> {
         let (index, store) = (self.index, self.store);
-        let all = store.history.changes_from(self.begin, ChangeId::default());
-        let all = all.take_while(move |it| it.index == index);
-        all.filter_map(move |KeptAt { change: KeptChange { key, effect, .. }, .. }| match effect {
-            Effect::Set { value, .. } => {
-                Some(ChangeRef::Set { key, value: store.kept_bytes(key, value) })
-            }
-            Effect::Deleted => Some(ChangeRef::Deleted { key }),
-            Effect::Flushed => Some(ChangeRef::Flushed),
-            Effect::Rescheduled { .. } => None,
+        let mut start = (self.begin, ChangeId { index, nth: self.nth });
+        if from > STEPPED_CHANGES
+            && let Some(found) = store.history.changes_at(ChangeId { index, nth: from }).next()
+        {
+            start = (found.address, found.id());
+        }
+        let all = store.history.changes_from(start.0, start.1);
+        let all = all.take_while(move |it| it.index == index).skip_while(move |it| it.nth < from);
+        all.filter_map(move |KeptAt { nth, change: KeptChange { key, effect, .. }, .. }| {
+            let change = match effect {
+                Effect::Set { value, .. } => {
+                    ChangeRef::Set { key, value: store.kept_bytes(key, value) }
+                }
+                Effect::Deleted => ChangeRef::Deleted { key },
+                Effect::Flushed => ChangeRef::Flushed,
+                Effect::Rescheduled { .. } => return None,
+            };
+            Some((nth, change))
         })
     }
 }

@@ -1,8 +1,8 @@
 //! The long history: what it keeps, and that a snapshot carries it.
 
-use super::HistoryLimits;
+use super::{ChangeRef, HistoryLimits};
 use crate::kv::etcd::KeyValue;
-use crate::kv::{Command, FreeBudget, LARGE_LEVEL, Loader, Machine, Store, WriteOp};
+use crate::kv::{Blobs, Command, FreeBudget, LARGE_LEVEL, Loader, Machine, Store, WriteOp};
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::protobuf::{put_bytes, put_nested, put_number};
 use proptest::prelude::*;
@@ -260,4 +260,19 @@ fn a_read_far_back_in_the_short_history_waits_for_the_index() {
     machine.free_some(FreeBudget::of(usize::MAX, usize::MAX));
     assert!(!machine.store().awaits_index(old));
     assert_eq!(keys_at(machine.store(), old, false).len(), 1);
+}
+
+#[test]
+fn the_changes_of_a_large_entry_can_be_read_from_any_of_them() {
+    let mut machine = bootstrapped();
+    let keys: Vec<[u8; 4]> = (0..3000_u32).map(u32::to_be_bytes).collect();
+    let pairs = Blobs::to_bytes(keys.iter().flat_map(|key| [&key[..], &b"v"[..]]));
+    let large = write(&mut machine, WriteOp::PutMany { pairs: Blobs::new(&pairs).expect("pairs") });
+    let small = write(&mut machine, WriteOp::Put { key: b"after", value: b"" });
+    let entries: Vec<_> = machine.store().changes_since(large).expect("they are there").collect();
+    assert_eq!(entries.iter().map(|entry| entry.index).collect::<Vec<_>>(), [large, small]);
+    for from in [0, 7, 1024, 1025, 2999, 3000] {
+        let set = |nth: u32| (nth, ChangeRef::Set { key: &keys[nth as usize], value: b"v" });
+        assert!(entries[0].numbered_from(from).eq((from..3000).map(set)), "from {from}");
+    }
 }

@@ -41,6 +41,8 @@ const STREAMS_WORK_PER_TURN: usize = 2 * 1024 * 1024;
 const LOOK_WORK: usize = 128;
 const PASSED_CHANGE_WORK: usize = 128;
 const SEND_WORK: usize = 8 * 1024;
+/// The most changes of one entry that a stream passes in a turn.
+const PASSED_CHANGES_PER_TURN: usize = 32 * 1024;
 /// How often a client is told how far the log is, if no change tells it.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
 /// The same for a client that sends no more. Nothing else would find out that it has gone.
@@ -63,6 +65,40 @@ pub struct ChangeStream {
     told_at: Instant,
     /// Its client says no more, and is told at once how far the log is.
     is_mark_wanted: bool,
+    measured: Measured,
+}
+
+/// What a stream wants of one entry, as far as it has passed it. A large delete takes several turns.
+#[derive(Debug, Default)]
+struct Measured {
+    index: Index,
+    /// The numbers of the next change, and of the first one that is wanted.
+    next: u32,
+    first: Option<u32>,
+    count: usize,
+    bytes: usize,
+}
+
+impl Measured {
+    /// Goes on through the entry. Returns whether it has reached its end.
+    fn advance(&mut self, batch: &EntryChanges<'_>, prefix: &[u8], work: &mut usize) -> bool {
+        if self.index != batch.index {
+            *self = Measured { index: batch.index, ..Measured::default() };
+        }
+        for (passed, (nth, change)) in batch.numbered_from(self.next).enumerate() {
+            if passed == PASSED_CHANGES_PER_TURN {
+                self.next = nth;
+                return false;
+            }
+            *work += PASSED_CHANGE_WORK;
+            if change.concerns(prefix) {
+                self.first.get_or_insert(nth);
+                self.count += 1;
+                self.bytes += change.cost_bytes();
+            }
+        }
+        true
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -140,7 +176,8 @@ fn begin_stream(
         return Err(compacted(Compacted { first }, machine));
     }
     let (told, told_at) = (next - 1, context.now);
-    Ok(ChangeStream { prefix, form, next, told, told_at, is_mark_wanted: false })
+    let measured = Measured::default();
+    Ok(ChangeStream { prefix, form, next, told, told_at, is_mark_wanted: false, measured })
 }
 
 /// Whether this node may show what it has applied.
@@ -362,14 +399,11 @@ impl ChangeStream {
                 is_level = false;
                 break;
             }
-            let (mut passed, mut count, mut bytes) = (0, 0, 0);
-            for change in batch.changes() {
-                passed += 1;
-                if change.concerns(&self.prefix) {
-                    (count, bytes) = (count + 1, bytes + change.cost_bytes());
-                }
+            if !self.measured.advance(&batch, &self.prefix, &mut fed.work) {
+                is_level = false;
+                break;
             }
-            fed.work += passed * PASSED_CHANGE_WORK;
+            let Measured { first, count, bytes, .. } = std::mem::take(&mut self.measured);
             if count > 1 && bytes > batch_bytes_max {
                 let index = batch.index;
                 let message = format!(
@@ -379,8 +413,9 @@ impl ChangeStream {
                 fed.ended = Some(failure(FailureCode::Compacted, message));
                 return fed;
             }
-            if count > 0 {
-                let wanted = batch.changes().filter(|change| change.concerns(&self.prefix));
+            if let Some(first) = first {
+                let changes = batch.numbered_from(first).map(|(_, change)| change);
+                let wanted = changes.filter(|change| change.concerns(&self.prefix)).take(count);
                 self.form.put_batch(out, &batch, count, wanted);
                 (self.told, self.told_at) = (batch.index, now);
             }

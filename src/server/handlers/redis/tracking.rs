@@ -16,6 +16,8 @@ use std::rc::Rc;
 
 /// The most bytes of tracked keys of all clients. Beyond it all clients are told that everything is old.
 const TRACKED_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// After more changes in one turn, all clients are told that everything is old.
+const TRACKED_CHANGES_PER_TURN: usize = 64 * 1024;
 /// What a key takes besides its bytes, and for each client.
 const KEY_BYTES: usize = 96;
 const READER_BYTES: usize = 32;
@@ -109,8 +111,9 @@ impl Tracking {
         }
         let Ok(batches) = machine.store().changes_since(from) else { return self.everything() };
         let mut old: BTreeMap<ConnId, Vec<Vec<u8>>> = BTreeMap::new();
-        for change in batches.flat_map(|batch| batch.changes()) {
+        for (passed, change) in batches.flat_map(|batch| batch.changes()).enumerate() {
             match change {
+                _ if passed == TRACKED_CHANGES_PER_TURN => return self.everything(),
                 ChangeRef::Set { key, .. } | ChangeRef::Deleted { key } => {
                     for conn in self.take(key) {
                         old.entry(conn).or_default().push(key.to_vec());
