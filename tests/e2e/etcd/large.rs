@@ -182,6 +182,25 @@ fn lists_that_nobody_reads_take_no_memory_and_delay_no_other_call() {
 }
 
 #[test]
+fn slow_readers_of_one_long_value_are_not_disconnected() {
+    let cluster = Cluster::start(1, &[]);
+    cluster.await_leader();
+    let value = vec![b'v'; 1_500_000];
+    Grpc::connect(&cluster, 0).kv("Put", &put(b"big", &value, 0));
+    let before = cluster.peak_mib(0);
+    let mut readers = Vec::new();
+    for _ in 0..60 {
+        let mut grpc = Grpc::connect(&cluster, 0);
+        let stream = grpc.begin(&format!("{KV}Range"), None, &nested(1, b"big"));
+        while grpc.next().0 != HEADERS {}
+        readers.push((grpc, stream));
+    }
+    assert!(cluster.peak_mib(0) < before + 20, "{before} MiB, then {}", cluster.peak_mib(0));
+    let (mut first, stream) = readers.swap_remove(0);
+    assert!(field(&field(&first.answer(stream).0[5..], 2), 5) == value);
+}
+
+#[test]
 fn sorted_lists_that_nobody_reads_give_their_memory_to_one_that_is_read() {
     let (cluster, follower) = filled(&[]);
     let by_version = prefix(&[(5, 2), (6, 1)]);

@@ -8,7 +8,7 @@ use super::{CallId, DispatchResult, Dispatched, EtcdClient, responder};
 use crate::kv::etcd::Profile;
 use crate::kv::{
     Command, EndedLeases, EtcdTxn, Found, LARGE_LEVEL, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest,
-    ReadOp, Request, Store, User, etcd as store,
+    ReadOp, Request, SHORT_ANSWER_BYTES_MAX, Store, User, etcd as store,
 };
 use crate::node::Routing;
 use crate::protocol::acl::{self, Credentials, Denial};
@@ -100,8 +100,13 @@ impl EtcdClient {
         store::check_range(message).map_err(status_of)?;
         let (profile, request) =
             (Profile::of_range(message), Request::Read(ReadOp::Etcd(message.into())));
-        // The leader can answer for one key while this node is far behind.
-        if profile.is_linearizable && !profile.searches {
+        // The leader can answer for one key while this node is far behind. But a long value is sent as the
+        // client reads it, so that slow readers take no memory and are not disconnected.
+        let store = context.node.machine().store();
+        let is_long = store::touched_by_range(message)
+            .and_then(|touch| store.value_bytes(touch.key))
+            .is_some_and(|bytes| bytes > SHORT_ANSWER_BYTES_MAX);
+        if profile.is_linearizable && !profile.searches && !is_long {
             return self.ask_when_read(context, id, request);
         }
         self.read_here(context, id, request, profile)
