@@ -227,6 +227,10 @@ fn a_serializable_transaction_needs_no_majority() {
     let range = then(1, &prefix(&[(7, 1)]));
     let answer = grpc.kv("Txn", &[range.clone(), then(4, &range)].concat());
     assert_eq!(number_in(&field(all(&answer, 3)[0], 1), 4), 2);
+    await_condition("the node to answer by itself", || {
+        let (_, trailers) = grpc.call(&format!("{KV}Range"), &prefix(&[(4, 1 << 40), (7, 1)]));
+        String::from_utf8_lossy(&trailers).contains("is a future revision")
+    });
 }
 
 #[test]

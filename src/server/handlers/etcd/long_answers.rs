@@ -276,7 +276,9 @@ impl LongAnswer {
             }
             Err(Halt::Lost) => Err(self.lost()),
             // Another node may have told the client of that revision.
-            Err(Halt::Refused(EtcdError::FutureRevision)) if self.after == 0 => {
+            Err(Halt::Refused(EtcdError::FutureRevision))
+                if self.after == 0 && turn.node.raft().leader().is_some() =>
+            {
                 self.reply = None;
                 Ok(Next::Barrier)
             }
