@@ -392,8 +392,17 @@ impl Machine {
         if let Some(digest) = self.resumer.digest_before() {
             return digest;
         }
-        let leases = self.store.leases().digest();
-        self.store.digest().wrapping_add(self.users.digest()).wrapping_add(leases)
+        self.store.digest().wrapping_add(self.digest_without_keys())
+    }
+
+    /// [`Store::digest`] as of [`Machine::applied`]. Users and leases do not change while an entry is partly
+    /// applied.
+    pub(crate) fn keys_digest(&self) -> u64 {
+        self.digest().wrapping_sub(self.digest_without_keys())
+    }
+
+    fn digest_without_keys(&self) -> u64 {
+        self.users.digest().wrapping_add(self.store.leases().digest())
     }
 
     /// The members of the cluster as of the newest applied entry.

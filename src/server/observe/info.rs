@@ -325,7 +325,7 @@ impl View<'_> {
         databases
             .into_iter()
             .chain(fields(&[
-                ("digest", &format_args!("{:016x}", machine.store().digest())),
+                ("digest", &format_args!("{:016x}", machine.keys_digest())),
                 ("digests_compared", &self.node.digests_compared()),
                 ("keys", &machine.store().len()),
                 ("expiring_keys", &machine.store().expiring()),

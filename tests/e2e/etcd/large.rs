@@ -115,10 +115,13 @@ fn no_reader_sees_a_part_of_a_deletion_and_a_restart_repeats_it() {
     let (mut grpc, mut redis) =
         (Grpc::connect(&cluster, follower), Resp::connect(&cluster, follower));
     redis.expect(&[("READONLY", "+OK")]);
+    let digest = |cluster: &Cluster| cluster.info(follower).expect("it answers")["digest"].clone();
+    let digests = [digest(&cluster), format!("{:016x}", 0)];
     let mut deleter = Grpc::connect(&cluster, follower);
     let stream = deleter.begin(&format!("{KV}DeleteRange"), None, &prefix(&[(3, 1)]));
     let mut left = KEYS as u64;
     while left > 0 {
+        assert!(digests.contains(&digest(&cluster)));
         let size = redis.ask("DBSIZE");
         assert!([":0".to_owned(), format!(":{KEYS}")].contains(&size), "{size}");
         left = number_in(&grpc.kv("Range", &prefix(&[(7, 1), (9, 1)])), 4);
