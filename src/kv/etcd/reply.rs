@@ -111,7 +111,7 @@ impl Reply {
             return Err(EtcdError::FutureRevision);
         }
         store.check_revision(revision)?;
-        Ok(Some(Source::Past { revision, _hold: Rc::new(store.hold(revision)) }))
+        Ok(Some(Source::past(store, revision)))
     }
 
     pub(super) fn begin_txn(&mut self, succeeded: bool) {

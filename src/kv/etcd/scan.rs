@@ -91,6 +91,12 @@ pub(super) enum Source {
     },
 }
 
+impl Source {
+    pub fn past(store: &Store, revision: Index) -> Self {
+        Source::Past { revision, _hold: Rc::new(store.hold(revision)) }
+    }
+}
+
 /// A key that a walk passes.
 #[derive(Clone, Copy)]
 pub(super) enum Passed<'a> {

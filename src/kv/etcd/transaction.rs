@@ -40,6 +40,8 @@ pub struct EtcdTxn<'a> {
 
 /// The field of the tag, which `TxnRequest` does not have.
 const TAG: u64 = 1023;
+/// The field that may follow it: the oldest revision that the node of the client can read.
+const OLDEST_READABLE: u64 = 1022;
 
 impl<'a> EtcdTxn<'a> {
     /// The [`EtcdTxn::answer_bytes_max`] of a transaction that is applied over as many turns as it needs.
@@ -56,6 +58,27 @@ impl<'a> EtcdTxn<'a> {
         put_varint(&mut command, tag);
         command.extend_from_slice(request);
         command
+    }
+
+    /// A `TxnRequest` whose ranges may read the old revisions that this store remembers. Nodes remember
+    /// different ones, so the entry has to say which of them count as compacted.
+    pub(crate) fn with_oldest_readable(request: &[u8], store: &Store) -> Vec<u8> {
+        let mut whole = Vec::with_capacity(request.len() + 12);
+        put_number(
+            &mut whole,
+            OLDEST_READABLE,
+            store.history.first_named().saturating_sub(1).max(1),
+        );
+        whole.extend_from_slice(request);
+        whole
+    }
+
+    /// The oldest revision that its ranges may read, unless clients have given it up.
+    pub(super) fn oldest_readable(&self) -> Index {
+        match Fields::new(self.request).nth(1) {
+            Some(Ok((OLDEST_READABLE, FieldValue::Number(revision)))) => revision,
+            _ => Index::MAX,
+        }
     }
 
     pub(crate) fn is_unlimited(&self) -> bool {

@@ -22,7 +22,8 @@ pub(in crate::kv) const DELETED_TOGETHER: usize = 64;
 #[derive(Default)]
 pub(in crate::kv) struct TxnWriter {
     branches: Branches,
-    is_checked: bool,
+    /// The revision before the transaction, once that has passed its checks.
+    checked_at: Option<Index>,
     /// How many steps are done, and how many keys the next one has deleted.
     done: usize,
     deleted: u64,
@@ -48,9 +49,9 @@ impl TxnWriter {
         let steps = self.branches.choose(TxnRequest(txn.request), (store, &Source::Present), slice);
         store.add_work(OP_WORK + slice.spent());
         let steps = steps?;
-        if !self.is_checked {
-            check(store, &steps)?;
-            self.is_checked = true;
+        if self.checked_at.is_none() {
+            check(store, &steps, txn.oldest_readable().max(store.revisions.oldest))?;
+            self.checked_at = Some(store.revision());
             let names_revision =
                 |step: &Step<'_>| matches!(step, Step::Range(it) if it.revision > 0);
             if self.reply.is_some() && steps.iter().any(names_revision) {
@@ -66,8 +67,13 @@ impl TxnWriter {
                 (Step::Begin { succeeded }, Some(reply)) => reply.begin_txn(*succeeded),
                 (Step::End, Some(reply)) => reply.end_txn(),
                 (Step::Range(range), Some(reply)) => {
-                    let named = self.before_txn.clone().filter(|_| range.revision > 0);
-                    let source = named.unwrap_or_else(|| view_of(store, range.keys));
+                    let source = match (Index::try_from(range.revision), &self.before_txn) {
+                        (Ok(revision), Some(view)) if Some(revision) == self.checked_at => {
+                            view.clone()
+                        }
+                        (Ok(revision @ 1..), _) => Source::past(store, revision),
+                        _ => view_of(store, range.keys),
+                    };
                     reply.begin_response(RESPONSE_RANGE, store.revision());
                     reply.add_keys(range, source, Form::Range).expect("its order was checked");
                     reply.end_response();
@@ -162,8 +168,8 @@ fn end_with_replaced(reply: &mut Reply, keys: KeyRange<'_>, before: Option<Sourc
     reply.end_response();
 }
 
-/// Refuses steps that cannot all be executed. It depends only on the replicated state.
-fn check(store: &Store, steps: &[Step<'_>]) -> Result<(), EtcdError> {
+/// Refuses steps that cannot all be executed. It depends only on the entry and the replicated state.
+fn check(store: &Store, steps: &[Step<'_>], oldest_readable: Index) -> Result<(), EtcdError> {
     if !store.counts_versions() {
         return Err(EtcdError::NoVersions);
     }
@@ -175,8 +181,9 @@ fn check(store: &Store, steps: &[Step<'_>]) -> Result<(), EtcdError> {
                     revision if revision > store.revision() => {
                         return Err(EtcdError::FutureRevision);
                     }
-                    // Nodes may remember different revisions, and must come to the same result.
-                    revision if revision > 0 && revision < store.revision() => {
+                    revision
+                        if revision > 0 && revision < oldest_readable.min(store.revision()) =>
+                    {
                         return Err(EtcdError::Compacted);
                     }
                     _ => {}

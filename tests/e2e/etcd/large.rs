@@ -135,6 +135,29 @@ fn no_reader_sees_a_part_of_a_deletion_and_a_restart_repeats_it() {
 }
 
 #[test]
+fn a_transaction_that_writes_reads_old_revisions_until_they_are_compacted() {
+    let cluster = Cluster::start(3, &[]);
+    cluster.await_leader();
+    for node in 0..3 {
+        let mut grpc = Grpc::connect(&cluster, node);
+        let [old, new] = [b"old", b"new"]
+            .map(|value| number_in(&field(&grpc.kv("Put", &put(&key(0), value, 0)), 1), 3));
+        let ranges = [old, new, 0].map(|revision| then(1, &prefix(&[(4, revision)])));
+        let txn = |value: &[u8]| [then(2, &put(&key(0), value, 0)), ranges.concat()].concat();
+        let answer = grpc.kv("Txn", &txn(b"now"));
+        let values =
+            all(&answer, 3).into_iter().skip(1).map(|it| field(&field(&field(it, 1), 2), 5));
+        assert_eq!(values.collect::<Vec<_>>(), [b"old", b"new", b"now"]);
+        let mut compact = Vec::new();
+        put_number(&mut compact, 1, new);
+        grpc.kv("Compact", &compact);
+        let (_, trailers) = grpc.call(&format!("{KV}Txn"), &txn(b"never"));
+        assert!(String::from_utf8_lossy(&trailers).contains("has been compacted"));
+        assert_eq!(field(&field(&grpc.kv("Range", &prefix(&[])), 2), 5), b"now");
+    }
+}
+
+#[test]
 fn a_long_list_is_the_same_as_json() {
     let (cluster, follower) = filled(&[]);
     let answer = call(&cluster, follower, "/v3/kv/range", r#"{"key":"ay8=","range_end":"azA="}"#);

@@ -298,12 +298,8 @@ class Requests:
         return {"compare": compares, "success": operations(), "failure": operations()}
 
     def operation(self, depth):
-        def present_range():
-            """raftkv refuses earlier revisions here: members may remember different ones."""
-            return {name: value for name, value in self.range().items() if name != "revision"}
-
         kinds = {
-            "request_range": present_range,
+            "request_range": self.range,
             "request_put": self.put,
             "request_delete_range": self.delete,
         }

@@ -275,6 +275,8 @@ impl LongAnswer {
                 Ok(Next::Slice)
             }
             Err(Halt::Lost) => Err(self.lost()),
+            // The write is done, so no error may say that it was refused.
+            Err(Halt::Refused(_)) if !is_read => Err(self.lost()),
             // Another node may have told the client of that revision.
             Err(Halt::Refused(EtcdError::FutureRevision))
                 if self.after == 0 && turn.node.raft().leader().is_some() =>
@@ -282,7 +284,6 @@ impl LongAnswer {
                 self.reply = None;
                 Ok(Next::Barrier)
             }
-            Err(Halt::Refused(EtcdError::TooLarge)) if !is_read => Err(self.lost()),
             Err(Halt::Refused(EtcdError::NoVersions)) => {
                 Err(status_of_failure(&versions_not_counted()))
             }

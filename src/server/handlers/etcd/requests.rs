@@ -148,7 +148,9 @@ impl EtcdClient {
             (tag, awaited) = context.node.await_reply();
             self.expect_long(context, id, Wanted::Written(awaited));
         }
-        let command = EtcdTxn::unlimited_bytes(txn, tag).into();
+        let store = context.node.machine().store();
+        let searching = profile.searches.then(|| EtcdTxn::with_oldest_readable(txn, store));
+        let command = EtcdTxn::unlimited_bytes(searching.as_deref().unwrap_or(txn), tag).into();
         self.ask_when_read(context, id, Request::Write { command })
     }
 
