@@ -395,8 +395,8 @@ impl Machine {
         self.store.digest().wrapping_add(self.digest_without_keys())
     }
 
-    /// [`Store::digest`] as of [`Machine::applied`]. Users and leases do not change while an entry is partly
-    /// applied.
+    /// [`Store::digest`] as of [`Machine::applied`]. Users and leases do not change while an entry is
+    /// partly applied.
     pub(crate) fn keys_digest(&self) -> u64 {
         self.digest().wrapping_sub(self.digest_without_keys())
     }

@@ -139,8 +139,8 @@ impl Sorter {
         *self = Sorter { taken, key_bytes_max, ..Sorter::new(self.order) };
     }
 
-    /// Begins a pass for up to `keys_max` keys after the last one that was taken. Its batch takes half of
-    /// the free memory at most.
+    /// Begins a pass for up to `keys_max` keys after the last one that was taken. Its batch takes half
+    /// of the free memory at most.
     pub fn begin_pass(&mut self, keys_max: usize, slice: &mut Slice) -> Result<(), Halt> {
         self.drop_batch();
         let wanted = keys_max.saturating_mul(self.key_bytes_max);

@@ -58,8 +58,8 @@ impl Store {
         keys.next().is_none().then_some(next)
     }
 
-    /// The work that [`Store::keys_at`] spends on changes that the index lacks. `None`: they are too many
-    /// for a turn, so the reader has to wait. The index grows at the end of each turn.
+    /// The work that [`Store::keys_at`] spends on changes that the index lacks. `None`: they are too
+    /// many for a turn, so the reader has to wait. The index grows at the end of each turn.
     pub(crate) fn search_work(&self, revision: Index) -> Option<u64> {
         let history = &self.history;
         let Some(first) = history.since(revision + 1).next() else { return Some(0) };

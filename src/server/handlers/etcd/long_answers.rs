@@ -483,7 +483,7 @@ impl Handlers {
         ended
     }
 
-    /// Takes memory from calls that wait for their clients, until a call that waits for memory has enough.
+    /// Takes memory from calls that wait for their clients, until there is enough for the next sort.
     fn reclaim_sort_memory(&mut self, now: Instant) {
         let answers = &mut self.etcd.long_answers;
         if answers.unsorted.is_empty()

@@ -100,8 +100,8 @@ impl EtcdClient {
         store::check_range(message).map_err(status_of)?;
         let (profile, request) =
             (Profile::of_range(message), Request::Read(ReadOp::Etcd(message.into())));
-        // The leader can answer for one key while this node is far behind. But a long value is sent as the
-        // client reads it, so that slow readers take no memory and are not disconnected.
+        // The leader can answer for one key while this node is far behind. But a long value is sent as
+        // the client reads it, so that slow readers take no memory and are not disconnected.
         let store = context.node.machine().store();
         let is_long = store::touched_by_range(message)
             .and_then(|touch| store.value_bytes(touch.key))
