@@ -111,6 +111,11 @@ impl Machine {
         self.resumer.work_per_turn = work_per_turn;
     }
 
+    /// Sets how many bytes of old items running reads may keep beyond the size of the store.
+    pub(crate) fn limit_views(&mut self, bytes_max: usize) {
+        self.store.limit_views(bytes_max);
+    }
+
     /// Asks for the reply to the transaction with this tag, in case it is too long for its outcome.
     pub(crate) fn await_reply(&mut self, tag: u64) -> AwaitedReply {
         self.resumer.await_reply(tag)

@@ -61,7 +61,6 @@ pub(crate) use resumed::{AwaitedReply, SHORT_ANSWER_BYTES_MAX};
 pub use session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Sessions};
 pub(crate) use snapshot::Downgrade;
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
-pub(crate) use store::VIEW_BYTES_MAX;
 pub use store::{BUFFER_BYTES_MIN, FreeBudget, Item, Key, LOOK_AHEAD_KEYS, Store, Value};
 pub use transaction::{
     STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, Steps, Transaction, TransactionStep,

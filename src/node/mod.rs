@@ -375,9 +375,11 @@ impl Node {
         self.capacity.limit_store(bytes_max);
     }
 
-    /// Lowers what stays in memory of the applied log, and what an entry of this leader may copy.
+    /// Lowers what stays in memory of the applied log, and what an entry of this leader may copy. The
+    /// second limit also holds for the old values that running reads keep.
     pub(crate) fn limit_memory(&mut self, log_bytes: usize, entry_copies_bytes: usize) {
         self.capacity.limit_memory(log_bytes, entry_copies_bytes);
+        self.machine.limit_views(entry_copies_bytes);
     }
 
     /// Sets the most memory for the newest changes, in bytes.

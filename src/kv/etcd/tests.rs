@@ -1,7 +1,7 @@
 //! Replies that are produced in slices under a writer, against answers that are read in one go.
 
 use super::{Halt, Reply, Slice};
-use crate::kv::{Budget, FreeBudget, Stay, Store, VIEW_BYTES_MAX};
+use crate::kv::{Budget, FreeBudget, Stay, Store};
 use crate::util::protobuf::{FieldValue, Fields, put_bytes, put_number};
 use fastrand::Rng;
 
@@ -167,16 +167,18 @@ fn a_view_keeps_one_old_item_of_a_key_and_none_outside_its_range() {
 
 #[test]
 fn a_view_is_lost_if_it_keeps_too_much_or_all_keys_are_flushed() {
+    const BYTES_MAX: usize = 4 * 1024 * 1024;
     for flushes in [false, true] {
         let mut changing = Changing::new(0);
+        changing.store.limit_views(BYTES_MAX);
         changing.store.history_mut().start_after(u64::MAX - 1);
         let mut oldest = Reply::to_range(&mut changing.store, ALL_FROM_M).expect("a range");
         let value = vec![0; 1024 * 1024];
-        for _ in 0..if flushes { 1 } else { VIEW_BYTES_MAX / value.len() + 3 } {
+        for _ in 0..if flushes { 1 } else { BYTES_MAX / value.len() + 3 } {
             let _short = Reply::to_range(&mut changing.store, ALL_FROM_M).expect("a range");
             changing.write(b"x", Some(&value));
             changing.store.free_some(FreeBudget::of(10, usize::MAX));
-            assert!(changing.store.view_bytes() <= VIEW_BYTES_MAX + 3 * value.len());
+            assert!(changing.store.view_bytes() <= BYTES_MAX + 3 * value.len());
         }
         if flushes {
             changing.store.flush(changing.index);

@@ -14,7 +14,6 @@ pub use contents::{Item, LOOK_AHEAD_KEYS};
 pub use garbage::FreeBudget;
 pub use key::Key;
 pub use value::{BUFFER_BYTES_MIN, BufferId, Value};
-pub(crate) use views::VIEW_BYTES_MAX;
 pub(super) use views::View;
 
 use super::history::{Effect, KeptChange, KeptItem, KeptValue};

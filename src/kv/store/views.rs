@@ -17,7 +17,7 @@ use std::rc::{Rc, Weak};
 
 /// Bytes of old items that views may keep beyond the size of the store. Past that, the older half of the
 /// views is lost.
-pub(crate) const VIEW_BYTES_MAX: usize = 64 * 1024 * 1024;
+const VIEW_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A write compares its key with the ranges of this many views. If there are more, it keeps the old item
 /// without asking them, so that many readers do not slow it down.
@@ -52,6 +52,8 @@ pub(super) struct Views {
     bytes: usize,
     /// The largest size of the store at which one of the present views was opened.
     stored_bytes: usize,
+    /// Replaces [`VIEW_BYTES_MAX`] at a node with little memory.
+    bytes_max: Option<usize>,
 }
 
 impl View {
@@ -78,6 +80,10 @@ fn kept_bytes(key: &[u8], item: Option<&Item>) -> usize {
 }
 
 impl Views {
+    fn bytes_max(&self) -> usize {
+        self.bytes_max.unwrap_or(VIEW_BYTES_MAX)
+    }
+
     fn forget_closed_newest(&mut self) {
         while self.pins.pop_if(|(_, pin)| pin.strong_count() == 0).is_some() {}
     }
@@ -131,7 +137,7 @@ impl Views {
         }
         if self.pins.is_empty() {
             (self.by_age, self.stored_bytes) = (VecDeque::new(), 0);
-        } else if self.bytes > self.stored_bytes + VIEW_BYTES_MAX {
+        } else if self.bytes > self.stored_bytes + self.bytes_max() {
             self.lose_oldest(self.pins.len().div_ceil(2));
         }
     }
@@ -178,7 +184,18 @@ impl Store {
         })
     }
 
+    /// Lowers [`VIEW_BYTES_MAX`].
+    pub(in crate::kv) fn limit_views(&mut self, bytes_max: usize) {
+        self.views.bytes_max = Some(bytes_max.min(VIEW_BYTES_MAX));
+    }
+
+    /// Whether views keep more than they could of an empty store.
+    pub(crate) fn views_keep_much(&self) -> bool {
+        self.views.bytes > self.views.bytes_max()
+    }
+
     /// The memory of the old items that views keep, in bytes.
+    #[cfg(test)]
     pub(crate) fn view_bytes(&self) -> usize {
         self.views.bytes
     }

@@ -16,7 +16,7 @@ use super::{CallId, DispatchResult, Dispatched, EtcdClient, filled_to, responder
 use crate::kv::etcd::{Halt, Reply, Slice};
 use crate::kv::{
     Answer, AwaitedReply, EtcdError, Failure, FailureCode, Found, LeaseRequest, Outcome, Refusal,
-    Request, SHORT_ANSWER_BYTES_MAX, VIEW_BYTES_MAX, versions_not_counted,
+    Request, SHORT_ANSWER_BYTES_MAX, versions_not_counted,
 };
 use crate::net::{ConnId, Net};
 use crate::node::{Node, incomplete, request_bytes};
@@ -51,7 +51,7 @@ const UNASKED_BYTES_MAX: usize = 4 * 1024;
 
 /// How long a call waits for this node to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
-/// While views keep more than [`VIEW_BYTES_MAX`], a call ends if its client reads nothing for this long.
+/// While views keep more than `VIEW_BYTES_MAX`, a call ends if its client reads nothing for this long.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often both are checked.
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
@@ -258,7 +258,7 @@ impl LongAnswer {
         match self.open(method, turn.node).and_then(|()| self.send(client, id, turn)) {
             Ok(Next::Client)
                 if turn.now >= self.moved_at + UNREAD_TIMEOUT
-                    && turn.node.machine().store().view_bytes() > VIEW_BYTES_MAX =>
+                    && turn.node.machine().store().views_keep_much() =>
             {
                 Err(self.lost())
             }
