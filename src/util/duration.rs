@@ -7,23 +7,29 @@ const DURATION_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// Reads `2s`, `500ms`, `1.5s`, `2m`, `1h30m`, `7d` or `0`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let unit_at = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(unit_at);
     let wrong = || format!("'{text}' is not a duration: write for example 2s, 500ms, 1.5s or 2m");
-    let number: f64 = number.parse().map_err(|_| wrong())?;
-    let duration = match unit {
-        "" if number == 0.0 => Some(Duration::ZERO),
-        "" => return Err(format!("'{text}' has no unit: write {text}s or {text}ms")),
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    if text.chars().all(is_numeric) {
+        return match text.parse::<f64>().map_err(|_| wrong())? == 0.0 {
+            true => Ok(Duration::ZERO),
+            false => Err(format!("'{text}' has no unit: write {text}s or {text}ms")),
+        };
+    }
+    // humantime only names the units: it refuses `.5s` and fractions that do not divide their unit,
+    // which scripts compute, and panics at some sums that overflow.
+    let (mut rest, mut seconds) = (text, 0.0);
+    while !rest.is_empty() {
+        let (number, after) = rest.split_at(rest.find(|c| !is_numeric(c)).ok_or_else(wrong)?);
+        let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
         // For humantime, `5M` is five months. Whoever writes it means minutes.
-        _ if unit.contains(|c: char| c.is_uppercase() || c.is_whitespace()) => return Err(wrong()),
-        // humantime refuses `.5s`, and fractions that do not divide their unit, which scripts compute.
-        _ if unit.chars().all(char::is_alphabetic) => {
-            let one = humantime::parse_duration(&format!("1{unit}")).map_err(|_| wrong())?;
-            Duration::try_from_secs_f64(number * one.as_secs_f64()).ok()
+        if !unit.chars().all(char::is_lowercase) {
+            return Err(wrong());
         }
-        _ => Some(humantime::parse_duration(text).map_err(|_| wrong())?),
-    };
-    let duration = duration.filter(|duration| *duration <= DURATION_MAX);
+        let one = humantime::parse_duration(&format!("1{unit}")).map_err(|_| wrong())?;
+        seconds += number.parse::<f64>().map_err(|_| wrong())? * one.as_secs_f64();
+        rest = after;
+    }
+    let duration = Duration::try_from_secs_f64(seconds).ok().filter(|it| *it <= DURATION_MAX);
     duration.ok_or_else(|| format!("'{text}' is too long: a year is the limit"))
 }
 
@@ -69,6 +75,7 @@ mod tests {
     #[test]
     fn huge_durations_are_refused() {
         assert!(parse_duration("9000h").is_err());
+        assert!(parse_duration("18446744073709551615s1000000000ns").is_err());
         assert!(parse_duration(&format!("{}s", "9".repeat(400))).is_err());
     }
 }
