@@ -138,6 +138,10 @@ fn at_a_follower_a_script_replies_in_resp3_and_invalidates_cached_keys() {
     client.expect(&[(missing, "(nil)"), ("CLIENT TRACKING ON", "+OK"), ("GET a", "(nil)")]);
     assert_eq!(ask(&mut Resp::connect(&cluster, follower), &["EVAL", ADD, "1", "a"]), ":1");
     assert_eq!(client.hear(), ">[invalidate [a]]");
+
+    client.expect(&[("EVAL_RO return(redis.call('get',KEYS[1])) 1 b", "(nil)")]);
+    Resp::connect(&cluster, follower).expect(&[("SET b 1", "+OK")]);
+    assert_eq!(client.hear(), ">[invalidate [b]]");
 }
 
 #[test]

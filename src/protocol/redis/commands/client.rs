@@ -13,7 +13,8 @@ const ROWS: &[Row] = &[
         .doc("CLIENT subcommand [argument ...]", "the connections of clients to this node")
         .differs("No `PAUSE`. `LIST` and `KILL` know the text clients of this node. `NO-EVICT` and \
             `NO-TOUCH` change nothing. `UNBLOCK` finds nobody, because no command blocks. `TRACKING` \
-            needs RESP3, and has no `BCAST` and no `REDIRECT`. A name has up to 255 bytes.")
+            needs RESP3, and has no `BCAST` and no `REDIRECT`; of a script, it tracks the declared \
+            keys. A name has up to 255 bytes.")
         .with_subcommands(CLIENT),
 ];
 

@@ -179,7 +179,13 @@ impl RedisHandler {
                 }
             }
             Action::Edit(edit) => self.begin_edit(context, edit),
-            Action::Script(script) => self.begin_script(context, script),
+            Action::Script(script) => {
+                // The leader runs the script, so this node knows only the keys that it declares.
+                if self.info.is_tracked() {
+                    context.shared.redis.tracking.track_read(context.conn, call.keys());
+                }
+                self.begin_script(context, script)
+            }
             // The answer to a read proves that this connection's earlier writes are committed.
             Action::Local(Local::Wait) => {
                 let replicas = i64::from(sure_replicas(context));
