@@ -194,7 +194,7 @@ fn ttl(client: &mut Client, key: &[u8], to: &mut To<'_>) -> Result<Exit, Trouble
     let lease = stay.and_then(Stay::lease).map(|id| id as i64);
     to.json(|| {
         let left = left.map(|left| left.as_millis() as u64);
-        object.with("milliseconds", left).with("lease", lease)
+        locks::with_lease(object.with("milliseconds", left), lease)
     })?;
     if stay.is_none() {
         return Ok(no(&missing(key)));

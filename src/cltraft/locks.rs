@@ -220,13 +220,18 @@ fn follow(
     }
 }
 
+/// Adds the id of a lease, also as a string, because jq and JavaScript round numbers above 2^53.
+pub(super) fn with_lease(object: Object, id: Option<i64>) -> Object {
+    object.with("lease", id).with("lease_id", id.map(|id| id.to_string()).as_ref())
+}
+
 /// A command about leases.
 pub fn lease(
     client: &mut Client,
     command: &LeaseCommand,
     to: &mut To<'_>,
 ) -> Result<Exit, Trouble> {
-    let about = |id: LeaseId| Object::default().with("lease", id as i64);
+    let about = |id: LeaseId| with_lease(Object::default(), Some(id as i64));
     let missing = |id: LeaseId| no(&format!("{}: no such lease, or it has ended", id as i64));
     Ok(match *command {
         LeaseCommand::Grant { ttl } => {

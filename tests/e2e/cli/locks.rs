@@ -107,6 +107,18 @@ fn a_user_that_may_not_follow_changes_can_wait_for_a_lock() {
 }
 
 #[test]
+fn json_has_the_id_of_a_lease_as_a_string_too() {
+    let (cluster, mut redis) = one_node();
+    let json = |words: &[&str]| run(cltraft(&cluster, words).args(["--output", "json"])).1;
+    let granted = json(&["lease", "grant", "1h"]);
+    let id = granted.split('"').nth(5).expect("a string");
+    let fields = format!(r#""lease":{id},"lease_id":"{id}""#);
+    assert_eq!(granted, format!("{{{fields}}}\n"));
+    assert_eq!(redis.ask(&format!("SET a 1 LEASE {id}")), "+OK");
+    assert!(json(&["ttl", "a"]).contains(&fields));
+}
+
+#[test]
 fn a_name_that_is_too_long_leaves_no_lease() {
     let (cluster, mut redis) = one_node();
     let words = ["lock", &"n".repeat(5000), "--ttl", "600s", "--", "true"];
