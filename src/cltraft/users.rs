@@ -27,7 +27,16 @@ pub fn run(client: &mut Client, command: &UserCommand, to: &mut To<'_>) -> Resul
             let change = if *keep_old { change } else { change.with_rule(b"resetpass") };
             change.with_password(password)?
         }
-        UserCommand::Delete { name } => Change::new(AuthAction::DeleteUser, name, "is deleted"),
+        UserCommand::Delete { name } => {
+            // Deleting a user needs no permission to list them.
+            if name != DEFAULT_USER && users(client).is_ok_and(|all| is_last_admin(&all, name)) {
+                return Err(Trouble::Input(format!(
+                    "not done: only {name} may run all commands, so you would be locked out. First \
+                     add another such user, or run: cltraft user auth disable"
+                )));
+            }
+            Change::new(AuthAction::DeleteUser, name, "is deleted")
+        }
         UserCommand::Auth { enable: true } => {
             if !users(client)?.iter().any(|user| user.name != DEFAULT_USER && user.is_admin()) {
                 return Err(Trouble::Input(
@@ -175,6 +184,10 @@ impl ListedUser {
         let object = object.with("nopass", self.nopass).with("passwords", self.passwords as u64);
         object.with_all("rules", &self.rules)
     }
+}
+
+fn is_last_admin(users: &[ListedUser], name: &str) -> bool {
+    users.iter().filter(|user| user.is_admin()).map(|user| user.name.as_str()).eq([name])
 }
 
 fn users(client: &mut Client) -> Result<Vec<ListedUser>, Trouble> {

@@ -60,8 +60,11 @@ default  off    nopass     ~* &* +@all
 shop     on     0          ~* +@all -@admin
 ";
     assert_eq!(admin(&["list"]), (0, expected.to_owned(), String::new()));
+    let (status, _, why) = admin(&["delete", "admin"]);
+    assert!(status == 3 && why.contains("locked out"), "{why}");
     assert_eq!(admin(&["auth", "disable"]).0, 0);
     assert_eq!(anonymous(&["list"]).0, 0);
+    assert_eq!(anonymous(&["delete", "admin"]).0, 0);
 }
 
 #[test]
