@@ -18,11 +18,11 @@ const ROWS: &[Row] = &[
         key_type)
         .doc("TYPE key", "string, or none")
         .differs("There are only strings."),
-    command("del", at_least(1), Anywhere, "write denyoom @keyspace @write @slow", &[keys_from(0, Write)],
+    command("del", at_least(1), Anywhere, "write @keyspace @write @slow", &[keys_from(0, Write)],
         del)
         .doc("DEL key [key ...]", "remove keys: how many there were")
         .differs("At most 1023 keys. One log entry: all or nothing."),
-    command("unlink", at_least(1), Anywhere, "write denyoom @keyspace @write @fast",
+    command("unlink", at_least(1), Anywhere, "write @keyspace @write @fast",
         &[keys_from(0, Write)], del)
         .doc("UNLINK key [key ...]", "the same as DEL"),
     command("rename", exactly(2), NoMulti, "write fast @keyspace @write @slow",

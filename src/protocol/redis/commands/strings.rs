@@ -27,10 +27,10 @@ const ROWS: &[Row] = &[
     command("getset", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
         getset)
         .doc("GETSET key value", "store a value, the old one"),
-    command("getdel", exactly(1), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
+    command("getdel", exactly(1), Anywhere, "write @write @string @fast", &[key(0, ReadWrite)],
         getdel)
         .doc("GETDEL key", "remove a key, its value"),
-    command("getex", at_least(1), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
+    command("getex", at_least(1), Anywhere, "write @write @string @fast", &[key(0, ReadWrite)],
         expiry::getex)
         .doc("GETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]", "the value, and change its expiry time"),
     command("get", exactly(1), Anywhere, "readonly @read @string @fast", &[key(0, Read)], get)
@@ -75,7 +75,7 @@ const ROWS: &[Row] = &[
         .doc("LCS key key [LEN] [IDX [MINMATCHLEN n] [WITHMATCHLEN]]",
             "what two values have in common, in this order")
         .differs("The product of both lengths may be up to 1 MiB. Not in transactions."),
-    command("delifeq", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
+    command("delifeq", exactly(2), Anywhere, "write @write @string @fast", &[key(0, ReadWrite)],
         delifeq)
         .doc("DELIFEQ key value", "remove the key if it has the value: 1 if so, else 0")
         .differs("As in Valkey."),

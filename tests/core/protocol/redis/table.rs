@@ -36,6 +36,7 @@ fn clients_learn_how_many_arguments_a_command_has_and_which_are_keys() {
         ("get", 2, "*1 +readonly", ":1 :1 :1"),
         ("set", -3, "*2 +write +denyoom", ":1 :1 :1"),
         ("mset", -3, "*2 +write +denyoom", ":1 :-1 :2"),
+        ("del", -2, "*1 +write", ":1 :-1 :1"),
         ("expire", -3, "*2 +write +fast", ":1 :1 :1"),
         ("rename", 3, "*2 +write +fast", ":1 :2 :1"),
         ("watch", -2, "*0", ":1 :-1 :1"),
