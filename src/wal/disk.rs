@@ -161,7 +161,11 @@ fn create_folder(dir: &Path) -> Result<(), WalError> {
         if !parent.is_dir() {
             create_folder(parent)?;
         }
-        fs::create_dir(dir).map_err(|e| WalError::io("create", dir.to_path_buf(), e))?;
+        match fs::create_dir(dir) {
+            // Nodes that start together share a parent, such as `data`.
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists && dir.is_dir() => {}
+            created => created.map_err(|e| WalError::io("create", dir.to_path_buf(), e))?,
+        }
     }
     match File::open(parent).and_then(|folder| folder.sync_all()) {
         // This process may not read the parent. Then somebody else made the folder, and is responsible

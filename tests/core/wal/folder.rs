@@ -60,6 +60,14 @@ fn a_log_on_a_real_disk_survives_restarts() {
     assert_eq!((Model::of(&recovered), wal.segments()), (expected, 2));
 }
 
+/// As when another node creates it at the same moment: `new/..` exists as soon as `new` does.
+#[test]
+fn a_parent_that_appears_meanwhile_is_no_error() {
+    let parent = folder("appears");
+    FileDisk::open(&parent.join("new/../raft-0")).unwrap();
+    assert!(parent.join("raft-0").is_dir());
+}
+
 #[test]
 fn a_torn_tail_on_a_real_disk_is_cut() {
     let folder = folder("torn");
