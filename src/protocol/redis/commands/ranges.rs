@@ -11,8 +11,8 @@ pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[]
 const ROWS: &[Row] = &[
     command("keys", exactly(1), NoScript, "readonly @keyspace @read @slow @dangerous", &[], keys)
         .doc("KEYS pattern", "the keys that match")
-        .differs("In order. If there are more than 1 MiB of keys, or very many to look at: an error. \
-            Use `SCAN`."),
+        .differs("In order. If there are more than 1.5 MiB of keys, or very many to look at: an \
+            error. Use `SCAN`."),
     command("scan", at_least(1), TopLevel, "readonly @keyspace @read @slow", &[], scan)
         .doc("SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]",
             "keys in steps, from cursor 0 to cursor 0")

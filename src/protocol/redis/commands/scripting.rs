@@ -31,7 +31,7 @@ const ROWS: &[Row] = &[
     command("script", at_least(1), TopLevel, "@slow @scripting", &[], unknown_subcommand)
         .doc("SCRIPT LOAD script|EXISTS hash [hash ...]|FLUSH [ASYNC|SYNC]|KILL",
             "the scripts that this node knows")
-        .differs("`KILL` finds nothing to do: no script runs for longer than 50 ms, and nobody can \
+        .differs("`KILL` finds nothing to do: scripts have [a time limit](#scripts), and nobody can \
             ask meanwhile.")
         .with_subcommands(SCRIPT),
 ];
