@@ -1,7 +1,7 @@
 //! Why a request was given up. The first distinction is the one that matters to a caller: the request
 //! was not done, or it may have been done.
 
-use crate::kv::Refusal;
+use crate::kv::{Refusal, STORE_IS_FULL};
 use std::fmt;
 use std::time::Duration;
 
@@ -110,7 +110,13 @@ impl fmt::Display for ClientError {
             ClientError::NotDone { .. } => "not done",
             ClientError::OutcomeUnknown { .. } => "outcome unknown",
         };
-        write!(f, "{kind}: {}", self.why())?;
+        match self.why() {
+            // The client waits for room, because keys expire. But no leader is missing.
+            ErrorCause::TimedOut(timeout) if is_store_full(self.servers()) => {
+                write!(f, "{kind}: the store is still full after {timeout:?}")?;
+            }
+            why => write!(f, "{kind}: {why}")?,
+        }
         if self.servers().is_empty() { Ok(()) } else { write!(f, " ({})", joined(self.servers())) }
     }
 }
@@ -129,6 +135,11 @@ impl fmt::Display for ServerReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.server, self.reason)
     }
+}
+
+/// Whether a leader has refused because the store is full.
+pub(crate) fn is_store_full(servers: &[ServerReason]) -> bool {
+    servers.iter().any(|server| server.reason.contains(STORE_IS_FULL))
 }
 
 /// `a: reason; b: reason`, in one line.

@@ -64,6 +64,8 @@ pub use crate::raft::{Index, NodeId, Term};
 pub use crate::util::address::parse_address;
 pub use backup::BackupSource;
 pub use changes::{Place, StreamEvent};
+#[cfg(feature = "server")]
+pub(crate) use error::is_store_full;
 pub use error::{ClientError, ErrorCause, ServerReason, joined};
 pub(crate) use load::Loaded;
 pub use locks::{Candidate, Lock, LockError, LockRequest};

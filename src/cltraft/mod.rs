@@ -32,7 +32,7 @@ mod why;
 
 pub use crate::compat::cltraft::*;
 
-use crate::client::{Client, ClientConfig, ClientError, LeaderChange, joined};
+use crate::client::{Client, ClientConfig, ClientError, LeaderChange, is_store_full, joined};
 use crate::kubernetes::Api;
 use crate::lines::{self, clean};
 use crate::net::tls::{Pem, TlsCredentials};
@@ -275,7 +275,10 @@ fn until(signals: &Arc<Signals>, client: Client) -> Client {
 fn tell_no_leader(lang: Lang) -> impl FnMut(&LeaderChange) {
     move |change| {
         if let LeaderChange::NoLeader { servers } = change {
-            complain(&lang.no_leader(&joined(servers)));
+            match is_store_full(servers) {
+                true => complain(&format!("Waiting for room: {}", joined(servers))),
+                false => complain(&lang.no_leader(&joined(servers))),
+            }
         }
     }
 }

@@ -150,6 +150,10 @@ fn a_full_store_says_so_everywhere_and_accepts_deletes() {
     let mut status = Command::new(env!("CARGO_BIN_EXE_cltraft"));
     let (_, out, err) = run(status.args(["--servers", &servers, "status"]));
     assert!((out + &err).contains("its store is full (--store-bytes-max)"));
+    let mut put = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+    let (code, _, err) =
+        run(put.args(["--servers", &servers, "--timeout", "2s", "put", "new", "1"]));
+    assert!(code == Some(3) && err.contains("not done: the store is still full"), "{err}");
     // Expiry and deletes make room.
     assert_eq!(ask(&mut stream, "PEXPIRE k2 1"), ":1");
     assert_eq!(ask(&mut stream, "DEL k3"), ":1");
