@@ -142,7 +142,7 @@ fn every_target_is_known_here_and_to_the_fuzzer() {
         .map(|file| file.unwrap().path().file_stem().unwrap().to_string_lossy().into_owned())
         .collect();
     assert_eq!(sources, here);
-    let manifest = fs::read_to_string(fuzz("Cargo.toml")).unwrap();
+    let manifest = fs::read_to_string(fuzz("manifest.toml")).unwrap();
     for name in &here {
         assert!(manifest.contains(&format!("path = \"fuzz_targets/{name}.rs\"")), "{name}");
     }

@@ -853,6 +853,9 @@ fn every_command_has_the_outcome_that_the_document_names() {
             seen.insert(command[0] & !FLAGS, outcome_of(&command));
         }
     }
+    // Only cltraft builds a `Load`: an id, the step "raise", and a revision.
+    let raise = [&[43][..], &1u64.to_be_bytes(), &[4], &100u64.to_be_bytes()].concat();
+    seen.insert(raise[0], outcome_of(&raise));
     assert_eq!(seen, documented_outcomes());
 }
 

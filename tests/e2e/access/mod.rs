@@ -94,6 +94,16 @@ fn the_tokens_of_older_nodes_count_only_while_such_a_member_is_connected() {
     let sealed = token(&cluster, leader, "root");
     log_in(&cluster, leader, "root")
         .expect(&[("ACL SETUSER default reset on nopass +info", "+OK")]);
+    // A cluster that has such a member has not agreed on a newer level.
+    let mut config = raftkv::client::ClientConfig::new([cluster.address(leader)]);
+    config.user = Some(("root".to_owned(), PASSWORD.to_owned()));
+    let level = raftkv::kv::MemberRequest::Level { level: 4 };
+    raftkv::client::Client::new(config).member(level).expect("the level is lowered");
+    await_condition("the level to fall", || {
+        cluster
+            .info(leader)
+            .is_some_and(|info| info.get("feature_level").is_some_and(|it| it == "4"))
+    });
     let older = (leader + 1) % 3;
     await_condition("the member to answer INFO", || {
         Resp::connect(&cluster, older).ask("INFO").contains("incarnation")

@@ -111,12 +111,12 @@ fn ranges_are_in_order_and_bounded() {
         ("DEL a b d", ":3"),
         ("RANDOMKEY", "c"),
     ]);
-    let large = "v".repeat(600_000);
+    let large = "v".repeat(900_000);
     client.ask(&format!("MSET x {large} y {large}"));
     assert!(client.ask("RANGE x z").starts_with("-ERR the answer would be longer than"));
     assert!(client.ask("MGET x y").starts_with("-ERR the values have"));
     assert_eq!(client.ask("RANGE x z LIMIT 1"), format!("[x {large}]"));
-    assert_eq!(client.ask("STRLEN x"), ":600000");
+    assert_eq!(client.ask("STRLEN x"), ":900000");
     let error = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     assert_eq!(client.ask(&format!("APPEND x {large}")), error);
 }

@@ -332,14 +332,14 @@ fn a_transaction_that_would_answer_too_much_is_not_done() {
     let cluster = Cluster::start(1, &QUICK);
     cluster.await_leader();
     let mut client = Resp::connect(&cluster, 0);
-    let large = "v".repeat(600_000);
+    let large = "v".repeat(900_000);
     client.ask(&format!("SET x {large}"));
     client.expect(&[("MULTI", "+OK"), ("INCR n", "+QUEUED")]);
     client.expect(&[("GET x", "+QUEUED"), ("GET x", "+QUEUED"), ("FLUSHALL", "+QUEUED")]);
     let error =
         "-ERR the answers of the transaction would be longer than allowed; nothing was done";
     assert_eq!(client.ask("EXEC"), error);
-    client.expect(&[("EXISTS n", ":0"), ("STRLEN x", ":600000")]);
+    client.expect(&[("EXISTS n", ":0"), ("STRLEN x", ":900000")]);
     client.expect(&[("MULTI", "+OK"), ("GET x", "+QUEUED")]);
     assert_eq!(client.ask("EXEC"), format!("[{large}]"));
     // One entry limits what a client can queue.
