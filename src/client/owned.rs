@@ -1,7 +1,7 @@
 //! Calls whose arguments are plain slices, and whose results are owned and [`Send`].
 //!
-//! The results of [`Client`]'s own writes and change streams share their bytes through [`std::rc::Rc`], so
-//! they cannot leave their thread. These can be returned from a thread, or sent through a channel.
+//! The results of [`Client`]'s own writes and change streams share their bytes through [`std::rc::Rc`],
+//! so they cannot leave their thread. These can be returned from a thread, or sent through a channel.
 //!
 //! ```no_run
 //! use raftkv::client::{Client, ClientConfig};
@@ -131,8 +131,8 @@ impl OwnedCalls<'_> {
         self.flag(&written)
     }
 
-    /// Writes `value` if the key holds `expected` (`None`: if it does not exist). The result says whether
-    /// it did.
+    /// Writes `value` if the key holds `expected` (`None`: if it does not exist). The result says
+    /// whether it did.
     pub fn compare_and_set(
         &mut self,
         key: &[u8],

@@ -66,8 +66,8 @@ impl Machine {
         }
     }
 
-    /// The same, but only as much of a large entry as fits into a turn. Unless `is_answered`, nobody looks
-    /// at the outcome, so it may lack its answer.
+    /// The same, but only as much of a large entry as fits into a turn. Unless `is_answered`, nobody
+    /// looks at the outcome, so it may lack its answer.
     pub(crate) fn apply_some(
         &mut self,
         entry: &Entry,
@@ -100,8 +100,8 @@ impl Machine {
         Ok(Progress::Whole(executed))
     }
 
-    /// Whether the entry after [`Machine::applied`] is partly applied. Then nobody may read the keys, open
-    /// a view, or begin a snapshot.
+    /// Whether the entry after [`Machine::applied`] is partly applied. Then nobody may read the keys,
+    /// open a view, or begin a snapshot.
     pub fn is_applying(&self) -> bool {
         self.resumer.digest_before().is_some()
     }

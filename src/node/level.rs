@@ -10,8 +10,8 @@
 //!   not, the node takes a snapshot and drops the log before it.
 //!
 //! The members can also agree on a level ([`Membership::level`]). From level 4 on they then count the
-//! versions of keys, which takes part in every write. A new cluster begins with the highest level that all
-//! its founders know. An operator raises the level of an older cluster, or lowers it to go back.
+//! versions of keys, which takes part in every write. A new cluster begins with the highest level that
+//! all its founders know. An operator raises the level of an older cluster, or lowers it to go back.
 //!
 //! Messages need no level: both sides of a connection speak the newest version that both know.
 

@@ -125,8 +125,8 @@ impl Peers {
         })
     }
 
-    /// The peers that `need` the first entry of the log, and that were not sent it yet unless it is to be
-    /// sent `again`. The caller sends it to them.
+    /// The peers that `need` the first entry of the log, and that were not sent it yet unless it is to
+    /// be sent `again`. The caller sends it to them.
     pub fn take_lacking_first_entry(
         &mut self,
         again: bool,

@@ -168,8 +168,8 @@ pub(crate) fn message_bytes(bytes: u64) -> u64 {
     1 + varint_bytes(bytes) + bytes
 }
 
-/// For a field that is a number or a message: its number, the length of its head, and how many bytes follow
-/// that. A number is all head. `None`: the head is not complete.
+/// For a field that is a number or a message: its number, the length of its head, and how many bytes
+/// follow that. A number is all head. `None`: the head is not complete.
 pub(crate) fn field_head(bytes: &[u8]) -> Option<(u64, usize, u64)> {
     let mut fields = Fields(bytes);
     let (tag, number) = (fields.varint().ok()?, fields.varint().ok()?);

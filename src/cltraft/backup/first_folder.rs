@@ -15,8 +15,8 @@
 //!    cluster, it says so.
 //!
 //! 3. *Nobody founds a cluster between the answers and the start.* Only the founder with the lowest
-//!    number does that (`node/members/bootstrap.rs`). This is that node, and it cannot start while the lock is
-//!    held. The others wait for it.
+//!    number does that (`node/members/bootstrap.rs`). This is that node, and it cannot start while the
+//!    lock is held. The others wait for it.
 //!
 //! The cluster exists once its first snapshot has its name. After a crash before that, the folder is
 //! empty, and the command begins again.

@@ -1,6 +1,6 @@
 //! What requests cost, before anybody carries them out. That is needed for those that
-//! must fit into one turn, which the leader refuses if they would take too long. An unlimited transaction
-//! is metered while it is applied, and counts here only with its own length.
+//! must fit into one turn, which the leader refuses if they would take too long. An unlimited
+//! transaction is metered while it is applied, and counts here only with its own length.
 
 use super::range::{ETCD_ANSWER_BYTES_MAX, PAIR_BYTES};
 use super::request::{Compare, EtcdOp, KeyRange, RangeRequest, TxnPart, TxnRequest};

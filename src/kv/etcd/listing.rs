@@ -1,7 +1,7 @@
 //! The keys in an answer: those of a range, those that a write has replaced, or those of a lease.
 //!
-//! A message begins with its length. So a first pass counts and measures the keys, and a second one writes
-//! them. Both read the same state, and neither keeps the answer.
+//! A message begins with its length. So a first pass counts and measures the keys, and a second one
+//! writes them. Both read the same state, and neither keeps the answer.
 
 use super::request::{KeyRange, RangeRequest, SortTarget};
 use super::scan::{Cursor, Halt, ITEM_WORK, Passed, Slice, Source};
@@ -219,8 +219,8 @@ impl Listing {
         self.sorter.iter_mut().for_each(|sorter| sorter.rewind());
     }
 
-    /// Shows the remaining listed keys in their order, until `visit` returns false. It also gets the value
-    /// in a form that it can keep without a copy, if there is one.
+    /// Shows the remaining listed keys in their order, until `visit` returns false. It also gets the
+    /// value in a form that it can keep without a copy, if there is one.
     fn walk(
         &mut self,
         store: &Store,
@@ -258,7 +258,8 @@ impl Listing {
                 });
                 passed.inspect_err(|_| sorter.pass = Some(pass))?;
                 if sorter.is_empty() {
-                    // All passes read the same state, so this cannot happen. It must not loop if it does.
+                    // All passes read the same state, so this cannot happen. It must not loop if it
+                    // does.
                     return Err(Halt::Lost);
                 }
             }

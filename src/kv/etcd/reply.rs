@@ -42,6 +42,9 @@ enum Part {
     Keys(Box<Listing>),
 }
 
+/// The request of a transaction, the branches chosen so far, and what its compares read.
+type Choosing = (Rc<[u8]>, Branches, Source);
+
 /// A response without its own header, which has [`Reply::revision`].
 #[derive(Default)]
 pub(crate) struct Reply {
@@ -50,7 +53,7 @@ pub(crate) struct Reply {
     /// How many transactions have begun and not ended.
     depth: usize,
     /// A transaction that only reads, until its branches are chosen.
-    choosing: Option<Box<(Rc<[u8]>, Branches, Source)>>,
+    choosing: Option<Box<Choosing>>,
 }
 
 impl Reply {

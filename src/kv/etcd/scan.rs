@@ -127,8 +127,8 @@ impl Cursor {
         Cursor { after: None, is_descending }
     }
 
-    /// Shows the remaining keys to `visit`, until it returns false. A later call continues after the last
-    /// key that was shown.
+    /// Shows the remaining keys to `visit`, until it returns false. A later call continues after the
+    /// last key that was shown.
     pub fn walk(
         &mut self,
         (store, source): (&Store, &Source),

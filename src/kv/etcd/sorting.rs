@@ -1,7 +1,7 @@
 //! Puts the keys of a range in another order than their own, in bounded memory.
 //!
-//! One pass through the range collects the first keys of that order, as many as fit into a batch. If more
-//! are wanted, the next pass collects those that follow.
+//! One pass through the range collects the first keys of that order, as many as fit into a batch. If
+//! more are wanted, the next pass collects those that follow.
 
 use super::KeyValue;
 use super::request::SortTarget;

@@ -44,11 +44,12 @@ const TAG: u64 = 1023;
 const OLDEST_READABLE: u64 = 1022;
 
 impl<'a> EtcdTxn<'a> {
-    /// The [`EtcdTxn::answer_bytes_max`] of a transaction that is applied over as many turns as it needs.
+    /// The [`EtcdTxn::answer_bytes_max`] of a transaction that is applied over as many turns as it
+    /// needs.
     pub(in crate::kv) const UNLIMITED: u32 = u32::MAX;
 
-    /// The command for a `TxnRequest` of any cost, which needs feature level 6. By a tag other than 0, the
-    /// node of its client recognises it in the log.
+    /// The command for a `TxnRequest` of any cost, which needs feature level 6. By a tag other than 0,
+    /// the node of its client recognises it in the log.
     pub fn unlimited_bytes(request: &[u8], tag: u64) -> Vec<u8> {
         let mut command = Vec::with_capacity(request.len() + 20);
         Command::Txn(EtcdTxn { answer_bytes_max: Self::UNLIMITED, request: b"" })

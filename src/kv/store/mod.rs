@@ -316,8 +316,8 @@ impl Store {
         self.contents.insert(key, item);
     }
 
-    /// Keeps the old item of a key before it changes, for views, for the present snapshot and to undo the
-    /// change.
+    /// Keeps the old item of a key before it changes, for views, for the present snapshot and to undo
+    /// the change.
     fn keep(&mut self, key: &[u8]) {
         self.views.keep_old(key, &self.contents);
         if let Some(frozen) = &mut self.frozen {

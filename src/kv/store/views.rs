@@ -168,8 +168,8 @@ impl Store {
         View(pin)
     }
 
-    /// The keys within these bounds that may have changed since the view was opened, with what it sees of
-    /// them. Of all other keys it sees the present item.
+    /// The keys within these bounds that may have changed since the view was opened, with what it sees
+    /// of them. Of all other keys it sees the present item.
     pub(in crate::kv) fn changed_under<'a>(
         &'a self,
         view: &View,

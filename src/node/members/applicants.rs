@@ -105,9 +105,9 @@ impl Applicants {
         }
     }
 
-    /// The first applicant that may join now. It has to stay connected for an election timeout, so a port
-    /// scanner becomes no member. If a member has the same name, the node must wait until that member is
-    /// surely gone. Two processes may run under one name, and then the member stays.
+    /// The first applicant that may join now. It has to stay connected for an election timeout, so a
+    /// port scanner becomes no member. If a member has the same name, the node must wait until that
+    /// member is surely gone. Two processes may run under one name, and then the member stays.
     pub fn next_to_admit(
         &self,
         raft: &Raft,

@@ -10,9 +10,9 @@
 //!
 //! 1. *All initial members are empty at one moment.* What a node said when it connected may be out of
 //!    date. So the first member asks all of them again, under a new number. Data never leaves a
-//!    directory. So one that is empty when it answers was empty when the number was drawn. At that moment
-//!    no initial member held data, and none can have passed data on unnoticed. If an empty node is
-//!    connected to a member of a cluster, it says so, and that stops the bootstrap.
+//!    directory. So one that is empty when it answers was empty when the number was drawn. At that
+//!    moment no initial member held data, and none can have passed data on unnoticed. If an empty node
+//!    is connected to a member of a cluster, it says so, and that stops the bootstrap.
 //!
 //! 2. *A directory accepts only one first entry, ever.* Two clusters with a majority each need more
 //!    directories than there are names. Two processes with one name are not both admitted
@@ -234,9 +234,9 @@ pub(super) fn accept_first_entry(first: Rc<Membership>, raft: &mut Raft) {
     }
 }
 
-/// Passes the first entry on, once it is on disk, to members that have not heard of it. While there is no
-/// leader, it repeats this, because these members do not vote before they know it. A leader sends them
-/// its whole log anyway.
+/// Passes the first entry on, once it is on disk, to members that have not heard of it. While there is
+/// no leader, it repeats this, because these members do not vote before they know it. A leader sends
+/// them its whole log anyway.
 fn spread_first_entry(cluster: &mut Cluster<'_>) {
     let log = cluster.raft.log();
     let first = match log.get(1).map(|entry| &entry.payload) {

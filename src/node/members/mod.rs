@@ -258,8 +258,8 @@ impl Node {
         self.members_and_cluster().1.transfer_leadership(to)
     }
 
-    /// The process is about to exit. A leader transfers leadership, and new requests are refused, so that
-    /// clients go to another node. Returns whether a transfer has begun.
+    /// The process is about to exit. A leader transfers leadership, and new requests are refused, so
+    /// that clients go to another node. Returns whether a transfer has begun.
     pub fn leave(&mut self) -> bool {
         self.members.is_leaving = true;
         self.hand_over(None).is_ok()
@@ -326,7 +326,8 @@ impl Node {
         self.peers.status(id).map(|status| status.disk)
     }
 
-    /// The term in which this node last transferred leadership for lack of disk space, and the successor.
+    /// The term in which this node last transferred leadership for lack of disk space, and the
+    /// successor.
     pub fn gave_way_to(&self) -> Option<(Term, NodeId)> {
         self.members.disk_transfer.last()
     }

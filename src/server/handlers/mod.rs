@@ -9,8 +9,8 @@
 //! 3. `submit` passes the request to the node, under a ticket ([`requests`]).
 //! 4. [`Handlers::answer`] brings the node's answer back to the handler, which encodes it.
 //!
-//! A handler sees the rest of the server only through a [`Context`]: the unread bytes, the node, what all
-//! handlers share, and a buffer for replies. So a test can run a handler without a socket.
+//! A handler sees the rest of the server only through a [`Context`]: the unread bytes, the node, what
+//! all handlers share, and a buffer for replies. So a test can run a handler without a socket.
 
 mod answers;
 pub mod binary;

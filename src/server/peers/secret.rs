@@ -1,5 +1,6 @@
-//! Nodes prove to each other that they know the cluster's secret ([`proof`](crate::protocol::binary::proof)). It
-//! is in a file, which is read again when it changes. So a new secret needs no restart.
+//! Nodes prove to each other that they know the cluster's secret
+//! ([`proof`](crate::protocol::binary::proof)). It is in a file, which is read again when it changes. So
+//! a new secret needs no restart.
 
 use super::Peers;
 use super::handshake::{Met, put_hello, take_frame};

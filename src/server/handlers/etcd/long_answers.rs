@@ -46,7 +46,8 @@ const SORTING_BYTES_MAX: usize = 24 * 1024 * 1024;
 const SORTING_BYTES_MIN: usize = 2 * 1024 * 1024;
 /// While one waits, calls whose clients do not read give up their memory this often.
 const RECLAIM_PERIOD: Duration = Duration::from_millis(100);
-/// An answer of at most this many bytes is sent whatever the client's windows say, as all short ones are.
+/// An answer of at most this many bytes is sent whatever the client's windows say, as all short ones
+/// are.
 const UNASKED_BYTES_MAX: usize = 4 * 1024;
 
 /// How long a call waits for this node to catch up.
