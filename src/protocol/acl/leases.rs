@@ -63,7 +63,24 @@ impl LeaseUse {
         match command {
             Command::Txn(txn) => leased_puts(txn.request, &mut |key, id| attach("set", key, id)),
             Command::Write { op: WriteOp::Timed { op, .. }, .. } => attached_by(op, &mut attach),
-            _ => {}
+            Command::Write {
+                op:
+                    WriteOp::Put { .. }
+                    | WriteOp::Delete { .. }
+                    | WriteOp::CompareAndSet { .. }
+                    | WriteOp::Increment { .. }
+                    | WriteOp::Set { .. }
+                    | WriteOp::Remove { .. }
+                    | WriteOp::PutMany { .. }
+                    | WriteOp::DeleteMany { .. }
+                    | WriteOp::Append { .. }
+                    | WriteOp::Flush,
+                ..
+            }
+            | Command::OpenSession
+            | Command::Users(_)
+            | Command::Lease(_)
+            | Command::Compact { .. } => {}
         }
         let (command, access) = ((name, ""), KeyAccess::WRITE);
         (!ids.is_empty()).then_some(LeaseUse { command, access, ids: Some(ids) })
