@@ -30,7 +30,8 @@ fn any<T>() -> T {
 
 
 def kind_of(item: Item) -> tuple[str, Any]:
-    return next(iter(item["inner"].items()))
+    inner: Item = item["inner"]
+    return next(iter(inner.items()))
 
 
 def has_type_parameters(item: Item) -> bool:
