@@ -19,8 +19,6 @@ const SEEK_WORK: u64 = 256;
 const PAST_SEEK_WORK: u64 = 4096;
 /// What a key takes on top if it is looked up among old items or in the history.
 const CHANGED_WORK: u64 = 64;
-/// The work of finding that the history has no index yet.
-const AWAITING_WORK: u64 = 64 * 1024;
 
 /// The share of a turn that a request gets. Work is charged after it is done, so each slice makes
 /// progress, however small it is.
@@ -167,11 +165,6 @@ impl Cursor {
                     return self.walk_items(merged, since, slice, visit);
                 }
                 self.walk_items(merge(items, changed, |a, b| a <= b), since, slice, visit)
-            }
-            Source::Past { revision, .. } if store.awaits_index(*revision) => {
-                slice.spend(AWAITING_WORK);
-                self.after.clone_from(&after);
-                Err(Halt::Paused)
             }
             Source::Past { revision, .. } => {
                 let keys = store.keys_at(*revision, bounds, self.is_descending);

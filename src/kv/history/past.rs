@@ -73,23 +73,6 @@ impl Store {
         Some(count as u64 * SEARCHED_WORK)
     }
 
-    /// Whether [`Store::keys_at`] would have to search too many changes. The next turns then build the
-    /// index, and a reader that can wait asks again.
-    pub(crate) fn awaits_index(&self, revision: Index) -> bool {
-        let history = &self.history;
-        if history.indexed >= history.end() || revision + 1 < history.first_named() {
-            return false;
-        }
-        let Some(from) = history.since(revision + 1).next() else { return false };
-        let mut searched =
-            history.changes_from(from.address.max(history.indexed), ChangeId::default());
-        let are_many = searched.nth(SEARCHED_CHANGES_MAX).is_some();
-        if are_many {
-            history.index_is_wanted.set(true);
-        }
-        are_many
-    }
-
     /// The keys at `revision`, in order. A key that exists only before or after it comes without a
     /// value, so that each step of the iterator is short.
     pub(crate) fn keys_at<'a>(

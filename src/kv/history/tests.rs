@@ -255,10 +255,10 @@ fn a_read_far_back_in_the_short_history_waits_for_the_index() {
         write(&mut machine, WriteOp::Put { key: &number.to_be_bytes(), value: b"" });
     }
     let newest = machine.store().revision();
-    assert!(!machine.store().awaits_index(newest - 10), "few changes are searched");
-    assert!(machine.store().awaits_index(old));
+    assert!(machine.store().search_work(newest - 10).is_some(), "few changes are searched");
+    assert!(machine.store().search_work(old).is_none());
     machine.free_some(FreeBudget::of(usize::MAX, usize::MAX));
-    assert!(!machine.store().awaits_index(old));
+    assert!(machine.store().search_work(old).is_some());
     assert_eq!(keys_at(machine.store(), old, false).len(), 1);
 }
 

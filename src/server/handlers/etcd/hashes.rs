@@ -46,9 +46,6 @@ impl PartialHash {
         if store.search_work(revision).is_none() {
             return Ok(false);
         }
-        if store.awaits_index(revision) {
-            return Ok(false);
-        }
         let cursor = self.cursor.take();
         let bounds =
             (cursor.as_deref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
