@@ -4,14 +4,15 @@
 #
 #   RAFTKV_RELEASES=$(scripts/releases.sh) cargo test --test e2e upgrades::mixed -- --ignored
 #
-# A release is a directory in tests/e2e/upgrades/fixtures, named after its commit.
+# A release is a directory in tests/e2e/upgrades/fixtures, named after its commit. The directories
+# level-N have formats that no release has yet.
 
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 RELEASES=${CARGO_TARGET_DIR:-$PWD/target}/releases
 
-for fixtures in tests/e2e/upgrades/fixtures/*/; do
+for fixtures in tests/e2e/upgrades/fixtures/[0-9a-f]*/; do
     commit=$(basename "$fixtures")
     programs=$RELEASES/$commit
     [[ ! -x $programs/srvraft || ! -x $programs/cltraft ]] || continue
