@@ -21,7 +21,7 @@ step "command lines, JSON, routes, metrics and commands of the releases"
 cargo build --bins
 current=${CARGO_TARGET_DIR:-target}/debug
 interfaces=tests/e2e/upgrades/interfaces
-for fixtures in tests/e2e/upgrades/fixtures/*/; do
+for fixtures in tests/e2e/upgrades/fixtures/[0-9a-f]*/; do
     commit=$(basename "$fixtures")
     release=$RAFTKV_RELEASES/$commit
     check=("$interfaces/interface.py" check "$interfaces/$commit.txt")
