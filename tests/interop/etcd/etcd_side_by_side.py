@@ -10,6 +10,7 @@ Each cluster must have one member. These known differences are left out:
 
 - etcd 3.4's gateway answers a failed precondition with 412. raftkv says 400, as later versions do.
 - etcd 3.4 has no revision in the header of the member list, and no header in the list of alarms.
+- Its status lacks storageVersion and dbSizeQuota, which 3.6 has.
 - The time that a lease has left depends on the clock, and etcd lists its keys in any order.
 """
 
@@ -138,6 +139,8 @@ class Side:
         if isinstance(value, dict):
             if "members" in value:
                 value["header"].pop("revision", None)
+            value.pop("storageVersion", None)
+            value.pop("dbSizeQuota", None)
             if "grantedTTL" in value:
                 is_running = 0 < int(value["TTL"]) <= int(value["grantedTTL"])
                 value = value | {"TTL": is_running, "keys": sorted(value.get("keys", []))}
