@@ -2,6 +2,7 @@
 
 use super::Cluster;
 use std::collections::BTreeMap;
+use std::io::{Read, Write};
 
 fn body(answer: &str) -> String {
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
@@ -28,5 +29,9 @@ pub fn etcd_request(path: &str, json: &str) -> String {
 
 /// The answer to such a request, which must succeed.
 pub fn etcd_call(cluster: &Cluster, node: usize, path: &str, json: &str) -> String {
-    body(&cluster.nc(node, &etcd_request(path, json)))
+    // The client keeps its side open, because a lock is not given to one that has closed it.
+    let (mut stream, mut answer) = (cluster.connect(node), String::new());
+    stream.write_all(etcd_request(path, json).as_bytes()).expect("the node reads");
+    stream.read_to_string(&mut answer).expect("the node answers");
+    body(&answer)
 }
