@@ -10,8 +10,9 @@ use crate::util::codec::Malformed;
 use std::ops::Bound;
 use std::rc::Rc;
 
-/// The work of passing a key, and of also looking at its item; see `work.rs`.
-const PASSED_WORK: u64 = 8;
+/// The work of passing a key, and of also looking at its item; see `work.rs`. In a large store, both
+/// miss the cache.
+const PASSED_WORK: u64 = 32;
 pub(super) const ITEM_WORK: u64 = 32;
 /// The work of finding the first key.
 const SEEK_WORK: u64 = 256;
