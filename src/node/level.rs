@@ -85,7 +85,7 @@ impl Node {
     /// Refuses what a member could not apply.
     pub(super) fn check_level(&self, level: FeatureLevel) -> Result<(), Failure> {
         // A node that has just started may not have applied the members that its log has.
-        if level <= self.level().max(self.raft.membership().level) {
+        if level <= self.raft.membership().level || level <= self.level() {
             return Ok(());
         }
         let others = self.raft.membership().members.iter().filter(|(id, _)| **id != self.raft.id());
