@@ -122,7 +122,9 @@ pub fn run(options: &Options) -> Result<(), String> {
     let (nodes, leader) = (cluster.addresses(), cluster.leader().ok_or("no leader")?);
     let (leader, follower) = (nodes[leader], nodes[(leader + 1) % size]);
     println!("{keys} keys with values of {} bytes, {size} nodes\n", value.len());
-    println!("| operation | result | s | CPU s | elections | peak RSS, MiB | longest turn by node |");
+    println!(
+        "| operation | result | s | CPU s | elections | peak RSS, MiB | longest turn by node |"
+    );
     println!("|---|---|---|---|---|---|---|");
     if !measure(&cluster, "load", || fill(leader, keys, &value)) {
         return Err("the keys could not be loaded".to_owned());
@@ -147,10 +149,14 @@ pub fn run(options: &Options) -> Result<(), String> {
             ("delete half", "DeleteRange", range(keys / 2, &[])),
             ("list the rest", "Range", range(keys, &[])),
         ];
-        let results = operations
-            .map(|(name, method, asked)| measure(&cluster, name, || call(follower, method, &asked)));
+        let results = operations.map(|(name, method, asked)| {
+            measure(&cluster, name, || call(follower, method, &asked))
+        });
         is_done.store(true, Ordering::Relaxed);
-        writer.join().expect("it does not panic").map_err(|error| format!("the writer: {error}"))?;
+        writer
+            .join()
+            .expect("it does not panic")
+            .map_err(|error| format!("the writer: {error}"))?;
         println!("\nThe writer has made {} writes.", written.load(Ordering::Relaxed));
         if results.contains(&false) { Err("an operation has failed".to_owned()) } else { Ok(()) }
     })

@@ -53,8 +53,7 @@ pub struct Folders {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let usage =
-        "usage: cargo run --release --manifest-path tools/mutants/Cargo.toml --example mutants -- \
+    let usage = "usage: cargo run --release --manifest-path tools/mutants/Cargo.toml --example mutants -- \
          SECONDS [PATH...]";
     let mut words = env::args().skip(1);
     let seconds = words.next().and_then(|seconds| seconds.parse().ok()).ok_or(usage)?;
