@@ -182,7 +182,9 @@ fn an_idle_json_connection_keeps_nothing_of_its_last_request_and_answer() {
     let idle = [(); 40].map(|()| {
         let mut gateway = Gateway::connect(&cluster);
         gateway.post("/v3/kv/range", &range);
-        assert!(gateway.response().1.len() > 250 * KIB);
+        assert_eq!(gateway.response().0, 200);
+        let chunks = std::iter::repeat_with(|| gateway.next_chunk().len());
+        assert!(chunks.take_while(|bytes| *bytes > 0).sum::<usize>() > 250 * KIB);
         gateway
     });
     assert!(cluster.peak_mib(0) < before + 7, "{before} MiB, then {}", cluster.peak_mib(0));

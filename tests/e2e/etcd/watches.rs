@@ -66,7 +66,7 @@ fn a_restarted_node_lets_watches_retry_until_it_has_caught_up() {
     let leader = cluster.await_leader();
     put(&cluster, leader, "in the snapshot");
     cluster.await_same_applied();
-    super::snapshot(&cluster, leader);
+    cluster.client().begin_backup().expect("the leader takes a snapshot");
     put(&cluster, leader, "in the log");
     (0..3).for_each(|node| cluster.kill(node));
     cluster.start_node(leader);
