@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 /// Steps that searches through keys may take per turn. Once they are used up, further searches wait for
 /// the next turn. The last search may exceed the limit by its own cost.
-const SEARCH_STEPS_PER_TURN: u64 = crate::kv::RANGE_WORK_MAX as u64 / 4;
+const SEARCH_STEPS_PER_TURN: u64 = RANGE_WORK_MAX as u64 / 4;
 
 /// The reads that wait for a proof of leadership, for an entry, or for their turn.
 #[derive(Debug, Default)]
