@@ -173,9 +173,7 @@ impl Node {
             if let Some(point) = self.audit.applied(index, digest) {
                 self.report(point);
             }
-            let state = self.machine.store().bytes() / SNAPSHOT_STATE_FRACTION;
-            let state = state + self.saved_history_bytes() / SNAPSHOT_HISTORY_FRACTION;
-            self.log_growth.add(cost_bytes, self.config.snapshot_log_bytes.max(state));
+            self.log_growth.add(cost_bytes, self.snapshot_log_bytes());
             if let Some(write) = self.writes.remove(index) {
                 assert_eq!(
                     write.term, term,
@@ -189,10 +187,21 @@ impl Node {
             self.carry_out_reads(index);
         }
         self.release_early_answers();
+        self.drop_applied_reread();
+        Ok(())
+    }
+
+    /// The bytes of log after which a snapshot is due.
+    fn snapshot_log_bytes(&self) -> usize {
+        let state = self.machine.store().bytes() / SNAPSHOT_STATE_FRACTION;
+        let history = self.saved_history_bytes() / SNAPSHOT_HISTORY_FRACTION;
+        self.config.snapshot_log_bytes.max(state + history)
+    }
+
+    fn drop_applied_reread(&mut self) {
         if self.reread.last().is_some_and(|last| last.index <= self.machine.applied()) {
             self.reread = Vec::new();
         }
-        Ok(())
     }
 
     /// What cannot be applied must not get into the log: the node would stop there, and again after each

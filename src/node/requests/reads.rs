@@ -1,6 +1,7 @@
 //! Reads: when each is carried out, and when its answer may leave.
 
 use super::*;
+use crate::kv::RANGE_WORK_MAX;
 use crate::kv::etcd::Reply;
 use crate::kv::{AwaitedReply, EtcdError, LeaseId};
 use std::collections::{BTreeSet, VecDeque};
