@@ -18,7 +18,7 @@ step "the releases' cltraft against this version"
 e2e_tests --ignored upgrades::older_clients::
 
 step "command lines, JSON, routes, metrics and commands of the releases"
-cargo build --bins
+# The tests above have built the programs.
 current=${CARGO_TARGET_DIR:-target}/debug
 interfaces=tests/e2e/upgrades/interfaces
 for fixtures in tests/e2e/upgrades/fixtures/[0-9a-f]*/; do
