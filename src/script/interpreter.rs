@@ -218,7 +218,7 @@ impl Interpreter {
         raises: bool,
     ) -> mlua::Result<Value> {
         let reply = match Words::of(&call.arguments, &inputs.limits) {
-            Ok(words) => scratch.execute(&words.slices()),
+            Ok(words) => scratch.execute(&words.slices(), self.settings.version.get()),
             Err(error) => error_reply(&error),
         };
         self.meter.check_time()?;

@@ -117,12 +117,12 @@ impl<'a> Scratch<'a> {
         written.collect()
     }
 
-    /// The reply to a command of the script, in RESP2.
-    pub fn execute(&mut self, words: &[&[u8]]) -> Vec<u8> {
-        self.try_execute(words).unwrap_or_else(|error| error_reply(&error))
+    /// The reply to a command of the script, in the version of RESP that the script has chosen.
+    pub fn execute(&mut self, words: &[&[u8]], version: Version) -> Vec<u8> {
+        self.try_execute(words, version).unwrap_or_else(|error| error_reply(&error))
     }
 
-    fn try_execute(&mut self, words: &[&[u8]]) -> Result<Vec<u8>, String> {
+    fn try_execute(&mut self, words: &[&[u8]], version: Version) -> Result<Vec<u8>, String> {
         let call = Call::new(words)?;
         self.host.permit_words(words)?;
         let action = call.action(&self.inputs.limits);
@@ -137,7 +137,7 @@ impl<'a> Scratch<'a> {
         match action {
             Action::Store { request, format } => {
                 let mut reply = Vec::new();
-                format.put_answer(&self.ask(request)?, Version::Resp2, &mut reply);
+                format.put_answer(&self.ask(request)?, version, &mut reply);
                 Ok(reply)
             }
             Action::Edit(edit) => self.edit(&edit),
