@@ -1,7 +1,7 @@
 //! `string.format`. Lua's own can build megabytes in one call that nothing interrupts.
 
 use super::native::Call;
-use super::numbers::{truncate, unsigned};
+use super::numbers::{truncate, truncate_unsigned, unsigned};
 use mlua::{Result, Value};
 
 const FLAGS: &[u8] = b"-+ #0";
@@ -126,13 +126,7 @@ impl<'a> Directive<'a> {
     }
 
     fn integer(&self, number: f64, letter: u8) -> Vec<u8> {
-        let signed = truncate(number);
-        // C's cast to `unsigned long` as x86-64 does it.
-        let bits = match number > 0.0 {
-            true if number >= u64::MAX as f64 => 0,
-            true => number as u64,
-            false => signed as u64,
-        };
+        let (signed, bits) = (truncate(number), truncate_unsigned(number));
         let is_marked = self.has(b'#') && bits != 0;
         let (prefix, mut digits) = match letter {
             b'u' => ("", bits.to_string()),

@@ -12,7 +12,10 @@ use super::values::{self, Words};
 use super::{Inputs, Script};
 use crate::protocol::redis::resp::{Version, error_reply, put_error};
 use mlua::state::{GcIncParams, GcMode};
-use mlua::{Function, Lua, LuaOptions, MultiValue, StdLib, Table, Value};
+use mlua::{
+    Function, LightUserData, Lua, LuaOptions, LuaString, MultiValue, RegistryKey, StdLib, Table,
+    Value,
+};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
@@ -29,6 +32,8 @@ const PIECE_BYTES: usize = 512;
 const ERROR_BYTES_MAX: usize = 16 * 1024;
 /// The first byte of compiled Lua, which the virtual machine would trust blindly.
 const BYTECODE: u8 = 0x1b;
+/// `redis.pcall` is `redis.call` with this before its arguments. No script can make such a value.
+const PROTECTED: LightUserData = LightUserData(std::ptr::dangling_mut());
 
 pub struct Interpreter {
     lua: Lua,
@@ -45,6 +50,10 @@ pub struct Interpreter {
     environment: Table,
     globals: Table,
     redis: Table,
+    /// The names of what is set for each script: `KEYS`, `ARGV` and `call`.
+    names: [LuaString; 3],
+    /// The buffer for the commands of scripts.
+    words: RefCell<Words>,
     /// The memory in use after garbage was last removed.
     live_bytes: Cell<usize>,
     /// Seeds `math.random`, together with the time of the script.
@@ -57,8 +66,8 @@ impl Interpreter {
         lua.gc_set_mode(GcMode::Incremental(GcIncParams::default().pause(GARBAGE_PERCENT)));
         let (meter, settings) = (Meter::new(), Rc::new(Settings::default()));
         let ours = |code: &str| lua.load(code).set_name(SANDBOX_SOURCE).into_function();
-        let arguments =
-            (library::natives(&lua, &meter, &settings)?, ours(include_str!("tables.lua"))?);
+        let natives = library::natives(&lua, &meter, &settings)?;
+        let arguments = (natives, ours(include_str!("tables.lua"))?, PROTECTED);
         let (xpcall, environment, globals, redis) =
             ours(include_str!("prelude.lua"))?.call(arguments)?;
         let failed_at = Rc::new(Cell::new(None));
@@ -70,10 +79,13 @@ impl Interpreter {
             }
             Ok(error)
         })?;
+        let name = |name: &str| lua.create_string(name);
         Ok(Interpreter {
             load: lua.globals().get("load")?,
             live_bytes: Cell::new(lua.used_memory()),
             runs: Cell::new(0),
+            names: [name("KEYS")?, name("ARGV")?, name("call")?],
+            words: RefCell::default(),
             lua,
             meter,
             settings,
@@ -95,6 +107,7 @@ impl Interpreter {
         // If the next script freed a large object, the meter could miss that it makes another.
         let has_garbage = self.lua.used_memory() > self.live_bytes.get() + TIDY_BYTES;
         if has_garbage || self.meter.has_seen_large_objects() {
+            self.lua.expire_registry_values();
             if self.lua.gc_collect().is_err() {
                 return false;
             }
@@ -103,8 +116,9 @@ impl Interpreter {
         self.live_bytes.get() <= COMPILED_BYTES_MAX
     }
 
-    /// Has the same limits of time and memory as running a script.
-    pub fn compile(&self, code: &[u8]) -> Result<Function, String> {
+    /// Has the same limits of time and memory as running a script. The function is kept in Lua's
+    /// registry, because mlua's 8000 handles are needed for the arguments of a command.
+    pub fn compile(&self, code: &[u8]) -> Result<RegistryKey, String> {
         let refusal = |why: &str| format!("ERR Error compiling script (new function): {why}");
         if code.first() == Some(&BYTECODE) {
             return Err(refusal("user_script:1: unexpected symbol near 'char(27)'"));
@@ -121,10 +135,10 @@ impl Interpreter {
             loaded
         });
         match loaded.map_err(|error| refusal(&describe(&error).0))? {
-            (Some(function), _) => match function.set_environment(self.environment.clone()) {
-                Ok(_) => Ok(function),
-                Err(error) => Err(refusal(&describe(&error).0)),
-            },
+            (Some(function), _) => function
+                .set_environment(self.environment.clone())
+                .and_then(|_| self.lua.create_registry_value(function))
+                .map_err(|error| refusal(&describe(&error).0)),
             (None, why) => Err(refusal(&error_text(&why).0)),
         }
     }
@@ -132,7 +146,7 @@ impl Interpreter {
     /// Appends the reply. Returns whether the script has failed; then the reply is the error.
     pub fn run(
         &self,
-        (script, function): (&Script, &Function),
+        (script, function): (&Script, &RegistryKey),
         inputs: &Inputs<'_>,
         scratch: &mut Scratch<'_>,
         version: Version,
@@ -172,7 +186,7 @@ impl Interpreter {
     fn call(
         &self,
         script: &Script,
-        function: &Function,
+        function: &RegistryKey,
         inputs: &Inputs<'_>,
         scratch: &mut Scratch<'_>,
     ) -> mlua::Result<(bool, Value)> {
@@ -181,30 +195,33 @@ impl Interpreter {
         let arguments = inputs.arguments.iter().map(Vec::as_slice);
         let lengths = keys.clone().chain(arguments.clone()).map(<[u8]>::len);
         let longest = lengths.fold(script.text.len(), usize::max);
-        self.globals.raw_set("KEYS", self.list(keys)?)?;
-        self.globals.raw_set("ARGV", self.list(arguments)?)?;
+        let [keys_name, arguments_name, call_name] = &self.names;
+        self.globals.raw_set(keys_name, self.list(keys)?)?;
+        self.globals.raw_set(arguments_name, self.list(arguments)?)?;
         let result = lua.scope(|scope| {
-            for (name, raises) in [("call", true), ("pcall", false)] {
-                let send = scope.create_function(move |lua, arguments: MultiValue| {
-                    let call = Call { lua, meter: &self.meter, arguments };
-                    self.command(&call, inputs, &mut scratch.borrow_mut(), raises)
-                })?;
-                self.redis.raw_set(name, send)?;
-            }
+            let send = scope.create_function(move |lua, mut arguments: MultiValue| {
+                let raises = arguments.front() != Some(&Value::LightUserData(PROTECTED));
+                if !raises {
+                    arguments.pop_front();
+                }
+                let call = Call { lua, meter: &self.meter, arguments };
+                self.command(&call, inputs, &mut scratch.borrow_mut(), raises)
+            })?;
+            self.redis.raw_set(call_name, send)?;
             self.meter.start(lua, longest)?;
             let result = self.xpcall.call((function, &self.note_line));
             Meter::lift_memory_limit(lua);
             result
         });
-        self.globals.raw_set("KEYS", false)?;
-        self.globals.raw_set("ARGV", false)?;
+        self.globals.raw_set(keys_name, false)?;
+        self.globals.raw_set(arguments_name, false)?;
         result
     }
 
     fn list<'a>(&self, items: impl ExactSizeIterator<Item = &'a [u8]>) -> mlua::Result<Table> {
         let list = self.lua.create_table_with_capacity(items.len(), 0)?;
-        for item in items {
-            list.raw_push(self.lua.create_string(item)?)?;
+        for (index, item) in (1..).zip(items) {
+            list.raw_seti(index, self.lua.create_string(item)?)?;
         }
         Ok(list)
     }
@@ -217,14 +234,14 @@ impl Interpreter {
         scratch: &mut Scratch<'_>,
         raises: bool,
     ) -> mlua::Result<Value> {
-        let reply = match Words::of(&call.arguments, &inputs.limits) {
-            Ok(words) => scratch.execute(&words.slices(), self.settings.version.get()),
-            Err(error) => error_reply(&error),
-        };
+        let version = self.settings.version.get();
+        let execute = |words: &[&[u8]]| scratch.execute(words, version);
+        let reply = self.words.borrow_mut().with(&call.arguments, &inputs.limits, execute);
+        let reply = reply.unwrap_or_else(|error| error_reply(&error));
         self.meter.check_time()?;
         match take_line(&mut &reply[..]) {
             Some((b'-', error)) if raises => Err(ErrorReply::raise(String::from_utf8_lossy(error))),
-            _ => values::from_resp(call, &mut &reply[..], self.settings.version.get()),
+            _ => values::from_resp(call, &reply, version),
         }
     }
 }

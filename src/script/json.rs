@@ -2,34 +2,32 @@
 //! JSON library would not do: strings here are any bytes, and every step is metered.
 
 use super::SCRIPT_NESTING_MAX;
-use super::native::{Call, as_number, type_name};
-use super::numbers::lua_text;
+use super::json_options::{InvalidNumbers, JsonOptions};
+use super::native::{Call, DECODED_BYTES_PER_BYTE, VALUE_WORK, as_number, type_name};
+use super::numbers::{lua_text, rounded_text};
 use mlua::{Error, Result, Table, Value};
 
-/// One value counts as so much work.
-const VALUE_WORK: usize = 64;
-/// An array with a higher index than this must be at least half full.
-const SPARSE_INDEX_MAX: f64 = 10.0;
 /// The bytes that have an escape of one letter, and those letters.
 const ESCAPED: &[u8] = b"\"\\/\x08\x0c\n\r\t";
 const ESCAPES: &[u8] = b"\"\\/bfnrt";
 
-pub fn encode(call: &Call<'_>) -> Result<Value> {
-    let mut encoder = Encoder { call, out: Vec::new() };
+pub fn encode(call: &Call<'_>, options: JsonOptions) -> Result<Value> {
+    let mut encoder = Encoder { call, options, out: Vec::new() };
     encoder.value(only_argument(call)?, 1)?;
     call.string(&encoder.out)
 }
 
-pub fn decode(call: &Call<'_>) -> Result<Value> {
+pub fn decode(call: &Call<'_>, options: JsonOptions) -> Result<Value> {
     only_argument(call)?;
     let text = call.text(1)?;
     let text = text.as_bytes();
     if text.len() >= 2 && text[..2].contains(&0) {
         return Err(call.error("JSON parser does not support UTF-16 or UTF-32"));
     }
-    let mut decoder = Decoder { call, text: &text, at: 0, token_start: 0 };
+    let mut decoder = Decoder { call, options, text: &text, at: 0, token_start: 0 };
     let first = decoder.token()?;
-    let value = decoder.value(first, 1)?;
+    let bytes = text.len() * DECODED_BYTES_PER_BYTE;
+    let value = call.meter.with_space(call.lua, bytes, || decoder.value(first, 1))?;
     match decoder.token()? {
         Token::End => Ok(value),
         other => Err(decoder.unexpected("the end", &other)),
@@ -41,8 +39,13 @@ fn only_argument<'a>(call: &'a Call<'_>) -> Result<&'a Value> {
     argument.ok_or_else(|| call.bad_argument(1, "expected 1 argument"))
 }
 
+fn is_too_deep(depth: usize, chosen_max: i32) -> bool {
+    depth > SCRIPT_NESTING_MAX.min(chosen_max as usize)
+}
+
 struct Encoder<'a> {
     call: &'a Call<'a>,
+    options: JsonOptions,
     out: Vec<u8>,
 }
 
@@ -58,12 +61,11 @@ impl Encoder<'_> {
     fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
         self.call.spend(VALUE_WORK)?;
         match (value, as_number(value)) {
-            (_, Some(number)) if number.is_finite() => self.put(lua_text(number).as_bytes()),
-            (_, Some(_)) => Err(self.refuse(value, "must not be NaN or Inf")),
+            (_, Some(number)) => self.put(self.number(number)?.as_bytes()),
             (Value::Nil | Value::LightUserData(_), _) => self.put(b"null"),
             (Value::Boolean(truth), _) => self.put(if *truth { b"true" } else { b"false" }),
             (Value::String(text), _) => self.string(&text.as_bytes()),
-            (Value::Table(_), _) if depth > SCRIPT_NESTING_MAX => {
+            (Value::Table(_), _) if is_too_deep(depth, self.options.encode_depth_max) => {
                 Err(self.call.error(format!("Cannot serialise, excessive nesting ({depth})")))
             }
             (Value::Table(table), _) => match self.array_length(table)? {
@@ -72,6 +74,19 @@ impl Encoder<'_> {
             },
             _ => Err(self.refuse(value, "type not supported")),
         }
+    }
+
+    fn number(&self, number: f64) -> Result<String> {
+        let JsonOptions { precision, encode_invalid, .. } = self.options;
+        Ok(match encode_invalid {
+            InvalidNumbers::Refused if !number.is_finite() => {
+                return Err(self.refuse(&Value::Number(number), "must not be NaN or Inf"));
+            }
+            InvalidNumbers::Null if !number.is_finite() => "null".to_owned(),
+            _ if number.is_nan() => "nan".to_owned(),
+            _ if precision == JsonOptions::default().precision => lua_text(number),
+            _ => rounded_text(number, precision as usize),
+        })
     }
 
     /// 0 if the table is an object.
@@ -85,10 +100,12 @@ impl Encoder<'_> {
             }
             count += 1.0;
         }
-        if last > 2.0 * count && last > SPARSE_INDEX_MAX {
-            return Err(self.call.error("Cannot serialise table: excessively sparse array"));
+        let (ratio, safe) = (f64::from(self.options.sparse_ratio), self.options.sparse_safe.into());
+        match (ratio > 0.0 && last > ratio * count && last > safe, self.options.converts_sparse) {
+            (false, _) => Ok(last as usize),
+            (true, true) => Ok(0),
+            _ => Err(self.call.error("Cannot serialise table: excessively sparse array")),
         }
-        Ok(last as usize)
     }
 
     fn array(&mut self, table: &Table, length: usize, depth: usize) -> Result<()> {
@@ -108,10 +125,7 @@ impl Encoder<'_> {
             self.put(if place == 0 { b"" } else { b"," })?;
             match (&key, as_number(&key)) {
                 (Value::String(text), _) => self.string(&text.as_bytes())?,
-                (_, Some(number)) if number.is_finite() => {
-                    self.string(lua_text(number).as_bytes())?
-                }
-                (_, Some(_)) => return Err(self.refuse(&key, "must not be NaN or Inf")),
+                (_, Some(number)) => self.string(self.number(number)?.as_bytes())?,
                 _ => return Err(self.refuse(&key, "table key must be a number or string")),
             }
             self.put(b":")?;
@@ -147,6 +161,7 @@ enum Token {
 
 struct Decoder<'a> {
     call: &'a Call<'a>,
+    options: JsonOptions,
     text: &'a [u8],
     at: usize,
     token_start: usize,
@@ -179,7 +194,7 @@ impl Decoder<'_> {
             Token::Mark(b'{') => (b'}', "comma or object end"),
             other => return Err(self.unexpected("value", &other)),
         };
-        if depth > SCRIPT_NESTING_MAX {
+        if is_too_deep(depth, self.options.decode_depth_max) {
             let at = self.at;
             let why = format!("Found too many nested data structures ({depth}) at character {at}");
             return Err(self.call.error(why));
@@ -231,6 +246,10 @@ impl Decoder<'_> {
             _ if rest.starts_with(b"true") => (4, Token::Scalar(Value::Boolean(true))),
             _ if rest.starts_with(b"false") => (5, Token::Scalar(Value::Boolean(false))),
             _ if rest.starts_with(b"null") => (4, Token::Scalar(Value::NULL)),
+            [first, ..] if !self.options.decodes_invalid && is_beyond_json(rest) => {
+                let is_number = matches!(first, b'-' | b'0');
+                (0, Token::Invalid(if is_number { "invalid number" } else { "invalid token" }))
+            }
             _ => match (number(rest), rest[0]) {
                 (Some((length, number)), _) => (length, Token::Scalar(Value::Number(number))),
                 (None, b'-' | b'+') => (0, Token::Invalid("invalid number")),
@@ -283,6 +302,15 @@ fn unicode(text: &[u8]) -> Option<char> {
         digits.try_fold(0, |sum, digit| Some(sum * 16 + char::from(*digit).to_digit(16)? as u16))
     });
     char::decode_utf16(units).next()?.ok()
+}
+
+/// Whether the text begins like one of the numbers that only [`number`] takes.
+fn is_beyond_json(text: &[u8]) -> bool {
+    text.starts_with(b"+")
+        || matches!(
+            text.strip_prefix(b"-").unwrap_or(text),
+            [b'0', b'x' | b'X' | b'0'..=b'9', ..] | [b'i' | b'I' | b'n' | b'N', ..]
+        )
 }
 
 /// The number at the front, and its length. Like Redis, this takes more than JSON allows: a plus sign,

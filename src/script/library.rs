@@ -1,10 +1,12 @@
 //! The functions in Rust that `prelude.lua` hands to scripts or builds on.
 
 use super::format::before_zero;
+use super::json_options::{JSON_SETTERS, JsonOptions, configure};
 use super::meter::Meter;
 use super::native::{self, Call, ErrorReply, as_number, describe};
-use super::{format, json, strings};
+use super::{format, json, msgpack, strings, structs};
 use crate::kv::hex;
+use crate::protocol::redis::REDIS_VERSION;
 use crate::protocol::redis::resp::Version;
 use mlua::{Lua, Result, Table, Value};
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -18,11 +20,13 @@ pub struct Settings {
     pub version: Cell<Version>,
     /// The 48 bits of POSIX's `lrand48`, so that a seed gives the same numbers as in Redis.
     random: Cell<u64>,
+    json: Cell<JsonOptions>,
 }
 
 impl Settings {
     pub fn reset(&self, seed: u32) {
         self.version.set(Version::Resp2);
+        self.json.take();
         self.seed(seed);
     }
 
@@ -62,8 +66,15 @@ pub fn natives(lua: &Lua, meter: &Rc<Meter>, settings: &Rc<Settings>) -> Result<
         "rep" => |call, _| strings::rep(call),
         "concat" => |call, _| strings::concat(call),
         "format" => |call, _| format::format(call),
-        "encode" => |call, _| json::encode(call),
-        "decode" => |call, _| json::decode(call),
+        "encode" => |call, settings| json::encode(call, settings.json.get()),
+        "decode" => |call, settings| json::decode(call, settings.json.get()),
+        "pack_message" => |call, _| msgpack::pack(call),
+        "unpack_message" => |call, _| msgpack::unpack(call),
+        "unpack_one" => |call, _| msgpack::unpack_one(call),
+        "unpack_limit" => |call, _| msgpack::unpack_limit(call),
+        "pack" => |call, _| structs::pack(call),
+        "unpack" => |call, _| structs::unpack(call),
+        "size" => |call, _| structs::size(call),
         "char" => |call, _| strings::char(call),
         "max" => |call, _| extreme(call, f64::gt),
         "min" => |call, _| extreme(call, f64::lt),
@@ -86,6 +97,14 @@ pub fn natives(lua: &Lua, meter: &Rc<Meter>, settings: &Rc<Settings>) -> Result<
             _ => None,
         }.unzip()),
     }
+    for (name, setters) in JSON_SETTERS {
+        let settings = Rc::clone(settings);
+        let body = move |call: &Call<'_>| configure(call, setters, &settings.json);
+        table.raw_set(name, native::function(lua, meter, body)?)?;
+    }
+    let parts = REDIS_VERSION.split('.').filter_map(|part| part.parse::<i32>().ok());
+    table.raw_set("REDIS_VERSION", REDIS_VERSION)?;
+    table.raw_set("REDIS_VERSION_NUM", parts.fold(0, |number, part| number << 8 | part))?;
     table.raw_set("null", Value::NULL)?;
     table.raw_set("bit", bit(lua, meter)?)?;
     Ok(table)

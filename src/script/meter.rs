@@ -84,6 +84,23 @@ impl Meter {
         lua.set_memory_limit(0).expect("the interpreter has mlua's allocator");
     }
 
+    /// Runs `make`, which allocates at most `bytes` in the interpreter and runs no Lua code. If they fit,
+    /// it runs without the limit, and so without the cost of mlua's guards.
+    pub fn with_space<T>(
+        &self,
+        lua: &Lua,
+        bytes: usize,
+        make: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        if lua.used_memory() + bytes > self.memory_max.get() {
+            return make();
+        }
+        let limit = lua.set_memory_limit(0)?;
+        let made = make();
+        lua.set_memory_limit(limit)?;
+        made
+    }
+
     /// True once the script has been told to end. It must not catch that error and go on.
     pub fn is_over(&self) -> bool {
         self.is_over.get()

@@ -10,8 +10,10 @@
 mod format;
 mod interpreter;
 mod json;
+mod json_options;
 mod library;
 mod meter;
+mod msgpack;
 mod native;
 mod numbers;
 mod pattern;
@@ -20,6 +22,7 @@ mod replies;
 mod scratch;
 mod shebang;
 mod strings;
+mod structs;
 mod unapplied;
 mod values;
 
@@ -33,22 +36,23 @@ use crate::protocol::redis::Published;
 use crate::protocol::redis::resp::Version;
 use crate::raft::Index;
 use interpreter::Interpreter;
-use mlua::Function;
+use mlua::RegistryKey;
 use scratch::Scratch;
 use shebang::Declared;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Scripts that a node remembers for `EVALSHA`, and the bytes of all of them. The one that was not used
 /// for the longest time makes room.
 pub const SCRIPTS_MAX: usize = 500;
-pub const SCRIPTS_BYTES_MAX: usize = 1024 * 1024;
+pub const SCRIPTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The memory that a script may allocate in the interpreter, in bytes. If it needs more, it fails.
 pub const SCRIPT_MEMORY_MAX: usize = 16 * 1024 * 1024;
 /// The longest string that a library function builds, in bytes.
 pub const SCRIPT_STRING_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// How deep tables may lie in each other, in a reply or in JSON.
+/// How deep tables may lie in each other, in a reply, in JSON or in MessagePack.
 pub const SCRIPT_NESTING_MAX: usize = 128;
 /// What a script may publish, in bytes of channels and messages.
 pub const SCRIPT_PUBLISHED_BYTES_MAX: usize = 1024 * 1024;
@@ -60,7 +64,7 @@ pub const SCRIPT_TIME_MAX: Duration = Duration::from_millis(50);
 #[derive(Debug, PartialEq, Eq)]
 pub struct Script {
     pub hash: String,
-    text: Vec<u8>,
+    text: Arc<[u8]>,
     /// It does with its only key and argument what `DELIFEQ` does.
     pub is_release: bool,
 }
@@ -68,7 +72,7 @@ pub struct Script {
 impl Script {
     pub fn new(text: Vec<u8>) -> Self {
         let is_release = release::is_release(&text);
-        Script { hash: library::sha1hex(&text), text, is_release }
+        Script { hash: library::sha1hex(&text), text: text.into(), is_release }
     }
 
     pub(crate) fn text(&self) -> &[u8] {
@@ -117,13 +121,14 @@ pub struct Scripts {
     /// Where they try out what they do. Empty between them.
     scratch: Option<Store>,
     known: BTreeMap<String, KnownScript>,
+    by_text: BTreeMap<Arc<[u8]>, Rc<Script>>,
     bytes: usize,
     uses: u64,
 }
 
 struct KnownScript {
     script: Rc<Script>,
-    function: Function,
+    function: Rc<RegistryKey>,
     declared: Declared,
     used: u64,
 }
@@ -133,6 +138,11 @@ impl Scripts {
     pub fn find(&self, hash: &str) -> Option<Rc<Script>> {
         let known = self.known.get(hash).or_else(|| self.known.get(&hash.to_ascii_lowercase()));
         known.map(|known| Rc::clone(&known.script))
+    }
+
+    /// The script with this text. Finding a known one costs much less than hashing it.
+    pub(crate) fn with_text(&self, text: Vec<u8>) -> Rc<Script> {
+        self.by_text.get(&text[..]).cloned().unwrap_or_else(|| Rc::new(Script::new(text)))
     }
 
     pub fn flush(&mut self) {
@@ -149,7 +159,7 @@ impl Scripts {
         self.function(script).map(drop)
     }
 
-    fn function(&mut self, script: &Rc<Script>) -> Result<(Function, Declared), String> {
+    fn function(&mut self, script: &Rc<Script>) -> Result<(Rc<RegistryKey>, Declared), String> {
         self.uses += 1;
         if let Some(known) = self.known.get_mut(&script.hash) {
             known.used = self.uses;
@@ -161,7 +171,7 @@ impl Scripts {
             self.interpreter = Some(Interpreter::new().map_err(|error| format!("ERR {error}"))?);
         }
         let interpreter = self.interpreter.as_ref().expect("it was just made");
-        let function = interpreter.compile(code)?;
+        let function = Rc::new(interpreter.compile(code)?);
         self.make_room(script.text.len());
         self.bytes += script.text.len();
         let known = KnownScript {
@@ -171,6 +181,7 @@ impl Scripts {
             used: self.uses,
         };
         self.known.insert(script.hash.clone(), known);
+        self.by_text.insert(Arc::clone(&script.text), Rc::clone(script));
         Ok((function, declared))
     }
 
@@ -186,6 +197,7 @@ impl Scripts {
             let oldest = self.known.iter().min_by_key(|(_, known)| known.used);
             let Some(hash) = oldest.map(|(hash, _)| hash.clone()) else { return };
             let known = self.known.remove(&hash).expect("it was just found");
+            self.by_text.remove(&known.script.text);
             self.bytes -= known.script.text.len();
         }
     }

@@ -17,6 +17,15 @@ pub const SCRIPT_SOURCE: &str = "@user_script";
 pub const SANDBOX_SOURCE: &str = "=sandbox";
 /// How far up the call stack the script's own line is looked for.
 const FRAMES_MAX: usize = 6;
+/// One value that is encoded or decoded counts as so much work.
+pub const VALUE_WORK: usize = 64;
+/// One byte of RESP, JSON or MessagePack becomes at most so many in the interpreter: an empty table (64),
+/// its slot in an array that has just doubled (32), and its share of a map that was made too large (40).
+pub const DECODED_BYTES_PER_BYTE: usize = 160;
+/// What a string takes in the interpreter besides its bytes, at most.
+const STRING_HEAD_BYTES: usize = 64;
+/// The results of one call. Lua's stack holds 8000 values, of which mlua needs some.
+pub const RESULTS_MAX: usize = 7900;
 
 /// One call of a library function. Arguments count from 1, as in Lua's messages.
 pub struct Call<'a> {
@@ -79,6 +88,11 @@ impl Call<'_> {
         if self.is_absent(place) { Ok(default) } else { self.int(place) }
     }
 
+    /// C's `long`, to which Lua cuts offsets.
+    pub fn long_or(&self, place: usize, default: i64) -> Result<i64> {
+        if self.is_absent(place) { Ok(default) } else { self.number(place).map(truncate) }
+    }
+
     pub fn table(&self, place: usize) -> Result<&Table> {
         self.get(place).and_then(Value::as_table).ok_or_else(|| self.wrong_type(place, "table"))
     }
@@ -89,7 +103,8 @@ impl Call<'_> {
 
     /// Makes a string of Lua.
     pub fn string(&self, bytes: &[u8]) -> Result<Value> {
-        let text = self.lua.create_string(bytes)?;
+        let create = || self.lua.create_string(bytes);
+        let text = self.meter.with_space(self.lua, STRING_HEAD_BYTES + bytes.len(), create)?;
         self.spend(bytes.len())?;
         Ok(Value::String(text))
     }
@@ -134,8 +149,8 @@ impl Call<'_> {
         });
         let (name, is_method) = named.unwrap_or_default();
         let name = name.as_deref().unwrap_or("?");
-        match place - usize::from(is_method) {
-            0 => self.error(format!("calling '{name}' on bad self ({why})")),
+        match place as isize - isize::from(is_method) {
+            0 if is_method => self.error(format!("calling '{name}' on bad self ({why})")),
             place => self.error(format!("bad argument #{place} to '{name}' ({why})")),
         }
     }

@@ -5,13 +5,27 @@ pub fn truncate(number: f64) -> i64 {
     if number < i64::MAX as f64 { number as i64 } else { i64::MIN }
 }
 
+/// The same for `unsigned long`.
+pub fn truncate_unsigned(number: f64) -> u64 {
+    match number > 0.0 {
+        true if number >= u64::MAX as f64 => 0,
+        true => number as u64,
+        false => truncate(number) as u64,
+    }
+}
+
 /// What `tostring` makes of a number: `%.14g`.
 pub fn lua_text(number: f64) -> String {
     if number.fract() == 0.0 && number != 0.0 && number.abs() < 1e14 {
         return (number as i64).to_string();
     }
+    rounded_text(number, 14)
+}
+
+/// `%g` with so many significant digits.
+pub fn rounded_text(number: f64, precision: usize) -> String {
     let sign = if number.is_sign_negative() { "-" } else { "" };
-    format!("{sign}{}", unsigned(number, b'g', 14, false))
+    format!("{sign}{}", unsigned(number, b'g', precision, false))
 }
 
 /// `%e`, `%f` or `%g` without the sign. `keeps_point` is the flag `#`.
@@ -57,7 +71,7 @@ fn split_exponent(text: &str) -> (String, Option<i32>) {
 /// value.
 pub fn redis_text(number: f64) -> String {
     if number.is_nan() {
-        return "nan".to_owned();
+        return if number.is_sign_negative() { "-nan" } else { "nan" }.to_owned();
     }
     if number.fract() == 0.0 && number.abs() <= (i64::MAX / 2) as f64 {
         return (number as i64).to_string();

@@ -6,7 +6,7 @@
 --
 -- All scripts share one interpreter, so they see the libraries only through empty tables that refuse
 -- every change.
-local native, load_tables = ...
+local native, load_tables, PROTECTED = ...
 local concat, describe, fail, is_over = native.concat, native.describe, native.fail, native.is_over
 local next_match = native.next_match
 local byte, raw_match, sub = string.byte, string.match, string.sub
@@ -150,21 +150,31 @@ local numbers = allow({}, math, [[abs acos asin atan atan2 ceil cos cosh deg exp
     ldexp log log10 mod modf pi pow rad sin sinh sqrt tan tanh]])
 allow(numbers, native, 'max min random randomseed')
 
--- The interpreter adds `call` and `pcall` for each script.
+-- The interpreter adds `call` for each script.
 local redis = allow({
     LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
     REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
     -- Redis once had to be asked to replicate the effects of a script. Here nothing else is replicated.
     replicate_commands = function() return true end,
-}, native, 'error_reply log set_repl setresp sha1hex status_reply')
+}, native, 'REDIS_VERSION REDIS_VERSION_NUM error_reply log set_repl setresp sha1hex status_reply')
+
+-- A second function for each script would be a large part of what a short one costs.
+function redis.pcall(...) return redis.call(PROTECTED, ...) end
+
+local json = allow({_NAME = 'cjson', _VERSION = '2.1.0'}, native, [[decode decode_invalid_numbers
+    decode_max_depth encode encode_invalid_numbers encode_keep_buffer encode_max_depth
+    encode_number_precision encode_sparse_array null]])
+
+local messages = allow({pack = native.pack_message, unpack = native.unpack_message}, native,
+    'unpack_limit unpack_one')
 
 -- The interpreter adds `KEYS` and `ARGV` for each script.
 local globals = allow({
     next = next, pairs = pairs, pcall = pcall, rawget = rawget, xpcall = xpcall,
     rawset = tables.rawset, unpack = tables.unpack,
     string = read_only(strings), table = read_only(lists), math = read_only(numbers),
-    bit = read_only(native.bit), cjson = read_only(allow({}, native, 'decode encode null')),
-    redis = read_only(redis),
+    bit = read_only(native.bit), cjson = read_only(json), cmsgpack = read_only(messages),
+    struct = read_only(allow({}, native, 'pack size unpack')), redis = read_only(redis),
 }, _G, '_VERSION assert error getmetatable ipairs rawequal select setmetatable tonumber tostring type')
 globals.server = globals.redis
 globals._G = read_only(globals)
@@ -176,8 +186,12 @@ end})
 local of_strings = getmetatable('')
 of_strings.__index, of_strings.__metatable = strings, read_only {__index = globals.string}
 
+local running
+local function first_result() return (running()) end
+
 local function run(script, handler)
-    return raw_xpcall(function() return (script()) end, handler)
+    running = script
+    return raw_xpcall(first_result, handler)
 end
 
 return run, globals._G, globals, redis

@@ -13,7 +13,7 @@ use crate::protocol::redis::resp::{
 use mlua::{Error, Result, Table, Value};
 
 /// The format of a verbatim string and its colon, such as `txt:`.
-const FORMAT_BYTES: usize = 4;
+pub const FORMAT_BYTES: usize = 4;
 
 pub struct ReplyWriter<'a> {
     pub out: &'a mut Vec<u8>,
@@ -88,8 +88,11 @@ impl ReplyWriter<'_> {
         } else if let Value::String(text) = table.raw_get("ok")? {
             put_line(self.out, b'+', before_zero(&text.as_bytes()));
         } else if let Some(number) = as_number(&table.raw_get("double")?) {
-            let is_minus_zero = number == 0.0 && number.is_sign_negative();
-            let text = if is_minus_zero { "-0".to_owned() } else { redis_text(number) };
+            let text = match number {
+                _ if number.is_nan() => "nan".to_owned(),
+                0.0 if number.is_sign_negative() => "-0".to_owned(),
+                _ => redis_text(number),
+            };
             put_number(self.out, self.version, b',', text.as_bytes());
         } else if let Value::String(text) = table.raw_get("big_number")? {
             put_number(self.out, self.version, b'(', &on_one_line(&text.as_bytes()));

@@ -152,7 +152,7 @@ function tables.unpack(...)
     local list, first, last = ...
     if type(list) ~= 'table' then wrong_type('unpack', 1, 'table', ...) end
     first = first == nil and 1 or int('unpack', 2, ...)
-    last = last == nil and to_int(#list) or int('unpack', 3, ...)
+    last = last == nil and #list or int('unpack', 3, ...)
     if last - first + 4 > RESULTS_MAX then fail('too many results to unpack') end
     return raw_unpack(list, first, last)
 end

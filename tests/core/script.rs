@@ -2,8 +2,9 @@
 //! with Redis is tested against a real server, in `tests/interop/redis/scripts.rs`.
 
 use crate::targets::scripts::{eval, survey};
+use raftkv::protocol::redis::REDIS_VERSION;
 use raftkv::protocol::redis::resp::Version;
-use raftkv::script::{SCRIPT_MEMORY_MAX, Script, Scripts, convert_reply};
+use raftkv::script::{SCRIPT_MEMORY_MAX, SCRIPTS_MAX, Script, Scripts, convert_reply};
 use std::rc::Rc;
 
 const TOO_LONG: &str = "the script takes too long";
@@ -35,17 +36,21 @@ fn scripts_reach_these_functions_and_no_others() {
     let found = survey(&mut Scripts::default());
     let functions = found.iter().filter_map(|line| line.strip_suffix(" function"));
     let functions: Vec<&str> = functions.filter(|name| !name.starts_with("server.")).collect();
-    let expected = "assert bit.arshift bit.band bit.bnot bit.bor bit.bswap bit.bxor bit.lshift bit.rol \
-        bit.ror bit.rshift bit.tobit bit.tohex cjson.decode cjson.encode error getmetatable ipairs \
-        math.abs math.acos math.asin math.atan math.atan2 math.ceil math.cos math.cosh math.deg \
-        math.exp math.floor math.fmod math.frexp math.ldexp math.log math.log10 math.max math.min \
-        math.mod math.modf math.pow math.rad math.random math.randomseed math.sin math.sinh math.sqrt \
-        math.tan math.tanh next pairs pcall rawequal rawget rawset redis.call redis.error_reply \
-        redis.log redis.pcall redis.replicate_commands redis.set_repl redis.setresp redis.sha1hex \
+    let expected = "assert bit.arshift bit.band bit.bnot bit.bor bit.bswap bit.bxor bit.lshift \
+        bit.rol bit.ror bit.rshift bit.tobit bit.tohex cjson.decode cjson.decode_invalid_numbers \
+        cjson.decode_max_depth cjson.encode cjson.encode_invalid_numbers cjson.encode_keep_buffer \
+        cjson.encode_max_depth cjson.encode_number_precision cjson.encode_sparse_array cmsgpack.pack \
+        cmsgpack.unpack cmsgpack.unpack_limit cmsgpack.unpack_one error getmetatable ipairs math.abs \
+        math.acos math.asin math.atan math.atan2 math.ceil math.cos math.cosh math.deg math.exp \
+        math.floor math.fmod math.frexp math.ldexp math.log math.log10 math.max math.min math.mod \
+        math.modf math.pow math.rad math.random math.randomseed math.sin math.sinh math.sqrt math.tan \
+        math.tanh next pairs pcall rawequal rawget rawset redis.call redis.error_reply redis.log \
+        redis.pcall redis.replicate_commands redis.set_repl redis.setresp redis.sha1hex \
         redis.status_reply select setmetatable string.byte string.char string.find string.format \
         string.gfind string.gmatch string.gsub string.len string.lower string.match string.rep \
-        string.reverse string.sub string.upper table.concat table.foreach table.foreachi table.getn \
-        table.insert table.maxn table.remove table.sort tonumber tostring type unpack xpcall";
+        string.reverse string.sub string.upper struct.pack struct.size struct.unpack table.concat \
+        table.foreach table.foreachi table.getn table.insert table.maxn table.remove table.sort \
+        tonumber tostring type unpack xpcall";
     assert_eq!(functions.join(" "), expected);
     assert_eq!(reply("return ('').dump == nil"), ":1");
     check_errors("unexpected symbol", &["\x1bLuaQ\0\x01\x04\x08\x04\x08\0"]);
@@ -198,8 +203,9 @@ fn errors_that_quote_long_names_do_not_pile_up() {
 fn a_script_leaves_nothing_for_the_next_one() {
     let mut scripts = Scripts::default();
     let before = survey(&mut scripts);
-    let tables = "_G string table math bit cjson redis getmetatable('') getmetatable('').__index \
-        select(2,pairs(string)) rawget(_G,'math') select(2,next(getmetatable('')))";
+    let tables = "_G string table math bit cjson cmsgpack struct redis getmetatable('') \
+        getmetatable('').__index select(2,pairs(string)) rawget(_G,'math') \
+        select(2,next(getmetatable('')))";
     for table in tables.split(' ') {
         for change in
             ["t.x = 1", "rawset(t, 'x', 1)", "table.insert(t, 1)", "table.insert(t, 5, 1)"]
@@ -295,4 +301,110 @@ fn ping_select_foreach_and_rawget_answer_as_in_redis() {
     let search = "return table.foreach(math, function(name) if name == 'pi' then return 1 end end)";
     assert_eq!(reply(search), ":1");
     check_errors("bad argument #2 to 'rawget' (value expected)", &["rawget({})"]);
+}
+
+/// The bytes are those of Redis 8.
+#[test]
+fn cmsgpack_and_struct_write_the_bytes_of_redis_and_read_them_back() {
+    let hex = "local function hex(s) \
+        return (s:gsub('.', function(c) return ('%02x'):format(c:byte()) end)) end";
+    for (library, format, values, expected) in [
+        ("cmsgpack", "", "127, 128, 65536, 2^32", "7fcc80ce00010000cf0000000100000000"),
+        ("cmsgpack", "", "-32, -33, -129, -2^31", "e0d0dfd1ff7fd280000000"),
+        ("cmsgpack", "", "0.5, 0.1, false", "ca3f000000cb3fb999999999999ac2"),
+        ("cmsgpack", "", "{}, {'a', {b = true}}", "9092a16181a162c3"),
+        ("struct", "'>hI3<i', ", "-2, 1, 2", "fffe00000102000000"),
+        ("struct", "'!4Bfsc2', ", "1, 0.5, 'a', 'bc'", "010000000000003f61006263"),
+    ] {
+        let packed = format!("{library}.pack({format}{values})");
+        let said = reply(&format!("{hex} return hex({packed})"));
+        assert_eq!(said, format!("${} {expected}", expected.len()), "{values}");
+        let same = format!(
+            "local given, read = {{{values}}}, {{{library}.unpack({format}{packed})}} \
+            read[#given + 1] = nil return cjson.encode(read) == cjson.encode(given)"
+        );
+        assert_eq!(reply(&same), ":1", "{values}");
+    }
+}
+
+#[test]
+fn cmsgpack_and_struct_keep_to_the_limits_of_a_script() {
+    check_errors(
+        TOO_LONG,
+        &[
+            "local t = {} for i = 1, 9 do t[i] = t end while true do cmsgpack.pack(t) end",
+            "local s = ('>'):rep(8e6) while true do struct.size(s) end",
+        ],
+    );
+    let many = "local s, t = ('x'):rep(1e6), {} for i = 1, 20 do t[i] = s end";
+    check_errors(
+        "the string would be too long",
+        &[
+            &format!("{many} cmsgpack.pack(t)"),
+            &format!("{many} struct.pack(('s'):rep(20), unpack(t))"),
+        ],
+    );
+    check_errors("too many nested", &["cmsgpack.unpack(('\\145'):rep(1e5))"]);
+    check_errors("too many return values", &["cmsgpack.unpack(('\\1'):rep(9000))"]);
+    check_errors("too many results", &["struct.unpack(('b'):rep(9000), ('a'):rep(9000))"]);
+    // The heads claim billions of items.
+    check_errors(
+        "Missing bytes",
+        &[
+            "cmsgpack.unpack(('\\223\\255\\255\\255\\255'):rep(100) .. '\\219' .. ('a'):rep(1e5))",
+            "cmsgpack.unpack(('\\221\\255\\255\\255\\255'):rep(100))",
+        ],
+    );
+    check_errors(
+        "not enough memory",
+        &[
+            "cmsgpack.unpack('\\223\\0\\16\\0\\0' .. ('\\1'):rep(2^21))",
+            // The limit is lifted for a small input, and must hold again after its error.
+            &format!("pcall(cmsgpack.unpack, '\\193') {many} return s{}", " .. s".repeat(20)),
+        ],
+    );
+}
+
+#[test]
+fn a_large_map_is_unpacked_whole() {
+    let text = "local t = {} for i = 1, 1100 do t[-i] = i end \
+        local sum = 0 for k, v in pairs(cmsgpack.unpack(cmsgpack.pack(t))) do sum = sum + v - k end \
+        return sum";
+    assert_eq!(reply(text), format!(":{}", 1100 * 1101));
+}
+
+#[test]
+fn options_of_cjson_end_with_their_script() {
+    let mut scripts = Scripts::default();
+    let mut run = |text: &str| reply_in(&mut scripts, text, Version::Resp2);
+    let encode = "return cjson.encode({[20] = 1/3})";
+    let options = "cjson.encode_sparse_array(true) cjson.encode_number_precision(2)";
+    assert_eq!(run(&format!("{options} {encode}")), r#"$11 {"20":0.33}"#);
+    assert!(run(encode).contains("excessively sparse array"));
+    let deep = "cjson.decode_max_depth(1e9) cjson.decode(('['):rep(1e5))";
+    check_errors("too many nested", &[deep]);
+}
+
+#[test]
+fn a_script_sees_the_version_of_redis_that_the_node_reports() {
+    let text = "local n = redis.REDIS_VERSION_NUM \
+        return {redis.REDIS_VERSION, ('%d.%d.%d'):format(n / 65536, n / 256 % 256, n % 256)}";
+    let version = format!("${} {REDIS_VERSION}", REDIS_VERSION.len());
+    assert_eq!(reply(text), format!("*2 {version} {version}"));
+}
+
+/// mlua has 8000 handles for strings, tables and functions, and each argument takes one.
+#[test]
+fn a_full_cache_of_large_scripts_stays_and_leaves_space_for_thousands_of_arguments() {
+    let mut scripts = Scripts::default();
+    let comment = "x".repeat(4000);
+    let script = |number| Rc::new(Script::new(format!("return {number} -- {comment}").into()));
+    let cached: Vec<_> = (1..SCRIPTS_MAX).map(script).collect();
+    cached.iter().for_each(|script| scripts.load(script).unwrap());
+    let text = "return redis.pcall('echo', unpack(cmsgpack.unpack( \
+        '\\220\\29\\176' .. ('\\161a'):rep(7600))))";
+    // Only the table of commands finds fault with them.
+    let said = reply_in(&mut scripts, text, Version::Resp2);
+    assert!(said.contains("wrong number of arguments") || said.contains("7601 arg"), "{said}");
+    assert!(cached.iter().all(|script| scripts.find(&script.hash).is_some()));
 }

@@ -46,10 +46,11 @@ const SURVEY: &str = "
 const NUMBERS: &str = "0 1 -1 2 3 7 100 255 256 7999 8000 1e5 1e6 -1e6 2^31-1 2^31 -2^31 -2e9 2^32 2^53 \
     2^63 -2^63 1e308 1e-308 0.5 -0.0 1/0 -1/0 0/0";
 const COUNTS: [usize; 8] = [1, 2, 30, 199, 1000, 7990, 100_000, 2_000_000];
-/// Pieces of patterns, templates, JSON and numbers.
+/// Pieces of patterns, templates, JSON, MessagePack, formats of `struct` and numbers.
 const PIECES: &str = r#"a b x 1 9 . .- .* a* a? a+ %s* ( ) () (.*) (a) [ ] [^a] [a-z] ^ $ % %% %0 %1 %2
     %b() %baa %f[a] %z %s %q %d %c %x %99.99f %-099d %#g %.0s
-    { } : , \" \\ \\u00e9 \\ud800 null e - 0x \0 \r\n \32 \255"#;
+    { } : , \" \\ \\u00e9 \\ud800 null e - 0x \0 \r\n \32 \255
+    \129 \145 \161 \192 \207 \219 \221 \223 ! > c0 i3 s"#;
 const COMMANDS: &str = "get set mset mget del append setrange getrange incr incrby incrbyfloat expire \
     setbit bitcount copy rename publish echo ping time eval";
 const OPERATORS: [&str; 10] = ["..", "<", "<=", "==", "+", "%", "^", "/", "and", "or"];

@@ -134,7 +134,8 @@ fn parse_access(text: &[u8]) -> Option<Rule<'_>> {
 
 /// As a rule shows a hash.
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
 }
 
 /// The inverse of [`hex`]. As Redis, accepts only lower case.

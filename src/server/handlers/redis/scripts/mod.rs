@@ -74,7 +74,7 @@ impl RedisHandler {
         let ScriptCall { script, keys, arguments, may_write, request } = call;
         let sends_text = matches!(script, ScriptName::Text(_));
         let script = match script {
-            ScriptName::Text(text) => Some(Rc::new(Script::new(text))),
+            ScriptName::Text(text) => Some(context.shared.redis.scripts.with_text(text)),
             ScriptName::Hash(hash) => context.shared.redis.scripts.find(&hash),
         };
         let Some(script) = script else { return context.say_error(self, NO_SCRIPT) };
