@@ -84,8 +84,8 @@ impl Meter {
         lua.set_memory_limit(0).expect("the interpreter has mlua's allocator");
     }
 
-    /// Runs `make`, which allocates at most `bytes` in the interpreter and runs no Lua code. If they fit,
-    /// it runs without the limit, and so without the cost of mlua's guards.
+    /// Runs `make`, which allocates at most `bytes` in the interpreter and runs no Lua code. If they
+    /// fit, it runs without the limit, and so without the cost of mlua's guards.
     pub fn with_space<T>(
         &self,
         lua: &Lua,

@@ -19,8 +19,9 @@ pub const SANDBOX_SOURCE: &str = "=sandbox";
 const FRAMES_MAX: usize = 6;
 /// One value that is encoded or decoded counts as so much work.
 pub const VALUE_WORK: usize = 64;
-/// One byte of RESP, JSON or MessagePack becomes at most so many in the interpreter: an empty table (64),
-/// its slot in an array that has just doubled (32), and its share of a map that was made too large (40).
+/// One byte of RESP, JSON or MessagePack becomes at most so many in the interpreter: an empty table
+/// (64), its slot in an array that has just doubled (32), and its share of a map whose head claims too
+/// many pairs (40).
 pub const DECODED_BYTES_PER_BYTE: usize = 160;
 /// What a string takes in the interpreter besides its bytes, at most.
 const STRING_HEAD_BYTES: usize = 64;
