@@ -61,6 +61,7 @@ pub use message::{
     TERM_MAX, Term, node_id, number,
 };
 pub use read::{ConfirmedRead, ReadId};
+pub(crate) use read::{READ_ROUNDS_MAX, ReadProgress};
 pub use ready::{Ready, Waits};
 pub use replication::{LogRead, ProposeError};
 pub use role::Role;

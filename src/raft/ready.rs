@@ -51,7 +51,7 @@ impl Raft {
                     progress.owes_message
                         || !waits.sending && progress.may_send_entries(last_index, &self.config)
                         || has_snapshot && progress.owes_chunk()
-                }) || leadership.reads_may_begin(self.commit_index)
+                }) || leadership.reads_may_begin(self.commit_index, last_index, waits)
                     || leadership.may_tell_successor(last_index)
             }
             _ => false,
@@ -70,7 +70,7 @@ impl Raft {
     /// do the work, and call `persisted`, before the next call.
     pub fn take_ready(&mut self, waits: Waits) -> Ready {
         assert!(self.persisting.is_none(), "one Ready is outstanding at a time");
-        self.begin_read_round();
+        self.begin_read_round(waits);
         self.fill_appends(waits.sending);
         let entries = if waits.own_disk { Vec::new() } else { self.log.take_unwritten() };
         let hard_state = std::mem::take(&mut self.hard_state_unwritten).then_some(self.hard_state);

@@ -10,14 +10,13 @@
 mod admission;
 mod connections;
 mod error;
-mod group_commit;
 mod handlers;
 mod housekeeping;
 mod leaving;
 mod observe;
+mod pacing;
 mod peers;
 mod prefetch;
-mod read_rounds;
 mod signals;
 mod sockets;
 
@@ -32,15 +31,14 @@ use crate::util::stamp::unix_ms;
 use crate::wal::{Disk, Identity};
 use admission::Admission;
 use admission::history::LONG_HISTORY_TIME;
-use group_commit::GroupCommit;
 use handlers::redis::scripts::runner::ScriptRunner;
 use handlers::users::audit_trail::AuditTrail;
 use handlers::{Handler, Handlers};
 use leaving::LeaveStage;
 use log::{info, warn};
 use observe::Records;
+use pacing::Pacing;
 use peers::Peers;
-use read_rounds::ReadRounds;
 use signals::Stopping;
 use std::time::Instant;
 
@@ -56,8 +54,7 @@ pub struct Server<D: Disk> {
     peers: Peers,
     handlers: Handlers,
     admission: Admission,
-    group_commit: GroupCommit,
-    read_rounds: ReadRounds,
+    pacing: Pacing,
     records: Records,
     next_tick: Instant,
     next_look: Instant,
@@ -117,8 +114,7 @@ impl<D: Disk> Server<D> {
             replica,
             net,
             peers,
-            group_commit: GroupCommit::default(),
-            read_rounds: ReadRounds::default(),
+            pacing: Pacing::default(),
             records: Records::new(syncs, now),
             terminal: Terminal::of_this_process(),
             stopping: None,
@@ -172,8 +168,8 @@ impl<D: Disk> Server<D> {
             || self.handlers.redis.pubsub().has_work()
             || self.admission.has_work()
             || self.handlers.redis.script_runner().has_work(self.replica.node(), &is_backlogged);
-        let waits = [self.group_commit.deadline(), self.read_rounds.deadline()];
-        let timer = waits.into_iter().flatten().fold(self.next_tick, Instant::min);
+        let due = self.pacing.deadline(self.replica.node());
+        let timer = due.map_or(self.next_tick, |due| due.min(self.next_tick));
         if has_work { now } else { timer.max(now) }
     }
 
@@ -231,35 +227,40 @@ impl<D: Disk> Server<D> {
     /// Returns the time at which the answers were there.
     fn flush(&mut self) -> Result<Instant, ServerError> {
         let begun = Instant::now();
-        let gathers = self.read_rounds.gathers(self.replica.node().read_rounds(), begun);
-        self.replica.inputs().gather_reads(gathers);
-        let (raft, reads) = (self.replica.node().raft(), self.replica.node().tally().reads);
-        let mut wanted = self.group_commit.wanted(raft, reads, begun);
-        // No entry can join the group while a script waits for it.
-        wanted.sending &= !self.replica.node().defers_writes();
+        let wanted = self.pacing.wanted(self.replica.inputs(), self.net.woke(), begun);
         if self.replica.leaves_all(wanted) {
             return Ok(begun);
         }
         let (peers, net) = (&mut self.peers, &mut self.net);
+        let (mut sent, mut synced) = (begun, begun);
         let outgoing = self
             .replica
-            .flush(wanted, |(Speech::Early(messages) | Speech::Durable(messages))| {
+            .flush(wanted, |speech| {
+                let is_early = matches!(speech, Speech::Early(_));
+                if !is_early {
+                    synced = Instant::now();
+                }
+                let (Speech::Early(messages) | Speech::Durable(messages)) = speech;
                 for (to, message) in messages {
                     peers.send(net, to, &message, begun);
                 }
                 peers.push(net);
+                if is_early {
+                    sent = Instant::now();
+                }
             })
             .map_err(ServerError::Replica)?;
         if let Some((from, distrust)) = self.replica.take_distrusted() {
             self.peers.note_distrust(from, &distrust, begun);
         }
-        let raft = self.replica.node().raft();
-        self.group_commit.flushed(raft, reads, self.replica.waits(), begun);
+        if self.replica.written().0 > 0 && synced > sent {
+            self.pacing.synced(synced - sent, synced);
+        }
         for (to, message) in outgoing.messages {
             self.peers.send(&mut self.net, to, &message, begun);
         }
         let now = Instant::now();
-        self.read_rounds.flushed(self.replica.node().read_rounds(), now);
+        self.pacing.flushed(self.replica.node(), self.replica.waits(), begun, now);
         self.drop_not_sent();
         self.answer_all(outgoing.answers, now);
         self.peers.follow(&mut self.net, self.replica.node(), now);

@@ -255,6 +255,8 @@ impl World {
     fn flush(&mut self, id: Number, ticked: bool) {
         self.look(id);
         let wanted = self.waits(ticked);
+        let may_overlap = self.rng.bool();
+        self.process(id).expect("it is its turn").replica.inputs().overlap_read_rounds(may_overlap);
         if self.crashes_at(id, CrashPoint::BeforeFlush, |process| process.replica.has_work()) {
             self.faults.add(Fault::CrashBeforeFlush);
             let ending = self.any_ending();

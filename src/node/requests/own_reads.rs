@@ -1,9 +1,10 @@
 //! Linearizable reads at a node that does not lead (Raft thesis, section 6.4).
 //!
 //! The node reads its own state. First it asks the leader which entry it must have applied, for all
-//! reads that wait. It asks one question at a time. Each costs the leader as much as several reads, so
-//! under load the node waits a moment for the clients that were just answered. The question is a read of
-//! no keys, whose answer names an index. So leaders of all versions understand it.
+//! reads that wait. Each question costs the leader as much as several reads. So the node asks one at a
+//! time, and under load it waits a moment for the clients that were just answered, unless the caller
+//! lets questions overlap because the leader is far away. The question is a read of no keys, whose
+//! answer names an index. So leaders of all versions understand it.
 //!
 //! The answer counts only if this node is still in the term in which it asked. So it has not voted for
 //! another leader meanwhile. If the leader and this node are a majority, that is the whole proof, and
@@ -15,7 +16,7 @@
 use crate::kv::{Answer, Failure, FailureCode, Found, ReadOp, Request};
 use crate::node::requests::{failure, overloaded, users_have_changed};
 use crate::node::{HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
-use crate::raft::{Index, NodeId, Term, number};
+use crate::raft::{Index, NodeId, READ_ROUNDS_MAX, ReadProgress, Term, number};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -40,6 +41,11 @@ pub(in crate::node) struct OwnReads {
     of_round: usize,
     /// The caller waits for more reads ([`Node::gather_reads`]).
     is_gathering: bool,
+    /// See [`Node::overlap_read_rounds`].
+    may_overlap: bool,
+    /// The `end` of the newest question, and the highest that the leader has answered.
+    asked_end: u64,
+    answered_end: u64,
 }
 
 #[derive(Debug)]
@@ -78,11 +84,14 @@ impl OwnReads {
         self.first + self.waiting.len() as u64
     }
 
-    /// Whether there are reads that no question is about, and no other question is with this leader.
+    /// Whether there are reads that no question is about, and this leader may be sent another.
     fn may_ask(&self, leader: NodeId) -> bool {
-        if self.questions.values().any(|question| question.to.0 == leader) {
-            return false;
-        }
+        let in_flight = self.questions.values().filter(|question| question.to.0 == leader).count();
+        let in_flight_max = if self.may_overlap { READ_ROUNDS_MAX } else { 1 };
+        in_flight < in_flight_max && self.has_unasked()
+    }
+
+    fn has_unasked(&self) -> bool {
         let asked = self.questions.values().map(|question| question.end);
         let answered = self.answered.iter().map(|(end, _)| *end);
         !self.waiting.is_empty() && asked.chain(answered).max().unwrap_or(0) < self.end()
@@ -155,6 +164,7 @@ impl Node {
         let Some(to @ (leader, _)) = self.leader_to_ask() else { return };
         let (id, end) = (self.next_id(), self.own_reads.end());
         self.own_reads.questions.insert(id, IndexQuestion { to, end });
+        self.own_reads.asked_end = end;
         self.tally.forwards += 1;
         let request = question();
         let users = self.machine.users().version();
@@ -190,7 +200,11 @@ impl Node {
         match answer {
             Answer::Found { .. } if self.raft.term() != question.to.1 => {}
             Answer::Found { index, .. } => {
-                self.own_reads.answered.push_back((question.end, index));
+                let reads = &mut self.own_reads;
+                reads.answered.push_back((question.end, index));
+                reads.answered_end = reads.answered_end.max(question.end);
+                // It also answers the earlier questions, whose own answers may have been lost.
+                reads.questions.retain(|_, other| other.end > question.end);
             }
             // The next leader is asked.
             Answer::Failed(Failure {
@@ -264,6 +278,23 @@ impl Node {
     /// Whether the leader is not asked yet. This node knows only ticks, so the caller says for how long.
     pub fn gather_reads(&mut self, is_gathering: bool) {
         self.own_reads.is_gathering = is_gathering;
+    }
+
+    /// Whether waiting reads get a round or a question of their own although others are in flight. This
+    /// node knows only ticks, so the caller decides, by how long rounds take.
+    pub fn overlap_read_rounds(&mut self, may_overlap: bool) {
+        self.own_reads.may_overlap = may_overlap;
+        self.raft.overlap_read_rounds(may_overlap);
+    }
+
+    /// A leader's rounds, or the questions of another node.
+    pub(crate) fn read_progress(&self) -> ReadProgress {
+        let reads = &self.own_reads;
+        self.raft.read_progress().unwrap_or_else(|| ReadProgress {
+            begun: reads.asked_end,
+            confirmed: reads.answered_end,
+            has_waiting: reads.has_unasked(),
+        })
     }
 
     /// Carries out the reads for which enough is applied.

@@ -95,7 +95,8 @@ impl Node {
             return 0;
         }
         let id = self.next_id();
-        let (Some(read_index), true) = (self.raft.read_index(), self.raft.read(id)) else {
+        let is_accepted = self.raft.read_after(id, after);
+        let (Some(read_index), true) = (self.raft.read_index(), is_accepted) else {
             self.fail_not_leader(origin);
             return 0;
         };

@@ -328,3 +328,41 @@ fn an_answer_does_not_count_for_reads_that_came_after_its_question() {
     tell_index(&mut node, 2, asked[0], 3);
     assert_eq!(values(&turn(&mut node)), [(2, b"1".to_vec())]);
 }
+
+/// Three reads, each with a question of its own. Returns the ids of those.
+fn follower_with_overlapping_questions() -> (Node, Vec<u64>) {
+    let mut node = follower_with_state();
+    node.overlap_read_rounds(true);
+    let mut asked = Vec::new();
+    for ticket in 1..=3 {
+        ask_for_key(&mut node, ticket);
+        asked.extend(questions(&turn(&mut node), 2));
+    }
+    assert_eq!(asked.len(), 3);
+    (node, asked)
+}
+
+#[test]
+fn of_overlapping_questions_an_answer_counts_for_its_own_and_the_earlier_ones() {
+    let (mut node, asked) = follower_with_overlapping_questions();
+    tell_index(&mut node, 2, asked[1], 2);
+    assert_eq!(values(&turn(&mut node)), [(1, b"1".to_vec()), (2, b"1".to_vec())]);
+    tell_index(&mut node, 2, asked[2], 2);
+    assert_eq!(values(&turn(&mut node)), [(3, b"1".to_vec())]);
+    node.overlap_read_rounds(false);
+    ask_for_key(&mut node, 4);
+    assert_eq!(questions(&turn(&mut node), 2).len(), 1, "the lost answer holds nothing back");
+    tell_index(&mut node, 2, asked[0], 2);
+    assert_eq!(turn(&mut node).answers, [], "and counts for nothing if it still comes");
+}
+
+#[test]
+fn overlapping_questions_are_asked_again_in_a_new_term() {
+    let (mut node, asked) = follower_with_overlapping_questions();
+    hear(&mut node, node_of(3), append(2, (2, 1), 2, Vec::new()));
+    asked.into_iter().for_each(|id| tell_index(&mut node, 2, id, 2));
+    let outgoing = turn(&mut node);
+    assert_eq!(outgoing.answers, []);
+    tell_index(&mut node, 3, questions(&outgoing, 3)[0], 2);
+    assert_eq!(turn(&mut node).answers.len(), 3);
+}

@@ -158,6 +158,55 @@ fn reads_that_wait_share_a_round() {
     assert!(!raft.has_ready(Waits::default()));
 }
 
+/// A reply confirms its own round and those before it, and none that began after its request left.
+#[test]
+fn rounds_that_overlap_are_confirmed_each_by_its_own_or_a_later_reply() {
+    let mut raft = settled_leader(1, 3, 1, &[]);
+    raft.overlap_read_rounds(true);
+    for round in 1..=4 {
+        raft.read(round);
+        assert!(raft.has_ready(Waits::default()));
+        assert_eq!(round_of(&sent(&mut raft)), round);
+    }
+    step(&mut raft, 2, accepted_in_round(1, 1, 1));
+    step(&mut raft, 3, accepted_in_round(1, 1, 1));
+    assert_eq!(confirmed(&mut raft), [(1, 1)]);
+    step(&mut raft, 3, accepted_in_round(1, 1, 3));
+    assert_eq!(confirmed(&mut raft), [(2, 1), (3, 1)]);
+    raft.read(5);
+    turn(&mut raft);
+    raft.read(6);
+    step(&mut raft, 2, accepted(2, 0));
+    assert_eq!((confirmed(&mut raft), raft.take_aborted_reads()), (vec![], vec![4, 5, 6]));
+}
+
+#[test]
+fn the_rounds_in_flight_are_bounded() {
+    let mut raft = settled_leader(1, 3, 1, &[]);
+    raft.overlap_read_rounds(true);
+    let begins = |id: &u64| raft.read(*id) && !sent(&mut raft).is_empty();
+    assert_eq!((0..100).filter(begins).count(), 64);
+    assert!(!raft.has_ready(Waits::default()));
+    step(&mut raft, 2, accepted_in_round(1, 1, 1));
+    assert_eq!(round_of(&sent(&mut raft)), 65);
+    step(&mut raft, 2, accepted_in_round(1, 1, 65));
+    assert_eq!(confirmed(&mut raft).len(), 100);
+}
+
+/// Otherwise the read would need further messages, and those would wait for the sync of the entries.
+#[test]
+fn new_entries_carry_a_round_even_if_another_is_in_flight() {
+    let mut raft = settled_leader(1, 3, 1, &[]);
+    raft.read(1);
+    turn(&mut raft);
+    raft.read(2);
+    propose(&mut raft, 8);
+    let messages = sent(&mut raft);
+    assert_eq!((messages.len(), round_of(&messages)), (2, 2));
+    step(&mut raft, 2, accepted_in_round(1, 2, 2));
+    assert_eq!(confirmed(&mut raft), [(1, 1), (2, 1)]);
+}
+
 fn receivers(messages: &[(NodeId, Message)]) -> Vec<NodeId> {
     messages.iter().map(|(to, _)| *to).collect()
 }

@@ -6,14 +6,25 @@
 //!
 //! While a leader syncs, it answers nobody. The other disks are a majority without it. So as long as
 //! they keep up, the leader syncs rarely, and then many entries at once.
+//!
+//! If the followers are far away, waiting for a commit would double the latency. Then groups overlap,
+//! at the pace of [`Rounds`]. The leader's own disk catches up before the first acknowledgement is due,
+//! so that the nearest followers are a majority with it.
 
+use super::rounds::{RecentMinimum, Rounds, TIMER_STEP};
 use crate::raft::{Index, Raft, Waits};
 use std::time::{Duration, Instant};
 
-/// How long entries wait for those before them to be committed.
-const COMMIT_PATIENCE: Duration = Duration::from_millis(2);
-/// How long they wait for as many as there were before.
+/// Entries wait for those before them for twice the time of a commit, within these bounds. On a busy
+/// machine a commit takes much longer than the fastest ones, which are what is measured.
+const COMMIT_PATIENCE_MIN: Duration = Duration::from_millis(2);
+const COMMIT_PATIENCE_MAX: Duration = Duration::from_millis(10);
+/// How long they wait for as many as there were before. It is the time that clients take to ask again,
+/// which has nothing to do with the disk or the followers.
 const GATHER_PATIENCE: Duration = Duration::from_millis(1);
+/// A commit of more entries or bytes may be slow because of its size, so it shows no distance.
+const TIMED_ENTRIES_MAX: Index = 128;
+const TIMED_BYTES_MAX: usize = 64 * 1024;
 /// Entries that do not wait for more; and bytes of those that are not committed.
 const GATHERED_MAX: Index = 1024;
 const GATHERED_BYTES_MAX: usize = 256 * 1024;
@@ -43,6 +54,10 @@ pub struct GroupCommit {
     distrusts_until: Option<Instant>,
     /// When a flush is due although nothing happens.
     deadline: Option<Instant>,
+    /// The groups that are not committed, by their last index.
+    groups: Rounds,
+    /// How long this disk takes for a group. It stands for the others' disks too.
+    syncs: RecentMinimum,
 }
 
 impl GroupCommit {
@@ -50,10 +65,18 @@ impl GroupCommit {
         self.deadline
     }
 
+    pub fn synced(&mut self, took: Duration, now: Instant) {
+        self.syncs.observe(took, now);
+    }
+
+    /// The acknowledgements that the leader has processed had arrived by this time.
+    pub fn received(&mut self, raft: &Raft, arrived: Instant) {
+        self.groups.ended(raft.commit_index(), arrived);
+    }
+
     /// What the next flush should leave for later. `reads`: how many this node was ever asked for.
     pub fn wanted(&mut self, raft: &Raft, reads: u64, now: Instant) -> Waits {
         if !raft.is_leader() {
-            *self = GroupCommit::default();
             return Waits::default();
         }
         self.deadline = None;
@@ -69,7 +92,11 @@ impl GroupCommit {
         }
         let begun = *self.gathering.get_or_insert(now);
         let until = match () {
-            () if commit < self.sent => begun + COMMIT_PATIENCE,
+            () if self.distance().is_some() => match commit < self.sent {
+                true => self.groups.next_at().unwrap_or(now),
+                false => return false,
+            },
+            () if commit < self.sent => begun + self.commit_patience(),
             // A client that wrote before may read now. If as many ask as before, nobody is missing.
             () if new < self.batch
                 && (last + reads).saturating_sub(self.asked) < self.asked_for_batch =>
@@ -78,8 +105,19 @@ impl GroupCommit {
             }
             () => return false,
         };
-        self.due(until);
+        if now < until {
+            self.due(until);
+        }
         now < until
+    }
+
+    /// The round trip to the followers that commit, if it is long enough for groups to overlap.
+    fn distance(&self) -> Option<Duration> {
+        self.groups.distance(self.syncs.get())
+    }
+
+    fn commit_patience(&self) -> Duration {
+        (2 * self.groups.shortest()).clamp(COMMIT_PATIENCE_MIN, COMMIT_PATIENCE_MAX)
     }
 
     fn lags(&mut self, raft: &Raft, now: Instant) -> bool {
@@ -87,12 +125,28 @@ impl GroupCommit {
         if is_distrusted || raft.log().unwritten_bytes() >= LAG_BYTES_MAX {
             return false;
         }
-        let Some(lagging) = self.lagging else { return true };
-        let (until, is_committed) = may_lag_until(lagging, raft);
-        if now >= until && !is_committed {
+        let Some(lagging) = self.lagging else {
+            return self.lag_at_distance().is_none_or(|lag| !lag.is_zero());
+        };
+        let (until, is_committed) = self.may_lag_until(lagging, raft);
+        if now >= until && !is_committed && self.distance().is_none() {
             self.distrusts_until = Some(now + DISTRUST);
         }
         now < until
+    }
+
+    /// Half of the time that this disk can lose and still be done before the first acknowledgement.
+    fn lag_at_distance(&self) -> Option<Duration> {
+        let spare = self.distance()?.saturating_sub(self.syncs.get() + TIMER_STEP);
+        Some((spare / 2).min(LAG_MAX))
+    }
+
+    /// Until when this disk may be late with what is late since then, and whether the others have
+    /// committed that.
+    fn may_lag_until(&self, (since, index): (Instant, Index), raft: &Raft) -> (Instant, bool) {
+        let is_committed = raft.commit_index() >= index;
+        let nearby = if is_committed { LAG_MAX } else { LAG_PATIENCE };
+        (since + self.lag_at_distance().unwrap_or(nearby), is_committed)
     }
 
     fn due(&mut self, at: Instant) {
@@ -112,6 +166,11 @@ impl GroupCommit {
                 self.asked_for_batch =
                     asked.saturating_sub(std::mem::replace(&mut self.asked, asked));
                 self.sent = last;
+                let is_small =
+                    self.batch <= TIMED_ENTRIES_MAX && raft.uncommitted_bytes() <= TIMED_BYTES_MAX;
+                self.groups.begun(last, is_small, self.syncs.get(), now);
+                // A leader that is the only voter has committed them already.
+                self.groups.ended(raft.commit_index(), now);
             }
             self.gathering = None;
         }
@@ -119,16 +178,9 @@ impl GroupCommit {
             self.lagging = None;
         } else if !waits.sending {
             let lagging = *self.lagging.get_or_insert((now, last));
-            self.due(may_lag_until(lagging, raft).0);
+            self.due(self.may_lag_until(lagging, raft).0);
         }
     }
-}
-
-/// Until when this disk may be late with what is late since then, and whether the others have
-/// committed that.
-fn may_lag_until((since, index): (Instant, Index), raft: &Raft) -> (Instant, bool) {
-    let is_committed = raft.commit_index() >= index;
-    (since + if is_committed { LAG_MAX } else { LAG_PATIENCE }, is_committed)
 }
 
 #[cfg(test)]
@@ -181,6 +233,7 @@ mod tests {
             for _ in 0..writes {
                 self.raft.propose(Payload::Command(vec![0; 10].into())).expect("a leader");
             }
+            self.pace.received(&self.raft, self.now);
             let wanted = self.pace.wanted(&self.raft, self.reads, self.now);
             let waits = self.raft.may_wait(wanted);
             for (_, message) in self.raft.take_ready(waits).early {
@@ -236,8 +289,8 @@ mod tests {
         assert_eq!(leader.turn(0), SENDS, "as many as before are here");
         assert_eq!(leader.turn(1), GATHERS);
         let deadline = leader.pace.deadline().expect("it will not wait for ever");
-        assert_eq!(deadline, leader.now + COMMIT_PATIENCE);
-        leader.passes(COMMIT_PATIENCE);
+        assert_eq!(deadline, leader.now + COMMIT_PATIENCE_MIN);
+        leader.passes(COMMIT_PATIENCE_MIN);
         assert!(!leader.turn(0).sending);
     }
 
