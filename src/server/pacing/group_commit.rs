@@ -9,7 +9,8 @@
 //!
 //! If the followers are far away, waiting for a commit would double the latency. Then groups overlap,
 //! at the pace of [`Rounds`]. The leader's own disk catches up before the first acknowledgement is due,
-//! so that the nearest followers are a majority with it.
+//! so that the nearest followers are a majority with it. But if that would take a sync for nearly every
+//! one of the overlapping groups, it relies on the others' disks as it does when they are near.
 
 use super::rounds::{RecentMinimum, Rounds, TIMER_STEP};
 use crate::raft::{Index, Raft, Waits};
@@ -50,6 +51,8 @@ pub struct GroupCommit {
     gathering: Option<Instant>,
     /// What was sent and is not on this disk: since when, and the newest of it at that time.
     lagging: Option<(Instant, Index)>,
+    /// At a distance: how soon this disk catches up, if it does not rely on the others.
+    early_lag: Option<Duration>,
     /// The others were too slow.
     distrusts_until: Option<Instant>,
     /// When a flush is due although nothing happens.
@@ -122,17 +125,29 @@ impl GroupCommit {
 
     fn lags(&mut self, raft: &Raft, now: Instant) -> bool {
         let is_distrusted = self.distrusts_until.is_some_and(|until| now < until);
-        if is_distrusted || raft.log().unwritten_bytes() >= LAG_BYTES_MAX {
+        if self.lagging.is_none() {
+            let overlaps = raft.commit_index() < self.sent;
+            let relies_on_others = overlaps && !is_distrusted && self.lag_patience() < LAG_MAX;
+            self.early_lag = self.lag_at_distance().filter(|_| !relies_on_others);
+        }
+        let may_lag = self.early_lag.map_or(!is_distrusted, |lag| !lag.is_zero());
+        if !may_lag || raft.log().unwritten_bytes() >= LAG_BYTES_MAX {
             return false;
         }
-        let Some(lagging) = self.lagging else {
-            return self.lag_at_distance().is_none_or(|lag| !lag.is_zero());
-        };
+        let Some(lagging) = self.lagging else { return true };
         let (until, is_committed) = self.may_lag_until(lagging, raft);
-        if now >= until && !is_committed && self.distance().is_none() {
+        if now >= until && !is_committed && self.early_lag.is_none() {
             self.distrusts_until = Some(now + DISTRUST);
         }
         now < until
+    }
+
+    /// Overlapping groups may find a follower busy with the sync of an earlier one.
+    fn lag_patience(&self) -> Duration {
+        match self.distance() {
+            Some(_) => (self.groups.shortest() + 2 * self.syncs.get()).min(LAG_MAX),
+            None => LAG_PATIENCE,
+        }
     }
 
     /// Half of the time that this disk can lose and still be done before the first acknowledgement.
@@ -145,8 +160,8 @@ impl GroupCommit {
     /// committed that.
     fn may_lag_until(&self, (since, index): (Instant, Index), raft: &Raft) -> (Instant, bool) {
         let is_committed = raft.commit_index() >= index;
-        let nearby = if is_committed { LAG_MAX } else { LAG_PATIENCE };
-        (since + self.lag_at_distance().unwrap_or(nearby), is_committed)
+        let relying = if is_committed { LAG_MAX } else { self.lag_patience() };
+        (since + self.early_lag.unwrap_or(relying), is_committed)
     }
 
     fn due(&mut self, at: Instant) {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// The poll loop may wake up this much after a deadline.
 pub const TIMER_STEP: Duration = Duration::from_millis(1);
-/// Rounds overlap if the network takes at least this long for one.
+/// Rounds overlap if the network takes at least this long for one, and at least as long as the disk.
 const DISTANCE_MIN: Duration = Duration::from_millis(1);
 /// So many begin during one round trip, so a request waits for a small fraction of it.
 const ROUNDS_PER_TRIP: u32 = 16;
@@ -75,7 +75,7 @@ impl Rounds {
 
     /// The network's part of a round that includes a `sync`, if it is long enough for rounds to overlap.
     pub fn distance(&self, sync: Duration) -> Option<Duration> {
-        Some(self.shortest().saturating_sub(sync)).filter(|trip| *trip >= DISTANCE_MIN)
+        Some(self.shortest().saturating_sub(sync)).filter(|trip| *trip >= DISTANCE_MIN.max(sync))
     }
 
     /// From when on another round may overlap those in flight.
@@ -150,7 +150,7 @@ mod tests {
     fn slow_disks_large_groups_and_stalls_are_no_distance() {
         let mut rounds = Rounds::default();
         let now = run(&mut rounds, Instant::now(), 5 * MS, true);
-        assert_eq!(rounds.distance(5 * MS - MS / 2), None);
+        assert_eq!(rounds.distance(3 * MS), None);
         let now = run(&mut rounds, now, MS / 2, true);
         let mut now = run(&mut rounds, now, 20 * MS, false);
         assert_eq!(rounds.distance(Duration::ZERO), None);

@@ -300,6 +300,16 @@ fn at_a_distance_many_clients_take_little_longer_than_one() {
     }
 }
 
+/// While the leader syncs, it takes no request and answers none.
+#[test]
+fn overlapping_groups_do_not_keep_the_leader_syncing() {
+    let cluster = || Cluster { think: 2 * MS, ..Cluster::new(&[2 * MS; 2], MS) };
+    assert_overlap(cluster, Load::Writes, LEADER, 140);
+    let counts = cluster().measure(Load::Writes, LEADER, 64);
+    let groups = counts.messages_to_leader / 2;
+    assert!(counts.leader_syncs * 4 <= groups, "{counts:?}");
+}
+
 /// The leader cannot answer such a question without a round of its own.
 #[test]
 fn questions_of_a_follower_overlap_among_five_nodes_too() {
