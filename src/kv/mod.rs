@@ -16,6 +16,7 @@ mod opcode;
 mod outcome;
 mod read;
 mod read_codec;
+pub(crate) mod redis;
 mod request;
 mod resumed;
 mod session;

@@ -9,6 +9,7 @@ pub mod duration;
 pub mod environment;
 pub mod payload;
 pub mod protobuf;
+pub(crate) mod resp;
 pub mod stamp;
 pub mod suggest;
 pub(crate) mod text_file;

@@ -1,4 +1,4 @@
-//! Text commands: cuts them out of RESP arrays and typed lines, and writes RESP replies.
+//! Text commands: cuts them out of RESP arrays and typed lines. `util/resp.rs` writes replies.
 //!
 //! A command is `*2\r\n$3\r\nGET\r\n$1\r\na\r\n` from a library, or the line `GET a` from a person.
 //! Rules and error texts are those of Redis. Redis buffers up to a gigabyte. Here, a command that is too
@@ -9,6 +9,7 @@ use crate::kv::parse_integer;
 use crate::protocol::Limits;
 use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::binary::frame::{SKIP_BYTES_MAX, Skip};
+pub use crate::util::resp::*;
 
 /// The longest line that counts as a command, without its end, in bytes (as in Redis).
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
@@ -22,10 +23,6 @@ pub const ARGUMENTS_MAX: usize = 1024;
 const ROOM_FOR_ARGUMENTS: usize = 8;
 /// The longest `*N` or `$N` line, in bytes, with its end.
 const NUMBER_LINE_BYTES_MAX: usize = 32;
-/// Digits of the largest count.
-const COUNT_DIGITS_MAX: usize = usize::MAX.ilog10() as usize + 1;
-/// The longest `$N` line that is written, in bytes, with its end.
-const BULK_HEAD_BYTES_MAX: usize = 1 + COUNT_DIGITS_MAX + CRLF.len();
 
 /// In bytes, except the number of arguments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -166,7 +163,6 @@ fn command(args: Vec<&[u8]>, consumed: usize) -> TextStep<'_> {
     TextStep::Command { args, consumed }
 }
 
-pub const CRLF: &[u8] = b"\r\n";
 const HOST: &[u8] = b"host:";
 
 fn unterminated() -> ProtocolError {
@@ -347,132 +343,4 @@ fn hex_digit(digit: u8) -> u8 {
         b'0'..=b'9' => digit - b'0',
         _ => (digit | 0x20) - b'a' + 10,
     }
-}
-
-/// `text` must not have a line end.
-pub fn put_simple(out: &mut Vec<u8>, text: &str) {
-    put_line(out, b'+', text);
-}
-
-/// `text` begins with the code, such as `ERR`. Line ends in it become spaces.
-pub fn put_error(out: &mut Vec<u8>, text: &str) {
-    put_line(out, b'-', text);
-}
-
-/// A reply of its own.
-pub fn error_reply(error: &str) -> Vec<u8> {
-    let mut reply = Vec::new();
-    put_error(&mut reply, error);
-    reply
-}
-
-/// Whether a reply is an error.
-pub fn is_error(reply: &[u8]) -> bool {
-    reply.first() == Some(&b'-')
-}
-
-pub fn put_integer(out: &mut Vec<u8>, value: i64) {
-    out.reserve(BULK_HEAD_BYTES_MAX);
-    out.push(b':');
-    if value < 0 {
-        out.push(b'-');
-    }
-    put_digits(out, value.unsigned_abs());
-}
-
-pub fn put_bulk(out: &mut Vec<u8>, bytes: &[u8]) {
-    out.reserve(BULK_HEAD_BYTES_MAX + bytes.len() + CRLF.len());
-    put_count(out, b'$', bytes.len());
-    out.extend_from_slice(bytes);
-    out.extend_from_slice(CRLF);
-}
-
-/// The version of RESP on a connection. `HELLO` changes it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Version {
-    #[default]
-    Resp2,
-    Resp3,
-}
-
-/// No such value.
-pub fn put_null(out: &mut Vec<u8>, version: Version) {
-    out.extend_from_slice(match version {
-        Version::Resp2 => b"$-1\r\n",
-        Version::Resp3 => b"_\r\n",
-    });
-}
-
-/// The beginning of a map. Its keys and values follow in turn.
-pub fn put_map(out: &mut Vec<u8>, version: Version, pairs: usize) {
-    match version {
-        Version::Resp2 => put_array(out, 2 * pairs),
-        Version::Resp3 => put_count(out, b'%', pairs),
-    }
-}
-
-/// A text for people.
-pub fn put_text(out: &mut Vec<u8>, version: Version, text: &str) {
-    match version {
-        Version::Resp2 => put_bulk(out, text.as_bytes()),
-        Version::Resp3 => {
-            const FORMAT: &str = "txt:";
-            put_count(out, b'=', FORMAT.len() + text.len());
-            out.extend_from_slice(FORMAT.as_bytes());
-            out.extend_from_slice(text.as_bytes());
-            out.extend_from_slice(CRLF);
-        }
-    }
-}
-
-/// The beginning of an array. Its elements follow.
-pub fn put_array(out: &mut Vec<u8>, elements: usize) {
-    put_count(out, b'*', elements);
-}
-
-/// The beginning of a set, which is an array in RESP2. Its elements follow.
-pub fn put_set(out: &mut Vec<u8>, version: Version, elements: usize) {
-    match version {
-        Version::Resp2 => put_array(out, elements),
-        Version::Resp3 => put_count(out, b'~', elements),
-    }
-}
-
-/// Lines of help.
-pub fn put_lines(out: &mut Vec<u8>, lines: &[&str]) {
-    put_array(out, lines.len());
-    lines.iter().for_each(|line| put_simple(out, line));
-}
-
-/// The beginning of a message that the client did not ask for. It is a push in RESP3, and an array in
-/// RESP2.
-pub fn put_push(out: &mut Vec<u8>, version: Version, elements: usize) {
-    match version {
-        Version::Resp2 => put_array(out, elements),
-        Version::Resp3 => put_count(out, b'>', elements),
-    }
-}
-
-fn put_count(out: &mut Vec<u8>, kind: u8, count: usize) {
-    out.push(kind);
-    put_digits(out, count as u64);
-}
-
-/// Ends the line. Every value that a client reads has a count, so this avoids an allocation.
-fn put_digits(out: &mut Vec<u8>, number: u64) {
-    let mut digits = [0; COUNT_DIGITS_MAX];
-    let (mut at, mut rest) = (digits.len(), number);
-    while at == digits.len() || rest > 0 {
-        at -= 1;
-        digits[at] = b'0' + (rest % 10) as u8;
-        rest /= 10;
-    }
-    out.extend_from_slice(&digits[at..]);
-    out.extend_from_slice(CRLF);
-}
-
-fn put_line(out: &mut Vec<u8>, kind: u8, text: &str) {
-    out.push(kind);
-    out.extend(text.bytes().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }));
-    out.extend_from_slice(CRLF);
 }
