@@ -21,7 +21,15 @@ impl<'a> Blobs<'a> {
     }
 
     pub fn to_bytes<'b>(items: impl IntoIterator<Item = &'b [u8]>) -> Vec<u8> {
-        let mut out = Vec::new();
+        Self::to_bytes_within(0, items)
+    }
+
+    /// The same, if the length of the result is known.
+    pub(crate) fn to_bytes_within<'b>(
+        bytes: usize,
+        items: impl IntoIterator<Item = &'b [u8]>,
+    ) -> Vec<u8> {
+        let mut out = Vec::with_capacity(bytes);
         put_u32(&mut out, 0);
         let mut count = 0u32;
         for item in items {

@@ -90,7 +90,7 @@ pub enum WriteOp<'a> {
         value: &'a [u8],
         bytes_max: u32,
     },
-    /// Removes everything.
+    /// Removes all keys of the database.
     Flush,
     /// An operation that depends on the time.
     Timed {
@@ -122,10 +122,13 @@ pub const USERS_LEVEL: FeatureLevel = 4;
 pub const VERSIONS_LEVEL: FeatureLevel = 4;
 /// From this version on, there are the larger requests and the negative lease ids that etcd accepts.
 pub const LARGE_LEVEL: FeatureLevel = 6;
+/// From this version on, there are Redis's collections and databases.
+pub(crate) const COLLECTIONS_LEVEL: FeatureLevel = 7;
 /// This program knows them all.
-pub const NEWEST_LEVEL: FeatureLevel = LARGE_LEVEL;
+pub const NEWEST_LEVEL: FeatureLevel = COLLECTIONS_LEVEL;
 /// The levels that members can agree on. Version 5 of the protocol only added messages.
-pub(crate) const LEVELS: [FeatureLevel; 4] = [FIRST_LEVEL, 3, USERS_LEVEL, LARGE_LEVEL];
+pub(crate) const LEVELS: [FeatureLevel; 5] =
+    [FIRST_LEVEL, 3, USERS_LEVEL, LARGE_LEVEL, COLLECTIONS_LEVEL];
 
 const ALWAYS: u8 = 0;
 const ABSENT: u8 = 1;
@@ -165,6 +168,7 @@ impl<'a> WriteOp<'a> {
             } => Some(key),
             WriteOp::PutMany { pairs } => pairs.pairs().next().map(|(key, _)| key),
             WriteOp::DeleteMany { keys } => keys.iter().next(),
+            WriteOp::Timed { op: TimedOp::Redis(op), .. } => op.older()?.first_key(),
             WriteOp::Timed {
                 op: TimedOp::RemoveExpired { .. } | TimedOp::Transaction(_), ..
             }
@@ -336,6 +340,9 @@ impl<'a> WriteOp<'a> {
             | Opcode::Compact
             | Opcode::Script
             | Opcode::ChangeAuth
+            | Opcode::Redis
+            | Opcode::RedisTransaction
+            | Opcode::RedisScript
             | Opcode::Load => return Err(Malformed("command kind")),
         })
     }
@@ -471,6 +478,9 @@ impl<'a> Command<'a> {
             Family::EtcdTxn => return EtcdTxn::read(reader).map(Command::Txn),
             Family::Compact => return Ok(Command::Compact { revision: reader.u64("revision")? }),
         };
+        if op.opcode() != opcode {
+            return Err(Malformed("command kind: the level of its steps"));
+        }
         if op.names_lease() != (first & NAMES_LEASE != 0) {
             return Err(Malformed("command kind: whether it names a lease"));
         }
@@ -510,12 +520,13 @@ impl<'a> Command<'a> {
         {
             return LARGE_LEVEL;
         }
+        let of_opcode = traits(bytes).map_or(NEWEST_LEVEL, |traits| traits.level);
         let of_flags = if first & NAMES_LEASE != 0 { USERS_LEVEL } else { FIRST_LEVEL };
         let may_name_lease = of_flags == USERS_LEVEL || *first == Opcode::GrantLease as u8;
         if may_name_lease && Command::decode(bytes).is_ok_and(|it| it.names_negative_lease()) {
-            return LARGE_LEVEL;
+            return LARGE_LEVEL.max(of_opcode);
         }
-        traits(bytes).map_or(NEWEST_LEVEL, |traits| traits.level.max(of_flags))
+        of_opcode.max(of_flags)
     }
 
     /// Whether it changes users.
@@ -544,6 +555,13 @@ impl<'a> Command<'a> {
     /// nothing is done.
     pub fn txn_bytes(request: &[u8], answer_bytes_max: u32) -> Vec<u8> {
         Command::Txn(EtcdTxn { answer_bytes_max, request }).to_bytes()
+    }
+
+    /// Whether both are the same command, apart from what [`Command::stamp`] writes.
+    pub(crate) fn differs_only_in_stamp(one: &[u8], other: &[u8]) -> bool {
+        let stamp = stamp_at(one).unwrap_or(0..0);
+        one.get(..stamp.start) == other.get(..stamp.start)
+            && one.get(stamp.end..) == other.get(stamp.end..)
     }
 
     /// Writes the time, in milliseconds of Unix time, into a command that needs it.

@@ -1,13 +1,11 @@
 //! Executes operations on the store.
 
+use super::collections::Type;
 use super::lifetime::timed::Fate;
-use super::read::Budget;
-use super::transaction::STEP_ANSWER_BYTES;
-use super::work::OP_WORK;
-use super::{
-    Condition, Expiry, Found, Outcome, Refusal, Stay, StepOutcome, Store, TimeCondition, TimedOp,
-    Transaction, TransactionStep, WriteOp,
-};
+use super::redis::{Db, RedisOp, Writing};
+use super::steps::Execution;
+use super::store::EventClass;
+use super::{Condition, Expiry, Outcome, Refusal, Stay, Store, TimeCondition, TimedOp, WriteOp};
 use crate::raft::Index;
 
 /// When an operation is executed, according to the log.
@@ -19,41 +17,77 @@ pub struct EntryMoment {
     pub now_ms: u64,
 }
 
+const OF_STRING: EventClass = EventClass::Of(Type::String);
+
+impl<'a> WriteOp<'a> {
+    /// The key that must not hold a collection, because the operation uses its value or gives it a
+    /// lease.
+    fn needs_string(&self) -> Option<&'a [u8]> {
+        match *self {
+            WriteOp::CompareAndSet { key, .. }
+            | WriteOp::Increment { key, .. }
+            | WriteOp::Append { key, .. }
+            | WriteOp::Set { key, get: true, .. }
+            | WriteOp::Set { key, condition: Condition::Equals(_), .. }
+            | WriteOp::Remove { key, get: true, .. }
+            | WriteOp::Remove { key, expected: Some(_), .. }
+            | WriteOp::Timed {
+                op:
+                    TimedOp::Set { key, get: true, .. }
+                    | TimedOp::Set { key, condition: Condition::Equals(_), .. }
+                    | TimedOp::Expire { key, get: true, .. }
+                    | TimedOp::Expire { key, expiry: Expiry::Lease(_), .. },
+                ..
+            } => Some(key),
+            WriteOp::Put { .. }
+            | WriteOp::Delete { .. }
+            | WriteOp::Set { .. }
+            | WriteOp::Remove { .. }
+            | WriteOp::PutMany { .. }
+            | WriteOp::DeleteMany { .. }
+            | WriteOp::Flush
+            | WriteOp::Timed { .. } => None,
+        }
+    }
+}
+
 impl Store {
     pub fn apply(&mut self, op: WriteOp<'_>, at: EntryMoment) -> Outcome {
+        if !self.collections().is_empty()
+            && op.needs_string().is_some_and(|key| self.is_collection(key))
+        {
+            return Outcome::wrong_type();
+        }
         match op {
             WriteOp::Put { key, value } => {
-                self.put(key, value, Stay::FOREVER, at.index);
+                self.set_string(key, value, Stay::FOREVER, at);
                 Outcome::Put
             }
-            WriteOp::Delete { key } => Outcome::Deleted(self.delete(key, at.index)),
+            WriteOp::Delete { key } => Outcome::Deleted(self.delete_key(key, at)),
             WriteOp::Set { key, value, condition, get } => {
                 self.set(key, value, condition, get, Expiry::Never, at)
             }
             WriteOp::Remove { key, expected, get } => {
-                let old = self.item(key).map(|item| &*item.value);
-                let done = old.is_some() && (expected.is_none() || old == expected);
+                let matches =
+                    expected.is_none() || self.item(key).map(|item| &*item.value) == expected;
                 let old = if get { self.get(key) } else { None };
-                if done {
-                    self.delete(key, at.index);
-                }
-                Outcome::Changed { done, old }
+                Outcome::Changed { done: matches && self.delete_key(key, at), old }
             }
             WriteOp::PutMany { pairs } => {
                 pairs
                     .pairs()
-                    .for_each(|(key, value)| self.put(key, value, Stay::FOREVER, at.index));
+                    .for_each(|(key, value)| self.set_string(key, value, Stay::FOREVER, at));
                 Outcome::Put
             }
             WriteOp::DeleteMany { keys } => {
-                let removed = keys.iter().filter(|key| self.delete(key, at.index)).count();
+                let removed = keys.iter().filter(|key| self.delete_key(key, at)).count();
                 Outcome::Counter(removed as i64)
             }
             WriteOp::Append { key, value, bytes_max } => self.append(key, value, bytes_max, at),
             WriteOp::CompareAndSet { key, expected, value } => {
                 let matches = self.item(key).map(|item| &*item.value) == expected;
                 if matches {
-                    self.put(key, value, Stay::FOREVER, at.index);
+                    self.set_string(key, value, Stay::FOREVER, at);
                 }
                 Outcome::Swapped(matches)
             }
@@ -75,12 +109,41 @@ impl Store {
                 self.expire(key, expiry, condition, get, at)
             }
             TimedOp::RemoveExpired { keys_max } => self.remove_expired(keys_max, at),
-            TimedOp::Transaction(transaction) => self.carry_out(transaction, at),
+            TimedOp::Transaction(_) | TimedOp::Redis(RedisOp { what: Writing::Command(_), .. }) => {
+                let outcome = Execution::default().resume(self, (op, at), u64::MAX);
+                outcome.expect("nothing pauses without a limit")
+            }
+            TimedOp::Redis(op @ RedisOp { db, what: Writing::Op(_) }) => {
+                self.database_mut(db).apply(op.older().expect("decoding has checked it"), at)
+            }
+            TimedOp::Redis(RedisOp { db, what: Writing::Watch { key, version } }) => {
+                Outcome::Swapped(
+                    self.database(db).map_or(0, |store| store.modified(key)) == version,
+                )
+            }
+            TimedOp::Redis(RedisOp { what: Writing::FlushAll, .. }) => {
+                self.flush_all(at.index);
+                Outcome::Put
+            }
         }
     }
 
+    #[inline]
+    fn set_string(&mut self, key: &[u8], value: &[u8], stay: Stay, at: EntryMoment) {
+        self.put(key, value, stay, at.index);
+        self.note_event(OF_STRING, "set", key);
+    }
+
+    fn delete_key(&mut self, key: &[u8], at: EntryMoment) -> bool {
+        let existed = self.remove_key(key, at.index);
+        if existed {
+            self.note_event(EventClass::Generic, "del", key);
+        }
+        existed
+    }
+
     fn stay(&self, key: &[u8]) -> Stay {
-        self.item(key).map_or(Stay::FOREVER, |item| item.stay)
+        self.stay_of(key).unwrap_or(Stay::FOREVER)
     }
 
     fn set(
@@ -97,14 +160,20 @@ impl Store {
         {
             return Outcome::Refused(refusal);
         }
-        let done = condition.holds(self.item(key).map(|item| &*item.value));
+        let current = self.item(key).map(|item| &*item.value);
+        let done = condition.holds(current.or_else(|| self.collection(key).map(|_| &[][..])));
         let old = if get { self.get(key) } else { None };
         if done {
             match expiry.fate(self.stay(key), at.now_ms) {
-                Fate::Stays(stay) => self.put(key, value, stay, at.index),
+                Fate::Stays(stay) => {
+                    self.set_string(key, value, stay, at);
+                    if matches!(expiry, Expiry::After(_) | Expiry::At(_)) {
+                        self.note_event(EventClass::Generic, "expire", key);
+                    }
+                }
                 // As if the value had been written and had expired at once.
                 Fate::Gone => {
-                    self.delete(key, at.index);
+                    self.delete_key(key, at);
                 }
             }
         }
@@ -119,7 +188,7 @@ impl Store {
         get: bool,
         at: EntryMoment,
     ) -> Outcome {
-        let Some(item) = self.item(key) else {
+        let Some(current) = self.stay_of(key) else {
             return Outcome::Changed { done: false, old: None };
         };
         if let Expiry::Lease(id) = expiry
@@ -127,17 +196,20 @@ impl Store {
         {
             return Outcome::Refused(refusal);
         }
-        let current = item.stay;
-        let old = get.then(|| item.value.clone());
+        let old = if get { self.get(key) } else { None };
         let fate = expiry.fate(current, at.now_ms);
         // Nothing changes if the key has stayed for ever before, too.
         let forever = (Stay::FOREVER, Fate::Stays(Stay::FOREVER));
         let done = condition.holds(current, fate) && (current, fate) != forever;
         if done {
             match fate {
-                Fate::Stays(stay) => self.reschedule(key, stay, at.index),
+                Fate::Stays(stay) => {
+                    self.set_stay(key, stay, at.index);
+                    let name = if stay == Stay::FOREVER { "persist" } else { "expire" };
+                    self.note_event(EventClass::Generic, name, key);
+                }
                 Fate::Gone => {
-                    self.delete(key, at.index);
+                    self.delete_key(key, at);
                 }
             }
         }
@@ -145,14 +217,9 @@ impl Store {
     }
 
     fn remove_expired(&mut self, keys_max: u32, at: EntryMoment) -> Outcome {
-        let mut removed = 0;
-        while removed < i64::from(keys_max)
-            && let Some(key) = self.due(at.now_ms)
-        {
-            self.delete(&key, at.index);
-            removed += 1;
-        }
-        Outcome::Counter(removed)
+        let (mut left, databases) = (keys_max, self.databases().count() as Db);
+        let remove = |db| self.database_mut(db).remove_due(&mut left, (at.now_ms, at.index));
+        Outcome::Counter((0..databases).map(remove).sum())
     }
 
     fn append(&mut self, key: &[u8], value: &[u8], bytes_max: u32, at: EntryMoment) -> Outcome {
@@ -165,6 +232,7 @@ impl Store {
             Some(_) => drop(self.append_to(key, value, at.index)),
             None => self.put(key, value, Stay::FOREVER, at.index),
         }
+        self.note_event(OF_STRING, "append", key);
         Outcome::Counter(length as i64)
     }
 
@@ -178,63 +246,8 @@ impl Store {
             return Outcome::Refused(Refusal::Overflow);
         };
         self.put(key, sum.to_string().as_bytes(), self.stay(key), at.index);
+        self.note_event(OF_STRING, "incrby", key);
         Outcome::Counter(sum)
-    }
-
-    /// All steps, or none of them. A step that is refused does not keep the others from being done,
-    /// as in Redis.
-    fn carry_out(&mut self, transaction: Transaction<'_>, at: EntryMoment) -> Outcome {
-        let differs = |(key, modified): (&[u8], Index)| self.modified(key) != modified;
-        if transaction.watched.iter().any(differs) {
-            return Outcome::Transaction(None);
-        }
-        // A single change cannot fail half way, so it needs no way back.
-        let answers_briefly = transaction.answer_bytes_max as usize >= STEP_ANSWER_BYTES;
-        if !(answers_briefly && transaction.steps.is_one_change()) {
-            self.begin();
-        }
-        match self.carry_out_steps(transaction, at) {
-            Some(outcomes) => {
-                self.commit();
-                Outcome::Transaction(Some(match transaction.reply {
-                    Some(reply) => {
-                        vec![StepOutcome::Found(Found::Values(vec![Some(reply.into())]))]
-                    }
-                    None => outcomes,
-                }))
-            }
-            None => {
-                self.roll_back();
-                Outcome::Refused(Refusal::TransactionTooLarge)
-            }
-        }
-    }
-
-    /// `None` if the answers would be too long, or the reads too much work.
-    fn carry_out_steps(
-        &mut self,
-        transaction: Transaction<'_>,
-        at: EntryMoment,
-    ) -> Option<Vec<StepOutcome>> {
-        let mut budget = Budget::of(transaction.answer_bytes_max as usize);
-        let mut outcomes = Vec::new();
-        for (number, step) in transaction.steps.iter().enumerate() {
-            let outcome = match step {
-                TransactionStep::Write(op) => StepOutcome::Written(self.apply(op, at)),
-                TransactionStep::Timed(op) => StepOutcome::Written(self.apply_timed(op, at)),
-                TransactionStep::Read(op) => {
-                    let number = at.index.wrapping_add(number as u64);
-                    let worked = budget.worked();
-                    let found = op.carry_out(self, &mut budget, number, at.now_ms);
-                    let searched = (budget.worked() - worked) as u64;
-                    self.add_work(OP_WORK * (1 + op.keys() as u64) + searched);
-                    StepOutcome::Found(found.ok()?)
-                }
-            };
-            budget.answer_bytes = budget.answer_bytes.checked_sub(outcome.bytes())?;
-            outcomes.push(outcome);
-        }
-        Some(outcomes)
     }
 }
 

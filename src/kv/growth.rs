@@ -12,7 +12,8 @@ impl Store {
     /// Memory of all keys and values with their overhead, in bytes. It does not include sessions, the
     /// history of changes, and old items that a snapshot still needs.
     pub fn stored_bytes(&self) -> usize {
-        self.bytes() + self.len() * ITEM_BYTES
+        self.total_bytes()
+            + self.databases().map(|(_, store)| store.len()).sum::<usize>() * ITEM_BYTES
     }
 
     /// Bytes that a value of this length adds to the store.
@@ -63,6 +64,7 @@ impl TimedOp<'_> {
         match self {
             TimedOp::Set { key, value, .. } => store.growth_by(key, value.len()),
             TimedOp::Expire { .. } | TimedOp::RemoveExpired { .. } => 0,
+            TimedOp::Redis(op) => op.growth_bytes(store),
             // Bytes that one step frees do not count for another: the step may find nothing to free.
             TimedOp::Transaction(transaction) => transaction
                 .steps

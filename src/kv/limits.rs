@@ -127,6 +127,15 @@ impl Limits {
         Ok(load)
     }
 
+    pub(crate) fn check_key(&self, bytes: usize) -> Result<(), Failure> {
+        within("key", bytes, self.key_bytes_max)
+    }
+
+    /// For an argument of a command, which may be a key or a value.
+    pub(crate) fn check_value(&self, bytes: usize) -> Result<(), Failure> {
+        within("value", bytes, self.value_bytes_max.max(self.key_bytes_max))
+    }
+
     fn check_write(&self, op: &WriteOp<'_>) -> Result<(), Failure> {
         within("key", op.key_bytes(), self.key_bytes_max)?;
         within("value", op.value_bytes(), self.value_bytes_max)?;
@@ -148,7 +157,10 @@ impl Limits {
             | WriteOp::DeleteMany { .. }
             | WriteOp::Append { .. }
             | WriteOp::Flush
-            | WriteOp::Timed { op: TimedOp::Set { .. } | TimedOp::Expire { .. }, .. } => Ok(()),
+            | WriteOp::Timed {
+                op: TimedOp::Set { .. } | TimedOp::Expire { .. } | TimedOp::Redis(_),
+                ..
+            } => Ok(()),
         }
     }
 
@@ -165,6 +177,9 @@ impl Limits {
     }
 
     fn check_read(&self, op: &ReadOp) -> Result<(), Failure> {
+        if let ReadOp::Redis(read) = op {
+            return read.older().map_or(Ok(()), |op| self.check_read(op));
+        }
         if let ReadOp::Range(Range { partial: true, keys_max: 0, .. }) = op {
             let what = "range: a partial answer that looks at 0 keys never comes to an end";
             return Err(refused(FailureCode::Malformed, what.to_string()));

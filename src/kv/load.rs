@@ -285,14 +285,15 @@ impl Loads {
             LoadStep::Begin { .. } if self.incomplete == load.id => return Outcome::Swapped(true),
             LoadStep::Begin { above, existing } => {
                 let replaces = *existing == ExistingKeys::Replace;
-                let empties =
-                    replaces || store.is_empty() || (self.is_incomplete() && !has_other_writes);
+                let empties = replaces
+                    || store.total_keys() == 0
+                    || (self.is_incomplete() && !has_other_writes);
                 let resumes = *existing == ExistingKeys::Resume && self.is_incomplete();
                 if !store.counts_versions() || !(empties || resumes) {
                     return Outcome::Swapped(false);
                 }
                 if empties {
-                    store.flush(index + self.revision_offset);
+                    store.flush_all(index + self.revision_offset);
                     // Loaded keys were counted elsewhere, from the beginning.
                     store.count_versions_since(Some(0));
                 }
@@ -351,7 +352,7 @@ impl Store {
     fn load_key(&mut self, loaded: &LoadedKey<'_>) {
         let LoadedKey { key, value, created, modified, version, stay } = *loaded;
         let is_revoked = stay.lease().is_some_and(|id| self.leases.get(id).is_none());
-        if !is_revoked && self.item(key).is_none() {
+        if !is_revoked && self.stay_of(key).is_none() {
             let item = Item::new(key, value.into(), modified, stay);
             self.add_backdated(key, item.counted(created, version));
         }

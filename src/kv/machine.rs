@@ -4,13 +4,15 @@
 use super::etcd::Reply;
 use super::history::{HistoryLimits, HistorySaver};
 use super::load::{Load, Loads};
+use super::redis::{RedisOp, Run, Writing};
 use super::resumed::{AwaitedReply, Resumable, Resumer};
 use super::session::{Executed, Seen, Sessions};
-use super::store::Store;
+use super::steps::Execution;
+use super::store::{KeyEvent, Store};
 use super::{
-    Command, EntryMoment, EtcdError, FIRST_LEVEL, FeatureLevel, FreeBudget, History, LARGE_LEVEL,
-    LeaseChange, LeaseRequest, NEWEST_LEVEL, Outcome, ReadOp, Refusal, Request, RequestId,
-    USERS_LEVEL, Users, VERSIONS_LEVEL, WriteOp, snapshot,
+    COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, FIRST_LEVEL, FeatureLevel, FreeBudget,
+    History, LARGE_LEVEL, LeaseChange, LeaseRequest, NEWEST_LEVEL, Outcome, ReadOp, Refusal,
+    Request, RequestId, TimedOp, USERS_LEVEL, Users, VERSIONS_LEVEL, WriteOp, snapshot,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
@@ -215,12 +217,20 @@ impl Machine {
             Command::Lease(LeaseChange::End(ended)) if self.store.has_large_leases => {
                 Resumable::EndLeases(ended)
             }
+            Command::Write { request, op } => return self.execute_once(index, request, op),
             command => return Some(self.execute_at_once(index, command)),
         };
+        self.resume(index, resumable, is_answered).map(|outcome| Executed { index, outcome })
+    }
+
+    fn resume(
+        &mut self,
+        index: Index,
+        command: Resumable<'_>,
+        is_answered: bool,
+    ) -> Option<Outcome> {
         let (digest, revision) = (self.digest(), self.revision_of(index));
-        let outcome =
-            self.resumer.resume(&mut self.store, (resumable, revision), is_answered, digest);
-        outcome.map(|outcome| Executed { index, outcome })
+        self.resumer.resume(&mut self.store, (command, revision), is_answered, digest)
     }
 
     fn execute_at_once(&mut self, index: Index, command: Command<'_>) -> Executed {
@@ -243,37 +253,61 @@ impl Machine {
             Command::Compact { revision } => {
                 Executed { index, outcome: Outcome::Etcd(self.store.compact(revision)) }
             }
-            Command::Write { request: None, op } => {
-                Executed { index, outcome: self.carry_out(index, op) }
-            }
-            Command::Write { request: Some(request), op } => self.execute_once(index, request, op),
+            Command::Write { .. } => unreachable!("a write may take several turns"),
         }
     }
 
-    fn execute_once(&mut self, index: Index, request: RequestId, op: WriteOp<'_>) -> Executed {
+    /// A session remembers a request only when it has ended. So it is still new in a later slice.
+    #[inline]
+    fn execute_once(
+        &mut self,
+        index: Index,
+        request: Option<RequestId>,
+        op: WriteOp<'_>,
+    ) -> Option<Executed> {
+        let Some(request) = request else {
+            return self.carry_out(index, op).map(|outcome| Executed { index, outcome });
+        };
         let refused = |refusal| Executed { index, outcome: Outcome::Refused(refusal) };
-        match self.sessions.seen(request) {
+        Some(match self.sessions.seen(request) {
             Seen::Before(executed) => executed,
             Seen::Stale => refused(Refusal::StaleSequence),
             Seen::UnknownSession => refused(Refusal::UnknownSession),
             Seen::New => {
-                let executed = Executed { index, outcome: self.carry_out(index, op) };
+                let executed = Executed { index, outcome: self.carry_out(index, op)? };
                 if !op.is_tried_again(&executed.outcome) {
                     self.sessions.executed(request, executed.clone());
                 }
                 executed
             }
-        }
+        })
     }
 
-    fn carry_out(&mut self, index: Index, op: WriteOp<'_>) -> Outcome {
-        if let WriteOp::Timed { stamp, .. } = op {
-            self.clock_ms = self.clock_ms.max(stamp);
+    fn carry_out(&mut self, index: Index, op: WriteOp<'_>) -> Option<Outcome> {
+        match op {
+            WriteOp::Flush => self.loads.abandon(),
+            WriteOp::Timed { stamp, op } => {
+                self.clock_ms = self.clock_ms.max(stamp);
+                if Execution::may_pause(&op) {
+                    return self.resume(index, Resumable::Redis(op, self.clock_ms), true);
+                } else if matches!(op, TimedOp::Redis(RedisOp { what: Writing::FlushAll, .. })) {
+                    self.loads.abandon();
+                }
+            }
+            _ => {}
         }
-        if op == WriteOp::Flush {
-            self.loads.abandon();
-        }
-        self.store.apply(op, EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms })
+        let at = EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms };
+        Some(self.store.apply(op, at))
+    }
+
+    /// See [`Store::take_events`]. Those of an entry that is partly applied wait for its end.
+    pub(crate) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
+        if self.is_applying() { Some(Vec::new()) } else { self.store.take_events(keeps_listening) }
+    }
+
+    /// Ends a read of Redis, and frees what it has held over the next turns.
+    pub(crate) fn discard_run(&mut self, run: Run) {
+        self.store.discard_run(run);
     }
 
     pub(super) fn restored(
@@ -379,6 +413,9 @@ impl Machine {
 
     /// The oldest version of the protocol whose nodes can read this state.
     pub fn level(&self) -> FeatureLevel {
+        if self.membership.level >= COLLECTIONS_LEVEL || self.store.has_redis_data() {
+            return COLLECTIONS_LEVEL;
+        }
         if self.loads != Loads::default() || self.store.leases().has_negative_ids() {
             return LARGE_LEVEL;
         }

@@ -2,6 +2,7 @@
 //! randomness, and no collection whose order depends on anything but its contents.
 
 mod blobs;
+pub(crate) mod collections;
 mod command;
 pub mod etcd;
 mod execute;
@@ -21,6 +22,7 @@ mod request;
 mod resumed;
 mod session;
 mod snapshot;
+mod steps;
 mod store;
 mod transaction;
 mod users;
@@ -28,7 +30,7 @@ mod work;
 
 pub use crate::compat::kv::*;
 pub use blobs::Blobs;
-pub(crate) use command::LEVELS;
+pub(crate) use command::{COLLECTIONS_LEVEL, LEVELS};
 pub use command::{
     Command, Condition, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, RequestId,
     USERS_LEVEL, VERSIONS_LEVEL, WriteOp,
@@ -63,6 +65,7 @@ pub use session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Session
 pub(crate) use snapshot::Downgrade;
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
 pub use store::{BUFFER_BYTES_MIN, FreeBudget, Item, Key, LOOK_AHEAD_KEYS, Store, Value};
+pub(crate) use store::{Data, EventClass, KeyEvent, Stored};
 pub use transaction::{
     STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, Steps, Transaction, TransactionStep,
     WATCHED_KEYS_MAX, Watched, WatchedBuffer,

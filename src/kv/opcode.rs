@@ -3,7 +3,7 @@
 //! A released number never changes. No match in the codecs has a wildcard arm, so the compiler lists
 //! every place that must know about a new opcode. `wire-protocol.md` describes the fields of each.
 
-use super::{FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, USERS_LEVEL};
+use super::{COLLECTIONS_LEVEL, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, USERS_LEVEL};
 
 /// Defines an enum of opcodes together with its decoder, so that each number is written once.
 macro_rules! opcodes {
@@ -54,6 +54,11 @@ opcodes! {
         /// A transaction that carries a script's reply.
         Script = 21,
         ChangeAuth = 22,
+        /// A command of Redis, or an older operation in one of its databases.
+        Redis = 23,
+        /// `Transaction` and `Script`, if a step needs the same level as `Redis`.
+        RedisTransaction = 24,
+        RedisScript = 25,
         /// A step of a restore or an import.
         Load = 43,
     }
@@ -76,6 +81,8 @@ opcodes! {
         Stat = 9,
         Renewed = 10,
         Etcd = 11,
+        /// Only in reads. Its result is that of the older read in it, or a reply like that of `Etcd`.
+        Redis = 12,
     }
 }
 
@@ -165,6 +172,9 @@ impl Opcode {
             Opcode::Compact => (Family::Compact, USERS_LEVEL, Other, ByLength),
             Opcode::Script => (Family::TimedWrite, USERS_LEVEL, Other, ByState),
             Opcode::ChangeAuth => (Family::Users, USERS_LEVEL, Other, ByLength),
+            Opcode::Redis => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
+            Opcode::RedisTransaction => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
+            Opcode::RedisScript => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
             Opcode::Load => (Family::Load, LARGE_LEVEL, Other, ByLength),
         };
         Traits { family, level, keys, cost }

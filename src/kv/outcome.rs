@@ -192,7 +192,7 @@ impl Outcome {
     }
 
     /// The approximate length of the values in it that may be long, in bytes.
-    pub(super) fn value_bytes(&self) -> usize {
+    pub(crate) fn value_bytes(&self) -> usize {
         match self {
             Outcome::Changed { old: Some(value), .. } => value.len(),
             Outcome::Transaction(Some(steps)) => steps.iter().map(StepOutcome::bytes).sum(),

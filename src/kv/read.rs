@@ -1,9 +1,10 @@
 //! Executes reads of more than one value on the present state.
 
 use super::etcd::{ETCD_ANSWER_BYTES_MAX, EtcdError, RangeRequest};
+use super::redis::{Bounds, Db, Invocation, ReadOnly, Run};
 use super::transaction::STEP_ANSWER_BYTES;
 use super::{
-    Failure, FailureCode, Found, KeyStat, Limits, Range, ReadOp, Store, TimedOp, Transaction,
+    Failure, FailureCode, Found, Key, KeyStat, Limits, Range, ReadOp, Store, TimedOp, Transaction,
     TransactionStep, VERSIONS_LEVEL, Value, WriteOp, glob,
 };
 use std::rc::Rc;
@@ -52,6 +53,18 @@ impl ReadOp {
         now: u64,
     ) -> Result<Found, Failure> {
         match self {
+            ReadOp::Values(keys) | ReadOp::Lengths(keys)
+                if keys.iter().any(|key| store.is_collection(key)) =>
+            {
+                Err(Failure::wrong_type())
+            }
+            ReadOp::Redis(read) => match self.command() {
+                Some(command) => Ok(run_at_once(store, command, (now, number), budget)),
+                None => match store.database(read.db) {
+                    Some(store) => read.carry_out_older(store, budget, (number, now)),
+                    None => read.carry_out_older(&Store::scratch(), budget, (number, now)),
+                },
+            },
             ReadOp::Values(keys) => {
                 let bytes = values_bytes(keys, store);
                 let bytes_max = budget.answer_bytes;
@@ -73,14 +86,12 @@ impl ReadOp {
             ReadOp::RandomKey => {
                 Ok(Found::Values(vec![store.random_key(number).map(|key| key.share().into())]))
             }
-            ReadOp::Expiry(key) => {
-                Ok(Found::Expiry { stay: store.item(key).map(|item| item.stay), now })
-            }
+            ReadOp::Expiry(key) => Ok(Found::Expiry { stay: store.stay_of(key), now }),
             ReadOp::Versions(keys) => {
                 Ok(Found::Versions(keys.iter().map(|key| store.modified(key)).collect()))
             }
             ReadOp::Digest => {
-                Ok(Found::Digest { digest: store.digest(), keys: store.len() as u64 })
+                Ok(Found::Digest { digest: store.digest(), keys: store.key_count() as u64 })
             }
             ReadOp::Stat(_) | ReadOp::Etcd(_) if !store.counts_versions() => {
                 Err(versions_not_counted())
@@ -105,6 +116,13 @@ impl ReadOp {
             ReadOp::Expiry(_) | ReadOp::Digest => STEP_ANSWER_BYTES,
             ReadOp::Stat(_) => size_of::<KeyStat>(),
             ReadOp::Etcd(request) => store.range_answer_bytes(request),
+            ReadOp::Redis(read) => {
+                let store = store.database(read.db);
+                match (self.command(), read.older().zip(store)) {
+                    (Some((_, command)), _) => command.reply_bytes(store, limits),
+                    (None, older) => older.map_or(0, |(op, store)| op.answer_bytes(store, limits)),
+                }
+            }
         }
     }
 
@@ -119,7 +137,8 @@ impl ReadOp {
             | ReadOp::Expiry(_)
             | ReadOp::Versions(_)
             | ReadOp::Digest
-            | ReadOp::Stat(_) => limits.answer_bytes_max(),
+            | ReadOp::Stat(_)
+            | ReadOp::Redis(_) => limits.answer_bytes_max(),
         }
     }
 
@@ -137,6 +156,7 @@ impl ReadOp {
             ReadOp::Etcd(request) => {
                 RangeRequest::read(request).map_or(0, |range| range.keys.key_bytes())
             }
+            ReadOp::Redis(read) => read.older().map_or(0, ReadOp::key_bytes),
             ReadOp::RandomKey | ReadOp::Digest => 0,
         }
     }
@@ -145,6 +165,7 @@ impl ReadOp {
     pub fn is_search(&self) -> bool {
         match self {
             ReadOp::Range(_) => true,
+            ReadOp::Redis(read) => read.older().is_some_and(ReadOp::is_search),
             ReadOp::Etcd(request) => {
                 RangeRequest::read(request).is_ok_and(|range| range.is_search())
             }
@@ -163,6 +184,7 @@ impl ReadOp {
         match self {
             ReadOp::Values(keys) | ReadOp::Lengths(keys) | ReadOp::Versions(keys) => keys.len(),
             ReadOp::Expiry(_) | ReadOp::Stat(_) | ReadOp::Etcd(_) => 1,
+            ReadOp::Redis(read) => read.older().map_or(1, ReadOp::keys),
             ReadOp::Range(_) | ReadOp::RandomKey | ReadOp::Digest => 0,
         }
     }
@@ -182,6 +204,7 @@ impl WriteOp<'_> {
                 op: TimedOp::Transaction(Transaction { reply: Some(reply), .. }),
                 ..
             } => reply.len(),
+            WriteOp::Timed { op: TimedOp::Redis(op), .. } => op.answer_bytes(store, limits),
             WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } => {
                 let bytes = |step| match step {
                     TransactionStep::Write(op) => op.answer_bytes(store, limits),
@@ -212,6 +235,21 @@ impl WriteOp<'_> {
     }
 }
 
+/// For callers that cannot wait for another turn. The command fails if it needs more than the budget.
+fn run_at_once(
+    store: &Store,
+    (db, invocation): (Db, Invocation<'_>),
+    moment: (u64, u64),
+    budget: &mut Budget,
+) -> Found {
+    let keyspace = &mut ReadOnly(Some(store));
+    let bounds = Bounds { work: budget.work as u64, reply_bytes: budget.answer_bytes };
+    let mut run = Run::new((db, &invocation), moment, keyspace, bounds);
+    let reply = run.resume(keyspace, bounds.work + 1).expect("it pauses only beyond its bounds");
+    budget.work = budget.work.saturating_sub(run.work() as usize);
+    Found::reply(reply)
+}
+
 fn values_bytes(keys: &[Rc<[u8]>], store: &Store) -> usize {
     keys.iter().map(|key| ITEM_BYTES + store.value_bytes(key).unwrap_or(0)).sum()
 }
@@ -222,22 +260,32 @@ impl Range {
     /// Charges its steps to the budget. The caller charges the length of the answer.
     fn carry_out(&self, store: &Store, budget: &mut Budget) -> Result<Found, Failure> {
         let mut pairs = store.range(&self.start, self.end.as_deref());
+        let in_order =
+            std::iter::from_fn(|| if self.reverse { pairs.next_back() } else { pairs.next() });
+        self.collect(in_order.map(|(key, value)| (key, true, Some(value))), budget)
+    }
+
+    /// The same for these keys, each with whether it has a wanted type, and its value.
+    pub(super) fn collect<'a>(
+        &self,
+        mut pairs: impl Iterator<Item = (&'a Key, bool, Option<&'a Value>)>,
+        budget: &mut Budget,
+    ) -> Result<Found, Failure> {
         let mut items: Vec<Value> = Vec::new();
         let (mut bytes, mut counted) = (0, 0);
         let bytes_max = budget.answer_bytes;
         while counted < self.keys_max {
-            let pair = if self.reverse { pairs.next_back() } else { pairs.next() };
-            let Some((key, value)) = pair else {
+            let Some((key, is_wanted, value)) = pairs.next() else {
                 return Ok(Found::Keys { items, next: None });
             };
             let pattern_bytes = self.pattern.as_ref().map_or(0, |pattern| pattern.len());
-            let item_bytes = ITEM_BYTES
-                + key.len()
-                + if self.with_values { ITEM_BYTES + value.len() } else { 0 };
+            let value = value.filter(|_| self.with_values);
+            let item_bytes = ITEM_BYTES + key.len() + value.map_or(0, |it| ITEM_BYTES + it.len());
             let left = budget.work.checked_sub(Self::KEY_STEPS + key.len() * pattern_bytes);
             budget.work = left.unwrap_or(0);
             let is_work = left.is_none();
-            let fits = self.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
+            let fits = is_wanted
+                && self.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
             if is_work || (fits && bytes + item_bytes > bytes_max) {
                 if !self.partial {
                     return Err(self.too_much(is_work, bytes_max));
@@ -250,11 +298,11 @@ impl Range {
             if fits {
                 bytes += item_bytes;
                 items.push(key.share().into());
-                items.extend(self.with_values.then(|| value.clone()));
+                items.extend(value.cloned());
             }
             counted += u32::from(fits || self.partial);
         }
-        let next = pairs.next().filter(|_| self.partial).map(|(key, _)| key.share());
+        let next = pairs.next().filter(|_| self.partial).map(|(key, ..)| key.share());
         Ok(Found::Keys { items, next })
     }
 

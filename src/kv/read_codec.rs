@@ -5,6 +5,7 @@
 use super::etcd::{put_result, read_result};
 use super::lifetime::leases::read_lease_id;
 use super::opcode::ReadOpcode;
+use super::redis::RedisRead;
 use super::{Found, FoundLease, KeyStat, Range, ReadOp, Stay};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u32, put_u64,
@@ -51,6 +52,10 @@ impl ReadOp {
                 put_u8(out, ReadOpcode::Etcd as u8);
                 put_blob(out, request);
             }
+            ReadOp::Redis(read) => {
+                put_u8(out, ReadOpcode::Redis as u8);
+                read.encode(out);
+            }
         }
     }
 
@@ -67,6 +72,7 @@ impl ReadOp {
             ReadOpcode::Digest => Ok(ReadOp::Digest),
             ReadOpcode::Stat => Ok(ReadOp::Stat(reader.blob("key")?.into())),
             ReadOpcode::Etcd => Ok(ReadOp::Etcd(reader.blob("range")?.into())),
+            ReadOpcode::Redis => RedisRead::read(reader).map(|read| ReadOp::Redis(read.into())),
             ReadOpcode::Lease | ReadOpcode::Leases | ReadOpcode::Renewed => {
                 Err(Malformed("what to read"))
             }
@@ -232,7 +238,7 @@ impl Found {
                 stat.map(Found::Stat)
             }
             ReadOpcode::Etcd => read_result(reader).map(Found::Etcd),
-            ReadOpcode::RandomKey => Err(Malformed("what was read")),
+            ReadOpcode::RandomKey | ReadOpcode::Redis => Err(Malformed("what was read")),
         }
     }
 }

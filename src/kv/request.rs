@@ -1,7 +1,11 @@
 //! The requests that a client can send, and the answers to them, in any protocol.
 
 use super::lifetime::leases::is_negative;
-use super::{EtcdResult, FeatureLevel, LARGE_LEVEL, LeaseId, Outcome, Stay, USERS_LEVEL, Value};
+use super::redis::RedisRead;
+use super::{
+    COLLECTIONS_LEVEL, EtcdResult, FeatureLevel, LARGE_LEVEL, LeaseId, Opcode, Outcome, Stay,
+    USERS_LEVEL, Value,
+};
 use crate::raft::{Bytes, Index, NodeId, Term};
 use std::rc::Rc;
 
@@ -58,6 +62,8 @@ pub enum ReadOp {
     Stat(Rc<[u8]>),
     /// A `RangeRequest` of etcd's. Not in a transaction.
     Etcd(Rc<[u8]>),
+    /// Only the Redis protocol makes it.
+    Redis(Rc<RedisRead>),
 }
 
 /// Keys in order, from `start` on and before `end`.
@@ -198,6 +204,17 @@ impl LeaseRequest {
 }
 
 impl Request {
+    /// Whether it uses Redis's collections or databases, which older nodes cannot decode.
+    pub(crate) fn needs_collections(&self) -> bool {
+        match self {
+            Request::Read(op) => matches!(op, ReadOp::Redis(_)),
+            Request::Write { command } => {
+                Opcode::of(command).is_some_and(|opcode| opcode.level() == COLLECTIONS_LEVEL)
+            }
+            _ => false,
+        }
+    }
+
     /// Whether executing it twice may differ from executing it once.
     pub fn is_write(&self) -> bool {
         matches!(self, Request::Write { .. } | Request::Member(_))

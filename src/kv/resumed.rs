@@ -1,11 +1,15 @@
-//! Entries that are applied over several turns: transactions of etcd's clients, and the end of leases.
+//! Entries that are applied over several turns: transactions of etcd's clients, the end of leases, and
+//! Redis's commands.
 //!
 //! Between two slices the keys are in a state that no client may see. So [`super::Machine::is_applying`]
 //! holds all readers back, and the revision and the digest stay those of the entry before. Nothing of
 //! this is durable: after a crash, the entry is applied again from its beginning.
 
 use super::etcd::{DELETED_TOGETHER, Halt, Reply, Slice, TxnWriter, put_header};
-use super::{EndedLeases, EtcdTxn, Key, Lease, LeaseChange, Outcome, Refusal, Store};
+use super::steps::Execution;
+use super::{
+    EndedLeases, EntryMoment, EtcdTxn, Key, Lease, LeaseChange, Outcome, Refusal, Store, TimedOp,
+};
 use crate::raft::Index;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -41,6 +45,7 @@ struct Unfinished {
 enum Task {
     Txn(Box<TxnWriter>),
     EndLeases { deleted: u64 },
+    Redis(Execution),
 }
 
 /// The commands that may take several turns.
@@ -48,6 +53,8 @@ enum Task {
 pub(super) enum Resumable<'a> {
     Txn(EtcdTxn<'a>),
     EndLeases(EndedLeases<'a>),
+    /// With the time of the log.
+    Redis(TimedOp<'a>, u64),
 }
 
 pub(super) struct Resumer {
@@ -103,6 +110,7 @@ impl Resumer {
                 Task::Txn(Box::new(TxnWriter::new(is_answered || is_awaited)))
             }
             (None, Resumable::EndLeases(_)) => Task::EndLeases { deleted: 0 },
+            (None, Resumable::Redis(..)) => Task::Redis(Execution::default()),
         };
         let slice = &mut Slice::of(self.work_per_turn);
         store.history.set_unfinished(true);
@@ -119,6 +127,9 @@ impl Resumer {
             }
             (Task::EndLeases { deleted }, Resumable::EndLeases(ended)) => {
                 end_leases(store, (ended, at), slice, deleted).ok()
+            }
+            (Task::Redis(execution), Resumable::Redis(op, now_ms)) => {
+                execution.resume(store, (op, EntryMoment { index: at, now_ms }), self.work_per_turn)
             }
             _ => unreachable!("an entry is resumed with its own command"),
         };

@@ -5,7 +5,7 @@
 //! Reading accepts the bytes in pieces, cut anywhere.
 //!
 //! ```text
-//! version 3 to 5, applied index 8, time of the log 8, keys 8, digest 8
+//! version 3 to 6, applied index 8, time of the log 8, keys 8, digest 8
 //! members: length 4, then as in a log entry
 //! sessions: number 4; for each: id 8, sequence 8, used at 8, executed? 1, and if so: index 8, outcome
 //! from version 4 on, users: index of their last change 8; number of roles 4; for each: name (length 4,
@@ -16,14 +16,17 @@
 //!   given up; both 0 if the level of the members is below 4
 //! from version 5 on: bytes of all keys and values 8, revision minus index 8, id 8 of the load that is
 //!   incomplete (or 0), have others written during it? 1
-//! for each key, in order: key (length 4, bytes), index of its last change 8, how long it stays 8
+//! from version 6 on: number of databases 1; for each: number of collections 8, number of strings 8. Then
+//!   for each database: its collections (`collections/saved.rs`) and, except for database 0, its strings
+//! for each string of database 0, in order: key (length 4, bytes), index of its last change 8, how long it stays 8
 //!   (0: for ever; 2^63 + id: with that lease; 2^63: its negative id 8 follows; else a time),
 //!   value (length 4, bytes);
 //!   before the value, from level 4 of the members on: index 8 at which the key was made, version 8
 //! ```
 //!
 //! As long as there are no leases, nobody has changed the users, and the members have no level, the
-//! version is 3. Otherwise it is 4 below feature level 6. So an older node can read it.
+//! version is 3. Otherwise it is 4 below feature level 6, and 5 while there are only strings in database
+//! 0. So an older node can read it.
 //!
 //! The checksums of the file detect damage. The digest proves that the loaded state equals the frozen
 //! one.
@@ -32,9 +35,11 @@ mod downgrade;
 
 pub(crate) use downgrade::Downgrade;
 
+use super::collections::CollectionLoader;
 use super::history::{HistoryLimits, HistoryLoader};
 use super::load::Loads;
 use super::machine::{check_members, members_count_versions};
+use super::redis::DATABASES;
 use super::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::store::Revisions;
 use super::{FIRST_LEVEL, Item, LARGE_LEVEL, Leases, Machine, Stay, Store, Users};
@@ -44,7 +49,9 @@ use crate::util::payload::{put_membership, read_membership};
 use std::rc::Rc;
 
 /// The format version of the state in snapshots and backups.
-pub const VERSION: u8 = 5;
+pub const VERSION: u8 = 6;
+/// The same without collections and further databases.
+const VERSION_OF_LOADS: u8 = 5;
 /// The same without loads and negative lease ids.
 const VERSION_OF_USERS: u8 = 4;
 /// The same without users and leases.
@@ -59,7 +66,8 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
     let figures = Figures {
         version: match machine.level() {
             FIRST_LEVEL => VERSION_OF_KEYS,
-            LARGE_LEVEL.. => VERSION,
+            _ if store.has_redis_data() => VERSION,
+            LARGE_LEVEL.. => VERSION_OF_LOADS,
             _ => VERSION_OF_USERS,
         },
         applied: machine.applied(),
@@ -71,6 +79,13 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
         loads: machine.loads,
     };
     figures.put(out, machine.membership(), machine.sessions(), machine.users(), store.leases());
+    if figures.version >= VERSION {
+        put_u8(out, store.databases().count() as u8);
+        for (_, database) in store.databases() {
+            put_u64(out, database.collections().len() as u64);
+            put_u64(out, database.len() as u64);
+        }
+    }
 }
 
 /// The fields of a head that have a fixed length.
@@ -107,7 +122,7 @@ impl Figures {
             put_u64(out, self.revisions.newest);
             put_u64(out, self.revisions.oldest);
         }
-        if self.version >= VERSION {
+        if self.version >= VERSION_OF_LOADS {
             put_u64(out, self.key_and_value_bytes);
             self.loads.encode(out);
         }
@@ -121,9 +136,12 @@ impl Figures {
 /// The approximate length of a snapshot in bytes; never too low. A node asks for it in every tick.
 pub(super) fn size(machine: &Machine) -> usize {
     const HEAD_BYTES: usize = 200;
+    const DATABASE_BYTES: usize = 17;
     const MEMBER_BYTES: usize = 17;
     const SESSION_BYTES: usize = 64 + SESSION_VALUE_BYTES_MAX;
     const KEY_BYTES: usize = 40;
+    /// The lengths of the elements of a small collection take more space here than in memory.
+    const PACKED_LENGTHS_BYTES: usize = 128;
     const NEGATIVE_ID_BYTES: usize = 8;
     let (store, membership) = (machine.store(), machine.membership());
     let members = membership.members.values();
@@ -134,9 +152,12 @@ pub(super) fn size(machine: &Machine) -> usize {
         + machine.sessions().len() * SESSION_BYTES
         + machine.users().encoded_bytes()
         + store.leases().encoded_bytes()
-        + store.len()
+        + usize::from(store.has_redis_data()) * DATABASES * DATABASE_BYTES
+        + store.total_keys()
             * (KEY_BYTES + usize::from(store.leases().has_negative_ids()) * NEGATIVE_ID_BYTES)
-        + store.bytes()
+        + store.total_bytes()
+        + store.databases().map(|(_, it)| it.collections().len()).sum::<usize>()
+            * PACKED_LENGTHS_BYTES
 }
 
 /// Rebuilds a state machine from the pieces of a snapshot.
@@ -145,6 +166,9 @@ pub struct Loader {
     unread: Vec<u8>,
     head: Option<Head>,
     store: Store,
+    collections: CollectionLoader,
+    /// How many of the databases in the head are read.
+    databases: usize,
     history: HistoryLoader,
 }
 
@@ -155,6 +179,8 @@ struct Head {
     sessions: Sessions,
     users: Users,
     leases: Leases,
+    /// How many collections and strings each has.
+    databases: Vec<(u64, u64)>,
 }
 
 impl Loader {
@@ -191,34 +217,52 @@ impl Loader {
             let read = self.unread.len() - reader.rest().len();
             self.unread.drain(..read);
         }
-        let mut rest = &self.unread[..];
-        let has_versions = self.store.counts_versions();
-        let applied = self.head.as_ref().map_or(0, |head| head.figures.applied_revision());
-        while !self.is_past_keys()
-            && let Some((key, item, after)) = next_item(rest, has_versions)?
-        {
-            if item.stay.lease().is_some_and(|id| self.store.leases.get(id).is_none()) {
-                return Err(Malformed("snapshot: lease of a key"));
+        let unread = std::mem::take(&mut self.unread);
+        let mut rest = &unread[..];
+        if self.feed_databases(&mut rest)? {
+            let applied = self.applied_revision();
+            while !self.is_past_keys() && load_item(&mut rest, &mut self.store, applied)? {}
+            if self.is_past_keys() {
+                rest = self.history.feed(rest, &self.store)?;
             }
-            // The next snapshot would take such a key for a newer one, and leave it out.
-            if item.modified > applied {
-                return Err(Malformed("snapshot: index of a key"));
-            }
-            self.store.load(key, item)?;
-            rest = after;
         }
-        if self.is_past_keys() {
-            rest = self.history.feed(rest, &self.store)?;
-        }
-        let read = self.unread.len() - rest.len();
+        let read = unread.len() - rest.len();
+        self.unread = unread;
         self.unread.drain(..read);
         Ok(())
+    }
+
+    fn applied_revision(&self) -> Index {
+        self.head.as_ref().map_or(0, |head| head.figures.applied_revision())
+    }
+
+    /// Reads what comes before the strings of database 0. Returns whether that is complete.
+    fn feed_databases(&mut self, rest: &mut &[u8]) -> Result<bool, Malformed> {
+        let applied = self.applied_revision();
+        while let Some(&(collections, strings)) =
+            self.head.as_ref().and_then(|head| head.databases.get(self.databases))
+        {
+            let store = self.store.database_mut(self.databases as u8);
+            if !self.collections.feed(rest, &mut store.collections, collections)? {
+                return Ok(false);
+            }
+            while self.databases > 0 && (store.len() as u64) < strings {
+                if !load_item(rest, store, applied)? {
+                    return Ok(false);
+                }
+            }
+            self.databases += 1;
+        }
+        Ok(true)
     }
 
     /// After the last piece.
     pub fn finish(self) -> Result<Machine, Malformed> {
         let head = self.head.ok_or(Malformed("snapshot: no head"))?;
-        if !self.unread.is_empty() || self.store.len() as u64 != head.figures.keys {
+        if !self.unread.is_empty()
+            || self.databases < head.databases.len()
+            || self.store.len() as u64 != head.figures.keys
+        {
             return Err(Malformed("snapshot: number of keys"));
         }
         if self.store.digest() != head.figures.digest {
@@ -273,6 +317,7 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
         sessions,
         users: Users::default(),
         leases: Leases::default(),
+        databases: Vec::new(),
     };
     if version != VERSION_OF_KEYS {
         head.users = Users::decode(reader).map_err(missing)?;
@@ -281,12 +326,40 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
         let oldest = reader.u64("oldest revision").map_err(missing)?;
         head.figures.revisions = Revisions { newest, oldest };
     }
-    if version >= VERSION {
+    if version >= VERSION_OF_LOADS {
         head.figures.key_and_value_bytes =
             reader.u64("bytes of keys and values").map_err(missing)?;
         head.figures.loads = Loads::decode(reader).map_err(missing)?;
     }
+    if version >= VERSION {
+        let count = usize::from(reader.u8("number of databases").map_err(missing)?);
+        if count > DATABASES {
+            return Err(Incomplete::Malformed(Malformed("number of databases")));
+        }
+        let mut counts = |_| Ok((reader.u64("collections")?, reader.u64("strings")?));
+        head.databases = (0..count).map(&mut counts).collect::<Result<_, _>>().map_err(missing)?;
+    }
     Ok(head)
+}
+
+/// Moves the string at the front of `bytes` into the store. Returns false if it is not complete yet.
+fn load_item(bytes: &mut &[u8], store: &mut Store, applied: Index) -> Result<bool, Malformed> {
+    let Some((key, item, after)) = next_item(bytes, store.counts_versions())? else {
+        return Ok(false);
+    };
+    if item.stay.lease().is_some_and(|id| store.leases.get(id).is_none()) {
+        return Err(Malformed("snapshot: lease of a key"));
+    }
+    // The next snapshot would take such a key for a newer one, and leave it out.
+    if item.modified > applied {
+        return Err(Malformed("snapshot: index of a key"));
+    }
+    if store.collection(key).is_some() {
+        return Err(Malformed("snapshot: a key of two types"));
+    }
+    store.load(key, item)?;
+    *bytes = after;
+    Ok(true)
 }
 
 /// A key or value, and the bytes after it.
@@ -314,7 +387,7 @@ fn next_item(bytes: &[u8], has_versions: bool) -> Result<Option<NextItem<'_>>, M
     Ok(Some((key, item.counted(created, version), rest)))
 }
 
-fn next_field(bytes: &[u8]) -> Result<Option<Field<'_>>, Malformed> {
+pub(super) fn next_field(bytes: &[u8]) -> Result<Option<Field<'_>>, Malformed> {
     let mut reader = Reader::new(bytes);
     let Ok(len) = reader.u32("length") else { return Ok(None) };
     let len = len as usize;

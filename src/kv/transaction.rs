@@ -48,6 +48,8 @@ pub struct Steps<'a> {
     bytes: &'a [u8],
     /// One of them gives a lease to a key.
     names_lease: bool,
+    /// One of them needs [`super::COLLECTIONS_LEVEL`].
+    needs_collections: bool,
 }
 
 /// One operation of a transaction.
@@ -73,6 +75,7 @@ pub struct StepBuffer {
     count: u32,
     bytes: Vec<u8>,
     names_lease: bool,
+    needs_collections: bool,
 }
 
 impl<'a> Transaction<'a> {
@@ -155,12 +158,14 @@ impl<'a> Steps<'a> {
     fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let count = reader.u32("number of steps")?;
         let whole = reader.rest();
-        let mut names_lease = false;
+        let (mut names_lease, mut needs_collections) = (false, false);
         for _ in 0..count {
-            names_lease |= TransactionStep::read(reader)?.names_lease();
+            let step = TransactionStep::read(reader)?;
+            names_lease |= step.names_lease();
+            needs_collections |= step.needs_collections();
         }
         let bytes = &whole[..whole.len() - reader.rest().len()];
-        Ok(Steps { count, bytes, names_lease })
+        Ok(Steps { count, bytes, names_lease, needs_collections })
     }
 
     pub(super) fn names_lease(&self) -> bool {
@@ -171,6 +176,17 @@ impl<'a> Steps<'a> {
         self.count as usize
     }
 
+    pub(crate) fn needs_collections(&self) -> bool {
+        self.needs_collections
+    }
+
+    /// The step whose encoding begins at this byte, and where it ends.
+    pub(super) fn at(&self, start: usize) -> Option<(TransactionStep<'a>, usize)> {
+        let mut reader = Reader::new(&self.bytes[start..]);
+        let step = TransactionStep::read(&mut reader).ok()?;
+        Some((step, self.bytes.len() - reader.rest().len()))
+    }
+
     /// Whether there is only one, which changes something and answers without a value.
     pub(super) fn is_one_change(&self) -> bool {
         self.count == 1 && self.iter().all(|step| match step {
@@ -178,6 +194,7 @@ impl<'a> Steps<'a> {
             | TransactionStep::Timed(TimedOp::Set { get, .. } | TimedOp::Expire { get, .. }) => {
                 !get
             }
+            TransactionStep::Timed(TimedOp::Redis(op)) => op.older().is_none(),
             TransactionStep::Write(_) | TransactionStep::Timed(_) => true,
             TransactionStep::Read(_) => false,
         })
@@ -203,7 +220,14 @@ impl<'a> TransactionStep<'a> {
         matches!(self, TransactionStep::Timed(op) if op.names_lease())
     }
 
-    fn encode(&self, out: &mut Vec<u8>) {
+    fn needs_collections(&self) -> bool {
+        matches!(
+            self,
+            TransactionStep::Timed(TimedOp::Redis(_)) | TransactionStep::Read(ReadOp::Redis(_))
+        )
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             TransactionStep::Write(op) => {
                 put_u8(out, op.opcode() as u8);
@@ -220,7 +244,7 @@ impl<'a> TransactionStep<'a> {
         }
     }
 
-    fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(super) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         const REFUSED: Malformed = Malformed("kind of a step");
         let first = reader.u8("kind of a step")?;
         if first == READ {
@@ -231,7 +255,7 @@ impl<'a> TransactionStep<'a> {
         match opcode.traits().family {
             Family::Write => WriteOp::read(opcode, reader).map(TransactionStep::Write),
             // A nested transaction is refused before it is read, so that decoding never recurses.
-            Family::TimedWrite if opcode.traits().keys == Keys::One => {
+            Family::TimedWrite if opcode.traits().keys == Keys::One || opcode == Opcode::Redis => {
                 TimedOp::read(opcode, reader).map(TransactionStep::Timed)
             }
             Family::TimedWrite
@@ -255,7 +279,8 @@ impl ReadOp {
             | ReadOp::RandomKey
             | ReadOp::Expiry(_)
             | ReadOp::Versions(_)
-            | ReadOp::Digest => true,
+            | ReadOp::Digest
+            | ReadOp::Redis(_) => true,
             ReadOp::Stat(_) | ReadOp::Etcd(_) => false,
         }
     }
@@ -287,11 +312,13 @@ impl StepBuffer {
     pub fn push(&mut self, step: &TransactionStep<'_>) {
         step.encode(&mut self.bytes);
         self.names_lease |= step.names_lease();
+        self.needs_collections |= step.needs_collections();
         self.count += 1;
     }
 
     pub fn steps(&self) -> Steps<'_> {
-        Steps { count: self.count, bytes: &self.bytes, names_lease: self.names_lease }
+        let StepBuffer { count, ref bytes, names_lease, needs_collections } = *self;
+        Steps { count, bytes, names_lease, needs_collections }
     }
 }
 

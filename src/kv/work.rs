@@ -7,6 +7,7 @@
 
 use super::BUFFER_BYTES_MIN;
 use super::execute::INTEGER_BYTES_MAX;
+use super::redis::RedisOp;
 use super::{
     Command, RANGE_WORK_MAX, Range, ReadOp, Store, TimedOp, Transaction, TransactionStep, WriteOp,
 };
@@ -83,6 +84,10 @@ impl WriteOp<'_> {
             WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } => {
                 transaction.needs(store)
             }
+            WriteOp::Timed { op: TimedOp::Redis(op), .. } => {
+                let older = op.older().zip(store.database(op.db));
+                older.map_or_else(|| self.own_needs(), |(op, store)| op.needs(store))
+            }
             WriteOp::Put { .. }
             | WriteOp::Delete { .. }
             | WriteOp::CompareAndSet { .. }
@@ -106,6 +111,10 @@ impl WriteOp<'_> {
             WriteOp::DeleteMany { keys } => Needs::ops(keys.count(), keys.bytes()),
             WriteOp::Timed { op: TimedOp::RemoveExpired { keys_max }, .. } => {
                 Needs::ops(*keys_max as usize, 0)
+            }
+            // A command pauses by itself, so its cost keeps nobody waiting.
+            WriteOp::Timed { op: TimedOp::Redis(op), .. } => {
+                op.older().map_or(Needs::op(0), |op| op.own_needs())
             }
             WriteOp::Increment { key, .. } => Needs::op(key.len() + INTEGER_BYTES_MAX),
             // A short value is copied as a whole.
@@ -133,24 +142,25 @@ impl Transaction<'_> {
         // The first append to each long value copies it, because the old value is kept until the end.
         let mut appended = BTreeSet::new();
         for step in self.steps.iter() {
-            match step {
-                TransactionStep::Write(op) => {
-                    needs.add(op.own_needs());
-                    if let WriteOp::Append { key, .. } = op
-                        && let Some(bytes) = store.value_bytes(key)
-                        && bytes >= BUFFER_BYTES_MIN
-                        && appended.insert(key)
-                    {
-                        needs.add(Needs::copy(bytes));
-                    }
+            let (db, op) = match step {
+                TransactionStep::Write(op) => (0, op),
+                TransactionStep::Timed(TimedOp::Redis(op)) => {
+                    (op.db, op.older().unwrap_or(RedisOp::to_write(op.db, op.what)))
                 }
-                TransactionStep::Timed(op) => {
-                    needs.add(WriteOp::Timed { stamp: 0, op }.own_needs())
-                }
+                TransactionStep::Timed(op) => (0, WriteOp::Timed { stamp: 0, op }),
                 TransactionStep::Read(op) => {
                     needs.add(Needs::ops(1 + op.keys(), 0));
                     searched += op.search_work(store);
+                    continue;
                 }
+            };
+            needs.add(op.own_needs());
+            if let WriteOp::Append { key, .. } = op
+                && let Some(bytes) = store.database(db).and_then(|store| store.value_bytes(key))
+                && bytes >= BUFFER_BYTES_MIN
+                && appended.insert((db, key))
+            {
+                needs.add(Needs::copy(bytes));
             }
         }
         // All searches of a transaction share this.
@@ -164,6 +174,9 @@ impl ReadOp {
     pub fn search_work(&self, store: &Store) -> usize {
         match self {
             ReadOp::Range(range) => range.search_work(store),
+            ReadOp::Redis(read) => {
+                read.older().zip(store.database(read.db)).map_or(0, |(op, it)| op.search_work(it))
+            }
             ReadOp::Values(_)
             | ReadOp::Lengths(_)
             | ReadOp::RandomKey
@@ -179,8 +192,8 @@ impl ReadOp {
 impl Range {
     fn search_work(&self, store: &Store) -> usize {
         let keys = match &self.pattern {
-            None => store.len().min(self.keys_max as usize + 1),
-            Some(_) => store.len(),
+            None => store.key_count().min(self.keys_max as usize + 1),
+            Some(_) => store.key_count(),
         };
         let pattern_bytes = self.pattern.as_ref().map_or(0, |pattern| pattern.len());
         let key_work = Range::KEY_STEPS + TYPICAL_KEY_BYTES * pattern_bytes;

@@ -18,7 +18,8 @@
 use super::Node;
 use super::requests::{failure, overloaded};
 use crate::kv::{
-    FIRST_LEVEL, Failure, FailureCode, FeatureLevel, LEVELS, NEWEST_LEVEL, versions_not_counted,
+    COLLECTIONS_LEVEL, FIRST_LEVEL, Failure, FailureCode, FeatureLevel, LEVELS, NEWEST_LEVEL,
+    versions_not_counted,
 };
 use crate::raft::{Index, Membership, NodeId};
 use std::collections::BTreeMap;
@@ -65,6 +66,18 @@ impl Node {
     pub fn level(&self) -> FeatureLevel {
         let of_log = highest_after(&self.newer.applied, self.raft.log().before().index);
         self.machine.level().max(of_log)
+    }
+
+    /// Whether this node knows that collections and databases may be in use.
+    #[inline]
+    pub(crate) fn has_collections_level(&self) -> bool {
+        self.raft.membership().level >= COLLECTIONS_LEVEL || self.level() >= COLLECTIONS_LEVEL
+    }
+
+    /// Whether a connected member is too old for them.
+    pub(crate) fn has_older_member(&self) -> bool {
+        let mut older = self.peers.iter().filter(|peer| peer.version < COLLECTIONS_LEVEL);
+        older.any(|peer| self.raft.membership().contains(peer.id))
     }
 
     /// Whether only the log keeps the level up. A snapshot lets it fall.

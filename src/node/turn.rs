@@ -3,12 +3,14 @@
 //! the messages that waited for that, applies what is committed, and answers requests. Work that may be
 //! long is spread over several turns.
 
+use super::requests::long_outcomes::{self, LEFT_OUT};
 use super::snapshot::entry_at;
-use super::{Node, Outgoing, PeerMessage, Unreadable};
+use super::{Node, Origin, Outgoing, PeerMessage, Unreadable};
 use crate::kv::{
-    Command, Executed, FreeBudget, LOOK_AHEAD_KEYS, Load, Outcome, Progress, check_members,
+    Command, Executed, FreeBudget, KeyEvent, LOOK_AHEAD_KEYS, Load, Outcome, Progress,
+    check_members,
 };
-use crate::raft::{Distrust, Entry, Index, Message, NodeId, Payload, Ready, Waits};
+use crate::raft::{Bytes, Distrust, Entry, Index, Message, NodeId, Payload, Ready, Term, Waits};
 use crate::util::codec::Malformed;
 
 /// Log bytes applied per turn, so that catching up does not delay heartbeats.
@@ -88,6 +90,7 @@ impl Node {
             self.carry_out_own_reads();
             self.search();
         }
+        self.continue_commands();
         self.free_some();
         let messages = std::mem::take(&mut self.messages);
         Ok(Outgoing { messages, answers: std::mem::take(&mut self.answers) })
@@ -96,6 +99,11 @@ impl Node {
     /// Sets how much work ([`crate::kv::Needs`]) a turn spends on one large entry. It changes no result.
     pub fn limit_entry_work(&mut self, work_per_turn: u64) {
         self.machine.limit_entry_work(work_per_turn);
+    }
+
+    /// See [`crate::kv::Machine::take_events`].
+    pub(crate) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
+        self.machine.take_events(keeps_listening)
     }
 
     fn free_some(&mut self) {
@@ -160,11 +168,13 @@ impl Node {
                 // What came before the end of a level may also need it.
                 self.newer.applied(index, level.max(members.level));
             }
-            let mut changes_leases = None;
+            let (mut changes_leases, mut long_command) = (None, None);
             if let Payload::Command(command) = &entry.payload {
                 self.newer.applied(index, Command::level(command));
                 changes_leases = (Command::changes_leases(command) || Load::is_one(command))
                     .then(|| command.clone());
+                let is_long = |it: &Executed| long_outcomes::is_long(command, &it.outcome);
+                long_command = executed.as_ref().is_some_and(is_long).then(|| command.clone());
             }
             if let Some(command) = changes_leases {
                 self.leases_changed(&command, executed.as_ref());
@@ -174,16 +184,7 @@ impl Node {
                 self.report(point);
             }
             self.log_growth.add(cost_bytes, self.snapshot_log_bytes());
-            if let Some(write) = self.writes.remove(index) {
-                assert_eq!(
-                    write.term, term,
-                    "pending writes end with the leadership they began in"
-                );
-                match executed {
-                    Some(executed) => self.answer_written(write.origin, executed),
-                    None => self.answer_changed(write.origin, index),
-                }
-            }
+            self.answer_entry((index, term), executed, long_command);
             self.carry_out_reads(index);
         }
         self.release_early_answers();
@@ -191,9 +192,33 @@ impl Node {
         Ok(())
     }
 
+    /// `long_command`: the command of the entry, if its outcome is too long to be sent to another node.
+    #[inline]
+    fn answer_entry(
+        &mut self,
+        (index, term): (Index, Term),
+        executed: Option<Executed>,
+        long_command: Option<Bytes>,
+    ) {
+        let Some(write) = self.writes.remove(index) else {
+            if let Some((command, executed)) = long_command.zip(executed) {
+                self.forwards.keep_long_outcome(&command, executed);
+            }
+            return;
+        };
+        assert_eq!(write.term, term, "pending writes end with the leadership they began in");
+        match (executed, write.origin) {
+            (Some(executed), Origin::Peer { .. }) if long_command.is_some() => {
+                self.answer_written(write.origin, Executed { outcome: LEFT_OUT, ..executed });
+            }
+            (Some(executed), origin) => self.answer_written(origin, executed),
+            (None, origin) => self.answer_changed(origin, index),
+        }
+    }
+
     /// The bytes of log after which a snapshot is due.
     fn snapshot_log_bytes(&self) -> usize {
-        let state = self.machine.store().bytes() / SNAPSHOT_STATE_FRACTION;
+        let state = self.machine.store().total_bytes() / SNAPSHOT_STATE_FRACTION;
         let history = self.saved_history_bytes() / SNAPSHOT_HISTORY_FRACTION;
         self.config.snapshot_log_bytes.max(state + history)
     }

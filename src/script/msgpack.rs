@@ -225,7 +225,9 @@ impl<'a> Unpacker<'a> {
 
     fn table(&self, pairs: usize, depth: usize) -> Result<Table> {
         if depth > SCRIPT_NESTING_MAX {
-            return Err(self.call.error(format!("Found too many nested data structures ({depth})")));
+            return Err(self
+                .call
+                .error(format!("Found too many nested data structures ({depth})")));
         }
         self.call.lua.create_table_with_capacity(0, pairs)
     }

@@ -132,6 +132,9 @@ impl<'a> Scratch<'a> {
             };
             return Err(error);
         }
+        if matches!(&action, Action::Store { request, .. } if request.needs_collections()) {
+            return Err(NOT_ALLOWED.to_owned());
+        }
         // Only these keys are copied, so a command that searches for keys is not allowed in scripts.
         call.keys().try_for_each(|key| self.see(key))?;
         match action {
@@ -151,7 +154,7 @@ impl<'a> Scratch<'a> {
     fn answer_locally(&mut self, local: Local) -> Result<Vec<u8>, String> {
         let mut reply = Vec::new();
         match local {
-            Local::Ok => put_simple(&mut reply, "OK"),
+            Local::Ok | Local::Select(0) => put_simple(&mut reply, "OK"),
             Local::Error(error) => return Err(error),
             Local::Ping(None) => put_simple(&mut reply, "PONG"),
             Local::Ping(Some(message)) | Local::Echo(message) => put_bulk(&mut reply, &message),
@@ -167,6 +170,8 @@ impl<'a> Scratch<'a> {
             // These need the client's connection or its node.
             Local::Info { .. }
             | Local::Help { .. }
+            | Local::Subcommands(_)
+            | Local::Select(_)
             | Local::Quit
             | Local::Reset
             | Local::Hello(_)

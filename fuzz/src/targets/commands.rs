@@ -272,6 +272,7 @@ impl Model {
 
     fn timed(&mut self, op: TimedOp<'_>, index: Index, actual: &Outcome) -> Outcome {
         match op {
+            TimedOp::Redis(_) => unreachable!("the model is not given Redis's commands"),
             TimedOp::Set { key, value, condition, get, expiry } => {
                 self.set(key, value, condition, get, expiry, index)
             }
@@ -351,6 +352,7 @@ impl Model {
 
     fn read(&self, op: &ReadOp, actual: &Found) -> Found {
         match op {
+            ReadOp::Redis(_) => unreachable!("the model is not given Redis's commands"),
             ReadOp::Values(keys) => {
                 Found::Values(keys.iter().map(|key| Some(self.value(key)?.into())).collect())
             }

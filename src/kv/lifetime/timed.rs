@@ -8,6 +8,7 @@
 use super::leases::{is_negative, read_lease_id};
 use super::{LeaseId, Stay};
 use crate::kv::opcode::Opcode;
+use crate::kv::redis::RedisOp;
 use crate::kv::{Condition, Transaction, TransactionStep};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_u8, put_u32, put_u64,
@@ -45,6 +46,8 @@ pub enum TimedOp<'a> {
         keys_max: u32,
     },
     Transaction(Transaction<'a>),
+    /// Only the Redis protocol makes it.
+    Redis(RedisOp<'a>),
 }
 
 /// When a key expires.
@@ -98,8 +101,15 @@ impl<'a> TimedOp<'a> {
             TimedOp::Set { .. } => Opcode::TimedSet,
             TimedOp::Expire { .. } => Opcode::Expire,
             TimedOp::RemoveExpired { .. } => Opcode::RemoveExpired,
-            TimedOp::Transaction(Transaction { reply: None, .. }) => Opcode::Transaction,
-            TimedOp::Transaction(_) => Opcode::Script,
+            TimedOp::Transaction(Transaction { reply, steps, .. }) => {
+                match (reply.is_some(), steps.needs_collections()) {
+                    (false, false) => Opcode::Transaction,
+                    (true, false) => Opcode::Script,
+                    (false, true) => Opcode::RedisTransaction,
+                    (true, true) => Opcode::RedisScript,
+                }
+            }
+            TimedOp::Redis(_) => Opcode::Redis,
         }
     }
 
@@ -120,6 +130,7 @@ impl<'a> TimedOp<'a> {
             }
             TimedOp::RemoveExpired { keys_max } => put_u32(out, keys_max),
             TimedOp::Transaction(transaction) => transaction.encode(out),
+            TimedOp::Redis(op) => op.encode(out),
         }
     }
 
@@ -141,9 +152,13 @@ impl<'a> TimedOp<'a> {
             Opcode::RemoveExpired => {
                 TimedOp::RemoveExpired { keys_max: reader.u32("most keys to remove")? }
             }
-            Opcode::Transaction | Opcode::Script => {
-                TimedOp::Transaction(Transaction::read(reader, opcode == Opcode::Script)?)
+            Opcode::Transaction | Opcode::RedisTransaction => {
+                TimedOp::Transaction(Transaction::read(reader, false)?)
             }
+            Opcode::Script | Opcode::RedisScript => {
+                TimedOp::Transaction(Transaction::read(reader, true)?)
+            }
+            Opcode::Redis => TimedOp::Redis(RedisOp::read(reader)?),
             Opcode::OpenSession
             | Opcode::Put
             | Opcode::Delete
@@ -172,6 +187,7 @@ impl<'a> TimedOp<'a> {
             TimedOp::Set { key, .. } | TimedOp::Expire { key, .. } => key.len(),
             TimedOp::RemoveExpired { .. } => 0,
             TimedOp::Transaction(transaction) => transaction.key_bytes(),
+            TimedOp::Redis(op) => op.key_bytes(),
         }
     }
 
@@ -181,6 +197,7 @@ impl<'a> TimedOp<'a> {
             TimedOp::Set { value, condition, .. } => value.len().max(condition.value_bytes()),
             TimedOp::Expire { .. } | TimedOp::RemoveExpired { .. } => 0,
             TimedOp::Transaction(transaction) => transaction.value_bytes(),
+            TimedOp::Redis(op) => op.value_bytes(),
         }
     }
 
@@ -190,7 +207,7 @@ impl<'a> TimedOp<'a> {
             TimedOp::Set { expiry, .. } | TimedOp::Expire { expiry, .. } => {
                 matches!(expiry, Expiry::Lease(_))
             }
-            TimedOp::RemoveExpired { .. } => false,
+            TimedOp::RemoveExpired { .. } | TimedOp::Redis(_) => false,
             TimedOp::Transaction(transaction) => transaction.steps.names_lease(),
         }
     }
@@ -200,7 +217,7 @@ impl<'a> TimedOp<'a> {
             TimedOp::Set { expiry, .. } | TimedOp::Expire { expiry, .. } => {
                 matches!(expiry, Expiry::Lease(id) if is_negative(*id))
             }
-            TimedOp::RemoveExpired { .. } => false,
+            TimedOp::RemoveExpired { .. } | TimedOp::Redis(_) => false,
             TimedOp::Transaction(transaction) => transaction.steps.iter().any(
                 |step| matches!(step, TransactionStep::Timed(op) if op.names_negative_lease()),
             ),
@@ -213,6 +230,7 @@ impl<'a> TimedOp<'a> {
             TimedOp::Set { .. } => true,
             TimedOp::Expire { .. } | TimedOp::RemoveExpired { .. } => false,
             TimedOp::Transaction(transaction) => transaction.grows(),
+            TimedOp::Redis(op) => op.grows(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The arguments of a command as its handler reads them, and Redis's errors for wrong ones.
 
-use crate::kv::{Limits, parse_integer};
+use crate::kv::parse_integer;
 use std::borrow::Cow;
 use std::ops::Deref;
 
@@ -18,14 +18,12 @@ const KEYWORD_BYTES: usize = 24;
 pub(crate) struct Args<'a> {
     /// The name of the command, for errors.
     pub name: &'static str,
-    /// The limits of all members, because what goes into the log has to fit them.
-    pub limits: &'a Limits,
     rest: &'a [&'a [u8]],
 }
 
 impl<'a> Args<'a> {
-    pub fn new(name: &'static str, args: &'a [&'a [u8]], limits: &'a Limits) -> Self {
-        Args { name, limits, rest: args }
+    pub fn new(name: &'static str, args: &'a [&'a [u8]]) -> Self {
+        Args { name, rest: args }
     }
 
     /// The next arguments, which the arity promises: `let [key, value] = args.take()?`.

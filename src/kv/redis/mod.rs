@@ -1,3 +1,77 @@
-//! Redis's commands as the state machine executes them.
+//! Redis's commands as the state machine executes them: those on collections, and those that the older
+//! operations of the log cannot express.
+//!
+//! The log carries the words of such a command, and the result is its reply in RESP. So what a command
+//! writes is part of the log's format, and a change of that needs a feature level. Time and randomness
+//! come from the entry.
+//!
+//! A command may take many turns. It is written as an `async fn`, so that the compiler turns its loops
+//! into a state machine. There is no runtime and no waker: `run.rs` calls it until it pauses or ends.
 
 pub(crate) mod args;
+mod commands;
+mod context;
+mod numbers;
+mod read;
+mod run;
+mod write;
+
+#[cfg(test)]
+pub(crate) use commands::is_known;
+pub(crate) use numbers::database;
+pub(crate) use read::Reading;
+pub use read::RedisRead;
+pub(crate) use run::{Bounds, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable};
+pub use write::RedisOp;
+pub(crate) use write::{Invocation, Writing};
+
+use super::{Failure, FailureCode, Found, Outcome};
+use crate::util::resp::error_reply;
+
+/// The number of a database.
+pub(crate) type Db = u8;
+/// As in Redis.
+pub(crate) const DATABASES: usize = 16;
+
+/// The longest reply of a command, or of all commands of a transaction, in bytes.
+pub(crate) const REPLY_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// The most work ([`super::Needs`]) of a command or a transaction: forty million elements.
+pub(crate) const COMMAND_WORK_MAX: u64 = 10_000_000_000;
+
+pub(crate) const WRONG_TYPE: &str =
+    "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+// Programs match `Outcome` and `Found` exhaustively, so these enums cannot grow. A reply in RESP uses the
+// variant for answers that are already encoded for their client.
+
+impl Outcome {
+    pub(crate) fn reply(resp: Vec<u8>) -> Outcome {
+        Outcome::Etcd(Ok(resp))
+    }
+
+    /// Of an operation on a string that has met a collection.
+    pub(crate) fn wrong_type() -> Outcome {
+        Outcome::reply(error_reply(WRONG_TYPE))
+    }
+
+    /// No answer of etcd's begins as an error of RESP does.
+    pub(crate) fn is_wrong_type(&self) -> bool {
+        matches!(self, Outcome::Etcd(Ok(reply)) if reply.starts_with(b"-WRONGTYPE "))
+    }
+}
+
+impl Found {
+    pub(crate) fn reply(resp: Vec<u8>) -> Found {
+        Found::Etcd(Ok(resp))
+    }
+}
+
+impl Failure {
+    pub(crate) fn wrong_type() -> Failure {
+        Failure { code: FailureCode::NotPossible, message: WRONG_TYPE.to_owned(), leader: None }
+    }
+
+    pub(crate) fn is_wrong_type(&self) -> bool {
+        self.code == FailureCode::NotPossible && self.message == WRONG_TYPE
+    }
+}

@@ -6,7 +6,7 @@
 //! becomes part of the applied index. A state whose users or leases would be lost is not converted.
 
 use super::{
-    Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION, VERSION_OF_KEYS, VERSION_OF_USERS,
+    Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION_OF_KEYS, VERSION_OF_LOADS, VERSION_OF_USERS,
     read_head,
 };
 use crate::kv::machine::members_count_versions;
@@ -113,7 +113,9 @@ impl Downgrade {
             return Ok(());
         }
         let has_only_keys = self.version == VERSION_OF_KEYS;
-        if figures.loads.is_incomplete() {
+        if !head.databases.is_empty() {
+            return Err("collections, or keys outside database 0");
+        } else if figures.loads.is_incomplete() {
             return Err("an incomplete restore or import");
         } else if head.leases.has_negative_ids() {
             return Err("leases with negative ids");
@@ -125,7 +127,9 @@ impl Downgrade {
         let has_versions = members_count_versions(&head.membership);
         let version_bytes = if has_versions { figures.keys * VERSION_BYTES as u64 } else { 0 };
         let item_bytes = match figures.version {
-            VERSION => figures.key_and_value_bytes + figures.keys * ITEM_BYTES + version_bytes,
+            VERSION_OF_LOADS => {
+                figures.key_and_value_bytes + figures.keys * ITEM_BYTES + version_bytes
+            }
             _ => source_item_bytes,
         };
         self.strips_versions = has_versions && has_only_keys;

@@ -4,6 +4,7 @@
 use super::Value;
 use super::contents::Contents;
 use super::frozen::Frozen;
+use crate::kv::collections::CollectionRemains;
 
 /// A value shorter than this many bytes is freed at once, which costs no more than writing it did.
 const KEPT_BYTES_MIN: usize = 4 * 1024;
@@ -22,13 +23,19 @@ impl FreeBudget {
         FreeBudget { items, bytes }
     }
 
-    pub(super) fn has_some(&self) -> bool {
+    pub(in crate::kv) fn has_some(&self) -> bool {
         self.items > 0 && self.bytes > 0
     }
 
     /// An item with this many bytes is freed.
     pub(super) fn take(&mut self, bytes: usize) {
         self.items -= 1;
+        self.bytes = self.bytes.saturating_sub(bytes);
+    }
+
+    /// The same for a node of a tree with its items.
+    pub(in crate::kv) fn take_several(&mut self, items: usize, bytes: usize) {
+        self.items = self.items.saturating_sub(1 + items);
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 }
@@ -40,6 +47,7 @@ pub(super) struct Garbage {
     values: Vec<Value>,
     /// How many bytes the values have.
     value_bytes: usize,
+    pub collections: CollectionRemains,
 }
 
 impl Garbage {
@@ -66,6 +74,7 @@ impl Garbage {
         self.frozen.append(&mut other.frozen);
         self.values.append(&mut other.values);
         self.value_bytes += other.value_bytes;
+        self.collections.append(other.collections);
     }
 
     /// Returns the contents that were added last, if nothing was freed since.
@@ -80,6 +89,7 @@ impl Garbage {
             self.value_bytes -= value.len();
             budget.take(value.len());
         }
+        self.collections.free_some(&mut budget);
         while let Some(contents) = self.contents.last_mut() {
             contents.drop_some(&mut budget);
             if !contents.is_dropped() {
@@ -100,7 +110,7 @@ impl Garbage {
     pub fn items(&self) -> usize {
         let contents = self.contents.iter().map(|contents| contents.len() + contents.expiring());
         let frozen = self.frozen.iter().map(Frozen::old_items);
-        contents.chain(frozen).sum::<usize>() + self.values.len()
+        contents.chain(frozen).sum::<usize>() + self.values.len() + self.collections.len()
     }
 
     /// Bytes of values and flushed contents that are not freed yet.

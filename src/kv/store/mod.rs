@@ -1,27 +1,38 @@
 //! The keys and values: an ordered map, and a digest that follows every change.
+//!
+//! Unless a method says otherwise, it sees only the strings of its own database. `typed.rs` adds the
+//! collections, and `databases.rs` the other databases.
 
 mod contents;
+mod databases;
+mod events;
 mod frozen;
 mod garbage;
 mod hints;
 mod key;
 mod pages;
 mod scratch;
+mod typed;
 mod value;
 mod views;
 
 pub use contents::{Item, LOOK_AHEAD_KEYS};
+pub(crate) use events::{EventClass, KeyEvent};
 pub use garbage::FreeBudget;
 pub use key::Key;
+pub(crate) use typed::{Data, Stored};
 pub use value::{BUFFER_BYTES_MIN, BufferId, Value};
 pub(super) use views::View;
 
+use super::collections::{CollectionSaver, Collections};
 use super::history::{Effect, KeptChange, KeptItem, KeptValue};
 use super::work::{BYTES_PER_WORK, OP_WORK};
 use super::{History, KeyStat, LeaseId, Leases, Stay};
 use crate::raft::Index;
 use crate::util::codec::Malformed;
 use contents::Contents;
+use databases::Others;
+use events::Events;
 use frozen::Frozen;
 use garbage::Garbage;
 use std::collections::BTreeMap;
@@ -33,7 +44,11 @@ use xxhash_rust::xxh3::xxh3_64;
 #[derive(Debug, Default)]
 pub struct Store {
     contents: Contents,
+    pub(super) collections: Collections,
+    others: Others,
+    events: Events,
     frozen: Option<Frozen>,
+    frozen_collections: Option<CollectionSaver>,
     views: Views,
     garbage: Garbage,
     undo: Option<Undo>,
@@ -71,6 +86,9 @@ struct Undo {
     /// The newest is the last.
     stages: Vec<Stage>,
     revisions: Revisions,
+    collections: Collections,
+    /// How many events were kept before it.
+    events: usize,
 }
 
 /// What a transaction has changed up to its next flush, or up to its end.
@@ -104,9 +122,10 @@ impl Store {
         self.contents.get(key).map(|item| item.value.len())
     }
 
-    /// The index of the last entry that changed the key; 0 if the key does not exist.
+    /// The index of the last entry that changed a key of any type; 0 if the key does not exist.
     pub fn modified(&self, key: &[u8]) -> Index {
-        self.contents.get(key).map_or(0, |item| item.modified)
+        let of_collection = || self.collection(key).map_or(0, |slot| slot.modified);
+        self.contents.get(key).map_or_else(of_collection, |item| item.modified)
     }
 
     /// When a key was made and changed, how long it stays, and how long its value is.
@@ -114,9 +133,12 @@ impl Store {
         self.contents.get(key).map(|item| item.stat(self.contents.counted_since))
     }
 
-    /// When the next key expires, in milliseconds of Unix time.
+    /// When the next key or field of any database expires, in milliseconds of Unix time.
     pub fn next_expiry(&self) -> Option<u64> {
-        self.contents.first_to_go().map(|(at, _)| *at)
+        let of_strings = self.contents.first_to_go().map(|(at, _)| *at);
+        let of_collections = self.collections.first_due().map(|(at, _)| at);
+        let of_others = self.others.0.iter().filter_map(Store::next_expiry);
+        of_others.chain(of_strings).chain(of_collections).min()
     }
 
     /// The key that expires first, if it has expired.
@@ -207,9 +229,10 @@ impl Store {
     }
 
     /// A digest that is equal for equal contents, whatever their history: the sum of the hashes of all
-    /// items. Each hash covers the key, its value and the time at which it expires.
+    /// keys, in all databases. Each hash covers the key, its value and the time at which it expires.
     pub fn digest(&self) -> u64 {
-        self.contents.digest
+        let own = self.contents.digest.wrapping_add(self.collections.digest());
+        if self.others.0.is_empty() { own } else { own.wrapping_add(self.digest_of_others()) }
     }
 
     /// The newest changes.
@@ -278,17 +301,34 @@ impl Store {
     pub(super) fn freeze(&mut self, applied: Index) {
         self.thaw();
         self.frozen = Some(Frozen::new(applied, self.contents.counted_since));
+        self.frozen_collections = Some(CollectionSaver::new(self.collections.clone()));
+        self.others.0.iter_mut().for_each(|other| other.freeze(applied));
     }
 
     pub(super) fn thaw(&mut self) {
         if let Some(frozen) = self.frozen.take() {
             self.garbage.add_frozen(frozen);
         }
+        self.thaw_collections();
+        self.others.0.iter_mut().for_each(Store::thaw);
+    }
+
+    fn thaw_collections(&mut self) {
+        if let Some(saver) = self.frozen_collections.take() {
+            self.garbage.collections.add_all(saver.collections);
+        }
     }
 
     /// Appends the next items of the frozen contents ([`Frozen::take`]). Returns whether that was all of
-    /// them.
+    /// them. The collections and the other databases come first.
     pub(super) fn take_frozen(&mut self, out: &mut Vec<u8>, bytes_max: usize) -> bool {
+        if self.frozen_collections.as_mut().is_some_and(|saver| !saver.take(out, bytes_max)) {
+            return false;
+        }
+        self.thaw_collections();
+        if !self.others.0.iter_mut().all(|other| other.take_frozen(out, bytes_max)) {
+            return false;
+        }
         let Some(frozen) = &mut self.frozen else { return true };
         let is_all = frozen.take(&self.contents, out, bytes_max);
         if is_all {
@@ -351,7 +391,7 @@ impl Store {
 
     /// The work of all entries so far; see `work.rs`.
     pub fn work(&self) -> u64 {
-        self.meter.0
+        self.meter.0 + self.others.0.iter().map(|other| other.meter.0).sum::<u64>()
     }
 
     // The five ways in which anything ever changes.
@@ -365,10 +405,15 @@ impl Store {
         let effect = Effect::Set { stay, value: kept };
         let (since, history) = (self.contents.counted_since, &mut self.history);
         let value_and_shared = (value, shared.as_ref());
+        let mut is_new = false;
         let replaced = self.contents.write(key, value_and_shared, (modified, stay), |item| {
+            is_new = item.is_none();
             let before = item.map(|item| KeptItem::of(item, since));
             history.record(KeptChange { key, before, effect });
         });
+        if is_new && !self.remove_collection(key) {
+            self.note_event(EventClass::New, "new", key);
+        }
         self.discard(replaced);
         self.count_work(key.len() + value.len());
     }
@@ -419,6 +464,8 @@ impl Store {
     /// Removes all keys at once. [`Store::free_some`] frees their memory. A snapshot that is being taken
     /// keeps them.
     pub(super) fn flush(&mut self, at: Index) {
+        self.note_event(EventClass::Flushed, "flushdb", b"");
+        self.garbage.collections.add_all(std::mem::take(&mut self.collections));
         if self.is_empty() {
             return;
         }
@@ -448,17 +495,26 @@ impl Store {
     /// Begins a transaction, which [`Store::roll_back`] can undo.
     pub(super) fn begin(&mut self) {
         let (stages, revisions) = (vec![Stage::default()], self.revisions);
-        self.undo = Some(Undo { stages, revisions });
+        let (collections, events) = (self.collections.clone(), self.events.kept.len());
+        self.undo = Some(Undo { stages, revisions, collections, events });
     }
 
     pub(super) fn commit(&mut self) {
-        self.undo = None;
+        if let Some(undo) = self.undo.take() {
+            self.garbage.collections.add_all(undo.collections);
+            self.others.0.iter_mut().for_each(Store::commit);
+        }
     }
 
     /// Undoes all changes since `begin`.
     pub(super) fn roll_back(&mut self) {
         self.history.take_back();
-        let Some(Undo { stages, revisions }) = self.undo.take() else { return };
+        let Some(Undo { stages, revisions, collections, events }) = self.undo.take() else {
+            return;
+        };
+        self.others.0.iter_mut().filter(|other| other.undo.is_some()).for_each(Store::roll_back);
+        self.garbage.collections.add_all(std::mem::replace(&mut self.collections, collections));
+        self.events.kept.truncate(events);
         self.revisions = revisions;
         for stage in stages.into_iter().rev() {
             if let Some(flush) = stage.flush {
@@ -490,15 +546,26 @@ impl Store {
     /// Frees another store little by little, like flushed items.
     pub(super) fn free_slowly(&mut self, mut other: Store) {
         self.history.succeed(std::mem::take(&mut other.history));
+        self.views.take_over(std::mem::take(&mut other.views));
+        other.commit();
         other.thaw();
-        self.views.take_over(other.views);
-        self.garbage.append(other.garbage);
-        self.garbage.add_contents(other.contents);
+        for database in std::mem::take(&mut other.others.0).into_iter().chain([other]) {
+            self.garbage.append(database.garbage);
+            self.garbage.add_contents(database.contents);
+            self.garbage.collections.add_all(database.collections);
+        }
     }
 
     /// Frees some of the memory that the store no longer uses.
     pub(super) fn free_some(&mut self, budget: FreeBudget) {
-        self.garbage.free_some(budget);
+        // A transaction that is undone takes back what it has flushed.
+        if self.undo.is_none() {
+            self.others
+                .0
+                .iter_mut()
+                .for_each(|other| self.garbage.append(std::mem::take(&mut other.garbage)));
+            self.garbage.free_some(budget);
+        }
         self.history.maintain(self.revisions.oldest, self.stored_bytes());
         self.views.free_some(budget);
     }

@@ -19,7 +19,7 @@ impl Store {
     pub fn empty_scratch<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) {
         keys.take(SCRATCH_KEYS_KEPT).for_each(|key| drop(self.contents.remove(key)));
         (self.garbage, self.leases) = Default::default();
-        if !self.is_empty() {
+        if self.total_keys() > 0 {
             *self = Store::scratch();
         }
     }

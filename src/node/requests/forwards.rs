@@ -1,6 +1,7 @@
 //! Client requests that this node has forwarded to the leader, until they are answered.
 
-use crate::kv::{Answer, Command, Failure, FailureCode, Request};
+use super::long_outcomes::{LEFT_OUT, LongOutcomes};
+use crate::kv::{Answer, COLLECTIONS_LEVEL, Command, Executed, Failure, FailureCode, Request};
 use crate::node::requests::own_reads::question;
 use crate::node::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
 use crate::node::{HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
@@ -26,6 +27,7 @@ pub(in crate::node) struct Forwards {
     /// The leader's answers to changes of users that this node has yet to apply: the index of the entry,
     /// and the id of the forwarded request.
     early_answers: Vec<(Index, u64, Answer)>,
+    long_outcomes: LongOutcomes,
 }
 
 impl Forwards {
@@ -37,6 +39,16 @@ impl Forwards {
     pub fn ids(&self, to: Option<NodeId>) -> Vec<u64> {
         let matching = self.by_id.iter().filter(|(_, it)| to.is_none_or(|peer| it.to.0 == peer));
         matching.map(|(id, _)| *id).collect()
+    }
+
+    /// This node has applied a command whose outcome the leader does not send.
+    pub fn keep_long_outcome(&mut self, command: &[u8], executed: Executed) {
+        let asking = self.by_id.iter().rfind(|(_, it)| {
+            matches!(&it.request, Request::Write { command: own } if Command::differs_only_in_stamp(own, command))
+        });
+        if let Some((id, _)) = asking {
+            self.long_outcomes.keep(*id, executed);
+        }
     }
 
     fn first_expired(&self, now_ticks: u64) -> Option<u64> {
@@ -65,6 +77,13 @@ impl Node {
                 number(leader)
             );
             let failure = failure(FailureCode::NoLeader, what);
+            return self.answers.push((ticket, Answer::Failed(failure)));
+        }
+        if request.needs_collections()
+            && self.peers.get(leader).is_some_and(|it| it.version < COLLECTIONS_LEVEL)
+        {
+            let what = "the leader has an older version, which cannot do this; nothing was done";
+            let failure = failure(FailureCode::NoLeader, what.to_owned());
             return self.answers.push((ticket, Answer::Failed(failure)));
         }
         let id = self.next_id();
@@ -120,9 +139,11 @@ impl Node {
     /// this node has applied it too. So what the client does next sees it, and so does the revision in
     /// the header of an answer to a client of etcd.
     fn end_when_applied(&mut self, id: u64, answer: Answer) {
+        let is_left_out =
+            matches!(&answer, Answer::Written { outcome, .. } if *outcome == LEFT_OUT);
         let must_wait = self.forwards.by_id.get(&id).is_some_and(|forwarded| {
             matches!(&forwarded.request, Request::Write { command }
-                if Command::changes_users(command) || Command::changes_leases(command))
+                if (is_left_out && forwarded.request.needs_collections()) || Command::changes_users(command) || Command::changes_leases(command))
         });
         match answer {
             Answer::Written { index, .. } if must_wait && index > self.machine.applied() => {
@@ -149,8 +170,11 @@ impl Node {
     }
 
     /// A forwarded request has its final answer.
-    pub(in crate::node) fn end_forward(&mut self, id: u64, answer: Answer) {
+    pub(in crate::node) fn end_forward(&mut self, id: u64, mut answer: Answer) {
         let Some(forwarded) = self.forwards.by_id.remove(&id) else { return };
+        let Forwards { by_id, long_outcomes, .. } = &mut self.forwards;
+        long_outcomes.complete(&mut answer);
+        long_outcomes.forget_before(by_id.first_key_value().map_or(u64::MAX, |(id, _)| *id));
         let is_not_done =
             matches!(&answer, Answer::Failed(failure) if !failure.code.outcome_is_unknown());
         self.answers.push((forwarded.ticket, answer));

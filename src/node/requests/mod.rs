@@ -1,9 +1,11 @@
 //! Requests and their answers: which the leader carries out, which are forwarded to it, and which wait
 //! while leadership changes hands.
 
+mod commands;
 pub(in crate::node) mod forwards;
 pub(in crate::node) mod held;
 mod in_order;
+pub(in crate::node) mod long_outcomes;
 pub(in crate::node) mod order;
 pub(in crate::node) mod own_reads;
 pub(in crate::node) mod pending_writes;
@@ -534,6 +536,7 @@ pub fn request_bytes(request: &Request) -> usize {
             bounds.into_iter().flatten().map(|bytes| KEY_BYTES + bytes.len()).sum()
         }
         Request::Read(ReadOp::Expiry(key) | ReadOp::Stat(key) | ReadOp::Etcd(key)) => key.len(),
+        Request::Read(ReadOp::Redis(read)) => KEY_BYTES + read.bytes(),
         Request::Lease(LeaseRequest::KeepAlive { ids }) => size_of_val(ids.as_slice()),
         Request::Read(ReadOp::RandomKey | ReadOp::Digest)
         | Request::Digest

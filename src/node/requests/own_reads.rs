@@ -328,9 +328,7 @@ impl Node {
             return self.answer(origin, answer);
         }
         let id = self.next_id();
-        match self.carry_out_read(&request, id) {
-            Some(answer) => self.answer(origin, answer),
-            None => self.reads.add_search(id, origin, request),
-        }
+        let found = self.carry_out_read(origin, &request, id);
+        self.answer_read(id, origin, found.unwrap_or(super::reads::Wanted::Request(request)));
     }
 }

@@ -1,5 +1,6 @@
 //! Reads: when each is carried out, and when its answer may leave.
 
+use super::commands::{LongCommands, Unfinished};
 use super::*;
 use crate::kv::RANGE_WORK_MAX;
 use crate::kv::etcd::Reply;
@@ -18,6 +19,7 @@ pub(in crate::node) struct Reads {
     early: BTreeSet<(Index, ReadId)>,
     /// Confirmed reads that look at many keys. They wait here, so that short reads can overtake them.
     searches: VecDeque<Search>,
+    pub commands: LongCommands,
     /// Steps that all searches together have taken.
     search_steps: u64,
 }
@@ -33,9 +35,11 @@ struct PendingRead {
 }
 
 #[derive(Debug)]
-enum Wanted {
+pub(in crate::node) enum Wanted {
     /// The answer was read already. It is valid if this node led at that time.
     Found(Answer),
+    /// The same for a command that has begun its reply.
+    Unfinished(Box<Unfinished>),
     Request(Request),
 }
 
@@ -48,11 +52,11 @@ struct Search {
 
 impl Reads {
     pub fn len(&self) -> usize {
-        self.pending.len() + self.searches.len()
+        self.pending.len() + self.searches.len() + self.commands.len()
     }
 
     pub fn has_searches(&self) -> bool {
-        !self.searches.is_empty()
+        !self.searches.is_empty() || !self.commands.is_empty()
     }
 
     pub fn search_steps(&self) -> u64 {
@@ -75,7 +79,8 @@ impl Reads {
     /// Everybody who waits for an answer.
     pub fn into_origins(self) -> impl Iterator<Item = Origin> {
         let searches = self.searches.into_iter().map(|search| search.origin);
-        self.pending.into_values().map(|read| read.origin).chain(searches)
+        let commands = self.commands.into_iter().map(|(origin, _)| origin);
+        self.pending.into_values().map(|read| read.origin).chain(searches).chain(commands)
     }
 }
 
@@ -105,8 +110,8 @@ impl Node {
         // Writes that its client made under an earlier leader may be missing from this log.
         let index = read_index.max(after.min(self.raft.log().last().index));
         let is_applied = index == self.machine.applied();
-        let found = if is_applied { self.carry_out_read(&request, id) } else { None };
-        let wanted = found.map_or(Wanted::Request(request), Wanted::Found);
+        let found = if is_applied { self.carry_out_read(origin, &request, id) } else { None };
+        let wanted = found.unwrap_or(Wanted::Request(request));
         self.reads.pending.insert(id, PendingRead { origin, wanted, index, is_confirmed: false });
         if !is_applied {
             self.reads.early.insert((index, id));
@@ -116,11 +121,21 @@ impl Node {
 
     /// `None` if the read must wait until this node has proved that it leads: it looks at many keys,
     /// begins a backup, or renews a lease.
-    pub(in crate::node) fn carry_out_read(&self, request: &Request, id: ReadId) -> Option<Answer> {
+    pub(in crate::node) fn carry_out_read(
+        &self,
+        origin: Origin,
+        request: &Request,
+        id: ReadId,
+    ) -> Option<Wanted> {
+        if let Request::Read(op) = request
+            && let Some(command) = op.command()
+        {
+            return Some(self.begin_command(origin, command, id));
+        }
         match request {
             Request::Backup(_) | Request::Lease(_) => None,
             Request::Read(op) if op.is_search() => None,
-            request => Some(self.read_answer(request, id, usize::MAX).0),
+            request => Some(Wanted::Found(self.read_answer(request, id, usize::MAX).0)),
         }
     }
 
@@ -129,12 +144,12 @@ impl Node {
         while let Some(&(_, id)) = self.reads.early.first().filter(|read| read.0 <= index) {
             self.reads.early.pop_first();
             let found = self.reads.pending.get(&id).and_then(|read| match &read.wanted {
-                Wanted::Request(request) => self.carry_out_read(request, id),
-                Wanted::Found(_) => None,
+                Wanted::Request(request) => self.carry_out_read(read.origin, request, id),
+                Wanted::Found(_) | Wanted::Unfinished(_) => None,
             });
             let Some(read) = self.reads.pending.get_mut(&id) else { continue };
-            if let Some(answer) = found {
-                read.wanted = Wanted::Found(answer);
+            if let Some(found) = found {
+                read.wanted = found;
             }
             if read.is_confirmed {
                 self.confirm_read(id);
@@ -164,7 +179,7 @@ impl Node {
         if read.index <= self.machine.applied()
             && let Some(read) = self.reads.pending.remove(&id)
         {
-            self.answer_read(id, read);
+            self.answer_read(id, read.origin, read.wanted);
         }
     }
 
@@ -204,16 +219,17 @@ impl Node {
     }
 
     /// Answers a confirmed read. A search joins the queue instead.
-    fn answer_read(&mut self, id: ReadId, read: PendingRead) {
-        let answer = match read.wanted {
+    pub(in crate::node) fn answer_read(&mut self, id: ReadId, origin: Origin, wanted: Wanted) {
+        let answer = match wanted {
             Wanted::Found(answer) => answer,
+            Wanted::Unfinished(command) => return self.reads.commands.push_back((origin, command)),
             Wanted::Request(Request::Backup(_)) => self.begin_backup(),
             Wanted::Request(Request::Lease(request)) => {
-                return self.answer_about_leases(read.origin, &request);
+                return self.answer_about_leases(origin, &request);
             }
-            Wanted::Request(request) => return self.reads.add_search(id, read.origin, request),
+            Wanted::Request(request) => return self.reads.add_search(id, origin, request),
         };
-        self.answer(read.origin, answer);
+        self.answer(origin, answer);
     }
 
     /// Reads this node's present state. It may be out of date.
@@ -240,10 +256,16 @@ impl Node {
         let (index, leader) = (self.machine.applied(), raft::number(self.raft.id()));
         let (store, mut steps) = (self.machine.store(), 0);
         let answer = match request {
-            Request::Get { key } => Answer::Value { value: store.get(key), index, leader },
-            Request::Digest => {
-                Answer::Digest { digest: store.digest(), keys: store.len() as u64, index, leader }
-            }
+            Request::Get { key } => match store.get(key) {
+                None if store.is_collection(key) => Answer::Failed(Failure::wrong_type()),
+                value => Answer::Value { value, index, leader },
+            },
+            Request::Digest => Answer::Digest {
+                digest: store.digest(),
+                keys: store.total_keys() as u64,
+                index,
+                leader,
+            },
             Request::Backup(_) => {
                 let what = "a backup needs a leader that knows it leads; ask without READONLY";
                 Answer::Failed(failure(FailureCode::NotPossible, what.to_string()))

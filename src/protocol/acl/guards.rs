@@ -20,6 +20,10 @@ pub(crate) fn first_channel(user: &User, args: &[&[u8]]) -> Result<(), Denial> {
     channels(user, args.get(..1).unwrap_or_default())
 }
 
+pub(crate) fn all_keys(user: &User) -> Result<(), Denial> {
+    check_prefix(user, b"")
+}
+
 /// `RANGE` reads all keys between its first two arguments.
 pub(crate) fn range(user: &User, args: &[&[u8]]) -> Result<(), Denial> {
     let [start, end, ..] = args else { return Ok(()) };

@@ -147,6 +147,7 @@ fn attached_by(op: TimedOp<'_>, visit: &mut dyn FnMut(&'static str, &[u8], Lease
                 }
             }
         }
-        TimedOp::RemoveExpired { .. } => {}
+        // The other databases have no leases, and no command of Redis gives one to a key.
+        TimedOp::RemoveExpired { .. } | TimedOp::Redis(_) => {}
     }
 }

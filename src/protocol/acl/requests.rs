@@ -305,7 +305,7 @@ pub(super) fn name_of_timed(op: &TimedOp<'_>) -> &'static str {
         TimedOp::Expire { get: true, .. } => "getex",
         TimedOp::Expire { .. } => "expire",
         TimedOp::RemoveExpired { .. } => "del",
-        TimedOp::Transaction(_) => "exec",
+        TimedOp::Transaction(_) | TimedOp::Redis(_) => "exec",
     }
 }
 
@@ -347,6 +347,8 @@ fn check_timed(user: &User, op: TimedOp<'_>) -> Result<(), Denial> {
         TimedOp::Expire { key, .. } => check(user, name, [key], KeyAccess::WRITE),
         // Only leaders send it, and a client is refused for that.
         TimedOp::RemoveExpired { .. } => Ok(()),
+        // Only text commands become such a write, and their rows say what they need.
+        TimedOp::Redis(_) => check_all_keys(user),
         TimedOp::Transaction(transaction) => check_transaction(user, transaction),
     }
 }
@@ -382,6 +384,8 @@ fn check_read(user: &User, op: &ReadOp) -> Result<(), Denial> {
         ReadOp::Etcd(request) => {
             touched_by_range(request).map_or(Ok(()), |touch| check_touch(user, touch))
         }
+        // Only text commands become such a read, and their rows say what they need.
+        ReadOp::Redis(_) => check_all_keys(user),
         ReadOp::RandomKey => check_name(user, "randomkey"),
         ReadOp::Digest => check_name(user, "digest"),
         ReadOp::Range(Range { with_values: false, .. }) => check_name(user, "scan"),

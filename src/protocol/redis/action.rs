@@ -6,6 +6,8 @@ use super::{
     ClientCommand, CommandQuery, ConfigQuery, Edit, Greeting, PubSubQuery, RaftQuery, ScriptCall,
     ScriptQuery, SentinelQuery, Shape, Subscribe,
 };
+use crate::kv::collections::Type;
+use crate::kv::redis::Db;
 use crate::kv::{Command, Range, ReadOp, Request, RequestId, TimedOp, WriteOp};
 use crate::protocol::acl::{AclQuery, Credentials};
 use crate::raft::Index;
@@ -28,6 +30,7 @@ pub(crate) enum Action {
     Scan {
         cursor: u64,
         range: Range,
+        only: Option<Type>,
     },
     Transaction(TransactionCommand),
     /// The client's node answers without the store.
@@ -61,6 +64,9 @@ pub(crate) enum Local {
     Help {
         topics: Vec<Vec<u8>>,
     },
+    /// The usage of the subcommands of this command.
+    Subcommands(&'static str),
+    Select(Db),
     Quit,
     Reset,
     Hello(Greeting),

@@ -1,8 +1,58 @@
-//! What handlers need besides [`Args`]: copies of arguments, and the errors for unknown names.
+//! What a handler gets, and the errors for unknown commands.
 
+use super::scope::Scope;
 use super::table;
+use crate::kv::Limits;
 pub(crate) use crate::kv::redis::args::*;
+use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
+
+/// The beginnings of the names of commands that Redis has and raftkv does not, with what they are for.
+const UNSUPPORTED: [(&str, &str); 7] = [
+    ("geo", "geospatial indexes"),
+    ("pf", "HyperLogLog"),
+    ("module", "modules"),
+    ("fcall", "functions"),
+    ("cluster", "cluster mode"),
+    ("asking", "cluster mode"),
+    ("swapdb", "swapping of databases"),
+];
+
+/// The arguments that the handler has not read yet, and what else it may depend on.
+#[derive(Debug)]
+pub(crate) struct Args<'a> {
+    pub call: table::Call<'a>,
+    /// The limits of all members, because what goes into the log has to fit them.
+    pub limits: &'a Limits,
+    pub scope: Scope,
+    unread: crate::kv::redis::args::Args<'a>,
+}
+
+impl<'a> Args<'a> {
+    #[inline]
+    pub fn new(call: table::Call<'a>, limits: &'a Limits, scope: Scope) -> Self {
+        Args {
+            call,
+            limits,
+            scope,
+            unread: crate::kv::redis::args::Args::new(call.row.name, call.args),
+        }
+    }
+}
+
+impl<'a> Deref for Args<'a> {
+    type Target = crate::kv::redis::args::Args<'a>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.unread
+    }
+}
+
+impl DerefMut for Args<'_> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.unread
+    }
+}
 
 pub(crate) fn owned(args: &[&[u8]]) -> Vec<Vec<u8>> {
     args.iter().map(|arg| arg.to_vec()).collect()
@@ -24,6 +74,13 @@ pub(crate) fn unknown_subcommand<T>(args: &mut Args<'_>) -> Result<T, String> {
 }
 
 pub(super) fn unknown_command(name: &[u8], args: &[&[u8]]) -> String {
+    let begins = |start: &str| {
+        name.get(..start.len()).is_some_and(|it| it.eq_ignore_ascii_case(start.as_bytes()))
+    };
+    if let Some((_, what)) = UNSUPPORTED.iter().find(|(start, _)| begins(start)) {
+        let name = start_of(name, SHOWN_BYTES_MAX);
+        return format!("ERR unknown command '{name}': raftkv does not support {what}");
+    }
     let mut shown = String::new();
     for argument in args {
         let Some(left) = SHOWN_BYTES_MAX.checked_sub(shown.len()).filter(|left| *left > 0) else {

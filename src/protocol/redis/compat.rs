@@ -407,13 +407,13 @@ fn text_command(call: &Call<'_>, limits: &Limits) -> TextCommand {
         }
         Action::Edit(edit) => TextCommand::Edit(edit),
         Action::Script(call) => TextCommand::Script(call),
-        Action::Scan { cursor, range } => TextCommand::Scan { cursor, range },
+        Action::Scan { cursor, range, .. } => TextCommand::Scan { cursor, range },
         Action::Transaction(TransactionCommand::Multi) => TextCommand::Multi,
         Action::Transaction(TransactionCommand::Exec(id)) => TextCommand::Exec(id),
         Action::Transaction(TransactionCommand::Discard) => TextCommand::Discard,
         Action::Transaction(TransactionCommand::Watch(keys)) => TextCommand::Watch(keys),
         Action::Transaction(TransactionCommand::Unwatch) => TextCommand::Unwatch,
-        Action::Local(Local::Ok) => TextCommand::Ok,
+        Action::Local(Local::Ok | Local::Select(0)) => TextCommand::Ok,
         Action::Local(Local::Error(error)) => TextCommand::Error(error),
         Action::Local(Local::Ping(message)) => TextCommand::Ping(message),
         Action::Local(Local::Echo(message)) => TextCommand::Echo(message),
@@ -440,7 +440,10 @@ fn text_command(call: &Call<'_>, limits: &Limits) -> TextCommand {
         Action::Local(Local::PubSub(query)) => TextCommand::PubSub(query),
         Action::Local(Local::Sentinel(query)) => TextCommand::Sentinel(query),
         Action::Local(Local::Role) => TextCommand::Role,
-        Action::Local(Local::Help { .. }) => TextCommand::Help,
+        Action::Local(Local::Select(_)) => {
+            TextCommand::Error("ERR DB index is out of range".into())
+        }
+        Action::Local(Local::Help { .. } | Local::Subcommands(_)) => TextCommand::Help,
         Action::Local(Local::Word(FourLetterWord::Ruok)) => TextCommand::Word(Word::Ruok),
         Action::Local(Local::Word(FourLetterWord::Srvr)) => TextCommand::Word(Word::Srvr),
         Action::Local(Local::Word(FourLetterWord::Mntr)) => TextCommand::Word(Word::Mntr),

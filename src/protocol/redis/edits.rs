@@ -1,5 +1,5 @@
-//! Commands that change a value in ways for which the log has no operation: `SETRANGE`, `SETBIT`,
-//! `INCRBYFLOAT`, `RENAME`, `RENAMENX` and `COPY`.
+//! `SETRANGE`, `SETBIT`, `INCRBYFLOAT`, `RENAME`, `RENAMENX` and `COPY` below feature level 7, where the log
+//! has no operation for them.
 //!
 //! The client's node reads the value and makes the new one. It writes that only if the keys have not
 //! changed meanwhile, as a client does with `WATCH`. Both steps are transactions, so nodes of every
@@ -154,6 +154,11 @@ impl Edit {
 
     /// What follows from the read. Fails if another node has answered something else.
     pub fn go_on(&self, read: &[StepOutcome], limits: &Limits) -> Result<Edited, String> {
+        if matches!(read.get(1), Some(StepOutcome::Found(Found::Etcd(_)))) {
+            return Err(
+                "TRYAGAIN the key holds the cluster's first collection; nothing was done".into()
+            );
+        }
         let [
             StepOutcome::Found(Found::Versions(versions)),
             StepOutcome::Found(Found::Values(values)),

@@ -89,3 +89,12 @@ pub fn markdown_table() -> String {
     }
     text
 }
+
+/// The reply to the subcommand `HELP` of this command.
+pub(crate) fn put_subcommands(out: &mut Vec<u8>, name: &str) {
+    let rows = super::find(name.as_bytes()).map_or(&[][..], |row| row.subcommands);
+    let title = format!("{} <subcommand> [<arg> ...]. Subcommands are:", name.to_ascii_uppercase());
+    let summaries: Vec<String> = rows.iter().map(|row| format!("    {}", row.summary)).collect();
+    let lines = rows.iter().zip(&summaries).flat_map(|(row, summary)| [row.usage, summary]);
+    super::resp::put_lines(out, &std::iter::once(&*title).chain(lines).collect::<Vec<_>>());
+}

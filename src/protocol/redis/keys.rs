@@ -7,8 +7,8 @@
 //! | `RENAME key new` | `key(0, ReadWrite), key(1, Write)` |
 //! | `BLPOP key [key ...] timeout` | `keys_from(0, ReadWrite).except_last(1)` |
 //! | `ZUNIONSTORE destination numkeys key [key ...]` | `key(0, Write), counted(1, Read)` |
-//! | `XREAD ... STREAMS key [key ...] id [id ...]` | `half_after("streams", 0, Read)` |
-//! | `SORT key ... [STORE destination]` | `key(0, Read), found_by(sort_destination, Write)` |
+//! | `XREAD ... STREAMS key [key ...] id [id ...]` | `found_by(streams, Read)` |
+//! | `SORT key ... [STORE destination]` | `key(0, Read), found_by(destination, Write)` |
 
 use crate::kv::{KeyAccess, parse_integer};
 use std::ops::Range;
@@ -39,7 +39,6 @@ enum Positions {
     One(usize),
     ToEnd { first: usize, step: usize, except_last: usize },
     Counted { count_at: usize },
-    HalfAfter { keyword: &'static str, search_from: usize },
     FoundBy(fn(&[&[u8]]) -> Range<usize>),
 }
 
@@ -62,25 +61,13 @@ pub(crate) const fn counted(count_at: usize, access: Access) -> KeySpec {
     KeySpec { positions: Positions::Counted { count_at }, access }
 }
 
-/// The first half of the arguments after a keyword.
-#[cfg_attr(not(test), expect(dead_code, reason = "commands on streams need it"))]
-pub(crate) const fn half_after(
-    keyword: &'static str,
-    search_from: usize,
-    access: Access,
-) -> KeySpec {
-    KeySpec { positions: Positions::HalfAfter { keyword, search_from }, access }
-}
-
 /// For keys that only a parser of the options can find.
-#[cfg_attr(not(test), expect(dead_code, reason = "commands with a STORE option need it"))]
 pub(crate) const fn found_by(find: fn(&[&[u8]]) -> Range<usize>, access: Access) -> KeySpec {
     KeySpec { positions: Positions::FoundBy(find), access }
 }
 
 impl KeySpec {
     /// After [`keys_from`]: the last arguments are not keys.
-    #[cfg_attr(not(test), expect(dead_code, reason = "blocking commands need it"))]
     pub const fn except_last(self, except_last: usize) -> KeySpec {
         let Positions::ToEnd { first, step, .. } = self.positions else {
             panic!("only keys that reach the end can leave out the last arguments")
@@ -99,12 +86,6 @@ impl KeySpec {
                 let count = args.get(count_at).and_then(|count| parse_integer(count));
                 let count = count.and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
                 (count_at + 1..count.saturating_add(count_at + 1), 1)
-            }
-            Positions::HalfAfter { keyword, search_from } => {
-                let is_keyword = |at: &usize| args[*at].eq_ignore_ascii_case(keyword.as_bytes());
-                let first =
-                    (search_from..args.len()).find(is_keyword).map_or(args.len(), |at| at + 1);
-                (first..first + (args.len() - first) / 2, 1)
             }
             Positions::FoundBy(find) => (find(args), 1),
         };
@@ -134,7 +115,7 @@ impl KeySpec {
             Positions::ToEnd { first, step, except_last } => {
                 Some((first as i64 + 1, -1 - except_last as i64, step as i64))
             }
-            Positions::Counted { .. } | Positions::HalfAfter { .. } | Positions::FoundBy(_) => None,
+            Positions::Counted { .. } | Positions::FoundBy(_) => None,
         }
     }
 }
@@ -170,9 +151,6 @@ mod tests {
             (counted(0, Read), "3 a b", ""),
             (counted(0, Read), "-1 a", ""),
             (counted(0, Read), "9223372036854775807 a", ""),
-            (half_after("streams", 0, Read), "COUNT 1 STREAMS a b 0 0", "a b"),
-            (half_after("streams", 3, Read), "GROUP streams me STREAMS a >", "a"),
-            (half_after("streams", 3, Read), "a b", ""),
             (last, "a STORE b", "b"),
         ] {
             let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

@@ -21,6 +21,7 @@ mod lcs;
 mod parts;
 mod reply;
 pub mod resp;
+mod scope;
 pub(super) mod table;
 
 pub(crate) use action::{Action, FourLetterWord, Local, TransactionCommand};
@@ -41,17 +42,18 @@ pub use compat::{
     transaction_to_resp,
 };
 pub use edits::{Edit, Edited, transaction, transaction_once};
-pub(crate) use help::help_on;
 pub use help::{help, markdown_table};
+pub(crate) use help::{help_on, put_subcommands};
 pub(crate) use reply::user_error;
 pub(crate) use reply::{ExecPart, Format, Formatter, exec_to_resp};
 pub use reply::{Reply, Shape, answer_to_resp};
+pub(crate) use scope::{Scope, Support};
 pub use table::AllowedCommands;
 pub(crate) use table::{Call, Flag, Row, find};
 
-/// The version of Redis that this server is compatible with: the first one with all subcommands of
-/// `CLIENT` that exist here.
-pub const REDIS_VERSION: &str = "7.2.0";
+/// The version of Redis that this server is compatible with: the first one whose hashes have fields
+/// that expire.
+pub const REDIS_VERSION: &str = "7.4.0";
 
 /// How other protocols begin whose clients send the first line, in upper case.
 const OTHER_PROTOCOLS: [(&[u8], &str); 6] = [

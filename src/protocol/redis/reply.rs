@@ -83,7 +83,8 @@ impl Formatter {
 
     fn put_step(&self, step: &StepOutcome, version: Version, out: &mut Vec<u8>) {
         match step {
-            StepOutcome::Written(Outcome::Refused(_)) => {
+            StepOutcome::Written(Outcome::Refused(_) | Outcome::Etcd(_))
+            | StepOutcome::Found(Found::Etcd(_)) => {
                 put_step(out, Reply { shape: Shape::Plain, version }, step);
             }
             StepOutcome::Written(_) | StepOutcome::Found(_) => self.0(step, version, out),
@@ -238,6 +239,7 @@ fn put_digest(out: &mut Vec<u8>, version: Version, digest: u64, keys: u64, index
 
 fn put_found(out: &mut Vec<u8>, reply: Reply, found: &Found) {
     match (found, reply.shape) {
+        (Found::Etcd(Ok(resp)), _) => out.extend_from_slice(resp),
         (Found::Values(values), Shape::First) => match values.first() {
             Some(Some(value)) => put_bulk(out, value),
             _ => put_null(out, reply.version),
@@ -348,8 +350,9 @@ fn put_outcome(out: &mut Vec<u8>, reply: Reply, outcome: &Outcome) {
                 steps.iter().for_each(|step| put_step(out, reply, step));
             }
         },
+        Outcome::Etcd(Ok(resp)) => out.extend_from_slice(resp),
         // No text command leads to it.
-        Outcome::Etcd(_) => put_null(out, reply.version),
+        Outcome::Etcd(Err(_)) => put_null(out, reply.version),
         Outcome::SessionOpened { session } => put_bulk(out, session.to_string().as_bytes()),
         Outcome::Refused(refusal) => put_error(
             out,
@@ -425,7 +428,7 @@ fn put_failure(out: &mut Vec<u8>, failure: &Failure) {
             format!("OOM command not allowed when used memory > 'maxmemory'. {}", failure.message);
         return put_error(out, &error);
     }
-    if failure.is_denial() {
+    if failure.is_denial() || failure.is_wrong_type() {
         return put_error(out, &failure.message);
     }
     let word = match failure.code {

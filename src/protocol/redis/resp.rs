@@ -16,8 +16,8 @@ pub const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// The most arguments of an array that are read or skipped. With more, the stream counts as broken (as
 /// in Redis).
 pub const MULTIBULK_COUNT_MAX: i64 = 1024 * 1024;
-/// The most arguments of a command, including its name. Whenever more of a command arrives, the parser
-/// reads it from the beginning, and this limits the work.
+/// The most arguments of a command without keys, including its name. One with keys may have as many as
+/// fit into a request.
 pub const ARGUMENTS_MAX: usize = 1024;
 /// Room that is allocated for arguments before they are read. Most commands have no more.
 const ROOM_FOR_ARGUMENTS: usize = 8;
@@ -37,7 +37,7 @@ pub struct TextLimits {
 impl TextLimits {
     pub fn new(limits: &Limits) -> Self {
         TextLimits {
-            arguments_max: ARGUMENTS_MAX,
+            arguments_max: MULTIBULK_COUNT_MAX as usize,
             argument_bytes_max: limits.key_bytes_max.max(limits.value_bytes_max) as usize,
             command_bytes_max: client_frame_bytes_max(limits),
             inline_bytes_max: INLINE_BYTES_MAX,
@@ -136,6 +136,42 @@ fn next_array<'a>(inbox: &'a [u8], limits: &TextLimits) -> Result<TextStep<'a>, 
         at = end;
     }
     Ok(command(args, at))
+}
+
+/// How much of an array has arrived. [`next_command`] begins anew at every call, which would be quadratic
+/// for a command with many arguments that arrives in small pieces.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Arrived {
+    bytes: usize,
+    arguments_left: usize,
+}
+
+impl Arrived {
+    /// `None` if the inbox does not begin with an array of many arguments.
+    pub fn of(inbox: &[u8]) -> Option<Self> {
+        let (arguments_left, bytes) =
+            array_header(Some(inbox).filter(|it| it.starts_with(b"*"))?).ok()??;
+        (arguments_left > ROOM_FOR_ARGUMENTS).then_some(Arrived { bytes, arguments_left })
+    }
+
+    /// Whether [`next_command`] would still need more bytes.
+    pub fn is_incomplete(&mut self, inbox: &[u8], limits: &TextLimits) -> bool {
+        while self.arguments_left > 0 {
+            let (length, header) = match bulk_header(&inbox[self.bytes..]) {
+                Ok(Some(lengths)) => lengths,
+                incomplete_or_wrong => return incomplete_or_wrong.is_ok(),
+            };
+            let end = self.bytes + header + length + CRLF.len();
+            if end > inbox.len() {
+                return check_argument(length, end, limits).is_ok();
+            }
+            (self.bytes, self.arguments_left) = (end, self.arguments_left - 1);
+            if check_argument(length, end, limits).is_err() {
+                break;
+            }
+        }
+        false
+    }
 }
 
 fn check_argument(length: usize, end: usize, limits: &TextLimits) -> Result<(), String> {

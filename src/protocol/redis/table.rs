@@ -10,6 +10,7 @@ use super::args::{Args, unknown_command, wrong_number};
 use super::commands::FAMILIES;
 use super::keys::KeySpec;
 use super::resp::ARGUMENTS_MAX;
+use super::scope::Scope;
 use crate::kv::{FIRST_LEVEL, FeatureLevel, KeyAccess, Limits, Opcode, Request, User};
 use crate::protocol::acl::Denial;
 
@@ -92,6 +93,8 @@ pub(crate) enum Flag {
     Write,
     ReadOnly,
     DenyOom,
+    /// If there is nothing to return, its client may wait.
+    Blocking,
     Fast,
     /// A client may send it before it has authenticated.
     NoAuth,
@@ -108,10 +111,11 @@ pub(crate) enum Flag {
 }
 
 /// The flags that `COMMAND INFO` reports, under Redis's names.
-const REPORTED_FLAGS: [(&str, Flag); 4] = [
+const REPORTED_FLAGS: [(&str, Flag); 5] = [
     ("write", Flag::Write),
     ("readonly", Flag::ReadOnly),
     ("denyoom", Flag::DenyOom),
+    ("blocking", Flag::Blocking),
     ("fast", Flag::Fast),
 ];
 
@@ -307,9 +311,6 @@ impl<'a> Call<'a> {
     /// at once. As in Redis, other errors appear only when the command is executed.
     #[inline]
     pub fn new(words: &'a [&'a [u8]]) -> Result<Self, String> {
-        if words.len() > ARGUMENTS_MAX {
-            return Err(format!("ERR {} arguments, the limit is {ARGUMENTS_MAX}", words.len()));
-        }
         let Some((name, args)) = words.split_first() else {
             return Err("ERR empty command".to_owned());
         };
@@ -317,14 +318,25 @@ impl<'a> Call<'a> {
         if !row.arity.allows(args.len()) {
             return Err(wrong_number(row.name));
         }
+        // Only commands on keys meter their work by the number of their arguments.
+        if words.len() > ARGUMENTS_MAX && row.keys.is_empty() && !row.has(Flag::Wraps) {
+            return Err(format!("ERR {} arguments, the limit is {ARGUMENTS_MAX}", words.len()));
+        }
         Ok(row.call(words))
     }
 
     /// Runs the handler. [`Limits::check`] checks the keys and values of the result later.
     #[inline]
     pub fn action(&self, limits: &Limits) -> Action {
+        self.action_in(Scope::default(), limits)
+    }
+
+    /// The same for a connection and a cluster.
+    #[inline]
+    pub fn action_in(&self, scope: Scope, limits: &Limits) -> Action {
         let parsed = match self.row.arity.allows(self.args.len()) {
-            true => (self.row.handler)(&mut Args::new(self.row.name, self.args, limits)),
+            true => (self.row.handler)(&mut Args::new(*self, limits, scope))
+                .and_then(|it| scope.place(it)),
             false => Err(wrong_number(self.row.name)),
         };
         let action = parsed.unwrap_or_else(|error| Action::Local(Local::Error(error)));
@@ -333,7 +345,13 @@ impl<'a> Call<'a> {
     }
 
     fn has_level_for(&self, action: &Action) -> bool {
-        let Action::Store { request: Request::Write { command }, .. } = action else { return true };
+        let Action::Store { request: request @ Request::Write { command }, .. } = action else {
+            return true;
+        };
+        // The scope decides that, whatever the row says.
+        if request.needs_collections() {
+            return true;
+        }
         let level = Opcode::of(command).map(Opcode::level);
         self.row.has(Flag::Wraps) || level.is_some_and(|level| level <= self.row.level)
     }
@@ -492,6 +510,9 @@ mod tests {
                 match call.action(&Limits::default()) {
                     Action::Local(Local::Error(error)) if error.contains("wrong number") => {
                         continue;
+                    }
+                    Action::Store { request, .. } if request.needs_collections() => {
+                        assert!(crate::kv::redis::is_known(row.name), "{}", row.name);
                     }
                     Action::Store { .. } | Action::Edit(_) if call.is_allowed_in_scripts() => {
                         assert!(has_keys, "{} would run on a script's empty store", row.name);

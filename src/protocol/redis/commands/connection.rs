@@ -25,8 +25,8 @@ const ROWS: &[Row] = &[
         .differs("After a wrong password, the connection is not read for 1 s. Not in transactions. \
             The user `sentinel` gets the answers [of a sentinel](#sentinel)."),
     command("select", exactly(1), Anywhere, "@fast @connection", &[], select)
-        .doc("SELECT 0", "there is one database")
-        .differs("One database."),
+        .doc("SELECT db", "use one of the databases 0 to 15")
+        .differs("Leases, revisions, `CHANGES` and the other protocols know only database 0."),
     command("readonly", exactly(0), NoScript, "@fast @connection", &[], |_| local(Local::ReadOnly(true)))
         .doc("READONLY", "reads of this connection may be stale")
         .differs("Until `READWRITE`, this node answers reads from its own state, which may be behind. \
@@ -95,11 +95,7 @@ fn auth(args: &mut Args<'_>) -> Parsed {
 
 fn select(args: &mut Args<'_>) -> Parsed {
     let [index] = args.take()?;
-    match parse_integer(index).map(i32::try_from) {
-        Some(Ok(0)) => local(Local::Ok),
-        Some(Ok(_)) => Err("ERR DB index is out of range".to_owned()),
-        _ => Err(NOT_AN_INTEGER.to_owned()),
-    }
+    local(Local::Select(crate::kv::redis::database(index)?))
 }
 
 pub(super) fn client_name(name: &[u8]) -> Result<String, String> {

@@ -12,31 +12,29 @@ pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[]
 const ROWS: &[Row] = &[
     command("exists", at_least(1), Anywhere, "readonly @keyspace @read @fast", &[keys_from(0, Metadata)],
         exists)
-        .doc("EXISTS key [key ...]", "how many of the keys exist")
-        .differs("At most 1023 keys."),
+        .doc("EXISTS key [key ...]", "how many of the keys exist"),
     command("type", exactly(1), Anywhere, "readonly @keyspace @read @fast", &[key(0, Metadata)],
-        key_type)
-        .doc("TYPE key", "string, or none")
-        .differs("There are only strings."),
+        |args| invoke_or(args, key_type))
+        .doc("TYPE key", "string, list, hash, set, zset, stream, or none"),
     command("del", at_least(1), Anywhere, "write @keyspace @write @slow", &[keys_from(0, Write)],
         del)
         .doc("DEL key [key ...]", "remove keys: how many there were")
-        .differs("At most 1023 keys. One log entry: all or nothing."),
+        .differs("At most 90,000 keys. One log entry: all or nothing."),
     command("unlink", at_least(1), Anywhere, "write @keyspace @write @fast",
         &[keys_from(0, Write)], del)
         .doc("UNLINK key [key ...]", "the same as DEL"),
-    command("rename", exactly(2), NoMulti, "write fast @keyspace @write @slow",
-        &[key(0, ReadWrite), key(1, Write)], rename)
-        .doc("RENAME key new", "give a key another name")
-        .differs("[In steps](#in-steps)."),
-    command("renamenx", exactly(2), NoMulti, "write fast @keyspace @write @fast",
-        &[key(0, ReadWrite), key(1, Write)], renamenx)
-        .doc("RENAMENX key new", "the same, if the new key does not exist: 1 if so, else 0")
-        .differs("[In steps](#in-steps)."),
-    command("copy", at_least(2), NoMulti, "write fast @keyspace @write @slow",
-        &[key(0, Read), key(1, Write)], copy)
-        .doc("COPY key new [DB 0] [REPLACE]", "store the value under another key, too: 1 if so, else 0")
-        .differs("[In steps](#in-steps)."),
+    command("rename", exactly(2), Anywhere, "write fast @keyspace @write @slow",
+        &[key(0, ReadWrite), key(1, Write)], |args| invoke_or(args, rename))
+        .doc("RENAME key new", "give a key another name"),
+    command("renamenx", exactly(2), Anywhere, "write fast @keyspace @write @fast",
+        &[key(0, ReadWrite), key(1, Write)], |args| invoke_or(args, renamenx))
+        .doc("RENAMENX key new", "the same, if the new key does not exist: 1 if so, else 0"),
+    command("copy", at_least(2), Anywhere, "write fast @keyspace @write @slow",
+        &[key(0, Read), key(1, Write)], |args| invoke_or(args, copy))
+        .doc("COPY key new [DB n] [REPLACE]", "store the value under another key, too: 1 if so, else 0"),
+    command("move", exactly(2), Anywhere, "write fast @keyspace @write @fast", &[key(0, ReadWrite)],
+        invoke)
+        .doc("MOVE key db", "move a key to another database: 1 if so, else 0"),
     command("touch", at_least(1), Anywhere, "readonly @keyspace @read @fast", &[keys_from(0, Metadata)],
         exists)
         .doc("TOUCH key [key ...]", "how many of the keys exist")
@@ -59,8 +57,8 @@ const ROWS: &[Row] = &[
 #[rustfmt::skip]
 const OBJECT: &[Row] = &[
     command("object|encoding", exactly(1), Anywhere, "readonly @keyspace @read @slow",
-        &[key(0, Metadata)], object_encoding)
-        .doc("OBJECT ENCODING key", "int, embstr or raw"),
+        &[key(0, Metadata)], |args| invoke_or(args, object_encoding))
+        .doc("OBJECT ENCODING key", "the name of the nearest encoding of Redis"),
 ];
 
 #[rustfmt::skip]
@@ -71,7 +69,7 @@ const MEMORY: &[Row] = &[
 ];
 
 fn exists(args: &mut Args<'_>) -> Parsed {
-    read(ReadOp::Lengths(shared(args.rest())), Shape::Count)
+    invoke_or(args, |args| read(ReadOp::Lengths(shared(args.rest())), Shape::Count))
 }
 
 fn key_type(args: &mut Args<'_>) -> Parsed {
@@ -100,6 +98,9 @@ fn renamenx(args: &mut Args<'_>) -> Parsed {
 
 fn copy(args: &mut Args<'_>) -> Parsed {
     let [key, to] = args.take()?;
+    if args.call.args[2..].windows(2).any(|it| it[0].eq_ignore_ascii_case(b"db") && it[1] != b"0") {
+        return invoke(args);
+    }
     edits::copy(key, to, args.rest()).map(Action::Edit)
 }
 
@@ -127,7 +128,7 @@ fn memory_usage(args: &mut Args<'_>) -> Parsed {
     }
     args.end()?;
     let key_bytes = u32::try_from(key.len()).unwrap_or(u32::MAX);
-    read(ReadOp::Lengths(vec![key.into()]), Shape::Memory(key_bytes))
+    read(args.scope.read_keys(ReadOp::Lengths(vec![key.into()]), None), Shape::Memory(key_bytes))
 }
 
 fn stat(args: &mut Args<'_>) -> Parsed {

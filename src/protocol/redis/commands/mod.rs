@@ -10,13 +10,19 @@ pub(super) mod client;
 pub(super) mod cluster;
 pub(super) mod connection;
 pub(super) mod expiry;
+mod hashes;
 pub(super) mod introspection;
 mod keyspace;
 pub(super) mod leases;
+mod lists;
 pub(super) mod pubsub;
 mod ranges;
 pub(super) mod scripting;
 pub(super) mod server;
+mod sets;
+mod sorted_sets;
+mod sorting;
+mod streams;
 mod strings;
 mod transactions;
 
@@ -25,7 +31,13 @@ use super::table::Family;
 /// In the order of `HELP` and `COMMANDS.md`.
 pub(super) const FAMILIES: &[Family] = &[
     strings::FAMILY,
+    hashes::FAMILY,
+    lists::FAMILY,
+    sets::FAMILY,
+    sorted_sets::FAMILY,
+    streams::FAMILY,
     keyspace::FAMILY,
+    sorting::FAMILY,
     ranges::FAMILY,
     expiry::FAMILY,
     leases::FAMILY,
@@ -46,6 +58,7 @@ mod prelude {
     pub(super) use crate::protocol::redis::action::*;
     pub(super) use crate::protocol::redis::args::*;
     pub(super) use crate::protocol::redis::keys::{Access::*, *};
+    pub(super) use crate::protocol::redis::scope::{invoke, invoke_as, invoke_or};
     pub(super) use crate::protocol::redis::table::Nesting::*;
     pub(super) use crate::protocol::redis::table::{
         Family, Row, at_least, between, command, exactly,

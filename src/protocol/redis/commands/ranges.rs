@@ -1,6 +1,7 @@
 //! Commands that search the keyspace. They only read, and how much they read at once is limited.
 
 use super::prelude::*;
+use crate::kv::collections::Type;
 use crate::kv::{Range, ReadOp};
 use crate::protocol::acl::guards;
 use std::rc::Rc;
@@ -17,16 +18,15 @@ const ROWS: &[Row] = &[
         .doc("SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]",
             "keys in steps, from cursor 0 to cursor 0")
         .differs("In order, each key once. A key that is there all the time is always found. A cursor \
-            is only valid at the node that gave it, which remembers 4096. `TYPE` with anything but \
-            `string` finds nothing."),
+            is only valid at the node that gave it, which remembers 4096."),
     command("randomkey", exactly(0), NoScript, "readonly @keyspace @read @slow", &[],
-        |_| read(ReadOp::RandomKey, Shape::First))
+        |args| read(args.scope.read_keys(ReadOp::RandomKey, None), Shape::First))
         .doc("RANDOMKEY", "any key")
         .differs("Keys after a gap are more likely."),
     command("range", at_least(2), NoScript, "readonly @keyspace @read @slow", &[], range)
         .doc("RANGE start end [LIMIT n] [REV]",
             "keys and values in order; end is not included, \"\" is no end")
-        .differs("Not in Redis. The reply has keys and values in turn. `start` is the smaller key, \
+        .differs("Not in Redis. It finds only strings. The reply has keys and values in turn. `start` is the smaller key, \
             even with `REV`. If the reply is too long: an error. Give a `LIMIT`.")
         .guarded_by(guards::range),
 ];
@@ -37,14 +37,14 @@ const SCAN_COUNT: u32 = 10;
 fn keys(args: &mut Args<'_>) -> Parsed {
     let [pattern] = args.take()?;
     let range = Range { keys_max: u32::MAX, partial: false, ..matching(Some(pattern)) };
-    read(ReadOp::Range(range), Shape::Plain)
+    read(args.scope.read_keys(ReadOp::Range(range), None), Shape::Plain)
 }
 
 fn scan(args: &mut Args<'_>) -> Parsed {
     let [cursor] = args.take()?;
     let cursor = std::str::from_utf8(cursor).ok().and_then(|text| text.parse().ok());
     let cursor = cursor.ok_or("ERR invalid cursor")?;
-    let (mut pattern, mut count, mut is_string) = (None, SCAN_COUNT, true);
+    let (mut pattern, mut count, mut name) = (None, SCAN_COUNT, None);
     while let Some(option) = args.option() {
         match &*option {
             b"match" => pattern = Some(args.value()?),
@@ -52,16 +52,17 @@ fn scan(args: &mut Args<'_>) -> Parsed {
                 ..1 => return Err(syntax_error()),
                 number => count = u32::try_from(number).unwrap_or(u32::MAX),
             },
-            b"type" => is_string = args.value()?.eq_ignore_ascii_case(b"string"),
+            b"type" => name = Some(Keyword::new(args.value()?)),
             _ => return Err(syntax_error()),
         }
     }
     let mut range = Range { keys_max: count, partial: true, ..matching(pattern) };
-    if !is_string {
-        // There are only strings, so no key matches.
+    let only = Type::ALL.into_iter().find(|it| name.as_deref() == Some(it.name().as_bytes()));
+    if name.is_some() && only.is_none_or(|it| it != Type::String && !args.scope.has_newer_reads()) {
+        // No key has this type.
         (range.start, range.end) = (Rc::default(), Some(Rc::default()));
     }
-    Ok(Action::Scan { cursor, range })
+    Ok(Action::Scan { cursor, range, only })
 }
 
 fn range(args: &mut Args<'_>) -> Parsed {

@@ -1,7 +1,8 @@
 //! Commands about the whole store, and about this node.
 
 use super::prelude::*;
-use crate::kv::{Request, WriteOp, parse_integer};
+use crate::kv::redis::{RedisOp, Writing};
+use crate::kv::{ReadOp, Request, WriteOp, parse_integer};
 
 /// `FLUSHALL` and `FLUSHDB` are `@admin`, unlike in Redis, so that a user with `+@all -@admin` cannot
 /// delete everybody's data.
@@ -10,18 +11,17 @@ pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[],
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
     command("flushall", at_least(0), NoScript, "@keyspace @write @admin @slow @dangerous", &[], flush)
-        .doc("FLUSHALL [ASYNC|SYNC]", "remove all keys")
+        .doc("FLUSHALL [ASYNC|SYNC]", "remove the keys of all databases")
         .differs("One log entry. Memory is freed in the background, with either word."),
     command("flushdb", at_least(0), NoScript, "@keyspace @write @admin @slow @dangerous", &[], flush)
-        .doc("FLUSHDB [ASYNC|SYNC]", "remove all keys")
-        .differs("The same: there is one database."),
+        .doc("FLUSHDB [ASYNC|SYNC]", "remove the keys of this database"),
     command("function", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("FUNCTION FLUSH [ASYNC|SYNC]", "there are no functions here")
         .differs("No other subcommands.")
         .with_subcommands(FUNCTION),
     command("dbsize", exactly(0), NoScript, "@keyspace @read @fast", &[],
-        |_| ask(Request::Digest, Shape::KeyCount))
-        .doc("DBSIZE", "how many keys there are")
+        dbsize)
+        .doc("DBSIZE", "how many keys this database has")
         .differs("Linearizable, like all reads."),
     command("digest", exactly(0), NoScript, "@keyspace @read @slow", &[],
         |_| ask(Request::Digest, Shape::Plain))
@@ -97,7 +97,18 @@ pub(super) fn accept_flush_mode(args: &mut Args<'_>) -> Result<(), String> {
 
 fn flush(args: &mut Args<'_>) -> Parsed {
     accept_flush_mode(args)?;
-    write(WriteOp::Flush, Shape::Plain)
+    let is_all = args.name == "flushall" && args.scope.has_newer_writes();
+    write(
+        if is_all { RedisOp::to_write(0, Writing::FlushAll) } else { WriteOp::Flush },
+        Shape::Plain,
+    )
+}
+
+fn dbsize(args: &mut Args<'_>) -> Parsed {
+    match args.scope.has_newer_reads() {
+        true => read(ReadOp::Digest, Shape::KeyCount),
+        false => ask(Request::Digest, Shape::KeyCount),
+    }
 }
 
 /// There are no functions. Clients that use functions begin with this command.

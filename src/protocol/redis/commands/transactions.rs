@@ -18,10 +18,10 @@ const ROWS: &[Row] = &[
     command("exec", exactly(0), TopLevel, "@slow @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Exec(None))))
         .doc("EXEC", "execute all queued commands as one")
-        .differs("One log entry, even if there are only reads. If the replies are longer than the \
-            longest key and value together, nothing is done. Commands about the connection (`CLIENT \
-            SETNAME`) are done even if a watched key has changed. With arguments, it fails and does \
-            not end the transaction."),
+        .differs("One log entry, even if there are only reads. If the replies of commands on \
+            strings are longer than the longest key and value together, nothing is done. Commands \
+            about the connection (`SELECT`) are done even if a watched key has changed. With arguments, it \
+            fails and does not end the transaction."),
     command("discard", exactly(0), TopLevel, "@fast @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Discard)))
         .doc("DISCARD", "forget queued commands and watched keys"),
@@ -55,7 +55,7 @@ fn session(args: &mut Args<'_>) -> Parsed {
         number.ok_or_else(|| NOT_AN_INTEGER.to_owned())
     };
     let id = RequestId { session: positive(session)?, sequence: positive(sequence)? };
-    match Call::new(words)?.action(args.limits) {
+    match Call::new(words)?.action_in(args.scope, args.limits) {
         Action::Store { request: Request::Write { command }, format } => {
             let Ok(Command::Write { request: None, op }) = Command::decode(&command) else {
                 return Err(NOT_IN_A_SESSION.to_owned());

@@ -49,6 +49,9 @@ impl BinaryClient {
 
     /// An answer of the node in a form that this client can read.
     pub fn as_understood(&mut self, answer: Answer) -> Answer {
+        if matches!(&answer, Answer::Written { outcome, .. } if outcome.is_wrong_type()) {
+            return Answer::Failed(Failure::wrong_type());
+        }
         match &mut self.older_backup {
             Some(backup) => backup.answer(answer),
             None => answer,
@@ -127,6 +130,15 @@ impl BinaryClient {
             context.audit(self.login.name(), || acl::audited_request(request));
         }
         match body {
+            // ACL rules are checked by the words of these, which only the Redis protocol has.
+            RequestBody::Ask(request) if request.needs_collections() => {
+                let message = "only a node may send this request; nothing was done".to_owned();
+                reply_failed(
+                    context,
+                    id,
+                    Failure { code: FailureCode::Malformed, message, leader: None },
+                )
+            }
             RequestBody::Ask(_) if context.admission.is_late() => {
                 let answer = context.admission.refuse_late();
                 reply(context, id, ReplyBody::Answer(answer))

@@ -2,6 +2,7 @@
 //! close it. `observe/client_list.rs` shows all clients.
 
 use super::RedisHandler;
+use crate::kv::redis::Db;
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::{
     CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies, Row,
@@ -27,6 +28,7 @@ pub struct ClientInfo {
     pub last_command_at: Instant,
     pub command: CommandName,
     pub version: Version,
+    pub db: Db,
     pub name: String,
     pub library_name: String,
     pub library_version: String,
@@ -84,6 +86,7 @@ impl ClientInfo {
             last_command_at: now,
             command: CommandName::default(),
             version: Version::default(),
+            db: 0,
             name: String::new(),
             library_name: String::new(),
             library_version: String::new(),

@@ -9,7 +9,8 @@ use crate::kv::{Answer, Request};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::{self, TextLimits, TextStep, Version};
 use crate::protocol::redis::{
-    self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Reply, Row, Shape,
+    self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Reply, Row, Scope,
+    Shape, Support,
 };
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::{Context, Question};
@@ -46,12 +47,16 @@ impl RedisHandler {
         }
         let is_line = context.unread.first() != Some(&b'*');
         let mut words = Vec::new();
-        match resp::next_command(
-            context.unread,
-            &mut words,
-            &TextLimits::new(&context.config.limits),
-        ) {
-            TextStep::NeedMore { .. } => Err(Pause::NeedMore),
+        let limits = TextLimits::new(&context.config.limits);
+        if self.arrived.as_mut().is_some_and(|it| it.is_incomplete(context.unread, &limits)) {
+            return Err(Pause::NeedMore);
+        }
+        self.arrived = None;
+        match resp::next_command(context.unread, &mut words, &limits) {
+            TextStep::NeedMore { .. } => {
+                self.arrived = resp::Arrived::of(context.unread);
+                Err(Pause::NeedMore)
+            }
             TextStep::Empty { consumed } => {
                 context.consume(consumed);
                 Ok(())
@@ -97,7 +102,7 @@ impl RedisHandler {
             Ok(call) => call,
             Err(error) => return self.refuse_command(context, words, &error),
         };
-        let mut action = call.action(&context.node.cluster_limits().limits);
+        let mut action = call.action_in(self.scope(context), &context.node.cluster_limits().limits);
         if let Action::Script(script) = action {
             action = self.shorten_script(context, script);
         }
@@ -121,6 +126,17 @@ impl RedisHandler {
             self.info.end_caching();
         }
         step
+    }
+
+    #[inline]
+    pub fn scope(&self, context: &Context<'_>) -> Scope {
+        let support = match context.node.has_collections_level() {
+            true => Support::InUse,
+            false if context.node.has_older_member() => Support::Older,
+            false => Support::Possible,
+        };
+        let db = self.collected.queued_db().unwrap_or(self.info.db);
+        Scope { db, version: self.version(), support, is_queued: self.collected.is_queueing() }
     }
 
     /// The command is used up, whether it succeeds or not.
@@ -172,9 +188,12 @@ impl RedisHandler {
                 // `ask_store` counts what it keeps, so the most common path skips the recount.
                 return self.ask_store(context, request, format);
             }
-            Action::Scan { cursor, range } => {
+            Action::Scan { cursor, range, only } => {
                 match context.shared.redis.cursors.resume_scan(cursor, range) {
-                    Ok(request) => self.ask_store(context, request, Shape::Scan.into()),
+                    Ok(op) => {
+                        let request = Request::Read(self.scope(context).read_keys(op, only));
+                        self.ask_store(context, request, Shape::Scan.into())
+                    }
                     Err(error) => context.say_error(self, error),
                 }
             }
@@ -211,7 +230,13 @@ impl RedisHandler {
     ) -> Step {
         let version = self.version();
         context.shared.requests.work += format.work() as u64;
-        if self.info.read_only && !request.is_write() && !context.node.machine().is_applying() {
+        // A command on a collection may take several turns, so it is read in the usual way.
+        let is_command = matches!(&request, Request::Read(op) if op.command().is_some());
+        if self.info.read_only
+            && !request.is_write()
+            && !is_command
+            && !context.node.machine().is_applying()
+        {
             let answer = context.node.read_locally(&request);
             context.shared.counts.read(&answer);
             context.shared.counts.local_reads += 1;
@@ -251,6 +276,13 @@ impl RedisHandler {
     pub fn answer_locally(&mut self, context: &mut Context<'_>, local: Local) -> Step {
         match local {
             Local::Ok => context.say_ok(self),
+            Local::Select(db) => {
+                self.info.db = db;
+                context.say_ok(self)
+            }
+            Local::Subcommands(name) => {
+                context.say(self, |out, _| redis::put_subcommands(out, name))
+            }
             Local::Ping(message) => self.pong(context, message),
             Local::Echo(message) => context.say(self, |out, _| resp::put_bulk(out, &message)),
             Local::Wait => {

@@ -6,6 +6,7 @@
 pub mod clients;
 pub mod commands;
 pub mod edits;
+mod key_events;
 mod replies;
 pub mod scan_cursors;
 pub mod scripts;
@@ -19,7 +20,7 @@ pub use state::RedisState;
 use super::change_streams::ChangeStream;
 use crate::node::Sequence;
 use crate::protocol::redis;
-use crate::protocol::redis::resp::{SkipCommand, Version};
+use crate::protocol::redis::resp::{Arrived, SkipCommand, Version};
 use crate::server::admission::Owed;
 use crate::server::admission::memory::{Charge, Total};
 use clients::ClientInfo;
@@ -51,6 +52,8 @@ pub struct RedisHandler {
     kept: Charge,
     /// The rest of a command that is too long.
     pub skip: Option<SkipCommand>,
+    /// How much of a command with many arguments is there.
+    arrived: Option<Arrived>,
     /// After QUIT, a four-letter word or a protocol error nothing more is read.
     is_leaving: bool,
     pub info: ClientInfo,
@@ -77,6 +80,7 @@ impl RedisHandler {
             held: Charge::new(all_held),
             kept: Charge::new(all_kept),
             skip: None,
+            arrived: None,
             is_leaving: false,
             info,
             collected: Box::default(),

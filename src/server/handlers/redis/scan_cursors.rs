@@ -2,7 +2,7 @@
 //! the key at which the scan goes on. So a scan returns every key that exists all the time,
 //! whatever happens to others.
 
-use crate::kv::{Answer, Found, Range, ReadOp, Request};
+use crate::kv::{Answer, Found, Range, ReadOp};
 use crate::protocol::redis::{Reply, Shape};
 use crate::server::admission::memory::{Charge, Total};
 use crate::util::stamp::unix_time;
@@ -47,13 +47,13 @@ impl ScanCursors {
         self.last
     }
 
-    /// The request for the page of a `SCAN` that begins at the cursor.
-    pub fn resume_scan(&self, cursor: u64, mut range: Range) -> Result<Request, &'static str> {
+    /// The read for the page of a `SCAN` that begins at the cursor.
+    pub fn resume_scan(&self, cursor: u64, mut range: Range) -> Result<ReadOp, &'static str> {
         if cursor != 0 {
             let error = "ERR invalid cursor: it is too old, or another node's; start again at 0";
             range.start = range.start.max(self.next_keys.get(&cursor).ok_or(error)?.clone());
         }
-        Ok(Request::Read(ReadOp::Range(range)))
+        Ok(ReadOp::Range(range))
     }
 
     /// Gives a page a cursor, unless it is the last one.

@@ -5,7 +5,7 @@
 //! everything that the client has asked before. So a client never caches a value after it was told
 //! that the value is old.
 
-use crate::kv::{ChangeRef, Machine};
+use crate::kv::{ChangeRef, EventClass, KeyEvent, Machine};
 use crate::net::{ConnId, Net};
 use crate::protocol::redis::resp::{self, Version};
 use crate::raft::Index;
@@ -33,6 +33,8 @@ pub struct Tracking {
     told: Index,
     /// There was no room for a key, so all keys were forgotten.
     is_overflown: bool,
+    /// Keys that events have made old, for each client. The history has only the strings of database 0.
+    old: BTreeMap<ConnId, Vec<Vec<u8>>>,
 }
 
 impl Tracking {
@@ -99,18 +101,28 @@ impl Tracking {
         }
     }
 
+    /// As in Redis, a change in any database makes the key old in all.
+    pub fn note_events(&mut self, events: Option<&[KeyEvent]>) {
+        for event in events.unwrap_or_default() {
+            self.is_overflown |= event.class == EventClass::Flushed && !self.readers.is_empty();
+            for conn in self.take(&event.key) {
+                self.old.entry(conn).or_default().push(event.key.to_vec());
+            }
+        }
+    }
+
     /// What has become old since the last call, for each client.
     fn take_old(&mut self, machine: &Machine) -> Vec<(ConnId, Old)> {
         let applied = machine.applied_revision();
         let from = std::mem::replace(&mut self.told, applied) + 1;
+        let mut old = std::mem::take(&mut self.old);
         if std::mem::take(&mut self.is_overflown) {
             return self.everything();
         }
-        if self.readers.is_empty() || from > applied {
+        if (self.readers.is_empty() || from > applied) && old.is_empty() {
             return Vec::new();
         }
         let Ok(batches) = machine.store().changes_since(from) else { return self.everything() };
-        let mut old: BTreeMap<ConnId, Vec<Vec<u8>>> = BTreeMap::new();
         for (passed, change) in batches.flat_map(|batch| batch.changes()).enumerate() {
             match change {
                 _ if passed == TRACKED_CHANGES_PER_TURN => return self.everything(),

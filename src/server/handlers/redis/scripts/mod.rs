@@ -65,7 +65,7 @@ impl RedisHandler {
         {
             let words: [&[u8]; 3] = [b"DELIFEQ", key, value];
             let release = redis::Call::new(&words).expect("DELIFEQ takes a key and a value");
-            return release.action(&context.node.cluster_limits().limits);
+            return release.action_in(self.scope(context), &context.node.cluster_limits().limits);
         }
         Action::Script(call)
     }

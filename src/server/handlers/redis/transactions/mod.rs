@@ -8,9 +8,10 @@
 
 pub mod queue;
 
+use crate::kv::redis::{RedisOp, Writing};
 use crate::kv::{
-    Command, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, STEPS_MAX, TimedOp, Transaction,
-    TransactionStep, WATCHED_KEYS_MAX, WriteOp,
+    Command, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, TimedOp,
+    Transaction, TransactionStep, WATCHED_KEYS_MAX, WatchedBuffer, WriteOp,
 };
 use crate::node::RequestKind;
 use crate::protocol::binary::client_frame_bytes_max;
@@ -87,9 +88,10 @@ impl RedisHandler {
         }
         let reply = Reply { shape: Shape::Plain, version: self.version() };
         let slot = self.next_slot();
-        self.collected.insert_plan(slot, Plan::Watch(keys.clone()));
+        let with_db = keys.iter().map(|key| [&[self.info.db], &**key].concat().into());
+        self.collected.insert_plan(slot, Plan::Watch(with_db.collect()));
         // Also of a connection that takes old values: what it would watch is the newest.
-        let request = Request::Read(ReadOp::Versions(keys));
+        let request = Request::Read(self.scope(context).read_here(ReadOp::Versions(keys)));
         self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Read, request);
         Ok(())
     }
@@ -133,7 +135,8 @@ impl RedisHandler {
             let error = "ERR the answers of the transaction would be too long; nothing was done";
             return context.say_error(self, error);
         };
-        let steps = queue.steps.steps();
+        let (watched, steps) = split_watched(&watched, queue.steps);
+        let steps = steps.steps();
         if steps.count() == 0 && watched.watched().count() == 0 {
             for (channel, message) in published {
                 // The replies say for how many it is, not how many are told.
@@ -207,6 +210,24 @@ impl RedisHandler {
     }
 }
 
+/// The watched keys of database 0, and the steps after those that watch the keys of other databases.
+fn split_watched(all: &WatchedBuffer, steps: StepBuffer) -> (WatchedBuffer, StepBuffer) {
+    let (mut watched, mut first) = (WatchedBuffer::default(), StepBuffer::default());
+    for (key, version) in all.watched().iter() {
+        match key.split_first().expect("it begins with its database") {
+            (0, key) => watched.push(key, version),
+            (db, key) => {
+                first.push(&RedisOp::to_write(*db, Writing::Watch { key, version }).into())
+            }
+        }
+    }
+    if first.steps().count() == 0 {
+        return (watched, steps);
+    }
+    steps.steps().iter().for_each(|step| first.push(&step));
+    (watched, first)
+}
+
 fn transaction_bytes_max(context: &Context<'_>) -> usize {
     client_frame_bytes_max(&context.config.limits) - HEAD_BYTES
 }
@@ -246,6 +267,9 @@ fn push_queued(
         }
         Action::Local(local) => {
             check_size()?;
+            if let Local::Select(db) = local {
+                queue.db = Some(db);
+            }
             Queued::Local(Box::new(local))
         }
         Action::Edit(_) | Action::Script(_) | Action::Scan { .. } | Action::Transaction(_) => {

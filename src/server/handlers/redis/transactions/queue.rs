@@ -1,6 +1,7 @@
 //! What a connection collects until it becomes one entry of the log: watched keys, and commands
 //! after `MULTI`.
 
+use crate::kv::redis::Db;
 use crate::kv::{Answer, Found, Outcome, Request, StepBuffer, WatchedBuffer};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::put_simple;
@@ -27,6 +28,7 @@ pub(super) const HELD_TIMES: usize = 2;
 #[derive(Debug, Default)]
 pub struct Collected {
     pub(super) queue: Option<Queue>,
+    /// Each key here, and in [`Plan::Watch`], begins with the number of its database.
     pub(super) watched: WatchedBuffer,
     /// Somebody wanted to watch keys, and could not: what comes is not protected.
     pub(super) watch_has_failed: bool,
@@ -85,6 +87,8 @@ pub(super) struct Queue {
     pub(super) read_keys_bytes: usize,
     /// The version of the users that allowed them.
     pub(super) users: Index,
+    /// The database after the newest queued `SELECT`.
+    pub(super) db: Option<Db>,
 }
 
 #[derive(Debug)]
@@ -103,6 +107,10 @@ impl Collected {
     /// How many commands are queued, after `MULTI`.
     pub fn queued(&self) -> Option<usize> {
         self.queue.as_ref().map(|queue| queue.commands.len())
+    }
+
+    pub fn queued_db(&self) -> Option<Db> {
+        self.queue.as_ref()?.db
     }
 
     /// How many keys are watched.

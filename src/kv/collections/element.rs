@@ -1,0 +1,78 @@
+//! A key and a value in a tree. A short pair lies in the leaf itself, so it needs no allocation.
+
+use super::tree::Keyed;
+use std::cmp::Ordering;
+use std::rc::Rc;
+
+/// With these, an [`Element`] has 40 bytes.
+const INLINE_BYTES_MAX: usize = 37;
+const HEAD_BYTES: usize = 16;
+/// The memory of an element in its leaf, with its share of the nodes.
+const PLACE_BYTES: usize = 48;
+/// The memory of an allocation besides its bytes.
+const ALLOCATION_BYTES: usize = 32;
+
+#[derive(Clone)]
+pub(super) enum Element {
+    Inline {
+        key_len: u8,
+        len: u8,
+        bytes: [u8; INLINE_BYTES_MAX],
+    },
+    Shared {
+        key_len: u32,
+        /// The beginning of the key. It decides most comparisons without a cache miss.
+        head: [u8; HEAD_BYTES],
+        bytes: Rc<[u8]>,
+    },
+}
+
+impl Element {
+    pub fn new(key: &[u8], value: &[u8]) -> Self {
+        let len = key.len() + value.len();
+        if len <= INLINE_BYTES_MAX {
+            let mut bytes = [0; INLINE_BYTES_MAX];
+            bytes[..key.len()].copy_from_slice(key);
+            bytes[key.len()..len].copy_from_slice(value);
+            return Element::Inline { key_len: key.len() as u8, len: len as u8, bytes };
+        }
+        let mut head = [0; HEAD_BYTES];
+        head.iter_mut().zip(key).for_each(|(to, byte)| *to = *byte);
+        let bytes = if key.is_empty() { value.into() } else { [key, value].concat().into() };
+        Element::Shared { key_len: key.len() as u32, head, bytes }
+    }
+
+    #[inline]
+    pub fn pair(&self) -> (&[u8], &[u8]) {
+        match self {
+            Element::Inline { key_len, len, bytes } => {
+                bytes[..usize::from(*len)].split_at(usize::from(*key_len))
+            }
+            Element::Shared { key_len, bytes, .. } => bytes.split_at(*key_len as usize),
+        }
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        match self {
+            Element::Inline { .. } => PLACE_BYTES,
+            Element::Shared { bytes, .. } => PLACE_BYTES + ALLOCATION_BYTES + bytes.len(),
+        }
+    }
+}
+
+impl Keyed for Element {
+    fn key(&self) -> &[u8] {
+        self.pair().0
+    }
+
+    #[inline]
+    fn compare(&self, key: &[u8]) -> Ordering {
+        let of_heads = match self {
+            Element::Inline { .. } => Ordering::Equal,
+            Element::Shared { key_len, head, .. } => {
+                head[..HEAD_BYTES.min(*key_len as usize)].cmp(&key[..HEAD_BYTES.min(key.len())])
+            }
+        };
+        of_heads.then_with(|| self.key().cmp(key))
+    }
+}

@@ -1,0 +1,173 @@
+//! The layouts of hashes and sets. A set is a hash whose values are empty.
+//!
+//! A small one has its fields as keys, in the order of their insertion, as in Redis. A larger one, or one
+//! whose fields expire, has these elements:
+//!
+//! | key | value |
+//! |---|---|
+//! | 0, hash of the field 4, field | value |
+//! | 1, field | when it expires 8 |
+//! | 2, when it expires 8, field | |
+//!
+//! The hash of a field is the cursor of `HSCAN`, so a scan needs no state, and goes on at any node.
+
+use super::{Collection, Layout, Pair, number_at};
+use std::ops::Range;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The most fields of a small hash or set. The layout is part of the state, so this never changes.
+pub(crate) const SMALL_FIELDS_MAX: usize = 128;
+/// A longer field and value end the small layout, so that a linear search, and the change of the layout,
+/// stay cheap. Like [`SMALL_FIELDS_MAX`], this never changes.
+const SMALL_PAIR_BYTES_MAX: usize = 4096;
+
+const FIELD: u8 = 0;
+const DEADLINE: u8 = 1;
+const DUE: u8 = 2;
+/// The section and the hash before a field.
+pub(super) const HASHED_BYTES: usize = 5;
+
+pub(super) fn hashed_key(section: u8, field: &[u8]) -> Vec<u8> {
+    [&[section][..], &xxh3_64(field).to_be_bytes()[..4], field].concat()
+}
+
+fn deadline_key(field: &[u8]) -> Vec<u8> {
+    [&[DEADLINE], field].concat()
+}
+
+fn due_key(at_ms: u64, field: &[u8]) -> Vec<u8> {
+    [&[DUE][..], &at_ms.to_be_bytes(), field].concat()
+}
+
+impl Collection {
+    pub fn is_small(&self) -> bool {
+        matches!(self.layout(), Layout::SmallHash | Layout::SmallSet)
+    }
+
+    pub(super) fn field_count(&self) -> usize {
+        self.rank(&[DEADLINE])
+    }
+
+    /// Fields with their values. Ranks are below the cardinality.
+    pub fn fields(&self, ranks: Range<usize>) -> impl Iterator<Item = Pair<'_>> {
+        let skipped = if self.is_small() { 0 } else { HASHED_BYTES };
+        self.iter(ranks).map(move |(key, value)| (key.get(skipped..).unwrap_or_default(), value))
+    }
+
+    pub fn field_at(&self, rank: usize) -> Pair<'_> {
+        self.fields(rank..rank + 1).next().unwrap_or_default()
+    }
+
+    fn small_rank(&self, field: &[u8]) -> Option<usize> {
+        self.iter(0..SMALL_FIELDS_MAX).position(|(key, _)| key == field)
+    }
+
+    pub fn field(&self, field: &[u8]) -> Option<&[u8]> {
+        match self.is_small() {
+            true => self.iter(0..SMALL_FIELDS_MAX).find(|(key, _)| *key == field).map(|it| it.1),
+            false => self.get(&hashed_key(FIELD, field)),
+        }
+    }
+
+    /// Returns whether the field is new. It keeps its expiry time.
+    pub fn set_field(&mut self, field: &[u8], value: &[u8]) -> bool {
+        if self.is_small() {
+            let is_short = field.len() + value.len() <= SMALL_PAIR_BYTES_MAX;
+            match self.small_rank(field) {
+                Some(rank) if is_short => {
+                    self.replace_at(rank, field, value);
+                    return false;
+                }
+                None if is_short && self.len() < SMALL_FIELDS_MAX => {
+                    self.push(field, value);
+                    return true;
+                }
+                _ => self.enlarge(),
+            }
+        }
+        self.put(&hashed_key(FIELD, field), value)
+    }
+
+    /// Returns whether the field was there.
+    pub fn remove_field(&mut self, field: &[u8]) -> bool {
+        if self.is_small() {
+            return self.small_rank(field).map(|rank| self.remove_at(rank)).is_some();
+        }
+        self.persist_field(field);
+        self.delete(&hashed_key(FIELD, field))
+    }
+
+    fn enlarge(&mut self) {
+        let layout = if self.layout() == Layout::SmallHash { Layout::Hash } else { Layout::Set };
+        let mut large = Collection::new(layout);
+        for (field, value) in self.iter(0..SMALL_FIELDS_MAX) {
+            large.put(&hashed_key(FIELD, field), value);
+        }
+        *self = large;
+    }
+
+    /// When a field expires, in milliseconds of Unix time.
+    pub fn field_deadline(&self, field: &[u8]) -> Option<u64> {
+        self.first_due()?;
+        self.get(&deadline_key(field)).map(|at_ms| number_at(at_ms, 0))
+    }
+
+    pub fn expire_field(&mut self, field: &[u8], at_ms: u64) {
+        if self.is_small() {
+            self.enlarge();
+        }
+        self.persist_field(field);
+        self.put(&deadline_key(field), &at_ms.to_be_bytes());
+        self.put(&due_key(at_ms, field), &[]);
+    }
+
+    /// Returns whether the field had an expiry time.
+    pub fn persist_field(&mut self, field: &[u8]) -> bool {
+        let Some(at_ms) = self.field_deadline(field) else { return false };
+        self.delete(&due_key(at_ms, field));
+        self.delete(&deadline_key(field))
+    }
+
+    /// When the next field of a hash expires, and the rank of the element that says so.
+    pub(super) fn first_due(&self) -> Option<(u64, usize)> {
+        if self.layout() != Layout::Hash {
+            return None;
+        }
+        // Most hashes have no such field, and their last element shows that without a search.
+        let (last, _) = self.at(self.len().checked_sub(1)?)?;
+        let rank = (last.first() == Some(&DUE)).then(|| self.rank(&[DUE]))?;
+        Some((number_at(self.at(rank)?.0, 1), rank))
+    }
+
+    /// Removes the field that expires first, if its time has come.
+    pub fn remove_due_field(&mut self, now_ms: u64) -> bool {
+        let Some((_, rank)) = self.first_due().filter(|(at_ms, _)| *at_ms <= now_ms) else {
+            return false;
+        };
+        let field = self.at(rank).and_then(|(key, _)| key.get(9..)).unwrap_or_default().to_vec();
+        self.remove_at(rank);
+        self.delete(&deadline_key(&field));
+        self.delete(&hashed_key(FIELD, &field));
+        true
+    }
+
+    /// The ranks of about `count` members from the cursor on, and the next cursor, which is 0 after the
+    /// last page. A page has all members with the same hash. It also serves sorted sets.
+    pub fn page(&self, cursor: u64, count: usize) -> (Range<usize>, u64) {
+        let section = u8::from(self.layout() == Layout::SortedSet);
+        let all = self.section(&[section]);
+        let rank_of = |cursor: u64| match u32::try_from(cursor) {
+            Ok(hash) => self.rank(&[&[section][..], &hash.to_be_bytes()].concat()),
+            Err(_) => all.end,
+        };
+        let start = rank_of(cursor);
+        let last = start.saturating_add(count - 1);
+        let Some((key, _)) = self.at(last).filter(|_| last + 1 < all.end) else {
+            return (start..all.end, 0);
+        };
+        let hash = key.iter().take(HASHED_BYTES).skip(1);
+        let next = hash.fold(0, |hash, byte| hash << 8 | u64::from(*byte)) + 1;
+        let end = rank_of(next);
+        (start..end, if end < all.end { next } else { 0 })
+    }
+}

@@ -1,0 +1,188 @@
+//! Lists, hashes, sets, sorted sets and streams, and the map of the keys that hold them.
+//!
+//! They are apart from the strings of their database, so that etcd's ranges, revisions and watches never
+//! meet them. [`super::Store`] makes sure that no key is in both. The map and each collection in it are
+//! copy-on-write (`tree.rs`), so a snapshot or a transaction keeps the old state by cloning the map.
+//!
+//! A restore brings elements from outside. So no code here relies on their form: wrong elements give
+//! wrong replies, but no panic.
+
+mod collection;
+mod element;
+mod fields;
+mod remains;
+mod saved;
+mod sorted_set;
+mod stream;
+mod tree;
+
+pub(crate) use collection::{Collection, Layout, Pair, Type};
+pub(crate) use fields::SMALL_FIELDS_MAX;
+pub(super) use remains::CollectionRemains;
+pub(super) use saved::{CollectionLoader, CollectionSaver};
+pub(crate) use sorted_set::{Scored, ordered, scored};
+pub(crate) use stream::{Consumer, EntryId, Group, Pending, PendingList, Top};
+
+use super::Key;
+use crate::raft::Index;
+use element::Element;
+use std::fmt;
+use std::ops::Range;
+use tree::{Keyed, Tree};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// The memory of a key besides its bytes and its collection: its place in the map, and an allocation.
+pub(crate) const SLOT_BYTES: usize = 96;
+
+/// A key with its collection.
+#[derive(Debug, Clone)]
+pub(crate) struct Slot {
+    pub key: Key,
+    pub collection: Collection,
+    /// The last entry that changed it.
+    pub modified: Index,
+    /// In milliseconds of Unix time; 0: never.
+    pub expires_at: u64,
+}
+
+impl Keyed for Slot {
+    fn key(&self) -> &[u8] {
+        &self.key
+    }
+}
+
+impl Slot {
+    fn digest(&self) -> u64 {
+        let of_elements = self.collection.digest().wrapping_add(self.collection.layout() as u64);
+        let of_key = xxh3_64_with_seed(&self.key, of_elements);
+        xxh3_64_with_seed(&self.expires_at.to_be_bytes(), of_key)
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        SLOT_BYTES + self.key.len() + self.collection.memory_bytes()
+    }
+
+    /// When the key or one of its fields expires next.
+    fn due_at(&self) -> Option<u64> {
+        let of_field = self.collection.first_due().map(|(at_ms, _)| at_ms);
+        of_field.into_iter().chain((self.expires_at > 0).then_some(self.expires_at)).min()
+    }
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Collections {
+    slots: Tree<Slot>,
+    /// For each key with [`Slot::due_at`], that time and the key.
+    due: Tree<Element>,
+    digest: u64,
+    memory_bytes: usize,
+    /// How many keys expire, and the sum of their times.
+    expiring: (usize, u128),
+}
+
+impl Collections {
+    pub fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    pub fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// How many keys expire, and the sum of their times.
+    pub fn expiring(&self) -> (usize, u128) {
+        self.expiring
+    }
+
+    #[inline]
+    pub fn get(&self, key: &[u8]) -> Option<&Slot> {
+        if self.is_empty() { None } else { self.slots.search(key).ok().map(|(_, slot)| slot) }
+    }
+
+    /// The ranks of the keys from `start` on and before `end`.
+    pub fn ranks(&self, start: &[u8], end: Option<&[u8]>) -> Range<usize> {
+        self.slots.rank(start)..end.map_or(self.len(), |end| self.slots.rank(end))
+    }
+
+    pub fn iter(&self, ranks: Range<usize>) -> impl DoubleEndedIterator<Item = &Slot> {
+        self.slots.iter(ranks)
+    }
+
+    /// The key that expires next, or that has the field that does, and when.
+    #[inline]
+    pub fn first_due(&self) -> Option<(u64, &[u8])> {
+        let key = self.due.get(0)?.key();
+        Some((number_at(key, 0), &key[8..]))
+    }
+
+    /// Returns what the key held before.
+    pub(super) fn put(&mut self, slot: Slot) -> Option<Collection> {
+        self.count(&slot, true);
+        let (key, due_at) = (slot.key.clone(), slot.due_at());
+        let old = match self.slots.search(&key) {
+            Ok((rank, _)) => Some(std::mem::replace(self.slots.get_mut(rank), slot)),
+            Err(rank) => {
+                self.slots.insert(rank, slot);
+                None
+            }
+        };
+        old.iter().for_each(|old| self.count(old, false));
+        self.reschedule(&key, old.as_ref().and_then(Slot::due_at), due_at);
+        old.map(|old| old.collection)
+    }
+
+    pub(super) fn remove(&mut self, key: &[u8]) -> Option<Collection> {
+        let (rank, _) = self.slots.search(key).ok()?;
+        let old = self.slots.remove(rank);
+        self.count(&old, false);
+        self.reschedule(key, old.due_at(), None);
+        Some(old.collection)
+    }
+
+    fn count(&mut self, slot: &Slot, is_added: bool) {
+        let (keys, sum) = self.expiring;
+        let (expires, at) = (usize::from(slot.expires_at > 0), u128::from(slot.expires_at));
+        if is_added {
+            self.digest = self.digest.wrapping_add(slot.digest());
+            self.memory_bytes += slot.memory_bytes();
+            self.expiring = (keys + expires, sum + at);
+        } else {
+            self.digest = self.digest.wrapping_sub(slot.digest());
+            self.memory_bytes -= slot.memory_bytes();
+            self.expiring = (keys - expires, sum - at);
+        }
+    }
+
+    fn reschedule(&mut self, key: &[u8], before: Option<u64>, now: Option<u64>) {
+        if before == now {
+            return;
+        }
+        let due_key = |at_ms: u64| [&at_ms.to_be_bytes(), key].concat();
+        if let Some(before) = before {
+            self.due.remove(self.due.rank(&due_key(before)));
+        }
+        if let Some(key) = now.map(due_key) {
+            self.due.insert(self.due.rank(&key), Element::new(&key, &[]));
+        }
+    }
+}
+
+/// Shows the keys in order, so equal states look alike.
+impl fmt::Debug for Collections {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.iter(0..self.len())).finish()
+    }
+}
+
+/// The big-endian number at this place; 0 if the bytes end before it does.
+fn number_at(bytes: &[u8], at: usize) -> u64 {
+    bytes.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}

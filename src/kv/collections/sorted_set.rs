@@ -1,0 +1,97 @@
+//! The layout of sorted sets. Each member has two elements:
+//!
+//! | key | value |
+//! |---|---|
+//! | 0, score 8, member | |
+//! | 1, hash of the member 4, member | score 8 |
+//!
+//! Scores are encoded so that their bytes have the order of the numbers. So the rank of a member's first
+//! element is its rank in the set.
+
+use super::fields::{HASHED_BYTES, hashed_key};
+use super::{Collection, Pair, number_at};
+
+const BY_SCORE: u8 = 0;
+const BY_MEMBER: u8 = 1;
+const SIGN: u64 = 1 << 63;
+
+/// A member with its score.
+pub(crate) type Scored<'a> = (&'a [u8], f64);
+
+/// A number with the order of the scores. Both zeros are the same score.
+pub(crate) fn ordered(score: f64) -> u64 {
+    let bits = (score + 0.0).to_bits();
+    if bits & SIGN == 0 { bits | SIGN } else { !bits }
+}
+
+fn score_at(bytes: &[u8], at: usize) -> f64 {
+    let number = number_at(bytes, at);
+    f64::from_bits(if number & SIGN == 0 { !number } else { number & !SIGN })
+}
+
+fn score_key(ordered: u64, member: &[u8]) -> Vec<u8> {
+    [&[BY_SCORE][..], &ordered.to_be_bytes(), member].concat()
+}
+
+/// What either element of a member says.
+pub(crate) fn scored<'a>((key, value): Pair<'a>) -> Scored<'a> {
+    match key.first() {
+        Some(&BY_SCORE) => (key.get(9..).unwrap_or_default(), score_at(key, 1)),
+        _ => (key.get(HASHED_BYTES..).unwrap_or_default(), score_at(value, 0)),
+    }
+}
+
+impl Collection {
+    pub fn score(&self, member: &[u8]) -> Option<f64> {
+        self.get(&hashed_key(BY_MEMBER, member)).map(|score| score_at(score, 0))
+    }
+
+    pub fn member_at(&self, rank: usize) -> Scored<'_> {
+        self.at(rank).map(scored).unwrap_or_default()
+    }
+
+    /// `old` is the present score of the member.
+    pub fn set_score(&mut self, member: &[u8], old: Option<f64>, score: f64) {
+        if let Some(old) = old {
+            self.delete(&score_key(ordered(old), member));
+        }
+        self.put(&score_key(ordered(score), member), &[]);
+        self.put(&hashed_key(BY_MEMBER, member), &ordered(score).to_be_bytes());
+    }
+
+    /// Returns whether the member was there.
+    pub fn remove_member(&mut self, member: &[u8]) -> bool {
+        let Some(score) = self.score(member) else { return false };
+        self.delete(&score_key(ordered(score), member));
+        self.delete(&hashed_key(BY_MEMBER, member))
+    }
+
+    /// Returns the length of the member, in bytes.
+    pub fn remove_member_at(&mut self, rank: usize) -> usize {
+        let Some((member, _)) = self.at(rank).map(scored) else { return 0 };
+        let key = hashed_key(BY_MEMBER, member);
+        self.remove_at(rank);
+        self.delete(&key);
+        key.len()
+    }
+
+    pub fn member_rank(&self, member: &[u8], score: f64) -> usize {
+        self.rank(&score_key(ordered(score), member))
+    }
+
+    /// How many members have a lower score, or, if `or_equal`, also the same one.
+    pub fn members_below(&self, score: f64, or_equal: bool) -> usize {
+        self.rank(&score_key(ordered(score) + u64::from(or_equal), &[]))
+    }
+
+    /// How many members at the beginning match. As in Redis, the result is meaningful only if all scores
+    /// are equal.
+    pub fn members_while(&self, matches: impl Fn(&[u8]) -> bool) -> usize {
+        let (mut low, mut high) = (0, self.cardinality());
+        while low < high {
+            let middle = low.midpoint(high);
+            if matches(self.member_at(middle).0) { low = middle + 1 } else { high = middle }
+        }
+        low
+    }
+}

@@ -1,0 +1,264 @@
+//! The layout of streams, with their consumer groups. A *name* is its length 4 and its bytes.
+//!
+//! | key | value |
+//! |---|---|
+//! | 0 | last id 16, highest deleted id 16, number of entries ever added 8 |
+//! | 1, group | last delivered id 16, number of entries read 8 (-1: unknown) |
+//! | 2, name of the group, consumer | when it was last seen 8, and last got an entry 8 (0: never) |
+//! | 3, name of the group, id 16 | when the entry was last delivered 8, how often 8, consumer |
+//! | 4, name of the group, name of the consumer, id 16 | |
+//! | 5, id 16 | the fields and values of the entry, as an array of RESP |
+//!
+//! The first element always exists, so a stream without entries stays, as in Redis.
+
+use super::{Collection, Pair, number_at};
+use std::fmt;
+use std::ops::Range;
+
+const TOP: u8 = 0;
+const GROUP: u8 = 1;
+const CONSUMER: u8 = 2;
+const PENDING: u8 = 3;
+const OWNED: u8 = 4;
+const ENTRY: u8 = 5;
+
+/// Milliseconds in the high half, and a sequence number in the low half.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct EntryId(pub u128);
+
+impl EntryId {
+    pub const MIN: EntryId = EntryId(0);
+    pub const MAX: EntryId = EntryId(u128::MAX);
+
+    pub fn new(ms: u64, sequence: u64) -> Self {
+        EntryId(u128::from(ms) << 64 | u128::from(sequence))
+    }
+
+    pub fn ms(self) -> u64 {
+        (self.0 >> 64) as u64
+    }
+
+    pub fn next(self) -> Option<Self> {
+        self.0.checked_add(1).map(EntryId)
+    }
+
+    fn at(bytes: &[u8], at: usize) -> Self {
+        EntryId::new(number_at(bytes, at), number_at(bytes, at + 8))
+    }
+
+    /// The id with which the key of an entry, or of a pending entry, ends.
+    pub fn of_key(key: &[u8]) -> Self {
+        EntryId::at(key, key.len().saturating_sub(16))
+    }
+
+    fn after(self, prefix: &[u8]) -> Vec<u8> {
+        [prefix, &self.0.to_be_bytes()].concat()
+    }
+}
+
+impl fmt::Display for EntryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.ms(), self.0 as u64)
+    }
+}
+
+/// What a stream remembers of entries that may be gone.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Top {
+    pub last: EntryId,
+    pub highest_deleted: EntryId,
+    pub added: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Group {
+    pub last_delivered: EntryId,
+    pub entries_read: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Consumer {
+    pub seen_ms: u64,
+    /// 0: it never got an entry.
+    pub active_ms: u64,
+}
+
+/// An entry that was delivered and not acknowledged.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Pending<'a> {
+    pub delivered_ms: u64,
+    pub deliveries: u64,
+    pub consumer: &'a [u8],
+}
+
+/// The pending entries of a group, or of one of its consumers.
+#[derive(Debug, Clone)]
+pub(crate) struct PendingList(Vec<u8>);
+
+impl PendingList {
+    pub fn of_group(group: &[u8]) -> Self {
+        PendingList(prefix(PENDING, &[group]))
+    }
+
+    pub fn of_consumer(group: &[u8], consumer: &[u8]) -> Self {
+        PendingList(prefix(OWNED, &[group, consumer]))
+    }
+}
+
+fn prefix(section: u8, names: &[&[u8]]) -> Vec<u8> {
+    let mut key = vec![section];
+    names.iter().for_each(|name| crate::util::codec::put_blob(&mut key, name));
+    key
+}
+
+fn consumer_key(group: &[u8], consumer: &[u8]) -> Vec<u8> {
+    [&prefix(CONSUMER, &[group]), consumer].concat()
+}
+
+fn group_of(value: &[u8]) -> Group {
+    let entries_read = Some(number_at(value, 16)).filter(|read| *read != u64::MAX);
+    Group { last_delivered: EntryId::at(value, 0), entries_read }
+}
+
+fn consumer_of(value: &[u8]) -> Consumer {
+    Consumer { seen_ms: number_at(value, 0), active_ms: number_at(value, 8) }
+}
+
+impl Collection {
+    pub fn top(&self) -> Top {
+        let value = self.at(0).unwrap_or_default().1;
+        let (last, highest_deleted) = (EntryId::at(value, 0), EntryId::at(value, 16));
+        Top { last, highest_deleted, added: number_at(value, 32) }
+    }
+
+    pub fn set_top(&mut self, top: Top) {
+        let ids = top.highest_deleted.after(&top.last.0.to_be_bytes());
+        self.put(&[TOP], &[&ids[..], &top.added.to_be_bytes()].concat());
+    }
+
+    pub fn entry_ranks(&self) -> Range<usize> {
+        self.rank(&[ENTRY])..self.len()
+    }
+
+    /// The ranks of the keys that are the prefix and an id from `first` to `last`.
+    fn ranks_between(&self, prefix: &[u8], first: EntryId, last: EntryId) -> Range<usize> {
+        let end = self.search(&last.after(prefix)).map_or_else(|rank| rank, |(rank, _)| rank + 1);
+        self.rank(&first.after(prefix)).min(end)..end
+    }
+
+    pub fn entries_between(&self, first: EntryId, last: EntryId) -> Range<usize> {
+        self.ranks_between(&[ENTRY], first, last)
+    }
+
+    pub fn id_at(&self, rank: usize) -> EntryId {
+        EntryId::of_key(self.at(rank).unwrap_or_default().0)
+    }
+
+    pub fn entry(&self, id: EntryId) -> Option<&[u8]> {
+        self.get(&id.after(&[ENTRY]))
+    }
+
+    /// The id must be above all others.
+    pub fn add_entry(&mut self, id: EntryId, fields: &[u8]) {
+        self.push(&id.after(&[ENTRY]), fields);
+    }
+
+    pub fn remove_entry(&mut self, id: EntryId) -> bool {
+        self.delete(&id.after(&[ENTRY]))
+    }
+
+    pub fn group(&self, name: &[u8]) -> Option<Group> {
+        self.get(&[&[GROUP], name].concat()).map(group_of)
+    }
+
+    pub fn set_group(&mut self, name: &[u8], group: Group) {
+        let read = group.entries_read.unwrap_or(u64::MAX).to_be_bytes();
+        let value = [&group.last_delivered.0.to_be_bytes()[..], &read].concat();
+        self.put(&[&[GROUP], name].concat(), &value);
+    }
+
+    /// How many groups there are, and each with its name.
+    pub fn groups(&self) -> (usize, impl Iterator<Item = (&[u8], Group)>) {
+        let ranks = self.section(&[GROUP]);
+        let named = |(key, value)| (skip(key, 1), group_of(value));
+        (ranks.len(), self.iter(ranks).map(named))
+    }
+
+    /// The prefixes of all elements that belong to a group, besides the group itself.
+    pub fn group_prefixes(name: &[u8]) -> [Vec<u8>; 3] {
+        [CONSUMER, PENDING, OWNED].map(|section| prefix(section, &[name]))
+    }
+
+    pub fn remove_group(&mut self, name: &[u8]) -> bool {
+        self.delete(&[&[GROUP], name].concat())
+    }
+
+    pub fn consumer(&self, group: &[u8], name: &[u8]) -> Option<Consumer> {
+        self.get(&consumer_key(group, name)).map(consumer_of)
+    }
+
+    pub fn set_consumer(&mut self, group: &[u8], name: &[u8], consumer: Consumer) {
+        let value = [consumer.seen_ms.to_be_bytes(), consumer.active_ms.to_be_bytes()];
+        self.put(&consumer_key(group, name), value.as_flattened());
+    }
+
+    pub fn remove_consumer(&mut self, group: &[u8], name: &[u8]) -> bool {
+        self.delete(&consumer_key(group, name))
+    }
+
+    /// How many consumers the group has, and each with its name.
+    pub fn consumers<'a>(
+        &'a self,
+        group: &[u8],
+    ) -> (usize, impl Iterator<Item = (&'a [u8], Consumer)> + use<'a>) {
+        let prefix = prefix(CONSUMER, &[group]);
+        let (ranks, skipped) = (self.section(&prefix), prefix.len());
+        let named = move |(key, value): Pair<'a>| (skip(key, skipped), consumer_of(value));
+        (ranks.len(), self.iter(ranks).map(named))
+    }
+
+    pub fn pending_between(
+        &self,
+        list: &PendingList,
+        first: EntryId,
+        last: EntryId,
+    ) -> Range<usize> {
+        self.ranks_between(&list.0, first, last)
+    }
+
+    pub fn pending_ranks(&self, list: &PendingList) -> Range<usize> {
+        self.section(&list.0)
+    }
+
+    /// The lowest id in the list that is not below `from`.
+    pub fn next_pending(&self, list: &PendingList, from: EntryId) -> Option<EntryId> {
+        let (key, _) = self.at(self.rank(&from.after(&list.0)))?;
+        key.starts_with(&list.0).then(|| EntryId::of_key(key)).filter(|id| *id >= from)
+    }
+
+    pub fn pending(&self, group: &[u8], id: EntryId) -> Option<Pending<'_>> {
+        let value = self.get(&id.after(&PendingList::of_group(group).0))?;
+        let (delivered_ms, deliveries) = (number_at(value, 0), number_at(value, 8));
+        Some(Pending { delivered_ms, deliveries, consumer: skip(value, 16) })
+    }
+
+    /// The entry may have belonged to another consumer.
+    pub fn set_pending(&mut self, group: &[u8], id: EntryId, pending: Pending<'_>) {
+        self.remove_pending(group, id);
+        let numbers = [pending.delivered_ms.to_be_bytes(), pending.deliveries.to_be_bytes()];
+        let value = [numbers.as_flattened(), pending.consumer].concat();
+        self.put(&id.after(&PendingList::of_group(group).0), &value);
+        self.put(&id.after(&PendingList::of_consumer(group, pending.consumer).0), &[]);
+    }
+
+    /// Returns whether the entry was pending.
+    pub fn remove_pending(&mut self, group: &[u8], id: EntryId) -> bool {
+        let Some(Pending { consumer, .. }) = self.pending(group, id) else { return false };
+        self.delete(&id.after(&PendingList::of_consumer(group, consumer).0));
+        self.delete(&id.after(&PendingList::of_group(group).0))
+    }
+}
+
+fn skip(bytes: &[u8], count: usize) -> &[u8] {
+    bytes.get(count..).unwrap_or_default()
+}

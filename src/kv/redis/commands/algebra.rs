@@ -1,0 +1,226 @@
+//! Unions, intersections and differences of sets and sorted sets. A member of a set has the score 1.
+
+use super::prelude::*;
+use super::score_ranges::put_range;
+use super::sets::put_members;
+use crate::kv::collections::{Scored, scored};
+use crate::kv::redis::WRONG_TYPE;
+
+const NEGATIVE_LIMIT: &str = "ERR LIMIT can't be negative";
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Operation {
+    Union,
+    Intersection,
+    Difference,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Output {
+    Members,
+    Stored,
+    Count,
+}
+
+#[derive(Clone, Copy)]
+enum Aggregate {
+    Sum,
+    Min,
+    Max,
+}
+
+impl Aggregate {
+    fn of(self, so_far: f64, next: f64) -> f64 {
+        match self {
+            Aggregate::Sum => or_zero(so_far + next),
+            Aggregate::Min if next < so_far => next,
+            Aggregate::Max if next > so_far => next,
+            Aggregate::Min | Aggregate::Max => so_far,
+        }
+    }
+}
+
+/// In Redis, infinity times zero is zero, and so is the sum of both infinities.
+fn or_zero(score: f64) -> f64 {
+    if score.is_nan() { 0.0 } else { score }
+}
+
+struct Operand {
+    set: Collection,
+    weight: f64,
+}
+
+impl Operand {
+    fn members(&self) -> impl Iterator<Item = Scored<'_>> {
+        let (set, len) = (&self.set, self.set.cardinality());
+        let (sorted, plain) = if set.key_type() == Type::Set { (0, len) } else { (len, 0) };
+        let plain = set.fields(0..plain).map(|(member, _)| (member, 1.0));
+        set.iter(0..sorted).map(scored).chain(plain)
+    }
+
+    fn score(&self, member: &[u8]) -> Option<f64> {
+        match self.set.key_type() {
+            Type::Set => self.set.field(member).map(|_| 1.0),
+            _ => self.set.score(member),
+        }
+    }
+}
+
+struct Plan {
+    operation: Operation,
+    operands: Vec<Operand>,
+    aggregate: Aggregate,
+    /// `None`: the members are only counted.
+    result: Option<Collection>,
+    /// Counting stops here, unless it is 0.
+    limit: usize,
+}
+
+impl Plan {
+    fn new(operation: Operation, operands: Vec<Operand>, output: Output, layout: Layout) -> Self {
+        let result = (output != Output::Count).then(|| Collection::new(layout));
+        Plan { operation, operands, aggregate: Aggregate::Sum, result, limit: 0 }
+    }
+
+    /// Fills the result. Returns how many members it has, unless it is a union.
+    async fn execute(&mut self, cx: &Context) -> usize {
+        let Plan { operation, operands, aggregate, result, limit } = self;
+        // The smallest set comes first. That is less work, and the order of Redis's additions.
+        if *operation != Operation::Difference {
+            operands.sort_by_cached_key(|operand| operand.set.cardinality());
+        }
+        let walked = if *operation == Operation::Union { operands.len() } else { 1 };
+        let (walked, others) = operands.split_at(walked.min(operands.len()));
+        let mut count = 0;
+        for operand in walked {
+            'members: for (member, score) in operand.members() {
+                let mut score = or_zero(score * operand.weight);
+                cx.step(2 * member.len()).await;
+                for other in others {
+                    cx.step(member.len()).await;
+                    match (other.score(member), *operation == Operation::Intersection) {
+                        (Some(next), true) => score = aggregate.of(score, next * other.weight),
+                        (None, false) => {}
+                        _ => continue 'members,
+                    }
+                }
+                count += 1;
+                match result {
+                    None if count == *limit => return count,
+                    None => {}
+                    Some(set) if set.key_type() == Type::Set => drop(set.set_field(member, &[])),
+                    Some(set) => {
+                        let old = set.score(member);
+                        set.set_score(
+                            member,
+                            old,
+                            old.map_or(score, |old| aggregate.of(old, score)),
+                        );
+                    }
+                }
+            }
+        }
+        count
+    }
+
+    async fn reply(
+        mut self,
+        cx: &Context,
+        (destination, name): (Option<&[u8]>, &'static str),
+        with_scores: bool,
+    ) -> Replied {
+        let count = self.execute(cx).await;
+        let Some(result) = self.result else { return cx.count(count) };
+        if let Some(destination) = destination {
+            return cx.store(destination, result, name).await;
+        }
+        match result.key_type() {
+            Type::Set => put_members(cx, &result).await,
+            _ => put_range(cx, (&result, 0..result.cardinality()), false, with_scores).await,
+        };
+        cx.discard(result);
+        Replied
+    }
+}
+
+async fn operands(cx: &Context, keys: &[&[u8]], types: &[Type]) -> Result<Vec<Operand>, String> {
+    let mut operands = Vec::with_capacity(keys.len());
+    for key in keys {
+        let set = match cx.look(key).await.map(|stored| stored.data) {
+            None => Collection::new(Layout::SmallSet),
+            Some(Data::Collection(set)) if types.contains(&set.key_type()) => set,
+            Some(_) => return Err(WRONG_TYPE.to_owned()),
+        };
+        operands.push(Operand { set, weight: 1.0 });
+    }
+    Ok(operands)
+}
+
+pub async fn of_sets(
+    cx: &Context,
+    mut args: Args<'_>,
+    operation: Operation,
+    output: Output,
+) -> Done {
+    let destination = if output == Output::Stored { args.optional() } else { None };
+    let keys = match output {
+        Output::Count => {
+            let count = at_least(args.value()?, 1, "ERR numkeys should be greater than 0")?;
+            args.several(count).ok_or("ERR Number of keys can't be greater than number of args")?
+        }
+        Output::Members | Output::Stored => args.rest(),
+    };
+    let mut limit = 0;
+    while args.accept("limit") {
+        limit = at_least(args.value()?, 0, NEGATIVE_LIMIT)?;
+    }
+    args.end()?;
+    let operands = operands(cx, keys, &[Type::Set]).await?;
+    let plan = Plan { limit, ..Plan::new(operation, operands, output, Layout::SmallSet) };
+    Ok(plan.reply(cx, (destination, args.name), false).await)
+}
+
+pub async fn of_sorted_sets(
+    cx: &Context,
+    mut args: Args<'_>,
+    operation: Operation,
+    output: Output,
+) -> Done {
+    let destination = if output == Output::Stored { args.optional() } else { None };
+    let count = match args.integer()? {
+        ..1 => {
+            return Err(format!("ERR at least 1 input key is needed for '{}' command", args.name));
+        }
+        count => count as usize,
+    };
+    let keys = args.several(count).ok_or_else(syntax_error)?;
+    let operands = operands(cx, keys, &[Type::Set, Type::SortedSet]).await?;
+    let mut plan = Plan::new(operation, operands, output, Layout::SortedSet);
+    let (has_scores, mut with_scores) =
+        (operation != Operation::Difference && output != Output::Count, false);
+    while let Some(option) = args.option() {
+        match &*option {
+            b"weights" if has_scores => {
+                let weights = args.several(count).ok_or_else(syntax_error)?;
+                for (operand, weight) in plan.operands.iter_mut().zip(weights) {
+                    operand.weight =
+                        parse_double(weight).ok_or("ERR weight value is not a float")?;
+                }
+            }
+            b"aggregate" if has_scores => {
+                plan.aggregate = match &*Keyword::new(args.value()?) {
+                    b"sum" => Aggregate::Sum,
+                    b"min" => Aggregate::Min,
+                    b"max" => Aggregate::Max,
+                    _ => return Err(syntax_error()),
+                }
+            }
+            b"withscores" if output == Output::Members => with_scores = true,
+            b"limit" if output == Output::Count => {
+                plan.limit = at_least(args.value()?, 0, NEGATIVE_LIMIT)?;
+            }
+            _ => return Err(syntax_error()),
+        }
+    }
+    Ok(plan.reply(cx, (destination, args.name), with_scores).await)
+}

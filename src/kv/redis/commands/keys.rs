@@ -1,0 +1,116 @@
+//! Commands on keys of any type. A collection moves or is copied as a whole, at no cost for its size.
+
+use super::prelude::*;
+use crate::kv::collections::SMALL_FIELDS_MAX;
+use crate::kv::redis::Db;
+use crate::kv::redis::context::Change;
+use crate::kv::store::EventClass;
+use crate::kv::{Stay, parse_integer};
+
+const SAME_OBJECTS: &str = "ERR source and destination objects are the same";
+/// In Redis, longer strings have an allocation of their own.
+const EMBEDDED_BYTES_MAX: usize = 44;
+
+pub async fn key_type(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key] = args.take()?;
+    Ok(cx.simple(cx.look(key).await.map_or("none", |stored| stored.data.key_type().name())))
+}
+
+pub async fn exists(cx: &Context, mut args: Args<'_>) -> Done {
+    let mut count = 0;
+    for key in args.rest() {
+        count += usize::from(cx.look(key).await.is_some());
+    }
+    Ok(cx.count(count))
+}
+
+pub async fn cardinality(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
+    let [key] = args.take()?;
+    Ok(cx.count(cx.read(key, key_type).await?.cardinality()))
+}
+
+/// The name of the nearest encoding of Redis.
+pub async fn encoding(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key] = args.take()?;
+    let Some(Stored { data, .. }) = cx.look(key).await else { return Ok(cx.null()) };
+    let name = match data {
+        Data::String(value) if parse_integer(&value).is_some() => "int",
+        Data::String(value) if value.len() <= EMBEDDED_BYTES_MAX => "embstr",
+        Data::String(_) => "raw",
+        Data::Collection(collection) => match collection.layout() {
+            Layout::Stream => "stream",
+            Layout::Hash | Layout::Set => "hashtable",
+            Layout::SmallSet if super::sets::small_integers(&collection).is_some() => "intset",
+            Layout::List if collection.len() > SMALL_FIELDS_MAX => "quicklist",
+            Layout::SortedSet if collection.cardinality() > SMALL_FIELDS_MAX => "skiplist",
+            Layout::SmallHash | Layout::SmallSet | Layout::List | Layout::SortedSet => "listpack",
+        },
+    };
+    Ok(cx.bulk(name.as_bytes()))
+}
+
+fn note(cx: &Context, db: Db, key: &[u8], event: &'static str) {
+    cx.change_in(db, key, Change::Event(EventClass::Generic, event));
+}
+
+/// A key keeps its lease only in database 0, which has the leases.
+fn check_lease(stay: Stay, db: Db) -> Result<(), String> {
+    match stay.lease() {
+        Some(_) if db != 0 => Err("ERR a key with a lease stays in database 0".to_owned()),
+        _ => Ok(()),
+    }
+}
+
+pub async fn rename(cx: &Context, mut args: Args<'_>, only_if_absent: bool) -> Done {
+    let [key, to] = args.take()?;
+    let stored = cx.look(key).await.ok_or("ERR no such key")?;
+    let is_done = key != to && !(only_if_absent && cx.look(to).await.is_some());
+    if is_done {
+        cx.change_in(cx.db, key, Change::Delete);
+        cx.change_in(cx.db, to, Change::Set(stored));
+        note(cx, cx.db, key, "rename_from");
+        note(cx, cx.db, to, "rename_to");
+    }
+    Ok(if only_if_absent { cx.flag(is_done) } else { cx.ok() })
+}
+
+pub async fn copy(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key, to] = args.take()?;
+    let (mut db, mut replaces) = (cx.db, false);
+    while let Some(option) = args.option() {
+        match &*option {
+            b"replace" => replaces = true,
+            b"db" => db = database(args.value()?)?,
+            _ => return Err(syntax_error()),
+        }
+    }
+    if (db, to) == (cx.db, key) {
+        return Err(SAME_OBJECTS.to_owned());
+    }
+    let Some(stored) = cx.look(key).await else { return Ok(cx.flag(false)) };
+    if !replaces && cx.look_in(db, to).await.is_some() {
+        return Ok(cx.flag(false));
+    }
+    check_lease(stored.stay, db)?;
+    cx.change_in(db, to, Change::Set(stored));
+    note(cx, db, to, "copy_to");
+    Ok(cx.flag(true))
+}
+
+pub async fn move_key(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key, db] = args.take()?;
+    let db = database(db)?;
+    if db == cx.db {
+        return Err(SAME_OBJECTS.to_owned());
+    }
+    let Some(stored) = cx.look(key).await else { return Ok(cx.flag(false)) };
+    if cx.look_in(db, key).await.is_some() {
+        return Ok(cx.flag(false));
+    }
+    check_lease(stored.stay, db)?;
+    cx.change_in(db, key, Change::Set(stored));
+    cx.change_in(cx.db, key, Change::Delete);
+    note(cx, cx.db, key, "move_from");
+    note(cx, db, key, "move_to");
+    Ok(cx.flag(true))
+}

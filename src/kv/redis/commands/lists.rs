@@ -1,0 +1,158 @@
+//! Commands on lists. `pops.rs` has those that take elements from an end.
+
+use super::pops::End;
+use super::prelude::*;
+
+/// The rank of an index, which counts from the end if it is negative.
+fn rank_of(index: i64, list: &Collection) -> Option<usize> {
+    let rank = if index < 0 { index + list.len() as i64 } else { index };
+    usize::try_from(rank).ok().filter(|rank| *rank < list.len())
+}
+
+pub fn push_to(list: &mut Collection, end: End, value: &[u8]) {
+    list.insert_at(if end == End::Front { 0 } else { list.len() }, &[], value);
+}
+
+pub async fn push(cx: &Context, mut args: Args<'_>, end: End, only_if_exists: bool) -> Done {
+    let [key] = args.take()?;
+    let mut list = cx.edit(key, Type::List).await?;
+    if only_if_exists && list.is_empty() {
+        return Ok(cx.count(0));
+    }
+    for value in args.rest() {
+        push_to(&mut list, end, value);
+        cx.step(value.len()).await;
+    }
+    list.note(end.pick("lpush", "rpush"));
+    Ok(cx.count(list.len()))
+}
+
+pub async fn lindex(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key, index] = args.take()?;
+    let list = cx.read(key, Type::List).await?;
+    if list.is_empty() {
+        return Ok(cx.null());
+    }
+    let element = rank_of(integer(index)?, &list).and_then(|rank| list.at(rank));
+    Ok(cx.optional(element.map(|(_, value)| value)))
+}
+
+pub async fn lset(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key, index, value] = args.take()?;
+    let mut list = cx.edit(key, Type::List).await?;
+    if list.is_empty() {
+        return Err("ERR no such key".to_owned());
+    }
+    let rank = rank_of(integer(index)?, &list).ok_or("ERR index out of range")?;
+    list.replace_at(rank, &[], value);
+    list.note("lset");
+    Ok(cx.ok())
+}
+
+pub async fn lrange(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key, first, last] = args.take()?;
+    let (first, last) = (integer(first)?, integer(last)?);
+    let list = cx.read(key, Type::List).await?;
+    let ranks = ranks(first, last, list.len());
+    cx.array(ranks.len());
+    for (_, value) in list.iter(ranks) {
+        cx.bulk(value);
+        cx.step(value.len()).await;
+    }
+    Ok(Replied)
+}
+
+pub async fn ltrim(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key, first, last] = args.take()?;
+    let (first, last) = (integer(first)?, integer(last)?);
+    let mut list = cx.edit(key, Type::List).await?;
+    let (len, kept) = (list.len(), ranks(first, last, list.len()));
+    list.remove_ranks(kept.end..len).await;
+    list.remove_ranks(0..kept.start).await;
+    list.note_if(len > 0, "ltrim");
+    Ok(cx.ok())
+}
+
+pub async fn linsert(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key, place, pivot, value] = args.take()?;
+    let offset = match &*Keyword::new(place) {
+        b"before" => 0,
+        b"after" => 1,
+        _ => return Err(syntax_error()),
+    };
+    let mut list = cx.edit(key, Type::List).await?;
+    let mut rank = 0;
+    for (_, other) in list.iter(0..list.len()) {
+        if other == pivot {
+            break;
+        }
+        rank += 1;
+        cx.step(other.len()).await;
+    }
+    if rank == list.len() {
+        return Ok(cx.integer(if list.is_empty() { 0 } else { -1 }));
+    }
+    list.insert_at(rank + offset, &[], value);
+    list.note("linsert");
+    Ok(cx.count(list.len()))
+}
+
+pub async fn lrem(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key, count, value] = args.take()?;
+    let count = negatable(count)?;
+    let mut list = cx.edit(key, Type::List).await?;
+    let (mut kept, mut removed) = (0, 0);
+    while kept < list.len() && (count == 0 || removed < count.abs()) {
+        let rank = if count < 0 { list.len() - 1 - kept } else { kept };
+        let (_, other) = list.at(rank).unwrap_or_default();
+        let bytes = other.len();
+        if other == value {
+            list.remove_at(rank);
+            removed += 1;
+        } else {
+            kept += 1;
+        }
+        cx.step(bytes).await;
+    }
+    list.note_if(removed > 0, "lrem");
+    Ok(cx.integer(removed))
+}
+
+const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
+    second ... or use negative to start from the end of the list";
+
+pub async fn lpos(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key, value] = args.take()?;
+    let (mut rank, mut count, mut compared_max) = (1, None, 0);
+    while let Some(option) = args.option() {
+        match &*option {
+            b"rank" => {
+                rank = Some(negatable(args.value()?)?).filter(|it| *it != 0).ok_or(RANK_IS_ZERO)?
+            }
+            b"count" => count = Some(at_least(args.value()?, 0, "ERR COUNT can't be negative")?),
+            b"maxlen" => compared_max = at_least(args.value()?, 0, "ERR MAXLEN can't be negative")?,
+            _ => return Err(syntax_error()),
+        }
+    }
+    let list = cx.read(key, Type::List).await?;
+    let compared = if compared_max == 0 { list.len() } else { list.len().min(compared_max) };
+    let (mut elements, mut skips, mut found) = (list.iter(0..list.len()), rank.abs() - 1, 0);
+    for passed in 0..compared {
+        let (_, other) = elements.next_from(rank < 0).unwrap_or_default();
+        if other == value && skips > 0 {
+            skips -= 1;
+        } else if other == value {
+            cx.count(if rank < 0 { list.len() - 1 - passed } else { passed });
+            found += 1;
+            if found == count.unwrap_or(1) {
+                break;
+            }
+        }
+        cx.step(other.len()).await;
+    }
+    Ok(match count {
+        Some(_) => cx.insert_at(0, &|| cx.array(found)),
+        None if found == 0 => cx.null(),
+        None => Replied,
+    })
+}

@@ -1,0 +1,75 @@
+//! Commands on one set, or two.
+
+use super::prelude::*;
+use crate::kv::parse_integer;
+
+/// The members of a small set in rising order, if all are integers. Redis returns such a set so.
+pub fn small_integers(set: &Collection) -> Option<Vec<i64>> {
+    if set.layout() != Layout::SmallSet {
+        return None;
+    }
+    let members = set.fields(0..set.len()).map(|(member, _)| parse_integer(member));
+    let mut integers: Vec<i64> = members.collect::<Option<_>>()?;
+    integers.sort_unstable();
+    Some(integers)
+}
+
+pub async fn put_members(cx: &Context, set: &Collection) -> Replied {
+    cx.set_of(set.len());
+    if let Some(integers) = small_integers(set) {
+        for integer in integers {
+            cx.bulk(integer.to_string().as_bytes());
+            cx.step(0).await;
+        }
+        return Replied;
+    }
+    for (member, _) in set.fields(0..set.len()) {
+        cx.bulk(member);
+        cx.step(member.len()).await;
+    }
+    Replied
+}
+
+pub async fn sadd(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key] = args.take()?;
+    let (mut set, mut added) = (cx.edit(key, Type::Set).await?, 0);
+    for member in args.rest() {
+        added += usize::from(set.set_field(member, &[]));
+        cx.step(member.len()).await;
+    }
+    set.note_if(added > 0, "sadd");
+    Ok(cx.count(added))
+}
+
+pub async fn smismember(cx: &Context, mut args: Args<'_>) -> Done {
+    let ([key], members) = (args.take()?, args.rest());
+    let set = cx.read(key, Type::Set).await?;
+    cx.array(members.len());
+    for member in members {
+        cx.flag(set.field(member).is_some());
+        cx.step(member.len()).await;
+    }
+    Ok(Replied)
+}
+
+pub async fn smembers(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key] = args.take()?;
+    Ok(put_members(cx, &cx.read(key, Type::Set).await?).await)
+}
+
+pub async fn smove(cx: &Context, mut args: Args<'_>) -> Done {
+    let [source, destination, member] = args.take()?;
+    let mut from = cx.edit(source, Type::Set).await?;
+    if from.is_empty() || source == destination {
+        return Ok(cx.flag(from.field(member).is_some()));
+    }
+    let mut to = cx.edit(destination, Type::Set).await?;
+    if !from.remove_field(member) {
+        return Ok(cx.flag(false));
+    }
+    from.note("srem");
+    drop(from);
+    let is_new = to.set_field(member, &[]);
+    to.note_if(is_new, "sadd");
+    Ok(cx.flag(true))
+}

@@ -1,0 +1,167 @@
+//! `SORT` and `SORT_RO`. The members go into a tree one by one, so that sorting can pause.
+
+use super::prelude::*;
+use super::sets::small_integers;
+use crate::kv::collections::{ordered, scored};
+use crate::kv::redis::WRONG_TYPE;
+use std::ops::Range;
+
+#[derive(Default)]
+struct Options<'a> {
+    is_descending: bool,
+    is_alpha: bool,
+    /// An offset and a count.
+    limit: Option<(i64, i64)>,
+    destination: Option<&'a [u8]>,
+    by: Option<&'a [u8]>,
+    /// A `BY` without a star: the members stay in their order.
+    keeps_order: bool,
+    gets: Vec<&'a [u8]>,
+}
+
+fn options<'a>(args: &mut Args<'a>, may_store: bool) -> Result<Options<'a>, String> {
+    let mut options = Options::default();
+    while let Some(option) = args.option() {
+        match &*option {
+            b"asc" => options.is_descending = false,
+            b"desc" => options.is_descending = true,
+            b"alpha" => options.is_alpha = true,
+            b"limit" => {
+                let numbers = args.several(2).ok_or_else(syntax_error)?;
+                options.limit = Some((integer(numbers[0])?, integer(numbers[1])?));
+            }
+            b"store" if may_store => options.destination = Some(args.value()?),
+            b"by" => {
+                let pattern = args.value()?;
+                options.by = Some(pattern);
+                options.keeps_order |= !pattern.contains(&b'*');
+            }
+            b"get" => options.gets.push(args.value()?),
+            _ => return Err(syntax_error()),
+        }
+    }
+    Ok(options)
+}
+
+/// What a pattern such as `weight_*` or `user:*->name` gives for a member. `#` is the member itself.
+async fn look_up(cx: &Context, pattern: &[u8], member: &[u8]) -> Option<Vec<u8>> {
+    if pattern == b"#" {
+        return Some(member.to_vec());
+    }
+    cx.step(pattern.len() + member.len()).await;
+    let star = pattern.iter().position(|byte| *byte == b'*')?;
+    let (before, after) = (&pattern[..star], &pattern[star + 1..]);
+    let arrow = after.windows(2).position(|it| it == b"->").filter(|at| at + 2 < after.len());
+    let key = [before, member, &after[..arrow.unwrap_or(after.len())]].concat();
+    match (cx.look(&key).await?.data, arrow) {
+        (Data::String(value), None) => Some(value.to_vec()),
+        (Data::Collection(hash), Some(at)) if hash.key_type() == Type::Hash => {
+            hash.field(&after[at + 2..]).map(<[u8]>::to_vec)
+        }
+        _ => None,
+    }
+}
+
+/// Bytes that have the order in which the members are wanted.
+async fn sort_key(cx: &Context, options: &Options<'_>, member: &[u8]) -> Result<Vec<u8>, String> {
+    let weight = look_up(cx, options.by.unwrap_or(b"#"), member).await;
+    if options.is_alpha {
+        // A member without a weight comes first.
+        return Ok(weight.map_or(Vec::new(), |weight| [&[0], &weight[..]].concat()));
+    }
+    let score = match weight.as_deref().map(<[u8]>::trim_ascii_start) {
+        Some(text @ [_, ..]) => parse_double(text),
+        _ => Some(0.0).filter(|_| weight.is_none_or(|weight| weight.is_empty())),
+    };
+    let score = score.ok_or("ERR One or more scores can't be converted into double")?;
+    Ok([&ordered(score).to_be_bytes(), member].concat())
+}
+
+/// The members as the values of a collection, in rising order. Equal ones are in the order in which they
+/// came, also if the collection is read backwards for `DESC`.
+async fn sorted(
+    cx: &Context,
+    source: &Collection,
+    options: &Options<'_>,
+) -> Result<Collection, String> {
+    let mut sorted = Collection::new(Layout::List);
+    let integers = small_integers(source);
+    for rank in 0..source.cardinality() {
+        let integer = integers.as_ref().map(|integers| integers[rank].to_string());
+        let member = match (source.key_type(), &integer) {
+            (_, Some(integer)) => integer.as_bytes(),
+            (Type::List, _) => source.at(rank).unwrap_or_default().1,
+            (Type::Set, _) => source.field_at(rank).0,
+            _ => scored(source.at(rank).unwrap_or_default()).0,
+        };
+        cx.step(2 * member.len()).await;
+        if options.keeps_order {
+            sorted.push(&[], member);
+            continue;
+        }
+        let weight = match sort_key(cx, options, member).await {
+            Ok(weight) => weight,
+            Err(error) => {
+                cx.discard(sorted);
+                return Err(error);
+            }
+        };
+        // Escaped zeros and a terminator keep the rank from being compared with a longer weight.
+        let escaped =
+            weight.iter().flat_map(|byte| [*byte, 1].into_iter().take(1 + usize::from(*byte == 0)));
+        let tie = if options.is_descending { !(rank as u32) } else { rank as u32 };
+        let key: Vec<u8> = escaped.chain([0, 0]).chain(tie.to_be_bytes()).collect();
+        cx.add_work(key.len() as u64);
+        sorted.put(&key, member);
+    }
+    Ok(sorted)
+}
+
+/// The ranks that `LIMIT` leaves of `len`.
+fn limited(options: &Options<'_>, len: usize) -> Range<usize> {
+    let (offset, count) = options.limit.unwrap_or((0, -1));
+    let skipped = (offset.max(0) as usize).min(len);
+    let count = usize::try_from(count).unwrap_or(usize::MAX).min(len - skipped);
+    let start = if options.is_descending { len - skipped - count } else { skipped };
+    start..start + count
+}
+
+pub async fn sort(cx: &Context, mut args: Args<'_>, may_store: bool) -> Done {
+    let [key] = args.take()?;
+    let mut options = options(&mut args, may_store)?;
+    let source = match cx.look(key).await.map(|stored| stored.data) {
+        None => Collection::new(Layout::List),
+        Some(Data::Collection(it)) if !matches!(it.key_type(), Type::Hash | Type::Stream) => it,
+        Some(_) => return Err(WRONG_TYPE.to_owned()),
+    };
+    if options.keeps_order && source.key_type() == Type::Set {
+        // A set has no order of its own. As in Redis, one that is stored gets that of its members.
+        let stores = options.destination.is_some();
+        (options.keeps_order, options.is_alpha, options.by) = (!stores, true, None);
+        options.is_descending &= stores;
+    }
+    let sorted = sorted(cx, &source, &options).await?;
+    let ranks = limited(&options, sorted.len());
+    let gets = if options.gets.is_empty() { &[&b"#"[..]][..] } else { &options.gets };
+    let mut result = options.destination.map(|_| Collection::new(Layout::List));
+    result.is_none().then(|| cx.array(ranks.len() * gets.len()));
+    let mut members = sorted.iter(ranks);
+    while let Some((_, member)) = members.next_from(options.is_descending) {
+        for pattern in gets {
+            let value = look_up(cx, pattern, member).await;
+            let bytes = value.as_deref().unwrap_or_default();
+            match &mut result {
+                Some(list) => list.push(&[], bytes),
+                None => {
+                    cx.optional(value.as_deref());
+                }
+            }
+            cx.step(4 * bytes.len()).await;
+        }
+    }
+    cx.discard(sorted);
+    Ok(match options.destination.zip(result) {
+        Some((destination, list)) => cx.store(destination, list, "sortstore").await,
+        None => Replied,
+    })
+}

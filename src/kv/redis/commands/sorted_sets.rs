@@ -1,0 +1,122 @@
+//! Commands on the members of a sorted set that they name.
+
+use super::prelude::*;
+
+#[derive(Default)]
+struct AddOptions {
+    nx: bool,
+    xx: bool,
+    gt: bool,
+    lt: bool,
+    /// The reply also counts the members whose score has changed.
+    ch: bool,
+    incr: bool,
+}
+
+/// The options of `ZADD`, and its scores with their members.
+fn add_options<'a>(
+    args: &mut Args<'a>,
+    incr: bool,
+) -> Result<(AddOptions, &'a [[&'a [u8]; 2]]), String> {
+    let mut options = AddOptions { incr, ..AddOptions::default() };
+    let mut rest = args.rest();
+    while let [word, after @ ..] = rest {
+        *match &*Keyword::new(word) {
+            b"nx" => &mut options.nx,
+            b"xx" => &mut options.xx,
+            b"gt" => &mut options.gt,
+            b"lt" => &mut options.lt,
+            b"ch" => &mut options.ch,
+            b"incr" => &mut options.incr,
+            _ => break,
+        } = true;
+        rest = after;
+    }
+    let (pairs @ [_, ..], []) = rest.as_chunks() else { return Err(syntax_error()) };
+    let AddOptions { nx, xx, gt, lt, incr, .. } = options;
+    let error = if nx && xx {
+        "ERR XX and NX options at the same time are not compatible"
+    } else if (gt && lt) || (nx && (gt || lt)) {
+        "ERR GT, LT, and/or NX options at the same time are not compatible"
+    } else if incr && pairs.len() > 1 {
+        "ERR INCR option supports a single increment-element pair"
+    } else {
+        return Ok((options, pairs));
+    };
+    Err(error.to_owned())
+}
+
+/// `ZADD` and `ZINCRBY`.
+pub async fn zadd(cx: &Context, mut args: Args<'_>, incr: bool) -> Done {
+    let [key] = args.take()?;
+    let (AddOptions { nx, xx, gt, lt, ch, incr }, pairs) = add_options(&mut args, incr)?;
+    let scores = pairs.iter().map(|[score, _]| double(score)).collect::<Result<Vec<_>, _>>()?;
+    let mut set = cx.edit(key, Type::SortedSet).await?;
+    let (mut added, mut updated, mut last) = (0, 0, None);
+    for ([_, member], score) in pairs.iter().zip(scores) {
+        cx.step(2 * member.len()).await;
+        let old = set.score(member);
+        if if old.is_some() { nx } else { xx } {
+            continue;
+        }
+        let score = if incr { score + old.unwrap_or(0.0) } else { score };
+        if score.is_nan() {
+            return Err("ERR resulting score is not a number (NaN)".to_owned());
+        }
+        if old.is_some_and(|old| (gt && score <= old) || (lt && score >= old)) {
+            continue;
+        }
+        last = Some(score);
+        if old != Some(score) {
+            set.set_score(member, old, score);
+            *if old.is_some() { &mut updated } else { &mut added } += 1;
+        }
+    }
+    set.note_if(added + updated > 0, if incr { "zincr" } else { "zadd" });
+    Ok(match last {
+        Some(score) if incr => cx.double(score),
+        None if incr => cx.null(),
+        _ => cx.count(if ch { added + updated } else { added }),
+    })
+}
+
+pub async fn zrem(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key] = args.take()?;
+    let (mut set, mut removed) = (cx.edit(key, Type::SortedSet).await?, 0);
+    for member in args.rest() {
+        removed += usize::from(set.remove_member(member));
+        cx.step(2 * member.len()).await;
+    }
+    set.note_if(removed > 0, "zrem");
+    Ok(cx.count(removed))
+}
+
+/// `ZSCORE` and `ZMSCORE`.
+pub async fn scores(cx: &Context, mut args: Args<'_>, is_array: bool) -> Done {
+    let ([key], members) = (args.take()?, args.rest());
+    let set = cx.read(key, Type::SortedSet).await?;
+    is_array.then(|| cx.array(members.len()));
+    for member in members {
+        set.score(member).map_or_else(|| cx.null(), |score| cx.double(score));
+        cx.step(member.len()).await;
+    }
+    Ok(Replied)
+}
+
+pub async fn rank(cx: &Context, mut args: Args<'_>, is_reversed: bool) -> Done {
+    let (key, member, with_score) = match args.rest() {
+        [key, member] => (key, member, false),
+        [key, member, option] if option.eq_ignore_ascii_case(b"withscore") => (key, member, true),
+        [_, _, _] => return Err(syntax_error()),
+        _ => return Err(wrong_number(args.name)),
+    };
+    let set = cx.read(key, Type::SortedSet).await?;
+    let Some(score) = set.score(member) else {
+        return Ok(if with_score { cx.null_array() } else { cx.null() });
+    };
+    let rank = set.member_rank(member, score);
+    with_score.then(|| cx.array(2));
+    cx.count(if is_reversed { set.cardinality().saturating_sub(rank + 1) } else { rank });
+    with_score.then(|| cx.double(score));
+    Ok(Replied)
+}

@@ -1,0 +1,238 @@
+//! Commands that return the entries of streams.
+
+use super::groups::{entries_up_to, first_entry, has_deletions_from, see_consumer};
+use super::prelude::*;
+use super::stream_ids::*;
+use crate::kv::collections::{Consumer, EntryId, Group, Pending, PendingList};
+use crate::kv::parse_integer;
+
+pub async fn xrange(cx: &Context, mut args: Args<'_>, is_reversed: bool) -> Done {
+    let [key, from, to] = args.take()?;
+    let (first, last) = if is_reversed { (to, from) } else { (from, to) };
+    let (first, last, mut count) = (first_id(first)?, last_id(last)?, usize::MAX);
+    while args.accept("count") {
+        count = args.integer()?.max(0) as usize;
+    }
+    args.end()?;
+    let stream = cx.read(key, Type::Stream).await?;
+    if count == 0 && !stream.is_empty() {
+        return Ok(cx.null_array());
+    }
+    Ok(put_entries(cx, (&stream, stream.entries_between(first, last)), count, is_reversed).await)
+}
+
+#[derive(Default)]
+struct Options<'a> {
+    count: i64,
+    /// The group and the consumer.
+    names: Option<(&'a [u8], &'a [u8])>,
+    needs_no_ack: bool,
+    keys: &'a [&'a [u8]],
+    ids: &'a [&'a [u8]],
+}
+
+fn options<'a>(cx: &Context, args: &mut Args<'a>, has_group: bool) -> Result<Options<'a>, String> {
+    let only_for_groups = |name: &str| {
+        Err(format!(
+            "ERR The {name} option is only supported by XREADGROUP. You called XREAD instead."
+        ))
+    };
+    let mut options = Options::default();
+    loop {
+        match &*args.option().ok_or_else(syntax_error)? {
+            b"block" => match parse_integer(args.value()?) {
+                None => return Err("ERR timeout is not an integer or out of range".to_owned()),
+                Some(..0) => return Err("ERR timeout is negative".to_owned()),
+                Some(ms) if ms.checked_add_unsigned(cx.now_ms).is_none() => {
+                    return Err("ERR timeout is out of range".to_owned());
+                }
+                Some(_) => {}
+            },
+            b"count" => options.count = args.integer()?,
+            b"group" => match args.several(2).ok_or_else(syntax_error)? {
+                [group, consumer] if has_group => options.names = Some((group, consumer)),
+                _ => return only_for_groups("GROUP"),
+            },
+            b"noack" if has_group => options.needs_no_ack = true,
+            b"noack" => return only_for_groups("NOACK"),
+            b"streams" if !args.is_empty() => break,
+            _ => return Err(syntax_error()),
+        }
+    }
+    let (name, rest) = (args.name, args.rest());
+    if !rest.len().is_multiple_of(2) {
+        let ids = if has_group { "an ID or '>'" } else { "an ID, '+', or '$'" };
+        return Err(format!(
+            "ERR Unbalanced '{name}' list of streams: for each stream key {ids} must be specified."
+        ));
+    }
+    (options.keys, options.ids) = rest.split_at(rest.len() / 2);
+    Ok(options)
+}
+
+/// Begins the part of the reply for one stream.
+fn put_key(cx: &Context, key: &[u8]) {
+    if !cx.is_resp3() {
+        cx.array(2);
+    }
+    cx.bulk(key);
+}
+
+fn finish(cx: &Context, streams: usize) -> Replied {
+    match streams {
+        0 => cx.null_array(),
+        _ => cx.insert_at(0, &|| if cx.is_resp3() { cx.map(streams) } else { cx.array(streams) }),
+    }
+}
+
+/// The id after which `XREAD` begins.
+fn start_after(stream: &Collection, id: &[u8]) -> Result<EntryId, String> {
+    match id {
+        b"$" => Ok(stream.top().last),
+        b"+" => Ok(match stream.entry_ranks().next_back() {
+            Some(last) => EntryId(stream.id_at(last).0.saturating_sub(1)),
+            None => stream.top().last,
+        }),
+        b">" => Err("ERR The > ID can be specified only when calling XREADGROUP using the GROUP \
+                     <group> <consumer> option."
+            .to_owned()),
+        _ => strict_id(id),
+    }
+}
+
+pub async fn xread(cx: &Context, mut args: Args<'_>) -> Done {
+    let Options { count, keys, ids, .. } = options(cx, &mut args, false)?;
+    let mut streams = Vec::with_capacity(keys.len());
+    for (key, id) in keys.iter().zip(ids) {
+        let stream = cx.read(key, Type::Stream).await?;
+        streams.push((key, start_after(&stream, id)?, stream));
+    }
+    let mut served = 0;
+    for (key, after, stream) in &streams {
+        let ranks = after.next().map_or(0..0, |first| stream.entries_between(first, EntryId::MAX));
+        if !ranks.is_empty() {
+            put_key(cx, key);
+            put_entries(cx, (stream, ranks), count_or_all(count), false).await;
+            served += 1;
+        }
+    }
+    Ok(finish(cx, served))
+}
+
+/// `None`: the consumer wants new entries. Otherwise it wants its pending ones after this id.
+fn history_after(id: &[u8]) -> Result<Option<EntryId>, String> {
+    match id {
+        b">" => Ok(None),
+        [sign @ (b'$' | b'+')] => Err(format!(
+            "ERR The {0} ID is meaningless in the context of XREADGROUP: you want to read the history \
+             of this consumer by specifying a proper ID, or use the > ID to get new messages. The {0} \
+             ID would just return an empty result set.",
+            char::from(*sign)
+        )),
+        _ => strict_id(id).map(Some),
+    }
+}
+
+pub async fn xreadgroup(cx: &Context, mut args: Args<'_>) -> Done {
+    let options = options(cx, &mut args, true)?;
+    let names @ (group, _) = options.names.ok_or("ERR Missing GROUP option for XREADGROUP")?;
+    let mut wanted = Vec::with_capacity(options.keys.len());
+    for (key, id) in options.keys.iter().zip(options.ids) {
+        if cx.read(key, Type::Stream).await?.group(group).is_none() {
+            let (key, group) = (start_of(key, SHOWN_BYTES_MAX), start_of(group, SHOWN_BYTES_MAX));
+            return Err(format!(
+                "NOGROUP No such key '{key}' or consumer group '{group}' in XREADGROUP with GROUP option"
+            ));
+        }
+        wanted.push((key, history_after(id)?));
+    }
+    let (count, mut served) = (count_or_all(options.count), 0);
+    for (key, after) in wanted {
+        let mut stream = cx.edit(key, Type::Stream).await?;
+        // A waiting consumer asks by reads whether there is work. That it was seen is no work.
+        if !cx.is_read || stream.consumer(group, names.1).is_none() {
+            see_consumer(cx, &mut stream, names);
+        }
+        served += usize::from(match after {
+            Some(after) => redeliver(cx, (key, &mut stream), names, after, count).await,
+            None => deliver(cx, (key, &mut stream), names, options.needs_no_ack, count).await,
+        });
+    }
+    Ok(finish(cx, served))
+}
+
+/// Returns whether there were new entries.
+async fn deliver(
+    cx: &Context,
+    (key, stream): (&[u8], &mut Edit<'_>),
+    (name, consumer): (&[u8], &[u8]),
+    needs_no_ack: bool,
+    count: usize,
+) -> bool {
+    let Some(Group { last_delivered: mut id, mut entries_read }) = stream.group(name) else {
+        return false;
+    };
+    let after = |stream: &Collection, id: EntryId| {
+        id.next().map_or(0..0, |first| stream.entries_between(first, EntryId::MAX))
+    };
+    let count = count.min(after(stream, id).len());
+    if count == 0 {
+        return false;
+    }
+    put_key(cx, key);
+    cx.array(count);
+    for _ in 0..count {
+        let (entry, fields) = stream.at(after(stream, id).start).unwrap_or_default();
+        let before = std::mem::replace(&mut id, EntryId::of_key(entry));
+        put_entry(cx, id, Some(fields)).await;
+        entries_read = match entries_read {
+            Some(read) if before >= first_entry(stream) && !has_deletions_from(stream, before) => {
+                Some(read + 1)
+            }
+            _ => entries_up_to(stream, id),
+        };
+        if !needs_no_ack {
+            stream.set_pending(
+                name,
+                id,
+                Pending { delivered_ms: cx.now_ms, deliveries: 1, consumer },
+            );
+        }
+        cx.step(4 * (name.len() + consumer.len())).await;
+    }
+    stream.set_group(name, Group { last_delivered: id, entries_read });
+    if !needs_no_ack {
+        stream.set_consumer(name, consumer, Consumer { seen_ms: cx.now_ms, active_ms: cx.now_ms });
+    }
+    true
+}
+
+/// The consumer's pending entries. The stream is part of the reply even if there are none.
+async fn redeliver(
+    cx: &Context,
+    (key, stream): (&[u8], &mut Edit<'_>),
+    (group, consumer): (&[u8], &[u8]),
+    after: EntryId,
+    count: usize,
+) -> bool {
+    put_key(cx, key);
+    let list = PendingList::of_consumer(group, consumer);
+    let (mark, mut found, mut from) = (cx.mark(), 0, after.next());
+    while found < count
+        && let Some(id) = from.and_then(|from| stream.next_pending(&list, from))
+    {
+        put_entry(cx, id, stream.entry(id)).await;
+        if let Some(Pending { deliveries, .. }) = stream.entry(id).and(stream.pending(group, id)) {
+            let deliveries = deliveries.saturating_add(1);
+            stream.set_pending(
+                group,
+                id,
+                Pending { delivered_ms: cx.now_ms, deliveries, consumer },
+            );
+        }
+        cx.step(4 * (group.len() + consumer.len())).await;
+        (found, from) = (found + 1, id.next());
+    }
+    cx.insert_at(mark, &|| cx.array(found));
+    true
+}

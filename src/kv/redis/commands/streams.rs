@@ -1,0 +1,222 @@
+//! Commands that add and remove the entries of a stream.
+
+use super::prelude::*;
+use super::stream_ids::{put_id, split_id, strict_id};
+use crate::kv::collections::{EntryId, Top};
+use crate::util::resp::{put_array, put_bulk};
+
+/// With `~`, Redis removes only whole nodes of this many entries, and by default a hundred of them.
+pub const NODE_ENTRIES: usize = 100;
+const TRIMMED_MAX: usize = 100 * NODE_ENTRIES;
+
+const ID_TOO_SMALL: &str =
+    "ERR The ID specified in XADD is equal or smaller than the target stream top item";
+
+#[derive(Clone, Copy)]
+enum Threshold {
+    Length(usize),
+    Id(EntryId),
+}
+
+#[derive(Default)]
+struct Options {
+    threshold: Option<Threshold>,
+    is_approximate: bool,
+    /// 0: no limit.
+    limit: Option<usize>,
+    needs_stream: bool,
+}
+
+/// The id in `XADD`.
+#[derive(Clone, Copy, PartialEq)]
+enum NewId {
+    Any,
+    InMillisecond(u64),
+    Exactly(EntryId),
+}
+
+fn not_negative(text: &[u8], name: &str) -> Result<usize, String> {
+    usize::try_from(integer(text)?).map_err(|_| format!("ERR The {name} argument must be >= 0."))
+}
+
+impl Options {
+    /// Reads one option. Returns false if the word is none.
+    fn read(&mut self, word: &[u8], args: &mut Args<'_>) -> Result<bool, String> {
+        match &*Keyword::new(word) {
+            name @ (b"maxlen" | b"minid") if !args.is_empty() => {
+                if self.threshold.is_some() {
+                    let what = "MAXLEN and MINID options at the same time are not compatible";
+                    return Err(format!("ERR syntax error, {what}"));
+                }
+                let mut value = args.value()?;
+                if matches!(value, b"~" | b"=") && !args.is_empty() {
+                    (self.is_approximate, value) = (value == b"~", args.value()?);
+                }
+                self.threshold = Some(match name {
+                    b"maxlen" => Threshold::Length(not_negative(value, "MAXLEN")?),
+                    _ => Threshold::Id(strict_id(value)?),
+                });
+            }
+            b"limit" if !args.is_empty() => {
+                self.limit = Some(not_negative(args.value()?, "LIMIT")?)
+            }
+            b"nomkstream" if args.name == "xadd" => self.needs_stream = true,
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    fn check(&self, needs_threshold: bool) -> Result<(), String> {
+        let what = match (self.threshold, self.limit) {
+            (None, Some(1..)) => "LIMIT cannot be used without specifying a trimming strategy",
+            (None, _) if needs_threshold => "XTRIM must be called with a trimming strategy",
+            (_, Some(_)) if !self.is_approximate => {
+                "LIMIT cannot be used without the special ~ option"
+            }
+            _ => return Ok(()),
+        };
+        Err(format!("ERR syntax error, {what}"))
+    }
+
+    /// Returns how many entries it has removed.
+    async fn trim(&self, stream: &mut Edit<'_>) -> usize {
+        let Some(threshold) = self.threshold else { return 0 };
+        let all = stream.entry_ranks();
+        let mut count = match threshold {
+            Threshold::Length(length) => all.len().saturating_sub(length),
+            Threshold::Id(id) => {
+                all.len() - stream.entries_between(id, EntryId::MAX).len().min(all.len())
+            }
+        };
+        if self.is_approximate {
+            let limit = self.limit.map_or(TRIMMED_MAX, |it| if it == 0 { usize::MAX } else { it });
+            count = count.min(limit);
+            // The last node need not be full.
+            count -= if count == all.len() { 0 } else { count % NODE_ENTRIES };
+        }
+        stream.remove_ranks(all.start..all.start + count).await;
+        stream.note_if(count > 0, "xtrim");
+        count
+    }
+}
+
+fn new_id(text: &[u8]) -> Result<NewId, String> {
+    if text == b"*" {
+        return Ok(NewId::Any);
+    }
+    Ok(match split_id(text)? {
+        (ms, Some("*")) => NewId::InMillisecond(ms),
+        _ => NewId::Exactly(strict_id(text)?),
+    })
+}
+
+pub async fn xadd(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key] = args.take()?;
+    let (mut options, mut wanted) = (Options::default(), NewId::Any);
+    while let Some(word) = args.optional() {
+        if !options.read(word, &mut args)? {
+            wanted = new_id(word)?;
+            break;
+        }
+    }
+    options.check(false)?;
+    let words @ [_, ..] = args.pairs()? else { return Err(wrong_number(args.name)) };
+    if wanted == NewId::Exactly(EntryId::MIN) {
+        return Err("ERR The ID specified in XADD must be greater than 0-0".to_owned());
+    }
+    let mut stream = cx.edit(key, Type::Stream).await?;
+    if stream.is_empty() && options.needs_stream {
+        return Ok(cx.null());
+    }
+    let top = stream.top();
+    let exhausted = "ERR The stream has exhausted the last possible ID, unable to add more items";
+    let lowest = top.last.next().ok_or(exhausted)?;
+    let id = match wanted {
+        NewId::Any => Some(lowest.max(EntryId::new(cx.now_ms, 0))),
+        NewId::InMillisecond(ms) => {
+            Some(lowest.max(EntryId::new(ms, 0))).filter(|id| id.ms() == ms)
+        }
+        NewId::Exactly(id) => Some(id).filter(|id| *id >= lowest),
+    };
+    let id = id.ok_or(ID_TOO_SMALL)?;
+    let mut fields = Vec::with_capacity(words.iter().map(|word| word.len() + 48).sum());
+    put_array(&mut fields, words.len());
+    words.iter().for_each(|word| put_bulk(&mut fields, word));
+    stream.set_top(Top { last: id, added: top.added.saturating_add(1), ..top });
+    stream.add_entry(id, &fields);
+    stream.note("xadd");
+    cx.step(fields.len()).await;
+    options.trim(&mut stream).await;
+    Ok(put_id(cx, id))
+}
+
+pub async fn xtrim(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key] = args.take()?;
+    let mut options = Options::default();
+    while let Some(word) = args.optional() {
+        options.read(word, &mut args)?.then_some(()).ok_or_else(syntax_error)?;
+    }
+    options.check(true)?;
+    Ok(cx.count(options.trim(&mut cx.edit(key, Type::Stream).await?).await))
+}
+
+pub async fn xdel(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key] = args.take()?;
+    let mut stream = cx.edit(key, Type::Stream).await?;
+    if stream.is_empty() {
+        return Ok(cx.count(0));
+    }
+    let ids = args.rest().iter().map(|id| strict_id(id)).collect::<Result<Vec<_>, _>>()?;
+    let (mut top, mut removed) = (stream.top(), 0);
+    for id in ids {
+        cx.step(stream.entry(id).map_or(0, <[u8]>::len)).await;
+        if stream.remove_entry(id) {
+            top.highest_deleted = top.highest_deleted.max(id);
+            removed += 1;
+        }
+    }
+    if removed > 0 {
+        stream.set_top(top);
+        stream.note("xdel");
+    }
+    Ok(cx.count(removed))
+}
+
+pub async fn xsetid(cx: &Context, mut args: Args<'_>) -> Done {
+    let too_small =
+        |than: &str| Err(format!("ERR The ID specified in XSETID is smaller than {than}"));
+    let [key, last] = args.take()?;
+    let (last, mut added, mut highest_deleted) = (strict_id(last)?, None, EntryId::MIN);
+    while let Some(option) = args.option() {
+        match &*option {
+            b"entriesadded" => {
+                let number = u64::try_from(args.integer()?);
+                added = Some(number.map_err(|_| "ERR entries_added must be positive")?);
+            }
+            b"maxdeletedid" => match strict_id(args.value()?)? {
+                id if last < id => return too_small("the provided max_deleted_entry_id"),
+                id => highest_deleted = id,
+            },
+            _ => return Err(syntax_error()),
+        }
+    }
+    let mut stream = cx.edit(key, Type::Stream).await?;
+    let (top, entries) = (stream.top(), stream.entry_ranks());
+    if stream.is_empty() {
+        return Err("ERR no such key".to_owned());
+    } else if last < top.highest_deleted {
+        return too_small("current max_deleted_entry_id");
+    } else if !entries.is_empty() && last < stream.id_at(entries.end - 1) {
+        return too_small("the target stream top item");
+    } else if added.is_some_and(|added| added < entries.len() as u64) {
+        let error =
+            "ERR The entries_added specified in XSETID is smaller than the target stream length";
+        return Err(error.to_owned());
+    }
+    if highest_deleted == EntryId::MIN {
+        highest_deleted = top.highest_deleted;
+    }
+    stream.set_top(Top { last, highest_deleted, added: added.unwrap_or(top.added) });
+    stream.note("xsetid");
+    Ok(cx.ok())
+}

@@ -1,0 +1,107 @@
+//! Commands on strings for which the log has no older operation.
+
+use super::prelude::*;
+use crate::kv::redis::WRONG_TYPE;
+use crate::kv::{Stay, Value};
+
+const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+/// Reading and writing a number with a large exponent take this much work.
+pub const FLOAT_WORK: u64 = 50_000;
+
+/// A key that does not exist has no value, and would stay for ever.
+async fn string(cx: &Context, key: &[u8]) -> Result<(Option<Value>, Stay), String> {
+    match cx.look(key).await {
+        None => Ok((None, Stay::FOREVER)),
+        Some(Stored { data: Data::String(value), stay }) => Ok((Some(value), stay)),
+        Some(_) => Err(WRONG_TYPE.to_owned()),
+    }
+}
+
+fn set(cx: &Context, key: &[u8], (value, stay): (&[u8], Stay), event: &'static str) {
+    cx.add_work(value.len() as u64);
+    cx.set(key, Stored { data: Data::String(value.into()), stay }, event);
+}
+
+/// A copy of the value, with zeros at its end if it is shorter than this.
+fn lengthened(cx: &Context, value: &[u8], bytes: usize) -> Result<Vec<u8>, String> {
+    if bytes > cx.value_bytes_max {
+        return Err(TOO_LONG.to_owned());
+    }
+    let mut value = value.to_vec();
+    value.resize(value.len().max(bytes), 0);
+    Ok(value)
+}
+
+pub async fn mget(cx: &Context, mut args: Args<'_>) -> Done {
+    let mut values = Vec::new();
+    for key in args.rest() {
+        values.push(string(cx, key).await.ok().and_then(|(value, _)| value));
+    }
+    cx.array(values.len());
+    for value in values {
+        cx.value(value.as_deref()).await;
+    }
+    Ok(Replied)
+}
+
+pub async fn msetnx(cx: &Context, mut args: Args<'_>) -> Done {
+    let (pairs, _) = args.pairs()?.as_chunks();
+    for [key, _] in pairs {
+        if cx.look(key).await.is_some() {
+            return Ok(cx.flag(false));
+        }
+        cx.step(key.len()).await;
+    }
+    for [key, value] in pairs {
+        set(cx, key, (value, Stay::FOREVER), "set");
+        cx.step(key.len()).await;
+    }
+    Ok(cx.flag(true))
+}
+
+pub async fn setrange(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key, offset, bytes] = args.take()?;
+    let offset = usize::try_from(integer(offset)?).map_err(|_| "ERR offset is out of range")?;
+    let (value, stay) = string(cx, key).await?;
+    let value = value.as_deref().unwrap_or_default();
+    if bytes.is_empty() {
+        return Ok(cx.count(value.len()));
+    }
+    let end = offset.saturating_add(bytes.len());
+    let mut value = lengthened(cx, value, end)?;
+    value[offset..end].copy_from_slice(bytes);
+    set(cx, key, (&value, stay), "setrange");
+    Ok(cx.count(value.len()))
+}
+
+pub async fn setbit(cx: &Context, mut args: Args<'_>) -> Done {
+    const NOT_AN_OFFSET: &str = "ERR bit offset is not an integer or out of range";
+    let [key, offset, bit] = args.take()?;
+    let offset = u32::try_from(at_least(offset, 0, NOT_AN_OFFSET)?).map_err(|_| NOT_AN_OFFSET)?;
+    let (at, mask) = (offset as usize / 8, 0x80 >> (offset % 8));
+    let bit = match bit {
+        b"0" => 0,
+        b"1" => mask,
+        _ => return Err("ERR bit is not an integer or out of range".to_owned()),
+    };
+    let (old, stay) = string(cx, key).await?;
+    let old = old.as_deref().unwrap_or_default();
+    let old_bit = old.get(at).map(|byte| byte & mask);
+    // As in Redis, a bit that has this value already is no change for `WATCH`.
+    if old_bit != Some(bit) {
+        let mut value = lengthened(cx, old, at + 1)?;
+        value[at] = value[at] & !mask | bit;
+        set(cx, key, (&value, stay), "setbit");
+    }
+    Ok(cx.flag(old_bit.is_some_and(|bit| bit != 0)))
+}
+
+pub async fn incrbyfloat(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key, delta] = args.take()?;
+    cx.add_work(FLOAT_WORK);
+    let (value, stay) = string(cx, key).await?;
+    let current = long_double(value.as_deref().unwrap_or(b"0")).ok_or(NOT_A_FLOAT)?;
+    let sum = add_long_doubles(current, long_double(delta).ok_or(NOT_A_FLOAT)?)?;
+    set(cx, key, (sum.as_bytes(), stay), "incrbyfloat");
+    Ok(cx.bulk(sum.as_bytes()))
+}

@@ -1,0 +1,383 @@
+//! What a command can do: look at keys, change them, write its reply, and pause.
+//!
+//! A command outlives the turn, so it cannot borrow the store. It leaves a message here and yields, and
+//! `run.rs` acts on the message before it calls the command again.
+
+use super::numbers::format_double;
+use super::{Db, WRONG_TYPE};
+use crate::kv::collections::{Collection, Layout, Type};
+use crate::kv::store::{Data, EventClass, Stored};
+use crate::kv::work::BYTES_PER_WORK;
+use crate::kv::{Key, Stay};
+use crate::util::resp::{self, Version};
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::ops::{Deref, DerefMut, Range};
+use std::task::Poll;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The work of passing or changing one element, besides its bytes.
+pub(super) const ELEMENT_WORK: u64 = 250;
+
+/// The command has written its reply.
+pub(super) struct Replied;
+
+/// An error is the reply, and begins with its code. A command changes nothing before its last check.
+pub(super) type Done = Result<Replied, String>;
+
+pub(super) struct Context {
+    pub db: Db,
+    pub version: Version,
+    /// In milliseconds of Unix time.
+    pub now_ms: u64,
+    pub value_bytes_max: usize,
+    /// It runs as a read. A blocking command does so to find out whether it has to wait.
+    pub is_read: bool,
+    pub seed: Cell<u64>,
+    pub reply: RefCell<Vec<u8>>,
+    pub mailbox: RefCell<Mailbox>,
+    pub work: Cell<u64>,
+    /// The command pauses when it has done this much work.
+    pub pause_at: Cell<u64>,
+}
+
+#[derive(Default)]
+pub(super) struct Mailbox {
+    /// Oldest first.
+    pub changes: Vec<(Db, Key, Change)>,
+    pub wanted: Option<Wanted>,
+    pub given: Option<Option<Stored>>,
+    /// Collections that may be large, and that the store should free.
+    pub discarded: Vec<Collection>,
+}
+
+pub(super) struct Wanted {
+    pub db: Db,
+    pub key: Key,
+    /// If the key has this type, the command will change it.
+    pub to_edit: Option<Type>,
+}
+
+pub(super) enum Change {
+    Set(Stored),
+    Delete,
+    /// The end of an [`Edit`] that has changed nothing.
+    Return(Collection),
+    Event(EventClass, &'static str),
+}
+
+fn empty(key_type: Type) -> Collection {
+    Collection::new(match key_type {
+        Type::Hash => Layout::SmallHash,
+        Type::Set => Layout::SmallSet,
+        Type::SortedSet => Layout::SortedSet,
+        Type::Stream => Layout::Stream,
+        Type::List | Type::String => Layout::List,
+    })
+}
+
+/// A key that does not exist has an empty collection.
+fn expect(stored: Option<Stored>, key_type: Type) -> Result<(Collection, Stay), String> {
+    match stored {
+        None => Ok((empty(key_type), Stay::FOREVER)),
+        Some(Stored { data: Data::Collection(it), stay }) if it.key_type() == key_type => {
+            Ok((it, stay))
+        }
+        Some(_) => Err(WRONG_TYPE.to_owned()),
+    }
+}
+
+/// Keys. A command that only reads must look at all of them before its first [`Context::step`], because
+/// the store goes on changing while it pauses.
+impl Context {
+    #[inline(never)]
+    fn poll_key(&self, db: Db, key: &[u8], to_edit: Option<Type>) -> Poll<Option<Stored>> {
+        let mut mailbox = self.mailbox.borrow_mut();
+        mailbox.given.take().map(Poll::Ready).unwrap_or_else(|| {
+            mailbox.wanted = Some(Wanted { db, key: key.into(), to_edit });
+            Poll::Pending
+        })
+    }
+
+    #[inline(never)]
+    fn poll_read(&self, key: &[u8], key_type: Type) -> Poll<Result<Collection, String>> {
+        self.poll_key(self.db, key, None).map(|stored| Ok(expect(stored, key_type)?.0))
+    }
+
+    #[inline(never)]
+    fn poll_edit<'a>(&'a self, key: &'a [u8], key_type: Type) -> Poll<Result<Edit<'a>, String>> {
+        self.poll_key(self.db, key, Some(key_type)).map(|stored| {
+            let (collection, stay) = expect(stored, key_type)?;
+            let (digest, existed) = (collection.digest(), !collection.is_empty());
+            let collection = Some(collection);
+            Ok(Edit { context: self, key, collection, stay, digest, existed, has_event: false })
+        })
+    }
+
+    pub fn look_in(&self, db: Db, key: &[u8]) -> impl Future<Output = Option<Stored>> {
+        poll_fn(move |_| self.poll_key(db, key, None))
+    }
+
+    pub fn look(&self, key: &[u8]) -> impl Future<Output = Option<Stored>> {
+        self.look_in(self.db, key)
+    }
+
+    /// The collection of a key, which is empty if the key does not exist.
+    pub fn read(&self, key: &[u8], of: Type) -> impl Future<Output = Result<Collection, String>> {
+        poll_fn(move |_| self.poll_read(key, of))
+    }
+
+    /// The same to change it. The command must not look at the key again until it drops the edit.
+    pub fn edit<'a>(
+        &'a self,
+        key: &'a [u8],
+        of: Type,
+    ) -> impl Future<Output = Result<Edit<'a>, String>> {
+        poll_fn(move |_| self.poll_edit(key, of))
+    }
+
+    #[inline(never)]
+    pub fn change_in(&self, db: Db, key: &[u8], change: Change) {
+        self.mailbox.borrow_mut().changes.push((db, key.into(), change));
+    }
+
+    /// Replaces whatever the key holds, and notes the event.
+    pub fn set(&self, key: &[u8], stored: Stored, event: &'static str) {
+        let class = EventClass::Of(stored.data.key_type());
+        self.change_in(self.db, key, Change::Set(stored));
+        self.change_in(self.db, key, Change::Event(class, event));
+    }
+
+    /// Stores the result of a command, or deletes the key if it is empty. Replies with its size.
+    pub async fn store(&self, key: &[u8], result: Collection, event: &'static str) -> Replied {
+        let cardinality = result.cardinality();
+        if cardinality > 0 {
+            self.set(key, Stored { data: Data::Collection(result), stay: Stay::FOREVER }, event);
+        } else if self.look(key).await.is_some() {
+            self.change_in(self.db, key, Change::Delete);
+            self.change_in(self.db, key, Change::Event(EventClass::Generic, "del"));
+        }
+        self.count(cardinality)
+    }
+
+    /// For a collection that the command has built and no longer needs.
+    pub fn discard(&self, collection: Collection) {
+        self.mailbox.borrow_mut().discarded.push(collection);
+    }
+
+    pub fn add_work(&self, work: u64) {
+        self.work.set(self.work.get().saturating_add(work));
+    }
+
+    /// Counts the work on one element with this many bytes, and pauses if the turn has had enough.
+    pub fn step(&self, bytes: usize) -> impl Future<Output = ()> {
+        self.add_work(ELEMENT_WORK + bytes as u64 / BYTES_PER_WORK);
+        poll_fn(
+            |_| if self.work.get() < self.pause_at.get() { Poll::Ready(()) } else { Poll::Pending },
+        )
+    }
+
+    /// No library's generator promises the same numbers in all its versions, as replicas need them.
+    pub fn random_below(&self, bound: usize) -> usize {
+        self.seed.set(xxh3_64(&self.seed.get().to_be_bytes()));
+        ((u128::from(self.seed.get()) * bound as u128) >> 64) as usize
+    }
+}
+
+/// The reply.
+impl Context {
+    #[inline(never)]
+    fn put(&self, put: &dyn Fn(&mut Vec<u8>)) -> Replied {
+        put(&mut self.reply.borrow_mut());
+        Replied
+    }
+
+    pub fn is_resp3(&self) -> bool {
+        self.version == Version::Resp3
+    }
+
+    pub fn simple(&self, text: &str) -> Replied {
+        self.put(&|out| resp::put_simple(out, text))
+    }
+
+    pub fn ok(&self) -> Replied {
+        self.simple("OK")
+    }
+
+    #[inline(never)]
+    pub fn integer(&self, number: i64) -> Replied {
+        self.put(&|out| resp::put_integer(out, number))
+    }
+
+    pub fn count(&self, count: usize) -> Replied {
+        self.integer(count as i64)
+    }
+
+    pub fn flag(&self, is_set: bool) -> Replied {
+        self.integer(is_set.into())
+    }
+
+    #[inline(never)]
+    pub fn bulk(&self, bytes: &[u8]) -> Replied {
+        self.put(&|out| resp::put_bulk(out, bytes))
+    }
+
+    /// The name of a field in a map.
+    pub fn name(&self, name: &str) -> &Self {
+        self.bulk(name.as_bytes());
+        self
+    }
+
+    pub fn optional(&self, bytes: Option<&[u8]>) -> Replied {
+        bytes.map_or_else(|| self.null(), |bytes| self.bulk(bytes))
+    }
+
+    /// The same as a step. It pauses before it copies a long value, so that many reads of one, which may
+    /// all begin in one turn, copy it one after the other.
+    pub async fn value(&self, bytes: Option<&[u8]>) -> Replied {
+        self.step(bytes.map_or(0, <[u8]>::len)).await;
+        self.optional(bytes)
+    }
+
+    /// Bytes that are RESP already.
+    #[inline(never)]
+    pub fn raw(&self, bytes: &[u8]) -> Replied {
+        self.put(&|out| out.extend_from_slice(bytes))
+    }
+
+    #[inline(never)]
+    pub fn double(&self, number: f64) -> Replied {
+        let text = format_double(number);
+        match self.version {
+            Version::Resp2 => self.bulk(text.as_bytes()),
+            Version::Resp3 => self.raw(&[b",", text.as_bytes(), resp::CRLF].concat()),
+        }
+    }
+
+    pub fn null(&self) -> Replied {
+        self.put(&|out| resp::put_null(out, self.version))
+    }
+
+    pub fn null_array(&self) -> Replied {
+        if self.is_resp3() { self.null() } else { self.raw(b"*-1\r\n") }
+    }
+
+    #[inline(never)]
+    pub fn array(&self, elements: usize) -> Replied {
+        self.put(&|out| resp::put_array(out, elements))
+    }
+
+    pub fn map(&self, pairs: usize) -> Replied {
+        self.put(&|out| resp::put_map(out, self.version, pairs))
+    }
+
+    pub fn set_of(&self, elements: usize) -> Replied {
+        self.put(&|out| resp::put_set(out, self.version, elements))
+    }
+
+    /// The beginning of pairs that are nested in RESP3, and flat in RESP2.
+    pub fn pairs(&self, pairs: usize) -> Replied {
+        self.array(if self.is_resp3() { pairs } else { 2 * pairs })
+    }
+
+    /// The beginning of one of those.
+    pub fn pair(&self) {
+        if self.is_resp3() {
+            self.array(2);
+        }
+    }
+
+    /// The present end of the reply, for [`Context::insert_at`].
+    pub fn mark(&self) -> usize {
+        self.reply.borrow().len()
+    }
+
+    /// Writes the beginning of an aggregate whose size is known only after its elements.
+    #[inline(never)]
+    pub fn insert_at(&self, mark: usize, put: &dyn Fn() -> Replied) -> Replied {
+        let mut reply = self.reply.take();
+        put();
+        reply.splice(mark..mark, self.reply.take());
+        self.reply.replace(reply);
+        Replied
+    }
+}
+
+/// A collection that a command is changing. Dropping it writes it back, or deletes its key if it is empty.
+pub(super) struct Edit<'a> {
+    context: &'a Context,
+    key: &'a [u8],
+    /// `None` only while it is dropped.
+    collection: Option<Collection>,
+    stay: Stay,
+    /// These two are from before the command.
+    digest: u64,
+    existed: bool,
+    has_event: bool,
+}
+
+impl Edit<'_> {
+    /// Notes a keyspace event. The key then counts as changed, even if its elements are the same.
+    pub fn note(&mut self, event: &'static str) {
+        self.has_event = true;
+        let class = EventClass::Of(self.key_type());
+        self.context.change_in(self.context.db, self.key, Change::Event(class, event));
+    }
+
+    pub fn note_if(&mut self, has_happened: bool, event: &'static str) {
+        if has_happened {
+            self.note(event);
+        }
+    }
+
+    /// Removes the elements with these ranks.
+    pub async fn remove_ranks(&mut self, ranks: Range<usize>) {
+        if ranks.len() == self.len() && !self.is_empty() {
+            return self.clear();
+        }
+        for rank in ranks.rev() {
+            let bytes = self.at(rank).map_or(0, |(key, value)| key.len() + value.len());
+            self.remove_at(rank);
+            self.context.step(bytes).await;
+        }
+    }
+
+    pub fn clear(&mut self) {
+        let emptied = empty(self.key_type());
+        self.context.discard(std::mem::replace(self, emptied));
+    }
+}
+
+impl Deref for Edit<'_> {
+    type Target = Collection;
+
+    fn deref(&self) -> &Collection {
+        self.collection.as_ref().expect("the edit is not dropped")
+    }
+}
+
+impl DerefMut for Edit<'_> {
+    fn deref_mut(&mut self) -> &mut Collection {
+        self.collection.as_mut().expect("the edit is not dropped")
+    }
+}
+
+impl Drop for Edit<'_> {
+    #[inline(never)]
+    fn drop(&mut self) {
+        let Some(collection) = self.collection.take() else { return };
+        let change = |change| self.context.change_in(self.context.db, self.key, change);
+        let is_changed = self.has_event || collection.digest() != self.digest;
+        match (collection.is_empty(), is_changed) {
+            (true, _) if self.existed => {
+                change(Change::Delete);
+                change(Change::Event(EventClass::Generic, "del"));
+            }
+            (false, true) => {
+                change(Change::Set(Stored { data: Data::Collection(collection), stay: self.stay }));
+            }
+            (false, false) if collection.is_tree() => change(Change::Return(collection)),
+            (true, _) | (false, false) => {}
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Runs one command, a slice at a time, and does to the store what the command asks for.
+
+use super::context::{Change, Context, Done, ELEMENT_WORK, Wanted};
+use super::{COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, commands};
+use crate::kv::collections::Collection;
+use crate::kv::store::{Data, Stored};
+use crate::kv::{Key, Store};
+use crate::raft::Index;
+use crate::util::resp::error_reply;
+use std::cell::{Cell, RefCell};
+use std::fmt;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{self, Poll, Waker};
+
+/// The error of a command that runs as a read, and would change something.
+pub(crate) const WOULD_WRITE: &str = "WOULDWRITE the command would change a key; nothing was done";
+const TOO_MUCH_WORK: &str =
+    "ERR the command would keep all others waiting for too long; nothing was done";
+
+/// Where a command finds its keys. An error ends the command, and is its reply.
+pub(crate) trait Keyspace {
+    /// The database that has this key. `None`: it was never used.
+    fn to_read(&mut self, db: Db, key: &[u8]) -> Result<Option<&Store>, String>;
+
+    /// The same to change the key, with the revision of the change.
+    fn to_write(&mut self, db: Db, key: &[u8]) -> Result<(&mut Store, Index), String>;
+
+    /// Whether the command runs as a read, so that [`Keyspace::to_write`] always fails.
+    fn is_read_only(&self) -> bool;
+}
+
+/// The state at the moment of a read. `None`: that moment has passed.
+pub(crate) struct ReadOnly<'a>(pub Option<&'a Store>);
+
+impl Keyspace for ReadOnly<'_> {
+    fn to_read(&mut self, db: Db, _: &[u8]) -> Result<Option<&Store>, String> {
+        // Only commands that go through the log look at keys after a pause.
+        self.0.map(|store| store.database(db)).ok_or_else(|| WOULD_WRITE.to_owned())
+    }
+
+    fn to_write(&mut self, _: Db, _: &[u8]) -> Result<(&mut Store, Index), String> {
+        Err(WOULD_WRITE.to_owned())
+    }
+
+    fn is_read_only(&self) -> bool {
+        true
+    }
+}
+
+/// The state while the entry with this revision is applied.
+pub(crate) struct Writable<'a>(pub &'a mut Store, pub Index);
+
+impl Keyspace for Writable<'_> {
+    fn to_read(&mut self, db: Db, _: &[u8]) -> Result<Option<&Store>, String> {
+        Ok(self.0.database(db))
+    }
+
+    fn to_write(&mut self, db: Db, _: &[u8]) -> Result<(&mut Store, Index), String> {
+        Ok((self.0.database_mut(db), self.1))
+    }
+
+    fn is_read_only(&self) -> bool {
+        false
+    }
+}
+
+/// What a command may use in all.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Bounds {
+    pub work: u64,
+    pub reply_bytes: usize,
+}
+
+impl Bounds {
+    pub const MAX: Bounds = Bounds { work: COMMAND_WORK_MAX, reply_bytes: REPLY_BYTES_MAX };
+}
+
+/// A command that has begun.
+pub(crate) struct Run {
+    context: Rc<Context>,
+    command: Pin<Box<dyn Future<Output = Done>>>,
+    bounds: Bounds,
+    /// It has changed the store, or holds a collection of it. Then it cannot be given up.
+    has_written: bool,
+}
+
+impl Run {
+    /// `moment` is the time in milliseconds and a random seed, unless the invocation has its own.
+    pub fn new(
+        (db, invocation): (Db, &Invocation<'_>),
+        moment: (u64, u64),
+        keyspace: &dyn Keyspace,
+        bounds: Bounds,
+    ) -> Self {
+        let (now_ms, seed) = invocation.moment.unwrap_or(moment);
+        let context = Rc::new(Context {
+            db,
+            version: invocation.version,
+            now_ms,
+            value_bytes_max: invocation.value_bytes_max as usize,
+            is_read: keyspace.is_read_only(),
+            seed: Cell::new(seed),
+            reply: RefCell::default(),
+            mailbox: RefCell::default(),
+            work: Cell::new(0),
+            pause_at: Cell::new(0),
+        });
+        let command = Box::pin(commands::execute(Rc::clone(&context), invocation.words.to_vec()));
+        Run { context, command, bounds, has_written: false }
+    }
+
+    /// The work that it has done.
+    pub fn work(&self) -> u64 {
+        self.context.work.get()
+    }
+
+    /// The length of what it has replied so far, in bytes.
+    pub fn reply_bytes(&self) -> usize {
+        self.context.mark()
+    }
+
+    /// Why it is beyond its bounds, if it is. Whether it ever is does not depend on where it pauses,
+    /// because its work and its reply only grow.
+    pub fn excess(&self) -> Option<String> {
+        let Bounds { work, reply_bytes } = self.bounds;
+        if self.reply_bytes() > reply_bytes {
+            return Some(format!(
+                "ERR the reply would be longer than {reply_bytes} bytes; nothing was done, ask for \
+                 less at a time"
+            ));
+        }
+        (self.work() > work).then(|| TOO_MUCH_WORK.to_owned())
+    }
+
+    /// Goes on for about this much work. Returns the reply once the command has ended.
+    pub fn resume(&mut self, keyspace: &mut dyn Keyspace, work: u64) -> Option<Vec<u8>> {
+        self.context.pause_at.set(self.work().saturating_add(work));
+        match self.advance(keyspace) {
+            Ok(Poll::Pending) => None,
+            Ok(Poll::Ready(())) => Some(self.context.reply.take()),
+            Err(error) => Some(error_reply(&error)),
+        }
+    }
+
+    fn advance(&mut self, keyspace: &mut dyn Keyspace) -> Result<Poll<()>, String> {
+        loop {
+            let polled = self.command.as_mut().poll(&mut task::Context::from_waker(Waker::noop()));
+            // Every replica gives up before the same write, or at the same end, however it has paused.
+            if let Some(excess) = self.excess().filter(|_| !self.has_written) {
+                return Err(excess);
+            }
+            let changes = std::mem::take(&mut self.context.mailbox.borrow_mut().changes);
+            changes.into_iter().try_for_each(|change| self.change(keyspace, change))?;
+            if let Poll::Ready(done) = polled {
+                return done.map(|_| Poll::Ready(()));
+            }
+            let Some(wanted) = self.context.mailbox.borrow_mut().wanted.take() else {
+                return Ok(Poll::Pending);
+            };
+            self.context.add_work(ELEMENT_WORK);
+            let given = self.fetch(keyspace, &wanted)?;
+            self.context.mailbox.borrow_mut().given = Some(given);
+        }
+    }
+
+    fn fetch(
+        &mut self,
+        keyspace: &mut dyn Keyspace,
+        Wanted { db, key, to_edit }: &Wanted,
+    ) -> Result<Option<Stored>, String> {
+        if let Some(key_type) = to_edit.filter(|_| !keyspace.is_read_only()) {
+            self.has_written = true;
+            return Ok(keyspace.to_write(*db, key)?.0.lend(key, key_type));
+        }
+        let stored = keyspace.to_read(*db, key)?.and_then(|store| store.stored(key));
+        // The key may be deleted before a read ends, and then this is the last reference.
+        if let Some(Stored { data: Data::Collection(collection), .. }) = &stored
+            && keyspace.is_read_only()
+            && collection.is_tree()
+        {
+            self.context.discard(collection.clone());
+        }
+        Ok(stored)
+    }
+
+    fn change(
+        &mut self,
+        keyspace: &mut dyn Keyspace,
+        (db, key, change): (Db, Key, Change),
+    ) -> Result<(), String> {
+        if keyspace.is_read_only() && matches!(change, Change::Return(_)) {
+            return Ok(());
+        }
+        let (store, at) = keyspace.to_write(db, &key)?;
+        self.has_written = true;
+        match change {
+            Change::Set(stored) => store.set_stored(&key, stored, at),
+            Change::Delete => drop(store.remove_key(&key, at)),
+            Change::Return(collection) => store.take_back(&key, collection),
+            Change::Event(class, name) => store.note_event(class, name, &key),
+        }
+        Ok(())
+    }
+
+    /// Ends it. Returns the collections that it has held, which may take long to free.
+    pub fn finish(self) -> Vec<Collection> {
+        drop(self.command);
+        std::mem::take(&mut self.context.mailbox.borrow_mut().discarded)
+    }
+}
+
+impl fmt::Debug for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Run").field("work", &self.work()).finish_non_exhaustive()
+    }
+}

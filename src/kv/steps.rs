@@ -1,0 +1,255 @@
+//! Executes the steps of a transaction, and single commands of Redis, a slice at a time.
+
+use super::read::Budget;
+use super::redis::{Bounds, Db, Invocation, RedisOp, Run, Writable, Writing};
+use super::transaction::STEP_ANSWER_BYTES;
+use super::work::OP_WORK;
+use super::{
+    EntryMoment, Found, Outcome, ReadOp, Refusal, StepOutcome, Store, TimedOp, Transaction,
+    TransactionStep, WriteOp,
+};
+use crate::raft::Index;
+
+/// A transaction that can be undone checks the bounds itself, for all its commands together.
+const UNBOUNDED: Bounds = Bounds { work: u64::MAX, reply_bytes: usize::MAX };
+
+/// What an operation that may take several turns has done so far.
+#[derive(Default)]
+pub(super) struct Execution {
+    command: Option<Run>,
+    steps: Option<Box<StepsDone>>,
+}
+
+struct StepsDone {
+    /// The length of the encoding of the finished steps, in bytes, and their number.
+    bytes: usize,
+    count: u64,
+    outcomes: Vec<StepOutcome>,
+    /// For the older operations.
+    budget: Budget,
+    /// What the finished commands have used.
+    used: Bounds,
+    can_undo: bool,
+}
+
+/// Why the steps have stopped before their end.
+enum Stop {
+    Paused,
+    Conflict,
+    TooLarge,
+}
+
+impl Execution {
+    /// Whether the operation may need more than one slice.
+    pub fn may_pause(op: &TimedOp<'_>) -> bool {
+        match op {
+            TimedOp::Redis(RedisOp { what, .. }) => matches!(what, Writing::Command(_)),
+            TimedOp::Transaction(transaction) => transaction.steps.needs_collections(),
+            TimedOp::Set { .. } | TimedOp::Expire { .. } | TimedOp::RemoveExpired { .. } => false,
+        }
+    }
+
+    /// Goes on for about this much work. Returns the outcome once there is one.
+    pub fn resume(
+        &mut self,
+        store: &mut Store,
+        (op, at): (TimedOp<'_>, EntryMoment),
+        work: u64,
+    ) -> Option<Outcome> {
+        let until = store.work().saturating_add(work);
+        match op {
+            TimedOp::Redis(RedisOp { db, what: Writing::Command(invocation) }) => {
+                let command = (db, &invocation);
+                let (reply, _) =
+                    run(&mut self.command, store, command, (at, 0), Bounds::MAX, until);
+                reply.map(Outcome::reply)
+            }
+            TimedOp::Transaction(transaction) => self.transact(store, transaction, at, until),
+            op => Some(store.apply(WriteOp::Timed { stamp: 0, op }, at)),
+        }
+    }
+
+    /// All steps, or none of them. A step that is refused does not keep the others from being done,
+    /// as in Redis.
+    fn transact(
+        &mut self,
+        store: &mut Store,
+        transaction: Transaction<'_>,
+        at: EntryMoment,
+        until: u64,
+    ) -> Option<Outcome> {
+        if self.steps.is_none() {
+            let differs = |(key, modified): (&[u8], Index)| store.modified(key) != modified;
+            if transaction.watched.iter().any(differs) {
+                return Some(Outcome::Transaction(None));
+            }
+        }
+        let done =
+            self.steps.get_or_insert_with(|| Box::new(StepsDone::begin(store, &transaction)));
+        let outcome = match done.resume(&mut self.command, store, (&transaction, at), until) {
+            Ok(()) => {
+                store.commit();
+                return Some(Outcome::Transaction(Some(match transaction.reply {
+                    Some(reply) => {
+                        vec![StepOutcome::Found(Found::Values(vec![Some(reply.into())]))]
+                    }
+                    None => std::mem::take(&mut done.outcomes),
+                })));
+            }
+            Err(Stop::Paused) => return None,
+            Err(Stop::Conflict) => Outcome::Transaction(None),
+            Err(Stop::TooLarge) => Outcome::Refused(Refusal::TransactionTooLarge),
+        };
+        self.command.take().into_iter().for_each(|command| store.discard_run(command));
+        store.roll_back();
+        Some(outcome)
+    }
+}
+
+/// Begins or continues a command. Returns its reply once it has ended, and what it has used so far.
+fn run(
+    command: &mut Option<Run>,
+    store: &mut Store,
+    invocation: (Db, &Invocation<'_>),
+    (at, step): (EntryMoment, u64),
+    bounds: Bounds,
+    until: u64,
+) -> (Option<Vec<u8>>, Bounds) {
+    let slice = until.saturating_sub(store.work());
+    let mut keyspace = Writable(store, at.index);
+    let moment = (at.now_ms, at.index ^ step.rotate_right(16));
+    let run = command.get_or_insert_with(|| Run::new(invocation, moment, &keyspace, bounds));
+    let work_before = run.work();
+    let reply = run.resume(&mut keyspace, slice);
+    // A command that fails may have begun its reply. That counts, as it does if it pauses meanwhile.
+    let reply_bytes = run.reply_bytes().max(reply.as_ref().map_or(0, Vec::len));
+    let used = Bounds { work: run.work(), reply_bytes };
+    store.add_work(used.work - work_before);
+    if reply.is_some() {
+        command.take().into_iter().for_each(|command| store.discard_run(command));
+    }
+    (reply, used)
+}
+
+impl StepsDone {
+    fn begin(store: &mut Store, transaction: &Transaction<'_>) -> Self {
+        // A single change cannot fail half way, so it needs no way back.
+        let answers_briefly = transaction.answer_bytes_max as usize >= STEP_ANSWER_BYTES;
+        let can_undo = !(answers_briefly && transaction.steps.is_one_change());
+        if can_undo {
+            store.begin();
+        }
+        let budget = Budget::of(transaction.answer_bytes_max as usize);
+        let used = Bounds { work: 0, reply_bytes: 0 };
+        StepsDone { bytes: 0, count: 0, outcomes: Vec::new(), budget, used, can_undo }
+    }
+
+    fn resume(
+        &mut self,
+        command: &mut Option<Run>,
+        store: &mut Store,
+        (transaction, at): (&Transaction<'_>, EntryMoment),
+        until: u64,
+    ) -> Result<(), Stop> {
+        while let Some((step, end)) = transaction.steps.at(self.bytes) {
+            let invocation = match &step {
+                TransactionStep::Timed(TimedOp::Redis(RedisOp {
+                    db,
+                    what: Writing::Command(it),
+                })) => Some((*db, *it)),
+                TransactionStep::Read(op) => op.command(),
+                TransactionStep::Write(_) | TransactionStep::Timed(_) => None,
+            };
+            match invocation {
+                Some((db, invocation)) => {
+                    self.command(command, store, (db, &invocation), at, until)?
+                }
+                None => self.operation(store, step, at)?,
+            }
+            (self.bytes, self.count) = (end, self.count + 1);
+            if store.work() >= until {
+                return Err(Stop::Paused);
+            }
+        }
+        Ok(())
+    }
+
+    fn command(
+        &mut self,
+        command: &mut Option<Run>,
+        store: &mut Store,
+        invocation: (Db, &Invocation<'_>),
+        at: EntryMoment,
+        until: u64,
+    ) -> Result<(), Stop> {
+        let bounds = if self.can_undo { UNBOUNDED } else { Bounds::MAX };
+        let (reply, used) = run(command, store, invocation, (at, self.count), bounds, until);
+        let (work, reply_bytes) =
+            (self.used.work + used.work, self.used.reply_bytes + used.reply_bytes);
+        if self.can_undo && (work > Bounds::MAX.work || reply_bytes > Bounds::MAX.reply_bytes) {
+            return Err(Stop::TooLarge);
+        }
+        self.outcomes.push(StepOutcome::Found(Found::reply(reply.ok_or(Stop::Paused)?)));
+        self.used = Bounds { work, reply_bytes };
+        Ok(())
+    }
+
+    fn operation(
+        &mut self,
+        store: &mut Store,
+        step: TransactionStep<'_>,
+        at: EntryMoment,
+    ) -> Result<(), Stop> {
+        let written = |outcome| match outcome {
+            Outcome::Etcd(reply) => StepOutcome::Found(Found::Etcd(reply)),
+            outcome => StepOutcome::Written(outcome),
+        };
+        let outcome = match step {
+            TransactionStep::Timed(
+                op @ TimedOp::Redis(RedisOp { what: Writing::Watch { .. }, .. }),
+            ) => {
+                let is_unchanged =
+                    store.apply(WriteOp::Timed { stamp: 0, op }, at) == Outcome::Swapped(true);
+                return if is_unchanged { Ok(()) } else { Err(Stop::Conflict) };
+            }
+            TransactionStep::Write(op) => written(store.apply(op, at)),
+            TransactionStep::Timed(op) => written(store.apply(WriteOp::Timed { stamp: 0, op }, at)),
+            TransactionStep::Read(op) => self
+                .read(store, &op, at)?
+                .map_or_else(|| written(Outcome::wrong_type()), StepOutcome::Found),
+        };
+        // A change that cannot be undone is done, whatever the length of its error.
+        match self.budget.answer_bytes.checked_sub(outcome.bytes()) {
+            None if self.can_undo => return Err(Stop::TooLarge),
+            left => self.budget.answer_bytes = left.unwrap_or(0),
+        }
+        self.outcomes.push(outcome);
+        Ok(())
+    }
+
+    /// `None`: it names a collection.
+    fn read(
+        &mut self,
+        store: &mut Store,
+        op: &ReadOp,
+        at: EntryMoment,
+    ) -> Result<Option<Found>, Stop> {
+        let worked = self.budget.worked();
+        let found =
+            op.carry_out(store, &mut self.budget, at.index.wrapping_add(self.count), at.now_ms);
+        let searched = (self.budget.worked() - worked) as u64;
+        store.add_work(OP_WORK * (1 + op.keys() as u64) + searched);
+        match found {
+            Ok(found) => Ok(Some(found)),
+            Err(failure) if failure.is_wrong_type() => Ok(None),
+            Err(_) => Err(Stop::TooLarge),
+        }
+    }
+}
+
+impl Store {
+    /// Ends a command, and frees what it has held over the next turns.
+    pub(crate) fn discard_run(&mut self, run: Run) {
+        run.finish().into_iter().for_each(|collection| self.discard_collection(collection));
+    }
+}

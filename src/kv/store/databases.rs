@@ -1,0 +1,86 @@
+//! Redis's databases. The store of the state machine is database 0, which alone has leases, revisions and
+//! a history. It owns a further store for each of the others, up to the highest one that was used.
+
+use super::Store;
+use crate::kv::redis::Db;
+use crate::raft::Index;
+use std::fmt;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// Databases 1 and up.
+#[derive(Default)]
+pub(super) struct Others(pub Vec<Store>);
+
+impl Store {
+    /// `None`: it was never used.
+    #[inline]
+    pub(crate) fn database(&self, db: Db) -> Option<&Store> {
+        match usize::from(db).checked_sub(1) {
+            None => Some(self),
+            Some(at) => self.others.0.get(at),
+        }
+    }
+
+    /// If a transaction is open, it includes this database from now on.
+    #[inline]
+    pub(crate) fn database_mut(&mut self, db: Db) -> &mut Store {
+        let Some(at) = usize::from(db).checked_sub(1) else { return self };
+        while self.others.0.len() <= at {
+            let mut other = Store::scratch();
+            other.events.is_listening = self.events.is_listening;
+            other.events.db = self.others.0.len() as Db + 1;
+            self.others.0.push(other);
+        }
+        let other = &mut self.others.0[at];
+        if self.undo.is_some() && other.undo.is_none() {
+            other.begin();
+        }
+        other
+    }
+
+    /// Each database that was used, with its number.
+    pub(crate) fn databases(&self) -> impl Iterator<Item = (Db, &Store)> {
+        (0..).zip(std::iter::once(self).chain(&self.others.0))
+    }
+
+    /// The keys of all types in this database.
+    pub(crate) fn key_count(&self) -> usize {
+        self.len() + self.collections.len()
+    }
+
+    /// The keys of all types in all databases.
+    pub(crate) fn total_keys(&self) -> usize {
+        self.databases().map(|(_, store)| store.key_count()).sum()
+    }
+
+    /// The bytes of their names and values. A collection counts with all its memory.
+    pub(crate) fn total_bytes(&self) -> usize {
+        self.databases().map(|(_, store)| store.bytes() + store.collections.memory_bytes()).sum()
+    }
+
+    /// Whether there is anything besides the strings of database 0, which is all that nodes below
+    /// feature level 7 know.
+    pub(crate) fn has_redis_data(&self) -> bool {
+        !self.collections.is_empty() || self.others.0.iter().any(|other| other.key_count() > 0)
+    }
+
+    /// An empty database adds nothing, so nodes agree however many they have in memory.
+    #[inline]
+    pub(super) fn digest_of_others(&self) -> u64 {
+        let filled = self.databases().skip(1).filter(|(_, store)| store.key_count() > 0);
+        let digests = filled.map(|(db, store)| xxh3_64_with_seed(&[db], store.digest()));
+        digests.fold(0, u64::wrapping_add)
+    }
+
+    pub(in crate::kv) fn flush_all(&mut self, at: Index) {
+        (0..=self.others.0.len()).for_each(|db| self.database_mut(db as Db).flush(at));
+    }
+}
+
+/// Shows only keys, so equal states look alike.
+impl fmt::Debug for Others {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let filled = (1..).zip(&self.0).filter(|(_, store): &(Db, _)| store.key_count() > 0);
+        f.debug_map().entries(filled.map(|(db, it)| (db, (&it.contents, &it.collections)))).finish()
+    }
+}

@@ -1,0 +1,186 @@
+//! The keys of one database whatever their type: each is a string or a collection, never both.
+
+use super::{EventClass, Key, Store, Value};
+use crate::kv::Stay;
+use crate::kv::collections::{Collection, Collections, Slot, Type};
+use crate::raft::Index;
+
+/// What a key holds. A clone costs nothing.
+#[derive(Debug, Clone)]
+pub(crate) struct Stored {
+    pub data: Data,
+    /// Only a string can have a lease.
+    pub stay: Stay,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum Data {
+    String(Value),
+    Collection(Collection),
+}
+
+impl Data {
+    pub fn key_type(&self) -> Type {
+        match self {
+            Data::String(_) => Type::String,
+            Data::Collection(collection) => collection.key_type(),
+        }
+    }
+}
+
+impl Store {
+    pub(crate) fn collections(&self) -> &Collections {
+        &self.collections
+    }
+
+    #[inline]
+    pub(crate) fn collection(&self, key: &[u8]) -> Option<&Slot> {
+        self.collections.get(key)
+    }
+
+    #[inline]
+    pub(crate) fn is_collection(&self, key: &[u8]) -> bool {
+        !self.collections.is_empty() && self.item(key).is_none() && self.collection(key).is_some()
+    }
+
+    pub(crate) fn stored(&self, key: &[u8]) -> Option<Stored> {
+        if let Some(Slot { collection, expires_at, .. }) = self.collection(key) {
+            let data = Data::Collection(collection.clone());
+            return Some(Stored { data, stay: Stay::until(*expires_at) });
+        }
+        self.item(key)
+            .map(|item| Stored { data: Data::String(item.value.clone()), stay: item.stay })
+    }
+
+    /// How long a key stays, if it exists.
+    pub(crate) fn stay_of(&self, key: &[u8]) -> Option<Stay> {
+        let of_collection = || self.collection(key).map(|slot| Stay::until(slot.expires_at));
+        self.item(key).map(|item| item.stay).or_else(of_collection)
+    }
+
+    /// The keys from `start` on and before `end`, in order.
+    pub(crate) fn keys_of_all_types<'a>(
+        &'a self,
+        start: &[u8],
+        end: Option<&[u8]>,
+    ) -> impl Iterator<Item = (&'a Key, Type)> {
+        let mut strings = self.range(start, end).peekable();
+        let mut slots = self.collections.iter(self.collections.ranks(start, end)).peekable();
+        std::iter::from_fn(move || {
+            let is_first = |slot: &&Slot| strings.peek().is_none_or(|(key, _)| slot.key < **key);
+            match slots.next_if(is_first) {
+                Some(slot) => Some((&slot.key, slot.collection.key_type())),
+                None => strings.next().map(|(key, _)| (key, Type::String)),
+            }
+        })
+    }
+
+    /// As [`Store::stored`], but a large collection of this type leaves the store, so that nobody shares it
+    /// while a command changes it. [`Store::set_stored`] or [`Store::take_back`] must follow in the same
+    /// entry, or the key must be removed.
+    pub(in crate::kv) fn lend(&mut self, key: &[u8], key_type: Type) -> Option<Stored> {
+        let stored = self.stored(key)?;
+        if let Data::Collection(collection) = &stored.data
+            && collection.is_tree()
+            && collection.key_type() == key_type
+        {
+            self.take_back(key, Collection::new(collection.layout()));
+        }
+        Some(stored)
+    }
+
+    /// Exchanges the collection of a key. That does not count as a change.
+    pub(in crate::kv) fn take_back(&mut self, key: &[u8], collection: Collection) {
+        if let Some(slot) = self.collection(key) {
+            self.collections.put(Slot { collection, ..slot.clone() });
+        }
+    }
+
+    /// Replaces whatever the key holds.
+    pub(in crate::kv) fn set_stored(
+        &mut self,
+        key: &[u8],
+        Stored { data, stay }: Stored,
+        at: Index,
+    ) {
+        let collection = match data {
+            Data::String(value) => return self.put(key, &value, stay, at),
+            Data::Collection(collection) => collection,
+        };
+        self.count_work(key.len());
+        let slot =
+            Slot { key: key.into(), collection, modified: at, expires_at: stay.expires_at() };
+        match self.collections.put(slot) {
+            Some(old) => self.discard_collection(old),
+            None if self.item(key).is_some() => drop(self.delete(key, at)),
+            None => self.note_event(EventClass::New, "new", key),
+        }
+    }
+
+    /// Removes a key of any type. Returns whether it existed.
+    pub(in crate::kv) fn remove_key(&mut self, key: &[u8], at: Index) -> bool {
+        self.delete(key, at) || self.remove_collection(key)
+    }
+
+    #[inline]
+    pub(super) fn remove_collection(&mut self, key: &[u8]) -> bool {
+        if self.collections.is_empty() {
+            return false;
+        }
+        self.collections.remove(key).map(|old| self.discard_collection(old)).is_some()
+    }
+
+    /// Changes only how long an existing key stays.
+    pub(in crate::kv) fn set_stay(&mut self, key: &[u8], stay: Stay, at: Index) {
+        match self.collection(key) {
+            Some(slot) => {
+                let data = Data::Collection(slot.collection.clone());
+                self.set_stored(key, Stored { data, stay }, at);
+            }
+            None => self.reschedule(key, stay, at),
+        }
+    }
+
+    /// Frees it over the next turns, unless somebody shares it.
+    pub(crate) fn discard_collection(&mut self, collection: Collection) {
+        self.garbage.collections.add(collection);
+    }
+
+    /// Removes expired keys and fields of hashes from this database, and takes their number from `left`.
+    /// Returns how many keys it has removed.
+    pub(in crate::kv) fn remove_due(&mut self, left: &mut u32, (now_ms, at): (u64, Index)) -> i64 {
+        let mut keys = 0;
+        while *left > 0 {
+            let of_collections = self.collections.first_due().filter(|(due, _)| *due <= now_ms);
+            let Some(key) = self.due(now_ms).or(of_collections.map(|(_, key)| key.into())) else {
+                break;
+            };
+            if self.stay_of(&key).is_some_and(|stay| (1..=now_ms).contains(&stay.expires_at())) {
+                self.remove_key(&key, at);
+                self.note_event(EventClass::Expired, "expired", &key);
+                (*left, keys) = (*left - 1, keys + 1);
+            } else {
+                self.remove_due_fields(&key, left, (now_ms, at));
+            }
+        }
+        keys
+    }
+
+    fn remove_due_fields(&mut self, key: &[u8], left: &mut u32, (now_ms, at): (u64, Index)) {
+        let Some(Stored { data: Data::Collection(mut hash), stay }) = self.lend(key, Type::Hash)
+        else {
+            unreachable!("only a hash is due before it expires")
+        };
+        while *left > 0 && hash.remove_due_field(now_ms) {
+            self.count_work(0);
+            *left -= 1;
+        }
+        self.note_event(EventClass::Of(Type::Hash), "hexpired", key);
+        if hash.is_empty() {
+            self.remove_collection(key);
+            self.note_event(EventClass::Generic, "del", key);
+        } else {
+            self.set_stored(key, Stored { data: Data::Collection(hash), stay }, at);
+        }
+    }
+}

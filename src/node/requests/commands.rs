@@ -1,0 +1,77 @@
+//! Redis's commands that only read. One takes its collections at the moment of the read, which costs
+//! nothing, and writes its reply over as many turns as that takes. Writes go on meanwhile.
+
+use super::reads::Wanted;
+use crate::kv::redis::{Bounds, Db, Invocation, ReadOnly, Run};
+use crate::kv::{Answer, Found};
+use crate::node::{Node, Origin};
+use crate::raft::{Index, number};
+use std::collections::VecDeque;
+
+/// The work ([`crate::kv::Needs`]) that a command does at once: enough for about a hundred elements.
+const FIRST_WORK: u64 = 32 * 1024;
+/// The work of all longer commands per turn, and of one before the next one goes on.
+const COMMAND_WORK_PER_TURN: u64 = 2_000_000;
+const SLICE_WORK: u64 = 250_000;
+/// How many commands write long replies at the same time. That bounds their memory.
+const INTERLEAVED_COMMANDS: usize = 4;
+
+/// A command that has paused, with the index of the state that it reads.
+#[derive(Debug)]
+pub(in crate::node) struct Unfinished {
+    run: Run,
+    index: Index,
+}
+
+/// Those that may be answered as soon as they end.
+pub(in crate::node) type LongCommands = VecDeque<(Origin, Box<Unfinished>)>;
+
+impl Node {
+    /// `seed` must differ for each call.
+    pub(in crate::node) fn begin_command(
+        &self,
+        origin: Origin,
+        (db, invocation): (Db, Invocation<'_>),
+        seed: u64,
+    ) -> Wanted {
+        let bounds = match origin {
+            // The answer has to fit into a frame between nodes.
+            Origin::Peer { .. } => {
+                Bounds { reply_bytes: self.config.limits.answer_bytes_max(), ..Bounds::MAX }
+            }
+            Origin::Client { .. } => Bounds::MAX,
+        };
+        let (keyspace, index) = (&mut ReadOnly(Some(self.machine.store())), self.machine.applied());
+        let mut run = Run::new((db, &invocation), (self.now_ms(), seed), keyspace, bounds);
+        match run.resume(keyspace, FIRST_WORK) {
+            Some(reply) => Wanted::Found(self.replied(reply, index)),
+            None => Wanted::Unfinished(Box::new(Unfinished { run, index })),
+        }
+    }
+
+    fn replied(&self, reply: Vec<u8>, index: Index) -> Answer {
+        Answer::Found { found: Found::reply(reply), index, leader: number(self.raft.id()) }
+    }
+
+    /// Once per turn.
+    pub(in crate::node) fn continue_commands(&mut self) {
+        let mut work = 0;
+        while work < COMMAND_WORK_PER_TURN
+            && let Some((origin, mut command)) = self.reads.commands.pop_front()
+        {
+            let before = command.run.work();
+            let reply = command.run.resume(&mut ReadOnly(None), SLICE_WORK);
+            work += command.run.work() - before + reply.as_ref().map_or(0, Vec::len) as u64 / 4;
+            match reply {
+                Some(reply) => {
+                    self.answer(origin, self.replied(reply, command.index));
+                    self.machine.discard_run(command.run);
+                }
+                None => {
+                    let at = self.reads.commands.len().min(INTERLEAVED_COMMANDS - 1);
+                    self.reads.commands.insert(at, (origin, command));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The form in which a command goes to the store, which depends on its connection and its cluster.
+//!
+//! Older nodes know only the strings of database 0. So a command that they know keeps its older form until
+//! the cluster has reached feature level 7, and an upgrade can be undone until something needs that level.
+
+use super::action::{Action, Parsed, ask, read, write};
+use super::args::Args;
+use super::reply::{Format, Shape};
+use super::resp::Version;
+use super::table::Flag;
+use crate::kv::collections::Type;
+use crate::kv::redis::{Db, Invocation, Reading, RedisOp, Writing};
+use crate::kv::{Command, ReadOp, Request, TimedOp, TransactionStep, WriteOp};
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Scope {
+    pub db: Db,
+    pub version: Version,
+    pub support: Support,
+    /// The command is part of a transaction, so it gets into the log even if it only reads.
+    pub is_queued: bool,
+}
+
+/// Whether the cluster has feature level 7.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Support {
+    /// An older member is connected, so there are no collections.
+    #[default]
+    Older,
+    /// This node has not seen the level yet. It may be behind.
+    Possible,
+    InUse,
+}
+
+impl Scope {
+    /// Whether a write that older nodes know takes its newer form.
+    pub fn has_newer_writes(&self) -> bool {
+        self.db != 0 || self.support == Support::InUse
+    }
+
+    pub fn has_newer_reads(&self) -> bool {
+        self.has_newer_writes() || (self.support == Support::Possible && !self.is_queued)
+    }
+
+    /// A read that sees the keys of all types, or of one.
+    pub fn read_keys(&self, op: ReadOp, only: Option<Type>) -> ReadOp {
+        if self.has_newer_reads() {
+            ReadOp::in_database(self.db, Reading::Keys(op, only))
+        } else {
+            op
+        }
+    }
+
+    /// The same operation in the database of the connection.
+    pub fn read_here(&self, op: ReadOp) -> ReadOp {
+        if self.db == 0 { op } else { ReadOp::in_database(self.db, Reading::Strings(op)) }
+    }
+
+    /// Moves an older request into the database of the connection.
+    #[inline]
+    pub(super) fn place(&self, action: Action) -> Parsed {
+        match action {
+            Action::Store { request, format } if self.db != 0 => {
+                self.place_request(request, format)
+            }
+            action => Ok(action),
+        }
+    }
+
+    fn place_request(&self, request: Request, format: Format) -> Parsed {
+        match request {
+            Request::Get { key } => read(self.read_here(ReadOp::Values(vec![key])), Shape::First),
+            Request::Read(ReadOp::Stat(_)) => Err("ERR only database 0 has revisions".to_owned()),
+            Request::Read(op) if !matches!(op, ReadOp::Redis(_)) => {
+                read(self.read_here(op), format)
+            }
+            Request::Write { ref command } => match Command::decode(command) {
+                Ok(Command::Write { request: None, op })
+                    if !matches!(op, WriteOp::Timed { op: TimedOp::Redis(_), .. }) =>
+                {
+                    let mut step = Vec::with_capacity(command.len());
+                    TransactionStep::from(op).encode(&mut step);
+                    write(RedisOp::to_write(self.db, Writing::Op(&step)), format)
+                }
+                _ => ask(request, format),
+            },
+            request => ask(request, format),
+        }
+    }
+}
+
+/// The handler of a command that the state machine executes from its words (`kv/redis/commands/`).
+pub(super) fn invoke(args: &mut Args<'_>) -> Parsed {
+    invoke_as(args, args.call.row.has(Flag::Write), args.call.row.has(Flag::DenyOom))
+}
+
+/// The same, if it depends on the arguments whether the command goes through the log, and can add data.
+pub(super) fn invoke_as(args: &Args<'_>, is_logged: bool, grows: bool) -> Parsed {
+    let Args { call, limits, scope, .. } = *args;
+    limits.check_key(call.keys().map(<[u8]>::len).max().unwrap_or(0)).map_err(too_large)?;
+    limits
+        .check_value(call.args.iter().map(|arg| arg.len()).max().unwrap_or(0))
+        .map_err(too_large)?;
+    let invocation = Invocation {
+        version: scope.version,
+        grows,
+        is_slow: !call.row.has(Flag::Fast),
+        value_bytes_max: limits.value_bytes_max,
+        moment: None,
+        words: &Invocation::encode_words(call.row.name, call.args),
+    };
+    match is_logged {
+        true => write(RedisOp::to_write(scope.db, Writing::Command(invocation)), Shape::Plain),
+        false => read(ReadOp::of_command(scope.db, &invocation), Shape::Plain),
+    }
+}
+
+fn too_large(failure: crate::kv::Failure) -> String {
+    format!("ERR {}", failure.message)
+}
+
+/// For a command that has both forms: the newer one, or else what `older` makes of the arguments.
+pub(super) fn invoke_or(args: &mut Args<'_>, older: fn(&mut Args<'_>) -> Parsed) -> Parsed {
+    let is_newer = match args.call.row.has(Flag::Write) {
+        // The older form takes several entries, which a transaction cannot have.
+        true => args.scope.has_newer_writes() || args.scope.is_queued,
+        false => args.scope.has_newer_reads(),
+    };
+    if is_newer { invoke(args) } else { older(args) }
+}
