@@ -195,14 +195,14 @@ impl<'a> WriteOp<'a> {
         }
     }
 
-    /// True if a script lost a `WATCH` conflict. It runs again with the same sequence number, so the
-    /// session must not cache this outcome.
+    /// True if a script lost a `WATCH` conflict, or a blocking command found nothing. It runs again with
+    /// the same sequence number, so the session must not cache this outcome.
     pub(super) fn is_tried_again(&self, outcome: &Outcome) -> bool {
         let has_reply = matches!(
             self,
             WriteOp::Timed { op: TimedOp::Transaction(Transaction { reply: Some(_), .. }), .. }
         );
-        has_reply && *outcome == Outcome::Transaction(None)
+        (has_reply && *outcome == Outcome::Transaction(None)) || self.goes_on_waiting(outcome)
     }
 
     /// Whether it can make the state larger.

@@ -4,6 +4,7 @@
 use super::etcd::Reply;
 use super::history::{HistoryLimits, HistorySaver};
 use super::load::{Load, Loads};
+use super::redis::waiting::{Attempt, Attempts};
 use super::redis::{RedisOp, Run, Writing};
 use super::resumed::{AwaitedReply, Resumable, Resumer};
 use super::session::{Executed, Seen, Sessions};
@@ -48,6 +49,7 @@ pub struct Machine {
     /// What follows the keys of that snapshot.
     snapshot_history: Option<HistorySaver>,
     resumer: Resumer,
+    attempts: Attempts,
 }
 
 /// How far an entry is applied.
@@ -286,10 +288,12 @@ impl Machine {
     fn carry_out(&mut self, index: Index, op: WriteOp<'_>) -> Option<Outcome> {
         match op {
             WriteOp::Flush => self.loads.abandon(),
-            WriteOp::Timed { stamp, op } => {
+            whole @ WriteOp::Timed { stamp, op } => {
                 self.clock_ms = self.clock_ms.max(stamp);
                 if Execution::may_pause(&op) {
-                    return self.resume(index, Resumable::Redis(op, self.clock_ms), true);
+                    let outcome = self.resume(index, Resumable::Redis(op, self.clock_ms), true)?;
+                    self.attempts.note(index, &whole, &outcome);
+                    return Some(outcome);
                 } else if matches!(op, TimedOp::Redis(RedisOp { what: Writing::FlushAll, .. })) {
                     self.loads.abandon();
                 }
@@ -303,6 +307,11 @@ impl Machine {
     /// See [`Store::take_events`]. Those of an entry that is partly applied wait for its end.
     pub(crate) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
         if self.is_applying() { Some(Vec::new()) } else { self.store.take_events(keeps_listening) }
+    }
+
+    /// The blocking commands that were applied since the last call, if that one wanted them.
+    pub(crate) fn take_attempts(&mut self, keeps_listening: bool) -> Vec<Attempt> {
+        self.attempts.take(keeps_listening)
     }
 
     /// Ends a read of Redis, and frees what it has held over the next turns.
@@ -333,6 +342,7 @@ impl Machine {
             clock_ms,
             membership,
             loads,
+            attempts: Attempts::default(),
             ..Machine::default()
         }
     }

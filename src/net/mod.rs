@@ -449,6 +449,12 @@ impl Net {
         self.known(conn).is_some_and(|known| known.half_closed)
     }
 
+    /// Whether the other side has closed the connection or its sending half, even if bytes before that
+    /// are unread.
+    pub(crate) fn has_hung_up(&self, conn: ConnId) -> bool {
+        self.known(conn).is_none_or(|known| !known.is_open() || known.half_closed || known.may_end)
+    }
+
     /// The address of the other side.
     pub fn remote_addr(&self, conn: ConnId) -> Option<SocketAddr> {
         self.known(conn).map(|known| known.remote)

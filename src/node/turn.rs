@@ -6,6 +6,7 @@
 use super::requests::long_outcomes::{self, LEFT_OUT};
 use super::snapshot::entry_at;
 use super::{Node, Origin, Outgoing, PeerMessage, Unreadable};
+use crate::kv::redis::waiting::Attempt;
 use crate::kv::{
     Command, Executed, FreeBudget, KeyEvent, LOOK_AHEAD_KEYS, Load, Outcome, Progress,
     check_members,
@@ -104,6 +105,10 @@ impl Node {
     /// See [`crate::kv::Machine::take_events`].
     pub(crate) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
         self.machine.take_events(keeps_listening)
+    }
+
+    pub(crate) fn take_attempts(&mut self, keeps_listening: bool) -> Vec<Attempt> {
+        self.machine.take_attempts(keeps_listening)
     }
 
     fn free_some(&mut self) {

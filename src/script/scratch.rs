@@ -190,6 +190,7 @@ impl<'a> Scratch<'a> {
             | Local::Subscribe(_)
             | Local::PubSub(_)
             | Local::Sentinel(_)
+            | Local::Unblock { .. }
             | Local::Role => return Err(NOT_ALLOWED.to_owned()),
         }
         Ok(reply)

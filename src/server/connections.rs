@@ -314,12 +314,26 @@ impl<D: Disk> Server<D> {
         }
     }
 
+    /// Clients that wait in a blocking command.
+    pub(super) fn serve_blocked(&mut self, now: Instant) {
+        let parts = (self.replica.inputs(), &mut self.net, &self.admission);
+        let ended = self.handlers.serve_blocked(parts, self.stopping.is_some(), now);
+        ended.abandoned.into_iter().for_each(|conn| self.let_go(conn));
+        for conn in ended.answered {
+            self.admission.note(conn);
+            self.close_if_done(conn);
+        }
+    }
+
     /// Closes a connection whose client sends no more, once it has all its answers.
     pub(super) fn close_if_done(&mut self, conn: ConnId) {
         let Some(handler) = self.handlers.all.get(&conn) else { return };
         let half_closed = self.net.half_closed(conn);
         if handler.has_stream() && half_closed {
             return self.handlers.stream_to_half_closed(conn);
+        }
+        if half_closed {
+            self.handlers.redis.blocking.note_half_closed(conn);
         }
         if handler.owes_answers() || !self.admission.admits(conn) {
             return;

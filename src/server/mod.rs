@@ -166,6 +166,7 @@ impl<D: Disk> Server<D> {
             || self.handlers.streams.has_work()
             || self.handlers.etcd.has_work(self.replica.node())
             || self.handlers.redis.pubsub().has_work()
+            || self.handlers.redis.blocking.has_work(self.replica.node())
             || self.admission.has_work()
             || self.handlers.redis.script_runner().has_work(self.replica.node(), &is_backlogged);
         let due = self.pacing.deadline(self.replica.node());
@@ -207,6 +208,7 @@ impl<D: Disk> Server<D> {
             self.close_if_done(conn);
         }
         self.handlers.tick_waiters(self.replica.inputs(), now);
+        self.handlers.redis.blocking.tick(self.replica.node(), &self.net, now);
         while let Some(conn) = self.handlers.access.penalties.next_ended(now) {
             self.admission.note(conn);
         }
@@ -315,6 +317,7 @@ impl<D: Disk> Server<D> {
         handlers.tell_old_keys(replica.node().machine(), net);
         handlers.deliver_published(net);
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
+        self.serve_blocked(now);
         self.do_what_clients_want(now);
         // Before anybody else is served: answers must not wait for other clients' commands.
         self.push();

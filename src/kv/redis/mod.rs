@@ -14,6 +14,7 @@ mod context;
 mod numbers;
 mod read;
 mod run;
+pub(crate) mod waiting;
 mod write;
 
 #[cfg(test)]

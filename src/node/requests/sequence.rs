@@ -92,6 +92,11 @@ impl Node {
         (self.raft.is_leader() && is_at_once).then(|| self.raft.term())
     }
 
+    /// Whether a new request goes to a leader at once.
+    pub(crate) fn reaches_leader(&self) -> bool {
+        self.present_leader().is_some() && self.routes_at_once()
+    }
+
     /// Whether a new request is neither held nor refused.
     pub(in crate::node) fn routes_at_once(&self) -> bool {
         !self.is_holding() && self.held.is_empty() && !self.members.is_leaving()

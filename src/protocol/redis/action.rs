@@ -73,6 +73,11 @@ pub(crate) enum Local {
     Auth(Credentials),
     Acl(AclQuery),
     Client(ClientCommand),
+    /// `CLIENT UNBLOCK`
+    Unblock {
+        client: i64,
+        is_error: bool,
+    },
     Scripts(ScriptQuery),
     /// Whether this node may answer reads from its own state.
     ReadOnly(bool),

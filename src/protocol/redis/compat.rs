@@ -424,6 +424,7 @@ fn text_command(call: &Call<'_>, limits: &Limits) -> TextCommand {
         Action::Local(Local::Auth(credentials)) => TextCommand::Auth(credentials),
         Action::Local(Local::Acl(query)) => TextCommand::Acl(query),
         Action::Local(Local::Client(command)) => TextCommand::Client(command),
+        Action::Local(Local::Unblock { .. }) => TextCommand::Client(super::ClientCommand::Unblock),
         Action::Local(Local::Scripts(query)) => TextCommand::Scripts(query),
         Action::Local(Local::ReadOnly(is_on)) => TextCommand::ReadOnly(is_on),
         Action::Local(Local::Wait) => TextCommand::Wait,

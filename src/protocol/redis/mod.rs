@@ -12,6 +12,7 @@
 
 mod action;
 mod args;
+mod blocking;
 mod commands;
 pub(super) mod compat;
 mod edits;
@@ -25,6 +26,7 @@ mod scope;
 pub(super) mod table;
 
 pub(crate) use action::{Action, FourLetterWord, Local, TransactionCommand};
+pub(crate) use blocking::{BlockingCommand, Tried, Try};
 pub(crate) use commands::acl::checked_rule;
 pub use commands::client::{CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies};
 pub use commands::cluster::{RaftQuery, SentinelQuery, raft_help};

@@ -125,7 +125,7 @@ impl Admission {
     }
 
     /// Whether all clients have at least one `divisor`th under way of what they may have together.
-    pub(super) fn is_under_way_full(&self, divisor: usize) -> bool {
+    pub fn is_under_way_full(&self, divisor: usize) -> bool {
         self.under_way.get() >= self.under_way_max.div_ceil(divisor)
     }
 }

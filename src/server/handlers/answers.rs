@@ -35,6 +35,10 @@ impl Handlers {
                 self.answer_call(&asked, (call, about), answer, node, net, outbox_max);
                 return asked;
             }
+            ReplyTo::Waiter(id) => {
+                self.answer_waiter((id, asked.arrived), answer, node, net);
+                return asked;
+            }
             ReplyTo::Withdrawal(id) => {
                 self.withdrawal_answered(id, answer, node);
                 return asked;

@@ -4,6 +4,7 @@ use super::Handlers;
 use super::context::Context;
 use super::etcd::CallId;
 use super::redis::RedisHandler;
+use super::redis::blocking::WaiterId;
 use super::users::Login;
 use super::users::leases::DeferredRequest;
 use crate::kv::{Command, Request};
@@ -45,6 +46,8 @@ pub enum ReplyTo {
     Call(CallId, u64),
     /// Nobody: the node removes the key of a Lock or Campaign call that has ended.
     Withdrawal(usize),
+    /// A blocking command, which may need further requests.
+    Waiter(WaiterId),
 }
 
 impl Asked {

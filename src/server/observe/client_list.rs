@@ -34,6 +34,7 @@ impl View<'_> {
             (info.read_only, 'r'),
             (!subscriptions.is_empty(), 'P'),
             (queued.is_some(), 'x'),
+            (self.handlers.redis.blocking.is_blocked(client), 'b'),
             (info.no_evict, 'e'),
             (info.no_touch, 'T'),
         ];

@@ -87,8 +87,8 @@ impl View<'_> {
             ("cluster_connections", &self.peers.peers_connected()),
             ("encrypted_connections", &self.net.encrypted()),
             ("maxclients", &self.config.connections_max),
-            // No command waits for what another client does.
-            ("blocked_clients", &0),
+            ("blocked_clients", &self.handlers.redis.blocking.blocked_clients()),
+            ("total_blocking_keys", &self.handlers.redis.blocking.keys()),
             ("requests_received", &self.handlers.counts.requests),
             ("requests_pending", &self.node.requests_pending()),
             ("unread_bytes", &self.admission.backlog.bytes()),

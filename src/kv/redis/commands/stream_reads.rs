@@ -100,7 +100,9 @@ fn start_after(stream: &Collection, id: &[u8]) -> Result<EntryId, String> {
     }
 }
 
-pub async fn xread(cx: &Context, mut args: Args<'_>) -> Done {
+/// `tells_ids`: see [`crate::kv::redis::waiting::XREAD_OR_IDS`].
+pub async fn xread(cx: &Context, mut args: Args<'_>, tells_ids: bool) -> Done {
+    args.name = "xread";
     let Options { count, keys, ids, .. } = options(cx, &mut args, false)?;
     let mut streams = Vec::with_capacity(keys.len());
     for (key, id) in keys.iter().zip(ids) {
@@ -115,6 +117,10 @@ pub async fn xread(cx: &Context, mut args: Args<'_>) -> Done {
             put_entries(cx, (stream, ranks), count_or_all(count), false).await;
             served += 1;
         }
+    }
+    if served == 0 && tells_ids {
+        let ids: Vec<String> = streams.iter().map(|(_, after, _)| after.to_string()).collect();
+        return Ok(cx.simple(&ids.join(" ")));
     }
     Ok(finish(cx, served))
 }

@@ -11,8 +11,8 @@ pub(super) const FAMILY: Family =
 const ROWS: &[Row] = &[
     command("client", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("CLIENT subcommand [argument ...]", "the connections of clients to this node")
-        .differs("No `PAUSE`. `LIST` and `KILL` know the text clients of this node. `NO-EVICT` and \
-            `NO-TOUCH` change nothing. `UNBLOCK` finds nobody, because no command blocks. `TRACKING` \
+        .differs("No `PAUSE`. `LIST`, `KILL` and `UNBLOCK` know the text clients of this node. \
+            `NO-EVICT` and `NO-TOUCH` change nothing. `TRACKING` \
             needs RESP3, and has no `BCAST` and no `REDIRECT`; of a script, it tracks the declared \
             keys. A name has up to 255 bytes.")
         .with_subcommands(CLIENT),
@@ -62,7 +62,7 @@ const CLIENT: &[Row] = &[
         .doc("CLIENT TRACKINGINFO", "what is tracked for this connection"),
     command("client|unblock", between(1, 2), NoScript, "@admin @slow @dangerous @connection", &[],
         unblock)
-        .doc("CLIENT UNBLOCK id [TIMEOUT|ERROR]", "always 0, because no command blocks"),
+        .doc("CLIENT UNBLOCK id [TIMEOUT|ERROR]", "end the blocking command of a client"),
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -172,11 +172,11 @@ fn reply(args: &mut Args<'_>) -> Parsed {
 
 fn unblock(args: &mut Args<'_>) -> Parsed {
     let [id] = args.take()?;
-    if !(args.is_empty() || args.accept("timeout") || args.accept("error")) {
+    let is_error = args.accept("error");
+    if !(args.is_empty() || args.accept("timeout")) {
         return Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR".to_owned());
     }
-    integer(id)?;
-    client(ClientCommand::Unblock)
+    local(Local::Unblock { client: integer(id)?, is_error })
 }
 
 fn kill(args: &mut Args<'_>) -> Parsed {
@@ -309,5 +309,5 @@ pub const CLIENT_HELP: &[&str] = &[
     "TRACKING ON|OFF [OPTIN|OPTOUT] [NOLOOP]",
     "    Be told when keys change that were read (RESP3).",
     "UNBLOCK <id> [TIMEOUT|ERROR]",
-    "    No command waits for other clients, so there is nothing to end.",
+    "    End the blocking command of a client of this node.",
 ];

@@ -194,6 +194,7 @@ impl RedisHandler {
                     return context.say_error(self, "ERR No such client");
                 }
             }
+            // Only the public parser makes this. The server gets `Local::Unblock`.
             ClientCommand::Unblock => return context.say_number(self, 0),
             ClientCommand::GetName => {
                 let name = info.name.clone();

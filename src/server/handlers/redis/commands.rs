@@ -38,7 +38,7 @@ impl RedisHandler {
         }
         self.skip_rest(context)?;
         // Commands that need no store wait too: a script may publish, and is remembered for `EVALSHA`.
-        if self.running.is_some() {
+        if self.running.is_some() || self.waiting.is_some() {
             self.is_blocked = true;
             return Err(Pause::Stalled);
         }
@@ -111,7 +111,9 @@ impl RedisHandler {
             let answer = context.admission.refuse_late();
             return self.answer_now(context, &answer, &Shape::Plain.into());
         }
-        if let Some(kind) = self.collected.kind(&action) {
+        let blocking = self.blocking_command(&call, &action);
+        let alone = blocking.as_ref().map(|_| RequestKind::Alone);
+        if let Some(kind) = alone.or_else(|| self.collected.kind(&action)) {
             // With READONLY this node answers from its present state: after all earlier writes.
             let led_term = if self.info.read_only { None } else { context.node.term_in_charge() };
             self.is_blocked = self.sequence.must_wait(kind, led_term);
@@ -121,7 +123,10 @@ impl RedisHandler {
         }
         self.consume_command(context, words, Some(call.command));
         let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
-        let step = self.execute(context, &call, action, words.is_line);
+        let step = match blocking {
+            Some(command) => self.begin_blocking(context, command),
+            None => self.execute(context, &call, action, words.is_line),
+        };
         if !is_caching && !self.collected.is_queueing() {
             self.info.end_caching();
         }
@@ -302,6 +307,7 @@ impl RedisHandler {
             Local::Auth(credentials) => self.authenticate(context, &credentials),
             Local::Acl(query) => self.answer_acl(context, query),
             Local::Client(command) => self.client_command(context, command),
+            Local::Unblock { client, is_error } => self.unblock(context, client, is_error),
             Local::Scripts(query) => self.answer_about_scripts(context, query),
             Local::ReadOnly(read_only) => {
                 self.info.read_only = read_only;

@@ -3,6 +3,7 @@
 //!
 //! Each command has a slot for its reply. The filled slots at the front are written to the connection.
 
+pub mod blocking;
 pub mod clients;
 pub mod commands;
 pub mod edits;
@@ -62,6 +63,8 @@ pub struct RedisHandler {
     /// A command that takes several requests, and is in flight.
     pub editing: Option<Box<Editing>>,
     pub running: Option<Box<RunningScript>>,
+    /// Its blocking command. Later commands wait behind it.
+    pub waiting: Option<blocking::Waiting>,
     /// Replies that become parts of another reply are collected here.
     pub aside: Option<Vec<u8>>,
     pub stream: Option<ChangeStream>,
@@ -86,6 +89,7 @@ impl RedisHandler {
             collected: Box::default(),
             editing: None,
             running: None,
+            waiting: None,
             aside: None,
             stream: None,
             subscriptions: Subscriptions::default(),
@@ -105,7 +109,8 @@ impl RedisHandler {
         let stream = self.stream.as_ref().map_or(0, ChangeStream::kept_bytes);
         let editing = self.editing.as_ref().map_or(0, |editing| editing.bytes());
         let others = self.info.bytes() + stream + self.subscriptions.kept_bytes() + editing;
-        self.kept.set(self.collected.kept_bytes() + others);
+        let waiting = self.waiting.map_or(0, |waiting| waiting.bytes);
+        self.kept.set(self.collected.kept_bytes() + waiting + others);
     }
 
     /// Bytes of replies that wait for an earlier one.

@@ -1,5 +1,6 @@
 //! What all Redis clients share.
 
+use super::blocking::Blocking;
 use super::scan_cursors::ScanCursors;
 use super::scripts::runner::ScriptRunner;
 use super::subscriptions::pubsub::{self, PubSub};
@@ -15,6 +16,7 @@ use crate::server::admission::memory::Total;
 pub struct RedisState {
     /// They are valid on any connection.
     pub(super) cursors: ScanCursors,
+    pub blocking: Blocking,
     pub(super) pubsub: PubSub,
     pub(super) tracking: Tracking,
     pub(super) scripts: Scripts,
@@ -30,6 +32,7 @@ impl RedisState {
     pub fn new(config: &Config, kept: &Total) -> Self {
         RedisState {
             cursors: ScanCursors::new(kept),
+            blocking: Blocking::new(config),
             pubsub: PubSub::new(kept),
             tracking: Tracking::new(kept),
             scripts: Scripts::default(),
@@ -72,6 +75,7 @@ impl RedisState {
 
     /// The connection has ended.
     pub fn forget(&mut self, conn: ConnId) {
+        self.blocking.forget(conn);
         self.pubsub.forget(conn);
         self.tracking.forget(conn);
     }

@@ -1,0 +1,201 @@
+//! The requests that one blocking command makes while it waits, and what their answers mean.
+
+use super::action::write_request;
+use super::resp::{Version, put_null};
+use super::{Call, Flag, Reply, answer_to_resp};
+use crate::kv::collections::EntryId;
+use crate::kv::redis::waiting::{Source, Wait, XREAD_OR_IDS, is_null};
+use crate::kv::redis::{Db, Invocation, WOULD_WRITE};
+use crate::kv::{
+    Answer, Blobs, Command, Failure, FailureCode, Found, Limits, Outcome, ReadOp, Request,
+    RequestId, StepBuffer, TimedOp, Transaction, WatchedBuffer, WriteOp,
+};
+use crate::raft::Index;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// A blocking command outside a transaction.
+#[derive(Debug)]
+pub(crate) struct BlockingCommand {
+    pub db: Db,
+    pub source: Source,
+    /// Each with the id after which `XREAD` reads. Its first answer tells these ids.
+    pub keys: Vec<(Rc<[u8]>, EntryId)>,
+    /// The most elements that it takes from a key.
+    pub count: usize,
+    pub timeout: Option<Duration>,
+    session: Option<RequestId>,
+    version: Version,
+    /// The command as it is executed without waiting.
+    request: Request,
+}
+
+/// A request for a waiting client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Try {
+    /// The command as a linearizable read, which costs no log entry.
+    Read,
+    /// The command as a log entry.
+    Pop,
+    /// An entry that only uses up the sequence number of a command that has timed out. So a delayed copy
+    /// of an earlier attempt cannot take an element any more.
+    Close,
+}
+
+/// What the answer to a [`Try`] means.
+#[derive(Debug)]
+pub(crate) enum Tried {
+    Reply(Vec<u8>),
+    /// There was nothing in the state with this index.
+    Nothing(Index),
+    /// There is something, and taking it needs a log entry.
+    WouldWrite,
+    /// It was certainly not done, and may succeed later.
+    NotDone(Failure),
+}
+
+fn parts(request: &Request) -> Option<(Db, Invocation<'_>, Option<RequestId>)> {
+    match request {
+        Request::Read(op) => op.command().map(|(db, invocation)| (db, invocation, None)),
+        Request::Write { command } => match Command::decode(command).ok()? {
+            Command::Write { request, op } => op.command().map(|(db, it)| (db, it, request)),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+impl BlockingCommand {
+    /// `request` is what the handler has made of the call. `None`: it never waits.
+    #[inline]
+    pub fn of(call: &Call<'_>, request: &Request) -> Option<Self> {
+        let is_blocking = |call: &Call<'_>| call.row.has(Flag::Blocking);
+        let may_wait = is_blocking(call) || call.wrapped().as_ref().is_some_and(is_blocking);
+        if may_wait { Self::of_request(request) } else { None }
+    }
+
+    fn of_request(request: &Request) -> Option<Self> {
+        let (db, invocation, session) = parts(request)?;
+        let Wait { source, keys, count, timeout_ms } = Wait::of(&invocation)?;
+        Some(BlockingCommand {
+            db,
+            source,
+            keys: keys.into_iter().map(|key| (key.into(), EntryId::MIN)).collect(),
+            count,
+            timeout: (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)),
+            session,
+            version: invocation.version,
+            request: request.clone(),
+        })
+    }
+
+    fn invocation(&self) -> Invocation<'_> {
+        parts(&self.request).expect("it was made of a command").1
+    }
+
+    /// The name and the arguments.
+    pub fn words(&self) -> Vec<&[u8]> {
+        Blobs::new(self.invocation().words).expect("they were decoded before").iter().collect()
+    }
+
+    /// The memory of its request, in bytes.
+    pub fn request_bytes(&self) -> usize {
+        self.invocation().words.len()
+    }
+
+    pub fn is_in_session(&self) -> bool {
+        self.session.is_some()
+    }
+
+    /// The request that gets its reply once there is something.
+    pub fn taking(&self) -> Try {
+        if self.request.is_write() { Try::Pop } else { Try::Read }
+    }
+
+    pub fn request(&self, what: Try, limits: &Limits) -> Request {
+        match what {
+            Try::Read if self.source == Source::Stream => {
+                let words = &Invocation::encode_words(XREAD_OR_IDS, &self.words()[1..]);
+                Request::Read(ReadOp::of_command(
+                    self.db,
+                    &Invocation { words, ..self.invocation() },
+                ))
+            }
+            Try::Read => Request::Read(ReadOp::of_command(self.db, &self.invocation())),
+            Try::Pop => self.request.clone(),
+            Try::Close => {
+                let (watched, steps) = (WatchedBuffer::default(), StepBuffer::default());
+                let (watched, steps) = (watched.watched(), steps.steps());
+                let answer_bytes_max = limits.answer_bytes_max() as u32;
+                let nothing = Transaction { watched, answer_bytes_max, steps, reply: None };
+                let op = WriteOp::Timed { stamp: 0, op: TimedOp::Transaction(nothing) };
+                write_request(&Command::Write { request: self.session, op })
+            }
+        }
+    }
+
+    pub fn judge(&mut self, what: Try, answer: Answer) -> Tried {
+        match answer {
+            Answer::Found { found: Found::Etcd(Ok(reply)), index, .. }
+            | Answer::Written { outcome: Outcome::Etcd(Ok(reply)), index, .. } => match &*reply {
+                _ if is_null(&reply) && what != Try::Close => Tried::Nothing(index),
+                [b'+', ids @ ..] if self.source == Source::Stream => {
+                    self.resolve_ids(&String::from_utf8_lossy(ids));
+                    Tried::Nothing(index)
+                }
+                [b'-', error @ ..] if error.starts_with(WOULD_WRITE.as_bytes()) => {
+                    Tried::WouldWrite
+                }
+                _ => Tried::Reply(reply),
+            },
+            // The outcome of `Try::Close`, also for a client that repeats its command.
+            Answer::Written { outcome: Outcome::Transaction(_), .. } => {
+                Tried::Reply(self.timeout_reply())
+            }
+            Answer::Failed(failure) if may_succeed_later(&failure, what) => Tried::NotDone(failure),
+            answer => Tried::Reply(self.reply_to(&answer)),
+        }
+    }
+
+    /// From now on `XREAD` names these ids instead of `$` and `+`.
+    fn resolve_ids(&mut self, ids: &str) {
+        let ids = ids.split_ascii_whitespace();
+        let mut words = self.words();
+        let first_id = words.len() - self.keys.len();
+        words[first_id..].iter_mut().zip(ids.clone()).for_each(|(word, id)| *word = id.as_bytes());
+        let words = &Invocation::encode_words("xread", &words[1..]);
+        self.request =
+            Request::Read(ReadOp::of_command(self.db, &Invocation { words, ..self.invocation() }));
+        for ((_, after), id) in self.keys.iter_mut().zip(ids) {
+            let (ms, sequence) = id.split_once('-').unwrap_or_default();
+            *after = EntryId::new(ms.parse().unwrap_or(0), sequence.parse().unwrap_or(0));
+        }
+    }
+
+    pub fn reply_to(&self, answer: &Answer) -> Vec<u8> {
+        let mut reply = Vec::new();
+        answer_to_resp(answer, Reply { version: self.version, ..Reply::default() }, &mut reply);
+        reply
+    }
+
+    pub fn timeout_reply(&self) -> Vec<u8> {
+        let mut reply = Vec::new();
+        match self.version {
+            Version::Resp2 => reply.extend_from_slice(b"*-1\r\n"),
+            Version::Resp3 => put_null(&mut reply, self.version),
+        }
+        reply
+    }
+}
+
+fn may_succeed_later(failure: &Failure, what: Try) -> bool {
+    match failure.code {
+        FailureCode::NotLeader | FailureCode::NoLeader | FailureCode::ShuttingDown => true,
+        FailureCode::Overloaded => !failure.is_store_full(),
+        FailureCode::OutcomeUnknown | FailureCode::TimedOut => what == Try::Read,
+        FailureCode::TooLarge
+        | FailureCode::Malformed
+        | FailureCode::NotPossible
+        | FailureCode::Compacted => false,
+    }
+}

@@ -1,0 +1,109 @@
+//! What the answer to a waiter's request leads to.
+
+use super::{Blocking, Outage, Stage, WaiterId};
+use crate::kv::{Answer, Failure};
+use crate::net::Net;
+use crate::node::Node;
+use crate::protocol::redis::{Tried, Try, resp};
+use crate::raft::Index;
+use crate::server::handlers::Handlers;
+use std::time::Instant;
+
+impl Handlers {
+    /// `sent`: when the request was sent.
+    pub(in crate::server::handlers) fn answer_waiter(
+        &mut self,
+        (id, sent): (WaiterId, Instant),
+        answer: Answer,
+        node: &Node,
+        net: &mut Net,
+    ) {
+        if let Some(reply) = self.redis.blocking.note_answer((id, sent), answer, node, net.woke()) {
+            self.finish_waiter(id, &reply, net);
+        }
+    }
+
+    pub(super) fn finish_waiter(&mut self, id: WaiterId, reply: &[u8], net: &mut Net) {
+        let Some(waiter) = self.redis.blocking.remove(id) else { return };
+        self.counts.errors += u64::from(resp::is_error(reply));
+        let Some(client) = self.text_client(waiter.conn) else { return };
+        client.waiting = None;
+        client.recount();
+        let reply = if waiter.is_silent { &[] } else { reply };
+        let mut closed = Vec::new();
+        let outbox = net.outbox(waiter.conn).unwrap_or(&mut closed);
+        client.answered(waiter.slot, 0, outbox, |out| out.extend_from_slice(reply));
+    }
+}
+
+impl Blocking {
+    /// Returns the reply, unless the client goes on waiting.
+    fn note_answer(
+        &mut self,
+        (id, sent): (WaiterId, Instant),
+        answer: Answer,
+        node: &Node,
+        now: Instant,
+    ) -> Option<Vec<u8>> {
+        let written = if let Answer::Written { index, .. } = answer { Some(index) } else { None };
+        if let Some(claim) = self.claims.remove(&id) {
+            self.settling.insert((written.unwrap_or(0), id), Some(claim));
+        }
+        let waiter = self.waiters.get_mut(&id)?;
+        let Stage::InFlight(what) = waiter.stage else { unreachable!("it has sent this request") };
+        match waiter.command.judge(what, answer) {
+            Tried::Reply(reply) => {
+                if let (Try::Pop, Some(index)) = (what, written) {
+                    self.turns.note_served(&waiter.command, index);
+                }
+                return Some(reply);
+            }
+            Tried::Nothing(index) => {
+                (waiter.has_found_nothing, waiter.failures) = (true, None);
+                self.settle(id, index);
+            }
+            Tried::WouldWrite => match self.first_filled(&self.waiters[&id].command, node) {
+                // Older waiters come first.
+                Some((_, 0)) => self.settle(id, 0),
+                _ => self.set_stage(id, Stage::Due(Try::Pop)),
+            },
+            Tried::NotDone(failure) => {
+                if let Some(reply) = self.note_failure((id, sent), what, failure, now) {
+                    return Some(reply);
+                }
+            }
+        }
+        // It may have timed out meanwhile, or its client may have left.
+        self.due.insert(id);
+        None
+    }
+
+    fn settle(&mut self, id: WaiterId, index: Index) {
+        self.set_stage(id, Stage::Settling);
+        self.settling.entry((index, id)).or_default();
+    }
+
+    /// Returns the reply if the waiter gives up.
+    fn note_failure(
+        &mut self,
+        (id, sent): (WaiterId, Instant),
+        what: Try,
+        failure: Failure,
+        now: Instant,
+    ) -> Option<Vec<u8>> {
+        let waiter = self.waiters.get_mut(&id)?;
+        let recent = waiter.failures.filter(|(_, last)| sent < *last + self.outage_timeout);
+        let first = recent.map_or(now, |(first, _)| first);
+        if now >= first + self.outage_timeout || self.outage == Some(Outage::Stopping) {
+            return Some(waiter.command.reply_to(&Answer::Failed(failure)));
+        }
+        waiter.failures = Some((first, now));
+        self.is_paused = true;
+        match waiter.has_found_nothing {
+            // Its lines wake it again if there is still something.
+            true => self.settle(id, 0),
+            false => self.set_stage(id, Stage::Due(what)),
+        }
+        None
+    }
+}

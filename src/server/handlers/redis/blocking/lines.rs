@@ -1,0 +1,175 @@
+//! Who waits for which key, in which order, and which lines have to be looked at.
+
+use super::WaiterId;
+use crate::kv::collections::EntryId;
+use crate::kv::redis::waiting::{Source, Supply};
+use crate::kv::redis::{DATABASES, Db};
+use crate::kv::{EventClass, KeyEvent, Store};
+use crate::protocol::redis::BlockingCommand;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::rc::Rc;
+
+/// The waiters that want the same from one key.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Line {
+    db: Db,
+    key: Rc<[u8]>,
+    source: Source,
+}
+
+impl Line {
+    /// The lines of a command, each with the id after which it reads.
+    pub fn all_of(command: &BlockingCommand) -> impl Iterator<Item = (Line, EntryId)> {
+        let BlockingCommand { db, source, keys, .. } = command;
+        keys.iter().map(|(key, after)| {
+            (Line { db: *db, key: key.clone(), source: source.clone() }, *after)
+        })
+    }
+
+    pub fn supply(&self, store: &Store) -> Supply {
+        self.source.supply(store, self.db, &self.key)
+    }
+
+    pub fn fingerprint(&self) -> u64 {
+        self.source.fingerprint(self.db, &self.key)
+    }
+}
+
+/// Elements that a request is expected to take, so that nobody else is woken for them.
+#[derive(Debug)]
+pub struct Claim {
+    line: Line,
+    elements: usize,
+}
+
+#[derive(Debug, Default)]
+pub struct Lines {
+    /// Readers of a stream are ordered by the id after which they read. For all others it is 0.
+    parked: BTreeSet<(Line, EntryId, WaiterId)>,
+    /// How many of those places each key has, by database.
+    places: [BTreeMap<Rc<[u8]>, usize>; DATABASES],
+    claimed: BTreeMap<Line, usize>,
+    /// The lines to look at, in order and as a set.
+    queue: VecDeque<Line>,
+    listed: BTreeSet<Line>,
+    /// The lines to look at after the next tick.
+    postponed: BTreeSet<Line>,
+}
+
+impl Lines {
+    pub fn keys(&self) -> usize {
+        self.places.iter().map(BTreeMap::len).sum()
+    }
+
+    /// Events that came before this call are in `store`.
+    pub fn park(&mut self, id: WaiterId, command: &BlockingCommand, store: &Store) {
+        for (line, after) in Line::all_of(command) {
+            if !matches!(line.supply(store), Supply::Elements(0)) {
+                self.list(line.clone());
+            }
+            let key = line.key.clone();
+            // A command may name a key twice.
+            if self.parked.insert((line, after, id)) {
+                *self.places[usize::from(command.db)].entry(key).or_default() += 1;
+            }
+        }
+    }
+
+    pub fn unpark(&mut self, id: WaiterId, command: &BlockingCommand) {
+        for (line, after) in Line::all_of(command) {
+            let key = line.key.clone();
+            if self.parked.remove(&(line, after, id)) {
+                count_down(&mut self.places[usize::from(command.db)], &key, 1);
+            }
+        }
+    }
+
+    /// The waiter at the front of a line, and the id after which it reads.
+    pub fn first(&self, line: &Line) -> Option<(WaiterId, EntryId)> {
+        let (found, after, id) = self.parked.range((line.clone(), EntryId::MIN, 0)..).next()?;
+        (found == line).then_some((*id, *after))
+    }
+
+    pub fn claimed(&self, line: &Line) -> usize {
+        self.claimed.get(line).copied().unwrap_or(0)
+    }
+
+    pub fn claim(&mut self, line: Line, elements: usize) -> Claim {
+        *self.claimed.entry(line.clone()).or_default() += elements;
+        Claim { line, elements }
+    }
+
+    /// The elements may still be there, for the next waiter.
+    pub fn release(&mut self, Claim { line, elements }: Claim) {
+        count_down(&mut self.claimed, &line, elements);
+        if self.first(&line).is_some() {
+            self.list(line);
+        }
+    }
+
+    pub fn list(&mut self, line: Line) {
+        if self.listed.insert(line.clone()) {
+            self.queue.push_back(line);
+        }
+    }
+
+    pub fn has_listed(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
+    pub fn next_listed(&mut self) -> Option<Line> {
+        let line = self.queue.pop_front()?;
+        self.listed.remove(&line);
+        Some(line)
+    }
+
+    pub fn postpone(&mut self, line: Line) {
+        self.postponed.insert(line);
+    }
+
+    pub fn list_postponed(&mut self) {
+        std::mem::take(&mut self.postponed).into_iter().for_each(|line| self.list(line));
+    }
+
+    /// `None`: anything may have happened.
+    pub fn note_events(&mut self, events: Option<&[KeyEvent]>) {
+        let Some(events) = events else { return self.list_all(|_| true) };
+        let mut changed = BTreeSet::new();
+        for event in events {
+            let waited_for = self.places[usize::from(event.db)].get_key_value(&*event.key);
+            changed.extend(waited_for.map(|(key, _)| (event.db, key.clone())));
+        }
+        changed.into_iter().for_each(|(db, key)| self.list_key(db, key));
+        if events.iter().any(|event| event.class == EventClass::Flushed) {
+            self.list_all(|line| matches!(line.source, Source::Group(_)));
+        }
+    }
+
+    fn list_all(&mut self, is_meant: fn(&Line) -> bool) {
+        let lines = self.parked.iter().map(|(line, ..)| line).filter(|line| is_meant(line));
+        let mut lines: Vec<Line> = lines.cloned().collect();
+        lines.dedup();
+        lines.into_iter().for_each(|line| self.list(line));
+    }
+
+    /// Skips from line to line, so it costs the same however many wait in each.
+    fn list_key(&mut self, db: Db, key: Rc<[u8]>) {
+        // Waiters have ids from 1 on, and `List` is the lowest source.
+        let mut passed = (Line { db, key: key.clone(), source: Source::List }, EntryId::MIN, 0);
+        while let Some((line, ..)) = self.parked.range((Excluded(&passed), Unbounded)).next()
+            && (line.db, &line.key) == (db, &key)
+        {
+            passed = (line.clone(), EntryId::MAX, WaiterId::MAX);
+            self.list(passed.0.clone());
+        }
+    }
+}
+
+fn count_down<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K, by: usize) {
+    let count = counts.get_mut(key).expect("it was counted");
+    *count -= by;
+    if *count == 0 {
+        counts.remove(key);
+    }
+}

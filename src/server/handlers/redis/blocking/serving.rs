@@ -1,0 +1,255 @@
+//! What a turn does for waiters: it parks them, wakes them, and ends them.
+
+use super::lines::Line;
+use super::{Blocking, End, Outage, Stage, WaiterId};
+use crate::kv::redis::waiting::Supply;
+use crate::kv::{Answer, Failure, FailureCode};
+use crate::net::{ConnId, Net};
+use crate::node::Node;
+use crate::protocol::acl;
+use crate::protocol::redis::resp::error_reply;
+use crate::protocol::redis::{Call, Try};
+use crate::server::admission::Admission;
+use crate::server::handlers::users::NotAllowed;
+use crate::server::handlers::{Handler, Handlers};
+use std::time::Instant;
+
+/// The work of a turn. Each line and each key of a waiter is one step.
+const BLOCKING_STEPS_PER_TURN: usize = 4096;
+/// What a waiter costs besides its keys.
+const WAITER_STEPS: usize = 7;
+/// A connection with commands behind the blocked one is not read, so its end causes no event. A tick
+/// checks this many connections.
+const CHECKS_PER_TICK: usize = 256;
+
+const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+
+/// The connections whose waiters have ended in a turn.
+#[derive(Debug, Default)]
+pub struct Ended {
+    pub answered: Vec<ConnId>,
+    /// Their clients have left. They must be closed before their further commands are executed.
+    pub abandoned: Vec<ConnId>,
+}
+
+struct Serving<'a> {
+    handlers: &'a mut Handlers,
+    node: &'a mut Node,
+    net: &'a mut Net,
+    admission: &'a Admission,
+    now: Instant,
+    steps: usize,
+    ended: Ended,
+}
+
+impl Blocking {
+    pub fn tick(&mut self, node: &Node, net: &Net, now: Instant) {
+        self.leaderless_since =
+            (!node.reaches_leader()).then(|| self.leaderless_since.unwrap_or(now));
+        let is_long = self.leaderless_since.is_some_and(|since| now >= since + self.outage_timeout);
+        self.set_outage(is_long.then_some(Outage::NoLeader));
+        self.is_paused = false;
+        if self.leaderless_since.is_none() || self.outage.is_some() {
+            self.due.append(&mut self.postponed);
+        }
+        self.lines.list_postponed();
+        let unchecked = self.waiters.range(std::mem::take(&mut self.checked) + 1..);
+        for (id, waiter) in unchecked.take(CHECKS_PER_TICK) {
+            self.checked = *id;
+            if net.has_hung_up(waiter.conn) {
+                self.due.insert(*id);
+            }
+        }
+    }
+
+    fn set_outage(&mut self, outage: Option<Outage>) {
+        if self.outage != Some(Outage::Stopping) && self.outage != outage {
+            self.outage = outage;
+            self.due.extend(self.waiters.keys().filter(|_| outage.is_some()));
+        }
+    }
+
+    fn steps_of(&self, id: WaiterId) -> usize {
+        self.waiters.get(&id).map_or(1, |waiter| WAITER_STEPS + waiter.command.keys.len())
+    }
+
+    fn note_deadlines(&mut self, now: Instant) {
+        while let Some(&(_, id)) = self.deadlines.first().filter(|(deadline, _)| *deadline <= now) {
+            self.deadlines.pop_first();
+            self.waiters
+                .entry(id)
+                .and_modify(|waiter| waiter.end = waiter.end.or(Some(End::Timeout)));
+            self.due.insert(id);
+        }
+    }
+
+    /// Returns the steps that it took.
+    fn settle_next(&mut self, node: &Node) -> usize {
+        let Some(((_, id), claim)) = self.settling.pop_first() else { return 0 };
+        let waiter = self.waiters.get_mut(&id).filter(|it| matches!(it.stage, Stage::Settling));
+        if let Some(waiter) = waiter {
+            waiter.stage = Stage::Parked;
+            self.lines.park(id, &waiter.command, node.machine().store());
+        }
+        if let Some(claim) = claim {
+            self.lines.release(claim);
+        }
+        self.steps_of(id)
+    }
+}
+
+impl Outage {
+    fn failure(self) -> Failure {
+        let (code, what) = match self {
+            Outage::NoLeader => (FailureCode::NoLeader, "this node cannot reach a majority"),
+            Outage::Stopping => (FailureCode::ShuttingDown, "the node stops"),
+        };
+        Failure {
+            code,
+            message: format!("{what}; nothing was done, ask another node"),
+            leader: None,
+        }
+    }
+}
+
+impl Handlers {
+    /// Once per turn, after the key events.
+    pub fn serve_blocked(
+        &mut self,
+        (node, net, admission): (&mut Node, &mut Net, &Admission),
+        is_stopping: bool,
+        now: Instant,
+    ) -> Ended {
+        let blocking = &mut self.redis.blocking;
+        blocking.turns.follow_log(node);
+        blocking.note_deadlines(now);
+        if is_stopping {
+            blocking.set_outage(Some(Outage::Stopping));
+            blocking.due.append(&mut blocking.postponed);
+        }
+        let ended = Ended::default();
+        let mut serving = Serving { handlers: self, node, net, admission, now, steps: 0, ended };
+        // This may be the last turn.
+        while (is_stopping || serving.steps < BLOCKING_STEPS_PER_TURN)
+            && let Some(id) = serving.blocking().due.pop_first()
+        {
+            serving.advance(id, None);
+        }
+        // Nobody sees a part of an entry.
+        if !serving.node.machine().is_applying() {
+            serving.settle_and_wake();
+        }
+        serving.ended
+    }
+}
+
+impl Serving<'_> {
+    fn blocking(&mut self) -> &mut Blocking {
+        &mut self.handlers.redis.blocking
+    }
+
+    /// Each has its own share of the turn, so that neither starves the other.
+    fn settle_and_wake(&mut self) {
+        let (blocking, mut steps) = (&mut self.handlers.redis.blocking, 0);
+        while steps < BLOCKING_STEPS_PER_TURN && blocking.may_settle(self.node) {
+            steps += blocking.settle_next(self.node);
+        }
+        self.steps = 0;
+        while self.may_wake()
+            && let Some(line) = self.blocking().lines.next_listed()
+        {
+            self.steps += 1;
+            while self.wake_first(&line) {
+                if !self.may_wake() {
+                    self.blocking().lines.list(line);
+                    break;
+                }
+            }
+        }
+    }
+
+    fn may_wake(&mut self) -> bool {
+        let blocking = &mut self.handlers.redis.blocking;
+        blocking.is_paused |= blocking.lines.has_listed() && !self.node.reaches_leader();
+        blocking.is_paused |= !blocking.waiters.is_empty() && self.admission.is_under_way_full(1);
+        self.steps < BLOCKING_STEPS_PER_TURN && !blocking.is_paused
+    }
+
+    /// Returns whether the first waiter has left the line.
+    fn wake_first(&mut self, line: &Line) -> bool {
+        let blocking = &mut self.handlers.redis.blocking;
+        let Some((id, after)) = blocking.lines.first(line) else { return false };
+        let command = &blocking.waiters[&id].command;
+        let (what, count) = (command.taking(), command.count);
+        match line.supply(self.node.machine().store()) {
+            Supply::Entries(last) if last <= after => return false,
+            Supply::Entries(_) | Supply::Error => self.advance(id, Some(Try::Read)),
+            Supply::Elements(elements) if elements <= blocking.lines.claimed(line) => return false,
+            Supply::Elements(elements) => {
+                if blocking.spare(line, elements) == 0
+                    && blocking.turns.leaves_to_others(line, self.now)
+                {
+                    blocking.lines.postpone(line.clone());
+                    return false;
+                }
+                blocking.claim(id, line.clone(), blocking.spare(line, elements).min(count));
+                self.advance(id, Some(what));
+            }
+        }
+        true
+    }
+
+    /// Ends a waiter or sends its next request, if there is a reason. `woken`: what it is woken for.
+    fn advance(&mut self, id: WaiterId, woken: Option<Try>) {
+        let blocking = &mut self.handlers.redis.blocking;
+        self.steps += blocking.steps_of(id);
+        let Some(waiter) = blocking.waiters.get(&id) else { return };
+        let next = match waiter.stage {
+            Stage::InFlight(_) => return,
+            Stage::Due(what) => Some(what),
+            Stage::Settling | Stage::Parked => woken,
+        };
+        let (conn, command) = (waiter.conn, &waiter.command);
+        if self.net.has_hung_up(conn) {
+            blocking.release(id);
+            blocking.remove(id);
+            return self.ended.abandoned.push(conn);
+        }
+        let what = match (blocking.outage, waiter.end) {
+            (Some(outage), _) => Err(command.reply_to(&Answer::Failed(outage.failure()))),
+            (_, Some(End::Error)) => Err(error_reply(UNBLOCKED)),
+            // However short its timeout is, a command gets the element that is there when it begins.
+            (_, Some(End::Timeout)) if !waiter.has_found_nothing => {
+                Ok(next.or(Some(command.taking())))
+            }
+            (_, Some(End::Timeout)) if command.is_in_session() => Ok(Some(Try::Close)),
+            (_, Some(End::Timeout)) => Err(command.timeout_reply()),
+            (None, None) => Ok(next),
+        };
+        let reply = match what {
+            Ok(None) => return,
+            Ok(Some(what)) => self.send(id, conn, what).err(),
+            Err(reply) => Some(reply),
+        };
+        if let Some(reply) = reply {
+            self.blocking().release(id);
+            self.handlers.finish_waiter(id, &reply, self.net);
+            self.ended.answered.push(conn);
+        }
+    }
+
+    /// As in Redis, the command is checked against the present ACL rules each time. An error is the reply.
+    fn send(&mut self, id: WaiterId, conn: ConnId, what: Try) -> Result<(), Vec<u8>> {
+        let Handlers { all, requests, redis, .. } = &mut *self.handlers;
+        let Some(Handler::Text(client)) = all.get_mut(&conn) else {
+            unreachable!("a waiter ends with its connection")
+        };
+        let (login, command) = (&mut client.info.login, &redis.blocking.waiters[&id].command);
+        let checked = login.check(self.node.machine().users(), |user| {
+            Call::new(&command.words()).map_or(Ok(()), |call| acl::admit_call(user, &call))
+        });
+        checked.map_err(|refused: NotAllowed| error_reply(&refused.error(login.name())))?;
+        redis.blocking.send((id, what), client, (self.node, requests), self.now);
+        Ok(())
+    }
+}
