@@ -2,6 +2,7 @@
 
 use super::parse::*;
 use crate::net::tls::TlsMode;
+use crate::protocol::redis::Notifications;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -44,6 +45,7 @@ pub struct Raw {
     pub store_bytes_max: Option<usize>,
     pub history_bytes: usize,
     pub history_time: Duration,
+    pub notify_keyspace_events: Notifications,
     pub memory_limit: Option<usize>,
     pub append_bytes_max: usize,
     pub inflight_messages_max: usize,
@@ -333,6 +335,13 @@ pub const FLAGS: &[Flag] = &[
         default: "0",
         help: "older changes are forgotten; 0: they stay until --history-bytes is used up",
         set: set!(history_time, parse_time_or_0),
+    },
+    Flag {
+        name: "notify-keyspace-events",
+        value: "FLAGS",
+        default: "",
+        help: "keyspace notifications for Redis clients, in Redis's letters, such as KEA",
+        set: set!(notify_keyspace_events, |text: &str| Notifications::parse(text.as_bytes())),
     },
     Flag {
         name: "memory-limit",

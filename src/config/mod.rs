@@ -26,6 +26,7 @@ pub use tls::TlsConfig;
 
 use crate::kv::{HistoryLimits, Limits};
 use crate::protocol::binary::{PEER_BATCH_BYTES_MAX, peer_frame_bytes_max};
+use crate::protocol::redis::Notifications;
 use crate::raft::{self, NodeId};
 use crate::util::suggest::closest;
 use flags::Raw;
@@ -95,6 +96,8 @@ pub struct Config {
     pub long_history_bytes_max: usize,
     /// The age at which they are forgotten. 0: any.
     pub history_time: Duration,
+    /// Until a client changes it with `CONFIG SET`.
+    pub notify_keyspace_events: Notifications,
     /// All memory that the node may use. `None`: no limit.
     pub memory_limit: Option<usize>,
     pub append_bytes_max: usize,
@@ -285,6 +288,7 @@ impl Raw {
                 false => HistoryLimits::default().long,
             },
             history_time: self.history_time,
+            notify_keyspace_events: self.notify_keyspace_events,
             memory_limit: self.memory_limit,
             append_bytes_max: self.append_bytes_max,
             inflight_messages_max: self.inflight_messages_max,

@@ -134,6 +134,26 @@ impl Store {
         self.note_event(OF_STRING, "set", key);
     }
 
+    /// A put of etcd's API. Without a value, only the lease changes.
+    pub(super) fn put_for_etcd(&mut self, key: &[u8], value: Option<&[u8]>, stay: Stay, at: Index) {
+        match value {
+            Some(value) => self.put(key, value, stay, at),
+            None => self.reschedule(key, stay, at),
+        }
+        self.note_event(OF_STRING, "set", key);
+    }
+
+    /// Deletes a string, for etcd's API or with its lease. Returns whether it existed.
+    pub(super) fn delete_string(&mut self, key: &[u8], has_expired: bool, at: Index) -> bool {
+        let existed = self.delete(key, at);
+        match (existed, has_expired) {
+            (true, true) => self.note_event(EventClass::Expired, "expired", key),
+            (true, false) => self.note_event(EventClass::Generic, "del", key),
+            (false, _) => {}
+        }
+        existed
+    }
+
     fn delete_key(&mut self, key: &[u8], at: EntryMoment) -> bool {
         let existed = self.remove_key(key, at.index);
         if existed {

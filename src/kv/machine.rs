@@ -334,7 +334,7 @@ impl Machine {
         let is_first = store.revisions.oldest == last && !loads.is_incomplete();
         store.history_mut().start_after(newest.saturating_sub(is_first.into()));
         store.has_large_leases = membership.level >= LARGE_LEVEL;
-        Machine {
+        let machine = Machine {
             store,
             sessions,
             users,
@@ -344,7 +344,16 @@ impl Machine {
             loads,
             attempts: Attempts::default(),
             ..Machine::default()
+        };
+        machine.without_changes_of_collections()
+    }
+
+    /// No snapshot says which collections have changed before it.
+    fn without_changes_of_collections(mut self) -> Self {
+        if self.level() >= COLLECTIONS_LEVEL {
+            self.store.history.lack_collections_upto(self.applied_revision());
         }
+        self
     }
 
     /// This state has replaced `old`. [`Machine::free_some`] frees the memory of `old`.
@@ -395,7 +404,7 @@ impl Machine {
     /// The state is that of a snapshot, which has brought this history.
     pub(super) fn with_history(mut self, history: History) -> Self {
         self.store.history = history;
-        self
+        self.without_changes_of_collections()
     }
 
     /// The approximate size of a snapshot of the present state, in bytes, without the history.

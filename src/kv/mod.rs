@@ -42,6 +42,7 @@ pub use history::{
     Change, ChangeRef, Compacted, EntryChanges, HISTORY_BYTES_MAX, History, HistoryLimits,
 };
 pub(crate) use history::{ChangeId, Hold};
+pub(crate) use history::{CollectionChange, CollectionEffect};
 pub use lifetime::Stay;
 pub use lifetime::leases::{
     EndedLeases, LEASE_ID_MAX, LEASE_KEYS_MAX, LEASE_TTL_MS_MAX, LEASES_MAX, Lease, LeaseChange,

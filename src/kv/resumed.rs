@@ -188,7 +188,8 @@ fn end_leases(
             && store.leases.get(id).is_some_and(is_meant)
         {
             let keys: Vec<Key> = leased.iter().take(DELETED_TOGETHER).cloned().collect();
-            store.delete_some(&keys, at, slice, deleted)?;
+            // Only the leader's entry for a lease that has run out says when that was granted.
+            store.delete_some(&keys, granted_at != 0, at, slice, deleted)?;
         }
     }
     Ok(match store.change_leases(LeaseChange::End(ended), at) {

@@ -165,7 +165,7 @@ pub fn recover<D: Disk>(
         after,
         last,
         position,
-        keys: machine.store().len(),
+        keys: machine.store().total_keys(),
         notes,
     })
 }

@@ -191,6 +191,9 @@ impl<'a> Scratch<'a> {
             | Local::PubSub(_)
             | Local::Sentinel(_)
             | Local::Unblock { .. }
+            | Local::Configure(_)
+            | Local::ResetStats
+            | Local::SlowLog(_)
             | Local::Role => return Err(NOT_ALLOWED.to_owned()),
         }
         Ok(reply)

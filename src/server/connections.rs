@@ -21,6 +21,7 @@ use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::binary::peer;
 use crate::protocol::binary::ping::Ping;
+use crate::protocol::binary::setting::SharedSetting;
 use crate::protocol::redis::resp;
 use crate::raft::NodeId;
 use crate::wal::Disk;
@@ -211,10 +212,11 @@ impl<D: Disk> Server<D> {
     }
 
     fn hear_peer(&mut self, conn: ConnId, from: NodeId, now: Instant) -> Step {
-        let (unread, mut ping) = (self.unread(conn), None);
+        let (unread, mut ping, mut setting) = (self.unread(conn), None, None);
         let message = take_frame(&mut self.net, conn, PEER_FRAME_BYTES_MAX, |payload| {
             ping = Ping::decode(payload)?;
-            ping.is_none().then(|| peer::decode(payload)).transpose()
+            setting = SharedSetting::decode(payload)?;
+            (ping.is_none() && setting.is_none()).then(|| peer::decode(payload)).transpose()
         });
         let message = message.inspect_err(|pause| {
             self.peers.rejected += u64::from(matches!(pause, Pause::Close(_)));
@@ -222,6 +224,9 @@ impl<D: Disk> Server<D> {
         self.peers.heard(from, unread - self.unread(conn), now);
         if let Some(ping) = ping {
             self.peers.receive_ping(&mut self.net, from, ping, now);
+        }
+        if let Some(setting) = setting {
+            self.handlers.redis.adopt_setting(setting);
         }
         let Some(message) = message else { return Ok(()) };
         match message {

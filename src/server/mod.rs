@@ -143,6 +143,7 @@ impl<D: Disk> Server<D> {
                 }
             }
             self.tick(now);
+            self.handlers.listen_for_key_events(self.replica.inputs());
             self.run_scripts();
             let flushed = self.flush()?;
             self.look_for_stall(now, flushed);
@@ -299,6 +300,7 @@ impl<D: Disk> Server<D> {
         };
         let asked = self.handlers.answer(ticket, answer, node, net, admission);
         let took = now.saturating_duration_since(asked.arrived);
+        self.handlers.time_answer(&asked, took);
         self.records.meters.answered(took);
         self.records.samples.requests.observe(took);
         self.admission.note(asked.conn);
@@ -325,6 +327,7 @@ impl<D: Disk> Server<D> {
 
     /// Sends what the sockets take.
     fn push(&mut self) {
+        self.peers.share_setting(&mut self.net, self.handlers.redis.setting());
         self.peers.push(&mut self.net);
         self.admission.pushed(self.net.clients_unsent());
     }

@@ -261,10 +261,8 @@ impl Store {
         };
         if put.ignore_value {
             self.item(put.key).ok_or(EtcdError::KeyNotFound)?;
-            self.reschedule(put.key, stay, run.at);
-        } else {
-            self.put(put.key, put.value, stay, run.at);
         }
+        self.put_for_etcd(put.key, (!put.ignore_value).then_some(put.value), stay, run.at);
         put_header(out, self.revision());
         out.extend_from_slice(&before);
         Ok(())
@@ -285,12 +283,15 @@ impl Store {
         }
         let deleted = if self.flushes(delete) {
             let keys = self.len();
+            // etcd's clients do not see the collections, so they cannot delete them.
+            let collections = std::mem::take(&mut self.collections);
             self.flush(run.at);
+            self.collections = collections;
             keys
         } else {
             let keys: Vec<Key> =
                 self.items(delete.keys.bounds()).map(|(key, _)| key.clone()).collect();
-            keys.iter().filter(|key| self.delete(key, run.at)).count()
+            keys.iter().filter(|key| self.delete_string(key, false, run.at)).count()
         };
         put_header(out, self.revision());
         put_number(out, 2, deleted as u64);

@@ -96,10 +96,7 @@ impl TxnWriter {
             0 => Stay::FOREVER,
             id => Stay::with_lease(id),
         };
-        match put.ignore_value {
-            true => store.reschedule(put.key, stay, at),
-            false => store.put(put.key, put.value, stay, at),
-        }
+        store.put_for_etcd(put.key, (!put.ignore_value).then_some(put.value), stay, at);
         slice.spend(OP_WORK + put.value.len() as u64 / BYTES_PER_WORK);
         if let Some(reply) = &mut self.reply {
             reply.begin_response(RESPONSE_PUT, store.revision());
@@ -120,7 +117,7 @@ impl TxnWriter {
         loop {
             let first = store.items(delete.keys.bounds()).take(DELETED_TOGETHER);
             let keys: Vec<Key> = first.map(|(key, _)| key.clone()).collect();
-            store.delete_some(&keys, at, slice, &mut self.deleted)?;
+            store.delete_some(&keys, false, at, slice, &mut self.deleted)?;
             if keys.len() < DELETED_TOGETHER {
                 break;
             }
@@ -140,6 +137,7 @@ impl Store {
     pub(in crate::kv) fn delete_some(
         &mut self,
         keys: &[Key],
+        have_expired: bool,
         at: Index,
         slice: &mut Slice,
         deleted: &mut u64,
@@ -147,7 +145,7 @@ impl Store {
         for key in keys {
             // The history may copy the value.
             let bytes = key.len() + self.value_bytes(key).unwrap_or(0);
-            *deleted += u64::from(self.delete(key, at));
+            *deleted += u64::from(self.delete_string(key, have_expired, at));
             slice.spend(OP_WORK + bytes as u64 / BYTES_PER_WORK);
             slice.check()?;
         }

@@ -11,6 +11,7 @@
 //! ([`saved`]). Otherwise it begins anew after a snapshot, and says so.
 
 mod change;
+mod collections;
 mod index;
 mod page;
 mod past;
@@ -22,6 +23,7 @@ mod saved;
 mod tests;
 
 pub use change::{Change, ChangeRef};
+pub(crate) use collections::{CollectionChange, CollectionEffect};
 pub(crate) use page::ChangeId;
 pub(super) use page::KeptAt;
 pub(super) use record::{Effect, KeptChange, KeptItem, KeptValue};

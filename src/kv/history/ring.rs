@@ -2,6 +2,7 @@
 //! nothing. And forgetting the oldest ones does not read them, which would be slow as they are no longer
 //! in the cache. The long history gives that up for its index, and for sharing values with the store.
 
+use super::collections::{CollectionChange, CollectionChanges, CollectionEffect};
 use super::index::KeyIndex;
 use super::page::{Address, ChangeId, HistoryPage, KeptAt};
 use super::record::{Effect, KeptChange, KeptValue, LONG_SHARED_BYTES_MIN, SHARED_BYTES_MIN};
@@ -53,6 +54,7 @@ pub struct History {
     /// A reader has searched much of a short history, which has no index of its own accord.
     pub(super) index_is_wanted: Cell<bool>,
     buffers: KeptBuffers,
+    collections: CollectionChanges,
     /// Bytes of long values and buffers since the last page began.
     page_value_bytes: usize,
     /// Histories that this one has replaced, until their memory is freed.
@@ -77,6 +79,7 @@ impl Default for History {
             indexed: Address::default(),
             index_is_wanted: Cell::new(false),
             buffers: KeptBuffers::default(),
+            collections: CollectionChanges::default(),
             page_value_bytes: 0,
             replaced: Vec::new(),
         }
@@ -117,6 +120,20 @@ impl History {
     /// The history is complete from this index on.
     pub fn first(&self) -> Index {
         self.first
+    }
+
+    /// The same for those who also want the changes of collections.
+    pub(crate) fn first_with_collections(&self) -> Index {
+        self.first.max(self.collections.first)
+    }
+
+    /// The changes of collections in the finished entries from this index on.
+    pub(crate) fn collection_changes(
+        &self,
+        from: Index,
+    ) -> impl Iterator<Item = &CollectionChange> + Clone {
+        let unfinished = self.unfinished();
+        self.collections.since(from).take_while(move |change| Some(change.index) != unfinished)
     }
 
     /// The same for those who must know each key that was removed.
@@ -293,6 +310,19 @@ impl History {
         self.forget_oldest();
     }
 
+    pub(in crate::kv) fn record_collection(&mut self, effect: CollectionEffect, key: &[u8]) {
+        if self.is_recording() {
+            let ChangeId { index, nth: after } = self.current;
+            let change = CollectionChange { index, after, effect, key: key.into() };
+            self.collections.record(change, self.retention.limits.short);
+        }
+    }
+
+    /// Collections may have changed up to this index, and nobody remembers which.
+    pub(in crate::kv) fn lack_collections_upto(&mut self, index: Index) {
+        self.collections.first = index + 1;
+    }
+
     /// The store is emptied, so only the history holds the values that it has borrowed.
     fn note_flush(&mut self) {
         // Streams go on. Readers of etcd's events cannot.
@@ -350,6 +380,7 @@ impl History {
 
     /// The current entry is undone. Forgets its changes, and does not record those that undo it.
     pub(in crate::kv) fn take_back(&mut self) {
+        self.collections.take_back(self.current.index);
         let begin = self.mark.address.max(Address { page: self.oldest_page, offset: 0 });
         for number in (begin.page..=self.indexed.page).rev() {
             let Some(page) = self.pages.get((number - self.oldest_page) as usize) else { continue };

@@ -244,7 +244,7 @@ impl Store {
                     if self.leases.get(id).is_some_and(is_meant) {
                         self.leases.remove(id);
                         leases += 1;
-                        keys += self.delete_leased(id, at);
+                        keys += self.delete_leased(id, granted_at != 0, at);
                     }
                 }
                 match leases {
@@ -267,8 +267,8 @@ impl Store {
         Ok(())
     }
 
-    fn delete_leased(&mut self, id: LeaseId, at: Index) -> usize {
+    fn delete_leased(&mut self, id: LeaseId, has_expired: bool, at: Index) -> usize {
         let keys = self.keys_of_lease(id);
-        keys.iter().filter(|key| self.delete(key, at)).count()
+        keys.iter().filter(|key| self.delete_string(key, has_expired, at)).count()
     }
 }

@@ -27,8 +27,7 @@ impl Store {
         let Some(at) = usize::from(db).checked_sub(1) else { return self };
         while self.others.0.len() <= at {
             let mut other = Store::scratch();
-            other.events.is_listening = self.events.is_listening;
-            other.events.db = self.others.0.len() as Db + 1;
+            other.events = self.events.of_database(self.others.0.len() as Db + 1);
             self.others.0.push(other);
         }
         let other = &mut self.others.0[at];
@@ -51,6 +50,19 @@ impl Store {
     /// The keys of all types in all databases.
     pub(crate) fn total_keys(&self) -> usize {
         self.databases().map(|(_, store)| store.key_count()).sum()
+    }
+
+    /// How many keys of this database expire, and the mean of their times in milliseconds of Unix time.
+    pub(crate) fn expiry_figures(&self) -> (usize, Option<u64>) {
+        let (collections, sum) = self.collections.expiring();
+        let of_strings = u128::from(self.mean_expiry().unwrap_or(0)) * self.expiring() as u128;
+        let keys = collections + self.expiring();
+        (keys, (sum + of_strings).checked_div(keys as u128).map(|mean| mean as u64))
+    }
+
+    /// How many keys of all types in all databases expire.
+    pub(crate) fn total_expiring(&self) -> usize {
+        self.databases().map(|(_, store)| store.expiry_figures().0).sum()
     }
 
     /// The bytes of their names and values. A collection counts with all its memory.

@@ -4,7 +4,12 @@
 use super::{Key, Store};
 use crate::kv::collections::Type;
 use crate::kv::redis::Db;
+use std::cell::RefCell;
 use std::fmt;
+use std::rc::Rc;
+
+/// The most memory of the events of one turn, or of one entry that takes several turns.
+const EVENTS_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The classes of `notify-keyspace-events`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,6 +20,8 @@ pub(crate) enum EventClass {
     New,
     /// The database was emptied, and the key is empty. Redis notifies nobody of that.
     Flushed,
+    /// The key was changed by a command for which Redis has no notification, such as `XACK`.
+    Unnamed,
 }
 
 #[derive(Debug, Clone)]
@@ -25,29 +32,95 @@ pub(crate) struct KeyEvent {
     pub key: Key,
 }
 
+impl KeyEvent {
+    pub fn memory_bytes(&self) -> usize {
+        size_of::<KeyEvent>() + self.key.len()
+    }
+}
+
+/// Where one database notes its events.
 #[derive(Default)]
 pub(super) struct Events {
-    pub is_listening: bool,
-    pub db: Db,
-    pub kept: Vec<KeyEvent>,
+    db: Db,
+    /// All databases share it, which keeps their events in order. `None`: nobody listens.
+    kept: Option<Rc<RefCell<Kept>>>,
+}
+
+#[derive(Default)]
+struct Kept {
+    events: Vec<KeyEvent>,
+    /// So many of them come before the newest transaction, and have to stay as they are.
+    settled: usize,
+    /// It also counts those that found no room, or were undone.
+    bytes: usize,
+}
+
+impl Kept {
+    fn add(&mut self, event: KeyEvent) {
+        // A command changes its key first, and then says what it has done.
+        let is_named_by_it = |last: &&mut KeyEvent| {
+            last.class == EventClass::Unnamed && last.db == event.db && *last.key == *event.key
+        };
+        if let Some(last) = self.events[self.settled..].last_mut().filter(is_named_by_it) {
+            *last = event;
+            return;
+        }
+        self.bytes += event.memory_bytes();
+        if self.bytes <= EVENTS_BYTES_MAX {
+            self.events.push(event);
+        }
+    }
+}
+
+impl Events {
+    /// The same for another database.
+    pub fn of_database(&self, db: Db) -> Events {
+        Events { db, kept: self.kept.clone() }
+    }
+
+    /// A transaction begins. Returns the place to which [`Events::take_back`] goes back.
+    pub fn mark(&mut self) -> usize {
+        self.kept.as_ref().map_or(0, |kept| {
+            let mut kept = kept.borrow_mut();
+            kept.settled = kept.events.len();
+            kept.settled
+        })
+    }
+
+    pub fn take_back(&mut self, mark: usize) {
+        if let Some(kept) = &self.kept {
+            let mut kept = kept.borrow_mut();
+            kept.events.truncate(mark);
+            kept.settled = kept.events.len();
+        }
+    }
 }
 
 impl Store {
     #[inline]
     pub(in crate::kv) fn note_event(&mut self, class: EventClass, name: &'static str, key: &[u8]) {
-        if self.events.is_listening {
-            self.events.kept.push(KeyEvent { db: self.events.db, class, name, key: key.into() });
+        if let Some(kept) = &self.events.kept {
+            kept.borrow_mut().add(KeyEvent { db: self.events.db, class, name, key: key.into() });
         }
     }
 
-    /// Returns the events since the last call, database by database, and says whether to keep further
-    /// ones. `None`: nobody was listening, or a snapshot has replaced the state, so they are unknown.
+    /// Whether somebody listens.
+    pub(crate) fn keeps_events(&self) -> bool {
+        self.events.kept.is_some()
+    }
+
+    /// Returns the events since the last call, in order, and says whether to keep further ones. `None`:
+    /// they are unknown, because nobody was listening, a snapshot has replaced the state, or they were
+    /// too many.
     pub(in crate::kv) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
-        let mut events = std::mem::take(&mut self.events.kept);
-        for other in &mut self.others.0 {
-            events.extend(other.take_events(keeps_listening).unwrap_or_default());
+        let taken = self.events.kept.as_ref().map(|kept| kept.take());
+        if keeps_listening != self.keeps_events() {
+            self.events.kept = keeps_listening.then(Rc::default);
+            for other in &mut self.others.0 {
+                other.events.kept.clone_from(&self.events.kept);
+            }
         }
-        std::mem::replace(&mut self.events.is_listening, keeps_listening).then_some(events)
+        taken.filter(|kept| kept.bytes <= EVENTS_BYTES_MAX).map(|kept| kept.events)
     }
 }
 
@@ -55,5 +128,40 @@ impl Store {
 impl fmt::Debug for Events {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Events").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(store: &mut Store) -> Option<Vec<(Db, &'static str)>> {
+        store.take_events(true).map(|all| all.iter().map(|it| (it.db, it.name)).collect())
+    }
+
+    #[test]
+    fn events_of_all_databases_keep_their_order_and_undone_ones_are_gone() {
+        let mut store = Store::default();
+        assert_eq!(names(&mut store), None);
+        store.database_mut(2).note_event(EventClass::Unnamed, "changed", b"a");
+        store.database_mut(2).note_event(EventClass::Generic, "move_from", b"a");
+        store.note_event(EventClass::Unnamed, "changed", b"a");
+        store.begin();
+        store.note_event(EventClass::Generic, "del", b"a");
+        store.database_mut(1).note_event(EventClass::Generic, "del", b"a");
+        store.roll_back();
+        assert_eq!(names(&mut store), Some(vec![(2, "move_from"), (0, "changed")]));
+    }
+
+    #[test]
+    fn too_many_events_are_unknown() {
+        let mut store = Store::default();
+        store.take_events(true);
+        let key = [0; 4096];
+        for _ in 0..EVENTS_BYTES_MAX / key.len() {
+            store.note_event(EventClass::Generic, "del", &key);
+        }
+        assert_eq!(names(&mut store), None);
+        assert_eq!(names(&mut store), Some(Vec::new()));
     }
 }

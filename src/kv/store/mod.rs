@@ -25,7 +25,7 @@ pub use value::{BUFFER_BYTES_MIN, BufferId, Value};
 pub(super) use views::View;
 
 use super::collections::{CollectionSaver, Collections};
-use super::history::{Effect, KeptChange, KeptItem, KeptValue};
+use super::history::{CollectionEffect, Effect, KeptChange, KeptItem, KeptValue};
 use super::work::{BYTES_PER_WORK, OP_WORK};
 use super::{History, KeyStat, LeaseId, Leases, Stay};
 use crate::raft::Index;
@@ -411,7 +411,7 @@ impl Store {
             let before = item.map(|item| KeptItem::of(item, since));
             history.record(KeptChange { key, before, effect });
         });
-        if is_new && !self.remove_collection(key) {
+        if is_new && !self.drop_collection(key) {
             self.note_event(EventClass::New, "new", key);
         }
         self.discard(replaced);
@@ -465,6 +465,9 @@ impl Store {
     /// keeps them.
     pub(super) fn flush(&mut self, at: Index) {
         self.note_event(EventClass::Flushed, "flushdb", b"");
+        if self.is_empty() && !self.collections.is_empty() {
+            self.history.record_collection(CollectionEffect::Flushed, b"");
+        }
         self.garbage.collections.add_all(std::mem::take(&mut self.collections));
         if self.is_empty() {
             return;
@@ -495,7 +498,7 @@ impl Store {
     /// Begins a transaction, which [`Store::roll_back`] can undo.
     pub(super) fn begin(&mut self) {
         let (stages, revisions) = (vec![Stage::default()], self.revisions);
-        let (collections, events) = (self.collections.clone(), self.events.kept.len());
+        let (collections, events) = (self.collections.clone(), self.events.mark());
         self.undo = Some(Undo { stages, revisions, collections, events });
     }
 
@@ -514,7 +517,7 @@ impl Store {
         };
         self.others.0.iter_mut().filter(|other| other.undo.is_some()).for_each(Store::roll_back);
         self.garbage.collections.add_all(std::mem::replace(&mut self.collections, collections));
-        self.events.kept.truncate(events);
+        self.events.take_back(events);
         self.revisions = revisions;
         for stage in stages.into_iter().rev() {
             if let Some(flush) = stage.flush {

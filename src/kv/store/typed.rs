@@ -3,6 +3,7 @@
 use super::{EventClass, Key, Store, Value};
 use crate::kv::Stay;
 use crate::kv::collections::{Collection, Collections, Slot, Type};
+use crate::kv::history::CollectionEffect;
 use crate::raft::Index;
 
 /// What a key holds. A clone costs nothing.
@@ -115,6 +116,8 @@ impl Store {
             None if self.item(key).is_some() => drop(self.delete(key, at)),
             None => self.note_event(EventClass::New, "new", key),
         }
+        self.history.record_collection(CollectionEffect::Changed, key);
+        self.note_event(EventClass::Unnamed, "changed", key);
     }
 
     /// Removes a key of any type. Returns whether it existed.
@@ -124,6 +127,17 @@ impl Store {
 
     #[inline]
     pub(super) fn remove_collection(&mut self, key: &[u8]) -> bool {
+        let existed = self.drop_collection(key);
+        if existed {
+            self.history.record_collection(CollectionEffect::Deleted, key);
+            self.note_event(EventClass::Unnamed, "changed", key);
+        }
+        existed
+    }
+
+    /// The same for a key that becomes a string, which is the change that streams show.
+    #[inline]
+    pub(super) fn drop_collection(&mut self, key: &[u8]) -> bool {
         if self.collections.is_empty() {
             return false;
         }

@@ -14,6 +14,7 @@ pub mod peer;
 pub(crate) mod ping;
 pub mod proof;
 pub(crate) mod scripts;
+pub(crate) mod setting;
 
 pub use limits::{
     PEER_BATCH_BYTES_MAX, PEER_FRAME_BYTES_MAX, client_frame_bytes_max, peer_frame_bytes_max,

@@ -4,7 +4,7 @@
 use super::reply::Format;
 use super::{
     ClientCommand, CommandQuery, ConfigQuery, Edit, Greeting, PubSubQuery, RaftQuery, ScriptCall,
-    ScriptQuery, SentinelQuery, Shape, Subscribe,
+    ScriptQuery, SentinelQuery, Setting, Shape, SlowLogQuery, Subscribe,
 };
 use crate::kv::collections::Type;
 use crate::kv::redis::Db;
@@ -85,6 +85,9 @@ pub(crate) enum Local {
     Wait,
     Time,
     Config(ConfigQuery),
+    Configure(Vec<Setting>),
+    ResetStats,
+    SlowLog(SlowLogQuery),
     Commands(CommandQuery),
     Word(FourLetterWord),
     Why,

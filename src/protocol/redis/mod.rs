@@ -19,6 +19,7 @@ mod edits;
 mod help;
 mod keys;
 mod lcs;
+mod notifications;
 mod parts;
 mod reply;
 pub mod resp;
@@ -39,6 +40,7 @@ pub use commands::pubsub::{
 };
 pub use commands::scripting::{ScriptCall, ScriptName, ScriptQuery};
 pub use commands::server::ConfigQuery;
+pub(crate) use commands::settings::{Setting, SlowLogQuery};
 pub use compat::{
     Planned, SPECS, Spec, TextCommand, Verb, Word, look_up, names, parse, parse_as,
     transaction_to_resp,
@@ -46,6 +48,7 @@ pub use compat::{
 pub use edits::{Edit, Edited, transaction, transaction_once};
 pub use help::{help, markdown_table};
 pub(crate) use help::{help_on, put_subcommands};
+pub use notifications::Notifications;
 pub(crate) use reply::user_error;
 pub(crate) use reply::{ExecPart, Format, Formatter, exec_to_resp};
 pub use reply::{Reply, Shape, answer_to_resp};

@@ -24,9 +24,24 @@ pub struct ClientCounts {
     /// Writes that failed because the cluster could not commit them in time.
     pub failed_writes: u64,
     pub calls: CallMetrics,
+    /// Metrics only rise, so `CONFIG RESETSTAT` remembers the counts, and `INFO` subtracts them.
+    at_reset: [u64; 4],
 }
 
 impl ClientCounts {
+    fn resettable(&self) -> [u64; 4] {
+        [self.requests, self.errors, self.hits, self.misses]
+    }
+
+    pub fn reset_stats(&mut self) {
+        self.at_reset = self.resettable();
+    }
+
+    /// Requests, errors, hits and misses since `CONFIG RESETSTAT`.
+    pub fn since_reset(&self) -> [u64; 4] {
+        std::array::from_fn(|at| self.resettable()[at] - self.at_reset[at])
+    }
+
     /// A write has this answer. Invalid requests and redirects are no failures of the cluster.
     pub fn wrote(&mut self, answer: &Answer) {
         use FailureCode::{NoLeader, OutcomeUnknown, Overloaded, TimedOut};

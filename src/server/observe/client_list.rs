@@ -49,7 +49,7 @@ impl View<'_> {
         };
         let unread = self.net.outbox_len(conn) + client.held_bytes();
         format!(
-            "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db=0 sub={} psub={} ssub=0 \
+            "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub=0 \
              multi={} watch={} qbuf={unserved} multi-mem={} omem={unread} tot-mem={} cmd={} \
              user={} redir={} resp={} lib-name={} lib-ver={}\n",
             info.id,
@@ -58,6 +58,7 @@ impl View<'_> {
             info.name,
             (self.now - info.since).as_secs(),
             self.now.saturating_duration_since(info.last_command_at).as_secs(),
+            info.db,
             subscriptions.channels,
             subscriptions.patterns,
             queued.map_or(-1, |queued| queued as i64),

@@ -29,7 +29,7 @@ impl View<'_> {
             node.requests_pending(),
             node.machine().applied(),
             node.raft().role().name(),
-            node.machine().store().len(),
+            node.machine().store().total_keys(),
         )
     }
 
@@ -43,8 +43,8 @@ impl View<'_> {
             ("zk_packets_received", &self.handlers.counts.requests),
             ("zk_num_alive_connections", &self.net.connections()),
             ("zk_outstanding_requests", &node.requests_pending()),
-            ("zk_znode_count", &store.len()),
-            ("zk_approximate_data_size", &store.bytes()),
+            ("zk_znode_count", &store.total_keys()),
+            ("zk_approximate_data_size", &store.total_bytes()),
         ]);
         fields.extend(self.sections().into_iter().flat_map(|(_, fields)| fields));
         fields.iter().map(|(name, value)| format!("{name}\t{value}\n")).collect()

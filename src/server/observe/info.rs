@@ -178,10 +178,11 @@ impl View<'_> {
     fn stats_section(&self) -> Vec<(String, String)> {
         let net = self.net;
         let [commands, received, sent] = self.records.meters.lately.per_second;
+        let [requests, errors, hits, misses] = self.handlers.counts.since_reset();
         let kib = |bytes: u64| format!("{:.2}", bytes as f64 / 1024.0);
         fields(&[
             ("total_connections_received", &net.accepted_ever()),
-            ("total_commands_processed", &self.handlers.counts.requests),
+            ("total_commands_processed", &requests),
             ("instantaneous_ops_per_sec", &commands),
             ("total_net_input_bytes", &net.received_bytes()),
             ("total_net_output_bytes", &net.sent_bytes()),
@@ -191,9 +192,9 @@ impl View<'_> {
             ("expired_keys", &self.node.tally().expired),
             // A full store refuses writes.
             ("evicted_keys", &0),
-            ("keyspace_hits", &self.handlers.counts.hits),
-            ("keyspace_misses", &self.handlers.counts.misses),
-            ("total_error_replies", &self.handlers.counts.errors),
+            ("keyspace_hits", &hits),
+            ("keyspace_misses", &misses),
+            ("total_error_replies", &errors),
             ("rejected_peer_messages", &self.peers.rejected),
             ("acl_access_denied_auth", &self.handlers.counts.wrong_passwords),
             ("acl_access_denied", &self.handlers.counts.denied),
@@ -316,21 +317,20 @@ impl View<'_> {
     fn keyspace_section(&self) -> Vec<(String, String)> {
         let machine = self.node.machine();
         let store = machine.store();
-        let (keys, expires) = (store.len(), store.expiring());
-        let avg_ttl = store.mean_expiry().map_or(0, |mean| mean.saturating_sub(unix_ms()));
-        let databases = match keys {
-            0 => None,
-            _ => Some(("db0".into(), format!("keys={keys},expires={expires},avg_ttl={avg_ttl}"))),
-        };
-        databases
-            .into_iter()
+        let filled = store.databases().filter(|(_, database)| database.key_count() > 0);
+        filled
+            .map(|(db, database)| {
+                let (keys, (expires, mean)) = (database.key_count(), database.expiry_figures());
+                let avg_ttl = mean.map_or(0, |mean| mean.saturating_sub(unix_ms()));
+                (format!("db{db}"), format!("keys={keys},expires={expires},avg_ttl={avg_ttl}"))
+            })
             .chain(fields(&[
                 ("digest", &format_args!("{:016x}", machine.keys_digest())),
                 ("digests_compared", &self.node.digests_compared()),
-                ("keys", &machine.store().len()),
-                ("expiring_keys", &machine.store().expiring()),
+                ("keys", &store.total_keys()),
+                ("expiring_keys", &store.total_expiring()),
                 ("log_time_ahead_milliseconds", &self.log_time_ahead().as_millis()),
-                ("keyspace_bytes", &machine.store().bytes()),
+                ("keyspace_bytes", &store.total_bytes()),
                 ("store_bytes", &machine.store().stored_bytes()),
                 ("store_bytes_max", &self.config.store_bytes_max.unwrap_or(0)),
                 ("sessions", &machine.sessions().len()),

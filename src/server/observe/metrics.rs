@@ -221,14 +221,14 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     let help = "--store-bytes-max; 0: none.";
     out.gauge("raftkv_store_bytes_max", help, view.config.store_bytes_max.unwrap_or(0));
     let help = "Keys in the store that go by themselves.";
-    out.gauge("raftkv_expiring_keys", help, machine.store().expiring());
+    out.gauge("raftkv_expiring_keys", help, machine.store().total_expiring());
     let help =
         "How far the time in the log is ahead of this node's clock: keys expire so much later.";
     out.gauge("raftkv_log_time_ahead_seconds", help, Decimal::seconds(view.log_time_ahead()));
     let help = "Keys that were removed because their time had come.";
     out.counter("raftkv_expired_keys_total", help, view.node.tally().expired);
-    out.gauge("raftkv_keys", "Keys in the store.", machine.store().len());
-    let bytes = machine.store().bytes();
+    out.gauge("raftkv_keys", "Keys in the store.", machine.store().total_keys());
+    let bytes = machine.store().total_bytes();
     out.gauge("raftkv_keyspace_bytes", "Size of keys and values in the store.", bytes);
     out.gauge("raftkv_sessions", "Sessions of clients.", machine.sessions().len());
     out.gauge("raftkv_leases", "Leases in the store.", machine.store().leases().len());

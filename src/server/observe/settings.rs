@@ -2,8 +2,9 @@
 
 use super::View;
 use crate::kv::glob;
-use crate::protocol::redis::ConfigQuery;
+use crate::kv::redis::DATABASES;
 use crate::protocol::redis::resp::{Version, put_bulk, put_map};
+use crate::protocol::redis::{ConfigQuery, Setting};
 
 /// The longest pattern, in bytes.
 const CONFIG_PATTERN_BYTES_MAX: usize = 256;
@@ -28,16 +29,20 @@ impl View<'_> {
             };
             patterns.iter().any(matches)
         };
+        let redis = &self.handlers.redis;
         [
             ("appendfsync", "always".to_string()),
             ("appendonly", "yes".to_string()),
-            ("databases", "1".to_string()),
+            ("databases", DATABASES.to_string()),
             ("maxclients", self.config.connections_max.to_string()),
             ("maxmemory", self.config.store_bytes_max.unwrap_or(0).to_string()),
             ("maxmemory-policy", "noeviction".to_string()),
+            (Setting::NOTIFICATIONS, redis.setting().notifications.to_string()),
             ("port", self.net.local_addr().port().to_string()),
             ("proto-max-bulk-len", self.config.limits.value_bytes_max.to_string()),
             ("save", String::new()),
+            (Setting::SLOWER_THAN, redis.slow_log().slower_than().to_string()),
+            (Setting::SLOW_ENTRIES_MAX, redis.slow_log().entries_max().to_string()),
             ("timeout", self.config.client_idle_timeout.as_secs_f64().ceil().to_string()),
         ]
         .into_iter()

@@ -1,11 +1,13 @@
 //! What is measured of each peer: bytes, lost messages, round trips, and the release that it runs.
 
 use super::Peers;
+use super::forward_queue::IN_OUTBOX_BYTES;
 use super::link::Link;
 use crate::kv::FeatureLevel;
 use crate::net::Net;
 use crate::protocol::binary::frame;
 use crate::protocol::binary::ping::{PING_VERSION, Ping};
+use crate::protocol::binary::setting::{SETTING_VERSION, SharedSetting};
 use crate::protocol::http1::exposition::Decimal;
 use crate::protocol::http1::histogram::{ETCD_ROUND_TRIP_SECONDS, Histogram};
 use crate::raft::{NodeId, number};
@@ -29,6 +31,8 @@ pub struct Traffic {
     /// When the Ping left that has no answer yet. There is one at a time, until [`PING_TIMEOUT`].
     pinged_at: Option<Instant>,
     next_ping: Instant,
+    /// What was sent last on the present connection.
+    setting: SharedSetting,
 }
 
 impl Traffic {
@@ -42,6 +46,7 @@ impl Traffic {
             release: None,
             pinged_at: None,
             next_ping: now,
+            setting: SharedSetting::default(),
         }
     }
 
@@ -49,6 +54,7 @@ impl Traffic {
     pub(super) fn attach(&mut self, protocol: FeatureLevel, now: Instant) {
         (self.protocol, self.release) = (Some(protocol), None);
         (self.pinged_at, self.next_ping) = (None, now);
+        self.setting = SharedSetting::default();
     }
 
     fn is_ping_due(&self, now: Instant) -> bool {
@@ -80,6 +86,23 @@ impl Peers {
                 link.send_ping(net, false);
                 (link.traffic.pinged_at, link.traffic.next_ping) = (Some(now), now + PING_EVERY);
             }
+        }
+    }
+
+    /// Sends the setting to the members that lack it. One that does not read gets it later.
+    pub fn share_setting(&mut self, net: &mut Net, setting: SharedSetting) {
+        if setting.set_at_ms == 0 {
+            return;
+        }
+        for link in self.peers.values_mut().filter(|link| link.traffic.setting != setting) {
+            let is_member = link.id.is_some_and(|id| self.membership.contains(id));
+            let takes_it = is_member && link.traffic.protocol >= Some(SETTING_VERSION);
+            let conn = link.conn.filter(|conn| takes_it && net.outbox_len(*conn) < IN_OUTBOX_BYTES);
+            let Some(outbox) = conn.and_then(|conn| net.outbox(conn)) else { continue };
+            let before = outbox.len();
+            frame::put_frame(outbox, |out| setting.encode(out));
+            link.traffic.sent_bytes += (outbox.len() - before) as u64;
+            link.traffic.setting = setting;
         }
     }
 

@@ -20,6 +20,7 @@ mod ranges;
 pub(super) mod scripting;
 pub(super) mod server;
 mod sets;
+pub(super) mod settings;
 mod sorted_sets;
 mod sorting;
 mod streams;

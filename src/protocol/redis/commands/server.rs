@@ -1,6 +1,7 @@
 //! Commands about the whole store, and about this node.
 
 use super::prelude::*;
+use super::settings::{CONFIG, SLOWLOG};
 use crate::kv::redis::{RedisOp, Writing};
 use crate::kv::{ReadOp, Request, WriteOp, parse_integer};
 
@@ -45,10 +46,16 @@ const ROWS: &[Row] = &[
     command("time", exactly(0), Anywhere, "@fast", &[], |_| local(Local::Time))
         .doc("TIME", "this node's clock: seconds, microseconds"),
     command("config", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
-        .doc("CONFIG GET pattern [pattern ...]", "some settings, under Redis's names")
-        .differs("Only `GET`, for ten settings that Redis's tools ask for. `timeout` is \
-            `--client-idle-timeout`.")
+        .doc("CONFIG GET|SET|RESETSTAT|HELP [argument ...]", "some settings, under Redis's names")
+        .differs("`GET` has the settings that Redis's tools ask for; `timeout` is \
+            `--client-idle-timeout`. `SET` takes [`notify-keyspace-events`](#notifications), and this \
+            node's `slowlog-log-slower-than` and `slowlog-max-len`. `RESETSTAT` leaves the metrics.")
         .with_subcommands(CONFIG),
+    command("slowlog", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
+        .doc("SLOWLOG GET|LEN|RESET|HELP [count]", "this node's newest slow commands")
+        .differs("The time is from reading a command to its reply, so it includes the commit. A \
+            transaction is one `EXEC`. Blocking commands are left out.")
+        .with_subcommands(SLOWLOG),
     command("ruok", exactly(0), NoScript, "@fast @connection", &[],
         |_| local(Local::Word(FourLetterWord::Ruok)))
         .doc("ruok", "imok")
@@ -72,13 +79,6 @@ const ROWS: &[Row] = &[
 const FUNCTION: &[Row] = &[
     command("function|flush", at_least(0), NoScript, "@write @slow @scripting", &[], function_flush)
         .doc("FUNCTION FLUSH [ASYNC|SYNC]", "accepted, without effect"),
-];
-
-#[rustfmt::skip]
-const CONFIG: &[Row] = &[
-    command("config|get", at_least(1), NoScript, "@admin @slow @dangerous", &[],
-        |args| local(Local::Config(ConfigQuery::Get(owned(args.rest())))))
-        .doc("CONFIG GET pattern [pattern ...]", "the settings that match"),
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,23 +3,49 @@
 use super::*;
 
 impl Form {
+    /// The history has all that such a stream shows from this index on.
+    pub fn first_index(self, machine: &Machine) -> Index {
+        match self {
+            Form::Resp(_) => machine.history().first_with_collections(),
+            Form::Frames(..) => machine.history().first(),
+        }
+    }
+
+    /// The changes of collections that it shows, from this index on.
+    pub fn collection_changes(
+        self,
+        machine: &Machine,
+        from: Index,
+    ) -> impl Iterator<Item = &CollectionChange> + Clone {
+        let shows_them = matches!(self, Form::Resp(_));
+        machine.history().collection_changes(if shows_them { from } else { Index::MAX })
+    }
+
+    /// `count` is the number of all changes. Those of strings come with their numbers in the entry.
     pub fn put_batch<'a>(
         self,
         out: &mut Vec<u8>,
-        batch: &EntryChanges<'_>,
-        count: usize,
-        changes: impl Iterator<Item = ChangeRef<'a>>,
+        (index, count): (Index, usize),
+        of_strings: impl Iterator<Item = (u32, ChangeRef<'a>)>,
+        of_collections: &[&CollectionChange],
     ) {
         match self {
             Form::Resp(version) => {
                 resp::put_push(out, version, 3);
                 resp::put_bulk(out, b"change");
-                put_index(out, batch.index);
+                put_index(out, index);
                 resp::put_array(out, count);
-                changes.for_each(|change| put_change(out, change));
+                let mut of_collections = of_collections.iter().peekable();
+                for (nth, change) in of_strings {
+                    while let Some(earlier) = of_collections.next_if(|it| it.after <= nth) {
+                        put_collection_change(out, earlier);
+                    }
+                    put_change(out, change);
+                }
+                of_collections.for_each(|change| put_collection_change(out, change));
             }
             Form::Frames(id, bytes_max) => {
-                put_frames(out, id, bytes_max, batch.index, changes);
+                put_frames(out, id, bytes_max, index, of_strings.map(|(_, change)| change));
             }
         }
     }
@@ -54,6 +80,21 @@ fn put_change(out: &mut Vec<u8>, change: ChangeRef<'_>) {
     };
     resp::put_array(out, words.len());
     words.iter().for_each(|word| resp::put_bulk(out, word));
+}
+
+fn put_collection_change(
+    out: &mut Vec<u8>,
+    CollectionChange { effect, key, .. }: &CollectionChange,
+) {
+    match effect {
+        CollectionEffect::Changed => {
+            resp::put_array(out, 2);
+            resp::put_bulk(out, b"changed");
+            resp::put_bulk(out, key);
+        }
+        CollectionEffect::Deleted => put_change(out, ChangeRef::Deleted { key }),
+        CollectionEffect::Flushed => put_change(out, ChangeRef::Flushed),
+    }
 }
 
 pub fn put_index(out: &mut Vec<u8>, index: Index) {

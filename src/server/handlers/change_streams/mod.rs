@@ -6,12 +6,17 @@
 //!
 //! The changes of one log entry go out as a whole. So a client that has seen an index can continue
 //! at the next one, here or at any other node.
+//!
+//! Text clients are also told which collections have changed. The binary protocol has no form for that.
 
 mod form;
 pub mod queue;
 
 use crate::config::Config;
-use crate::kv::{Answer, ChangeRef, Compacted, EntryChanges, Failure, FailureCode, Machine};
+use crate::kv::{
+    Answer, ChangeRef, CollectionChange, CollectionEffect, Compacted, EntryChanges, Failure,
+    FailureCode, Machine,
+};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
 use crate::protocol::binary::changes::Streamed;
@@ -171,7 +176,7 @@ fn begin_stream(
     }
     let machine = context.node.machine();
     let next = from.map_or(machine.applied_revision() + 1, |from| from.max(1));
-    let first = machine.history().first();
+    let first = form.first_index(machine);
     if next < first {
         return Err(compacted(Compacted { first }, machine));
     }
@@ -298,7 +303,7 @@ impl Handlers {
         let unread_max = STREAM_OUTBOX_BYTES.min(outbox_max / 2);
         let room = unread_max.saturating_sub(net.outbox_len(conn));
         let half_closed = net.half_closed(conn);
-        let first = machine.history().first();
+        let first = stream.form.first_index(machine);
         if stream.next < first {
             return Fed { ended: Some(compacted(Compacted { first }, machine)), ..Fed::default() };
         }
@@ -385,51 +390,71 @@ impl ChangeStream {
         half_closed: bool,
         now: Instant,
     ) -> Fed {
-        let FeedLimits { room, work, batch_bytes_max } = limits;
         let (mut fed, begin) = (Fed::default(), out.len());
-        let batches = match machine.store().changes_since(self.next) {
-            Ok(batches) => batches,
+        let mut batches = match machine.store().changes_since(self.next) {
+            Ok(batches) => batches.peekable(),
             Err(forgotten) => {
                 return Fed { ended: Some(compacted(forgotten, machine)), ..fed };
             }
         };
-        let mut is_level = true;
-        for batch in batches {
-            if out.len() - begin >= room || fed.work >= work {
-                is_level = false;
+        loop {
+            let of_collections = self.form.collection_changes(machine, self.next);
+            let next = of_collections.clone().next().map(|change| change.index);
+            let Some(index) = batches.peek().map(|batch| batch.index).into_iter().chain(next).min()
+            else {
                 break;
-            }
-            if !self.measured.advance(&batch, &self.prefix, &mut fed.work) {
-                is_level = false;
-                break;
-            }
-            let Measured { first, count, bytes, .. } = std::mem::take(&mut self.measured);
-            if count > 1 && bytes > batch_bytes_max {
-                let index = batch.index;
-                let message = format!(
-                    "changes of index {index} are too long for one answer; {}",
-                    advice(index + 1)
-                );
-                fed.ended = Some(failure(FailureCode::Compacted, message));
+            };
+            if out.len() - begin >= limits.room || fed.work >= limits.work {
                 return fed;
             }
-            if let Some(first) = first {
-                let changes = batch.numbered_from(first).map(|(_, change)| change);
-                let wanted = changes.filter(|change| change.concerns(&self.prefix)).take(count);
-                self.form.put_batch(out, &batch, count, wanted);
-                (self.told, self.told_at) = (batch.index, now);
+            let batch = batches.next_if(|batch| batch.index == index);
+            if batch
+                .as_ref()
+                .is_some_and(|it| !self.measured.advance(it, &self.prefix, &mut fed.work))
+            {
+                return fed;
             }
-            self.next = batch.index + 1;
+            let of_collections = of_collections.take_while(|change| change.index == index);
+            let of_collections = of_collections.inspect(|_| fed.work += PASSED_CHANGE_WORK);
+            let wanted: Vec<_> = of_collections.filter(|it| it.concerns(&self.prefix)).collect();
+            match self.put_entry(out, (index, batch), &wanted, limits.batch_bytes_max) {
+                Ok(true) => (self.told, self.told_at) = (index, now),
+                Ok(false) => {}
+                Err(failure) => return Fed { ended: Some(failure), ..fed },
+            }
+            self.next = index + 1;
         }
-        if is_level {
-            self.next = self.next.max(machine.applied_revision() + 1);
-            if self.is_worth_a_mark(half_closed, now) {
-                (self.told, self.told_at) = (self.next - 1, now);
-                self.is_mark_wanted = false;
-                self.form.put_progress(out, self.told);
-            }
+        self.next = self.next.max(machine.applied_revision() + 1);
+        if self.is_worth_a_mark(half_closed, now) {
+            (self.told, self.told_at) = (self.next - 1, now);
+            self.is_mark_wanted = false;
+            self.form.put_progress(out, self.told);
         }
         fed
+    }
+
+    /// Writes what is wanted of an entry whose strings are measured. Returns whether there was anything.
+    fn put_entry(
+        &mut self,
+        out: &mut Vec<u8>,
+        (index, batch): (Index, Option<EntryChanges<'_>>),
+        of_collections: &[&CollectionChange],
+        bytes_max: usize,
+    ) -> Result<bool, Failure> {
+        let Measured { first, count, bytes, .. } = std::mem::take(&mut self.measured);
+        let bytes = bytes + of_collections.iter().map(|it| it.cost_bytes()).sum::<usize>();
+        let all = count + of_collections.len();
+        if all > 1 && bytes > bytes_max {
+            let advice = advice(index + 1);
+            let message = format!("changes of index {index} are too long for one answer; {advice}");
+            return Err(failure(FailureCode::Compacted, message));
+        }
+        if all > 0 {
+            let changes = batch.zip(first).map(|(batch, first)| batch.numbered_from(first));
+            let wanted = changes.into_iter().flatten().filter(|(_, it)| it.concerns(&self.prefix));
+            self.form.put_batch(out, (index, all), wanted.take(count), of_collections);
+        }
+        Ok(all > 0)
     }
 
     fn put_begun(&self, out: &mut Vec<u8>) {

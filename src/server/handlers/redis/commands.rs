@@ -123,10 +123,12 @@ impl RedisHandler {
         }
         self.consume_command(context, words, Some(call.command));
         let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
+        let slot = self.coming_slot();
         let step = match blocking {
             Some(command) => self.begin_blocking(context, command),
             None => self.execute(context, &call, action, words.is_line),
         };
+        self.time_command(context, &call, slot);
         if !is_caching && !self.collected.is_queueing() {
             self.info.end_caching();
         }
@@ -329,6 +331,15 @@ impl RedisHandler {
             }
             Local::Why => context.say_about(self, &Question::Why),
             Local::Config(query) => context.say_about(self, &Question::Config(&query)),
+            Local::Configure(settings) => self.configure(context, &settings),
+            Local::ResetStats => {
+                context.shared.counts.reset_stats();
+                context.say_ok(self)
+            }
+            Local::SlowLog(query) => {
+                let reply = context.shared.redis.slow_log.answer(query);
+                context.said(self, reply)
+            }
             Local::Word(word) => context.say_about(self, &Question::Word(word)),
             Local::Sentinel(query) => context.say_about(self, &Question::Sentinel(&query)),
             Local::Role => {

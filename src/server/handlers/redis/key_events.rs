@@ -4,14 +4,35 @@ use crate::node::Node;
 use crate::server::handlers::Handlers;
 
 impl Handlers {
-    /// Once per turn. The store keeps events only while somebody wants them. So in the first such turn, and
-    /// after a snapshot has replaced the state, they are `None`: anything may have happened.
+    /// Before entries are applied. A client that has just subscribed must not miss their events.
+    pub fn listen_for_key_events(&mut self, node: &mut Node) {
+        self.redis.replay.look(node);
+        let is_wanted = self.redis.tracking.clients() > 0 || self.redis.wants_notifications();
+        if is_wanted && !node.machine().store().keeps_events() {
+            self.pass_on_key_events(node);
+        }
+    }
+
+    /// Once per turn. The store keeps events only while somebody wants them. So in the first such turn,
+    /// and after a snapshot has replaced the state, they are `None`: anything may have happened.
     pub fn pass_on_key_events(&mut self, node: &mut Node) {
-        let is_wanted = self.redis.tracking.clients() > 0 || self.redis.blocking.wants_events();
-        let events = node.take_events(is_wanted);
-        if is_wanted {
-            self.redis.tracking.note_events(events.as_deref());
+        let (is_tracking, notifies) =
+            (self.redis.tracking.clients() > 0, self.redis.wants_notifications());
+        let were_kept = node.machine().store().keeps_events();
+        let has_waiters = self.redis.blocking.wants_events();
+        let events = node.take_events(is_tracking || notifies || has_waiters);
+        if has_waiters {
             self.redis.blocking.note_events(events.as_deref());
+        }
+        if is_tracking {
+            self.redis.tracking.note_events(events.as_deref(), node.machine().applied_revision());
+        }
+        match events {
+            Some(events) if notifies => {
+                self.redis.pubsub.notify(events, self.redis.setting.notifications)
+            }
+            None if notifies && were_kept => self.redis.pubsub.drop_one(),
+            _ => {}
         }
     }
 }

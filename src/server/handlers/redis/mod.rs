@@ -11,6 +11,8 @@ mod key_events;
 mod replies;
 pub mod scan_cursors;
 pub mod scripts;
+mod settings;
+mod slow_log;
 mod state;
 pub mod subscriptions;
 pub mod tracking;
@@ -27,6 +29,7 @@ use crate::server::admission::memory::{Charge, Total};
 use clients::ClientInfo;
 use edits::Editing;
 use scripts::RunningScript;
+use slow_log::Unanswered;
 use std::collections::VecDeque;
 use subscriptions::Subscriptions;
 use transactions::queue::Collected;
@@ -69,6 +72,7 @@ pub struct RedisHandler {
     pub aside: Option<Vec<u8>>,
     pub stream: Option<ChangeStream>,
     pub subscriptions: Subscriptions,
+    unanswered: Unanswered,
 }
 
 impl RedisHandler {
@@ -93,6 +97,7 @@ impl RedisHandler {
             aside: None,
             stream: None,
             subscriptions: Subscriptions::default(),
+            unanswered: Unanswered::default(),
         }
     }
 

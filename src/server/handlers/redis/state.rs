@@ -3,12 +3,15 @@
 use super::blocking::Blocking;
 use super::scan_cursors::ScanCursors;
 use super::scripts::runner::ScriptRunner;
+use super::slow_log::SlowLog;
+use super::subscriptions::notifications::Replay;
 use super::subscriptions::pubsub::{self, PubSub};
 use super::tracking::Tracking;
 use crate::config::Config;
 use crate::kv::Answer;
 use crate::net::ConnId;
 use crate::node::PeerMessage;
+use crate::protocol::binary::setting::SharedSetting;
 use crate::protocol::redis::Reply;
 use crate::script::Scripts;
 use crate::server::admission::memory::Total;
@@ -18,6 +21,9 @@ pub struct RedisState {
     pub(super) cursors: ScanCursors,
     pub blocking: Blocking,
     pub(super) pubsub: PubSub,
+    pub(super) setting: SharedSetting,
+    pub(super) replay: Replay,
+    pub(super) slow_log: SlowLog,
     pub(super) tracking: Tracking,
     pub(super) scripts: Scripts,
     pub(super) script_runner: ScriptRunner,
@@ -34,6 +40,9 @@ impl RedisState {
             cursors: ScanCursors::new(kept),
             blocking: Blocking::new(config),
             pubsub: PubSub::new(kept),
+            setting: SharedSetting { set_at_ms: 0, notifications: config.notify_keyspace_events },
+            replay: Replay::default(),
+            slow_log: SlowLog::default(),
             tracking: Tracking::new(kept),
             scripts: Scripts::default(),
             script_runner: ScriptRunner::new(config),
@@ -44,6 +53,10 @@ impl RedisState {
 
     pub fn pubsub(&self) -> &PubSub {
         &self.pubsub
+    }
+
+    pub fn slow_log(&self) -> &SlowLog {
+        &self.slow_log
     }
 
     pub fn tracking(&self) -> &Tracking {

@@ -31,7 +31,7 @@ pub struct Tracking {
     kept: Charge,
     /// Changes up to this index are told.
     told: Index,
-    /// There was no room for a key, so all keys were forgotten.
+    /// There was no room for a key, or any key may have changed.
     is_overflown: bool,
     /// Keys that events have made old, for each client. The history has only the strings of database 0.
     old: BTreeMap<ConnId, Vec<Vec<u8>>>,
@@ -102,9 +102,17 @@ impl Tracking {
     }
 
     /// As in Redis, a change in any database makes the key old in all.
-    pub fn note_events(&mut self, events: Option<&[KeyEvent]>) {
-        for event in events.unwrap_or_default() {
-            self.is_overflown |= event.class == EventClass::Flushed && !self.readers.is_empty();
+    /// `None`: nobody knows what the entries up to `applied` have done.
+    pub fn note_events(&mut self, events: Option<&[KeyEvent]>, applied: Index) {
+        if self.readers.is_empty() {
+            return;
+        }
+        let Some(events) = events.filter(|events| events.len() <= TRACKED_CHANGES_PER_TURN) else {
+            self.is_overflown |= events.is_some() || applied != self.told;
+            return;
+        };
+        for event in events {
+            self.is_overflown |= event.class == EventClass::Flushed;
             for conn in self.take(&event.key) {
                 self.old.entry(conn).or_default().push(event.key.to_vec());
             }

@@ -15,6 +15,6 @@ pub const JSON: &str = "application/json";
 /// of what stands between `<style>` and `</style>`, and between `<script>` and `</script>`;
 /// `tests/repo/page_policy.rs` computes them.
 pub const POLICY: &str = "default-src 'none'; \
-    script-src 'sha256-SbhZ9PvARCcwTM9Ij1I5kjVE0ictq0dH4TfWv+vSaC8='; \
-    style-src 'sha256-HwQGZX4/Iff+qJYUD/eYlDCa1o/MytOYBPbl/jHek6E='; \
+    script-src 'sha256-Ci12YcgtuNyFIHACsT+Y8chGEM9U1xyKlT8yiANd/hs='; \
+    style-src 'sha256-MqnywVcfh1yigToIaUmarM9G91oqE3iMzU3CeyKAoZI='; \
     connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";

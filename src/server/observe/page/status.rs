@@ -149,8 +149,8 @@ fn shown_entry(entry: &Entry) -> JsonValue {
 fn with_store(object: Object, view: &View<'_>) -> Object {
     let machine = view.node.machine();
     let store = Object::default()
-        .with("keys", machine.store().len())
-        .with("bytes", machine.store().bytes())
+        .with("keys", machine.store().total_keys())
+        .with("bytes", machine.store().total_bytes())
         .with("leases", machine.store().leases().len());
     let watchers = Object::default()
         .with("watches", view.handlers.etcd.watches().len())

@@ -50,7 +50,7 @@ fn an_unknown_subcommand_is_told_with_those_that_exist() {
     for (line, name, advice) in [
         ("CLIENT FOO", "FOO", "Try CLIENT HELP."),
         ("PUBSUB FOO", "FOO", "Try PUBSUB HELP."),
-        ("CONFIG SET a b", "SET", "There is only: CONFIG GET pattern [pattern ...]."),
+        ("CONFIG REWRITE", "REWRITE", "Try CONFIG HELP."),
         ("OBJECT HELP", "HELP", "There is only: OBJECT ENCODING key."),
         ("FUNCTION LIST", "LIST", "There is only: FUNCTION FLUSH [ASYNC|SYNC]."),
         ("COMMAND FOO", "FOO", {

@@ -35,6 +35,40 @@ fn as_user(cluster: &Cluster, user: &str, path: &str) -> (u16, String) {
 }
 
 #[test]
+fn collections_of_any_database_are_listed_and_shown_to_those_who_may_read_them() {
+    let cluster = one_node(&[]);
+    let mut redis = Resp::connect(&cluster, 0);
+    let numbers: Vec<String> = (0..150).map(|number| number.to_string()).collect();
+    redis.expect(&[
+        ("SELECT 2", "+OK"),
+        ("HSET h f <b>", ":1"),
+        (&format!("RPUSH l {}", numbers.join(" ")), ":150"),
+        (&format!("SADD s {}", "x".repeat(1000)), ":1"),
+        ("SET t text", "+OK"),
+        ("XADD x 1-1 f v g w", "1-1"),
+        ("ZADD z 1.5 m", ":1"),
+        (&format!("ACL SETUSER ann on >{PASSWORD} ~h ~l +info +scan +get +hgetall"), "+OK"),
+    ]);
+    assert!(column(&read(&cluster, "/keys.json"), "keys", "key").is_empty());
+    let page = read(&cluster, "/keys.json?db=2");
+    assert_eq!(column(&page, "keys", "type"), ["hash", "list", "set", "string", "stream", "zset"]);
+    let previews = ["f: <b>", "0, 1, 2, 3", &"x".repeat(80), "text", "1-1: f v g w", "m: 1.5"];
+    assert_eq!(column(&page, "keys", "preview"), previews);
+    let first = read(&cluster, "/value.json?db=2&key=l");
+    assert_eq!((first.at("elements").said(), first.at("next").said()), ("150", "100"));
+    let rest = read(&cluster, "/value.json?db=2&key=l&offset=149");
+    assert_eq!((rest.at("text").said(), rest.at("next").said()), ("149", "null"));
+    let long = read(&cluster, "/value.json?db=2&key=s");
+    assert_eq!(long.at("text").said(), "x".repeat(256) + "…");
+    assert!(fetch(&cluster.address(0), "/keys.json?db=16").starts_with("HTTP/1.1 400 "));
+    let listed = Json::read(&as_user(&cluster, "ann", "/keys.json?db=2").1);
+    assert_eq!(column(&listed, "keys", "key"), ["h"]);
+    for (key, status) in [("h", 200), ("l", 404), ("z", 403), ("missing", 403)] {
+        assert_eq!(as_user(&cluster, "ann", &format!("/value.json?db=2&key={key}")).0, status);
+    }
+}
+
+#[test]
 fn pages_of_keys_have_every_key_of_a_prefix_once() {
     let cluster = one_node(&[]);
     let long = |number| format!("p/z{}{number:02}", "é".repeat(2040));

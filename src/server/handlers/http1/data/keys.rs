@@ -3,7 +3,9 @@
 use super::text::{self, Query};
 use super::{PAGE_ROWS_MAX, PREVIEW_BYTES, Refusal, Viewer};
 use crate::json::Object;
-use crate::kv::{Range, ReadOp, Request};
+use crate::kv::collections::Type;
+use crate::kv::redis::{DATABASES, Db};
+use crate::kv::{Range, ReadOp, Request, Store};
 use crate::protocol::acl::Denial;
 use crate::util::base64;
 
@@ -29,7 +31,15 @@ fn end_of(prefix: &[u8]) -> Option<Vec<u8>> {
     Some([&prefix[..last], &[prefix[last] + 1]].concat())
 }
 
-impl Viewer<'_> {
+impl<'a> Viewer<'a> {
+    /// The database that the query names. `None`: it was never used.
+    fn database(&self, query: &Query<'_>) -> Result<Option<&'a Store>, Refusal> {
+        match query.number("db")?.unwrap_or(0) {
+            db if db < DATABASES as u64 => Ok(self.store.database(db as Db)),
+            _ => Err(Refusal::Invalid("db")),
+        }
+    }
+
     /// The readable keys with a prefix. `next` is a key without that prefix, and the user may list it.
     pub(super) fn keys(&mut self, query: &Query<'_>) -> Result<Object, Refusal> {
         let prefix = query.bytes("prefix")?.unwrap_or_default();
@@ -37,15 +47,22 @@ impl Viewer<'_> {
         let end = end_of(&prefix);
         self.check(&range_request(&prefix, end.as_deref(), false))?;
         let (mut rows, mut next) = (Vec::new(), None);
-        for (key, value) in self.store.range(&start, end.as_deref()) {
+        let store = self.database(query)?;
+        let keys = store.iter().flat_map(|store| {
+            store.keys_of_all_types(&start, end.as_deref()).map(move |found| (*store, found))
+        });
+        for (store, (key, key_type)) in keys {
             if rows.len() == PAGE_ROWS_MAX || self.has_looked_enough() {
                 next = Some(base64::encode(&key[prefix.len()..]));
                 break;
             }
             self.look_at(key);
-            if self.check_value(key).is_ok() {
-                let preview = text::beginning(value, PREVIEW_BYTES);
-                let row = self.describe(key, value).with("preview", &text::line(preview));
+            if let Some(slot) = store.collection(key) {
+                let may_read = self.check_elements(key, key_type).is_ok();
+                rows.extend(may_read.then(|| self.collection_row(slot)));
+            } else if let Some(value) = store.get(key).filter(|_| self.check_value(key).is_ok()) {
+                let preview = text::beginning(&value, PREVIEW_BYTES);
+                let row = self.describe(store, key, &value).with("preview", &text::line(preview));
                 rows.push(row.with("is_cut", preview.len() < value.len()));
             }
         }
@@ -56,12 +73,19 @@ impl Viewer<'_> {
     pub(super) fn value(&mut self, query: &Query<'_>) -> Result<Object, Refusal> {
         let key = query.base64("id")?.or(query.bytes("key")?).ok_or(Refusal::Invalid("key"))?;
         let offset = usize::try_from(query.number("offset")?.unwrap_or(0)).unwrap_or(usize::MAX);
+        let store = self.database(query)?;
+        if let Some(slot) = store.and_then(|store| store.collection(&key))
+            && self.check_elements(&key, slot.collection.key_type()).is_ok()
+        {
+            return Ok(self.elements(slot, offset));
+        }
         self.check_value(&key)?;
-        let value = self.store.get(&key).ok_or(Refusal::NoSuchKey)?;
+        let store = store.ok_or(Refusal::NoSuchKey)?;
+        let value = store.get(&key).ok_or(Refusal::NoSuchKey)?;
         let offset = offset.min(value.len());
         let part = text::beginning(&value[offset..], PAGE_VALUE_BYTES_MAX);
         let end = offset + part.len();
-        let object = self.describe(&key, &value).with("offset", offset);
+        let object = self.describe(store, &key, &value).with("offset", offset);
         Ok(object.with("text", &text::lines(part)).with("next", (end < value.len()).then_some(end)))
     }
 
@@ -72,19 +96,25 @@ impl Viewer<'_> {
         })
     }
 
+    pub(super) fn may_read_expiry(&self, key: &[u8]) -> bool {
+        self.check(&Request::Read(ReadOp::Expiry(key.into()))).is_ok()
+    }
+
     /// Name and size of a key. Its expiry needs `TTL` or `STAT`, and its lease `STAT`.
-    fn describe(&self, key: &[u8], value: &[u8]) -> Object {
+    fn describe(&self, store: &Store, key: &[u8], value: &[u8]) -> Object {
         let mut object = Object::default()
             .with("key", &text::line(key))
             .with("id", &base64::encode(key))
+            .with("type", Type::String.name())
             .with("bytes", value.len());
-        let Some(stat) = self.store.stat(key) else { return object };
+        let Some(stat) = store.stat(key) else { return object };
         let may_stat = self.check(&Request::Read(ReadOp::Stat(key.into()))).is_ok();
-        if may_stat || self.check(&Request::Read(ReadOp::Expiry(key.into()))).is_ok() {
+        if may_stat || self.may_read_expiry(key) {
             object =
                 object.with("expires_at_ms", Some(stat.stay.expires_at()).filter(|at| *at > 0));
         }
-        if may_stat {
+        // Only database 0 has leases and revisions.
+        if may_stat && std::ptr::eq(store, self.store) {
             let lease = stat.stay.lease().map(|id| (id as i64).to_string());
             object = object.with("lease", lease.as_ref()).with("mod_revision", stat.mod_revision);
         }

@@ -4,6 +4,7 @@
 //! read over RESP: each part is checked as the request that would return it there. Each request does a
 //! bounded amount of work, and says where the next one goes on.
 
+mod collections;
 mod keys;
 mod leases;
 mod text;

@@ -3,12 +3,13 @@
 //! One message may be for ten thousand clients. So messages wait here in their order, and a turn
 //! delivers only so much.
 
+pub mod notifications;
 pub mod pubsub;
 
-use crate::kv::glob;
+use crate::kv::{KeyEvent, glob};
 use crate::net::ConnId;
 use crate::protocol::redis::resp::{self, Version};
-use crate::protocol::redis::{PUBSUB_HELP, PubSubQuery, Subscribe};
+use crate::protocol::redis::{Notifications, PUBSUB_HELP, PubSubQuery, Subscribe};
 use crate::server::admission::memory::{Charge, Total};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -60,9 +61,10 @@ pub struct PubSub {
     channels: BTreeMap<Name, BTreeSet<ConnId>>,
     patterns: BTreeMap<Name, BTreeSet<ConnId>>,
     patterns_bytes: usize,
-    waiting: VecDeque<Post>,
+    waiting: VecDeque<Waiting>,
+    prepaid_bytes: usize,
     kept: Charge,
-    /// Messages from other nodes for which there was no room.
+    /// Notifications, and messages from other nodes, for which there was no room.
     dropped: u64,
 }
 
@@ -70,6 +72,13 @@ pub struct PubSub {
 struct Names {
     channels: BTreeSet<Name>,
     patterns: BTreeSet<Name>,
+}
+
+#[derive(Debug)]
+enum Waiting {
+    Post(Post),
+    /// At least one event, and the setting at its time.
+    Events(VecDeque<KeyEvent>, Notifications),
 }
 
 /// A message on its way.
@@ -121,7 +130,7 @@ impl PubSub {
         self.patterns.len()
     }
 
-    /// A message from another node finds no room.
+    /// A message finds no room.
     pub fn drop_one(&mut self) {
         self.dropped += 1;
     }
@@ -278,32 +287,37 @@ impl PubSub {
 
     pub fn push(&mut self, post: Post) {
         self.kept.add(post.bytes());
-        self.waiting.push_back(post);
+        self.waiting.push_back(Waiting::Post(post));
     }
 
     /// The next step of delivering, if a message waits.
     pub fn next(&mut self) -> Option<Delivery> {
-        let channel = match self.waiting.front()? {
-            post if post.receivers.is_none() => Rc::clone(&post.channel),
-            _ => return Some(self.next_receiver()),
+        let cost_bytes = match self.waiting.pop_front()? {
+            Waiting::Events(mut events, wanted) => {
+                let event = events.pop_front().expect("there is at least one");
+                if !events.is_empty() {
+                    self.waiting.push_front(Waiting::Events(events, wanted));
+                }
+                self.unfold(&event, wanted)
+            }
+            Waiting::Post(mut post) if post.receivers.is_none() => {
+                let before = post.bytes();
+                post.receivers = Some(self.receivers(&post.channel));
+                self.kept.add(post.bytes() - before);
+                self.waiting.push_front(Waiting::Post(post));
+                DELIVERY_BYTES + self.look_work()
+            }
+            Waiting::Post(mut post) => {
+                if let Some(receiver) = post.receivers.as_mut().and_then(Vec::pop) {
+                    let (channel, message) = (Rc::clone(&post.channel), Rc::clone(&post.message));
+                    self.waiting.push_front(Waiting::Post(post));
+                    return Some(Delivery::Tell { receiver, channel, message });
+                }
+                self.kept.take(post.bytes());
+                POST_BYTES
+            }
         };
-        let receivers = self.receivers(&channel);
-        let post = self.waiting.front_mut().expect("it was just there");
-        let before = post.bytes();
-        post.receivers = Some(receivers);
-        self.kept.add(post.bytes() - before);
-        Some(Delivery::Looked { cost_bytes: DELIVERY_BYTES + self.look_work() })
-    }
-
-    fn next_receiver(&mut self) -> Delivery {
-        let post = self.waiting.front_mut().expect("whoever calls this has looked");
-        if let Some(receiver) = post.receivers.as_mut().and_then(Vec::pop) {
-            let (channel, message) = (Rc::clone(&post.channel), Rc::clone(&post.message));
-            return Delivery::Tell { receiver, channel, message };
-        }
-        self.kept.take(post.bytes());
-        self.waiting.pop_front();
-        Delivery::Looked { cost_bytes: POST_BYTES }
+        Some(Delivery::Looked { cost_bytes })
     }
 
     /// What comparing a channel with all patterns costs.

@@ -120,7 +120,8 @@ impl Handlers {
     /// Once a turn: messages reach their subscribers, as far as a turn goes.
     pub fn deliver_published(&mut self, net: &mut Net) {
         let mut delivered = 0;
-        while delivered < DELIVERED_PER_TURN
+        let delivered_max = DELIVERED_PER_TURN + self.redis.pubsub.take_prepaid_bytes();
+        while delivered < delivered_max
             && let Some(next) = self.redis.pubsub.next()
         {
             delivered += match next {

@@ -1,0 +1,110 @@
+//! The subcommands of `CONFIG` and `SLOWLOG`.
+
+use super::prelude::*;
+use super::server::ConfigQuery;
+use crate::kv::parse_integer;
+use crate::protocol::redis::Notifications;
+
+#[rustfmt::skip]
+pub(super) const CONFIG: &[Row] = &[
+    command("config|get", at_least(1), NoScript, "@admin @slow @dangerous", &[],
+        |args| local(Local::Config(ConfigQuery::Get(owned(args.rest())))))
+        .doc("CONFIG GET pattern [pattern ...]", "the settings that match"),
+    command("config|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("config")))
+        .doc("CONFIG HELP", "this list"),
+    command("config|resetstat", exactly(0), NoScript, "@admin @slow @dangerous", &[],
+        |_| local(Local::ResetStats))
+        .doc("CONFIG RESETSTAT", "count commands, errors, hits and misses in INFO from 0"),
+    command("config|set", at_least(2), NoScript, "@admin @slow @dangerous", &[], set)
+        .doc("CONFIG SET name value [name value ...]", "change notifications or the slow log"),
+];
+
+#[rustfmt::skip]
+pub(super) const SLOWLOG: &[Row] = &[
+    command("slowlog|get", between(0, 1), NoScript, "@admin @slow @dangerous", &[], get)
+        .doc("SLOWLOG GET [count]", "the newest 10 entries, or so many, or all for -1"),
+    command("slowlog|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("slowlog")))
+        .doc("SLOWLOG HELP", "this list"),
+    command("slowlog|len", exactly(0), NoScript, "@admin @slow @dangerous", &[],
+        |_| local(Local::SlowLog(SlowLogQuery::Len)))
+        .doc("SLOWLOG LEN", "the number of entries"),
+    command("slowlog|reset", exactly(0), NoScript, "@admin @slow @dangerous", &[],
+        |_| local(Local::SlowLog(SlowLogQuery::Reset)))
+        .doc("SLOWLOG RESET", "remove all entries"),
+];
+
+/// What `CONFIG SET` can change.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Setting {
+    Notifications(Notifications),
+    /// In microseconds; -1: no command is logged.
+    SlowerThan(i64),
+    SlowEntriesMax(usize),
+}
+
+impl Setting {
+    pub const NOTIFICATIONS: &str = "notify-keyspace-events";
+    pub const SLOWER_THAN: &str = "slowlog-log-slower-than";
+    pub const SLOW_ENTRIES_MAX: &str = "slowlog-max-len";
+
+    /// The name in lower case, if it is one of these.
+    pub fn known_name(word: &[u8]) -> Option<&'static str> {
+        let names = [Self::NOTIFICATIONS, Self::SLOWER_THAN, Self::SLOW_ENTRIES_MAX];
+        names.into_iter().find(|name| word.eq_ignore_ascii_case(name.as_bytes()))
+    }
+
+    fn parse(name: &str, value: &[u8]) -> Result<Setting, String> {
+        let at_least = |min: i64| match parse_integer(value) {
+            Some(number) if number >= min => Ok(number),
+            Some(_) => Err(format!("argument must be between {min} and {} inclusive", i64::MAX)),
+            None => Err("argument couldn't be parsed into an integer".to_owned()),
+        };
+        match name {
+            Self::NOTIFICATIONS => Notifications::parse(value).map(Setting::Notifications),
+            Self::SLOWER_THAN => at_least(-1).map(Setting::SlowerThan),
+            _ => at_least(0).map(|max| Setting::SlowEntriesMax(max as usize)),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum SlowLogQuery {
+    /// At most so many entries, the newest first.
+    Get(usize),
+    Len,
+    Reset,
+}
+
+/// As in Redis, either all settings are changed or none.
+fn set(args: &mut Args<'_>) -> Parsed {
+    let words = args.rest();
+    if !words.len().is_multiple_of(2) {
+        return Err(syntax_error());
+    }
+    let (mut names, mut settings) = (Vec::new(), Vec::new());
+    for pair in words.chunks_exact(2) {
+        let name = Setting::known_name(pair[0]).ok_or_else(|| {
+            let name = start_of(pair[0], SHOWN_BYTES_MAX);
+            format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'")
+        })?;
+        let setting = match names.contains(&name) {
+            true => Err("duplicate parameter".to_owned()),
+            false => Setting::parse(name, pair[1]),
+        };
+        settings.push(setting.map_err(|why| {
+            format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {why}")
+        })?);
+        names.push(name);
+    }
+    local(Local::Configure(settings))
+}
+
+fn get(args: &mut Args<'_>) -> Parsed {
+    let count = match args.rest().first().map(|word| parse_integer(word)) {
+        None => 10,
+        Some(Some(-1)) => usize::MAX,
+        Some(Some(count @ 0..)) => count as usize,
+        Some(_) => return Err("ERR count should be greater than or equal to -1".to_owned()),
+    };
+    local(Local::SlowLog(SlowLogQuery::Get(count)))
+}

@@ -1,0 +1,274 @@
+//! `SLOWLOG`: the newest commands of this node's Redis clients that took long.
+//!
+//! Redis measures how long a command executes. Here most of a command's time is spent waiting for disks
+//! and other nodes, so the log has the time from the turn that read the command to its reply.
+//!
+//! Nobody knows in advance which command will be slow. So a connection keeps the beginning of the words
+//! of its unanswered commands, in one buffer that it reuses.
+
+use super::RedisHandler;
+use super::clients::ClientInfo;
+use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
+use crate::protocol::redis::{Call, Flag, Setting, SlowLogQuery};
+use crate::server::handlers::context::Context;
+use crate::server::handlers::requests::{Asked, ReplyTo};
+use crate::server::handlers::{Handler, Handlers};
+use crate::util::stamp::unix_time;
+use std::collections::VecDeque;
+use std::io::Write;
+use std::time::Duration;
+
+/// The most bytes of all entries, whatever `slowlog-max-len` is.
+const SLOW_LOG_BYTES_MAX: usize = 1024 * 1024;
+/// As in Redis, an entry has so many words of its command, and so many bytes of each.
+const SLOW_WORDS_MAX: usize = 32;
+const SLOW_WORD_BYTES_MAX: usize = 128;
+/// The capacity that a connection keeps while it waits for nothing.
+const IDLE_WORDS_BYTES: usize = 1024;
+
+#[derive(Debug)]
+pub struct SlowLog {
+    /// `None`: no command is logged.
+    slower_than: Option<Duration>,
+    entries_max: usize,
+    /// Each as it is in a reply, the newest first.
+    entries: VecDeque<Box<[u8]>>,
+    bytes: usize,
+    next_id: i64,
+}
+
+/// The defaults are those of Redis.
+impl Default for SlowLog {
+    fn default() -> Self {
+        let slower_than = Some(Duration::from_millis(10));
+        SlowLog { slower_than, entries_max: 128, entries: VecDeque::new(), bytes: 0, next_id: 0 }
+    }
+}
+
+impl SlowLog {
+    /// In microseconds; -1: no command is logged.
+    pub fn slower_than(&self) -> i64 {
+        self.slower_than.map_or(-1, |time| time.as_micros() as i64)
+    }
+
+    pub fn set_slower_than(&mut self, micros: i64) {
+        self.slower_than = u64::try_from(micros).ok().map(Duration::from_micros);
+    }
+
+    pub fn entries_max(&self) -> usize {
+        self.entries_max
+    }
+
+    pub fn set_entries_max(&mut self, entries_max: usize) {
+        self.entries_max = entries_max;
+        self.trim();
+    }
+
+    #[inline]
+    fn is_slow(&self, took: Duration) -> bool {
+        self.slower_than.is_some_and(|limit| took >= limit)
+    }
+
+    fn trim(&mut self) {
+        while (self.entries.len() > self.entries_max || self.bytes > SLOW_LOG_BYTES_MAX)
+            && let Some(oldest) = self.entries.pop_back()
+        {
+            self.bytes -= oldest.len();
+        }
+    }
+
+    /// `words` is what [`put_words`] has written.
+    fn add(&mut self, mut words: &[u8], took: Duration, client: &ClientInfo) {
+        let words: Vec<&[u8]> = std::iter::from_fn(|| {
+            let (length, rest) = words.split_first()?;
+            let (word, rest) = rest.split_at(usize::from(*length));
+            words = rest;
+            Some(word)
+        })
+        .collect();
+        let mut entry = Vec::new();
+        put_array(&mut entry, 6);
+        put_integer(&mut entry, self.next_id);
+        put_integer(&mut entry, unix_time().as_secs() as i64);
+        put_integer(&mut entry, took.as_micros() as i64);
+        put_array(&mut entry, words.len());
+        words.iter().for_each(|word| put_bulk(&mut entry, word));
+        put_bulk(&mut entry, client.remote.to_string().as_bytes());
+        put_bulk(&mut entry, client.name.as_bytes());
+        self.next_id += 1;
+        self.bytes += entry.len();
+        self.entries.push_front(entry.into());
+        self.trim();
+    }
+
+    pub fn answer(&mut self, query: SlowLogQuery) -> Vec<u8> {
+        let mut reply = Vec::new();
+        match query {
+            SlowLogQuery::Get(count) => {
+                put_array(&mut reply, count.min(self.entries.len()));
+                self.entries.iter().take(count).for_each(|entry| reply.extend_from_slice(entry));
+            }
+            SlowLogQuery::Len => put_integer(&mut reply, self.entries.len() as i64),
+            SlowLogQuery::Reset => {
+                (self.entries, self.bytes) = (VecDeque::new(), 0);
+                put_simple(&mut reply, "OK");
+            }
+        }
+        reply
+    }
+}
+
+/// How many words at the beginning of a command cannot be a password.
+fn public_words(call: &Call<'_>) -> usize {
+    let all = call.words.len();
+    match call.command.name {
+        "auth" => 1,
+        "acl" => 2,
+        "hello" => {
+            let auth = call.words.iter().position(|word| word.eq_ignore_ascii_case(b"auth"));
+            auth.map_or(all, |place| place + 1)
+        }
+        // A setting of Redis that this server refuses may be a secret.
+        "config" if call.row.name == "config|set" => {
+            let is_foreign = |pair: &[&[u8]]| Setting::known_name(pair[0]).is_none();
+            call.args.chunks(2).position(is_foreign).map_or(all, |pair| 3 + 2 * pair)
+        }
+        _ if call.row.has(Flag::Wraps) => match call.wrapped() {
+            Some(inner) if !inner.row.has(Flag::Wraps) => {
+                all - inner.words.len() + public_words(&inner)
+            }
+            _ => all.min(4),
+        },
+        _ => all,
+    }
+}
+
+/// Appends the words as the log shows them, each after one byte with its length.
+fn put_words(out: &mut Vec<u8>, call: &Call<'_>) {
+    let (words, public) = (call.words, public_words(call));
+    for (place, word) in words.iter().enumerate().take(SLOW_WORDS_MAX) {
+        let begin = out.len();
+        out.push(0);
+        if place == SLOW_WORDS_MAX - 1 && words.len() > SLOW_WORDS_MAX {
+            let _ = write!(out, "... ({} more arguments)", words.len() - place);
+        } else if place >= public {
+            out.extend_from_slice(b"(redacted)");
+        } else if word.len() > SLOW_WORD_BYTES_MAX {
+            out.extend_from_slice(&word[..SLOW_WORD_BYTES_MAX]);
+            out.extend_from_slice(b"... (");
+            put_decimal(out, word.len() - SLOW_WORD_BYTES_MAX);
+            out.extend_from_slice(b" more bytes)");
+        } else {
+            out.extend_from_slice(word);
+        }
+        out[begin] = (out.len() - begin - 1) as u8;
+    }
+}
+
+/// Every write of a long value comes here, for which `write!` is too slow.
+fn put_decimal(out: &mut Vec<u8>, number: usize) {
+    if number >= 10 {
+        put_decimal(out, number / 10);
+    }
+    out.push(b'0' + (number % 10) as u8);
+}
+
+/// The words of a connection's unanswered commands. They take no more than the requests do.
+#[derive(Debug, Default)]
+pub struct Unanswered {
+    words: Vec<u8>,
+    /// The bytes before this place belong to commands that are answered.
+    begin: usize,
+    /// The slot of each command, and the length of its words.
+    commands: VecDeque<(u64, usize)>,
+}
+
+impl Unanswered {
+    fn push(&mut self, slot: u64, call: &Call<'_>) {
+        let before = self.words.len();
+        put_words(&mut self.words, call);
+        self.commands.push_back((slot, self.words.len() - before));
+    }
+
+    fn words_of(&self, wanted: u64) -> Option<&[u8]> {
+        let mut begin = self.begin;
+        for (slot, length) in &self.commands {
+            if *slot == wanted {
+                return Some(&self.words[begin..begin + length]);
+            }
+            begin += length;
+        }
+        None
+    }
+
+    /// Forgets the commands before this slot.
+    fn forget_before(&mut self, first_slot: u64) {
+        while let Some((slot, length)) = self.commands.front().copied()
+            && slot < first_slot
+        {
+            self.commands.pop_front();
+            self.begin += length;
+        }
+        if self.commands.is_empty() && self.words.capacity() > IDLE_WORDS_BYTES {
+            *self = Unanswered::default();
+        } else if self.begin > self.words.len() / 2 {
+            self.words.drain(..std::mem::take(&mut self.begin));
+        }
+    }
+}
+
+impl RedisHandler {
+    /// The slot that the next reply gets.
+    pub(super) fn coming_slot(&self) -> u64 {
+        self.first_slot + self.slots.len() as u64
+    }
+
+    fn is_unanswered(&self, slot: u64) -> bool {
+        let place = slot.checked_sub(self.first_slot);
+        place.is_some_and(|place| matches!(self.slots.get(place as usize), Some(None)))
+    }
+
+    /// This command was executed, or waits for its reply in this slot.
+    #[inline]
+    pub(super) fn time_command(&mut self, context: &mut Context<'_>, call: &Call<'_>, slot: u64) {
+        let log = &mut context.shared.redis.slow_log;
+        // A command that waits for another client is not slow.
+        if log.slower_than.is_none() || call.row.has(Flag::Blocking) {
+            return;
+        }
+        if self.is_unanswered(slot) {
+            self.unanswered.forget_before(self.first_slot);
+            return self.unanswered.push(slot, call);
+        }
+        // Queued commands are timed together, as their `EXEC`.
+        if self.collected.is_queueing() {
+            return;
+        }
+        let took = context.now.elapsed();
+        if log.is_slow(took) {
+            let mut words = Vec::new();
+            put_words(&mut words, call);
+            log.add(&words, took, &self.info);
+        }
+    }
+}
+
+impl Handlers {
+    /// The node has answered this request, so long after its command was read.
+    #[inline]
+    pub fn time_answer(&mut self, asked: &Asked, took: Duration) {
+        let ReplyTo::Slot(slot, _) = asked.reply else { return };
+        let Handlers { all, redis, .. } = self;
+        let Some(Handler::Text(client)) = all.get_mut(&asked.conn) else {
+            return;
+        };
+        // Some commands take several requests.
+        if redis.slow_log.is_slow(took)
+            && !client.is_unanswered(slot)
+            && let Some(words) = client.unanswered.words_of(slot)
+        {
+            redis.slow_log.add(words, took, &client.info);
+        }
+        client.unanswered.forget_before(client.first_slot);
+    }
+}
