@@ -37,6 +37,7 @@ pub struct Raw {
     pub log_level: Option<log::LevelFilter>,
     pub heartbeat: Duration,
     pub election: Duration,
+    pub lease_reads: bool,
     pub request_timeout: Duration,
     pub segment_bytes: u64,
     pub snapshot_log_bytes: usize,
@@ -279,6 +280,13 @@ pub const FLAGS: &[Flag] = &[
         default: "300ms",
         help: "shortest election timeout; each is drawn between this and twice this",
         set: set!(election, parse_duration),
+    },
+    Flag {
+        name: "lease-reads",
+        value: "on/off",
+        default: "off",
+        help: "the leader answers reads without a round trip; clock rates must agree within 10%",
+        set: set!(lease_reads, parse_switch),
     },
     Flag {
         name: "request-timeout",

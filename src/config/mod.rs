@@ -84,6 +84,8 @@ pub struct Config {
     pub heartbeat: Duration,
     /// The shortest election timeout. The longest is twice as long.
     pub election: Duration,
+    /// Whether this node gives promises for read leases, and uses them when it leads.
+    pub lease_reads: bool,
     pub request_timeout: Duration,
     pub segment_bytes: u64,
     pub snapshot_log_bytes: usize,
@@ -277,6 +279,7 @@ impl Raw {
             log_level: self.log_level,
             heartbeat: self.heartbeat,
             election: self.election,
+            lease_reads: self.lease_reads,
             request_timeout: self.request_timeout,
             snapshot_log_bytes: self.snapshot_log_bytes,
             segment_bytes: self.segment_bytes.max(SEGMENT_BYTES_MIN),

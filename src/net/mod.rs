@@ -15,6 +15,7 @@
 //!   outbox that grows to twice its limit closes its connection; the caller should prevent that.
 
 mod buffer;
+pub(crate) mod clock;
 mod connection;
 mod counts;
 mod dialer;

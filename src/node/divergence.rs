@@ -122,6 +122,7 @@ impl Node {
         let mut machine = Machine::default();
         machine.free_slowly(std::mem::take(&mut self.machine));
         let mut fresh = Node::new(self.config.clone(), restored, machine);
+        fresh.raft.keep_promises_of(&self.raft);
         fresh.peers = std::mem::take(&mut self.peers);
         std::mem::swap(&mut fresh.limits, &mut self.limits);
         fresh.capacity = self.capacity.with_empty_disk();

@@ -20,6 +20,7 @@ mod limits;
 mod log_growth;
 mod members;
 mod peers;
+mod read_lease;
 mod requests;
 mod snapshot;
 mod start;
@@ -133,6 +134,17 @@ pub enum PeerMessage {
         /// Nobody shall make it a voter without being asked.
         stays_learner: bool,
     },
+    /// From a leader that wants a read lease: vote for nobody for a while. `asked_at` is by its clock.
+    RequestPromise {
+        term: Term,
+        asked_at: Duration,
+    },
+    /// The answer, which repeats the request. The sender votes for nobody for `length`, by its clock.
+    Promise {
+        term: Term,
+        asked_at: Duration,
+        length: Duration,
+    },
 }
 
 /// Identifies a request. The caller chooses it, and the answer carries it.
@@ -226,6 +238,8 @@ pub struct Node {
 pub struct Tally {
     pub proposals: u64,
     pub reads: u64,
+    /// Those of the reads that needed no round, because this node had a read lease.
+    pub lease_reads: u64,
     pub forwards: u64,
     /// Keys that were removed because they had expired.
     pub expired: u64,
@@ -390,6 +404,7 @@ impl Node {
     pub fn tick(&mut self) {
         self.now_ticks += 1;
         self.raft.tick();
+        self.request_promises();
         self.expire_forwards();
         self.expire_own_reads();
         self.notice_lost_leadership();
@@ -449,6 +464,12 @@ impl Node {
             PeerMessage::Published { .. } => {}
             PeerMessage::NodeStatus { disk, http_port, stays_learner } => {
                 self.peers.set_status(from, PeerStatus { disk, http_port, stays_learner });
+            }
+            PeerMessage::RequestPromise { term, asked_at } => {
+                self.answer_promise_request(from, term, asked_at);
+            }
+            PeerMessage::Promise { term, asked_at, length } => {
+                self.raft.handle_promise(from, term, asked_at, length)?;
             }
         }
         Ok(())

@@ -14,6 +14,10 @@ impl Raft {
     /// timeout", it begins an election; so does a candidate that did not win. With pre-vote it first
     /// asks whether it could win.
     pub(super) fn tick_election(&mut self) {
+        // The promises of all voters end together, so their short timeouts must begin only then.
+        if self.hurried_attempts > 0 && self.is_bound_by_promise() {
+            return;
+        }
         self.election_elapsed_ticks += 1;
         if self.has_timed_out() && self.may_campaign() {
             self.ask_for_pre_votes();
@@ -25,6 +29,9 @@ impl Raft {
     }
 
     fn ask_for_pre_votes(&mut self) {
+        if self.is_bound_by_promise() {
+            return;
+        }
         self.hurried_attempts = self.hurried_attempts.saturating_sub(1);
         self.become_pre_candidate();
         if self.has_majority() {
@@ -106,6 +113,7 @@ impl Raft {
     ) {
         let granted = term > self.hard_state.term
             && !self.hears_a_leader()
+            && !self.is_bound_by_promise()
             && self.may_vote(candidate_last)
             && self.is_up_to_date(candidate_last);
         let term = if granted { term } else { self.hard_state.term };

@@ -123,6 +123,7 @@ impl Raft {
             handover.told_times += 1;
             leadership.progress.values_mut().for_each(|peer| peer.owes_message = true);
             let to = handover.to;
+            leadership.lease.give_up();
             self.send(to, Message::TimeoutNow { term });
         }
     }

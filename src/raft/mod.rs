@@ -29,7 +29,6 @@
 //! # What is deliberately missing
 //!
 //! - Joint consensus (thesis 4.3): members change one at a time (`membership.rs`).
-//! - Lease reads (thesis 6.4.1): they trust clocks.
 
 mod bytes;
 mod config;
@@ -42,6 +41,7 @@ mod message;
 mod progress;
 pub mod quorum;
 mod read;
+mod read_lease;
 mod ready;
 mod replication;
 mod role;
@@ -62,12 +62,14 @@ pub use message::{
 };
 pub use read::{ConfirmedRead, ReadId};
 pub(crate) use read::{READ_ROUNDS_MAX, ReadProgress};
+pub use read_lease::{CLOCK_DRIFT_PERCENT_MAX, PROMISE_MAX};
 pub use ready::{Ready, Waits};
 pub use replication::{LogRead, ProposeError};
 pub use role::Role;
 pub use snapshot::{SnapshotChunk, SnapshotRead};
 
 use membership::Memberships;
+use read_lease::Promises;
 use replication::Append;
 use role::RoleState;
 use std::rc::Rc;
@@ -112,6 +114,7 @@ pub struct Raft {
     election_timeout_ticks: u32,
     /// More than 0: the leader's process is known to have ended, and timeouts are short.
     hurried_attempts: u32,
+    promises: Promises,
     /// The newest snapshot on disk.
     snapshot: Option<Position>,
     /// More than 0: something is lost, see [`Restored::lost_in_term`].
@@ -171,6 +174,7 @@ impl Raft {
             election_elapsed_ticks: 0,
             election_timeout_ticks: 0,
             hurried_attempts: 0,
+            promises: Promises::default(),
             snapshot,
             lost_in_term,
             snapshot_chunks: Vec::new(),
@@ -290,6 +294,7 @@ impl Raft {
             {
                 false
             }
+            Message::RequestVote { by_leader: false, .. } if self.is_bound_by_promise() => false,
             _ if term > own => {
                 self.become_follower(term, None);
                 true

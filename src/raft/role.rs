@@ -4,6 +4,7 @@
 use super::handover::Handover;
 use super::progress::Progress;
 use super::read::Reads;
+use super::read_lease::ReadLease;
 use super::{Entry, Index, NodeId, Payload, Raft, Term};
 use std::collections::BTreeMap;
 
@@ -40,6 +41,7 @@ pub struct Leadership {
     /// The no-op that the term began with. Until it is committed, the leader does not know what is.
     pub first_index: Index,
     pub reads: Reads,
+    pub lease: ReadLease,
     pub heartbeat_elapsed_ticks: u32,
     pub quorum_elapsed_ticks: u32,
     /// Payload and overhead of the entries that are proposed and not yet committed.
@@ -118,6 +120,7 @@ impl Raft {
             progress: self.other_members().map(|id| (id, Progress::new(next_index))).collect(),
             first_index: next_index,
             reads: Reads::default(),
+            lease: ReadLease::default(),
             heartbeat_elapsed_ticks: 0,
             quorum_elapsed_ticks: 0,
             uncommitted_bytes: 0,

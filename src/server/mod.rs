@@ -23,6 +23,7 @@ mod sockets;
 pub use crate::compat::server::*;
 use crate::config::Config;
 use crate::kv::Answer;
+use crate::net::clock::since_boot;
 use crate::net::notify::notify;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
 use crate::node::{Outgoing, Ticket};
@@ -102,6 +103,9 @@ impl<D: Disk> Server<D> {
         replica.inputs().set_history_limits(history_limits(&config), long_ticks_max);
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
         replica.inputs().enable_scripts();
+        if config.lease_reads {
+            replica.inputs().enable_lease_reads(config.election);
+        }
         let admission = Admission::new(&config);
         let mut handlers = Handlers::new(&config, &admission, net.local_addr());
         handlers.access.set_audit(AuditTrail::open(&config).map_err(ServerError::Audit)?);
@@ -132,6 +136,9 @@ impl<D: Disk> Server<D> {
             let now = self.net.woke();
             self.look_for_pause(deadline, now);
             self.replica.inputs().set_time(unix_ms());
+            // Only `wait` reads from sockets, so this is later than the arrival of every request that
+            // this turn serves. `now` is not: the process may have been paused between it and the reads.
+            self.replica.inputs().set_clock(since_boot());
             self.prefetch(&events);
             for event in events.drain(..) {
                 match event {

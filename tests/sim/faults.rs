@@ -29,6 +29,7 @@ faults! {
     Bridge: "partition: groups joined by one node",
     LinksLag: "links to one node lag",
     LagThenMute: "links to one node lag, and it cannot send",
+    SeemsEnded: "partition: one node seems to have exited",
     Healed: "partition healed",
     ConnectionReset: "connection lost",
     RequestLost: "client's request lost",
@@ -86,6 +87,7 @@ faults! {
     ClockDrift: "clocks drift",
     ClockJumped: "wall clock set to another time",
     KeyExpired: "seen: a key expires",
+    LeaseRead: "seen: a read without a round, by a read lease",
     LeaseRenewed: "seen: a lease is renewed",
     LeaseEnded: "seen: a lease ends, because nobody renews it",
     StampBehind: "seen: a stamp behind the time of the log",
@@ -185,6 +187,7 @@ impl fmt::Display for Counts {
 pub enum Strike {
     Partition,
     Lag,
+    SeemsEnded,
     Heal,
     Reset,
     Kill,
@@ -208,9 +211,10 @@ pub enum Strike {
     Stop,
 }
 
-const STRIKES: [(Strike, Micros); 21] = [
+const STRIKES: [(Strike, Micros); 22] = [
     (Strike::Partition, 500 * MS),
     (Strike::Lag, 500 * MS),
+    (Strike::SeemsEnded, 900 * MS),
     (Strike::Reset, 400 * MS),
     (Strike::Kill, 900 * MS),
     (Strike::PowerCut, 900 * MS),
@@ -299,6 +303,8 @@ pub struct Swarm {
     pub copies: bool,
     /// How often a leader leaves entries for later.
     pub waiting: f64,
+    /// Most processes have this option. Never beside a liar, whose TimeoutNow would break promises.
+    pub lease_reads: bool,
     pub liar: Option<Liar>,
 }
 
@@ -416,8 +422,10 @@ impl Swarm {
             is_timed: rng.bool(),
             copies: true,
             waiting: [0.0, 0.3, 0.9][rng.usize(0..3)],
+            lease_reads: rng.bool(),
             liar: Liar::draw(&mut rng.clone().fork(), nodes),
         };
+        let swarm = Swarm { lease_reads: swarm.lease_reads && swarm.liar.is_none(), ..swarm };
         if rng.clone().u32(0..12) == 0 { swarm.moving() } else { swarm }
     }
 

@@ -133,6 +133,10 @@ impl Judge {
         self.leaders.len()
     }
 
+    pub fn newest_term_led(&self) -> Term {
+        self.leaders.last_key_value().map_or(0, |(term, _)| *term)
+    }
+
     pub fn committed(&self) -> Index {
         self.committed.len() as Index
     }

@@ -79,6 +79,7 @@ mod owners;
 mod pipeline;
 mod progress;
 mod promises;
+mod read_leases;
 mod reference;
 mod revisions;
 mod schedule;

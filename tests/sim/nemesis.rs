@@ -50,6 +50,10 @@ impl World {
             Strike::Partition | Strike::Lag if ids.len() == 1 => {}
             Strike::Partition => self.partition(&ids, id),
             Strike::Lag => self.lag(id),
+            Strike::SeemsEnded => {
+                self.seem_to_end(id);
+                self.heal_within(1000 * MS);
+            }
             Strike::Reset => {
                 let other = ids[self.nemesis.usize(0..ids.len())];
                 self.reset_any(id, other);

@@ -68,6 +68,7 @@ impl World {
         let found = Identity::load_or_create(&mut disk, CLUSTER_ID, id, &name(id), seed)?;
         let config = self.node_config(id, node_id(id, found.incarnation), seed);
         let (mut replica, opened) = Replica::open(config, disk, wal)?;
+        self.choose_lease_reads(replica.inputs());
         // Most processes take a turn for each key of a transaction or of a lease that ends.
         if !seed.is_multiple_of(4) {
             replica.inputs().limit_entry_work(1);
@@ -168,7 +169,10 @@ impl World {
         }
         let wall_ms = self.wall_ms(id);
         self.judge.latest_wall_ms = self.judge.latest_wall_ms.max(wall_ms);
-        self.process(id).expect("it is its turn").replica.inputs().set_time(wall_ms);
+        let clock = self.clock(id);
+        let node = self.process(id).expect("it is its turn").replica.inputs();
+        node.set_time(wall_ms);
+        node.set_clock(clock);
         self.take_in(id);
         self.ask_for_pipeline(id);
         let replica = &self.process_ref(id).expect("it is its turn").replica;
@@ -250,6 +254,7 @@ impl World {
         }
         self.note_changes();
         self.note_leases();
+        self.check_read_leases();
     }
 
     fn flush(&mut self, id: Number, ticked: bool) {

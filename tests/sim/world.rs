@@ -12,6 +12,7 @@ use super::operator::Operator;
 use super::owners::Owners;
 use super::pipeline::Pipeline;
 use super::progress::Transfers;
+use super::read_leases::Clock;
 use super::schedule::Schedule;
 use super::trace::Trace;
 use raftkv::kv::{Answer, Request};
@@ -182,6 +183,7 @@ pub struct Host {
     /// The length of a tick by its clock.
     pub tick: Micros,
     pub fast_until: Micros,
+    pub clock: Clock,
     /// How far its wall clock is from true time, in milliseconds.
     pub wall_offset_ms: i64,
     /// Until when its disk is slow, and how slow.
@@ -208,6 +210,8 @@ pub struct World {
     pub owners: Owners,
     pub copies: Copies,
     pub judge: Judge,
+    /// If not, only clients notice a read lease that lasts too long.
+    pub judges_read_leases: bool,
     pub faults: Counts,
     pub trace: Trace,
     /// For faults and machines.
@@ -287,6 +291,7 @@ impl Host {
             processes: 0,
             tick: TICK + (TICK as f64 * swarm.drift * (2.0 * rng.f64() - 1.0)) as Micros,
             fast_until: 0,
+            clock: Clock::draw(rng),
             wall_offset_ms: rng.i64(-WALL_OFFSET_MS..=WALL_OFFSET_MS),
             slow: (0, 0),
             full_until: 0,
@@ -322,6 +327,7 @@ impl World {
             operator: Operator::default(),
             pipeline: Pipeline::new(rng.fork()),
             judge: Judge::default(),
+            judges_read_leases: true,
             faults,
             trace: Trace::new(is_told),
             nemesis: rng.fork(),

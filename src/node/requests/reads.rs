@@ -88,7 +88,7 @@ impl Node {
     /// Begins a read. It sees the state after the newest committed entry, and after its client's earlier
     /// writes. The node carries it out when exactly that much is applied, so it sees nothing that its
     /// client writes later. The answer waits until this node has proved that it still led after the read
-    /// arrived. Returns the length in bytes of the requested value.
+    /// arrived, which a read lease does at once. Returns the length in bytes of the requested value.
     pub(in crate::node) fn begin_read(
         &mut self,
         origin: Origin,
@@ -100,18 +100,26 @@ impl Node {
             return 0;
         }
         let id = self.next_id();
-        let is_accepted = self.raft.read_after(id, after);
-        let (Some(read_index), true) = (self.raft.read_index(), is_accepted) else {
+        let Some(read_index) = self.raft.read_index() else {
             self.fail_not_leader(origin);
             return 0;
         };
+        let has_lease = self.raft.has_read_lease() && self.divergence.is_none();
         self.tally.reads += 1;
+        self.tally.lease_reads += u64::from(has_lease);
         let value_bytes = self.value_bytes(&request);
         // Writes that its client made under an earlier leader may be missing from this log.
         let index = read_index.max(after.min(self.raft.log().last().index));
         let is_applied = index == self.machine.applied();
         let found = if is_applied { self.carry_out_read(origin, &request, id) } else { None };
         let wanted = found.unwrap_or(Wanted::Request(request));
+        // It must not overtake earlier reads, which may yet fail and be repeated elsewhere.
+        if has_lease && self.reads.pending.len() == 0 && matches!(wanted, Wanted::Found(_)) {
+            self.answer_read(id, origin, wanted);
+            return value_bytes;
+        }
+        self.raft.read_after(id, after);
+        self.raft.confirm_reads_by_lease();
         self.reads.pending.insert(id, PendingRead { origin, wanted, index, is_confirmed: false });
         if !is_applied {
             self.reads.early.insert((index, id));

@@ -74,10 +74,12 @@ pub enum MessageKind {
     NodeStatus = 0x5a,
     Proof = 0x5b,
     ForwardAllowed = 0x5c,
+    RequestPromise = 0x5d,
+    Promise = 0x5e,
 }
 
 impl MessageKind {
-    pub const ALL: [MessageKind; 45] = [
+    pub const ALL: [MessageKind; 47] = [
         MessageKind::Hello,
         MessageKind::Welcome,
         MessageKind::Refused,
@@ -123,6 +125,8 @@ impl MessageKind {
         MessageKind::NodeStatus,
         MessageKind::Proof,
         MessageKind::ForwardAllowed,
+        MessageKind::RequestPromise,
+        MessageKind::Promise,
     ];
 
     pub fn from_u8(byte: u8) -> Option<Self> {

@@ -21,6 +21,7 @@ use crate::util::payload::{
     read_text,
 };
 use std::rc::Rc;
+use std::time::Duration;
 
 /// The end of terms, log indexes and read rounds. No cluster ever gets there.
 pub const NUMBER_MAX: u64 = INDEX_MAX;
@@ -96,6 +97,21 @@ pub fn encode(message: &PeerMessage, out: &mut Vec<u8>) {
             put_u16(out, *http_port);
             put_bool(out, *stays_learner);
         }
+        PeerMessage::RequestPromise { term, asked_at } => {
+            put_times(out, MessageKind::RequestPromise, *term, &[*asked_at]);
+        }
+        PeerMessage::Promise { term, asked_at, length } => {
+            put_times(out, MessageKind::Promise, *term, &[*asked_at, *length]);
+        }
+    }
+}
+
+/// Times are rounded down to microseconds, which only shortens a read lease.
+fn put_times(out: &mut Vec<u8>, kind: MessageKind, term: Term, times: &[Duration]) {
+    put_u8(out, kind as u8);
+    put_u64(out, term);
+    for time in times {
+        put_u64(out, u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
     }
 }
 
@@ -173,10 +189,21 @@ pub fn decode(payload: &[u8]) -> Result<PeerMessage, Malformed> {
                 stays_learner: reader.bool("whether it stays a learner")?,
             }
         }
+        kind @ (MessageKind::RequestPromise | MessageKind::Promise) => read_promise(kind, &mut reader)?,
         kind => PeerMessage::Raft(read_raft(kind, &mut reader)?),
     };
     reader.finish("message: bytes after its end")?;
     Ok(message)
+}
+
+fn read_promise(kind: MessageKind, reader: &mut Reader<'_>) -> Result<PeerMessage, Malformed> {
+    let term = term_of_message(reader)?;
+    let asked_at = Duration::from_micros(reader.u64("time of the request")?);
+    if kind == MessageKind::RequestPromise {
+        return Ok(PeerMessage::RequestPromise { term, asked_at });
+    }
+    let length = Duration::from_micros(reader.u64("length of the promise")?);
+    Ok(PeerMessage::Promise { term, asked_at, length })
 }
 
 /// A node may forward all that a client may send, and the call of a script, which its runner decodes.

@@ -136,6 +136,8 @@ fn put_requests(view: &View<'_>, out: &mut Exposition) {
     out.counter("raftkv_proposals_total", help, tally.proposals);
     let help = "Reads that this node, leading, has begun to confirm.";
     out.counter("raftkv_reads_total", help, tally.reads);
+    let help = "Those of them that needed no round trip, because of --lease-reads.";
+    out.counter("raftkv_lease_reads_total", help, tally.lease_reads);
     let help = "Requests that this node has passed on to a leader.";
     out.counter("raftkv_forwarded_total", help, tally.forwards);
 }

@@ -28,6 +28,7 @@ use raftkv::protocol::redis::resp::{ARGUMENTS_MAX, INLINE_BYTES_MAX, MULTIBULK_C
 use raftkv::raft::{AppendOutcome, Entry, Member, Membership, Message, Payload, node_id};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 const EXAMPLE_LIMITS: Limits = Limits { key_bytes_max: 4096, value_bytes_max: 1_048_576 };
 
@@ -675,6 +676,14 @@ fn peer_examples() -> Vec<(&'static str, Example)> {
     ]
 }
 
+fn promise_examples() -> Vec<(&'static str, Example)> {
+    let (term, asked_at, length) = (3, Duration::from_secs(1), Duration::from_millis(250));
+    vec![
+        ("request-promise", Example::Peer(PeerMessage::RequestPromise { term, asked_at })),
+        ("promise", Example::Peer(PeerMessage::Promise { term, asked_at, length })),
+    ]
+}
+
 /// The frames. A unit test of `protocol/binary/scripts.rs` checks the call and the outcome in them.
 fn script_examples() -> Vec<(&'static str, Example)> {
     let call = [
@@ -728,6 +737,7 @@ fn examples() -> Vec<(&'static str, Example)> {
         .into_iter()
         .flatten()
         .chain(script_examples())
+        .chain(promise_examples())
         .collect()
 }
 

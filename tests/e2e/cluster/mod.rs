@@ -5,6 +5,7 @@ mod basics;
 mod costs;
 mod forged;
 mod kubernetes;
+mod lease_reads;
 mod leaving;
 mod lines;
 mod members;

@@ -8,6 +8,7 @@ mod costs;
 mod counts;
 mod divergence;
 mod forwards;
+mod lease_reads;
 mod leases;
 mod leaving;
 mod levels;

@@ -17,6 +17,7 @@ use raftkv::protocol::binary::proof::Nonce;
 use raftkv::protocol::redis::CHANNEL_BYTES_MAX;
 use raftkv::raft::{AppendOutcome, Entry, INDEX_MAX, Member, Membership, Message, Payload};
 use std::rc::Rc;
+use std::time::Duration;
 
 pub fn bytes(up_to: usize) -> impl Strategy<Value = Vec<u8>> {
     vec(any::<u8>(), 0..up_to)
@@ -303,6 +304,13 @@ pub fn peer_message() -> impl Strategy<Value = PeerMessage> {
         ),
         (prop::sample::select(&DiskSpace::ALL[..]), any::<u16>()).prop_map(|(disk, http_port)| {
             PeerMessage::NodeStatus { disk, http_port, stays_learner: false }
+        }),
+        (1..NUMBER_MAX, any::<u64>(), any::<Option<u64>>()).prop_map(|(term, asked_at, length)| {
+            let asked_at = Duration::from_micros(asked_at);
+            match length.map(Duration::from_micros) {
+                Some(length) => PeerMessage::Promise { term, asked_at, length },
+                None => PeerMessage::RequestPromise { term, asked_at },
+            }
         }),
     ]
 }

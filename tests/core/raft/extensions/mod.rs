@@ -13,6 +13,7 @@ mod members;
 mod memberships;
 mod pipelining;
 mod promotions;
+mod read_leases;
 mod reads;
 mod refusals;
 mod replies;

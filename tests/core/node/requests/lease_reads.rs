@@ -1,0 +1,90 @@
+//! Reads at a leader that has a read lease, and the messages that give it one.
+
+use super::*;
+use std::time::Duration;
+
+const NOW: Duration = Duration::from_secs(1);
+const PROMISE: Duration = Duration::from_millis(200);
+
+/// Node 2 knows promises. Node 3 is of an older release.
+fn leader_with_the_option() -> Node {
+    let mut node = leader();
+    node.enable_lease_reads(PROMISE);
+    node.set_clock(NOW);
+    node.peer_connected(Peer { version: 7, ..peer(2) });
+    node.peer_connected(Peer { version: 6, ..peer(3) });
+    turn(&mut node);
+    node
+}
+
+fn is_promised(node: &mut Node) {
+    let promise = PeerMessage::Promise { term: 1, asked_at: NOW, length: PROMISE };
+    node.peer_message(node_of(2), promise).expect("it was asked for");
+}
+
+fn tickets_with_values(outgoing: &Outgoing) -> Vec<Ticket> {
+    let values = outgoing.answers.iter().filter(|(_, answer)| matches!(answer, Answer::Value { .. }));
+    values.map(|(ticket, _)| *ticket).collect()
+}
+
+#[test]
+fn older_releases_are_not_asked_for_promises() {
+    let mut messages = tick(&mut leader_with_the_option(), &[]).messages;
+    messages.retain(|(_, message)| matches!(message, PeerMessage::RequestPromise { .. }));
+    assert_eq!(messages, [(node_of(2), PeerMessage::RequestPromise { term: 1, asked_at: NOW })]);
+}
+
+#[test]
+fn a_read_is_answered_in_its_turn_without_a_message_while_the_lease_lasts() {
+    let mut node = leader_with_the_option();
+    is_promised(&mut node);
+    ask(&mut node, 1, get());
+    let outgoing = turn(&mut node);
+    assert_eq!((tickets_with_values(&outgoing), outgoing.messages), (vec![1], vec![]));
+
+    node.set_clock(NOW + PROMISE);
+    ask(&mut node, 2, get());
+    let outgoing = turn(&mut node);
+    assert_eq!(outgoing.answers, []);
+    hear(&mut node, node_of(2), accepted_in_round(1, 1, round_of(&outgoing)));
+    assert_eq!(tickets_with_values(&turn(&mut node)), [2]);
+    assert_eq!((node.tally().reads, node.tally().lease_reads), (2, 1));
+}
+
+#[test]
+fn a_lease_read_does_not_overtake_reads_that_wait_for_a_round() {
+    let mut node = leader_with_the_option();
+    ask(&mut node, 1, get());
+    assert_eq!(turn(&mut node).answers, []);
+    is_promised(&mut node);
+    ask(&mut node, 2, get());
+    assert_eq!(tickets_with_values(&turn(&mut node)), [1, 2]);
+}
+
+#[test]
+fn a_lease_read_waits_for_the_earlier_write_of_its_client() {
+    let mut node = leader_with_the_option();
+    is_promised(&mut node);
+    ask(&mut node, 1, put(b"new"));
+    let after = node.raft().log().last().index;
+    node.request(2, get(), Routing::Forward { client: 1, after });
+    assert_eq!(turn(&mut node).answers, []);
+    let answers = commit(&mut node);
+    let Some((2, Answer::Value { value, .. })) = answers.last() else { panic!("{answers:?}") };
+    assert_eq!(value.as_deref(), Some(&b"new"[..]));
+}
+
+#[test]
+fn a_node_that_drops_its_state_still_gives_promises() {
+    let mut node = follower();
+    node.enable_lease_reads(PROMISE);
+    node.set_clock(NOW);
+    node.start_over();
+    let entries = vec![Entry { term: 2, index: 1, payload: Payload::Noop }];
+    hear(&mut node, node_of(2), append(2, (0, 0), 0, entries));
+    turn(&mut node);
+    let request = PeerMessage::RequestPromise { term: 2, asked_at: Duration::ZERO };
+    node.peer_message(node_of(2), request).expect("it leads");
+    let promise = PeerMessage::Promise { term: 2, asked_at: Duration::ZERO, length: PROMISE };
+    assert!(turn(&mut node).messages.contains(&(node_of(2), promise)));
+}

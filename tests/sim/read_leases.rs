@@ -1,0 +1,134 @@
+//! Lease reads. They trust each machine's monotonic clock, which drifts within the stated bound here. It
+//! is apart from the ticks and the wall clock, which may do anything. Each process draws anew whether it
+//! has the option, and how long its promises are.
+//!
+//! A stale read needs a client at the right node at the right moment. So the rule that is checked is
+//! stricter: no node has a lease once another has been elected in a later term.
+
+use super::faults::{Fault, Swarm};
+use super::world::{Input, MS, Micros, Number, SECOND, World};
+use raftkv::node::Node;
+use raftkv::raft::{CLOCK_DRIFT_PERCENT_MAX, PROMISE_MAX};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+/// The rate of the fastest clock that is allowed, if the slowest has 1.
+const CLOCK_RATE_MAX: f64 = 1.0 + CLOCK_DRIFT_PERCENT_MAX as f64 / 100.0;
+/// In a run with lease reads, one process out of this many lacks the option.
+const PROCESSES_PER_ONE_WITHOUT: u32 = 8;
+
+#[derive(Debug, Clone, Copy)]
+pub struct Clock {
+    /// Since when it runs at this rate, and what it showed then.
+    since: Micros,
+    shown: Duration,
+    rate: f64,
+}
+
+impl Clock {
+    /// Only the extreme rates, because bugs show there first.
+    pub fn draw(rng: &mut fastrand::Rng) -> Clock {
+        let rate = if rng.bool() { 1.0 } else { CLOCK_RATE_MAX };
+        Clock { since: 0, shown: Duration::from_millis(rng.u64(..10_000)), rate }
+    }
+}
+
+impl World {
+    /// What the monotonic clock of a machine shows.
+    pub fn clock(&self, id: Number) -> Duration {
+        let Clock { since, shown, rate } = self.host_ref(id).clock;
+        shown + Duration::from_micros(self.now - since).mul_f64(rate)
+    }
+
+    fn set_clock_rate(&mut self, id: Number, rate: f64) {
+        self.host(id).clock = Clock { since: self.now, shown: self.clock(id), rate };
+    }
+
+    pub fn choose_lease_reads(&mut self, node: &mut Node) {
+        if self.swarm.lease_reads && self.rng.u32(0..PROCESSES_PER_ONE_WITHOUT) > 0 {
+            let promises = [PROMISE_MAX / 5, PROMISE_MAX / 2, PROMISE_MAX, PROMISE_MAX];
+            node.enable_lease_reads(promises[self.rng.usize(0..promises.len())]);
+        }
+    }
+
+    /// Cuts a node off with something that refuses connections in its place, such as a firewall.
+    pub fn seem_to_end(&mut self, id: Number) {
+        let Some(node) = self.node_of(id).filter(|_| self.is_up(id)) else { return };
+        self.faults.add(Fault::SeemsEnded);
+        for other in self.ids().filter(|other| *other != id) {
+            self.network.block(id, other);
+            self.network.block(other, id);
+            self.give(other, Input::Ended(node));
+        }
+    }
+
+    pub fn check_read_leases(&mut self) {
+        if !self.swarm.lease_reads || !self.judges_read_leases {
+            return;
+        }
+        let newest = self.judge.newest_term_led();
+        for id in self.ids() {
+            let Some(process) = self.process_ref(id) else { continue };
+            let node = process.replica.node();
+            let term = node.raft().term();
+            assert!(
+                term >= newest || !node.raft().has_read_lease_at(self.clock(id)),
+                "stale reads: node {id} has a read lease in term {term}, and term {newest} has a leader"
+            );
+            if node.tally().lease_reads > 0 && !self.faults.has(Fault::LeaseRead) {
+                self.faults.add(Fault::LeaseRead);
+            }
+        }
+    }
+}
+
+/// Busy clients, and a leader with a lease that is cut off. Its clock runs at this rate, and all others
+/// at the highest. Only what clients see is judged.
+fn cut_off_a_leader_whose_clock_runs_at(rate: f64, seed: u64) -> World {
+    let mut rng = fastrand::Rng::with_seed(seed);
+    let swarm = Swarm {
+        lease_reads: true,
+        clients: 8,
+        think: 2 * MS,
+        latency: (100, 200),
+        disk_latency: (20, 100),
+        start_spread: 0,
+        ..Swarm::without_faults(&mut rng)
+    };
+    let mut world = World::of(swarm, rng, false);
+    world.judges_read_leases = false;
+    world.start_all();
+    world.wait_for("commits", |world| world.judge.committed() > 10);
+    let leader = world.leader().expect("they have just committed something");
+    for id in world.ids() {
+        world.process(id).expect("it is up").replica.inputs().enable_lease_reads(PROMISE_MAX);
+        world.set_clock_rate(id, if id == leader { rate } else { CLOCK_RATE_MAX });
+    }
+    world.run_until(world.now + 300 * MS, |_| false);
+    assert!(world.process_ref(leader).expect("it is up").replica.node().tally().lease_reads > 0);
+    // Without ticks, it does not notice that it has lost its majority.
+    world.stop_clock(leader, world.now + 2 * SECOND);
+    world.seem_to_end(leader);
+    world.run_until(world.now + SECOND, |_| false);
+    world
+}
+
+const SEEDS: std::ops::Range<u64> = 1..5;
+
+#[test]
+fn clients_read_nothing_stale_at_the_greatest_drift_that_is_allowed() {
+    for seed in SEEDS {
+        let world = cut_off_a_leader_whose_clock_runs_at(1.0, seed);
+        assert!(world.judge.terms_led() > 1, "the others have elected a leader");
+    }
+}
+
+#[test]
+fn clients_read_something_stale_if_a_leaders_clock_is_too_slow() {
+    let finds_stale_read = |seed| {
+        let run = catch_unwind(AssertUnwindSafe(|| cut_off_a_leader_whose_clock_runs_at(0.3, seed)));
+        let rule = run.err().and_then(|panic| panic.downcast::<String>().ok());
+        rule.is_some_and(|rule| rule.starts_with("linearizability"))
+    };
+    assert!(SEEDS.into_iter().any(finds_stale_read));
+}
