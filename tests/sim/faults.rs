@@ -29,7 +29,9 @@ faults! {
     Bridge: "partition: groups joined by one node",
     LinksLag: "links to one node lag",
     LagThenMute: "links to one node lag, and it cannot send",
-    SeemsEnded: "partition: one node seems to have exited",
+    SeemsEnded: "leader cut off, and it seems to have exited",
+    FollowersRestarted: "leader cut off, and all others restart",
+    TransferUnheard: "leader hands over, and hears nothing",
     Healed: "partition healed",
     ConnectionReset: "connection lost",
     RequestLost: "client's request lost",
@@ -187,7 +189,7 @@ impl fmt::Display for Counts {
 pub enum Strike {
     Partition,
     Lag,
-    SeemsEnded,
+    Depose,
     Heal,
     Reset,
     Kill,
@@ -214,7 +216,7 @@ pub enum Strike {
 const STRIKES: [(Strike, Micros); 22] = [
     (Strike::Partition, 500 * MS),
     (Strike::Lag, 500 * MS),
-    (Strike::SeemsEnded, 900 * MS),
+    (Strike::Depose, 700 * MS),
     (Strike::Reset, 400 * MS),
     (Strike::Kill, 900 * MS),
     (Strike::PowerCut, 900 * MS),

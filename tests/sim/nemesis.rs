@@ -2,6 +2,7 @@
 
 use super::disk::{Failure, Operation};
 use super::faults::{Fault, Strike, Swarm};
+use super::read_leases::Deposal;
 use super::world::{CrashPoint, Ending, Event, MS, Micros, Number, World};
 
 const CRASH_POINTS: [CrashPoint; 4] = [
@@ -50,10 +51,7 @@ impl World {
             Strike::Partition | Strike::Lag if ids.len() == 1 => {}
             Strike::Partition => self.partition(&ids, id),
             Strike::Lag => self.lag(id),
-            Strike::SeemsEnded => {
-                self.seem_to_end(id);
-                self.heal_within(1000 * MS);
-            }
+            Strike::Depose => self.depose_leader(),
             Strike::Reset => {
                 let other = ids[self.nemesis.usize(0..ids.len())];
                 self.reset_any(id, other);
@@ -131,6 +129,13 @@ impl World {
             }
             _ => unreachable!("{strike:?} is over at once"),
         }
+    }
+
+    fn depose_leader(&mut self) {
+        let Some(leader) = self.leader() else { return };
+        let how = Deposal::ALL[self.nemesis.usize(0..Deposal::ALL.len())];
+        self.depose(leader, how);
+        self.heal_within(1000 * MS);
     }
 
     /// The machines start again at different times, or all at once.

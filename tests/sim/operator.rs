@@ -135,6 +135,11 @@ impl World {
         self.begin_errand(MemberRequest::Transfer { to }, about);
     }
 
+    /// Asks this leader to choose a successor.
+    pub fn ask_for_transfer_at(&mut self, leader: Number) {
+        self.begin_errand_at(MemberRequest::Transfer { to: None }, leader, Some(leader));
+    }
+
     fn begin_errand(&mut self, request: MemberRequest, about: Number) {
         self.begin_errand_at(request, about, None);
     }

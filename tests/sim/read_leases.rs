@@ -6,7 +6,7 @@
 //! stricter: no node has a lease once another has been elected in a later term.
 
 use super::faults::{Fault, Swarm};
-use super::world::{Input, MS, Micros, Number, SECOND, World};
+use super::world::{Ending, Event, Input, MS, Micros, Number, SECOND, World};
 use raftkv::node::Node;
 use raftkv::raft::{CLOCK_DRIFT_PERCENT_MAX, PROMISE_MAX};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,6 +16,20 @@ use std::time::Duration;
 const CLOCK_RATE_MAX: f64 = 1.0 + CLOCK_DRIFT_PERCENT_MAX as f64 / 100.0;
 /// In a run with lease reads, one process out of this many lacks the option.
 const PROCESSES_PER_ONE_WITHOUT: u32 = 8;
+
+/// Why the followers of a leader may elect another one early.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Deposal {
+    /// Something refuses connections in the leader's place, such as a firewall.
+    SeemsEnded,
+    /// They restart, and forget their promises.
+    Restart,
+    Transfer,
+}
+
+impl Deposal {
+    pub const ALL: [Deposal; 3] = [Deposal::SeemsEnded, Deposal::Restart, Deposal::Transfer];
+}
 
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
@@ -51,14 +65,31 @@ impl World {
         }
     }
 
-    /// Cuts a node off with something that refuses connections in its place, such as a firewall.
-    pub fn seem_to_end(&mut self, id: Number) {
-        let Some(node) = self.node_of(id).filter(|_| self.is_up(id)) else { return };
-        self.faults.add(Fault::SeemsEnded);
-        for other in self.ids().filter(|other| *other != id) {
-            self.network.block(id, other);
-            self.network.block(other, id);
-            self.give(other, Input::Ended(node));
+    /// The leader hears nothing any more, and the others have a reason to replace it before its lease
+    /// ends.
+    pub fn depose(&mut self, leader: Number, how: Deposal) {
+        let others: Vec<Number> = self.ids().filter(|other| *other != leader).collect();
+        for &other in &others {
+            self.network.block(other, leader);
+        }
+        if how == Deposal::Transfer {
+            self.faults.add(Fault::TransferUnheard);
+            return self.ask_for_transfer_at(leader);
+        }
+        // Without ticks, it does not notice that it has lost its majority.
+        self.stop_clock(leader, self.now + SECOND);
+        let is_restart = how == Deposal::Restart;
+        self.faults.add(if is_restart { Fault::FollowersRestarted } else { Fault::SeemsEnded });
+        for other in others {
+            self.network.block(leader, other);
+            if is_restart {
+                self.end_process(other, Ending::Process, None);
+                self.schedule(self.now + MS, Event::Start(other));
+            } else {
+                // What the leader has sent arrives first.
+                let at = self.now + 2 * self.swarm.latency.1;
+                self.schedule(at, Event::Arrive(other, Input::Ended(self.known_node_of(leader))));
+            }
         }
     }
 
@@ -82,9 +113,9 @@ impl World {
     }
 }
 
-/// Busy clients, and a leader with a lease that is cut off. Its clock runs at this rate, and all others
-/// at the highest. Only what clients see is judged.
-fn cut_off_a_leader_whose_clock_runs_at(rate: f64, seed: u64) -> World {
+/// Three nodes with the option, and busy clients. The leader's clock runs at this rate, and all others at
+/// the highest. Returns the leader, which has a lease.
+fn leader_whose_clock_runs_at(rate: f64, seed: u64) -> (World, Number) {
     let mut rng = fastrand::Rng::with_seed(seed);
     let swarm = Swarm {
         lease_reads: true,
@@ -93,10 +124,10 @@ fn cut_off_a_leader_whose_clock_runs_at(rate: f64, seed: u64) -> World {
         latency: (100, 200),
         disk_latency: (20, 100),
         start_spread: 0,
+        election_ticks: 10,
         ..Swarm::without_faults(&mut rng)
     };
     let mut world = World::of(swarm, rng, false);
-    world.judges_read_leases = false;
     world.start_all();
     world.wait_for("commits", |world| world.judge.committed() > 10);
     let leader = world.leader().expect("they have just committed something");
@@ -104,29 +135,31 @@ fn cut_off_a_leader_whose_clock_runs_at(rate: f64, seed: u64) -> World {
         world.process(id).expect("it is up").replica.inputs().enable_lease_reads(PROMISE_MAX);
         world.set_clock_rate(id, if id == leader { rate } else { CLOCK_RATE_MAX });
     }
-    world.run_until(world.now + 300 * MS, |_| false);
-    assert!(world.process_ref(leader).expect("it is up").replica.node().tally().lease_reads > 0);
-    // Without ticks, it does not notice that it has lost its majority.
-    world.stop_clock(leader, world.now + 2 * SECOND);
-    world.seem_to_end(leader);
-    world.run_until(world.now + SECOND, |_| false);
-    world
+    world.run_until(world.now + 100 * MS, |_| false);
+    assert!(world.process_ref(leader).expect("it is up").replica.node().raft().has_read_lease());
+    (world, leader)
 }
 
 const SEEDS: std::ops::Range<u64> = 1..5;
 
 #[test]
-fn clients_read_nothing_stale_at_the_greatest_drift_that_is_allowed() {
-    for seed in SEEDS {
-        let world = cut_off_a_leader_whose_clock_runs_at(1.0, seed);
-        assert!(world.judge.terms_led() > 1, "the others have elected a leader");
+fn no_lease_outlasts_its_leader_at_the_greatest_drift_that_is_allowed() {
+    for (seed, how) in SEEDS.flat_map(|seed| Deposal::ALL.map(|how| (seed, how))) {
+        let (mut world, leader) = leader_whose_clock_runs_at(1.0, seed);
+        world.depose(leader, how);
+        world.wait_for("another leader", |world| world.judge.terms_led() > 1);
+        world.run_until(world.now + 200 * MS, |_| false);
     }
 }
 
 #[test]
 fn clients_read_something_stale_if_a_leaders_clock_is_too_slow() {
     let finds_stale_read = |seed| {
-        let run = catch_unwind(AssertUnwindSafe(|| cut_off_a_leader_whose_clock_runs_at(0.3, seed)));
+        let (mut world, leader) = leader_whose_clock_runs_at(0.3, seed);
+        world.judges_read_leases = false;
+        world.depose(leader, Deposal::SeemsEnded);
+        let end = world.now + SECOND;
+        let run = catch_unwind(AssertUnwindSafe(|| world.run_until(end, |_| false)));
         let rule = run.err().and_then(|panic| panic.downcast::<String>().ok());
         rule.is_some_and(|rule| rule.starts_with("linearizability"))
     };
