@@ -76,7 +76,7 @@ impl Network {
         self.blocked.insert((from, to));
     }
 
-    pub fn lag(&mut self, to: NodeId, until: Micros, lag: Micros) {
+    pub fn lag(&mut self, to: Number, until: Micros, lag: Micros) {
         self.lags.insert(to, (until, lag));
     }
 
@@ -160,7 +160,7 @@ impl World {
 
     fn carry(&mut self, from: Number, to: NodeId, bound_to: Option<ConnId>, bytes: Rc<[u8]>) {
         let mut at = self.now + self.network.latency(&self.swarm);
-        if let Some((until, lag)) = self.network.lags.get(&to)
+        if let Some((until, lag)) = self.network.lags.get(&number(to))
             && self.now < *until
         {
             at += lag;
