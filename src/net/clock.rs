@@ -5,5 +5,5 @@ use std::time::Duration;
 
 /// The time since the machine started. Unlike `Instant`, it goes on while the machine is suspended.
 pub(crate) fn since_boot() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::Boottime)).expect("the time since the boot is positive")
+    Duration::try_from(clock_gettime(ClockId::Boottime)).expect("the boot lies in the past")
 }

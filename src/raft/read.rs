@@ -168,7 +168,8 @@ impl Raft {
     /// the term of its question when it gets this answer. If it does not know yet that so much is
     /// committed, it hears that in the same turn. A read lease does instead of the majority.
     pub fn read_index_for(&mut self, asker: NodeId) -> Option<Index> {
-        let suffice = self.is_majority(|id| id == self.config.id || id == asker) || self.has_read_lease();
+        let suffice =
+            self.is_majority(|id| id == self.config.id || id == asker) || self.has_read_lease();
         let RoleState::Leader(leadership) = &mut self.role else { return None };
         if !suffice || !leadership.knows_commit(self.commit_index) {
             return None;

@@ -21,7 +21,7 @@
 //!   overlaps with every majority that could elect another leader, as for a commit.
 
 use super::role::RoleState;
-use super::{Distrust, NodeId, Raft, Term};
+use super::{ConfirmedRead, Distrust, NodeId, Raft, Term};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -144,10 +144,12 @@ impl Raft {
     pub fn has_read_lease_at(&self, now: Duration) -> bool {
         let RoleState::Leader(leadership) = &self.role else { return false };
         let lease = &leadership.lease;
-        let is_bound = |id| id == self.config.id || lease.ends.get(&id).is_some_and(|end| now < *end);
+        let is_bound =
+            |id| id == self.config.id || lease.ends.get(&id).is_some_and(|end| now < *end);
         // Before its first commit, a leader knows neither the commit index nor whether a membership of
         // an earlier leader may still win (thesis 4.1).
-        self.commit_index >= leadership.first_index && !lease.is_given_up && self.is_majority(is_bound)
+        let knows_commit = self.commit_index >= leadership.first_index;
+        knows_commit && !lease.is_given_up && self.is_majority(is_bound)
     }
 
     /// Confirms all reads that wait, if this node has the lease. So none overtakes an earlier one.
@@ -156,6 +158,6 @@ impl Raft {
             return;
         };
         let (ids, index) = (leadership.reads.take_all(), self.commit_index);
-        self.confirmed_reads.extend(ids.into_iter().map(|id| super::ConfirmedRead { id, index }));
+        self.confirmed_reads.extend(ids.into_iter().map(|id| ConfirmedRead { id, index }));
     }
 }

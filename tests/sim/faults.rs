@@ -241,6 +241,9 @@ const STRIKES: [(Strike, Micros); 22] = [
 /// The interval between two steps of an operator who replaces all disks.
 const MOVE_EVERY: Micros = 40 * MS;
 
+/// Half of the runs with lease reads depose their leader this often, beside their other faults.
+const DEPOSE_EVERY: Micros = 400 * MS;
+
 /// No run has more machines.
 pub const NODES_MAX: usize = 7;
 
@@ -384,7 +387,7 @@ impl Swarm {
         let strikes = mood.strikes(rng);
         let nodes = [1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5][rng.usize(0..14)];
         let duration = rng.u64(2 * SECOND..=10 * SECOND);
-        let swarm = Swarm {
+        let mut swarm = Swarm {
             nodes,
             nodes_max: nodes.max([3, 4, 5, 5, 5, NODES_MAX as u64][rng.usize(0..6)]),
             auto_members: rng.u32(0..5) > 0,
@@ -427,7 +430,10 @@ impl Swarm {
             lease_reads: rng.bool(),
             liar: Liar::draw(&mut rng.clone().fork(), nodes),
         };
-        let swarm = Swarm { lease_reads: swarm.lease_reads && swarm.liar.is_none(), ..swarm };
+        swarm.lease_reads &= swarm.liar.is_none();
+        if swarm.lease_reads && rng.bool() {
+            swarm.strikes.push((Strike::Depose, DEPOSE_EVERY));
+        }
         if rng.clone().u32(0..12) == 0 { swarm.moving() } else { swarm }
     }
 

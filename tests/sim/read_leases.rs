@@ -104,7 +104,7 @@ impl World {
             let term = node.raft().term();
             assert!(
                 term >= newest || !node.raft().has_read_lease_at(self.clock(id)),
-                "stale reads: node {id} has a read lease in term {term}, and term {newest} has a leader"
+                "stale reads: node {id} has a lease in term {term}, and term {newest} has a leader"
             );
             if node.tally().lease_reads > 0 && !self.faults.has(Fault::LeaseRead) {
                 self.faults.add(Fault::LeaseRead);

@@ -189,7 +189,9 @@ pub fn decode(payload: &[u8]) -> Result<PeerMessage, Malformed> {
                 stays_learner: reader.bool("whether it stays a learner")?,
             }
         }
-        kind @ (MessageKind::RequestPromise | MessageKind::Promise) => read_promise(kind, &mut reader)?,
+        kind @ (MessageKind::RequestPromise | MessageKind::Promise) => {
+            read_promise(kind, &mut reader)?
+        }
         kind => PeerMessage::Raft(read_raft(kind, &mut reader)?),
     };
     reader.finish("message: bytes after its end")?;

@@ -23,7 +23,8 @@ fn is_promised(node: &mut Node) {
 }
 
 fn tickets_with_values(outgoing: &Outgoing) -> Vec<Ticket> {
-    let values = outgoing.answers.iter().filter(|(_, answer)| matches!(answer, Answer::Value { .. }));
+    let values =
+        outgoing.answers.iter().filter(|(_, answer)| matches!(answer, Answer::Value { .. }));
     values.map(|(ticket, _)| *ticket).collect()
 }
 
