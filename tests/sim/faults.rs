@@ -383,6 +383,7 @@ impl Swarm {
     pub fn draw(rng: &mut fastrand::Rng) -> Swarm {
         let mut mood = Mood::draw(rng);
         let base = [200, 500, 2 * MS, 8 * MS][rng.usize(0..4)];
+        let longest = base * rng.u64(1..=4);
         let election_ticks = rng.u32(10..=20);
         let strikes = mood.strikes(rng);
         let nodes = [1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5][rng.usize(0..14)];
@@ -400,7 +401,7 @@ impl Swarm {
             election_ticks,
             append_bytes_max: rng.usize(1..=8) * 150,
             inflight_messages_max: rng.usize(1..=5),
-            latency: (base / 2, base * rng.u64(1..=4)),
+            latency: (base / 2, longest),
             ordered: rng.u32(0..3) == 0,
             loss: mood.probability(0.05),
             delay: mood.probability(0.08),
@@ -411,7 +412,7 @@ impl Swarm {
             snapshot_log_bytes: [100, 200, 400, 1000, 4000][rng.usize(0..5)],
             // On the slowest network, the smallest pieces would take longer than a cluster may take to
             // recover.
-            snapshot_piece_bytes: [20, 100, 400, 4096][rng.usize(0..4)].max(base as usize / 80),
+            snapshot_piece_bytes: [20, 100, 400, 4096][rng.usize(0..4)].max(longest as usize / 80),
             disk_latency: [(20, 100), (100, 400), (500, 3 * MS)][rng.usize(0..3)],
             down_max: rng.u64(20..=1500) * MS,
             recovery_crash: mood.probability(0.3),
