@@ -81,10 +81,7 @@ pub fn encode(message: &PeerMessage, out: &mut Vec<u8>) {
             put_standing(out, *standing);
         }
         PeerMessage::Acknowledged { leader_term, index, term } => {
-            put_u8(out, MessageKind::Acknowledged as u8);
-            for number in [leader_term, index, term] {
-                put_u64(out, *number);
-            }
+            put_numbers(out, MessageKind::Acknowledged, &[*leader_term, *index, *term]);
         }
         PeerMessage::Published { channel, message } => {
             put_u8(out, MessageKind::Published as u8);
@@ -98,21 +95,22 @@ pub fn encode(message: &PeerMessage, out: &mut Vec<u8>) {
             put_bool(out, *stays_learner);
         }
         PeerMessage::RequestPromise { term, asked_at } => {
-            put_times(out, MessageKind::RequestPromise, *term, &[*asked_at]);
+            put_numbers(out, MessageKind::RequestPromise, &[*term, micros(asked_at)]);
         }
         PeerMessage::Promise { term, asked_at, length } => {
-            put_times(out, MessageKind::Promise, *term, &[*asked_at, *length]);
+            put_numbers(out, MessageKind::Promise, &[*term, micros(asked_at), micros(length)]);
         }
     }
 }
 
-/// Times are rounded down to microseconds, which only shortens a read lease.
-fn put_times(out: &mut Vec<u8>, kind: MessageKind, term: Term, times: &[Duration]) {
+fn put_numbers(out: &mut Vec<u8>, kind: MessageKind, numbers: &[u64]) {
     put_u8(out, kind as u8);
-    put_u64(out, term);
-    for time in times {
-        put_u64(out, u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
-    }
+    numbers.iter().for_each(|number| put_u64(out, *number));
+}
+
+/// It is rounded down, which only shortens a read lease.
+fn micros(time: &Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
 fn disk_code(disk: DiskSpace) -> u8 {
