@@ -113,8 +113,8 @@ impl World {
     }
 }
 
-/// Three nodes with the option, and busy clients. The leader's clock runs at this rate, and all others at
-/// the highest. Returns the leader, which has a lease.
+/// Three nodes with the option, and busy clients. The leader's clock runs at this rate, and all others
+/// at the highest. Returns the leader, which has a lease.
 fn leader_whose_clock_runs_at(rate: f64, seed: u64) -> (World, Number) {
     let mut rng = fastrand::Rng::with_seed(seed);
     let swarm = Swarm {
