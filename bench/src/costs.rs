@@ -1,8 +1,8 @@
-//! What requests cost the leader. A script that releases a lock stands beside a SET, and a GET at a follower
-//! beside one at the leader. All take turns on one cluster.
+//! What requests cost the leader. A script that releases a lock stands beside a SET, and a GET at a
+//! follower beside one at the leader. All take turns on one cluster.
 
 use crate::load::{self, Mark, Work, key};
-use crate::report::median;
+use crate::report::{figure, median};
 use crate::servers::{Cluster, Kind, ask};
 use crate::suite::fill;
 use crate::wire::{Received, Resp, Wire, command};
@@ -15,15 +15,15 @@ use std::rc::Rc;
 const LOCK_VALUE_BYTES: usize = 32;
 /// More keys than scripts can delete in a round.
 const LOCKS: u64 = 400_000;
-/// The node knows this script, and does not need to run it.
-const KNOWN: &[u8] = b"if redis.call('get', KEYS[1]) == ARGV[1] then \
+/// The script with which most libraries release a lock.
+const USUAL: &[u8] = b"if redis.call('get', KEYS[1]) == ARGV[1] then \
     return redis.call('del', KEYS[1]) else return 0 end";
 const OTHER: &[u8] = b"if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end \
     return redis.call('del', KEYS[1])";
 /// What is measured, and the row that it is compared with.
 const ROWS: [(&str, Option<usize>); 7] = [
     ("SET", None),
-    ("release of a lock by a known script", Some(0)),
+    ("release of a lock by the usual script", Some(0)),
     ("... by another script", Some(0)),
     ("GET", None),
     ("GET at a follower", Some(3)),
@@ -98,7 +98,7 @@ pub fn run(options: &Options) -> Result<(), String> {
     let leader = cluster.leader().ok_or("nobody leads")?;
     let nodes = cluster.addresses();
     let (leading, follower) = (nodes[leader], nodes[(leader + 1) % nodes.len()]);
-    let hashes = [load_script(leading, KNOWN)?, load_script(leading, OTHER)?];
+    let hashes = [load_script(leading, USUAL)?, load_script(leading, OTHER)?];
     let resp = || Kind::Raftkv.wire();
     let small = Work { value_bytes: LOCK_VALUE_BYTES, keys: LOCKS, ..options.work.clone() };
     let reads = Work { reads_percent: 100, ..small.clone() };
@@ -146,12 +146,9 @@ fn report(rounds: &[[Cost; ROWS.len()]]) {
             continue;
         };
         let ratio = |what: fn(&Cost) -> f64| {
-            median(rounds.iter().map(|round| what(&round[at]) / what(&round[base])))
+            figure(median(rounds.iter().map(|round| what(&round[at]) / what(&round[base]))), 2)
         };
         let (speeds, times) = (ratio(|cost| cost.per_second), ratio(|cost| cost.leader_us));
-        println!(
-            "| {name} | {speed:.0} | {time:.1} | {} | {speeds:.2} | {times:.2} |",
-            ROWS[base].0
-        );
+        println!("| {name} | {speed:.0} | {time:.1} | {} | {speeds} | {times} |", ROWS[base].0);
     }
 }

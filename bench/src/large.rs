@@ -1,60 +1,30 @@
 //! Requests that take many turns, under a writer: a full list, a count, the last key, a sorted list, and
 //! the deletion of half of all keys. All are sent to a follower.
 
-use crate::Options;
 use crate::process::{peak_kib, usage};
+use crate::redis::{self, Redis, Words};
 use crate::servers::{Cluster, Kind, metrics};
 use crate::turns::Turns;
-use crate::wire::{Etcd, Received, Wire, command};
+use crate::wire::{Etcd, Received, Wire};
+use crate::{Options, data};
 use raftkv::util::protobuf::{put_bytes, put_number};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::io::{Read, Write};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// About this many bytes of keys and values go into one `MSET`, which has at most 500 pairs.
-const BATCH_BYTES: usize = 256 * 1024;
-const TIMEOUT: Duration = Duration::from_secs(300);
 /// The pause between two writes of the writer.
 const WRITER_PAUSE: Duration = Duration::from_millis(1);
+/// Nodes free memory after they have answered. Their turns in this time still count for the operation.
+const AFTERMATH: Duration = Duration::from_millis(500);
 
 fn key(number: u64) -> Vec<u8> {
     format!("/large/{number:09}").into()
 }
 
-/// One Redis command at a time.
-struct Redis(BufReader<TcpStream>);
-
-impl Redis {
-    fn connect(node: SocketAddr) -> Result<Self, String> {
-        let stream = TcpStream::connect(node).map_err(|error| error.to_string())?;
-        stream.set_read_timeout(Some(TIMEOUT)).map_err(|error| error.to_string())?;
-        Ok(Redis(BufReader::new(stream)))
-    }
-
-    fn write(&mut self, words: &[&[u8]]) -> Result<(), String> {
-        let (mut request, mut reply) = (Vec::new(), String::new());
-        command(words, &mut request);
-        self.0.get_mut().write_all(&request).map_err(|error| error.to_string())?;
-        self.0.read_line(&mut reply).map_err(|error| error.to_string())?;
-        if reply == "+OK\r\n" { Ok(()) } else { Err(reply.trim().to_owned()) }
-    }
-}
-
-fn fill(node: SocketAddr, keys: u64, value: &[u8]) -> Result<String, String> {
-    let mut redis = Redis::connect(node)?;
-    let batch = (BATCH_BYTES / (value.len() + 16)).clamp(1, 500);
-    for first in (0..keys).step_by(batch) {
-        let names: Vec<Vec<u8>> = (first..keys.min(first + batch as u64)).map(key).collect();
-        let pairs = names.iter().flat_map(|name| [&name[..], value]);
-        redis.write(&std::iter::once(&b"MSET"[..]).chain(pairs).collect::<Vec<_>>())?;
-    }
-    Ok(format!("{keys} keys"))
-}
-
 /// Makes one call, and says how long its answer is.
 fn call(node: SocketAddr, method: &str, request: &[u8]) -> Result<String, String> {
-    let mut stream = Redis::connect(node)?.0.into_inner();
+    let mut stream = redis::connect(node)?;
     let (mut wire, mut out, mut inbox) = (Etcd::default(), Vec::new(), Vec::new());
     wire.greet(&mut out);
     wire.call(format!("/etcdserverpb.KV/{method}").as_bytes(), request, &mut out);
@@ -97,67 +67,97 @@ fn newest_term(nodes: &[SocketAddr]) -> u64 {
     nodes.iter().filter_map(term).max().unwrap_or(0)
 }
 
+pub fn print_header() {
+    println!(
+        "| operation | result | s | CPU s | elections | peak RSS, MiB | longest turn of any node | \
+         without syncs |"
+    );
+    println!("|---|---|---:|---:|---:|---:|---|---|");
+}
+
 /// Prints one row of the table. Returns whether the operation has succeeded.
-fn measure(cluster: &Cluster, name: &str, run: impl FnOnce() -> Result<String, String>) -> bool {
+pub fn measure(
+    cluster: &Cluster,
+    name: &str,
+    run: impl FnOnce() -> Result<String, String>,
+) -> bool {
     let (nodes, pids) = (cluster.addresses(), cluster.pids());
-    let (turns, term, cpu) = (Turns::of(&nodes), newest_term(&nodes), usage(&pids).cpu_seconds);
+    let histograms = || [Turns::of(&nodes).merged(), Turns::unsynced(&nodes).merged()];
+    let (before, term, cpu) = (histograms(), newest_term(&nodes), usage(&pids).cpu_seconds);
     let begun = Instant::now();
     let result = run();
     let seconds = begun.elapsed().as_secs_f64();
+    let result = cluster.await_applied().and(result);
+    let cpu = usage(&pids).cpu_seconds - cpu;
+    std::thread::sleep(AFTERMATH);
+    let after = histograms();
     println!(
-        "| {name} | {} | {seconds:.2} | {:.2} | {} | {} | {} |",
+        "| {name} | {} | {seconds:.3} | {cpu:.2} | {} | {} | {} | {} |",
         result.clone().unwrap_or_else(|error| format!("FAILED: {error}")),
-        usage(&pids).cpu_seconds - cpu,
         newest_term(&nodes).saturating_sub(term),
         pids.iter().map(|pid| peak_kib(*pid)).max().unwrap_or(0) / 1024,
-        Turns::of(&nodes).since(&turns),
+        after[0].since(&before[0]),
+        after[1].since(&before[1]),
     );
     result.is_ok()
 }
 
+/// Runs `operations`, which says whether all have succeeded, while a client sends one write after
+/// another.
+pub fn under_writer(
+    leader: SocketAddr,
+    write: impl Fn() -> Words + Sync,
+    operations: impl FnOnce() -> bool,
+) -> Result<(), String> {
+    let mut redis = Redis::connect(leader)?;
+    let is_done = AtomicBool::new(false);
+    let (mut writes, mut longest, mut errors) = (0, Duration::ZERO, Vec::new());
+    let has_succeeded = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                let begun = Instant::now();
+                errors.extend(redis.call(&write()).err());
+                (writes, longest) = (writes + 1, longest.max(begun.elapsed()));
+                std::thread::sleep(WRITER_PAUSE);
+            }
+        });
+        let has_succeeded = operations();
+        is_done.store(true, Ordering::Relaxed);
+        has_succeeded
+    });
+    println!("\nThe writer has made {writes} writes. The longest took {} ms.", longest.as_millis());
+    match errors.first() {
+        Some(first) => Err(format!("{} writes have failed, the first with: {first}", errors.len())),
+        None if has_succeeded => Ok(()),
+        None => Err("an operation has failed".to_owned()),
+    }
+}
+
 pub fn run(options: &Options) -> Result<(), String> {
-    let (keys, value) = (options.work.keys, vec![b'v'; options.work.value_bytes]);
+    let (keys, value_bytes) = (options.work.keys, options.work.value_bytes);
     let size = options.nodes.unwrap_or(3);
     let cluster = Cluster::start(Kind::Raftkv, size, &options.raftkv, &options.data)?;
-    let (nodes, leader) = (cluster.addresses(), cluster.leader().ok_or("no leader")?);
-    let (leader, follower) = (nodes[leader], nodes[(leader + 1) % size]);
-    println!("{keys} keys with values of {} bytes, {size} nodes\n", value.len());
-    println!(
-        "| operation | result | s | CPU s | elections | peak RSS, MiB | longest turn by node |"
-    );
-    println!("|---|---|---|---|---|---|---|");
-    if !measure(&cluster, "load", || fill(leader, keys, &value)) {
+    let nodes = cluster.addresses();
+    let (leader, follower) = (nodes[cluster.await_writable()?], nodes[cluster.follower()?]);
+    println!("{keys} keys with values of {value_bytes} bytes, {size} nodes\n");
+    print_header();
+    let load = || redis::load(leader, data::strings(keys, key, value_bytes));
+    if !measure(&cluster, "load", || load().map(|()| format!("{keys} keys"))) {
         return Err("the keys could not be loaded".to_owned());
     }
-    let (is_done, written) = (AtomicBool::new(false), AtomicU64::new(0));
-    let write = || -> Result<(), String> {
-        let mut redis = Redis::connect(leader)?;
-        while !is_done.load(Ordering::Relaxed) {
-            redis.write(&[b"SET", &key(fastrand::u64(keys / 2..keys)), &value])?;
-            written.fetch_add(1, Ordering::Relaxed);
-            std::thread::sleep(WRITER_PAUSE);
-        }
-        Ok(())
-    };
-    std::thread::scope(|scope| {
-        let writer = scope.spawn(write);
-        let operations = [
-            ("list", "Range", range(keys, &[])),
-            ("count", "Range", range(keys, &[(9, 1)])),
-            ("last key", "Range", range(keys, &[(3, 1), (5, 2)])),
-            ("newest 100 keys", "Range", range(keys, &[(3, 100), (5, 2), (6, 3)])),
-            ("delete half", "DeleteRange", range(keys / 2, &[])),
-            ("list the rest", "Range", range(keys, &[])),
-        ];
+    let operations = [
+        ("list", "Range", range(keys, &[])),
+        ("count", "Range", range(keys, &[(9, 1)])),
+        ("last key", "Range", range(keys, &[(3, 1), (5, 2)])),
+        ("newest 100 keys", "Range", range(keys, &[(3, 100), (5, 2), (6, 3)])),
+        ("delete half", "DeleteRange", range(keys / 2, &[])),
+        ("list the rest", "Range", range(keys, &[])),
+    ];
+    let write = || vec!["SET".into(), key(fastrand::u64(keys / 2..keys)), vec![b'v'; value_bytes]];
+    under_writer(leader, write, || {
         let results = operations.map(|(name, method, asked)| {
             measure(&cluster, name, || call(follower, method, &asked))
         });
-        is_done.store(true, Ordering::Relaxed);
-        writer
-            .join()
-            .expect("it does not panic")
-            .map_err(|error| format!("the writer: {error}"))?;
-        println!("\nThe writer has made {} writes.", written.load(Ordering::Relaxed));
-        if results.contains(&false) { Err("an operation has failed".to_owned()) } else { Ok(()) }
+        !results.contains(&false)
     })
 }

@@ -81,8 +81,9 @@ impl Bench<'_> {
         // overload.
         let once = self.part("open loop, as much as that", &open(capacity))?.per_second();
         let twice = self.part(TWICE, &open(TIMES * capacity))?.per_second();
-        println!("kept: {:.0} % of the open loop's {once:.0}/s", 100.0 * twice / once);
-        println!("      {:.0} % of the closed loop's {capacity:.0}/s", 100.0 * twice / capacity);
+        let percent_of = |whole: f64| crate::report::figure(100.0 * twice / whole, 0);
+        println!("kept: {} % of the open loop's {once:.0}/s", percent_of(once));
+        println!("      {} % of the closed loop's {capacity:.0}/s", percent_of(capacity));
         Ok(())
     }
 

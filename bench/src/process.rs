@@ -1,6 +1,7 @@
 //! What the kernel knows about a process.
 
 use std::fs;
+use std::time::Duration;
 
 /// Clock ticks a second, for all programs on Linux (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -31,6 +32,21 @@ fn usage_of(pid: u32) -> Usage {
         cpu_seconds: (ticks(11) + ticks(12)) / TICKS_PER_SECOND,
         written_bytes: field(&io, "write_bytes:").unwrap_or(0),
     }
+}
+
+/// The CPU time of the threads that a process has now. Unlike [`usage`], it is exact for short rounds.
+pub fn threads_cpu(pid: u32) -> Duration {
+    let of_thread = |thread: fs::DirEntry| {
+        let stat = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+        stat.split(' ').next()?.parse().ok().map(Duration::from_nanos)
+    };
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads.filter_map(of_thread).sum()
+}
+
+/// Whether a child has exited. It remains a zombie until its parent waits for it.
+pub fn has_exited(pid: u32) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|said| said.contains("State:\tZ"))
 }
 
 /// Resident memory, in KiB.

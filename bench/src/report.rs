@@ -41,6 +41,21 @@ impl Round {
     }
 }
 
+/// A number with commas between its thousands. A ratio to zero, or the median of nothing, is a dash.
+pub fn figure(value: f64, decimals: usize) -> String {
+    if !value.is_finite() {
+        return "-".to_owned();
+    }
+    let mut text = format!("{value:.decimals$}");
+    let mut at = text.find('.').unwrap_or(text.len());
+    while at > 3 {
+        at -= 3;
+        text.insert(at, ',');
+    }
+    text
+}
+
+/// If there may be no values, print the result with [`figure`].
 pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);

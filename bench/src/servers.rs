@@ -1,8 +1,10 @@
-//! Starts and stops the servers: raftkv, and those that Debian has. They run on loopback with their
-//! usual durable settings, and share one folder.
+//! Starts and stops the servers. They run on loopback with their usual durable settings, and share one
+//! folder.
 
+use crate::delay::Forwarder;
 use crate::process;
 use crate::wire::{Etcd, Received, Resp, Wire, ZooKeeper};
+use raftkv::client::{Client, ClientConfig};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -13,13 +15,17 @@ use std::time::{Duration, Instant};
 
 /// How long a cluster may take to accept a write.
 const START_PATIENCE: Duration = Duration::from_secs(60);
-const ZOOKEEPER_CLASSES: &str = "/usr/share/java/zookeeper.jar";
+/// How long nodes may take for what grows with their data, and how often they are asked meanwhile.
+const DATA_TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+pub const ZOOKEEPER_CLASSES: &str = "/usr/share/java/zookeeper.jar";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Raftkv,
     /// Another build of raftkv, to compare with.
     Before,
+    /// Valkey or Redis.
     Redis,
     Etcd,
     ZooKeeper,
@@ -44,13 +50,12 @@ impl Kind {
         if self == Kind::Redis { 1 } else { 3 }
     }
 
-    pub fn is_installed(self) -> bool {
-        match self {
-            Kind::Raftkv | Kind::Before => true,
-            Kind::Redis => Path::new("/usr/bin/redis-server").exists(),
-            Kind::Etcd => Path::new("/usr/bin/etcd").exists(),
-            Kind::ZooKeeper => Path::new(ZOOKEEPER_CLASSES).exists(),
-        }
+    fn is_raftkv(self) -> bool {
+        matches!(self, Kind::Raftkv | Kind::Before)
+    }
+
+    pub fn speaks_resp(self) -> bool {
+        self.is_raftkv() || self == Kind::Redis
     }
 
     pub fn wire(self) -> Box<dyn Wire> {
@@ -60,6 +65,15 @@ impl Kind {
             Kind::ZooKeeper => Box::new(ZooKeeper::default()),
         }
     }
+}
+
+/// How a cluster differs from the usual one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Setup {
+    /// More words for the command line of each node.
+    pub flags: &'static [&'static str],
+    /// The delay between the nodes of raftkv or etcd. Clients are not delayed.
+    pub round_trip: Duration,
 }
 
 struct Node {
@@ -73,27 +87,49 @@ pub struct Cluster {
     pub kind: Kind,
     nodes: Vec<Node>,
     folder: PathBuf,
+    _links: Vec<Forwarder>,
 }
 
 impl Cluster {
     /// Starts all nodes with empty folders, and waits until one of them accepts writes.
-    pub fn start(kind: Kind, nodes: usize, raftkv: &Path, data: &Path) -> Result<Self, String> {
+    pub fn start(kind: Kind, nodes: usize, program: &Path, data: &Path) -> Result<Self, String> {
+        Self::start_with(kind, nodes, program, data, Setup::default())
+    }
+
+    pub fn start_with(
+        kind: Kind,
+        nodes: usize,
+        program: &Path,
+        data: &Path,
+        setup: Setup,
+    ) -> Result<Self, String> {
         let folder = data.join(format!("raftkv-bench-{}-{}", kind.name(), std::process::id()));
         let _ = fs::remove_dir_all(&folder);
         fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         let ports = free_ports(nodes * 3);
+        let address = |at: usize| SocketAddr::from(([127, 0, 0, 1], ports[at]));
+        let links = (0..nodes).filter(|_| !setup.round_trip.is_zero()).map(|number| {
+            let back = address(number * 3 + peer_port(kind));
+            Forwarder::start(address(number * 3 + FORWARDER_PORT), back, setup.round_trip)
+        });
+        let links = links.collect::<Result<_, _>>().map_err(|error| error.to_string())?;
         let nodes = (0..nodes)
             .map(|number| Node {
                 child: None,
-                client: SocketAddr::from(([127, 0, 0, 1], ports[number * 3])),
-                command: command(kind, number, &ports, &folder, raftkv),
+                client: address(number * 3),
+                command: command(kind, number, &ports, &folder, program, setup),
                 log: folder.join(format!("{number}.log")),
             })
             .collect();
-        let mut cluster = Cluster { kind, nodes, folder };
+        let mut cluster = Cluster { kind, nodes, folder, _links: links };
         (0..cluster.nodes.len()).try_for_each(|number| cluster.spawn(number))?;
         cluster.await_writable()?;
         Ok(cluster)
+    }
+
+    /// It is removed with the cluster.
+    pub fn folder(&self) -> &Path {
+        &self.folder
     }
 
     pub fn spawn(&mut self, number: usize) -> Result<(), String> {
@@ -166,18 +202,60 @@ impl Cluster {
         self.pids().into_iter().map(process::resident_kib).collect()
     }
 
-    pub fn await_writable(&self) -> Result<(), String> {
+    /// Waits until the leader accepts a write, and returns its number.
+    pub fn await_writable(&self) -> Result<usize, String> {
         let begun = Instant::now();
         while begun.elapsed() < START_PATIENCE {
             if let Some(leader) = self.leader()
                 && self.try_put(leader, b"ready", Duration::from_secs(1)).is_ok()
             {
-                return Ok(());
+                return Ok(leader);
+            }
+            // An older build exits at a flag that it does not know.
+            if self.pids().into_iter().all(process::has_exited) {
+                break;
             }
             std::thread::sleep(Duration::from_millis(20));
         }
-        let logs = self.folder.display();
-        Err(format!("{} takes no writes; its logs are in {logs}", self.kind.name()))
+        let log = fs::read_to_string(&self.nodes[0].log).unwrap_or_default();
+        let last = log.lines().last().unwrap_or_default();
+        Err(format!("{} takes no writes; its log ends with: {last}", self.kind.name()))
+    }
+
+    /// The number of a node that does not lead, if there is one.
+    pub fn follower(&self) -> Result<usize, String> {
+        Ok((self.await_writable()? + 1) % self.nodes.len())
+    }
+
+    /// The highest commit index among the nodes of raftkv. For other servers, it is 0.
+    pub fn commit_index(&self) -> u64 {
+        let nodes = self.nodes.iter().filter(|_| self.kind.is_raftkv());
+        let indexes = nodes.filter_map(|node| info(node.client, "raft_commit_index")?.parse().ok());
+        indexes.max().unwrap_or(0)
+    }
+
+    pub fn has_applied(&self, number: usize, index: u64) -> bool {
+        let applied = || info(self.nodes[number].client, "raft_last_applied")?.parse::<u64>().ok();
+        index == 0 || applied().is_some_and(|applied| applied >= index)
+    }
+
+    /// Waits until all nodes have applied what is committed now.
+    pub fn await_applied(&self) -> Result<(), String> {
+        let index = self.commit_index();
+        await_that("all nodes catch up", || {
+            (0..self.nodes.len()).all(|n| self.has_applied(n, index))
+        })
+    }
+
+    /// Makes raftkv's leader take a snapshot, by beginning a backup. Waits until it has also removed the
+    /// log that it no longer needs.
+    pub fn take_snapshot(&self) -> Result<(), String> {
+        let leader = self.nodes[self.await_writable()?].client;
+        let mut client = Client::new(ClientConfig::new([leader.to_string()]));
+        client.begin_backup().map_err(|error| format!("snapshot: {error}"))?;
+        await_that("the snapshot ends", || {
+            info(leader, "raft_snapshot_in_progress").as_deref() == Some("0")
+        })
     }
 
     /// Writes once, over a new connection.
@@ -270,6 +348,23 @@ pub fn ask(target: SocketAddr, words: &[u8]) -> String {
     String::from_utf8_lossy(&said).into_owned()
 }
 
+/// One field of a node's `INFO`.
+pub fn info(target: SocketAddr, name: &str) -> Option<String> {
+    let said = ask(target, b"INFO\r\nQUIT\r\n");
+    said.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(String::from)
+}
+
+pub fn await_that(what: &str, condition: impl Fn() -> bool) -> Result<(), String> {
+    let begun = Instant::now();
+    while !condition() {
+        if begun.elapsed() > DATA_TIMEOUT {
+            return Err(format!("waited {} s in vain until {what}", DATA_TIMEOUT.as_secs()));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
 /// A server's answer to Prometheus, with its head.
 pub fn metrics(target: SocketAddr) -> String {
     ask(target, b"GET /metrics HTTP/1.0\r\n\r\n")
@@ -282,64 +377,58 @@ fn free_ports(count: usize) -> Vec<u16> {
     listeners.iter().map(|listener| listener.local_addr().expect("bound").port()).collect()
 }
 
+/// The place of a forwarder's port among the three of its node.
+const FORWARDER_PORT: usize = 2;
+
+/// The place of the port at which a node listens for its peers. raftkv has one port for everything.
+fn peer_port(kind: Kind) -> usize {
+    if kind.is_raftkv() { 0 } else { 1 }
+}
+
 /// The command line of a node. `ports` has three for each node.
-fn command(kind: Kind, number: usize, ports: &[u16], folder: &Path, raftkv: &Path) -> Vec<String> {
+fn command(
+    kind: Kind,
+    number: usize,
+    ports: &[u16],
+    folder: &Path,
+    program: &Path,
+    setup: Setup,
+) -> Vec<String> {
     let data = folder.join(number.to_string());
     fs::create_dir_all(&data).expect("a folder for data");
     let nodes = ports.len() / 3;
     let (client, peer) = (ports[number * 3], ports[number * 3 + 1]);
+    let dialled_port = if setup.round_trip.is_zero() { peer_port(kind) } else { FORWARDER_PORT };
+    let dialled = |node: usize| ports[node * 3 + dialled_port];
     let data_text = data.display().to_string();
-    let words: Vec<String> = match kind {
+    let split = |flags: String| flags.split(' ').map(String::from).collect::<Vec<_>>();
+    let arguments: Vec<String> = match kind {
         Kind::Raftkv | Kind::Before => {
             let peers: Vec<String> =
-                (0..nodes).map(|n| format!("raft-{n}=127.0.0.1:{}", ports[n * 3])).collect();
-            let (listen, peers) = (format!("127.0.0.1:{client}"), peers.join(","));
-            let name = format!("raft-{number}");
-            vec![
-                raftkv.display().to_string(),
-                name,
-                "--listen".into(),
-                listen,
-                "--peers".into(),
-                peers,
-                "--data-dir".into(),
-                data_text,
-                // Room for the clients of the sweep, and for the connections that observe the nodes.
-                "--connections-max".into(),
-                "10100".into(),
-            ]
+                (0..nodes).map(|n| format!("raft-{n}=127.0.0.1:{}", dialled(n))).collect();
+            // The limit is for the clients of the sweep, and for the connections that observe the nodes.
+            let flags = format!(
+                "raft-{number} --listen 127.0.0.1:{client} --peers {} --connections-max 10100",
+                peers.join(",")
+            );
+            [split(flags), vec!["--data-dir".into(), data_text]].concat()
         }
         Kind::Redis => {
-            let port = client.to_string();
-            let words = [
-                "/usr/bin/redis-server",
-                "--port",
-                &port,
-                "--bind",
-                "127.0.0.1",
-                "--dir",
-                &data_text,
-                "--appendonly",
-                "yes",
-                "--appendfsync",
-                "always",
-                "--save",
-                "",
-            ];
-            words.map(String::from).to_vec()
+            let flags =
+                format!("--bind 127.0.0.1 --port {client} --appendonly yes --appendfsync always");
+            [split(flags), vec!["--save".into(), String::new(), "--dir".into(), data_text]].concat()
         }
         Kind::Etcd => {
             let url = |port: u16| format!("http://127.0.0.1:{port}");
             let initial: Vec<String> =
-                (0..nodes).map(|n| format!("n{n}={}", url(ports[n * 3 + 1]))).collect();
+                (0..nodes).map(|n| format!("n{n}={}", url(dialled(n)))).collect();
             vec![
-                "/usr/bin/etcd".into(),
                 format!("--name=n{number}"),
                 format!("--data-dir={data_text}"),
                 format!("--listen-client-urls={}", url(client)),
                 format!("--advertise-client-urls={}", url(client)),
                 format!("--listen-peer-urls={}", url(peer)),
-                format!("--initial-advertise-peer-urls={}", url(peer)),
+                format!("--initial-advertise-peer-urls={}", url(dialled(number))),
                 format!("--initial-cluster={}", initial.join(",")),
                 "--log-level=error".into(),
             ]
@@ -349,7 +438,6 @@ fn command(kind: Kind, number: usize, ports: &[u16], folder: &Path, raftkv: &Pat
             let config = folder.join(format!("{number}.cfg"));
             fs::write(&config, zookeeper_config(client, &data, ports)).expect("configuration");
             vec![
-                "java".into(),
                 "-Dzookeeper.admin.enableServer=false".into(),
                 "-Dzookeeper.log.threshold=WARN".into(),
                 "-cp".into(),
@@ -359,7 +447,8 @@ fn command(kind: Kind, number: usize, ports: &[u16], folder: &Path, raftkv: &Pat
             ]
         }
     };
-    words
+    let flags = setup.flags.iter().map(|flag| flag.to_string());
+    [program.display().to_string()].into_iter().chain(arguments).chain(flags).collect()
 }
 
 /// Debian's sample values. All clients have the same address here.

@@ -17,7 +17,24 @@ pub struct Turns(Vec<Buckets>);
 
 impl Turns {
     pub fn of(nodes: &[SocketAddr]) -> Self {
-        Turns(nodes.iter().map(|node| Buckets::parse(&metrics(*node))).collect())
+        Self::from_metric(nodes, "raftkv_loop_turn_seconds")
+    }
+
+    /// The same without the time in which the turns waited for the disk.
+    pub fn unsynced(nodes: &[SocketAddr]) -> Self {
+        Self::from_metric(nodes, "raftkv_loop_turn_unsynced_seconds")
+    }
+
+    fn from_metric(nodes: &[SocketAddr], name: &str) -> Self {
+        Turns(nodes.iter().map(|node| Buckets::parse(&metrics(*node), name)).collect())
+    }
+
+    /// One histogram for all nodes. It is empty if one of them has not answered.
+    pub fn merged(self) -> Self {
+        let add = |sum: Buckets, next: Buckets| {
+            Buckets(sum.0.iter().zip(next.0).map(|(sum, next)| (sum.0, sum.1 + next.1)).collect())
+        };
+        Turns(self.0.into_iter().reduce(add).into_iter().collect())
     }
 
     /// For each node: how many turns since `before` were too long, and an upper bound for the longest.
@@ -28,9 +45,9 @@ impl Turns {
 }
 
 impl Buckets {
-    fn parse(said: &str) -> Self {
+    fn parse(said: &str, name: &str) -> Self {
         let bucket = |line: &str| {
-            let rest = line.strip_prefix("raftkv_loop_turn_seconds_bucket{le=\"")?;
+            let rest = line.strip_prefix(name)?.strip_prefix("_bucket{le=\"")?;
             let (bound, count) = rest.split_once("\"} ")?;
             let bound = if bound == "+Inf" { f64::INFINITY } else { bound.parse().ok()? };
             Some((bound, count.trim().parse().ok()?))
