@@ -42,7 +42,7 @@ fn resp3_begins_with_its_greeting_and_ends_with_reset() {
     let mut client = Resp::connect(&cluster, 0);
     assert_eq!(client.ask("GET none"), "(nil2)");
     let greeting = client.ask("HELLO 3 SETNAME me");
-    assert!(greeting.starts_with("{server raftkv version "), "{greeting}");
+    assert!(greeting.starts_with("{server redis version "), "{greeting}");
     assert!(greeting.contains(" role master proto :3 "), "{greeting}");
     client.expect(&[
         ("GET none", "(nil)"),

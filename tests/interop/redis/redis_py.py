@@ -13,6 +13,7 @@ import time
 from redis_setup import SOCKET_TIMEOUT, connect
 
 import redis
+from redis.cache import CacheConfig
 from redis.sentinel import MasterNotFoundError, Sentinel
 
 
@@ -45,6 +46,16 @@ def calls(client):
     except redis.ResponseError as error:
         expected = "unknown command 'NOSUCH', with args beginning with: 'a' "
         assert str(error) == expected, error
+
+
+def client_side_cache(port):
+    with connect(port, 3) as writer, redis.Redis(port=port, protocol=3, cache_config=CacheConfig()) as cached:
+        for value in (b"1", b"2", b"3"):
+            writer.hset("cached", "field", value)
+            deadline = time.monotonic() + SOCKET_TIMEOUT
+            while cached.hgetall("cached") != {b"field": value}:
+                assert time.monotonic() < deadline, "the cache stays stale"
+            assert cached.get_cache().size == 1
 
 
 def times(client):
@@ -235,6 +246,7 @@ if sys.argv[1] == "calls":
             times(one)
             transactions(one)
             locks(one)
+    client_side_cache(int(sys.argv[2]))
 elif sys.argv[1] == "tls":
     tls(int(sys.argv[2]), sys.argv[3], sys.argv[4])
 elif sys.argv[1] == "sentinel":

@@ -18,7 +18,7 @@ const ROWS: &[Row] = &[
         .doc("ECHO message", "the message"),
     command("hello", at_least(0), TopLevel, "no_auth @fast @connection", &[], hello)
         .doc("HELLO [2|3 [AUTH user password] [SETNAME name]]", "RESP2 or RESP3 from here on")
-        .differs("`server` is `raftkv`; `version` is that of `redis_version` in `INFO`; `role` says \
+        .differs("`server` is `redis`, and `version` is `redis_version` of `INFO`; `role` says \
             `master` of the leader. Any node takes writes."),
     command("auth", at_least(1), TopLevel, "no_auth @fast @connection", &[], auth)
         .doc("AUTH [user] password", "become another user")

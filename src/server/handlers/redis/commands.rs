@@ -394,7 +394,8 @@ impl RedisHandler {
                 resp::put_bulk(out, name.as_bytes());
                 resp::put_bulk(out, value.as_bytes());
             };
-            field("server", "raftkv");
+            // redis-py refuses its client-side cache under any other name. `INFO` has the real one.
+            field("server", "redis");
             // Some libraries decide by its first number what they may send.
             field("version", redis::REDIS_VERSION);
             field("mode", "standalone");
