@@ -15,6 +15,8 @@ use crate::protocol::redis::resp::{
 use crate::raft::Index;
 use std::fmt;
 
+const LCS_NEEDS_STRINGS: &str = "ERR The specified keys must contain string values";
+
 /// How a command's reply is made from the store's answer.
 #[derive(Debug)]
 pub(crate) enum Format {
@@ -168,6 +170,9 @@ pub fn answer_to_resp(answer: &Answer, reply: Reply, out: &mut Vec<u8>) {
         Answer::Member { .. } => put_simple(out, "OK"),
         // No text command asks for a backup, so another node has made a mistake.
         Answer::Backup { .. } => put_error(out, "ERR a part of a backup came instead of an answer"),
+        Answer::Failed(failure) if matches!(reply.shape, Shape::Lcs(_)) && failure.is_wrong_type() => {
+ put_error(out, LCS_NEEDS_STRINGS);
+}
         Answer::Failed(failure) => put_failure(out, failure),
     }
 }
@@ -239,6 +244,7 @@ fn put_digest(out: &mut Vec<u8>, version: Version, digest: u64, keys: u64, index
 
 fn put_found(out: &mut Vec<u8>, reply: Reply, found: &Found) {
     match (found, reply.shape) {
+        (Found::Etcd(_), Shape::Lcs(_)) => put_error(out, LCS_NEEDS_STRINGS),
         (Found::Etcd(Ok(resp)), _) => out.extend_from_slice(resp),
         (Found::Values(values), Shape::First) => match values.first() {
             Some(Some(value)) => put_bulk(out, value),

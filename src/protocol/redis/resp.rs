@@ -93,7 +93,13 @@ pub fn next_command<'a>(
 
 /// The keys of the `GET`s at the front of `inbox`, if they have arrived and are written as libraries
 /// write them.
-pub fn keys_to_get(mut inbox: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub fn keys_to_get(inbox: &[u8]) -> impl Iterator<Item = &[u8]> {
+    leading_gets(inbox).map(|(key, _)| key)
+}
+
+/// The same, each with the bytes after its command.
+#[inline]
+pub(crate) fn leading_gets(mut inbox: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     std::iter::from_fn(move || {
         let (name, rest) = inbox.strip_prefix(b"*2\r\n$3\r\n")?.split_at_checked(3)?;
         if !name.eq_ignore_ascii_case(b"get") {
@@ -103,7 +109,7 @@ pub fn keys_to_get(mut inbox: &[u8]) -> impl Iterator<Item = &[u8]> {
         let (length, header) = bulk_header(bulk).ok()??;
         let (key, rest) = bulk[header..].split_at_checked(length)?;
         inbox = rest.strip_prefix(CRLF)?;
-        Some(key)
+        Some((key, inbox))
     })
 }
 
@@ -207,7 +213,26 @@ fn unterminated() -> ProtocolError {
 
 /// The number of arguments and the length of the header. The number is 0 for an empty array, which Redis
 /// ignores.
+#[inline]
 fn array_header(inbox: &[u8]) -> Result<Option<(usize, usize)>, ProtocolError> {
+    short_header(inbox, b'*').map_or_else(|| any_array_header(inbox), |found| Ok(Some(found)))
+}
+
+/// The number and the length of a complete line with one to four digits, which nearly all headers are.
+#[inline]
+fn short_header(bytes: &[u8], kind: u8) -> Option<(usize, usize)> {
+    let mut number = 0;
+    let digits = bytes.strip_prefix(&[kind]).filter(|digits| !digits.starts_with(b"0"))?;
+    for (at, byte) in digits.iter().enumerate().take(5) {
+        if !byte.is_ascii_digit() {
+            return (at > 0 && digits[at..].starts_with(CRLF)).then_some((number, 1 + at + CRLF.len()));
+        }
+        number = number * 10 + usize::from(byte - b'0');
+    }
+    None
+}
+
+fn any_array_header(inbox: &[u8]) -> Result<Option<(usize, usize)>, ProtocolError> {
     let Some((line, header)) = number_line(inbox, "too big mbulk count string")? else {
         return Ok(None);
     };
@@ -218,7 +243,12 @@ fn array_header(inbox: &[u8]) -> Result<Option<(usize, usize)>, ProtocolError> {
 }
 
 /// The length of an argument, and that of its header.
+#[inline]
 fn bulk_header(bytes: &[u8]) -> Result<Option<(usize, usize)>, ProtocolError> {
+    short_header(bytes, b'$').map_or_else(|| any_bulk_header(bytes), |found| Ok(Some(found)))
+}
+
+fn any_bulk_header(bytes: &[u8]) -> Result<Option<(usize, usize)>, ProtocolError> {
     if let Some(&byte) = bytes.first().filter(|byte| **byte != b'$') {
         return Err(protocol_error(&format!("expected '$', got '{}'", byte.escape_ascii())));
     }

@@ -377,6 +377,14 @@ impl<'a> Call<'a> {
         Call::new(self.args.get(2..).filter(|_| self.row.has(Flag::Wraps))?).ok()
     }
 
+    /// The error of an unknown subcommand, or of one with a wrong number of arguments. As in Redis, it
+    /// aborts a transaction.
+    pub fn subcommand_error<'b>(&self, action: &'b Action) -> Option<&'b str> {
+        let Action::Local(Local::Error(error)) = action else { return None };
+        let is_unknown = !self.row.subcommands.is_empty() && error.starts_with("ERR unknown subcommand");
+        (is_unknown || !self.row.arity.allows(self.args.len())).then_some(error)
+    }
+
     pub fn is_allowed_in_multi(&self) -> bool {
         match self.row.nesting {
             Nesting::Anywhere | Nesting::NoScript => true,

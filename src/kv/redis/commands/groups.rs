@@ -102,6 +102,7 @@ pub async fn create(cx: &Context, mut args: Args<'_>) -> Done {
         return Err("BUSYGROUP Consumer Group name already exists".to_owned());
     }
     stream.set_top(top);
+    let entries_read = entries_read.map(|read| read.min(top.added));
     stream.set_group(name, Group { last_delivered, entries_read });
     stream.note("xgroup-create");
     Ok(cx.ok())
@@ -112,6 +113,7 @@ pub async fn set_id(cx: &Context, mut args: Args<'_>) -> Done {
     let (_, entries_read) = options(&mut args, false)?;
     let mut stream = with_group(cx, key, name).await?;
     let last_delivered = if id == b"$" { stream.top().last } else { any_id(id, 0)? };
+    let entries_read = entries_read.map(|read| read.min(stream.top().added));
     stream.set_group(name, Group { last_delivered, entries_read });
     stream.note("xgroup-setid");
     Ok(cx.ok())

@@ -30,18 +30,38 @@ impl TimeForm {
     }
 }
 
-/// `FIELDS numfields field...`. `not_positive` is the error for a wrong number.
-fn fields<'a>(args: &mut Args<'a>, not_positive: &str) -> Result<&'a [&'a [u8]], String> {
+/// `FIELDS numfields field...`, and nothing else.
+fn fields<'a>(args: &mut Args<'a>) -> Result<&'a [&'a [u8]], String> {
     if !args.accept("fields") {
         let error = "ERR Mandatory argument FIELDS is missing or not at the right position";
         return Err(error.to_owned());
     }
-    let count = at_least(args.optional().unwrap_or_default(), 1, not_positive)?;
+    let count = args.optional().unwrap_or_default();
+    let count = at_least(count, 1, "ERR Number of fields must be a positive integer")?;
     let error = "ERR The `numfields` parameter must match the number of arguments";
     Some(args.rest()).filter(|fields| fields.len() == count).ok_or_else(|| error.to_owned())
 }
 
-const NOT_POSITIVE: &str = "ERR Number of fields must be a positive integer";
+/// The same with a condition, which may come before the fields or after them.
+fn fields_and_condition<'a>(args: &mut Args<'a>) -> Result<(&'a [&'a [u8]], Option<&'static str>), String> {
+    let (mut fields, mut condition, mut has_several) = (None, None, false);
+    while !args.is_empty() {
+        if let Some(name) = ["nx", "xx", "gt", "lt"].into_iter().find(|name| args.accept(name)) {
+            has_several |= condition.replace(name).is_some_and(|other| other != name);
+        } else if !args.accept("fields") {
+            return Err(format!("ERR unknown argument: {}", start_of(args.value()?, SHOWN_BYTES_MAX)));
+        } else if fields.is_some() {
+            return Err("ERR FIELDS keyword specified multiple times".to_owned());
+        } else {
+            let count = args.optional().filter(|_| !args.is_empty());
+            let count = count.ok_or("ERR FIELDS requires at least numfields and one field argument")?;
+            let count = at_least(count, 1, "ERR Parameter `numFields` should be greater than 0")?;
+            fields = Some(args.several(count).ok_or("ERR wrong number of arguments")?);
+        }
+    }
+    let fields = fields.ok_or("ERR missing FIELDS argument")?;
+    if has_several { Err("ERR Multiple condition flags specified".to_owned()) } else { Ok((fields, condition)) }
+}
 
 pub async fn expire(cx: &Context, mut args: Args<'_>, form: TimeForm) -> Done {
     let [key, time] = args.take()?;
@@ -52,8 +72,7 @@ pub async fn expire(cx: &Context, mut args: Args<'_>, form: TimeForm) -> Done {
     if at_ms > EXPIRES_AT_MAX {
         return Err(format!("ERR invalid expire time in '{}' command", args.name));
     }
-    let condition = ["nx", "xx", "gt", "lt"].into_iter().find(|name| args.accept(name));
-    let fields = fields(&mut args, "ERR Parameter `numFields` should be greater than 0")?;
+    let (fields, condition) = fields_and_condition(&mut args)?;
     let mut event = None;
     cx.array(fields.len());
     for field in fields {
@@ -87,7 +106,7 @@ pub async fn expire(cx: &Context, mut args: Args<'_>, form: TimeForm) -> Done {
 pub async fn ttl(cx: &Context, mut args: Args<'_>, form: TimeForm) -> Done {
     let [key] = args.take()?;
     let hash = cx.read(key, Type::Hash).await?;
-    let fields = fields(&mut args, NOT_POSITIVE)?;
+    let fields = fields(&mut args)?;
     cx.array(fields.len());
     for field in fields {
         cx.integer(match (hash.field(field), hash.field_deadline(field)) {
@@ -105,7 +124,7 @@ pub async fn ttl(cx: &Context, mut args: Args<'_>, form: TimeForm) -> Done {
 pub async fn persist(cx: &Context, mut args: Args<'_>) -> Done {
     let [key] = args.take()?;
     let mut hash = cx.edit(key, Type::Hash).await?;
-    let (fields, mut is_changed) = (fields(&mut args, NOT_POSITIVE)?, false);
+    let (fields, mut is_changed) = (fields(&mut args)?, false);
     cx.array(fields.len());
     for field in fields {
         let had_time = hash.persist_field(field);

@@ -69,10 +69,7 @@ async fn sort_key(cx: &Context, options: &Options<'_>, member: &[u8]) -> Result<
         // A member without a weight comes first.
         return Ok(weight.map_or(Vec::new(), |weight| [&[0], &weight[..]].concat()));
     }
-    let score = match weight.as_deref().map(<[u8]>::trim_ascii_start) {
-        Some(text @ [_, ..]) => parse_double(text),
-        _ => Some(0.0).filter(|_| weight.is_none_or(|weight| weight.is_empty())),
-    };
+    let score = weight.map_or(Some(0.0), |weight| parse_double(weight.trim_ascii_start()));
     let score = score.ok_or("ERR One or more scores can't be converted into double")?;
     Ok([&ordered(score).to_be_bytes(), member].concat())
 }

@@ -1,7 +1,9 @@
 //! Commands that set or read expiry times.
 
 use super::prelude::*;
-use crate::kv::{Expiry, ReadOp, Request, TimeCondition, TimedOp};
+use crate::protocol::redis::Format;
+use crate::protocol::redis::resp::{put_error, put_null};
+use crate::kv::{Found, StepOutcome, Expiry, ReadOp, Request, TimeCondition, TimedOp};
 
 pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };
 
@@ -165,6 +167,15 @@ fn ttl(args: &mut Args<'_>, unit: Unit) -> Parsed {
     read(ReadOp::Expiry(key.into()), Shape::Time(time))
 }
 
+/// Redis looks at the key before the time.
+fn fail_if_exists(key: &[u8], error: String) -> Parsed {
+    let format = Format::with(move |found, version, out| match found {
+        StepOutcome::Found(Found::Lengths(lengths)) if lengths[..] == [None] => put_null(out, version),
+        _ => put_error(out, &error),
+    });
+    read(ReadOp::Lengths(vec![key.into()]), format)
+}
+
 /// As in Redis, an option may be repeated, and its last number counts.
 pub(super) fn getex(args: &mut Args<'_>) -> Parsed {
     let [key] = args.take()?;
@@ -176,7 +187,11 @@ pub(super) fn getex(args: &mut Args<'_>) -> Parsed {
         [option, .., number]
             if options.chunks(2).all(|pair| pair.len() == 2 && unit(pair[0]) == unit(option)) =>
         {
-            positive(number, unit(option).ok_or(SYNTAX_ERROR)?, args.name)?
+            match positive(number, unit(option).ok_or(SYNTAX_ERROR)?, args.name) {
+                Ok(expiry) => expiry,
+                Err(error) if args.scope.has_newer_reads() => return fail_if_exists(key, error),
+                Err(error) => return Err(error),
+            }
         }
         _ => return Err(syntax_error()),
     };

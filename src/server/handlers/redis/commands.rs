@@ -103,6 +103,11 @@ impl RedisHandler {
             Err(error) => return self.refuse_command(context, words, &error),
         };
         let mut action = call.action_in(self.scope(context), &context.node.cluster_limits().limits);
+        if self.collected.is_queueing()
+            && let Some(error) = call.subcommand_error(&action)
+        {
+            return self.refuse_command(context, words, error);
+        }
         if let Action::Script(script) = action {
             action = self.shorten_script(context, script);
         }

@@ -4,7 +4,12 @@
 - Whatever depends on the clock may differ by SLACK_SECONDS: times to live, expiry times that were set
   relative to now, and the idle and delivery times of streams. Far expiry times are exact.
 - The sign of a score of zero, and how ZSCAN spells a score: both depend on the encoding in Redis.
+- The digits of a score beyond the 15th, if the number is the same: Redis does not always find the
+  shortest form.
 - XINFO STREAM: the values of the radix-tree fields, and the fields that only Redis 8 has.
+
+Two things are not sent. Streams are not watched, because here a change of a consumer group counts for
+WATCH. LSET gets no index beyond 32 bits, which Redis truncates.
 
 Where a server chooses, a probe checks the choice against that server's own contents, and leaves the
 store in a state that does not depend on it:
@@ -23,6 +28,7 @@ from resp import Command, Connection, Reply
 
 SLACK_SECONDS = 120
 FAR_SECONDS = 4_000_000_000
+EXACT_DIGITS = 15
 SCAN_PAGES_MAX = 10_000
 UNORDERED = {"KEYS", "HKEYS", "HVALS", "SMEMBERS", "SINTER", "SUNION", "SDIFF", "SPOP", "SRANDMEMBER"}
 # The units per second of each command that reports an expiry.
@@ -70,7 +76,7 @@ def normalise(words: Command, reply: Reply) -> Reply:
         return each(reply, lambda row: time_at(row, 2))
     if name == "XINFO":
         return stream_info(reply) if words[1:2] and words[1].upper() == b"STREAM" else each(reply, stream_info)
-    return unsigned_zeros(reply) if name.startswith(("Z", "BZ")) else reply
+    return scores(reply) if name.startswith(("Z", "BZ")) else reply
 
 
 def expiry(reply: Reply, unit: int, is_relative: bool) -> Reply:
@@ -79,8 +85,24 @@ def expiry(reply: Reply, unit: int, is_relative: bool) -> Reply:
     return each(reply, lambda item: expiry(item, unit, is_relative))
 
 
-def unsigned_zeros(reply: Reply) -> Reply:
-    return Reply(reply.kind, b"0") if reply.value == b"-0" else each(reply, unsigned_zeros)
+@dataclass(frozen=True, eq=False)
+class Score:
+    text: bytes
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Score):
+            return False
+        is_long = max(len(self.text), len(other.text)) > EXACT_DIGITS
+        return self.text == other.text or (is_long and float(self.text) == float(other.text))
+
+    def __repr__(self) -> str:
+        return self.text.decode()
+
+
+def scores(reply: Reply) -> Reply:
+    if reply.kind in "$," and re.fullmatch(rb"-?\d+(\.\d+)?(e[+-]\d+)?", reply.value or b""):
+        return Reply(reply.kind, Score(b"0" if reply.value == b"-0" else reply.value))
+    return each(reply, scores)
 
 
 def time_at(row: Reply, index: int) -> Reply:

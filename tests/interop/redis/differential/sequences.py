@@ -101,7 +101,7 @@ class Generator:
     def transaction(self) -> list[Step]:
         steps = []
         if self.chance(0.4):
-            steps += [Step(command("WATCH", *self.random.sample(words.KEYS, 5))), *self.steps()]
+            steps += [Step(command("WATCH", *self.random.sample(words.WATCHED, 5))), *self.steps()]
             steps += [Step(command("UNWATCH"))] if self.chance(0.2) else []
         steps.append(Step(command("MULTI")))
         self.is_queued = True

@@ -6,6 +6,7 @@ def pool(text: str, *more: bytes) -> list[bytes]:
 
 
 KEYS = pool("s1 s2 h1 h2 l1 l2 t1 t2 z1 z2 x1 x2")
+WATCHED = [key for key in KEYS if not key.startswith(b"x")]
 # The placeholders that mostly yield a key of their type, and sometimes any key.
 TYPED_KEYS = {
     "s": pool("s1 s1 s2"),
@@ -33,6 +34,7 @@ POOLS = {
     "bound": pool("-inf -inf -inf +inf +inf +inf 0 1 2 3 (0 (1 (2 1.5 -1 100 (500 1e17 -0 (inf (-inf ("),
     "name": pool("- - - + + + [a (a [b (b [c [ ( [1 (5 [ab a"),
     "index": pool("0 0 0 0 1 1 2 3 -1 -1 -1 -2 -3 100 -100 127 128 1000 -1000", LARGEST, SMALLEST),
+    "near": pool("0 0 0 1 1 2 3 -1 -1 -2 -3 100 -100 127 128 1000 -1000"),
     "count": pool("0 1 1 1 2 2 3 5 10 129 2000 -1"),
     "picks": pool("0 1 2 3 50 2000 -1 -3 -200"),
     "page": pool("7 10 100 5000 0"),
