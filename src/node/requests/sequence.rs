@@ -56,6 +56,10 @@ impl Sequence {
         self.unanswered > 0 && !are_alike && !may_mix
     }
 
+    pub(crate) fn last_write(&self) -> Index {
+        self.last_write
+    }
+
     /// How the next request is passed to the node.
     pub fn routing(&self, client: u64) -> Routing {
         Routing::Forward { client, after: self.last_write }
@@ -95,6 +99,12 @@ impl Node {
     /// Whether a new request goes to a leader at once.
     pub(crate) fn reaches_leader(&self) -> bool {
         self.present_leader().is_some() && self.routes_at_once()
+    }
+
+    /// Whether a read that has to follow this entry would see the present state.
+    pub(crate) fn reads_at_once(&self, after: Index) -> bool {
+        let applied = self.machine.applied();
+        self.term_in_charge().is_some() && self.raft.read_index() == Some(applied) && after <= applied
     }
 
     /// Whether a new request is neither held nor refused.

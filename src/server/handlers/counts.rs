@@ -52,6 +52,14 @@ impl ClientCounts {
         }
     }
 
+    /// Several `GET`s have become one read, which is counted when it has its answer.
+    pub(super) fn read_run(&mut self, gets: u64, hits: u64) {
+        self.requests += gets;
+        self.reads += gets - 1;
+        self.hits += hits;
+        self.misses += gets - hits;
+    }
+
     /// A read has this answer.
     pub fn read(&mut self, answer: &Answer) {
         let (found, asked) = match answer {

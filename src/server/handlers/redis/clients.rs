@@ -113,6 +113,11 @@ impl ClientInfo {
         };
     }
 
+    /// Whether it has changed nothing about how its reads are executed and answered.
+    pub fn is_plain(&self) -> bool {
+        self.db == 0 && !self.read_only && self.caching.is_none() && self.replies == Replies::On
+    }
+
     /// The memory of its names.
     pub fn bytes(&self) -> usize {
         let names = [&self.name, &self.library_name, &self.library_version];

@@ -45,6 +45,9 @@ impl RedisHandler {
         if context.is_full(self.owed()) {
             return Err(Pause::Stalled);
         }
+        if self.take_gets(context) {
+            return Ok(());
+        }
         let is_line = context.unread.first() != Some(&b'*');
         let mut words = Vec::new();
         let limits = TextLimits::new(&context.config.limits);

@@ -7,6 +7,7 @@ pub mod blocking;
 pub mod clients;
 pub mod commands;
 pub mod edits;
+mod get_runs;
 mod key_events;
 mod replies;
 pub mod scan_cursors;

@@ -11,6 +11,7 @@ use crate::protocol::redis::{
 };
 use crate::raft::Index;
 use crate::server::handlers::redis::RedisHandler;
+use crate::server::handlers::redis::get_runs::GetRun;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -54,6 +55,7 @@ pub(super) enum Plan {
     },
     /// The reply to a single command with a format of its own.
     Format(Formatter),
+    Gets(GetRun),
 }
 
 impl Plan {
@@ -61,7 +63,7 @@ impl Plan {
         PLAN_BYTES
             + match self {
                 Plan::Watch(keys) => keys.iter().map(|key| KEY_BYTES + key.len()).sum(),
-                Plan::Format(_) => 0,
+                Plan::Format(_) | Plan::Gets(_) => 0,
                 // Answers that are known already count as waiting replies.
                 Plan::Exec { planned, published, .. } => {
                     let messages = published.iter().map(|(channel, message)| {
@@ -180,6 +182,10 @@ impl Collected {
         self.insert_plan(slot, Plan::Format(formatter));
     }
 
+    pub(in crate::server::handlers::redis) fn reply_with(&mut self, slot: u64, run: GetRun) {
+        self.insert_plan(slot, Plan::Gets(run));
+    }
+
     pub(super) fn insert_plan(&mut self, slot: u64, plan: Plan) {
         self.plans_bytes += plan.bytes();
         self.watches_asked += usize::from(matches!(plan, Plan::Watch(_)));
@@ -226,6 +232,10 @@ impl RedisHandler {
                     self.collected.watch_has_failed |= !keys.is_empty();
                     redis::answer_to_resp(answer, form, &mut reply);
                 }
+            }
+            Plan::Gets(run) => {
+                self.release(run.bytes());
+                reply = run.into_replies(answer, form);
             }
             Plan::Format(formatter) => formatter.put_answer(answer, form.version, &mut reply),
             Plan::Exec { planned, held_bytes, published } => {

@@ -1,0 +1,109 @@
+//! Pipelined `GET`s at the leader as one read.
+//!
+//! The leader reads a value when its request arrives, and sends it once it has proved that it still led
+//! then. Consecutive `GET`s of a connection can share that proof, and one buffer for their replies. That
+//! saves most of what a node does for each request.
+
+use super::RedisHandler;
+use super::clients::CommandName;
+use crate::kv::{Answer, Failure, FailureCode, ReadOp, Request};
+use crate::node::RequestKind;
+use crate::protocol::redis::resp::{leading_gets, put_bulk, put_null};
+use crate::protocol::redis::{self, Reply, Row};
+use crate::raft::Index;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::requests::ReplyTo;
+
+/// A run ends after so many commands, or bytes of replies, so that other connections get their share.
+const RUN_GETS_MAX: usize = 64;
+const RUN_BYTES_MAX: usize = 16 * 1024;
+/// What a reply takes besides its value, at most.
+const REPLY_BYTES: usize = 32;
+
+const GET: Option<&Row> = redis::find(b"get");
+
+/// The replies of a run, until the leader has proved that it may send them.
+#[derive(Debug)]
+pub(super) struct GetRun {
+    replies: Vec<u8>,
+    count: usize,
+    /// They are those of the state after this entry.
+    index: Index,
+}
+
+impl GetRun {
+    pub fn bytes(&self) -> usize {
+        self.replies.capacity()
+    }
+
+    pub fn into_replies(self, answer: &Answer, form: Reply) -> Vec<u8> {
+        let mut error = Vec::new();
+        match answer {
+            Answer::Found { index, .. } if *index == self.index => return self.replies,
+            Answer::Failed(_) => redis::answer_to_resp(answer, form, &mut error),
+            _ => {
+                let message = "the leader has changed; nothing was read, try again".to_owned();
+                let failure = Failure { code: FailureCode::NotLeader, message, leader: None };
+                redis::answer_to_resp(&Answer::Failed(failure), form, &mut error);
+            }
+        }
+        error.repeat(self.count)
+    }
+}
+
+impl RedisHandler {
+    /// Whether a `GET` of this connection is only a read of the present state, and a reply.
+    fn reads_plainly(&mut self, context: &Context<'_>) -> bool {
+        let (node, info) = (&*context.node, &mut self.info);
+        info.is_plain()
+            && info.login.is_unrestricted(node.machine().users())
+            && node.reads_at_once(self.sequence.last_write())
+            && !self.sequence.must_wait(RequestKind::Read, node.term_in_charge())
+            && !self.collected.is_queueing()
+            && self.context().is_none()
+            && !context.admission.is_late()
+    }
+
+    /// Takes the `GET`s at the front of the inbox, if there are several. Returns whether it has.
+    #[inline]
+    pub(super) fn take_gets(&mut self, context: &mut Context<'_>) -> bool {
+        leading_gets(context.unread).nth(1).is_some() && self.reads_plainly(context) && self.take_run(context)
+    }
+
+    fn take_run(&mut self, context: &mut Context<'_>) -> bool {
+        let (store, index) = (context.node.machine().store(), context.node.machine().applied());
+        let (mut values, mut count) = ([None; RUN_GETS_MAX], 0);
+        let (mut bytes, mut unread) = (0, context.unread);
+        for (key, rest) in leading_gets(unread).take(RUN_GETS_MAX) {
+            let value = store.item(key).map(|item| &*item.value);
+            let with_it = bytes + REPLY_BYTES + value.map_or(0, <[u8]>::len);
+            // A command that fails goes the usual way.
+            let fails = value.is_none() && store.collection(key).is_some();
+            if fails || with_it > RUN_BYTES_MAX || context.config.limits.check_key(key.len()).is_err() {
+                break;
+            }
+            (values[count], bytes, unread) = (value, with_it, rest);
+            count += 1;
+        }
+        if count == 0 {
+            return false;
+        }
+        let (mut replies, version) = (Vec::with_capacity(bytes), self.version());
+        for value in &values[..count] {
+            match value {
+                Some(value) => put_bulk(&mut replies, value),
+                None => put_null(&mut replies, version),
+            }
+        }
+        let hits = values.iter().flatten().count();
+        context.shared.counts.read_run(count as u64, hits as u64);
+        context.consume(context.unread.len() - unread.len());
+        self.info.note_command(CommandName::new(GET, &[]), context.now);
+        let (slot, reply) = (self.next_slot(), Reply { version, ..Reply::default() });
+        self.hold_bytes(replies.capacity());
+        self.collected.reply_with(slot, GetRun { replies, count, index });
+        let proof = Request::Read(ReadOp::Versions(Vec::new()));
+        self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Read, proof);
+        true
+    }
+}
