@@ -16,10 +16,10 @@
 //!   given up; both 0 if the level of the members is below 4
 //! from version 5 on: bytes of all keys and values 8, revision minus index 8, id 8 of the load that is
 //!   incomplete (or 0), have others written during it? 1
-//! from version 6 on: number of databases 1; for each: number of collections 8, number of strings 8. Then
-//!   for each database: its collections (`collections/saved.rs`) and, except for database 0, its strings
-//! for each string of database 0, in order: key (length 4, bytes), index of its last change 8, how long it stays 8
-//!   (0: for ever; 2^63 + id: with that lease; 2^63: its negative id 8 follows; else a time),
+//! from version 6 on: number of databases 1; for each: number of collections 8, number of strings 8.
+//!   Then for each: its collections (`collections/saved.rs`) and, except for database 0, its strings
+//! for each string of database 0, in order: key (length 4, bytes), index of its last change 8, how long
+//!   it stays 8 (0: for ever; 2^63 + id: with that lease; 2^63: its negative id 8 follows; else a time),
 //!   value (length 4, bytes);
 //!   before the value, from level 4 of the members on: index 8 at which the key was made, version 8
 //! ```

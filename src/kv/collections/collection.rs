@@ -1,8 +1,8 @@
 //! The value of a key that is not a string: a sequence of elements, each a key and a value.
 //!
-//! All types share it, and differ only in what their elements mean. So snapshots, backups, the digest and
-//! the accounting of memory know nothing about types. A small collection is packed into one allocation,
-//! and a larger one is a tree. Which of the two a node uses is not part of the state.
+//! All types share it, and differ only in what their elements mean. So snapshots, backups, the digest
+//! and the accounting of memory know nothing about types. A small collection is packed into one
+//! allocation, and a larger one is a tree. Which of the two a node uses is not part of the state.
 
 use super::element::Element;
 use super::tree::{self, Tree};

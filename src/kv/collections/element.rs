@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::rc::Rc;
 
 /// With these, an [`Element`] has 40 bytes.
-const INLINE_BYTES_MAX: usize = 37;
+const SHORT_PAIR_BYTES_MAX: usize = 37;
 const HEAD_BYTES: usize = 16;
 /// The memory of an element in its leaf, with its share of the nodes.
 const PLACE_BYTES: usize = 48;
@@ -17,7 +17,7 @@ pub(super) enum Element {
     Inline {
         key_len: u8,
         len: u8,
-        bytes: [u8; INLINE_BYTES_MAX],
+        bytes: [u8; SHORT_PAIR_BYTES_MAX],
     },
     Shared {
         key_len: u32,
@@ -30,8 +30,8 @@ pub(super) enum Element {
 impl Element {
     pub fn new(key: &[u8], value: &[u8]) -> Self {
         let len = key.len() + value.len();
-        if len <= INLINE_BYTES_MAX {
-            let mut bytes = [0; INLINE_BYTES_MAX];
+        if len <= SHORT_PAIR_BYTES_MAX {
+            let mut bytes = [0; SHORT_PAIR_BYTES_MAX];
             bytes[..key.len()].copy_from_slice(key);
             bytes[key.len()..len].copy_from_slice(value);
             return Element::Inline { key_len: key.len() as u8, len: len as u8, bytes };

@@ -1,7 +1,7 @@
 //! The layouts of hashes and sets. A set is a hash whose values are empty.
 //!
-//! A small one has its fields as keys, in the order of their insertion, as in Redis. A larger one, or one
-//! whose fields expire, has these elements:
+//! A small one has its fields as keys, in the order of their insertion, as in Redis. A larger one, or
+//! one whose fields expire, has these elements:
 //!
 //! | key | value |
 //! |---|---|

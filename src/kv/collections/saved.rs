@@ -1,8 +1,9 @@
 //! The collections of one database in a snapshot, a bounded piece at a time.
 //!
 //! ```text
-//! for each key, in order: key (length 4, bytes), index of its last change 8, when it expires 8 (0: never),
-//!   layout 1, number of elements 8; for each: key (length 4, bytes), value (length 4, bytes)
+//! for each key, in order: key (length 4, bytes), index of its last change 8, when it expires 8
+//!   (0: never), layout 1, number of elements 8;
+//!   for each: key (length 4, bytes), value (length 4, bytes)
 //! ```
 
 use super::{Collection, Collections, Layout, Slot};

@@ -288,7 +288,7 @@ impl<T> Default for Remains<T> {
 impl<T> Remains<T> {
     pub fn add(&mut self, tree: Tree<T>) {
         // A root that another tree shares is not freed here.
-        if Rc::strong_count(&tree.root) == 1 {
+        if tree.len > 0 && Rc::strong_count(&tree.root) == 1 {
             self.0.push(tree.root);
         }
     }

@@ -303,7 +303,8 @@ impl Context {
     }
 }
 
-/// A collection that a command is changing. Dropping it writes it back, or deletes its key if it is empty.
+/// A collection that a command is changing. Dropping it writes it back, or deletes its key if it is
+/// empty.
 pub(super) struct Edit<'a> {
     context: &'a Context,
     key: &'a [u8],

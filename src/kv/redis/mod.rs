@@ -42,8 +42,8 @@ pub(crate) const COMMAND_WORK_MAX: u64 = 10_000_000_000;
 pub(crate) const WRONG_TYPE: &str =
     "WRONGTYPE Operation against a key holding the wrong kind of value";
 
-// Programs match `Outcome` and `Found` exhaustively, so these enums cannot grow. A reply in RESP uses the
-// variant for answers that are already encoded for their client.
+// Programs match `Outcome` and `Found` exhaustively, so these enums cannot grow. A reply in RESP uses
+// the variant for answers that are already encoded for their client.
 
 impl Outcome {
     pub(crate) fn reply(resp: Vec<u8>) -> Outcome {

@@ -1,5 +1,5 @@
-//! Redis's databases. The store of the state machine is database 0, which alone has leases, revisions and
-//! a history. It owns a further store for each of the others, up to the highest one that was used.
+//! Redis's databases. The store of the state machine is database 0, which alone has leases, revisions
+//! and a history. It owns a further store for each of the others, up to the highest one that was used.
 
 use super::Store;
 use crate::kv::redis::Db;

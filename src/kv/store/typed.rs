@@ -76,9 +76,9 @@ impl Store {
         })
     }
 
-    /// As [`Store::stored`], but a large collection of this type leaves the store, so that nobody shares it
-    /// while a command changes it. [`Store::set_stored`] or [`Store::take_back`] must follow in the same
-    /// entry, or the key must be removed.
+    /// As [`Store::stored`], but a large collection of this type leaves the store, so that nobody shares
+    /// it while a command changes it. [`Store::set_stored`] or [`Store::take_back`] must follow in the
+    /// same entry, or the key must be removed.
     pub(in crate::kv) fn lend(&mut self, key: &[u8], key_type: Type) -> Option<Stored> {
         let stored = self.stored(key)?;
         if let Data::Collection(collection) = &stored.data

@@ -43,10 +43,11 @@ impl Forwards {
 
     /// This node has applied a command whose outcome the leader does not send.
     pub fn keep_long_outcome(&mut self, command: &[u8], executed: Executed) {
-        let asking = self.by_id.iter().rfind(|(_, it)| {
-            matches!(&it.request, Request::Write { command: own } if Command::differs_only_in_stamp(own, command))
-        });
-        if let Some((id, _)) = asking {
+        let is_same = |request: &Request| match request {
+            Request::Write { command: own } => Command::differs_only_in_stamp(own, command),
+            _ => false,
+        };
+        if let Some((id, _)) = self.by_id.iter().rfind(|(_, it)| is_same(&it.request)) {
             self.long_outcomes.keep(*id, executed);
         }
     }
@@ -137,13 +138,14 @@ impl Node {
 
     /// The leader has answered a forwarded request. Its client hears of a change of users or leases once
     /// this node has applied it too. So what the client does next sees it, and so does the revision in
-    /// the header of an answer to a client of etcd.
+    /// the header of an answer to a client of etcd. An outcome that was left out is made here, too.
     fn end_when_applied(&mut self, id: u64, answer: Answer) {
         let is_left_out =
             matches!(&answer, Answer::Written { outcome, .. } if *outcome == LEFT_OUT);
         let must_wait = self.forwards.by_id.get(&id).is_some_and(|forwarded| {
-            matches!(&forwarded.request, Request::Write { command }
-                if (is_left_out && forwarded.request.needs_collections()) || Command::changes_users(command) || Command::changes_leases(command))
+            (is_left_out && forwarded.request.needs_collections())
+                || matches!(&forwarded.request, Request::Write { command }
+                if Command::changes_users(command) || Command::changes_leases(command))
         });
         match answer {
             Answer::Written { index, .. } if must_wait && index > self.machine.applied() => {

@@ -104,7 +104,9 @@ impl Node {
     /// Whether a read that has to follow this entry would see the present state.
     pub(crate) fn reads_at_once(&self, after: Index) -> bool {
         let applied = self.machine.applied();
-        self.term_in_charge().is_some() && self.raft.read_index() == Some(applied) && after <= applied
+        self.term_in_charge().is_some()
+            && self.raft.read_index() == Some(applied)
+            && after <= applied
     }
 
     /// Whether a new request is neither held nor refused.

@@ -1,5 +1,5 @@
-//! `SETRANGE`, `SETBIT`, `INCRBYFLOAT`, `RENAME`, `RENAMENX` and `COPY` below feature level 7, where the log
-//! has no operation for them.
+//! `SETRANGE`, `SETBIT`, `INCRBYFLOAT`, `RENAME`, `RENAMENX` and `COPY` below feature level 7, where the
+//! log has no operation for them.
 //!
 //! The client's node reads the value and makes the new one. It writes that only if the keys have not
 //! changed meanwhile, as a client does with `WATCH`. Both steps are transactions, so nodes of every

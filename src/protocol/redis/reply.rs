@@ -7,7 +7,7 @@ use super::lcs::{LCS_PAIRS_MAX, Lcs};
 use super::parts::Part;
 use crate::kv::{
     Answer, Failure, FailureCode, Found, ITEM_BYTES, KeyStat, Outcome, Refusal, Stay, StepOutcome,
-    UserError,
+    UserError, Value,
 };
 use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_error, put_integer, put_map, put_null, put_simple,
@@ -170,9 +170,11 @@ pub fn answer_to_resp(answer: &Answer, reply: Reply, out: &mut Vec<u8>) {
         Answer::Member { .. } => put_simple(out, "OK"),
         // No text command asks for a backup, so another node has made a mistake.
         Answer::Backup { .. } => put_error(out, "ERR a part of a backup came instead of an answer"),
-        Answer::Failed(failure) if matches!(reply.shape, Shape::Lcs(_)) && failure.is_wrong_type() => {
- put_error(out, LCS_NEEDS_STRINGS);
-}
+        Answer::Failed(failure)
+            if matches!(reply.shape, Shape::Lcs(_)) && failure.is_wrong_type() =>
+        {
+            put_error(out, LCS_NEEDS_STRINGS);
+        }
         Answer::Failed(failure) => put_failure(out, failure),
     }
 }
@@ -242,14 +244,20 @@ fn put_digest(out: &mut Vec<u8>, version: Version, digest: u64, keys: u64, index
     }
 }
 
+fn put_value(out: &mut Vec<u8>, reply: Reply, value: &Option<Value>) {
+    match value {
+        Some(value) => put_bulk(out, value),
+        None => put_null(out, reply.version),
+    }
+}
+
 fn put_found(out: &mut Vec<u8>, reply: Reply, found: &Found) {
     match (found, reply.shape) {
         (Found::Etcd(_), Shape::Lcs(_)) => put_error(out, LCS_NEEDS_STRINGS),
         (Found::Etcd(Ok(resp)), _) => out.extend_from_slice(resp),
-        (Found::Values(values), Shape::First) => match values.first() {
-            Some(Some(value)) => put_bulk(out, value),
-            _ => put_null(out, reply.version),
-        },
+        (Found::Values(values), Shape::First) => {
+            put_value(out, reply, values.first().unwrap_or(&None))
+        }
         (Found::Values(values), Shape::Part(part)) => {
             let value = values.first().and_then(|value| value.as_deref());
             part.put(out, reply.version, value);
@@ -269,12 +277,7 @@ fn put_found(out: &mut Vec<u8>, reply: Reply, found: &Found) {
         }
         (Found::Values(values), _) => {
             put_array(out, values.len());
-            for value in values {
-                match value {
-                    Some(value) => put_bulk(out, value),
-                    None => put_null(out, reply.version),
-                }
-            }
+            values.iter().for_each(|value| put_value(out, reply, value));
         }
         (Found::Lengths(lengths), Shape::Length) => {
             let length = lengths.first().copied().flatten().unwrap_or(0);

@@ -144,8 +144,8 @@ fn next_array<'a>(inbox: &'a [u8], limits: &TextLimits) -> Result<TextStep<'a>, 
     Ok(command(args, at))
 }
 
-/// How much of an array has arrived. [`next_command`] begins anew at every call, which would be quadratic
-/// for a command with many arguments that arrives in small pieces.
+/// How much of an array has arrived. [`next_command`] begins anew at every call, which would be
+/// quadratic for a command with many arguments that arrives in small pieces.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Arrived {
     bytes: usize,
@@ -225,7 +225,8 @@ fn short_header(bytes: &[u8], kind: u8) -> Option<(usize, usize)> {
     let digits = bytes.strip_prefix(&[kind]).filter(|digits| !digits.starts_with(b"0"))?;
     for (at, byte) in digits.iter().enumerate().take(5) {
         if !byte.is_ascii_digit() {
-            return (at > 0 && digits[at..].starts_with(CRLF)).then_some((number, 1 + at + CRLF.len()));
+            return (at > 0 && digits[at..].starts_with(CRLF))
+                .then_some((number, 1 + at + CRLF.len()));
         }
         number = number * 10 + usize::from(byte - b'0');
     }

@@ -1,7 +1,8 @@
 //! The form in which a command goes to the store, which depends on its connection and its cluster.
 //!
-//! Older nodes know only the strings of database 0. So a command that they know keeps its older form until
-//! the cluster has reached feature level 7, and an upgrade can be undone until something needs that level.
+//! Older nodes know only the strings of database 0. So a command that they know keeps its older form
+//! until the cluster has reached feature level 7, and an upgrade can be undone until something needs
+//! that level.
 
 use super::action::{Action, Parsed, ask, read, write};
 use super::args::Args;

@@ -381,7 +381,8 @@ impl<'a> Call<'a> {
     /// aborts a transaction.
     pub fn subcommand_error<'b>(&self, action: &'b Action) -> Option<&'b str> {
         let Action::Local(Local::Error(error)) = action else { return None };
-        let is_unknown = !self.row.subcommands.is_empty() && error.starts_with("ERR unknown subcommand");
+        let is_unknown =
+            !self.row.subcommands.is_empty() && error.starts_with("ERR unknown subcommand");
         (is_unknown || !self.row.arity.allows(self.args.len())).then_some(error)
     }
 

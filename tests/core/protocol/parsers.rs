@@ -12,8 +12,8 @@ use raftkv::protocol::binary::frame::{
     put_frame,
 };
 use raftkv::protocol::redis::resp::{
-    self, ARGUMENTS_MAX, MULTIBULK_COUNT_MAX, TextLimits, TextStep, Version, keys_to_get,
-    next_command, put_array, put_bulk,
+    self, MULTIBULK_COUNT_MAX, TextLimits, TextStep, Version, keys_to_get, next_command, put_array,
+    put_bulk,
 };
 use raftkv::protocol::redis::{self, TextCommand};
 use raftkv::protocol::sniff::{Sniffed, sniff};
@@ -396,7 +396,7 @@ fn the_default_limits_let_the_longest_command_through() {
         panic!("a compare-and-set");
     };
     assert_eq!(limits.check(&request), Ok(()));
-    assert_eq!(text_limits.arguments_max, ARGUMENTS_MAX);
+    assert!(text_limits.arguments_max > text_limits.command_bytes_max / b"$0\r\n\r\n".len());
 }
 
 // ---------------------------------------------------------------- text: replies

@@ -43,24 +43,34 @@ fn fields<'a>(args: &mut Args<'a>) -> Result<&'a [&'a [u8]], String> {
 }
 
 /// The same with a condition, which may come before the fields or after them.
-fn fields_and_condition<'a>(args: &mut Args<'a>) -> Result<(&'a [&'a [u8]], Option<&'static str>), String> {
+fn fields_and_condition<'a>(
+    args: &mut Args<'a>,
+) -> Result<(&'a [&'a [u8]], Option<&'static str>), String> {
     let (mut fields, mut condition, mut has_several) = (None, None, false);
     while !args.is_empty() {
         if let Some(name) = ["nx", "xx", "gt", "lt"].into_iter().find(|name| args.accept(name)) {
             has_several |= condition.replace(name).is_some_and(|other| other != name);
         } else if !args.accept("fields") {
-            return Err(format!("ERR unknown argument: {}", start_of(args.value()?, SHOWN_BYTES_MAX)));
+            return Err(format!(
+                "ERR unknown argument: {}",
+                start_of(args.value()?, SHOWN_BYTES_MAX)
+            ));
         } else if fields.is_some() {
             return Err("ERR FIELDS keyword specified multiple times".to_owned());
         } else {
             let count = args.optional().filter(|_| !args.is_empty());
-            let count = count.ok_or("ERR FIELDS requires at least numfields and one field argument")?;
+            let count =
+                count.ok_or("ERR FIELDS requires at least numfields and one field argument")?;
             let count = at_least(count, 1, "ERR Parameter `numFields` should be greater than 0")?;
             fields = Some(args.several(count).ok_or("ERR wrong number of arguments")?);
         }
     }
     let fields = fields.ok_or("ERR missing FIELDS argument")?;
-    if has_several { Err("ERR Multiple condition flags specified".to_owned()) } else { Ok((fields, condition)) }
+    if has_several {
+        Err("ERR Multiple condition flags specified".to_owned())
+    } else {
+        Ok((fields, condition))
+    }
 }
 
 pub async fn expire(cx: &Context, mut args: Args<'_>, form: TimeForm) -> Done {

@@ -1,4 +1,5 @@
-//! `HSCAN`, `SSCAN` and `ZSCAN`. A cursor is a hash ([`Collection::page`]), so it is valid at every node.
+//! `HSCAN`, `SSCAN` and `ZSCAN`. A cursor is a hash ([`Collection::page`]), so it is valid at every
+//! node.
 
 use super::prelude::*;
 use crate::kv::collections::{SMALL_FIELDS_MAX, scored};

@@ -1,9 +1,9 @@
 //! Commands that set or read expiry times.
 
 use super::prelude::*;
+use crate::kv::{Expiry, Found, ReadOp, Request, StepOutcome, TimeCondition, TimedOp};
 use crate::protocol::redis::Format;
 use crate::protocol::redis::resp::{put_error, put_null};
-use crate::kv::{Found, StepOutcome, Expiry, ReadOp, Request, TimeCondition, TimedOp};
 
 pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };
 
@@ -170,7 +170,9 @@ fn ttl(args: &mut Args<'_>, unit: Unit) -> Parsed {
 /// Redis looks at the key before the time.
 fn fail_if_exists(key: &[u8], error: String) -> Parsed {
     let format = Format::with(move |found, version, out| match found {
-        StepOutcome::Found(Found::Lengths(lengths)) if lengths[..] == [None] => put_null(out, version),
+        StepOutcome::Found(Found::Lengths(lengths)) if lengths[..] == [None] => {
+            put_null(out, version)
+        }
         _ => put_error(out, &error),
     });
     read(ReadOp::Lengths(vec![key.into()]), format)

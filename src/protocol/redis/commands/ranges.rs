@@ -26,8 +26,8 @@ const ROWS: &[Row] = &[
     command("range", at_least(2), NoScript, "readonly @keyspace @read @slow", &[], range)
         .doc("RANGE start end [LIMIT n] [REV]",
             "keys and values in order; end is not included, \"\" is no end")
-        .differs("Not in Redis. It finds only strings. The reply has keys and values in turn. `start` is the smaller key, \
-            even with `REV`. If the reply is too long: an error. Give a `LIMIT`.")
+        .differs("Not in Redis. It finds only strings. The reply has keys and values in turn. `start` \
+            is the smaller key, even with `REV`. If the reply is too long: an error. Give a `LIMIT`.")
         .guarded_by(guards::range),
 ];
 

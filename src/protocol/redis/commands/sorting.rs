@@ -11,7 +11,8 @@ pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[]
 const ROWS: &[Row] = &[
     command("sort", at_least(1), Anywhere, "write denyoom @write @set @sortedset @list @slow @dangerous",
         &[key(0, Read), found_by(destination, Write)], sort)
-        .doc("SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE key]",
+        .doc("SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] \
+              [STORE key]",
             "the members of a list, set or sorted set in order")
         .differs("`ALPHA` compares bytes.")
         .guarded_by(guard),

@@ -75,7 +75,8 @@ const XGROUP: &[Row] = &[
     command("xgroup|delconsumer", exactly(3), Anywhere, "write @write @stream @slow",
         &[key(0, Write)], invoke)
         .doc("XGROUP DELCONSUMER key group consumer", "remove a consumer and its pending entries"),
-    command("xgroup|help", exactly(0), Anywhere, "@stream @slow", &[], |_| local(Local::Subcommands("xgroup")))
+    command("xgroup|help", exactly(0), Anywhere, "@stream @slow", &[],
+        |_| local(Local::Subcommands("xgroup")))
         .doc("XGROUP HELP", "these lines"),
 ];
 
@@ -90,7 +91,8 @@ const XINFO: &[Row] = &[
     command("xinfo|consumers", exactly(2), Anywhere, "readonly @read @stream @slow",
         &[key(0, Read)], invoke)
         .doc("XINFO CONSUMERS key group", "about the consumers of a group"),
-    command("xinfo|help", exactly(0), Anywhere, "@stream @slow", &[], |_| local(Local::Subcommands("xinfo")))
+    command("xinfo|help", exactly(0), Anywhere, "@stream @slow", &[],
+        |_| local(Local::Subcommands("xinfo")))
         .doc("XINFO HELP", "these lines"),
 ];
 

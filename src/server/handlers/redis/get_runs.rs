@@ -18,7 +18,7 @@ use crate::server::handlers::requests::ReplyTo;
 const RUN_GETS_MAX: usize = 64;
 const RUN_BYTES_MAX: usize = 16 * 1024;
 /// What a reply takes besides its value, at most.
-const REPLY_BYTES: usize = 32;
+const BULK_BYTES: usize = 32;
 
 const GET: Option<&Row> = redis::find(b"get");
 
@@ -67,7 +67,9 @@ impl RedisHandler {
     /// Takes the `GET`s at the front of the inbox, if there are several. Returns whether it has.
     #[inline]
     pub(super) fn take_gets(&mut self, context: &mut Context<'_>) -> bool {
-        leading_gets(context.unread).nth(1).is_some() && self.reads_plainly(context) && self.take_run(context)
+        leading_gets(context.unread).nth(1).is_some()
+            && self.reads_plainly(context)
+            && self.take_run(context)
     }
 
     fn take_run(&mut self, context: &mut Context<'_>) -> bool {
@@ -76,10 +78,13 @@ impl RedisHandler {
         let (mut bytes, mut unread) = (0, context.unread);
         for (key, rest) in leading_gets(unread).take(RUN_GETS_MAX) {
             let value = store.item(key).map(|item| &*item.value);
-            let with_it = bytes + REPLY_BYTES + value.map_or(0, <[u8]>::len);
+            let with_it = bytes + BULK_BYTES + value.map_or(0, <[u8]>::len);
             // A command that fails goes the usual way.
             let fails = value.is_none() && store.collection(key).is_some();
-            if fails || with_it > RUN_BYTES_MAX || context.config.limits.check_key(key.len()).is_err() {
+            if fails
+                || with_it > RUN_BYTES_MAX
+                || context.config.limits.check_key(key.len()).is_err()
+            {
                 break;
             }
             (values[count], bytes, unread) = (value, with_it, rest);

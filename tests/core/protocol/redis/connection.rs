@@ -36,7 +36,10 @@ fn the_options_of_a_connection_are_checked() {
             "ERR Client names cannot contain spaces, newlines or special characters."
         }),
         ("SELECT -1", "ERR DB index is out of range"),
-        ("SELECT 2147483648", "ERR value is not an integer or out of range"),
+        (
+            "SELECT 2147483648",
+            "ERR value is out of range, value must between -2147483648 and 2147483647",
+        ),
         ("WAIT x 0", "ERR value is not an integer or out of range"),
         ("WAIT 1 -1", "ERR timeout is negative"),
         ("WAIT 1 x", "ERR timeout is not an integer or out of range"),

@@ -38,11 +38,13 @@ fn a_wrong_number_of_arguments_is_told_with_the_name_of_the_command() {
     ] {
         assert_eq!(error(line), format!("ERR wrong number of arguments for '{name}' command"));
     }
-    let words = [&b"DEL"[..]; ARGUMENTS_MAX + 1];
+    let words = [&b"INFO"[..]; ARGUMENTS_MAX + 1];
     let expected = "ERR 1025 arguments, the limit is 1024".to_owned();
     assert_eq!(redis::parse(&words, &Limits::default()), TextCommand::Error(expected));
     let most = redis::parse(&words[1..], &Limits::default());
-    assert!(matches!(most, TextCommand::Ask { .. }));
+    assert!(matches!(most, TextCommand::Info { .. }));
+    let keys = redis::parse(&[&b"DEL"[..]; ARGUMENTS_MAX + 1], &Limits::default());
+    assert!(matches!(keys, TextCommand::Ask { .. }));
 }
 
 #[test]

@@ -96,8 +96,8 @@ pub struct Blocking {
     turns: Turns,
     /// Of requests in flight. They outlive a waiter whose client has gone.
     claims: BTreeMap<WaiterId, Claim>,
-    /// Answers that take effect here once their index is applied. Until then the state of this node still
-    /// shows the elements that were taken.
+    /// Answers that take effect here once their index is applied. Until then the state of this node
+    /// still shows the elements that were taken.
     settling: BTreeMap<(Index, WaiterId), Option<Claim>>,
     deadlines: BTreeSet<(Instant, WaiterId)>,
     /// Waiters to look at in this turn, and after the next tick.

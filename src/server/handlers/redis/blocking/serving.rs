@@ -238,7 +238,8 @@ impl Serving<'_> {
         }
     }
 
-    /// As in Redis, the command is checked against the present ACL rules each time. An error is the reply.
+    /// As in Redis, the command is checked against the present ACL rules each time. An error is the
+    /// reply.
     fn send(&mut self, id: WaiterId, conn: ConnId, what: Try) -> Result<(), Vec<u8>> {
         let Handlers { all, requests, redis, .. } = &mut *self.handlers;
         let Some(Handler::Text(client)) = all.get_mut(&conn) else {
