@@ -132,6 +132,8 @@ fn put_requests(view: &View<'_>, out: &mut Exposition) {
         "Watches of etcd's clients at this node, including one per waiting lock or election.";
     out.gauge("raftkv_watches", help, view.handlers.etcd.watches().len());
     out.gauge("raftkv_change_streams", "Open CHANGES streams.", view.handlers.streams.len());
+    let help = "Clients that wait in a blocking command, such as BLPOP.";
+    out.gauge("raftkv_blocked_clients", help, view.handlers.redis.blocking.blocked_clients());
     let help = "Writes that this node, leading, has put into the log.";
     out.counter("raftkv_proposals_total", help, tally.proposals);
     let help = "Reads that this node, leading, has begun to confirm.";

@@ -15,6 +15,6 @@ pub const JSON: &str = "application/json";
 /// of what stands between `<style>` and `</style>`, and between `<script>` and `</script>`;
 /// `tests/repo/page_policy.rs` computes them.
 pub const POLICY: &str = "default-src 'none'; \
-    script-src 'sha256-Ci12YcgtuNyFIHACsT+Y8chGEM9U1xyKlT8yiANd/hs='; \
+    script-src 'sha256-N8ZMuBb8keB4sWoI/Wk5Y8k2QQXVg89kgX+fYH+M438='; \
     style-src 'sha256-MqnywVcfh1yigToIaUmarM9G91oqE3iMzU3CeyKAoZI='; \
     connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";

@@ -156,6 +156,7 @@ fn with_store(object: Object, view: &View<'_>) -> Object {
         .with("watches", view.handlers.etcd.watches().len())
         .with("watch_streams", view.watch_streams())
         .with("change_streams", view.handlers.streams.len())
+        .with("blocked_clients", view.handlers.redis.blocking.blocked_clients())
         .with("subscribers", view.handlers.redis.pubsub().clients());
     object
         .with("store", store)

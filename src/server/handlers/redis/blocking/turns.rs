@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// With more keys, all are forgotten. That only costs one more race for each.
-const REMEMBERED_KEYS_MAX: usize = 4096;
+const CONTESTED_KEYS_MAX: usize = 4096;
 /// An element that was left to other nodes is taken after so many heartbeats: their waiters have gone.
 const HEARTBEATS_LEFT_TO_OTHERS: u32 = 2;
 
@@ -55,7 +55,7 @@ impl Turns {
 
     /// This node competes for the keys of the command.
     pub fn join(&mut self, command: &BlockingCommand) {
-        if self.keys.len() > REMEMBERED_KEYS_MAX {
+        if self.keys.len() > CONTESTED_KEYS_MAX {
             self.keys.clear();
         }
         for fingerprint in fingerprints(command) {
