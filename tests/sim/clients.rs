@@ -5,6 +5,7 @@
 //! freely.
 
 use super::faults::{Fault, Swarm};
+use super::redis::RedisModel;
 use super::revisions::Swap;
 use super::world::{Event, Heard, Input, MS, Micros, Number, World};
 use super::{copies, operator, owners, pipeline};
@@ -161,10 +162,21 @@ impl Clients {
         vec![b'a' + self.rng.u64(0..swarm.keys) as u8]
     }
 
+    /// The number of the client's next write, if it has a session.
+    fn next_request(&mut self, id: usize) -> Option<RequestId> {
+        let client = &mut self.clients[id];
+        client.sequence += 1;
+        client.session.map(|session| RequestId { session, sequence: client.sequence })
+    }
+
     /// The client's next request.
-    fn choose(&mut self, id: usize, swarm: &Swarm) -> Request {
+    fn choose(&mut self, id: usize, swarm: &Swarm, jobs: &mut RedisModel) -> Request {
         if self.clients[id].wants_session && self.clients[id].session.is_none() {
             return write(None, Command::OpenSession);
+        }
+        if swarm.has_jobs && self.probes_left.is_none() && self.rng.u32(0..3) > 0 {
+            let (unique, request) = (self.unique(), self.next_request(id));
+            return jobs.choose(&mut self.rng, unique, request);
         }
         let is_read = match self.probes_left {
             Some(left) => left == 1,
@@ -182,10 +194,7 @@ impl Clients {
         if self.rng.u32(0..60) == 0 {
             return Request::Digest;
         }
-        let client = &mut self.clients[id];
-        client.sequence += 1;
-        let sequence = client.sequence;
-        let request = client.session.map(|session| RequestId { session, sequence });
+        let request = self.next_request(id);
         if let Some(watched) = self.clients[id].watched.take() {
             if request.is_none() && self.rng.bool() {
                 let ((key, modified), value) = (&watched[0], self.value(swarm));
@@ -355,7 +364,7 @@ impl World {
             if !may_begin {
                 return;
             }
-            let request = self.clients.choose(id, &self.swarm);
+            let request = self.clients.choose(id, &self.swarm, &mut self.judge.model.redis);
             let asking = Asking {
                 request,
                 invoked: self.now,

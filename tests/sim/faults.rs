@@ -95,6 +95,10 @@ faults! {
     StampBehind: "seen: a stamp behind the time of the log",
     TransactionAborted: "seen: a transaction whose watched keys have changed",
     Flushed: "seen: all keys are flushed",
+    JobCommitted: "seen: a Redis client's write or transaction",
+    JobUndone: "seen: a Redis client's transaction is undone half way",
+    CollectionLarge: "seen: a collection that takes several turns to read",
+    FieldExpired: "seen: a field of a hash expires",
     AllKeysRead: "seen: a client reads all keys at once",
     BackupMade: "seen: a client has a whole backup",
     DiskWiped: "disk wiped",
@@ -304,6 +308,8 @@ pub struct Swarm {
     pub sessions: u32,
     /// Clients use expiry times, `WATCH` and `FLUSHALL`.
     pub is_timed: bool,
+    /// Clients also use Redis's collections and databases.
+    pub has_jobs: bool,
     /// A client makes backups, and reads all keys at once.
     pub copies: bool,
     /// How often a leader leaves entries for later.
@@ -328,6 +334,7 @@ impl Swarm {
             drift: 0.0,
             strikes: Vec::new(),
             request_loss: 0.0,
+            has_jobs: false,
             copies: false,
             liar: None,
             ..Swarm::draw(rng)
@@ -426,6 +433,7 @@ impl Swarm {
             request_loss: mood.probability(0.02),
             sessions: rng.u32(0..=10),
             is_timed: rng.bool(),
+            has_jobs: false,
             copies: true,
             waiting: [0.0, 0.3, 0.9][rng.usize(0..3)],
             lease_reads: rng.bool(),
@@ -435,7 +443,13 @@ impl Swarm {
         if swarm.lease_reads && rng.bool() {
             swarm.strikes.push((Strike::Depose, DEPOSE_EVERY));
         }
+        let swarm = if rng.clone().u64(..).is_multiple_of(4) { swarm.with_jobs() } else { swarm };
         if rng.clone().u32(0..12) == 0 { swarm.moving() } else { swarm }
+    }
+
+    /// Collections make snapshots larger, and their transfer must end in time.
+    fn with_jobs(self) -> Swarm {
+        Swarm { has_jobs: true, snapshot_piece_bytes: self.snapshot_piece_bytes.max(400), ..self }
     }
 
     /// The operator removes, wipes and adds every node, and nothing else happens.

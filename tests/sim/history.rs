@@ -18,6 +18,11 @@ impl World {
     pub fn check_history(&self) -> bool {
         let unanswered = self.clients.unanswered();
         let records = self.clients.history.iter().chain(&unanswered);
+        // Only the log judges jobs.
+        let records = records.filter(|record| match &record.request {
+            Request::Write { command } => self.judge.model.redis.job(command).is_none(),
+            _ => true,
+        });
         let keys: Vec<Vec<u8>> = self.judge.model.newest().map(|(key, _)| key.to_vec()).collect();
         let ops: Vec<Op> = records.flat_map(|record| ops(record, &keys)).collect();
         match linearizable::check(&ops, STATES_MAX) {

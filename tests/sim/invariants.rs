@@ -352,6 +352,7 @@ impl Judge {
             assert_eq!(held, expected, "key {key:?} of node {id:x}");
         }
         assert_eq!(node.machine().clock_ms(), self.model.clock_ms(), "the time of node {id:x}");
+        assert_eq!(self.model.redis.check_store(store), Ok(()), "the collections of node {id:x}");
         self.reference.check_revisions(id, store, reads);
         for (request, executed) in self.model.newest_requests() {
             let seen = node.machine().sessions().seen(request);

@@ -80,6 +80,7 @@ mod pipeline;
 mod progress;
 mod promises;
 mod read_leases;
+mod redis;
 mod reference;
 mod revisions;
 mod schedule;

@@ -6,6 +6,7 @@
 //! log itself is an order that explains what all clients saw. This is linearizability.
 
 use super::faults::{Counts, Fault};
+use super::redis::{Job, RedisModel};
 use super::revisions::{Swap, without_header};
 use raftkv::kv::{
     self, Answer, Command, Condition, Expiry, Found, LeaseChange, LeaseId, Outcome, Range, ReadOp,
@@ -47,6 +48,7 @@ pub struct Model {
     leases: BTreeMap<LeaseId, Index>,
     /// Leases that have ended since somebody looked.
     pub ended_leases: Vec<LeaseId>,
+    pub redis: RedisModel,
 }
 
 type Executed = (Index, Outcome);
@@ -92,6 +94,11 @@ impl Model {
             assert!(stamp > 0, "entry {} has no time", entry.index);
         }
         let bytes = &without_stamp(bytes);
+        let job = self.redis.job(bytes);
+        let execute = |model: &mut Model, op| match &job {
+            Some(job) => model.execute_job(entry.index, op, job),
+            None => model.execute(entry.index, op),
+        };
         let executed = match command {
             Command::OpenSession => {
                 self.sessions.insert(entry.index, None);
@@ -105,9 +112,11 @@ impl Model {
             Command::Lease(change) => (entry.index, self.change_leases(entry.index, change)),
             Command::Write { request: None, op } => {
                 self.check_once(bytes, entry.index, &command);
-                (entry.index, self.execute(entry.index, op))
+                (entry.index, execute(self, op))
             }
-            Command::Write { request: Some(id), op } => self.execute_once(entry.index, id, op),
+            Command::Write { request: Some(id), op } => {
+                self.execute_once(entry.index, id, |model| execute(model, op))
+            }
         };
         self.log.push(Some((bytes.clone(), executed)));
     }
@@ -126,7 +135,12 @@ impl Model {
         Swap::outcome_of_clearing(index, keys.len())
     }
 
-    fn execute_once(&mut self, index: Index, id: RequestId, op: WriteOp<'_>) -> Executed {
+    fn execute_once(
+        &mut self,
+        index: Index,
+        id: RequestId,
+        execute: impl FnOnce(&mut Model) -> Outcome,
+    ) -> Executed {
         let refused = |refusal| (index, Outcome::Refused(refusal));
         match self.sessions.get(&id.session) {
             None => return refused(Refusal::UnknownSession),
@@ -136,13 +150,36 @@ impl Model {
             }
             Some(_) => {}
         }
-        let executed = (index, self.execute(index, op));
+        let executed = (index, execute(self));
         let mut remembered = executed.clone();
         if is_forgotten(&executed.1) {
             remembered.1 = Outcome::Refused(Refusal::AnswerForgotten);
         }
         self.sessions.insert(id.session, Some((id.sequence, remembered)));
         executed
+    }
+
+    fn execute_job(&mut self, index: Index, op: WriteOp<'_>, job: &Job) -> Outcome {
+        if let WriteOp::Timed { stamp, .. } = op {
+            self.clock_ms = self.clock_ms.max(stamp);
+        }
+        let outcome = self.redis.execute(job, (index, self.clock_ms), &mut self.seen);
+        // The other clients see the strings that jobs have in database 0.
+        for (key, string) in self.redis.strings() {
+            match string {
+                Some((value, expires_at, modified)) if modified == index => {
+                    self.set(
+                        key.as_bytes(),
+                        index,
+                        Some(value.as_bytes()),
+                        Stay::until(expires_at),
+                    );
+                }
+                Some(_) => {}
+                None => self.remove(key.as_bytes(), index),
+            }
+        }
+        outcome
     }
 
     fn execute(&mut self, index: Index, op: WriteOp<'_>) -> Outcome {
@@ -182,6 +219,7 @@ impl Model {
             }
             WriteOp::Flush => {
                 self.seen.add(Fault::Flushed);
+                self.redis.flush((index, self.clock_ms));
                 let keys: Vec<Vec<u8>> = self.versions.keys().cloned().collect();
                 keys.iter().for_each(|key| self.remove(key, index));
                 Outcome::Put
@@ -236,7 +274,10 @@ impl Model {
                     self.seen.add(Fault::KeyExpired);
                     self.remove(key, index);
                 }
-                Outcome::Counter(due.len() as i64)
+                let is_of_job = |key: &[u8]| key[0].is_ascii_uppercase();
+                let of_jobs = self.redis.remove_expired((index, now), &mut self.seen);
+                let others = due.iter().filter(|(_, key)| !is_of_job(key)).count();
+                Outcome::Counter((of_jobs + others) as i64)
             }
             TimedOp::Transaction(transaction) => self.execute_together(index, transaction),
             other => unreachable!("no client of the simulation sends {other:?}"),
@@ -357,7 +398,7 @@ impl Model {
 
     /// A command without a session is unique, unless it deletes. So it may be in the log only once.
     fn check_once(&mut self, bytes: &Rc<[u8]>, index: Index, op: &Command<'_>) {
-        if !is_sent_once(op) {
+        if !self.is_sent_once(bytes, op) {
             return;
         }
         if let Some(told) = self.not_done.get(bytes) {
@@ -368,10 +409,14 @@ impl Model {
         }
     }
 
+    fn is_sent_once(&self, bytes: &[u8], command: &Command<'_>) -> bool {
+        is_sent_once(command) && self.redis.job(bytes).is_none_or(|job| job.is_unique)
+    }
+
     /// A client heard that a command without a session was certainly not done.
     pub fn not_done(&mut self, command: &[u8], told: &'static str) {
         if let Ok(op) = Command::decode(command)
-            && is_sent_once(&op)
+            && self.is_sent_once(command, &op)
         {
             let place = self.places.get(command);
             assert_eq!(place, None, "{op:?} is committed, but its client was told {told:?}");
@@ -402,7 +447,10 @@ impl Model {
                         // carried out.
                         let is_retry = *outcome == Outcome::Refused(Refusal::AnswerForgotten)
                             && is_forgotten(&executed.1);
-                        if *executed != (*index, without_header(outcome)) && !is_retry {
+                        let is_job = self.redis.job(command).is_some();
+                        let outcome =
+                            if is_job { outcome.clone() } else { without_header(outcome) };
+                        if *executed != (*index, outcome) && !is_retry {
                             return Err(format!("the outcome is {executed:?}"));
                         }
                         Ok(*index)
@@ -412,6 +460,9 @@ impl Model {
             }
             (Request::Read(op), Answer::Found { found, index, .. }) => {
                 self.check_known(*index)?;
+                if let Some(checked) = self.redis.check_read(op, found, *index) {
+                    return checked.map(|()| *index);
+                }
                 let expected = self.found(op, *index);
                 if expected.as_ref() != Some(found) {
                     return Err(format!("{expected:?} is there at {index}"));
@@ -438,12 +489,17 @@ impl Model {
 fn is_forgotten(outcome: &Outcome) -> bool {
     const STEP_BYTES: usize = 16;
     const ITEM_BYTES: usize = 5;
-    let Outcome::Transaction(Some(steps)) = outcome else { return false };
+    let steps = match outcome {
+        Outcome::Transaction(Some(steps)) => steps,
+        Outcome::Etcd(Ok(reply)) => return reply.len() > SESSION_VALUE_BYTES_MAX,
+        _ => return false,
+    };
     let bytes = |step: &StepOutcome| match step {
         StepOutcome::Found(Found::Values(values)) => values
             .iter()
             .map(|value| ITEM_BYTES + value.as_ref().map_or(0, |value| value.len()))
             .sum(),
+        StepOutcome::Found(Found::Etcd(Ok(reply))) => ITEM_BYTES + reply.len(),
         _ => 0,
     };
     let bytes: usize = steps.iter().map(|step| STEP_BYTES + bytes(step)).sum();

@@ -266,6 +266,9 @@ pub fn run(seed: u64, is_told: bool) -> Report {
     };
     let is_decided = world.check_end();
     let mut faults = world.faults;
+    if world.judge.model.redis.had_large_collection() {
+        faults.add(Fault::CollectionLarge);
+    }
     faults.merge_run(&world.judge.model.seen);
     Report {
         hash: world.trace.hash(),

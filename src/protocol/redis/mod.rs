@@ -22,6 +22,7 @@ mod lcs;
 mod notifications;
 mod parts;
 mod reply;
+mod requests;
 pub mod resp;
 mod scope;
 pub(super) mod table;
@@ -52,6 +53,8 @@ pub use notifications::Notifications;
 pub(crate) use reply::user_error;
 pub(crate) use reply::{ExecPart, Format, Formatter, exec_to_resp};
 pub use reply::{Reply, Shape, answer_to_resp};
+#[doc(hidden)]
+pub use requests::{store_request, watch_step};
 pub(crate) use scope::{Scope, Support};
 pub use table::AllowedCommands;
 pub(crate) use table::{Call, Flag, Row, find};
