@@ -15,6 +15,8 @@ mod numbers;
 mod read;
 mod run;
 pub(crate) mod waiting;
+#[cfg(test)]
+mod tests;
 mod write;
 
 #[cfg(test)]

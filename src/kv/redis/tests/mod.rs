@@ -1,0 +1,199 @@
+//! What must hold for all commands together. These tests are beside the code because they stop an entry
+//! between two slices. The simulator and `tests/interop/redis/differential` check the replies.
+
+mod bounds;
+mod garbage;
+mod pauses;
+mod snapshots;
+
+use super::{Db, Invocation, RedisOp, Writing};
+use crate::kv::{
+    Command, Expiry, FreeBudget, Loader, Machine, Outcome, Progress, StepBuffer, TimeCondition,
+    TimedOp, Transaction, TransactionStep, WatchedBuffer, WriteOp,
+};
+use crate::raft::{Entry, Index, Payload};
+use crate::util::resp::Version;
+
+/// The time that passes from one entry to the next.
+const ENTRY_MS: u64 = 10;
+/// Enough for all older operations of a transaction.
+const ANSWER_BYTES: u32 = 100_000;
+
+/// A capital letter stands for a key of that type, `K` for any key, `M` for a member, `N` for a number and
+/// `I` for an id. The rest of a line after `...` is repeated, sometimes so often that a tree is needed.
+const TEMPLATES: &str = "\
+    rpush L ... M; lpush L ... M; lpop L N; rpop L; ltrim L N -2; lrem L 0 M; linsert L after M M; \
+    lset L N M; lmove L L left right; lrange L 0 -1; lpos L M count 0; lindex L N; blpop L L 0; \
+    lmpop 2 L L right count N; sort L alpha store L; sort S by * get # get *->m1 limit 1 N; \
+    hset H ... M N; hdel H ... M; hincrby H M N; hincrbyfloat H M 0.5; hsetnx H M M; hgetall H; \
+    hpexpire H N fields 2 M M; hpersist H fields 1 M; hpttl H fields 1 M; hrandfield H N withvalues; \
+    hscan H 0 count N; sadd S ... M; sadd S ... N; srem S ... M; spop S N; smove S S M; smembers S; \
+    sunionstore S S S; sinterstore S S S; sdiffstore S S S; sintercard 2 S S; srandmember S -9; \
+    sscan S N match m1*; zadd Z ... N M; zincrby Z N M; zrem Z ... M; zpopmax Z N; zrank Z M; \
+    zrange Z 0 -1 withscores; zrangestore Z Z 1 N byscore; zremrangebyrank Z 1 N; zscan Z 0; \
+    zremrangebyscore Z N +inf; zremrangebylex Z [M +; zunionstore Z 2 Z S weights 2 N; zcount Z 1 N; \
+    zinter 2 Z Z withscores; zdiffstore Z 2 Z Z; zrandmember Z N; zmpop 1 Z min count N; \
+    xadd X * ... M M; xadd X * f M; xadd X maxlen N * f M; xtrim X minid I; xdel X I I; xrange X - +; \
+    xgroup|create X g 0 mkstream; xreadgroup group g M count N streams X >; xread streams X 0; \
+    xreadgroup group g M streams X 0; xack X g I I; xautoclaim X g M 0 0; xclaim X g M 0 I force; \
+    xpending X g; xpending X g - + N; xgroup|delconsumer X g M; xgroup|destroy X g; xinfo|groups X; \
+    xinfo|stream X full; xinfo|stream X; xinfo|consumers X g; xgroup|setid X g I; xsetid X I; \
+    rename K K; copy K K db 2 replace; move K 0; move K 2; setrange K N M; object|encoding K; \
+    SET K M; SET M M; SET M M; DEL K; PEXPIRE K N; FLUSHDB";
+
+const KEYS: [&str; 7] = ["l", "l2", "h", "s", "s2", "z", "x"];
+
+/// A command with its database. Names in upper case stand for the log's older operations.
+type Line = (Db, String);
+
+fn lines(db: Db, lines: &[&str]) -> Vec<Line> {
+    lines.iter().map(|line| (db, line.to_string())).collect()
+}
+
+fn fill(word: &str, spread: u32, rng: &mut fastrand::Rng) -> String {
+    match word {
+        "K" => KEYS[rng.usize(..KEYS.len())].to_owned(),
+        "L" | "S" if rng.u32(0..3) == 0 => word.to_lowercase() + "2",
+        "L" | "S" | "H" | "Z" | "X" => word.to_lowercase(),
+        "M" if rng.u32(0..200) == 0 => "long".repeat(70),
+        "M" => format!("m{}", rng.u32(0..spread)),
+        "[M" => format!("[m{}", rng.u32(0..spread)),
+        "N" => [rng.u32(1..4), rng.u32(1..300)][rng.usize(0..2)].to_string(),
+        "I" => format!("{}-0", ENTRY_MS * rng.u64(1..100)),
+        _ => word.to_owned(),
+    }
+}
+
+fn any_line(rng: &mut fastrand::Rng) -> Line {
+    let is_growing = rng.u32(0..4) == 0;
+    let templates = TEMPLATES.split("; ").filter(|it| !is_growing || it.contains("..."));
+    let template = rng.choice(templates.collect::<Vec<_>>()).expect("there are some");
+    let (head, repeated) = template.split_once(" ... ").unwrap_or((template, ""));
+    let (times, spread) = if rng.u32(0..4) == 0 { (200, 400) } else { (2, 8) };
+    let repeated = std::iter::repeat_n(repeated.split_whitespace(), times).flatten();
+    let words: Vec<_> = head.split(' ').chain(repeated).map(|it| fill(it, spread, rng)).collect();
+    (if rng.u32(0..4) == 0 { 2 } else { 0 }, words.join(" "))
+}
+
+fn with_words<T>(line: &str, then: impl FnOnce(Invocation<'_>) -> T) -> T {
+    let (name, args) = line.split_once(' ').unwrap_or((line, ""));
+    let args: Vec<&[u8]> = args.split_terminator(' ').map(str::as_bytes).collect();
+    then(Invocation {
+        version: Version::Resp2,
+        grows: true,
+        is_slow: true,
+        value_bytes_max: 1024,
+        moment: None,
+        words: &Invocation::encode_words(name, &args),
+    })
+}
+
+fn with_op<T>((db, line): &Line, then: impl FnOnce(WriteOp<'_>) -> T) -> T {
+    let older = match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
+        ["SET", key, value] => WriteOp::Put { key: key.as_bytes(), value: value.as_bytes() },
+        ["DEL", key] => WriteOp::Delete { key: key.as_bytes() },
+        ["FLUSHDB"] => WriteOp::Flush,
+        ["PEXPIRE", key, ms] => {
+            let expiry = Expiry::After(ms.parse().unwrap_or(1));
+            let (key, condition) = (key.as_bytes(), TimeCondition::Always);
+            WriteOp::Timed { stamp: 0, op: TimedOp::Expire { key, expiry, condition, get: false } }
+        }
+        ["FLUSHALL"] => return then(RedisOp::to_write(*db, Writing::FlushAll)),
+        // No key has this version, so the transaction ends here.
+        ["CONFLICT"] => {
+            return then(RedisOp::to_write(*db, Writing::Watch { key: b"", version: 1 }));
+        }
+        _ => return with_words(line, |it| then(RedisOp::to_write(*db, Writing::Command(it)))),
+    };
+    let mut step = Vec::new();
+    TransactionStep::from(older).encode(&mut step);
+    then(RedisOp::to_write(*db, Writing::Op(&step)))
+}
+
+fn encode(op: WriteOp<'_>) -> Vec<u8> {
+    Command::Write { request: None, op }.to_bytes()
+}
+
+fn single(db: Db, line: &str) -> Vec<u8> {
+    with_op(&(db, line.to_owned()), encode)
+}
+
+fn transaction(lines: &[Line], answer_bytes_max: u32) -> Vec<u8> {
+    let (watched, mut steps) = (WatchedBuffer::default(), StepBuffer::default());
+    lines.iter().for_each(|line| with_op(line, |op| steps.push(&op.into())));
+    let (watched, steps) = (watched.watched(), steps.steps());
+    let op = TimedOp::Transaction(Transaction { watched, answer_bytes_max, steps, reply: None });
+    encode(WriteOp::Timed { stamp: 0, op })
+}
+
+fn remove_expired(keys_max: u32) -> Vec<u8> {
+    encode(WriteOp::Timed { stamp: 0, op: TimedOp::RemoveExpired { keys_max } })
+}
+
+fn any_command(rng: &mut fastrand::Rng) -> Vec<u8> {
+    match rng.u32(0..12) {
+        0 => remove_expired(rng.u32(1..5)),
+        kind @ (1 | 2) => {
+            let mut lines: Vec<Line> = (0..rng.u32(1..6)).map(|_| any_line(rng)).collect();
+            lines.extend((kind == 2).then(|| (2, "CONFLICT".to_owned())));
+            transaction(&lines, ANSWER_BYTES)
+        }
+        _ => with_op(&any_line(rng), encode),
+    }
+}
+
+/// Applies the command as the next entry, and calls `between` at each pause.
+fn apply_pausing(
+    machine: &mut Machine,
+    command: &[u8],
+    mut between: impl FnMut(&mut Machine),
+) -> Outcome {
+    let (index, mut bytes): (Index, crate::raft::Bytes) = (machine.applied() + 1, command.into());
+    Command::stamp(&mut bytes, index * ENTRY_MS);
+    let entry = Entry { term: 1, index, payload: Payload::Command(bytes) };
+    loop {
+        match machine.apply_some(&entry, true).expect("it was just encoded") {
+            Progress::Partly => between(machine),
+            Progress::Whole(executed) => return executed.expect("it is a command").outcome,
+        }
+    }
+}
+
+fn apply(machine: &mut Machine, command: &[u8]) -> Outcome {
+    apply_pausing(machine, command, |_| ())
+}
+
+/// The same seed gives the same state.
+fn filled(seed: u64, entries: usize) -> Machine {
+    let (mut machine, mut rng) = (Machine::default(), fastrand::Rng::with_seed(seed));
+    (0..entries).for_each(|_| drop(apply(&mut machine, &any_command(&mut rng))));
+    machine
+}
+
+fn free_all(machine: &mut Machine) {
+    machine.free_some(FreeBudget::of(usize::MAX, usize::MAX));
+}
+
+/// Unlike the digest, it shows the order of lists, and the last change of each key.
+fn snapshot(machine: &mut Machine) -> Vec<u8> {
+    machine.begin_snapshot();
+    let (bytes, is_last) = machine.snapshot_piece(usize::MAX);
+    assert!(is_last, "there is no limit");
+    bytes
+}
+
+fn load<'a>(mut pieces: impl Iterator<Item = &'a [u8]>) -> Option<Machine> {
+    let mut loader = Loader::default();
+    pieces.try_for_each(|piece| loader.feed(piece)).ok()?;
+    loader.finish().ok()
+}
+
+/// All keys with all that they hold. Databases that are empty do not show.
+fn contents(machine: &Machine) -> String {
+    let filled = machine.store().databases().filter(|(_, store)| store.key_count() > 0);
+    let shown = filled.map(|(db, store)| {
+        let strings = store.range(b"", None).map(|(key, _)| (key, store.item(key)));
+        format!("{db}: {:?} {:?}\n", strings.collect::<Vec<_>>(), store.collections())
+    });
+    shown.collect()
+}
