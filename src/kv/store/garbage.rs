@@ -77,11 +77,6 @@ impl Garbage {
         self.collections.append(other.collections);
     }
 
-    /// Returns the contents that were added last, if nothing was freed since.
-    pub fn take_back_contents(&mut self) -> Option<Contents> {
-        self.contents.pop()
-    }
-
     pub fn free_some(&mut self, mut budget: FreeBudget) {
         while budget.has_some()
             && let Some(value) = self.values.pop()

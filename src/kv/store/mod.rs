@@ -97,14 +97,14 @@ struct Stage {
     /// Each key as it was before its first change. Even many changes of one long value keep only one
     /// copy.
     before: BTreeMap<Key, Option<Item>>,
-    /// The store was emptied. Its old contents are in the snapshot that is being taken, or else in the
-    /// garbage.
+    /// The store was emptied.
     flush: Option<Flush>,
 }
 
 #[derive(Debug)]
 struct Flush {
-    is_frozen: bool,
+    /// The old contents. `None`: the snapshot that is being taken has them.
+    contents: Option<Contents>,
 }
 
 impl Store {
@@ -306,7 +306,13 @@ impl Store {
     }
 
     pub(super) fn thaw(&mut self) {
-        if let Some(frozen) = self.frozen.take() {
+        if let Some(mut frozen) = self.frozen.take() {
+            // A snapshot can end between two slices of a transaction that may yet undo its flush.
+            let stages = self.undo.iter_mut().flat_map(|undo| &mut undo.stages);
+            let mut flushes = stages.filter_map(|stage| stage.flush.as_mut());
+            if let Some(flush) = flushes.find(|flush| flush.contents.is_none()) {
+                flush.contents = frozen.emptied.take();
+            }
             self.garbage.add_frozen(frozen);
         }
         self.thaw_collections();
@@ -479,19 +485,15 @@ impl Store {
         let mut emptied = Contents::default();
         emptied.go_on_from(&self.contents);
         let contents = std::mem::replace(&mut self.contents, emptied);
-        let is_frozen = match &mut self.frozen {
-            Some(frozen) if frozen.emptied.is_none() => {
-                frozen.emptied = Some(contents);
-                true
-            }
-            _ => {
-                self.garbage.add_contents(contents);
-                false
-            }
+        let contents = match &mut self.frozen {
+            Some(frozen) if frozen.emptied.is_none() => frozen.emptied.replace(contents),
+            _ => Some(contents),
         };
         if let Some(Undo { stages, .. }) = &mut self.undo {
-            stages.last_mut().expect("a stage is open").flush = Some(Flush { is_frozen });
+            stages.last_mut().expect("a stage is open").flush = Some(Flush { contents });
             stages.push(Stage::default());
+        } else if let Some(contents) = contents {
+            self.garbage.add_contents(contents);
         }
     }
 
@@ -505,6 +507,8 @@ impl Store {
     pub(super) fn commit(&mut self) {
         if let Some(undo) = self.undo.take() {
             self.garbage.collections.add_all(undo.collections);
+            let flushed = undo.stages.into_iter().filter_map(|stage| stage.flush?.contents);
+            flushed.for_each(|contents| self.garbage.add_contents(contents));
             self.others.0.iter_mut().for_each(Store::commit);
         }
     }
@@ -521,7 +525,7 @@ impl Store {
         self.revisions = revisions;
         for stage in stages.into_iter().rev() {
             if let Some(flush) = stage.flush {
-                self.take_flush_back(flush.is_frozen);
+                self.take_flush_back(flush);
             }
             for (key, before) in stage.before {
                 self.keep(&key);
@@ -536,11 +540,8 @@ impl Store {
     }
 
     /// Undoes the newest flush. Later changes are already undone.
-    fn take_flush_back(&mut self, is_frozen: bool) {
-        let newest = match &mut self.frozen {
-            Some(frozen) if is_frozen => frozen.emptied.take(),
-            _ => self.garbage.take_back_contents(),
-        };
+    fn take_flush_back(&mut self, flush: Flush) {
+        let newest = flush.contents.or_else(|| self.frozen.as_mut()?.emptied.take());
         let mut contents = newest.expect("what was flushed in this entry is not freed yet");
         contents.go_on_from(&self.contents);
         self.contents = contents;
@@ -561,14 +562,10 @@ impl Store {
 
     /// Frees some of the memory that the store no longer uses.
     pub(super) fn free_some(&mut self, budget: FreeBudget) {
-        // A transaction that is undone takes back what it has flushed.
-        if self.undo.is_none() {
-            self.others
-                .0
-                .iter_mut()
-                .for_each(|other| self.garbage.append(std::mem::take(&mut other.garbage)));
-            self.garbage.free_some(budget);
+        for other in &mut self.others.0 {
+            self.garbage.append(std::mem::take(&mut other.garbage));
         }
+        self.garbage.free_some(budget);
         self.history.maintain(self.revisions.oldest, self.stored_bytes());
         self.views.free_some(budget);
     }
