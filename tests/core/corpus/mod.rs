@@ -32,7 +32,7 @@ macro_rules! targets {
     };
 }
 
-const TARGETS: [Target; 13] = targets![
+const TARGETS: [Target; 14] = targets![
     client_messages,
     commands,
     etcd_json,
@@ -42,6 +42,7 @@ const TARGETS: [Target; 13] = targets![
     http_requests,
     lying_members,
     peer_messages,
+    redis_commands,
     scripts,
     snapshot_loading,
     text_commands,

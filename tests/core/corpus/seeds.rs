@@ -368,3 +368,21 @@ pub fn scripts() -> Vec<Seed> {
         seed("text", &[&resp3, &[0xff], b"return {map={a=1}}"]),
     ]
 }
+
+pub fn redis_commands() -> Vec<Seed> {
+    let seeds = [
+        (
+            "list",
+            "0RPUSH l 3 1 2;0LMOVE l m LEFT RIGHT;0LPOS l 2 RANK -1;0SORT l STORE m;0LPOP m 2",
+        ),
+        ("hash", "1HSET h a 1 b 2;1HPEXPIRE h 9 NX FIELDS 1 a;1HINCRBYFLOAT h b .5;1HSCAN h 0"),
+        ("set", "0SADD s a b c;0COPY s t;0SPOP s 2;0SDIFFSTORE s t s;0MOVE s 2;2SRANDMEMBER s -3"),
+        ("sorted-set", "0ZADD z 1 a 2 b;0ZUNIONSTORE y 2 z z WEIGHTS 2 3;0ZRANGE y (1 inf BYSCORE"),
+        (
+            "stream",
+            "0XADD x MAXLEN ~ 5 * f v;0XGROUP CREATE x g 0;0XREADGROUP GROUP g c STREAMS x >;\
+             0XAUTOCLAIM x g d 0 0;0XDEL x 10-0;0XINFO STREAM x FULL",
+        ),
+    ];
+    seeds.map(|(name, lines)| seed(name, &[lines.replace(';', "\n").as_bytes()])).into()
+}

@@ -2,6 +2,7 @@
 
 mod changes;
 mod clients;
+mod collections;
 mod commands;
 mod leases;
 mod notifications;
