@@ -26,7 +26,9 @@ pub(crate) fn ordered(score: f64) -> u64 {
 
 fn score_at(bytes: &[u8], at: usize) -> f64 {
     let number = number_at(bytes, at);
-    f64::from_bits(if number & SIGN == 0 { !number } else { number & !SIGN })
+    let score = f64::from_bits(if number & SIGN == 0 { !number } else { number & !SIGN });
+    // Only a malformed element has one, and no reply could show it.
+    if score.is_nan() { 0.0 } else { score }
 }
 
 fn score_key(ordered: u64, member: &[u8]) -> Vec<u8> {

@@ -193,7 +193,7 @@ async fn deliver(
         put_entry(cx, id, Some(fields)).await;
         entries_read = match entries_read {
             Some(read) if before >= first_entry(stream) && !has_deletions_from(stream, before) => {
-                Some(read + 1)
+                Some(read.saturating_add(1))
             }
             _ => entries_up_to(stream, id),
         };

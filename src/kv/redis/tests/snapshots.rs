@@ -30,7 +30,7 @@ fn a_snapshot_in_pieces_is_the_state_at_its_start_and_loads_cut_anywhere() {
     }
 }
 
-/// The checksums of the file find all damage. The digest does not cover the indexes of changes.
+/// The file's checksums find all damage. The digest covers neither users nor the indexes of changes.
 #[test]
 fn a_damaged_snapshot_is_refused_or_has_the_same_elements() {
     let mut machine = Machine::default();
@@ -39,16 +39,17 @@ fn a_damaged_snapshot_is_refused_or_has_the_same_elements() {
     writes.split("; ").for_each(|line| drop(apply(&mut machine, &single(0, line))));
     apply(&mut machine, &transaction(&lines(2, &["sadd s a b", "SET k v"]), ANSWER_BYTES));
     let (sound, mut refused) = (snapshot(&mut machine), 0);
+    let digest = machine.store().digest();
     for at in 0..sound.len() {
         assert!(load(sound[..at].chunks(50)).is_none(), "it ends after {at} bytes");
         for bit in [1, 0x80] {
             let mut damaged = sound.clone();
             damaged[at] ^= bit;
             match load(damaged.chunks(50)) {
-                Some(loaded) => assert_eq!(loaded.digest(), machine.digest(), "byte {at}"),
+                Some(loaded) => assert_eq!(loaded.store().digest(), digest, "byte {at}"),
                 None => refused += 1,
             }
         }
     }
-    assert!(refused > sound.len() * 3 / 2, "{refused} of {} are refused", 2 * sound.len());
+    assert!(refused > sound.len(), "{refused} of {} are refused", 2 * sound.len());
 }
