@@ -29,7 +29,7 @@ const ROWS: &[Row] = &[
     command("renamenx", exactly(2), Anywhere, "write fast @keyspace @write @fast",
         &[key(0, ReadWrite), key(1, Write)], |args| invoke_or(args, renamenx))
         .doc("RENAMENX key new", "the same, if the new key does not exist: 1 if so, else 0"),
-    command("copy", at_least(2), Anywhere, "write fast @keyspace @write @slow",
+    command("copy", at_least(2), Anywhere, "write denyoom fast @keyspace @write @slow",
         &[key(0, Read), key(1, Write)], |args| invoke_or(args, copy))
         .doc("COPY key new [DB n] [REPLACE]", "store the value under another key, too: 1 if so, else 0"),
     command("move", exactly(2), Anywhere, "write fast @keyspace @write @fast", &[key(0, ReadWrite)],
