@@ -14,9 +14,9 @@ mod context;
 mod numbers;
 mod read;
 mod run;
-pub(crate) mod waiting;
 #[cfg(test)]
 mod tests;
+pub(crate) mod waiting;
 mod write;
 
 #[cfg(test)]

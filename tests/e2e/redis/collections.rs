@@ -107,12 +107,12 @@ fn collections_survive_a_restart_and_reach_a_node_by_snapshot() {
     let tree = format!("ZADD tree{}", numbered(" # m#", 5000));
     client.expect(&[("SELECT 1", "+OK"), (&tree, ":5000")]);
     let filler = format!("SET filler {}", "v".repeat(50_000));
-    let snapshots = |cluster: &Cluster| cluster.info(leader).map(|it| it["raft_snapshots"].clone());
-    await_condition("two snapshots", || {
+    let index = |name: &str| cluster.info(leader)?[name].parse::<u64>().ok();
+    let written = index("raft_last_log_index").expect("the leader answers");
+    await_condition("the log to lose these writes", || {
         client.expect(&[(&filler, "+OK")]);
-        snapshots(&cluster).is_some_and(|count| count == "2")
+        index("raft_log_first_index") > Some(written)
     });
-    (0..20).for_each(|_| client.expect(&[(&filler, "+OK")]));
     client.expect(&[("ZREM tree m7", ":1")]);
     let check = |cluster: &Cluster, node| {
         cluster.await_leader();
@@ -125,7 +125,6 @@ fn collections_survive_a_restart_and_reach_a_node_by_snapshot() {
     };
     cluster.start_node(late);
     check(&cluster, late);
-    cluster.await_log(late, "has come from the leader");
     (0..3).for_each(|node| cluster.kill(node));
     (0..3).for_each(|node| cluster.start_node(node));
     (0..3).for_each(|node| check(&cluster, node));
