@@ -83,7 +83,8 @@ fn a_wrong_type_or_argument_changes_nothing() {
     client.expect(WRITES);
     let wrong = "GET l; INCR h; APPEND s x; GETDEL z; SET x v GET; STRLEN l; SETRANGE l 0 x; \
                  LPUSH string a; HSET l a b; SADD z a; ZADD s 1 a; XADD h * f v; LMOVE l h LEFT LEFT; \
-                 SMOVE s l 1; SUNIONSTORE l s h; ZUNIONSTORE z 2 z l; XREADGROUP GROUP g c STREAMS x l > >";
+                 SMOVE s l 1; SUNIONSTORE l s h; ZUNIONSTORE z 2 z l; \
+                 XREADGROUP GROUP g c STREAMS x l > >";
     wrong.split("; ").for_each(|line| client.expect(&[(line, WRONG_TYPE)]));
     client.expect(&[
         ("ZADD z 9 a nan b", "-ERR value is not a valid float"),

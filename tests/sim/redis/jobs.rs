@@ -1,4 +1,4 @@
-//! Chooses jobs. It looks at the model, so that most jobs find something to do, and the state stays small.
+//! Chooses jobs. It looks at the model, so that most jobs have an effect, and the state stays small.
 
 use super::commands::{Data, Held, Keys, LARGE};
 use super::{Call, DATABASES, Job, KEYS, RedisModel, Step};

@@ -1,7 +1,7 @@
 //! Redis's collections and databases in the simulator.
 //!
 //! In some runs, the clients of `clients.rs` also send *jobs*: a command, or a transaction of several.
-//! `jobs.rs` chooses them, and `commands.rs` says what they mean, with the standard library's collections.
+//! `jobs.rs` chooses them, and `commands.rs` says what they mean, with plain maps and lists.
 //! The judge remembers the words of each job by its request, so it never decodes what the node has
 //! encoded. Jobs have keys of their own, which a flush and the removal of expired keys share with the
 //! other clients.

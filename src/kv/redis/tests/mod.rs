@@ -19,7 +19,7 @@ const ENTRY_MS: u64 = 10;
 /// Enough for all older operations of a transaction.
 const ANSWER_BYTES: u32 = 100_000;
 
-/// A capital letter stands for a key of that type, `K` for any key, `M` for a member, `N` for a number and
+/// A capital letter is a key of that type, `K` for any key, `M` for a member, `N` for a number and
 /// `I` for an id. The rest of a line after `...` is repeated, sometimes so often that a tree is needed.
 const TEMPLATES: &str = "\
     rpush L ... M; lpush L ... M; lpop L N; rpop L; ltrim L N -2; lrem L 0 M; linsert L after M M; \
