@@ -104,7 +104,7 @@ impl ClientConfig {
 pub(super) struct ServerConnection {
     link: ServerSocket,
     pub welcome: Welcome,
-    limits: Limits,
+    pub limits: Limits,
     last_id: u64,
     /// No reply to the last request has come yet.
     is_asked: bool,

@@ -2,7 +2,7 @@
 
 use super::call::Attempts;
 use super::{Client, ClientError, ErrorCause};
-use crate::kv::{Answer, Outcome, Request};
+use crate::kv::{Answer, Limits, Outcome, Request};
 
 /// What has become of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +29,12 @@ impl Client {
             }
             other => Err(self.nonsense(&other, true)),
         }
+    }
+
+    /// What the leader has announced, just after it has answered.
+    pub(crate) fn leader_limits(&self) -> Limits {
+        let connection = self.route.leader().and_then(|leader| self.connections.get(leader));
+        connection.map_or_else(Limits::default, |connection| connection.limits)
     }
 
     /// The random id of the cluster that has answered last.

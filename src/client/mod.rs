@@ -362,7 +362,7 @@ impl Client {
         self.write(WriteOp::Increment { key, delta })
     }
 
-    /// A linearizable hash of the whole state.
+    /// A linearizable hash of the whole state, and the number of keys of all types in all databases.
     pub fn digest(&mut self) -> Result<Digest, ClientError> {
         match self.read(Request::Digest)? {
             Answer::Digest { digest, keys, index, leader } => {
@@ -454,7 +454,7 @@ impl Client {
         self.write(WriteOp::PutMany { pairs })
     }
 
-    /// Removes all keys at one moment. Leases stay.
+    /// Removes all keys, of every type and database, at one moment. Leases stay.
     pub fn remove_all(&mut self) -> Result<Written, ClientError> {
         self.write(WriteOp::Flush)
     }

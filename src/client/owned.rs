@@ -160,7 +160,7 @@ impl OwnedCalls<'_> {
         }
     }
 
-    /// Removes all keys at one moment. Leases stay.
+    /// Removes all keys, of every type and database, at one moment. Leases stay.
     pub fn remove_all(&mut self) -> Result<Committed<()>, ClientError> {
         self.0.remove_all().map(done)
     }

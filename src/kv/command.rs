@@ -520,6 +520,9 @@ impl<'a> Command<'a> {
         {
             return LARGE_LEVEL;
         }
+        if Load::is_one(bytes) {
+            return Load::level(bytes);
+        }
         let of_opcode = traits(bytes).map_or(NEWEST_LEVEL, |traits| traits.level);
         let of_flags = if first & NAMES_LEASE != 0 { USERS_LEVEL } else { FIRST_LEVEL };
         let may_name_lease = of_flags == USERS_LEVEL || *first == Opcode::GrantLease as u8;

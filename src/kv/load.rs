@@ -9,13 +9,20 @@
 //!
 //! A loaded key is no event, because its revision is in the past. So each step ends the history, and
 //! whoever follows the changes has to read the keys again.
+//!
+//! That concerns the strings of database 0. All other keys have no revisions to keep (`load/intake.rs`).
+
+mod intake;
+
+pub(super) use intake::Intake;
+pub(crate) use intake::{Destination, LOADED_RECORDS_MAX, Record};
 
 use super::lifetime::leases::{read_lease_id, read_ttl};
 use super::opcode::Opcode;
 use super::work::{BYTES_PER_WORK, OP_WORK};
 use super::{
-    Command, ITEM_BYTES, Item, LEASES_MAX, Lease, LeaseId, Needs, Outcome, Refusal, Stay, Store,
-    WriteOp,
+    COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, Item, LARGE_LEVEL, LEASES_MAX, Lease,
+    LeaseId, Needs, Outcome, Refusal, Stay, Store, WriteOp,
 };
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
@@ -31,6 +38,9 @@ const LEASES: u8 = 1;
 const KEYS: u8 = 2;
 const FINISH: u8 = 3;
 const RAISE: u8 = 4;
+const OPEN: u8 = 5;
+const RECORDS: u8 = 6;
+const CLOSE: u8 = 7;
 
 /// One entry of a load. Its outcome is [`Outcome::Swapped`]: whether it was accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,6 +69,18 @@ pub(crate) enum LoadStep<'a> {
     Raise {
         above: Index,
     },
+    /// Begins a sequence of records: within this load, or on its own while no load is incomplete.
+    Open,
+    Records {
+        /// The first one is 1.
+        sequence: u64,
+        /// Existing keys are replaced. Otherwise they stay.
+        overwrites: bool,
+        records: Vec<Record<'a>>,
+    },
+    /// Ends the sequence, as `Finish` does. If there is none, it only shows that the cluster knows
+    /// records.
+    Close,
 }
 
 /// What a load does if the store has keys that no load has written.
@@ -144,11 +166,12 @@ fn read_revision(reader: &mut Reader<'_>) -> Result<Index, Malformed> {
 
 fn read_items<'a, T>(
     reader: &mut Reader<'a>,
+    items_max: usize,
     read: impl Fn(&mut Reader<'a>) -> Result<T, Malformed>,
 ) -> Result<Vec<T>, Malformed> {
     let mut items = Vec::new();
     while !reader.is_empty() {
-        if items.len() == LOADED_ITEMS_MAX {
+        if items.len() == items_max {
             return Err(Malformed("load: number of keys or leases"));
         }
         items.push(read(reader)?);
@@ -162,7 +185,13 @@ impl<'a> Load<'a> {
         command.first() == Some(&LOAD)
     }
 
-    /// Keys or leases that are encoded one after the other may be appended to the result.
+    /// The oldest version of the protocol whose nodes can apply this step.
+    pub(super) fn level(command: &[u8]) -> FeatureLevel {
+        let step = command.get(1 + size_of::<u64>());
+        if step.is_some_and(|step| *step >= OPEN) { COLLECTIONS_LEVEL } else { LARGE_LEVEL }
+    }
+
+    /// Keys, leases or records that are encoded one after the other may be appended to the result.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = vec![LOAD];
         put_u64(&mut out, self.id);
@@ -188,6 +217,14 @@ impl<'a> Load<'a> {
                 put_u8(&mut out, RAISE);
                 put_u64(&mut out, *above);
             }
+            LoadStep::Open => put_u8(&mut out, OPEN),
+            LoadStep::Records { sequence, overwrites, records } => {
+                put_u8(&mut out, RECORDS);
+                put_u64(&mut out, *sequence);
+                put_bool(&mut out, *overwrites);
+                records.iter().for_each(|record| record.encode(&mut out));
+            }
+            LoadStep::Close => put_u8(&mut out, CLOSE),
         }
         out
     }
@@ -203,10 +240,19 @@ impl<'a> Load<'a> {
                 above: read_revision(&mut reader)?,
                 existing: ExistingKeys::read(&mut reader)?,
             },
-            LEASES => LoadStep::Leases(read_items(&mut reader, LoadedLease::read)?),
-            KEYS => LoadStep::Keys(read_items(&mut reader, LoadedKey::read)?),
+            LEASES => {
+                LoadStep::Leases(read_items(&mut reader, LOADED_ITEMS_MAX, LoadedLease::read)?)
+            }
+            KEYS => LoadStep::Keys(read_items(&mut reader, LOADED_ITEMS_MAX, LoadedKey::read)?),
             FINISH => LoadStep::Finish { above: read_revision(&mut reader)? },
             RAISE => LoadStep::Raise { above: read_revision(&mut reader)? },
+            OPEN => LoadStep::Open,
+            RECORDS => LoadStep::Records {
+                sequence: reader.u64("sequence number of a step")?,
+                overwrites: reader.bool("whether a step overwrites keys")?,
+                records: read_items(&mut reader, LOADED_RECORDS_MAX, Record::read)?,
+            },
+            CLOSE => LoadStep::Close,
             _ => return Err(Malformed("step of a load")),
         };
         reader.finish("command: bytes after its end")?;
@@ -215,8 +261,10 @@ impl<'a> Load<'a> {
 
     /// A put of its longest key with its longest value, to check it against limits and quotas.
     pub fn longest_put(&self) -> Option<Command<'a>> {
-        let key = self.keys().iter().map(|it| it.key).max_by_key(|key| key.len())?;
-        let value = self.keys().iter().map(|it| it.value).max_by_key(|value| value.len())?;
+        let of_records = self.records().iter().map(Record::key_and_string);
+        let pairs = self.keys().iter().map(|it| (it.key, it.value)).chain(of_records);
+        let key = pairs.clone().map(|(key, _)| key).max_by_key(|key| key.len())?;
+        let value = pairs.map(|(_, value)| value).max_by_key(|value| value.len())?;
         Some(Command::Write { request: None, op: WriteOp::Put { key, value } })
     }
 
@@ -224,13 +272,18 @@ impl<'a> Load<'a> {
         if let LoadStep::Keys(keys) = &self.step { keys } else { &[] }
     }
 
+    fn records(&self) -> &[Record<'a>] {
+        if let LoadStep::Records { records, .. } = &self.step { records } else { &[] }
+    }
+
     /// The most bytes that it adds to the store.
     pub fn growth_bytes(&self) -> usize {
-        self.keys().iter().map(|it| ITEM_BYTES + it.key.len() + it.value.len()).sum()
+        let of_keys = self.keys().iter().map(|it| ITEM_BYTES + it.key.len() + it.value.len());
+        of_keys.chain(self.records().iter().map(Record::growth_bytes)).sum()
     }
 
     pub fn needs(&self) -> Needs {
-        let items = self.keys().len().max(1) as u64;
+        let items = (self.keys().len() + self.records().len()).max(1) as u64;
         let work = items * OP_WORK + self.growth_bytes() as u64 / BYTES_PER_WORK;
         Needs { work, ..Needs::default() }
     }
@@ -253,8 +306,18 @@ impl Loads {
     }
 
     /// All keys were removed, so nothing of an incomplete load is left.
-    pub fn abandon(&mut self) {
+    pub fn abandon(&mut self, store: &mut Store) {
         (self.incomplete, self.has_other_writes) = (0, false);
+        store.reset_intake(0);
+    }
+
+    /// Another command was applied during an incomplete load. Revisions show only the writes of strings
+    /// in database 0, so where there is more, every command counts that a client may have written with.
+    pub fn note_command(&mut self, command: &[u8], store: &Store) {
+        let keeps_keys = Command::removes_expired(command)
+            || Command::opens_session(command)
+            || Command::changes_users(command);
+        self.has_other_writes |= !keeps_keys && store.has_redis_data();
     }
 
     pub fn encode(&self, out: &mut Vec<u8>) {
@@ -275,12 +338,17 @@ impl Loads {
     pub fn apply(&mut self, load: &Load<'_>, index: Index, store: &mut Store) -> Outcome {
         store.add_work(OP_WORK);
         // Each step leaves both revisions equal, and any other write of a key raises the newest.
-        let was_written = store.revisions.newest != store.revisions.oldest;
+        // While records arrive, `note_command` knows better: a key that expires is no write.
+        let was_written = store.revisions.newest != store.revisions.oldest && store.intake.id == 0;
         let has_other_writes = self.has_other_writes || was_written || !store.counts_versions();
         match &load.step {
             LoadStep::Raise { above } => {
                 self.raise(index, *above);
                 return Outcome::Swapped(true);
+            }
+            LoadStep::Open | LoadStep::Records { .. } | LoadStep::Close => {
+                self.has_other_writes = has_other_writes && self.is_incomplete();
+                return Outcome::Swapped(self.apply_records(load, index, store));
             }
             LoadStep::Begin { .. } if self.incomplete == load.id => return Outcome::Swapped(true),
             LoadStep::Begin { above, existing } => {
@@ -300,6 +368,7 @@ impl Loads {
                 if replaces {
                     store.leases = Default::default();
                 }
+                store.reset_intake(0);
                 self.raise(index, *above);
                 (self.incomplete, self.has_other_writes) = (load.id, !empties);
             }
@@ -319,7 +388,7 @@ impl Loads {
             }
             LoadStep::Finish { above } => {
                 self.raise(index, *above);
-                self.abandon();
+                self.abandon(store);
             }
         }
         store.begin_revisions(index + self.revision_offset);
@@ -327,6 +396,23 @@ impl Loads {
         let is_finished = !self.is_incomplete();
         store.history_mut().start_after(index + self.revision_offset - u64::from(is_finished));
         Outcome::Swapped(true)
+    }
+
+    /// Their keys are new writes, so the history goes on.
+    fn apply_records(&self, load: &Load<'_>, index: Index, store: &mut Store) -> bool {
+        let is_open = store.intake.id == load.id;
+        match &load.step {
+            LoadStep::Open if self.is_incomplete() && self.incomplete != load.id => return false,
+            LoadStep::Open if !is_open => store.reset_intake(load.id),
+            LoadStep::Close if is_open => store.reset_intake(0),
+            LoadStep::Records { sequence, overwrites, records } => {
+                let at = index + self.revision_offset;
+                return (*overwrites || self.incomplete == load.id)
+                    && store.take_in((load.id, *sequence), (records, *overwrites), at);
+            }
+            _ => {}
+        }
+        true
     }
 
     /// The entry with this index gets a revision above `above`.

@@ -96,6 +96,10 @@ impl Machine {
             Payload::Command(bytes) => {
                 match self.execute(entry.index, Command::decode(bytes)?, is_answered) {
                     None => return Ok(Progress::Partly),
+                    executed if self.loads.is_incomplete() => {
+                        self.loads.note_command(bytes, &self.store);
+                        executed
+                    }
                     executed => executed,
                 }
             }
@@ -287,7 +291,10 @@ impl Machine {
 
     fn carry_out(&mut self, index: Index, op: WriteOp<'_>) -> Option<Outcome> {
         match op {
-            WriteOp::Flush => self.loads.abandon(),
+            // It empties only database 0.
+            WriteOp::Flush if self.store.total_keys() == self.store.key_count() => {
+                self.loads.abandon(&mut self.store);
+            }
             whole @ WriteOp::Timed { stamp, op } => {
                 self.clock_ms = self.clock_ms.max(stamp);
                 if Execution::may_pause(&op) {
@@ -295,7 +302,7 @@ impl Machine {
                     self.attempts.note(index, &whole, &outcome);
                     return Some(outcome);
                 } else if matches!(op, TimedOp::Redis(RedisOp { what: Writing::FlushAll, .. })) {
-                    self.loads.abandon();
+                    self.loads.abandon(&mut self.store);
                 }
             }
             _ => {}

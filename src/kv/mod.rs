@@ -50,7 +50,10 @@ pub use lifetime::leases::{
 };
 pub use lifetime::timed::{EXPIRED_PER_ENTRY_MAX, EXPIRES_AT_MAX, Expiry, TimeCondition, TimedOp};
 pub use limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
-pub(crate) use load::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
+pub(crate) use load::{
+    Destination, ExistingKeys, LOADED_ITEMS_MAX, LOADED_RECORDS_MAX, Load, LoadStep, LoadedKey,
+    LoadedLease, Record,
+};
 pub(crate) use machine::Progress;
 pub use machine::{Machine, check_members};
 pub(crate) use opcode::Opcode;

@@ -16,8 +16,10 @@
 //!   given up; both 0 if the level of the members is below 4
 //! from version 5 on: bytes of all keys and values 8, revision minus index 8, id 8 of the load that is
 //!   incomplete (or 0), have others written during it? 1
-//! from version 6 on: number of databases 1; for each: number of collections 8, number of strings 8.
-//!   Then for each: its collections (`collections/saved.rs`) and, except for database 0, its strings
+//! from version 6 on: number of databases 1; for each: number of collections 8, number of strings 8;
+//!   of the records that are being loaded (`load/intake.rs`): id 8 (or 0), sequence number 8, is a
+//!   collection unfinished? 1. Then that collection, and
+//!   for each database: its collections (`collections/saved.rs`) and, except for database 0, its strings
 //! for each string of database 0, in order: key (length 4, bytes), index of its last change 8, how long
 //!   it stays 8 (0: for ever; 2^63 + id: with that lease; 2^63: its negative id 8 follows; else a time),
 //!   value (length 4, bytes);
@@ -44,7 +46,7 @@ use super::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::store::Revisions;
 use super::{FIRST_LEVEL, Item, LARGE_LEVEL, Leases, Machine, Stay, Store, Users};
 use crate::raft::{INDEX_MAX, Index, Membership, NodeId};
-use crate::util::codec::{Malformed, Reader, put_sized, put_u8, put_u64};
+use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u64};
 use crate::util::payload::{put_membership, read_membership};
 use std::rc::Rc;
 
@@ -59,7 +61,7 @@ const VERSION_OF_KEYS: u8 = 3;
 /// The most bytes before the keys, with as many sessions, users and leases as there may be.
 const HEAD_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// No configuration allows a longer key or value.
-const FIELD_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(super) const FIELD_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
     let store = machine.store();
@@ -85,6 +87,9 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
             put_u64(out, database.collections().len() as u64);
             put_u64(out, database.len() as u64);
         }
+        put_u64(out, store.intake.id);
+        put_u64(out, store.intake.sequence);
+        put_bool(out, !store.intake.unfinished.is_empty());
     }
 }
 
@@ -137,6 +142,7 @@ impl Figures {
 pub(super) fn size(machine: &Machine) -> usize {
     const HEAD_BYTES: usize = 200;
     const DATABASE_BYTES: usize = 17;
+    const INTAKE_BYTES: usize = 17 + KEY_BYTES + PACKED_LENGTHS_BYTES;
     const MEMBER_BYTES: usize = 17;
     const SESSION_BYTES: usize = 64 + SESSION_VALUE_BYTES_MAX;
     const KEY_BYTES: usize = 40;
@@ -152,7 +158,7 @@ pub(super) fn size(machine: &Machine) -> usize {
         + machine.sessions().len() * SESSION_BYTES
         + machine.users().encoded_bytes()
         + store.leases().encoded_bytes()
-        + usize::from(store.has_redis_data()) * DATABASES * DATABASE_BYTES
+        + usize::from(store.has_redis_data()) * (DATABASES * DATABASE_BYTES + INTAKE_BYTES)
         + store.total_keys()
             * (KEY_BYTES + usize::from(store.leases().has_negative_ids()) * NEGATIVE_ID_BYTES)
         + store.total_bytes()
@@ -181,6 +187,9 @@ struct Head {
     leases: Leases,
     /// How many collections and strings each has.
     databases: Vec<(u64, u64)>,
+    /// The id and the sequence number of the records that are being loaded.
+    intake: (u64, u64),
+    has_unfinished: bool,
 }
 
 impl Loader {
@@ -208,6 +217,7 @@ impl Loader {
                     let has_versions = members_count_versions(&head.membership);
                     self.store.count_versions_since(has_versions.then_some(0));
                     self.store.revisions = head.figures.revisions;
+                    (self.store.intake.id, self.store.intake.sequence) = head.intake;
                     self.head = Some(head);
                 }
                 Err(Incomplete::NeedMore) if self.unread.len() < HEAD_BYTES_MAX => return Ok(()),
@@ -239,6 +249,10 @@ impl Loader {
     /// Reads what comes before the strings of database 0. Returns whether that is complete.
     fn feed_databases(&mut self, rest: &mut &[u8]) -> Result<bool, Malformed> {
         let applied = self.applied_revision();
+        let unfinished = self.head.as_ref().is_some_and(|head| head.has_unfinished);
+        if !self.collections.feed(rest, &mut self.store.intake.unfinished, unfinished.into())? {
+            return Ok(false);
+        }
         while let Some(&(collections, strings)) =
             self.head.as_ref().and_then(|head| head.databases.get(self.databases))
         {
@@ -318,6 +332,8 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
         users: Users::default(),
         leases: Leases::default(),
         databases: Vec::new(),
+        intake: (0, 0),
+        has_unfinished: false,
     };
     if version != VERSION_OF_KEYS {
         head.users = Users::decode(reader).map_err(missing)?;
@@ -338,6 +354,9 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
         }
         let mut counts = |_| Ok((reader.u64("collections")?, reader.u64("strings")?));
         head.databases = (0..count).map(&mut counts).collect::<Result<_, _>>().map_err(missing)?;
+        let id = reader.u64("id of a load").map_err(missing)?;
+        head.intake = (id, reader.u64("sequence number").map_err(missing)?.min(INDEX_MAX));
+        head.has_unfinished = reader.bool("unfinished collection").map_err(missing)?;
     }
     Ok(head)
 }

@@ -150,7 +150,11 @@ impl Node {
                     self.lease_timers.begin(id, self.lease_ends_at(rest));
                 }
             }
-            LoadStep::Keys(_) | LoadStep::Raise { .. } => {}
+            LoadStep::Keys(_)
+            | LoadStep::Raise { .. }
+            | LoadStep::Open
+            | LoadStep::Records { .. }
+            | LoadStep::Close => {}
         }
     }
 

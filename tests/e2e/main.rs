@@ -8,6 +8,7 @@ mod support {
     pub mod names;
     pub mod net_bench;
     pub mod processes;
+    pub mod redis_data;
     pub mod resp;
     pub mod valkey;
 }

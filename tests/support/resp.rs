@@ -13,7 +13,11 @@ pub type Said = String;
 
 impl Resp {
     pub fn connect(cluster: &Cluster, node: usize) -> Self {
-        Resp { stream: BufReader::new(cluster.connect(node)) }
+        Resp::over(cluster.connect(node))
+    }
+
+    pub fn over(stream: TcpStream) -> Self {
+        Resp { stream: BufReader::new(stream) }
     }
 
     pub fn send(&mut self, words: &[&str]) {

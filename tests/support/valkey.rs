@@ -15,9 +15,14 @@ impl Valkey {
     /// `valkey-server`.
     pub fn start() -> Self {
         let program = std::env::var("VALKEY_SERVER").unwrap_or("valkey-server".to_owned());
+        Self::start_program(&program, &[])
+    }
+
+    pub fn start_program(program: &str, flags: &[&str]) -> Self {
         let port = free_ports(1)[0];
-        let process = Command::new(&program)
+        let process = Command::new(program)
             .args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""])
+            .args(flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn()

@@ -122,7 +122,7 @@ fn begin_cluster(
     wal.append_hard_state(HardState { term: position.term, voted_for: None });
     wal.reset(position);
     wal.sync().map_err(perhaps_done)?;
-    Ok(Ok(machine.store().len() as u64))
+    Ok(Ok(machine.store().total_keys() as u64))
 }
 
 fn perhaps_done(error: WalError) -> Trouble {

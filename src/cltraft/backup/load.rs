@@ -2,6 +2,7 @@
 //! this, and `kv/load.rs` describes the entries.
 
 use super::super::commands::Trouble;
+use super::records::RecordSink;
 use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded};
 use crate::kv::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
 use crate::raft::Index;
@@ -96,7 +97,7 @@ fn write_batches(config: &ClientConfig, batches: &Mutex<Receiver<Vec<u8>>>) -> R
     std::iter::from_fn(next).try_for_each(|command| write(&mut client, command))
 }
 
-fn write(client: &mut Client, command: Vec<u8>) -> Result<(), String> {
+pub(super) fn write(client: &mut Client, command: Vec<u8>) -> Result<(), String> {
     let in_words = |error: ClientError| match &error {
         ClientError::NotDone { why: ErrorCause::Rejected(why), .. }
             if why.contains("too large") =>
@@ -124,6 +125,12 @@ pub(in crate::cltraft) struct Sink<'a> {
 }
 
 impl Sink<'_> {
+    /// For keys of every type and database. They get new revisions, and existing keys stay.
+    pub fn records(&mut self) -> Result<RecordSink<'_>, String> {
+        self.flush()?;
+        RecordSink::open(self.client, self.id, false)
+    }
+
     pub fn add_lease(&mut self, lease: LoadedLease) -> Result<(), String> {
         self.leases.push(lease);
         if self.leases.len() == LOADED_ITEMS_MAX { self.flush_leases() } else { Ok(()) }

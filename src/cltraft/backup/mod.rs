@@ -3,6 +3,7 @@
 mod file;
 mod first_folder;
 pub(super) mod load;
+pub(super) mod records;
 mod restore;
 mod rotation;
 
@@ -194,7 +195,7 @@ fn described(name: &str, header: &BackupHeader, machine: &Machine) -> String {
     let store = machine.store();
     format!(
         "{name}: {} keys, {}, digest {:016x}, index {}, cluster {:016x}",
-        store.len(),
+        store.total_keys(),
         format_bytes(header.bytes),
         store.digest(),
         header.index,
@@ -206,7 +207,7 @@ fn json(name: &str, header: &BackupHeader, machine: &Machine) -> Object {
     let store = machine.store();
     Object::default()
         .with("file", name)
-        .with("keys", store.len() as u64)
+        .with("keys", store.total_keys() as u64)
         .with("bytes", header.bytes)
         .with("digest", &format!("{:016x}", store.digest()))
         .with("index", header.index)

@@ -2,27 +2,29 @@
 //! restore members, sessions and the cluster's id, because they belong to the old cluster.
 //!
 //! Keys keep their revisions and versions ([`super::load`]). They become new writes instead if they are
-//! merged with the keys of a cluster, or if the cluster is too old for a load.
+//! merged with the keys of a cluster, or if the cluster is too old for a load. Collections and
+//! the keys of other databases have no revisions to keep ([`super::records`]).
 
 use super::super::commands::{Trouble, unless_enough};
 use super::super::progress::ProgressLine;
 use super::super::table::cell;
 use super::super::{Exit, complain};
 use super::load::{Loading, Sink, raise_revision};
+use super::records::{RecordSink, check_support};
 use super::{name_of, read};
-use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Written};
+use crate::client::{Client, ClientConfig, ClientError, Digest, ErrorCause, Written};
 use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::backups::{FileName, OldKeys};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::{
-    Blobs, DEFAULT_USER, ExistingKeys, Expiry, Lease, LeaseId, LoadedKey, LoadedLease, Machine,
-    READ_KEYS_MAX, Range, Refusal, Stay, Store, Users,
+    Blobs, DEFAULT_USER, Destination, ExistingKeys, Expiry, Lease, LeaseId, LoadedKey, LoadedLease,
+    Machine, READ_KEYS_MAX, Range, Refusal, Stay, Store, Users,
 };
 use crate::raft::Index;
 use crate::replica::INDEX_JUMP;
 use std::collections::BTreeSet;
-use std::io::Write;
+use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -48,12 +50,22 @@ pub fn restore(
 ) -> Result<Exit, Trouble> {
     let (_, machine) = read(file)?;
     let mut before = client.digest()?.keys;
-    let (keys, digest) = (machine.store().len() as u64, machine.store().digest());
-    let (expiring, users) = (machine.store().expiring(), machine.users().clone());
+    let (keys, digest) = (machine.store().total_keys() as u64, machine.store().digest());
+    let (expiring, users) = (expiring_keys(machine.store()), machine.users().clone());
+    let has_redis_data = keys > machine.store().len() as u64;
+    if has_redis_data {
+        check_support(client, "the backup has collections, or keys outside database 0")?;
+    }
     let origin = match begin(client, &machine, old, before)? {
         Some(loading) => {
             before = 0;
-            loading.run(client, config, |sink| fill(sink, &machine).map(|()| 0))?;
+            loading.run(client, config, |sink| {
+                fill(sink, &machine)?;
+                if has_redis_data {
+                    fill_records(&mut sink.records()?, machine.store())?;
+                }
+                Ok(0)
+            })?;
             Origin::UpTo(machine.applied_revision())
         }
         None => {
@@ -65,14 +77,35 @@ pub fn restore(
             for (id, lease) in machine.store().leases().iter() {
                 restore_lease(client, id, lease)?;
             }
+            if has_redis_data {
+                merge_records(client, machine.store())?;
+            }
             drop(machine);
             Origin::Entries(write_all(config, &batches, old)?)
         }
     };
     let after = client.digest().map_err(perhaps_done)?;
     restore_users(client, &users)?;
+    unless_enough(report(file, (keys, digest), &after, output, out))?;
+    if after.digest == digest {
+        return Ok(Exit::Done);
+    }
+    if before > 0 {
+        complain("the cluster held keys before, so that this is to be expected");
+        return Ok(Exit::Done);
+    }
+    explain(client, &origin, expiring, after.keys < keys)
+}
+
+fn report(
+    file: &FileName,
+    (keys, digest): (u64, u64),
+    after: &Digest,
+    output: Output,
+    out: &mut dyn Write,
+) -> io::Result<()> {
     let is_same = after.digest == digest;
-    let told = match output {
+    match output {
         Output::Table => {
             let verdict = if is_same { "the same" } else { "not that of the backup" };
             let (name, now) = (name_of(file), after.digest);
@@ -90,16 +123,13 @@ pub fn restore(
                 .with("same", is_same);
             writeln!(out, "{}", object.finish())
         }
-    };
-    unless_enough(told.and_then(|()| out.flush()))?;
-    if is_same {
-        return Ok(Exit::Done);
-    }
-    if before > 0 {
-        complain("the cluster held keys before, so that this is to be expected");
-        return Ok(Exit::Done);
-    }
-    explain(client, &origin, expiring)
+    }?;
+    out.flush()
+}
+
+/// How many keys expire, or have a field that does.
+fn expiring_keys(store: &Store) -> usize {
+    store.databases().map(|(_, it)| it.expiring() + it.collections().due_keys()).sum()
 }
 
 /// The revisions that restored keys have.
@@ -172,6 +202,41 @@ fn fill(sink: &mut Sink<'_>, backup: &Machine) -> Result<(), String> {
     filled
 }
 
+/// Everything besides the strings of database 0.
+fn fill_records(sink: &mut RecordSink<'_>, backup: &Store) -> Result<(), String> {
+    let (mut progress, mut done) = (ProgressLine::on_stderr(), 0);
+    let total = (backup.total_keys() - backup.len()) as u64;
+    let mut count = || {
+        done += 1;
+        progress.bar(done, total, |keys| format!("{keys} keys"));
+    };
+    let filled = backup.databases().try_for_each(|(db, store)| {
+        for slot in store.collections().iter(0..usize::MAX) {
+            count();
+            let destination = Destination { db, key: &slot.key, expires_at: slot.expires_at };
+            sink.add_collection(destination, &slot.collection)?;
+        }
+        store.range(b"", None).take_while(|_| db > 0).try_for_each(|(key, value)| {
+            count();
+            let expires_at = store.item(key).map_or(0, |item| item.stay.expires_at());
+            sink.add_string(Destination { db, key, expires_at }, value)
+        })
+    });
+    progress.end();
+    filled.and_then(|()| sink.flush())
+}
+
+/// The cluster is not marked as incomplete meanwhile, and each key is replaced in one moment.
+fn merge_records(client: &mut Client, backup: &Store) -> Result<(), Trouble> {
+    let merged = RecordSink::open(client, fastrand::u64(1..), true).and_then(|mut sink| {
+        let filled = fill_records(&mut sink, backup);
+        filled.and(sink.close())
+    });
+    merged.map_err(|why| {
+        Trouble::Unknown(format!("{why}\nSome keys may be restored; run it again with --merge"))
+    })
+}
+
 /// Keys and leases that are there now. What clients write from now on stays.
 fn remove_all(client: &mut Client) -> Result<(), ClientError> {
     let leases = client.leases()?;
@@ -184,7 +249,12 @@ fn remove_all(client: &mut Client) -> Result<(), ClientError> {
 
 /// Why a cluster that was empty has other contents than the backup. Each key knows the log entry that
 /// wrote it last, so it is certain which keys clients have written meanwhile.
-fn explain(client: &mut Client, origin: &Origin, expiring: usize) -> Result<Exit, Trouble> {
+fn explain(
+    client: &mut Client,
+    origin: &Origin,
+    expiring: usize,
+    has_fewer_keys: bool,
+) -> Result<Exit, Trouble> {
     let (mut count, mut some) = (0, Vec::new());
     let mut next = Some(Vec::new());
     while let Some(start) = next {
@@ -225,6 +295,10 @@ fn explain(client: &mut Client, origin: &Origin, expiring: usize) -> Result<Exit
         complain(&format!(
             "{expiring} of the keys go by themselves; the time of some may have come"
         ));
+        return Ok(Exit::Done);
+    }
+    if !has_fewer_keys {
+        complain("have clients written to collections or other databases meanwhile?");
         return Ok(Exit::Done);
     }
     complain("keys of the backup are missing: has somebody deleted them meanwhile?");

@@ -4,16 +4,33 @@ use super::login::{CliUser, PasswordFrom};
 use super::tls::TlsFiles;
 use super::typed::Given;
 use crate::client::parse_address;
+use crate::kv::DEFAULT_USER;
 use std::fmt;
 use std::path::PathBuf;
 
 const ETCD_PORT: u16 = 2379;
+const REDIS_PORT: u16 = 6379;
+/// Each store has these options, after its name.
+const SOURCE_OPTIONS: [&str; 5] = ["cacert", "cert", "key", "user", "password-file"];
 
 #[derive(Debug)]
 pub(crate) struct ImportPlan {
-    pub source: EtcdSource,
+    pub source: Source,
     /// Remove the keys and leases that the cluster has.
     pub replaces: bool,
+}
+
+#[derive(Debug)]
+pub(crate) enum Source {
+    Etcd(EtcdSource),
+    Redis(RedisSource),
+}
+
+#[derive(Debug)]
+pub(crate) struct RedisSource {
+    pub endpoint: Endpoint,
+    pub tls: Option<TlsFiles>,
+    pub user: Option<CliUser>,
 }
 
 #[derive(Debug)]
@@ -43,18 +60,45 @@ pub(super) fn import(
     given: &Given,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<ImportPlan, String> {
-    let file = |option| given.text(option).map(PathBuf::from);
-    let tls = match (file("etcd-cacert"), file("etcd-cert"), file("etcd-key")) {
-        (None, None, None) => None,
-        (Some(ca), None, None) => Some(TlsFiles { ca, own: None }),
-        (Some(ca), Some(certificate), Some(key)) => {
-            Some(TlsFiles { ca, own: Some((certificate, key)) })
-        }
-        _ => return Err("needs --etcd-cacert, --etcd-cert and --etcd-key together".to_owned()),
+    let source = match (given.text("from-etcd"), given.text("from-redis")) {
+        (Some(endpoints), None) => Source::Etcd(etcd_source(endpoints, given, env)?),
+        (None, Some(address)) => Source::Redis(redis_source(address, given, env)?),
+        (None, None) => return Err("needs a source".to_owned()),
+        (Some(_), Some(_)) => return Err("takes only one source".to_owned()),
     };
-    let variable =
-        || env("ETCDCTL_PASSWORD").filter(|it| !it.is_empty()).map(PasswordFrom::Variable);
-    let password = file("etcd-password-file").map(PasswordFrom::File).or_else(variable);
+    let other = if matches!(source, Source::Etcd(_)) { "redis" } else { "etcd" };
+    let mut options = SOURCE_OPTIONS.iter().map(|option| format!("{other}-{option}"));
+    match options.find(|option| given.has(option)) {
+        Some(option) => Err(format!("takes --{option} only with --from-{other}")),
+        None => Ok(ImportPlan { source, replaces: given.has("replace") }),
+    }
+}
+
+/// `store` is the first word of the options.
+fn tls_files(given: &Given, store: &str) -> Result<Option<TlsFiles>, String> {
+    let file = |option| given.text(&format!("{store}-{option}")).map(PathBuf::from);
+    match (file("cacert"), file("cert"), file("key")) {
+        (None, None, None) => Ok(None),
+        (Some(ca), None, None) => Ok(Some(TlsFiles { ca, own: None })),
+        (Some(ca), Some(certificate), Some(key)) => {
+            Ok(Some(TlsFiles { ca, own: Some((certificate, key)) }))
+        }
+        _ => Err(format!("needs --{store}-cacert, --{store}-cert and --{store}-key together")),
+    }
+}
+
+fn password(file: Option<&str>, variable: Option<String>) -> Option<PasswordFrom> {
+    let variable = variable.filter(|it| !it.is_empty()).map(PasswordFrom::Variable);
+    file.map(|file| PasswordFrom::File(file.into())).or(variable)
+}
+
+fn etcd_source(
+    endpoints: &str,
+    given: &Given,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Result<EtcdSource, String> {
+    let tls = tls_files(given, "etcd")?;
+    let password = password(given.text("etcd-password-file"), env("ETCDCTL_PASSWORD"));
     let user = match (given.text("etcd-user"), password) {
         (Some(name), Some(password)) => Some(CliUser { name: name.to_owned(), password }),
         (Some(_), None) => {
@@ -67,10 +111,48 @@ pub(super) fn import(
         }
         (None, _) => None,
     };
-    let endpoints = given.text("from-etcd").ok_or("needs a source")?;
     let endpoints = parse_endpoints(endpoints, tls.is_some())
         .map_err(|why| format!("cannot use --from-etcd: {why}"))?;
-    Ok(ImportPlan { source: EtcdSource { endpoints, tls, user }, replaces: given.has("replace") })
+    Ok(EtcdSource { endpoints, tls, user })
+}
+
+fn redis_source(
+    address: &str,
+    given: &Given,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Result<RedisSource, String> {
+    let (tls, name) = (tls_files(given, "redis")?, given.text("redis-user"));
+    let password = password(given.text("redis-password-file"), env("REDISCLI_AUTH"));
+    if name.is_some() && password.is_none() {
+        return Err("needs --redis-password-file or REDISCLI_AUTH with --redis-user".to_owned());
+    }
+    let name = name.unwrap_or(DEFAULT_USER).to_owned();
+    let endpoint = parse_redis_address(address, tls.is_some())
+        .map_err(|why| format!("cannot use --from-redis: {why}"))?;
+    Ok(RedisSource { endpoint, tls, user: password.map(|password| CliUser { name, password }) })
+}
+
+/// An error never repeats a password in the address.
+fn parse_redis_address(text: &str, has_ca: bool) -> Result<Endpoint, String> {
+    if text.contains('@') {
+        return Err("the user and the password belong in --redis-user and REDISCLI_AUTH".to_owned());
+    }
+    let (has_tls, address) = match text.split_once("://") {
+        None => (has_ca, text),
+        Some(("redis" | "valkey", _)) if has_ca => {
+            return Err("with --redis-cacert, a URL begins with rediss://".to_owned());
+        }
+        Some(("redis" | "valkey", address)) => (false, address),
+        Some(("rediss" | "valkeys", address)) if has_ca => (true, address),
+        Some(("rediss" | "valkeys", _)) => return Err("TLS needs --redis-cacert".to_owned()),
+        Some(_) => return Err("a URL begins with redis:// or rediss://".to_owned()),
+    };
+    let address = address.trim_end_matches('/');
+    if address.contains(['/', '?']) {
+        return Err("all databases are copied, so the address ends with its port".to_owned());
+    }
+    let (host, port) = parse_address(address, Some(REDIS_PORT))?;
+    Ok(Endpoint { host, port, has_tls })
 }
 
 /// Endpoints as `etcdctl` takes them. One without a scheme has TLS if there is a CA.
@@ -92,6 +174,20 @@ fn parse_endpoints(list: &str, has_ca: bool) -> Result<Vec<Endpoint>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_address_of_redis_has_neither_a_password_nor_a_database() {
+        let parsed =
+            |text, has_ca| parse_redis_address(text, has_ca).map(|it| (it.to_string(), it.has_tls));
+        assert_eq!(parsed("redis://a/", false), Ok(("a:6379".to_owned(), false)));
+        assert_eq!(parsed("[::1]:1", true), Ok(("[::1]:1".to_owned(), true)));
+        for wrong in
+            ["rediss://a", "redis://a/3", "redis://:secret@a", "a?password=secret", "http://a"]
+        {
+            assert!(!parsed(wrong, false).unwrap_err().contains("secret"), "{wrong}");
+        }
+        assert!(parsed("redis://a", true).is_err());
+    }
 
     #[test]
     fn endpoints_are_written_as_for_etcdctl() {

@@ -1,18 +1,12 @@
 //! A blocking gRPC connection to one member of etcd, for one call at a time.
 
+use super::socket::{Stream, connect, in_words};
 use crate::cltraft::command_line::import::Endpoint;
-use crate::net::tls::{TlsCredentials, TlsStream};
-use crate::net::{ResolverConfig, resolve_blocking};
+use crate::net::tls::TlsCredentials;
 use crate::protocol::etcd::message_prefix;
 use crate::protocol::http2::{Http2Client, Http2Response};
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::io::{self, Read, Write};
 
-/// How long to wait for a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long etcd may be silent during a call. It reads a whole page from its disk before it sends any.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// The longest answer that is read, in bytes.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const READ_BYTES: usize = 256 * 1024;
@@ -31,15 +25,9 @@ pub(super) enum CallError {
 
 impl From<io::Error> for CallError {
     fn from(error: io::Error) -> Self {
-        CallError::Lost(match error.kind() {
-            ErrorKind::WouldBlock | ErrorKind::TimedOut => "it does not answer".to_owned(),
-            _ => error.to_string(),
-        })
+        CallError::Lost(in_words(&error))
     }
 }
-
-trait Stream: Read + Write {}
-impl<S: Read + Write> Stream for S {}
 
 pub(super) struct GrpcConnection {
     stream: Box<dyn Stream>,
@@ -52,25 +40,8 @@ pub(super) struct GrpcConnection {
 
 impl GrpcConnection {
     pub fn open(endpoint: &Endpoint, tls: Option<&TlsCredentials>) -> Result<Self, CallError> {
-        let (Endpoint { host, port, .. }, until) = (endpoint, Instant::now() + CONNECT_TIMEOUT);
-        let addresses = resolve_blocking(host, *port, &ResolverConfig::default(), until);
-        let mut socket = Err(ErrorKind::AddrNotAvailable.into());
-        for address in addresses.map_err(CallError::Lost)? {
-            socket = socket.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT));
-        }
-        let socket = socket?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(SILENCE_MAX))?;
-        socket.set_write_timeout(Some(SILENCE_MAX))?;
-        let (stream, scheme): (Box<dyn Stream>, _) = match tls.filter(|_| endpoint.has_tls) {
-            None => (Box::new(socket), "http"),
-            Some(credentials) => {
-                let stream = TlsStream::connect(socket, credentials, host);
-                let mut stream = stream.map_err(CallError::Lost)?;
-                stream.shake_hands()?;
-                (Box::new(stream), "https")
-            }
-        };
+        let stream = connect(endpoint, tls)?;
+        let scheme = if endpoint.has_tls { "https" } else { "http" };
         let (mut outbox, authority) = (Vec::new(), endpoint.to_string());
         let http2 = Http2Client::new(&mut outbox);
         Ok(GrpcConnection { stream, http2, scheme, authority, inbox: Vec::new(), outbox })

@@ -1,8 +1,10 @@
 //! `cltraft import`: copies the state of another store into a running cluster. It reads one revision of
-//! etcd page by page, and holds no more than a page in memory.
+//! etcd page by page, and holds no more than a page in memory. `redis/` does the same for Redis.
 
 mod etcd;
 mod grpc;
+mod redis;
+mod socket;
 
 use super::backup::load::{Loading, Sink};
 use super::commands::{Trouble, unless_enough};
@@ -10,7 +12,7 @@ use super::progress::ProgressLine;
 use super::{Exit, complain};
 use crate::client::{Client, ClientConfig};
 use crate::cltraft::command_line::args::Output;
-use crate::cltraft::command_line::import::ImportPlan;
+use crate::cltraft::command_line::import::{EtcdSource, ImportPlan, Source};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::{ExistingKeys, LeaseId};
@@ -53,18 +55,35 @@ pub fn import(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<Exit, Trouble> {
+    let existing = if plan.replaces { ExistingKeys::Replace } else { ExistingKeys::Refuse };
+    match &plan.source {
+        Source::Etcd(source) => from_etcd(client, config, (source, existing), output, out),
+        Source::Redis(source) => redis::import(client, config, (source, existing), output, out),
+    }
+}
+
+fn has_keys(keys: u64) -> Trouble {
+    Trouble::Input(format!(
+        "the cluster has {keys} keys: nothing was done; --replace removes them first"
+    ))
+}
+
+fn from_etcd(
+    client: &mut Client,
+    config: &ClientConfig,
+    (source, existing): (&EtcdSource, ExistingKeys),
+    output: Output,
+    out: &mut dyn Write,
+) -> Result<Exit, Trouble> {
     let not_done = |why: String| Trouble::Input(format!("{why}; nothing was done"));
-    let mut etcd = Etcd::new(&plan.source).map_err(not_done)?;
+    let mut etcd = Etcd::new(source).map_err(not_done)?;
     let before = client.digest()?.keys;
     let (revision, total) = etcd.status().map_err(not_done)?;
     if client.founded_as() == Some(etcd.cluster_id) {
         return Err(not_done("--from-etcd and --servers name the same cluster".to_owned()));
     }
-    let existing = if plan.replaces { ExistingKeys::Replace } else { ExistingKeys::Refuse };
     let Some(loading) = Loading::begin(client, revision + REVISION_MARGIN, existing)? else {
-        return Err(Trouble::Input(format!(
-            "the cluster has {before} keys: nothing was done; --replace removes them first"
-        )));
+        return Err(has_keys(before));
     };
     let (mut copied, mut changes) = (Copied { revision, ..Copied::default() }, Changes::default());
     loading.run(client, config, |sink| {

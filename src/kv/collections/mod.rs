@@ -102,6 +102,11 @@ impl Collections {
         self.expiring
     }
 
+    /// How many keys expire, or have a field that does.
+    pub fn due_keys(&self) -> usize {
+        self.due.len()
+    }
+
     #[inline]
     pub fn get(&self, key: &[u8]) -> Option<&Slot> {
         if self.is_empty() { None } else { self.slots.search(key).ok().map(|(_, slot)| slot) }

@@ -1,6 +1,9 @@
 use super::*;
-use crate::kv::{LARGE_LEVEL, Loader, Machine, VERSIONS_LEVEL};
+use crate::kv::collections::Layout;
+use crate::kv::redis::{Invocation, RedisOp, Writing};
+use crate::kv::{Loader, Machine, TimedOp, VERSIONS_LEVEL};
 use crate::raft::{Entry, Membership, Payload};
+use crate::util::resp::Version;
 use std::rc::Rc;
 
 const NEGATIVE: LeaseId = -5_i64 as LeaseId;
@@ -25,8 +28,9 @@ fn write(machine: &mut Machine, op: WriteOp<'_>) {
 }
 
 fn accepts(machine: &mut Machine, id: u64, step: LoadStep<'_>) -> bool {
+    let is_new = matches!(step, LoadStep::Open | LoadStep::Records { .. } | LoadStep::Close);
     let command = Load { id, step }.to_bytes();
-    assert_eq!(Command::level(&command), LARGE_LEVEL);
+    assert_eq!(Command::level(&command), if is_new { COLLECTIONS_LEVEL } else { LARGE_LEVEL });
     apply(machine, Payload::Command(command.into())) == Some(Outcome::Swapped(true))
 }
 
@@ -160,4 +164,135 @@ fn a_watch_can_begin_at_the_first_revision_after_a_load_and_in_a_new_cluster() {
     let membership = Rc::clone(machine.membership());
     machine.begin_cluster(machine.applied_revision() + 10, membership);
     assert_eq!(has_present_events(&mut machine), [true; 2]);
+}
+
+fn records<'a>(sequence: u64, records: &[Record<'a>]) -> LoadStep<'a> {
+    LoadStep::Records { sequence, overwrites: false, records: records.to_vec() }
+}
+
+fn opened() -> Machine {
+    let mut machine = machine();
+    assert!(accepts(&mut machine, 1, begin(100)) && accepts(&mut machine, 1, LoadStep::Open));
+    machine
+}
+
+fn at(db: u8, expires_at: u64) -> Destination<'static> {
+    Destination { db, key: b"k", expires_at }
+}
+
+fn expire(machine: &mut Machine) {
+    write(machine, WriteOp::Timed { stamp: 1000, op: TimedOp::RemoveExpired { keys_max: 100 } });
+}
+
+fn redis(machine: &mut Machine, line: &str) {
+    let (name, args) = line.split_once(' ').expect("it has arguments");
+    let args: Vec<_> = args.split(' ').map(str::as_bytes).collect();
+    let invocation = Invocation {
+        version: Version::Resp2,
+        grows: true,
+        is_slow: false,
+        value_bytes_max: 1024,
+        moment: None,
+        words: &Invocation::encode_words(name, &args),
+    };
+    write(machine, RedisOp::to_write(0, Writing::Command(invocation)));
+}
+
+#[test]
+fn a_collection_appears_whole_despite_repeated_steps_snapshots_and_its_expiry_time() {
+    let mut machine = opened();
+    let first = records(1, &[Record::Begin(Layout::List), Record::Element(b"", b"a")]);
+    let second = records(2, &[Record::More(b"b"), Record::Element(b"", b"c")]);
+    let last = records(3, &[Record::End(at(5, 1))]);
+    assert!(!accepts(&mut machine, 1, second.clone()), "it is too early");
+    assert!(accepts(&mut machine, 1, first.clone()));
+    machine.begin_snapshot();
+    assert!(accepts(&mut machine, 1, second.clone()));
+    let mut machine = rest_of_snapshot(&mut machine);
+    for step in [LoadStep::Open, first.clone(), second.clone(), second] {
+        assert!(accepts(&mut machine, 1, step));
+        expire(&mut machine);
+        assert_eq!((machine.store().total_keys(), machine.level()), (0, COLLECTIONS_LEVEL));
+    }
+    assert!(accepts(&mut machine, 1, last.clone()));
+    let slot = machine.store().database(5).and_then(|it| it.collection(b"k")).expect("it is whole");
+    assert_eq!(format!("{:?}", slot.collection), r#"List{"": "ab", "": "c"}"#);
+    expire(&mut machine);
+    for step in [first, last, LoadStep::Finish { above: 0 }] {
+        assert!(accepts(&mut machine, 1, step));
+    }
+    assert!(!machine.store().has_redis_data());
+}
+
+#[test]
+fn interrupted_records_are_repeated_unless_that_would_lose_a_write_to_a_collection() {
+    let mut machine = opened();
+    let strings = [Record::String(at(0, 1), b"v"), Record::String(at(1, 0), b"v")];
+    assert!(accepts(&mut machine, 1, records(1, &strings)));
+    expire(&mut machine);
+    assert!(accepts(&mut machine, 2, begin(100)) && machine.store().total_keys() == 0);
+    assert!(
+        !accepts(&mut machine, 1, LoadStep::Open) && !accepts(&mut machine, 1, records(2, &[]))
+    );
+
+    assert!(accepts(&mut machine, 2, LoadStep::Open));
+    redis(&mut machine, "rpush k job");
+    assert!(accepts(&mut machine, 2, records(1, &strings)) && machine.store().is_collection(b"k"));
+    assert!(!accepts(&mut reloaded(&mut machine), 3, begin(100)));
+    write(&mut machine, WriteOp::Flush);
+    assert!(machine.is_incomplete(), "database 1 still has a part");
+}
+
+#[test]
+fn records_in_a_wrong_order_end_their_sequence() {
+    let (list, end) = (Record::Begin(Layout::List), Record::End(at(0, 0)));
+    for wrong in
+        [[list, end], [list, list], [list, Record::More(b"a")], [Record::Element(b"", b""), end]]
+    {
+        let mut machine = opened();
+        assert!(!accepts(&mut machine, 1, records(1, &wrong)) && !machine.store().has_redis_data());
+    }
+}
+
+/// Damages the elements of real collections, because random ones would hardly be looked at.
+#[test]
+fn no_command_crashes_on_wrong_elements() {
+    const COMMANDS: &str = "hset k a 1 b 2 c 3;hpexpireat k 500 fields 2 a b;sadd k a b c;\
+        zadd k 1 a 2 b 3 c;xadd k 1-1 f v;xadd k 2-1 f v;xgroup create k g 0;\
+        xreadgroup group g c streams k >;hgetall k;hscan k 0 count 1;hrandfield k -3;hdel k a;\
+        hpttl k fields 1 a;smembers k;spop k;srandmember k 2;sinterstore d k k;\
+        zrange k 0 -1 withscores;\
+        zrank k a;zrevrank k b;zrangebyscore k -inf +inf;zrevrangebyscore k +inf -inf;zcount k 0 9;\
+        zrangebylex k - +;zpopmax k 2;zpopmin k 9;zincrby k 1 a;zremrangebyscore k -inf +inf;\
+        zremrangebyrank k 0 -1;zunionstore d 1 k;zrandmember k -3;zscan k 0;sort k alpha;xrange k - +;\
+        xrevrange k + -;xinfo stream k full;xinfo stream k;xinfo groups k;xinfo consumers k g;\
+        xpending k g;\
+        xpending k g - + 9 c;xautoclaim k g d 0 0;xclaim k g d 0 1-1;xack k g 1-1;xtrim k maxlen 0;\
+        xreadgroup group g c streams k 0;xgroup delconsumer k g c;xgroup destroy k g;xdel k 1-1";
+    let commands: Vec<&str> = COMMANDS.split(';').collect();
+    let mut random = fastrand::Rng::with_seed(1);
+    for round in 0..400 {
+        let (mut source, mut machine) = (machine(), opened());
+        commands[[0, 2, 3, 4][round % 4]..8].iter().for_each(|line| redis(&mut source, line));
+        let real = &source.store().collection(b"k").expect("it was written").collection;
+        let mut elements: Vec<_> =
+            real.iter(0..99).map(|it| [it.0.to_vec(), it.1.to_vec()]).collect();
+        for _ in 0..3 {
+            let at = random.usize(..elements.len());
+            let bytes = &mut elements[at][random.usize(..2)];
+            match (random.u8(..3), random.usize(..=bytes.len())) {
+                (0, at) => bytes.truncate(at),
+                (1, at) => bytes[at..].fill(u8::MAX),
+                (_, at) => bytes.insert(at, random.u8(..6)),
+            }
+        }
+        let layout = Layout::from_byte(random.u8(..28)).unwrap_or(real.layout());
+        let mut all = vec![Record::Begin(layout)];
+        all.extend(elements.iter().map(|[key, value]| Record::Element(key, value)));
+        all.push(Record::End(at(0, 0)));
+        assert!(accepts(&mut machine, 1, records(1, &all)));
+        (0..80).for_each(|_| redis(&mut machine, commands[random.usize(..commands.len())]));
+        expire(&mut machine);
+        assert_eq!(reloaded(&mut machine).digest(), machine.digest());
+    }
 }

@@ -4,13 +4,14 @@
 //! The result has the same keys, values and expiry times. Version 4 also has users, leases and the
 //! versions of keys. It has no sessions, because their outcomes may be of newer kinds. A revision offset
 //! becomes part of the applied index. A state whose users or leases would be lost is not converted.
+//! For a reader of version 5 only the head changes, because it knows no feature level above 6.
 
 use super::{
     Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION_OF_KEYS, VERSION_OF_LOADS, VERSION_OF_USERS,
     read_head,
 };
 use crate::kv::machine::members_count_versions;
-use crate::kv::{FeatureLevel, LARGE_LEVEL, Sessions, USERS_LEVEL};
+use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, Sessions, USERS_LEVEL};
 use crate::raft::{Index, Membership};
 use crate::util::codec::Reader;
 
@@ -47,12 +48,16 @@ pub(crate) struct Outline {
 impl Downgrade {
     /// Whether a program that speaks this version of the protocol may need it.
     pub fn is_needed(protocol: FeatureLevel) -> bool {
-        protocol < LARGE_LEVEL
+        protocol < COLLECTIONS_LEVEL
     }
 
     pub fn new(protocol: FeatureLevel, source_bytes: u64) -> Self {
         Downgrade {
-            version: if protocol < USERS_LEVEL { VERSION_OF_KEYS } else { VERSION_OF_USERS },
+            version: match protocol {
+                LARGE_LEVEL.. => VERSION_OF_LOADS,
+                USERS_LEVEL.. => VERSION_OF_USERS,
+                _ => VERSION_OF_KEYS,
+            },
             source_bytes,
             unread: Vec::new(),
             outline: None,
@@ -107,9 +112,16 @@ impl Downgrade {
         let source_item_bytes = self.source_bytes.saturating_sub(bytes.len() as u64);
         let (before, figures) = (out.len(), head.figures);
         if figures.version <= self.version {
-            out.extend_from_slice(bytes);
+            if figures.version == VERSION_OF_LOADS {
+                let level = head.membership.level.min(LARGE_LEVEL);
+                let membership = Membership { level, ..Membership::clone(&head.membership) };
+                figures.put(out, &membership, &Sessions::default(), &head.users, &head.leases);
+            } else {
+                out.extend_from_slice(bytes);
+            }
             self.missing = source_item_bytes;
-            self.outline = Some(Outline { index: figures.applied, bytes: self.source_bytes });
+            let bytes = (out.len() - before) as u64 + self.missing;
+            self.outline = Some(Outline { index: figures.applied, bytes });
             return Ok(());
         }
         let has_only_keys = self.version == VERSION_OF_KEYS;

@@ -67,13 +67,16 @@ impl Store {
 
     /// The bytes of their names and values. A collection counts with all its memory.
     pub(crate) fn total_bytes(&self) -> usize {
-        self.databases().map(|(_, store)| store.bytes() + store.collections.memory_bytes()).sum()
+        let bytes = self.databases().map(|(_, it)| it.bytes() + it.collections.memory_bytes());
+        bytes.sum::<usize>() + self.intake.unfinished.memory_bytes()
     }
 
     /// Whether there is anything besides the strings of database 0, which is all that nodes below
     /// feature level 7 know.
     pub(crate) fn has_redis_data(&self) -> bool {
-        !self.collections.is_empty() || self.others.0.iter().any(|other| other.key_count() > 0)
+        !self.collections.is_empty()
+            || self.intake.id != 0
+            || self.others.0.iter().any(|other| other.key_count() > 0)
     }
 
     /// An empty database adds nothing, so nodes agree however many they have in memory.

@@ -26,6 +26,7 @@ pub(super) use views::View;
 
 use super::collections::{CollectionSaver, Collections};
 use super::history::{CollectionEffect, Effect, KeptChange, KeptItem, KeptValue};
+use super::load::Intake;
 use super::work::{BYTES_PER_WORK, OP_WORK};
 use super::{History, KeyStat, LeaseId, Leases, Stay};
 use crate::raft::Index;
@@ -46,6 +47,7 @@ pub struct Store {
     contents: Contents,
     pub(super) collections: Collections,
     others: Others,
+    pub(super) intake: Intake,
     events: Events,
     frozen: Option<Frozen>,
     frozen_collections: Option<CollectionSaver>,
@@ -302,6 +304,7 @@ impl Store {
         self.thaw();
         self.frozen = Some(Frozen::new(applied, self.contents.counted_since));
         self.frozen_collections = Some(CollectionSaver::new(self.collections.clone()));
+        self.intake.frozen = Some(CollectionSaver::new(self.intake.unfinished.clone()));
         self.others.0.iter_mut().for_each(|other| other.freeze(applied));
     }
 
@@ -320,7 +323,9 @@ impl Store {
     }
 
     fn thaw_collections(&mut self) {
-        if let Some(saver) = self.frozen_collections.take() {
+        for saver in
+            [self.intake.frozen.take(), self.frozen_collections.take()].into_iter().flatten()
+        {
             self.garbage.collections.add_all(saver.collections);
         }
     }
@@ -328,7 +333,8 @@ impl Store {
     /// Appends the next items of the frozen contents ([`Frozen::take`]). Returns whether that was all of
     /// them. The collections and the other databases come first.
     pub(super) fn take_frozen(&mut self, out: &mut Vec<u8>, bytes_max: usize) -> bool {
-        if self.frozen_collections.as_mut().is_some_and(|saver| !saver.take(out, bytes_max)) {
+        let mut savers = self.intake.frozen.iter_mut().chain(&mut self.frozen_collections);
+        if !savers.all(|saver| saver.take(out, bytes_max)) {
             return false;
         }
         self.thaw_collections();
@@ -557,6 +563,7 @@ impl Store {
             self.garbage.append(database.garbage);
             self.garbage.add_contents(database.contents);
             self.garbage.collections.add_all(database.collections);
+            self.garbage.collections.add_all(database.intake.unfinished);
         }
     }
 

@@ -78,6 +78,15 @@ impl TlsCredentials {
 
     /// For a client of etcd, which needs HTTP/2, and may speak nothing newer than TLS 1.2.
     pub(crate) fn for_grpc(pem: &Pem<'_>) -> Result<Self, String> {
+        Self::for_other_store(pem, vec![b"h2".to_vec()])
+    }
+
+    /// For a client of Redis, which may speak nothing newer than TLS 1.2 either.
+    pub(crate) fn for_redis(pem: &Pem<'_>) -> Result<Self, String> {
+        Self::for_other_store(pem, Vec::new())
+    }
+
+    fn for_other_store(pem: &Pem<'_>, protocols: Vec<Vec<u8>>) -> Result<Self, String> {
         let credentials = Self::new(pem)?;
         let provider = Arc::new(CryptoProvider {
             cipher_suites: ring::ALL_CIPHER_SUITES.to_vec(),
@@ -93,7 +102,7 @@ impl TlsCredentials {
                 .map_err(in_words)?,
             None => client.with_no_client_auth(),
         };
-        client.alpn_protocols = vec![b"h2".to_vec()];
+        client.alpn_protocols = protocols;
         Ok(TlsCredentials { client: Arc::new(client), ..credentials })
     }
 

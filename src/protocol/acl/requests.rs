@@ -100,7 +100,11 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
                 LoadStep::Begin { .. } => ("flushall", "", None),
                 LoadStep::Leases(_) => ("lease", "grant", None),
                 LoadStep::Keys(keys) => ("mset", "", Some(keys.first()?.key)),
-                LoadStep::Finish { .. } | LoadStep::Raise { .. } => return None,
+                LoadStep::Records { .. } => ("restore", "", None),
+                LoadStep::Finish { .. }
+                | LoadStep::Raise { .. }
+                | LoadStep::Open
+                | LoadStep::Close => return None,
             }
         }
         Request::Write { command } => match Command::decode(command).ok()? {

@@ -1,6 +1,7 @@
 //! The programs that people run: `cltraft` and `run.sh`.
 
 mod backup;
+mod backup_of_collections;
 mod bench;
 mod cltraft;
 mod examples;

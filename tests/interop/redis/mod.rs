@@ -1,6 +1,7 @@
 //! Redis's client libraries against real clusters.
 
 mod commands;
+mod import;
 mod languages;
 mod python;
 mod scripts;

@@ -226,7 +226,10 @@ any node, so keep it off the nodes.
 pub(crate) const IMPORT: CommandRow = CommandRow {
     name: "import",
     synonyms: &["migrate"],
-    forms: &[("--from-etcd ENDPOINTS", "copy the keys and leases of etcd into a cluster")],
+    forms: &[
+        ("--from-etcd ENDPOINTS", "copy the keys and leases of etcd into a cluster"),
+        ("--from-redis ADDRESS", "copy all databases of Redis or Valkey into a cluster"),
+    ],
     options: &[
         option("from-etcd", "ENDPOINTS", "members of etcd, as for etcdctl --endpoints"),
         option("etcd-cacert", "FILE", "speak TLS with etcd, whose certificates come from this CA"),
@@ -238,22 +241,36 @@ pub(crate) const IMPORT: CommandRow = CommandRow {
             "FILE",
             "a file with the password (else from ETCDCTL_PASSWORD)",
         ),
+        option("from-redis", "ADDRESS", "HOST[:PORT] of Redis 7.0 or later, or of Valkey"),
+        option(
+            "redis-cacert",
+            "FILE",
+            "speak TLS with Redis, whose certificate comes from this CA",
+        ),
+        option("redis-cert", "FILE", "a client certificate for Redis"),
+        option("redis-key", "FILE", "its private key"),
+        option("redis-user", "NAME", "a user of Redis who may read all keys, and run INFO"),
+        option("redis-password-file", "FILE", "a file with the password (else from REDISCLI_AUTH)"),
         option("replace", "", "remove all keys of the cluster first"),
     ],
     about: "\
-Copies one revision of etcd: all keys with their revisions and versions, and all leases with
-their ids and the time that they have left. The cluster's revisions go on above those of etcd.
-It only reads from etcd. Stop the clients of etcd first, because later writes are not copied.
-Neither are users, roles and older revisions.
+From etcd, it copies one revision: all keys with their revisions and versions, and all leases
+with their ids and the time that they have left. The cluster's revisions go on above those of
+etcd. From Redis, it copies databases 0 to 15 with expiry times and consumer groups, and names
+the keys that it cannot take. Redis must not be in cluster mode.
+
+It only reads from the source. Stop the source's clients first, because later writes are not
+copied. Neither are users, roles and older revisions.
 
 Without --replace, a cluster with keys is refused. Until the end, the cluster is marked as
 incomplete, and refuses etcd's clients. After an interruption, run the command again.
 
-Exit status: 0 if the copy is complete; 1 if clients have changed etcd meanwhile; 3 if nothing
-was changed; 4 if it failed half-way.
+Exit status: 0 if the copy is complete; 1 if clients have changed the source meanwhile, or keys
+were left out; 3 if nothing was changed; 4 if it failed half-way.
 ",
     examples: &[
         "cltraft --servers 10.0.0.1:6000 import --from-etcd 10.0.1.1:2379",
         "cltraft import --from-etcd etcd-0 --etcd-cacert ca.crt --etcd-cert a.crt --etcd-key a.key",
+        "cltraft --servers 10.0.0.1:6000 import --from-redis 10.0.1.1:6379",
     ],
 };

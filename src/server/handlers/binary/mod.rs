@@ -6,7 +6,10 @@ use super::change_streams::ChangeStream;
 use super::context::{Context, Question};
 use super::requests::ReplyTo;
 use super::users::{Login, NotAllowed, WRONG_PASSWORD};
-use crate::kv::{Answer, Failure, FailureCode, Request};
+use crate::kv::redis::{RedisOp, Writing};
+use crate::kv::{
+    Answer, COLLECTIONS_LEVEL, Command, Failure, FailureCode, Opcode, Request, WriteOp,
+};
 use crate::node::Routing;
 use crate::protocol::acl::{self, Credentials};
 use crate::protocol::binary::client::{self, ReplyBody, ReplyFrame, RequestBody, RequestFrame};
@@ -152,6 +155,7 @@ impl BinaryClient {
                         Err(answer) => return reply(context, id, ReplyBody::Answer(answer)),
                     }
                 }
+                widen_flush(context, &mut request);
                 let (address, now) = (context.remote.ip(), context.now);
                 if let Some(answer) = context.admission.refuse_session(&request, address, now) {
                     return reply(context, id, ReplyBody::Answer(answer));
@@ -183,6 +187,18 @@ impl BinaryClient {
         }
         let (code, message) = (FailureCode::NotPossible, format!("{error}; nothing was done"));
         reply_failed(context, id, Failure { code, message, leader: None })
+    }
+}
+
+/// These clients know no databases, and their flush promises to remove all keys.
+fn widen_flush(context: &Context<'_>, request: &mut Request) {
+    if let Request::Write { command } = request
+        && Opcode::of(command) == Some(Opcode::Flush)
+        && context.node.machine().level() >= COLLECTIONS_LEVEL
+        && let Ok(Command::Write { request, op: WriteOp::Flush }) = Command::decode(command)
+    {
+        let op = RedisOp::to_write(0, Writing::FlushAll);
+        *command = Command::Write { request, op }.to_bytes().into();
     }
 }
 

@@ -1,0 +1,103 @@
+//! Sends keys of every type and database to a running cluster, as the records that `kv/load/intake.rs`
+//! describes. One entry is in flight at a time, because their order matters.
+
+use super::super::commands::Trouble;
+use super::load::write;
+use crate::client::{Client, ClientError, ErrorCause};
+use crate::kv::collections::Collection;
+use crate::kv::{Destination, LOADED_RECORDS_MAX, Limits, Load, LoadStep, Record};
+
+/// The size of one entry, in bytes, unless the limits of the cluster are lower. A longer record goes
+/// alone.
+const BATCH_BYTES_MAX: usize = 256 * 1024;
+/// A value is cut into parts of the longest value that the cluster accepts, but into none below this, in
+/// bytes. So the values of small hashes are never cut.
+const PART_BYTES_MIN: usize = 32 * 1024;
+
+/// Fails, before anything has changed, if the cluster cannot take records. `need` says who needs them.
+pub(in crate::cltraft) fn check_support(client: &mut Client, need: &str) -> Result<(), Trouble> {
+    match client.load(Load { id: fastrand::u64(1..), step: LoadStep::Close }.to_bytes()) {
+        Ok(_) => Ok(()),
+        Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. }) => Err(Trouble::Input(
+            format!("{need}, so all nodes need version 0.3.0 or later: nothing was done ({why})"),
+        )),
+        Err(error) => Err(Trouble::Input(format!("{error}; no key was changed"))),
+    }
+}
+
+pub(in crate::cltraft) struct RecordSink<'a> {
+    client: &'a mut Client,
+    id: u64,
+    overwrites: bool,
+    pub limits: Limits,
+    sequence: u64,
+    /// The next command, and the number of records in it.
+    batch: Vec<u8>,
+    records: usize,
+}
+
+impl<'a> RecordSink<'a> {
+    pub(super) fn open(client: &'a mut Client, id: u64, overwrites: bool) -> Result<Self, String> {
+        write(client, Load { id, step: LoadStep::Open }.to_bytes())?;
+        let limits = client.leader_limits();
+        Ok(RecordSink {
+            client,
+            id,
+            overwrites,
+            limits,
+            sequence: 0,
+            batch: Vec::new(),
+            records: 0,
+        })
+    }
+
+    pub fn add_string(&mut self, destination: Destination<'_>, value: &[u8]) -> Result<(), String> {
+        self.add(Record::String(destination, value))
+    }
+
+    pub fn add_collection(
+        &mut self,
+        destination: Destination<'_>,
+        collection: &Collection,
+    ) -> Result<(), String> {
+        let part_bytes = PART_BYTES_MIN.max(self.limits.value_bytes_max as usize);
+        self.add(Record::Begin(collection.layout()))?;
+        for (key, value) in collection.iter(0..collection.len()) {
+            let mut parts = value.chunks(part_bytes);
+            self.add(Record::Element(key, parts.next().unwrap_or_default()))?;
+            parts.try_for_each(|part| self.add(Record::More(part)))?;
+        }
+        self.add(Record::End(destination))
+    }
+
+    fn add(&mut self, record: Record<'_>) -> Result<(), String> {
+        let bytes_max = BATCH_BYTES_MAX.min(self.limits.command_bytes_max());
+        if self.records == LOADED_RECORDS_MAX
+            || self.batch.len() + record.growth_bytes() > bytes_max
+        {
+            self.flush()?;
+        }
+        if self.records == 0 {
+            self.sequence += 1;
+            let (sequence, overwrites) = (self.sequence, self.overwrites);
+            let step = LoadStep::Records { sequence, overwrites, records: Vec::new() };
+            self.batch = Load { id: self.id, step }.to_bytes();
+        }
+        record.encode(&mut self.batch);
+        self.records += 1;
+        Ok(())
+    }
+
+    /// Waits until the cluster has all that was added.
+    pub fn flush(&mut self) -> Result<(), String> {
+        match std::mem::take(&mut self.records) {
+            0 => Ok(()),
+            _ => write(self.client, std::mem::take(&mut self.batch)),
+        }
+    }
+
+    /// Only needed outside a load. The cluster drops a collection that is not whole.
+    pub(super) fn close(self) -> Result<(), String> {
+        write(self.client, Load { id: self.id, step: LoadStep::Close }.to_bytes())
+    }
+}

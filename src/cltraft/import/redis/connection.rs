@@ -1,0 +1,159 @@
+//! A blocking connection to Redis that pipelines commands, in RESP2.
+
+use super::super::socket::{Stream, connect, in_words};
+use crate::cltraft::command_line::import::RedisSource;
+use crate::cltraft::{credentials_with, login};
+use crate::kv::DEFAULT_USER;
+use crate::net::tls::TlsCredentials;
+use crate::util::resp::{put_array, put_bulk};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::str::FromStr;
+
+const READ_BYTES: usize = 256 * 1024;
+/// The longest line of a reply, in bytes, and how deep its arrays may nest.
+const LINE_BYTES_MAX: u64 = 64 * 1024;
+const DEPTH_MAX: usize = 8;
+
+pub(super) const UNEXPECTED: &str = "Redis has sent an unexpected reply";
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Reply {
+    Null,
+    /// A string or a number.
+    Bytes(Vec<u8>),
+    Array(Vec<Reply>),
+    /// Escaped, so that it can be printed.
+    Error(String),
+}
+
+impl Reply {
+    fn unexpected(&self) -> String {
+        match self {
+            Reply::Error(error) => format!("Redis says: {error}"),
+            _ => UNEXPECTED.to_owned(),
+        }
+    }
+
+    pub fn bytes(&self) -> Result<&[u8], String> {
+        if let Reply::Bytes(bytes) = self { Ok(bytes) } else { Err(self.unexpected()) }
+    }
+
+    pub fn items(&self) -> Result<&[Reply], String> {
+        if let Reply::Array(items) = self { Ok(items) } else { Err(self.unexpected()) }
+    }
+
+    pub fn tuple<const N: usize>(&self) -> Result<&[Reply; N], String> {
+        self.items()?.try_into().map_err(|_| self.unexpected())
+    }
+
+    pub fn pairs(&self) -> Result<&[[Reply; 2]], String> {
+        let (pairs, rest) = self.items()?.as_chunks();
+        if rest.is_empty() { Ok(pairs) } else { Err(self.unexpected()) }
+    }
+
+    pub fn number<T: FromStr>(&self) -> Result<T, String> {
+        let text = str::from_utf8(self.bytes()?).ok();
+        text.and_then(|text| text.parse().ok()).ok_or_else(|| self.unexpected())
+    }
+
+    /// A value of a map. One that is missing counts as null.
+    pub fn field(&self, name: &str) -> Result<&Reply, String> {
+        let is_wanted = |[key, _]: &&[Reply; 2]| key.bytes() == Ok(name.as_bytes());
+        Ok(self.pairs()?.iter().find(is_wanted).map_or(&Reply::Null, |[_, value]| value))
+    }
+}
+
+pub(super) struct RedisConnection {
+    stream: BufReader<Box<dyn Stream>>,
+    address: String,
+    outbox: Vec<u8>,
+}
+
+impl RedisConnection {
+    pub fn open(source: &RedisSource) -> Result<Self, String> {
+        let of_redis = |why| format!("for Redis, {why}");
+        let tls =
+            source.tls.as_ref().map(|files| credentials_with(files, TlsCredentials::for_redis));
+        let tls = tls.transpose().map_err(of_redis)?;
+        let user = source.user.as_ref().map(login).transpose().map_err(of_redis)?;
+        let address = source.endpoint.to_string();
+        let stream = connect(&source.endpoint, tls.as_ref())
+            .map_err(|error| format!("cannot reach Redis at {address}: {}", in_words(&error)))?;
+        let stream = BufReader::with_capacity(READ_BYTES, stream);
+        let mut redis = RedisConnection { stream, address, outbox: Vec::new() };
+        if let Some((name, password)) = user {
+            let name = (name != DEFAULT_USER).then_some(name.as_bytes());
+            let words = [Some(&b"AUTH"[..]), name, Some(password.as_bytes())];
+            redis.ask(&words.into_iter().flatten().collect::<Vec<_>>())?.bytes()?;
+        }
+        Ok(redis)
+    }
+
+    /// Queues a command. The next [`RedisConnection::receive`] sends it.
+    pub fn send(&mut self, words: &[&[u8]]) {
+        put_array(&mut self.outbox, words.len());
+        words.iter().for_each(|word| put_bulk(&mut self.outbox, word));
+    }
+
+    pub fn receive(&mut self) -> Result<Reply, String> {
+        let (outbox, socket) = (std::mem::take(&mut self.outbox), self.stream.get_mut());
+        let sent = socket.write_all(&outbox).and_then(|()| socket.flush());
+        sent.and_then(|()| read_reply(&mut self.stream, DEPTH_MAX))
+            .map_err(|error| format!("Redis at {}: {}", self.address, in_words(&error)))
+    }
+
+    pub fn ask(&mut self, words: &[&[u8]]) -> Result<Reply, String> {
+        self.send(words);
+        self.receive()
+    }
+}
+
+/// Memory grows only with the bytes that arrive, whatever lengths they announce.
+fn read_reply(stream: &mut impl BufRead, depth: usize) -> io::Result<Reply> {
+    let closed = || io::Error::new(ErrorKind::UnexpectedEof, "it has closed the connection");
+    let not_resp = || io::Error::new(ErrorKind::InvalidData, "its answer is not RESP");
+    let mut line = Vec::new();
+    if stream.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? == 0 {
+        return Err(closed());
+    }
+    let [kind, text @ .., b'\r', b'\n'] = &line[..] else { return Err(not_resp()) };
+    let length =
+        || str::from_utf8(text).ok().and_then(|it| it.parse::<u32>().ok()).ok_or_else(not_resp);
+    Ok(match kind {
+        b'+' | b':' => Reply::Bytes(text.to_vec()),
+        b'-' => Reply::Error(String::from_utf8_lossy(text).replace(char::is_control, " ")),
+        b'$' | b'*' if text == b"-1" => Reply::Null,
+        b'$' => {
+            let (length, mut bytes) = (length()? as usize, Vec::new());
+            if stream.by_ref().take(length as u64 + 2).read_to_end(&mut bytes)? < length + 2 {
+                return Err(closed());
+            }
+            bytes.truncate(length);
+            Reply::Bytes(bytes)
+        }
+        b'*' if depth > 0 => {
+            let items = (0..length()?).map(|_| read_reply(stream, depth - 1));
+            Reply::Array(items.collect::<io::Result<_>>()?)
+        }
+        _ => return Err(not_resp()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reply_that_is_cut_short_or_not_resp_is_an_error() {
+        let read = |mut bytes: &[u8]| read_reply(&mut bytes, DEPTH_MAX).ok();
+        let whole = b"*3\r\n$2\r\n\r\n\r\n$-1\r\n:7\r\n";
+        let items = vec![Reply::Bytes(b"\r\n".to_vec()), Reply::Null, Reply::Bytes(b"7".to_vec())];
+        assert_eq!(read(whole), Some(Reply::Array(items)));
+        assert!((0..whole.len()).all(|end| read(&whole[..end]).is_none()));
+        for wrong in
+            ["HTTP/1.1 400\r\n", "$4000000000\r\n", "*4000000000\r\n", &"*1\r\n".repeat(99)]
+        {
+            assert_eq!(read(wrong.as_bytes()), None, "{wrong}");
+        }
+    }
+}

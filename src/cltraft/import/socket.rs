@@ -1,0 +1,44 @@
+//! A blocking connection to the source of an import, with or without TLS.
+
+use crate::cltraft::command_line::import::Endpoint;
+use crate::net::tls::{TlsCredentials, TlsStream};
+use crate::net::{ResolverConfig, resolve_blocking};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+/// How long to wait for a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the source may be silent during a call. etcd reads a whole page from its disk before it
+/// sends any.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+pub(super) trait Stream: Read + Write {}
+impl<S: Read + Write> Stream for S {}
+
+pub(super) fn connect(
+    endpoint: &Endpoint,
+    tls: Option<&TlsCredentials>,
+) -> io::Result<Box<dyn Stream>> {
+    let (Endpoint { host, port, .. }, until) = (endpoint, Instant::now() + CONNECT_TIMEOUT);
+    let addresses = resolve_blocking(host, *port, &ResolverConfig::default(), until);
+    let mut socket = Err(ErrorKind::AddrNotAvailable.into());
+    for address in addresses.map_err(io::Error::other)? {
+        socket = socket.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT));
+    }
+    let socket = socket?;
+    socket.set_nodelay(true)?;
+    socket.set_read_timeout(Some(SILENCE_MAX))?;
+    socket.set_write_timeout(Some(SILENCE_MAX))?;
+    let Some(credentials) = tls.filter(|_| endpoint.has_tls) else { return Ok(Box::new(socket)) };
+    let mut stream = TlsStream::connect(socket, credentials, host).map_err(io::Error::other)?;
+    stream.shake_hands()?;
+    Ok(Box::new(stream))
+}
+
+pub(super) fn in_words(error: &io::Error) -> String {
+    match error.kind() {
+        ErrorKind::WouldBlock | ErrorKind::TimedOut => "it does not answer".to_owned(),
+        _ => error.to_string(),
+    }
+}
