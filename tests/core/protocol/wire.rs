@@ -701,6 +701,26 @@ fn script_examples() -> Vec<(&'static str, Example)> {
     ]
 }
 
+/// The types in these commands are private, so they are written as bytes.
+fn collection_examples() -> Vec<(&'static str, Example)> {
+    let forward = |request| Example::Peer(PeerMessage::Forward { id: 41, request, users: 0 });
+    let push = b"\x17\0\0\0\0\0\0\0\0\x01\0\x02\0\x10\0\0\0\0\0\x17\
+        \0\0\0\x03\0\0\0\x05rpush\0\0\0\x01q\0\0\0\x01a";
+    let entry = Entry { term: 1, index: 1, payload: Payload::Command(push[..].into()) };
+    let executed = Machine::default().apply(&entry).expect("a command").expect("an outcome");
+    let answer = Answer::Written { outcome: executed.outcome, index: 12, leader: 2 };
+    let length = b"\x15\0\0\0\0\0\0\0\x01\x0c\x01\x02\0\0\x10\0\0\0\0\0\x11\
+        \0\0\0\x02\0\0\0\x04llen\0\0\0\x01q";
+    let Ok(RequestFrame { body: RequestBody::Ask(read), .. }) = RequestFrame::decode(length) else {
+        panic!("it is a read")
+    };
+    vec![
+        ("forward-command", forward(Request::Write { command: push[..].into() })),
+        ("forward-command-reply", Example::Peer(PeerMessage::ForwardReply { id: 41, answer })),
+        ("forward-command-read", forward(read)),
+    ]
+}
+
 /// A call names the user whose rules apply.
 #[test]
 fn a_client_cannot_send_the_call_of_a_script() {
@@ -738,6 +758,7 @@ fn examples() -> Vec<(&'static str, Example)> {
         .flatten()
         .chain(script_examples())
         .chain(promise_examples())
+        .chain(collection_examples())
         .collect()
 }
 

@@ -1,11 +1,11 @@
 //! Clusters whose nodes are of a release and of this version, with real processes. Writers and
 //! `cltraft verify` work meanwhile, so a lost or doubled write shows.
 
-use super::{ALL, RELEASE_3D80ABB, RELEASE_CC96E85, Release, Version, etcd_call};
+use super::{ALL, RELEASE_3D80ABB, RELEASE_5B691A0, RELEASE_CC96E85, Release, Version, etcd_call};
 use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::{Cluster, await_condition, run, wait_for_exit};
 use crate::support::resp::Resp;
-use raftkv::kv::{FIRST_LEVEL, MemberRequest, USERS_LEVEL};
+use raftkv::kv::{FIRST_LEVEL, LARGE_LEVEL, MemberRequest, USERS_LEVEL};
 use raftkv::protocol::binary::hello::VERSION_MAX;
 use raftkv::wal::LEAVE_FILE;
 use rustix::process::{Pid, Signal, kill_process};
@@ -309,6 +309,44 @@ fn users_come_after_the_upgrade_and_go_before_the_way_back() {
     mixed.start_node(0);
     mixed.cluster.await_voters(&ALL);
     Resp::connect(mixed.cluster, 0).expect(&[("GET a", "1"), ("SET a 2", "+OK")]);
+    check_logs(mixed.cluster);
+}
+
+#[test]
+#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+fn collections_come_after_the_upgrade_and_go_before_the_way_back() {
+    let released = Version::Released(RELEASE_5B691A0);
+    let source = Cluster::start(1, &[]);
+    Resp::connect(&source, source.await_leader()).expect(&[("RPUSH restored a", ":1")]);
+    let file = source.data_dir(0).with_extension("backup");
+    let file = file.to_str().expect("text");
+    assert_eq!(run(&mut Version::Current.cltraft(&source, &["backup", file])).0, Some(0));
+
+    let mut cluster = started(released);
+    let mut mixed = Mixed { cluster: &mut cluster, versions: [released; 4] };
+    [0, 1].into_iter().for_each(|node| mixed.replace(node, Version::Current));
+    for (leader, count) in [(2, ":1"), (1, ":2"), (0, ":3")] {
+        let to = Some(format!("raft-{leader}"));
+        mixed.cluster.client().member(MemberRequest::Transfer { to }).expect("it can lead");
+        mixed.cluster.await_leader_among(&ALL);
+        let mut client = Resp::connect(mixed.cluster, 0);
+        let refused = client.ask("RPUSH jobs a");
+        assert!(refused.starts_with('-') && refused.contains("older version"), "{refused}");
+        let words = ["restore", "--replace", file];
+        let (status, _, errors) = run(&mut Version::Current.cltraft(mixed.cluster, &words));
+        assert!(status == Some(3) && errors.contains("need version 0.3.0"), "{errors}");
+        client.expect(&[("INCR count", count), ("KEYS *", "[count]")]);
+    }
+    mixed.replace(2, Version::Current);
+    ALL.iter().for_each(|node| await_field(mixed.cluster, *node, "feature_level_held_back_by", ""));
+    let mut client = Resp::connect(mixed.cluster, 0);
+    client.expect(&[("RPUSH jobs a", ":1"), ("SELECT 1", "+OK"), ("SET b 1", "+OK")]);
+    agree(mixed.cluster, VERSION_MAX);
+
+    client.expect(&[("FLUSHDB", "+OK"), ("SELECT 0", "+OK"), ("LPOP jobs", "a")]);
+    agree(mixed.cluster, LARGE_LEVEL);
+    ALL.iter().for_each(|node| mixed.replace(*node, released));
+    Resp::connect(mixed.cluster, 0).expect(&[("INCR count", ":4"), ("KEYS *", "[count]")]);
     check_logs(mixed.cluster);
 }
 

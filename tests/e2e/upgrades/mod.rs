@@ -9,6 +9,7 @@ macro_rules! for_each_release {
     ($($(#[$attribute:meta])* $test:ident),* $(,)?) => {
         for_each_release!(@in release_cc96e85, RELEASE_CC96E85, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_3d80abb, RELEASE_3D80ABB, $($(#[$attribute])* $test),*);
+        for_each_release!(@in release_5b691a0, RELEASE_5B691A0, $($(#[$attribute])* $test),*);
     };
     (@in $module:ident, $release:ident, $($(#[$attribute:meta])* $test:ident),*) => {
         mod $module {
@@ -25,13 +26,14 @@ macro_rules! for_each_release {
 
 mod folders;
 mod level_6;
+mod level_7;
 mod mixed;
 mod older_clients;
 mod packed;
 mod programs;
 
 use crate::support::processes::Cluster;
-use raftkv::kv::{FIRST_LEVEL, FeatureLevel, USERS_LEVEL};
+use raftkv::kv::{FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, USERS_LEVEL};
 use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::process::Command;
@@ -47,7 +49,8 @@ struct Release {
 
 const RELEASE_CC96E85: Release = Release { commit: "cc96e85", level: FIRST_LEVEL };
 const RELEASE_3D80ABB: Release = Release { commit: "3d80abb", level: USERS_LEVEL };
-const RELEASES: [Release; 2] = [RELEASE_CC96E85, RELEASE_3D80ABB];
+const RELEASE_5B691A0: Release = Release { commit: "5b691a0", level: LARGE_LEVEL };
+const RELEASES: [Release; 3] = [RELEASE_CC96E85, RELEASE_3D80ABB, RELEASE_5B691A0];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Version {

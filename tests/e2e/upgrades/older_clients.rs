@@ -1,6 +1,6 @@
 //! The `cltraft` of a release against a new cluster of this version.
 
-use super::{RELEASE_CC96E85, Release, Version, etcd_call};
+use super::{RELEASE_3D80ABB, RELEASE_CC96E85, Release, Version, etcd_call};
 use crate::support::processes::{Cluster, STEADY, run};
 use crate::support::resp::Resp;
 
@@ -19,7 +19,7 @@ fn its_backup_works_until_the_state_has_something_newer(release: Release) {
     let (source, cluster, older) = (started(), started(), Version::Released(release));
     let file = cluster.data_dir(0).with_extension("backup");
     let file = file.to_str().expect("text");
-    let succeeds = |version: Version, cluster, words: &[&str]| {
+    let succeeds = |version: Version, cluster: &Cluster, words: &[&str]| {
         let (status, output, errors) = run(&mut version.cltraft(cluster, words));
         assert_eq!(status, Some(0), "{words:?}: {errors}");
         output
@@ -35,8 +35,22 @@ fn its_backup_works_until_the_state_has_something_newer(release: Release) {
     succeeds(older, &cluster, &["backup", "--force", file]);
     assert!(succeeds(older, &started(), &["restore", file]).ends_with("the same\n"));
 
+    let is_refused = || {
+        let (status, _, errors) = run(&mut older.cltraft(&cluster, &["backup", "--force", file]));
+        assert!(status == Some(3) && errors.contains("upgrade cltraft"), "{errors}");
+    };
+    let mut client = Resp::connect(&cluster, 0);
+    for (db, write) in [("SELECT 0", "RPUSH new 1"), ("SELECT 1", "INCR new")] {
+        client.expect(&[(db, "+OK"), (write, ":1")]);
+        is_refused();
+        client.expect(&[("DEL new", ":1")]);
+        succeeds(older, &cluster, &["backup", "--force", file]);
+    }
+
     let id = if release == RELEASE_CC96E85 { 5 } else { -5 };
     etcd_call(&cluster, 0, "lease/grant", &format!(r#"{{"TTL":600,"ID":{id}}}"#));
-    let (status, _, errors) = run(&mut older.cltraft(&cluster, &["backup", "--force", file]));
-    assert!(status == Some(3) && errors.contains("upgrade cltraft"), "{errors}");
+    match release {
+        RELEASE_CC96E85 | RELEASE_3D80ABB => is_refused(),
+        _ => drop(succeeds(older, &cluster, &["backup", "--force", file])),
+    }
 }

@@ -3,6 +3,8 @@
 
 #[path = "3d80abb.rs"]
 mod release_3d80abb;
+#[path = "5b691a0.rs"]
+mod release_5b691a0;
 #[path = "cc96e85.rs"]
 mod release_cc96e85;
 
@@ -18,4 +20,10 @@ fn a_program_for_cc96e85_works() {
 fn a_program_for_3d80abb_works() {
     let cluster = Cluster::start(1, &[]);
     release_3d80abb::run(&cluster.address(cluster.await_leader()));
+}
+
+#[test]
+fn a_program_for_5b691a0_works() {
+    let cluster = Cluster::start(1, &[]);
+    release_5b691a0::run(&cluster.address(cluster.await_leader()));
 }
