@@ -1,5 +1,6 @@
 //! Redis's protocol at real nodes.
 
+mod blocking;
 mod changes;
 mod clients;
 mod collections;
