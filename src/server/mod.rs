@@ -323,6 +323,7 @@ impl<D: Disk> Server<D> {
         let mut ended = handlers.feed_streams(replica.node(), net, config, now);
         ended.extend(handlers.continue_calls(replica.inputs(), net, admission, now));
         handlers.pass_on_key_events(replica.inputs());
+        handlers.counts.looked_up(replica.inputs().take_lookups());
         handlers.tell_old_keys(replica.node().machine(), net);
         handlers.deliver_published(net);
         ended.into_iter().for_each(|conn| self.close_if_done(conn));

@@ -83,6 +83,8 @@ pub(crate) struct Run {
     bounds: Bounds,
     /// It has changed the store, or holds a collection of it. Then it cannot be given up.
     has_written: bool,
+    /// How many of the keys that it has looked at exist, and how many do not.
+    pub lookups: (u64, u64),
 }
 
 impl Run {
@@ -107,7 +109,7 @@ impl Run {
             pause_at: Cell::new(0),
         });
         let command = Box::pin(commands::execute(Rc::clone(&context), invocation.words.to_vec()));
-        Run { context, command, bounds, has_written: false }
+        Run { context, command, bounds, has_written: false, lookups: (0, 0) }
     }
 
     /// The work that it has done.
@@ -174,6 +176,7 @@ impl Run {
             return Ok(keyspace.to_write(*db, key)?.0.lend(key, key_type));
         }
         let stored = keyspace.to_read(*db, key)?.and_then(|store| store.stored(key));
+        *if stored.is_some() { &mut self.lookups.0 } else { &mut self.lookups.1 } += 1;
         // The key may be deleted before a read ends, and then this is the last reference.
         if let Some(Stored { data: Data::Collection(collection), .. }) = &stored
             && keyspace.is_read_only()

@@ -43,10 +43,40 @@ impl Node {
         };
         let (keyspace, index) = (&mut ReadOnly(Some(self.machine.store())), self.machine.applied());
         let mut run = Run::new((db, &invocation), (self.now_ms(), seed), keyspace, bounds);
-        match run.resume(keyspace, FIRST_WORK) {
+        let reply = run.resume(keyspace, FIRST_WORK);
+        if let Origin::Client { .. } = origin {
+            self.count_lookups(&run);
+        }
+        match reply {
             Some(reply) => Wanted::Found(self.replied(reply, index)),
             None => Wanted::Unfinished(Box::new(Unfinished { run, index })),
         }
+    }
+
+    /// Executes a command on this node's present state, which may be out of date. `None`: it needs more
+    /// than one turn, or this node cannot read now.
+    pub(crate) fn read_command_locally(&mut self, command: (Db, Invocation<'_>)) -> Option<Answer> {
+        if !self.has_state() || self.machine.is_applying() {
+            return None;
+        }
+        let moment = (self.now_ms(), self.next_id());
+        let keyspace = &mut ReadOnly(Some(self.machine.store()));
+        let mut run = Run::new((command.0, &command.1), moment, keyspace, Bounds::MAX);
+        let reply = run.resume(keyspace, COMMAND_WORK_PER_TURN);
+        self.reads.add_search_steps(run.work());
+        reply
+            .inspect(|_| self.count_lookups(&run))
+            .map(|reply| self.replied(reply, self.machine.applied()))
+    }
+
+    fn count_lookups(&self, run: &Run) {
+        let (hits, misses) = self.reads.lookups.get();
+        self.reads.lookups.set((hits + run.lookups.0, misses + run.lookups.1));
+    }
+
+    /// How many keys the commands of clients have found since the last call, and how many they have not.
+    pub(crate) fn take_lookups(&mut self) -> (u64, u64) {
+        self.reads.lookups.take()
     }
 
     fn replied(&self, reply: Vec<u8>, index: Index) -> Answer {

@@ -20,6 +20,8 @@ pub(in crate::node) struct Reads {
     /// Confirmed reads that look at many keys. They wait here, so that short reads can overtake them.
     searches: VecDeque<Search>,
     pub commands: LongCommands,
+    /// The hits and misses of this node's clients' commands, until the caller takes them.
+    pub lookups: std::cell::Cell<(u64, u64)>,
     /// Steps that all searches together have taken.
     search_steps: u64,
 }
@@ -61,6 +63,10 @@ impl Reads {
 
     pub fn search_steps(&self) -> u64 {
         self.search_steps
+    }
+
+    pub fn add_search_steps(&mut self, steps: u64) {
+        self.search_steps += steps;
     }
 
     pub fn add_search(&mut self, id: ReadId, origin: Origin, request: Request) {

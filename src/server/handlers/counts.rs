@@ -56,8 +56,13 @@ impl ClientCounts {
     pub(super) fn read_run(&mut self, gets: u64, hits: u64) {
         self.requests += gets;
         self.reads += gets - 1;
+        self.looked_up((hits, gets - hits));
+    }
+
+    /// The keys of commands whose answers are encoded already.
+    pub(crate) fn looked_up(&mut self, (hits, misses): (u64, u64)) {
         self.hits += hits;
-        self.misses += gets - hits;
+        self.misses += misses;
     }
 
     /// A read has this answer.

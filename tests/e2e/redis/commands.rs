@@ -91,7 +91,7 @@ fn a_scan_finds_what_stays_while_keys_come_and_go() {
         assert!(found.contains(&format!("stays:{number:02}")), "{number} is missing");
     }
     assert!(client.ask("SCAN 1").starts_with("-ERR invalid cursor"));
-    assert_eq!(client.ask("SCAN 0 TYPE list"), "[0 []]");
+    assert_eq!(client.ask("SCAN 0 TYPE list COUNT 100000"), "[0 []]");
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn ranges_are_in_order_and_bounded() {
     let large = "v".repeat(900_000);
     client.ask(&format!("MSET x {large} y {large}"));
     assert!(client.ask("RANGE x z").starts_with("-ERR the answer would be longer than"));
-    assert!(client.ask("MGET x y").starts_with("-ERR the values have"));
+    assert!(client.ask("MGET x y") == format!("[{large} {large}]"));
     assert_eq!(client.ask("RANGE x z LIMIT 1"), format!("[x {large}]"));
     assert_eq!(client.ask("STRLEN x"), ":900000");
     let error = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)";
@@ -256,7 +256,10 @@ fn parts_of_strings_are_as_in_redis_at_every_node() {
             ("MEMORY USAGE none", "(nil2)"),
             ("COMMAND GETKEYS MSET a 1 b 2", "[a b]"),
             ("COMMAND GETKEYS OBJECT ENCODING a", "[a]"),
-            ("COMMAND LIST FILTERBY PATTERN *range", "[getrange setrange range]"),
+            (
+                "COMMAND LIST FILTERBY PATTERN *range",
+                "[getrange setrange lrange zrange zrevrange xrange xrevrange range]",
+            ),
             ("MULTI", "+OK"),
             ("GETRANGE a 0 1", "+QUEUED"),
             ("EXEC", "[He]"),

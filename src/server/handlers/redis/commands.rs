@@ -245,14 +245,9 @@ impl RedisHandler {
     ) -> Step {
         let version = self.version();
         context.shared.requests.work += format.work() as u64;
-        // A command on a collection may take several turns, so it is read in the usual way.
-        let is_command = matches!(&request, Request::Read(op) if op.command().is_some());
         if self.info.read_only
-            && !request.is_write()
-            && !is_command
-            && !context.node.machine().is_applying()
+            && let Some(answer) = read_locally(context, &request)
         {
-            let answer = context.node.read_locally(&request);
             context.shared.counts.read(&answer);
             context.shared.counts.local_reads += 1;
             if let Format::Shape(shape) = &mut format {
@@ -437,6 +432,17 @@ impl RedisHandler {
         };
         context.last_words(self, &error)
     }
+}
+
+/// The answer from this node's present state. `None`: the request has to go the usual way.
+fn read_locally(context: &mut Context<'_>, request: &Request) -> Option<Answer> {
+    if let Request::Read(op) = request
+        && let Some(command) = op.command()
+    {
+        return context.node.read_command_locally(command);
+    }
+    let is_possible = !request.is_write() && !context.node.machine().is_applying();
+    is_possible.then(|| context.node.read_locally(request))
 }
 
 /// How many other nodes have everything that is committed: the rest of a majority.
