@@ -326,6 +326,11 @@ impl Machine {
         self.store.discard_run(run);
     }
 
+    /// Frees a collection over the next turns, unless somebody shares it.
+    pub(crate) fn discard_collection(&mut self, collection: super::collections::Collection) {
+        self.store.discard_collection(collection);
+    }
+
     pub(super) fn restored(
         mut store: Store,
         sessions: Sessions,

@@ -228,7 +228,7 @@ impl Outcome {
 
 impl StepOutcome {
     /// Its length in bytes, never less than that of its encoding.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let values = match self {
             StepOutcome::Written(outcome) => outcome.value_bytes(),
             StepOutcome::Found(found) => found.bytes(),

@@ -18,6 +18,9 @@ pub const WATCHED_KEYS_MAX: usize = 1024;
 /// The least bytes of each step in the answer.
 pub const STEP_ANSWER_BYTES: usize = 16;
 
+/// The initial capacity of collected steps. A few short ones need no more.
+const STEPS_CAPACITY_BYTES: usize = 256;
+
 /// The kind of a step that reads. Steps that write have the kinds of commands.
 const READ: u8 = 128;
 
@@ -74,6 +77,15 @@ pub struct WatchedBuffer {
 pub struct StepBuffer {
     count: u32,
     bytes: Vec<u8>,
+    names_lease: bool,
+    needs_collections: bool,
+}
+
+/// The end of a [`StepBuffer`] at some time.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StepMark {
+    count: u32,
+    bytes: usize,
     names_lease: bool,
     needs_collections: bool,
 }
@@ -187,6 +199,16 @@ impl<'a> Steps<'a> {
         Some((step, self.bytes.len() - reader.rest().len()))
     }
 
+    /// The bytes of each step.
+    pub(crate) fn encodings(self) -> impl Iterator<Item = &'a [u8]> {
+        let mut end = 0;
+        std::iter::from_fn(move || {
+            let start = end;
+            end = self.at(start).map_or(start, |(_, end)| end);
+            (end > start).then(|| &self.bytes[start..end])
+        })
+    }
+
     /// Whether there is only one, which changes something and answers without a value.
     pub(super) fn is_one_change(&self) -> bool {
         self.count == 1 && self.iter().all(|step| match step {
@@ -244,7 +266,7 @@ impl<'a> TransactionStep<'a> {
         }
     }
 
-    pub(super) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         const REFUSED: Malformed = Malformed("kind of a step");
         let first = reader.u8("kind of a step")?;
         if first == READ {
@@ -310,10 +332,25 @@ impl WatchedBuffer {
 
 impl StepBuffer {
     pub fn push(&mut self, step: &TransactionStep<'_>) {
+        if self.count == 0 {
+            self.bytes.reserve(STEPS_CAPACITY_BYTES);
+        }
         step.encode(&mut self.bytes);
         self.names_lease |= step.names_lease();
         self.needs_collections |= step.needs_collections();
         self.count += 1;
+    }
+
+    pub(crate) fn mark(&self) -> StepMark {
+        let StepBuffer { count, ref bytes, names_lease, needs_collections } = *self;
+        StepMark { count, bytes: bytes.len(), names_lease, needs_collections }
+    }
+
+    /// Removes the steps after the mark.
+    pub(crate) fn truncate(&mut self, mark: StepMark) {
+        self.bytes.truncate(mark.bytes);
+        (self.count, self.names_lease) = (mark.count, mark.names_lease);
+        self.needs_collections = mark.needs_collections;
     }
 
     pub fn steps(&self) -> Steps<'_> {

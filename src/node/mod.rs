@@ -36,7 +36,7 @@ pub use members::{Applicant, Standing};
 pub use peers::{Peer, STANDING_VERSION};
 pub(crate) use requests::incomplete;
 pub use requests::request_bytes;
-pub(crate) use requests::scripts::{SCRIPT_CALL, ScriptRequest, ScriptSite};
+pub(crate) use requests::scripts::{NEWER_SCRIPT_CALL, SCRIPT_CALL, ScriptRequest, ScriptSite};
 pub use requests::sequence::{RequestKind, Sequence};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 

@@ -1,5 +1,6 @@
 //! One Lua state for all scripts of a node. `prelude.lua` says what they see, and keeps them apart.
 
+use super::commands::Commands;
 use super::library::{self, Settings};
 use super::meter::{Meter, TOO_LONG};
 use super::native::{
@@ -7,9 +8,9 @@ use super::native::{
 };
 use super::numbers::lua_text;
 use super::replies::{ReplyWriter, take_line};
-use super::scratch::Scratch;
+use super::scratch::Setting;
 use super::values::{self, Words};
-use super::{Inputs, Script};
+use super::{Arguments, Script};
 use crate::protocol::redis::resp::{Version, error_reply, put_error};
 use mlua::state::{GcIncParams, GcMode};
 use mlua::{
@@ -33,7 +34,9 @@ const ERROR_BYTES_MAX: usize = 16 * 1024;
 /// The first byte of compiled Lua, which the virtual machine would trust blindly.
 const BYTECODE: u8 = 0x1b;
 /// `redis.pcall` is `redis.call` with this before its arguments. No script can make such a value.
-const PROTECTED: LightUserData = LightUserData(std::ptr::dangling_mut());
+const PROTECTED: LightUserData = LightUserData(std::ptr::without_provenance_mut(1));
+/// The same for `redis.acl_check_cmd`.
+const CHECKED: LightUserData = LightUserData(std::ptr::without_provenance_mut(2));
 
 pub struct Interpreter {
     lua: Lua,
@@ -67,7 +70,7 @@ impl Interpreter {
         let (meter, settings) = (Meter::new(), Rc::new(Settings::default()));
         let ours = |code: &str| lua.load(code).set_name(SANDBOX_SOURCE).into_function();
         let natives = library::natives(&lua, &meter, &settings)?;
-        let arguments = (natives, ours(include_str!("tables.lua"))?, PROTECTED);
+        let arguments = (natives, ours(include_str!("tables.lua"))?, PROTECTED, CHECKED);
         let (xpcall, environment, globals, redis) =
             ours(include_str!("prelude.lua"))?.call(arguments)?;
         let failed_at = Rc::new(Cell::new(None));
@@ -147,22 +150,22 @@ impl Interpreter {
     pub fn run(
         &self,
         (script, function): (&Script, &RegistryKey),
-        inputs: &Inputs<'_>,
-        scratch: &mut Scratch<'_>,
-        version: Version,
+        inputs: &Arguments<'_>,
+        commands: Commands<'_, '_>,
         reply: &mut Vec<u8>,
     ) -> bool {
-        let seed = inputs.now_ms << 20 ^ self.runs.replace(self.runs.get() + 1);
+        let (Setting { now_ms, limits, .. }, version) = (commands.scratch.setting, inputs.version);
+        let seed = now_ms << 20 ^ self.runs.replace(self.runs.get() + 1);
         self.settings.reset(fastrand::Rng::with_seed(seed).u32(..));
         self.failed_at.set(None);
         let begin = reply.len();
         let mut writer = |value: &Value| {
             let has_booleans = self.settings.version.get() == Version::Resp3;
-            let bytes_max = inputs.limits.answer_bytes_max();
+            let bytes_max = limits.answer_bytes_max();
             ReplyWriter { out: reply, meter: &self.meter, version, has_booleans, bytes_max }
                 .value(value, 0)
         };
-        let (mut error, has_code) = match self.call(script, function, inputs, scratch) {
+        let (mut error, has_code) = match self.call(script, function, inputs, commands) {
             _ if self.meter.is_over() => (TOO_LONG.to_owned(), false),
             Ok((true, value)) => match writer(&value) {
                 Ok(()) => return false,
@@ -187,12 +190,11 @@ impl Interpreter {
         &self,
         script: &Script,
         function: &RegistryKey,
-        inputs: &Inputs<'_>,
-        scratch: &mut Scratch<'_>,
+        inputs: &Arguments<'_>,
+        commands: Commands<'_, '_>,
     ) -> mlua::Result<(bool, Value)> {
-        let (lua, scratch) = (&self.lua, &RefCell::new(scratch));
-        let keys = inputs.keys.iter().map(|key| &key[..]);
-        let arguments = inputs.arguments.iter().map(Vec::as_slice);
+        let (lua, commands) = (&self.lua, &RefCell::new(commands));
+        let (keys, arguments) = (inputs.keys.iter().copied(), inputs.arguments.iter().copied());
         let lengths = keys.clone().chain(arguments.clone()).map(<[u8]>::len);
         let longest = lengths.fold(script.text.len(), usize::max);
         let [keys_name, arguments_name, call_name] = &self.names;
@@ -200,12 +202,17 @@ impl Interpreter {
         self.globals.raw_set(arguments_name, self.list(arguments)?)?;
         let result = lua.scope(|scope| {
             let send = scope.create_function(move |lua, mut arguments: MultiValue| {
-                let raises = arguments.front() != Some(&Value::LightUserData(PROTECTED));
-                if !raises {
+                let kind = match arguments.front() {
+                    Some(Value::LightUserData(kind)) if [PROTECTED, CHECKED].contains(kind) => {
+                        Some(*kind)
+                    }
+                    _ => None,
+                };
+                if kind.is_some() {
                     arguments.pop_front();
                 }
                 let call = Call { lua, meter: &self.meter, arguments };
-                self.command(&call, inputs, &mut scratch.borrow_mut(), raises)
+                self.command(&call, &mut commands.borrow_mut(), kind)
             })?;
             self.redis.raw_set(call_name, send)?;
             self.meter.start(lua, longest)?;
@@ -226,17 +233,20 @@ impl Interpreter {
         Ok(list)
     }
 
-    /// `redis.call`, which `raises` an error reply, or `redis.pcall`.
+    /// `redis.call`, or the function of this `kind`.
     fn command(
         &self,
         call: &Call<'_>,
-        inputs: &Inputs<'_>,
-        scratch: &mut Scratch<'_>,
-        raises: bool,
+        commands: &mut Commands<'_, '_>,
+        kind: Option<LightUserData>,
     ) -> mlua::Result<Value> {
         let version = self.settings.version.get();
-        let execute = |words: &[&[u8]]| scratch.execute(words, version);
-        let reply = self.words.borrow_mut().with(&call.arguments, &inputs.limits, execute);
+        let (limits, raises) = (commands.scratch.setting.limits, kind != Some(PROTECTED));
+        let execute = |words: &[&[u8]]| match kind {
+            Some(kind) if kind == CHECKED => commands.check(words),
+            _ => commands.execute(words, version, &|| self.meter.check_time().is_ok()),
+        };
+        let reply = self.words.borrow_mut().with(&call.arguments, &limits, execute);
         let reply = reply.unwrap_or_else(|error| error_reply(&error));
         self.meter.check_time()?;
         match take_line(&mut &reply[..]) {

@@ -189,7 +189,8 @@ fn stride_for(object_bytes: usize) -> usize {
     (STRIDE_BYTES / object_bytes.max(1)).clamp(1, STRIDE)
 }
 
-fn cpu_time() -> Duration {
+/// Of this thread.
+pub fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
 }

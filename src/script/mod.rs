@@ -7,17 +7,18 @@
 //! on each machine. If every node ran the script instead, all nodes of all versions would need exactly
 //! the same Lua, and a slow script would hold up all of them.
 
+mod commands;
 mod format;
 mod interpreter;
 mod json;
 mod json_options;
+mod keys;
 mod library;
 mod meter;
 mod msgpack;
 mod native;
 mod numbers;
 mod pattern;
-mod release;
 mod replies;
 mod scratch;
 mod shebang;
@@ -26,18 +27,23 @@ mod structs;
 mod unapplied;
 mod values;
 
-pub use release::is_release;
+pub(crate) use commands::CallHost;
+pub use commands::Host;
+pub use keys::KnownKeys;
+pub(crate) use keys::Seen;
+pub(crate) use meter::cpu_time;
 pub use replies::convert_reply;
-pub use scratch::{Host, KnownKeys};
+pub(crate) use scratch::{Effects, Scratch, Setting};
 pub use unapplied::{Unapplied, WrittenItem};
 
-use crate::kv::{Limits, StepBuffer, Store};
-use crate::protocol::redis::Published;
-use crate::protocol::redis::resp::Version;
-use crate::raft::Index;
+use crate::kv::redis::Db;
+use crate::kv::{Held, Limits, StepBuffer, Store};
+use crate::protocol::redis::resp::{Version, error_reply};
+use crate::protocol::redis::{Published, Support};
+use crate::raft::{Index, Term};
+use commands::Commands;
 use interpreter::Interpreter;
 use mlua::RegistryKey;
-use scratch::Scratch;
 use shebang::Declared;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -65,14 +71,19 @@ pub const SCRIPT_TIME_MAX: Duration = Duration::from_millis(50);
 pub struct Script {
     pub hash: String,
     text: Arc<[u8]>,
-    /// It does with its only key and argument what `DELIFEQ` does.
+    #[deprecated = "it is always false, because no script is treated specially"]
     pub is_release: bool,
 }
 
+#[deprecated = "it is always false, because no script is treated specially"]
+pub fn is_release(_text: &[u8]) -> bool {
+    false
+}
+
 impl Script {
+    #[allow(deprecated)]
     pub fn new(text: Vec<u8>) -> Self {
-        let is_release = release::is_release(&text);
-        Script { hash: library::sha1hex(&text), text: text.into(), is_release }
+        Script { hash: library::sha1hex(&text), text: text.into(), is_release: false }
     }
 
     pub(crate) fn text(&self) -> &[u8] {
@@ -91,6 +102,17 @@ pub struct Inputs<'a> {
     pub now_ms: u64,
 }
 
+/// The part of that which differs between the scripts of one transaction.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Arguments<'a> {
+    pub db: Db,
+    pub keys: &'a [&'a [u8]],
+    pub arguments: &'a [&'a [u8]],
+    pub may_write: bool,
+    /// Of the reply.
+    pub version: Version,
+}
+
 #[derive(Debug)]
 pub enum Ran {
     /// It wants to see these keys too.
@@ -103,11 +125,11 @@ pub enum Ran {
 pub struct Done {
     /// In the version of RESP that the script was run for.
     pub reply: Vec<u8>,
-    /// The keys that it has seen, each with the index of its last change.
+    /// The keys of database 0 that it has seen, each with the index of its last change.
     pub seen: Vec<(Rc<[u8]>, Index)>,
     /// What it wants to write. Nothing if it has failed.
     pub steps: StepBuffer,
-    /// What is then in the keys that it writes.
+    /// What is then in those keys that it writes. A collection is no item.
     pub written: Vec<WrittenItem>,
     /// Messages to send when it has taken effect.
     pub published: Vec<Published>,
@@ -118,8 +140,6 @@ pub struct Done {
 pub struct Scripts {
     /// Made for the first script.
     interpreter: Option<Interpreter>,
-    /// Where they try out what they do. Empty between them.
-    scratch: Option<Store>,
     known: BTreeMap<String, KnownScript>,
     by_text: BTreeMap<Arc<[u8]>, Rc<Script>>,
     bytes: usize,
@@ -131,6 +151,8 @@ struct KnownScript {
     function: Rc<RegistryKey>,
     declared: Declared,
     used: u64,
+    /// The newest term whose leader has run it for this node; 0: none.
+    leader_term: Term,
 }
 
 impl Scripts {
@@ -143,6 +165,17 @@ impl Scripts {
     /// The script with this text. Finding a known one costs much less than hashing it.
     pub(crate) fn with_text(&self, text: Vec<u8>) -> Rc<Script> {
         self.by_text.get(&text[..]).cloned().unwrap_or_else(|| Rc::new(Script::new(text)))
+    }
+
+    /// Whether the leader of this term knows a script too, unless it has forgotten it since.
+    pub(crate) fn is_known_in(&self, script: &Script, term: Term) -> bool {
+        self.known.get(&script.hash).is_some_and(|known| known.leader_term == term)
+    }
+
+    pub(crate) fn set_known_in(&mut self, script: &Script, term: Term) {
+        if let Some(known) = self.known.get_mut(&script.hash) {
+            known.leader_term = term;
+        }
     }
 
     pub fn flush(&mut self) {
@@ -179,6 +212,7 @@ impl Scripts {
             function: function.clone(),
             declared,
             used: self.uses,
+            leader_term: 0,
         };
         self.known.insert(script.hash.clone(), known);
         self.by_text.insert(Arc::clone(&script.text), Rc::clone(script));
@@ -220,25 +254,55 @@ impl Scripts {
         script: &Rc<Script>,
         inputs: &Inputs<'_>,
         known: KnownKeys<'_>,
-        host: &mut dyn Host,
+        mut host: &mut dyn Host,
     ) -> Result<Ran, String> {
+        let Inputs { keys, arguments, may_write, limits, now_ms } = *inputs;
+        let keys = &keys.iter().map(|key| &**key).collect::<Vec<_>>();
+        let arguments = &arguments.iter().map(Vec::as_slice).collect::<Vec<_>>();
+        let arguments = Arguments { db: 0, keys, arguments, may_write, version };
+        let (seed, support) = (self.uses << 20 ^ now_ms, Support::Possible);
+        let setting = Setting { limits, now_ms, seed, support, may_search: true };
+        let store = &mut Store::scratch();
+        let mut scratch = Scratch::new(setting, known, store);
+        let reply = self.execute(script, &arguments, &mut scratch, &mut host)?;
+        let Effects { seen, written, steps, published, missing, .. } = scratch.finish();
+        if !missing.is_empty() {
+            return Ok(Ran::Needs(missing));
+        }
+        let seen = seen.iter().filter(|seen| seen.db == 0).map(|it| (it.key.share(), it.version));
+        let written = written.into_iter().filter(|(db, ..)| *db == 0).map(|(_, key, held)| {
+            (key.share(), if let Held::Item(item) = held { item } else { None })
+        });
+        let (seen, written) = (seen.collect(), written.collect());
+        Ok(Ran::Done(Done { reply, seen, steps, written, published }))
+    }
+
+    /// Runs a script after whatever has run on the scratch, and returns its reply. If it fails, it
+    /// leaves no effects. An error is one of the script's text.
+    pub(crate) fn execute(
+        &mut self,
+        script: &Rc<Script>,
+        arguments: &Arguments<'_>,
+        scratch: &mut Scratch<'_>,
+        host: &mut dyn CallHost,
+    ) -> Result<Vec<u8>, String> {
         let (function, declared) = self.function(script)?;
-        if declared == Declared::Writes && !inputs.may_write {
+        if declared == Declared::Writes && !arguments.may_write {
             return Err(
                 "ERR Can not execute a script with write flag using *_ro command.".to_owned()
             );
         }
-        let may_write = inputs.may_write && declared != Declared::NoWrites;
-        let inputs = &Inputs { may_write, ..*inputs };
+        let may_write = arguments.may_write && declared != Declared::NoWrites;
         let interpreter = self.interpreter.as_ref().expect("it has compiled the script");
-        let store = self.scratch.get_or_insert_with(Store::scratch);
-        let mut scratch = Scratch::new(inputs, known, host, store);
-        let mut reply = Vec::new();
-        let has_failed =
-            interpreter.run((script, &function), inputs, &mut scratch, version, &mut reply);
-        let ran = scratch.finish(reply, has_failed);
+        let (mark, mut reply) = (scratch.begin_script(), Vec::new());
+        let commands = Commands { scratch, host, db: arguments.db, may_write };
+        let has_failed = interpreter.run((script, &function), arguments, commands, &mut reply);
+        let failure = scratch.take_failure();
+        if has_failed || failure.is_some() {
+            scratch.undo_script(&mark);
+        }
         drop(function);
         self.tidy();
-        Ok(ran)
+        Ok(failure.filter(|_| !has_failed).map_or(reply, |failure| error_reply(&failure)))
     }
 }

@@ -6,7 +6,7 @@
 --
 -- All scripts share one interpreter, so they see the libraries only through empty tables that refuse
 -- every change.
-local native, load_tables, PROTECTED = ...
+local native, load_tables, PROTECTED, CHECKED = ...
 local concat, describe, fail, is_over = native.concat, native.describe, native.fail, native.is_over
 local next_match = native.next_match
 local byte, raw_match, sub = string.byte, string.match, string.sub
@@ -160,6 +160,7 @@ local redis = allow({
 
 -- A second function for each script would be a large part of what a short one costs.
 function redis.pcall(...) return redis.call(PROTECTED, ...) end
+function redis.acl_check_cmd(...) return redis.call(CHECKED, ...) end
 
 local json = allow({_NAME = 'cjson', _VERSION = '2.1.0'}, native, [[decode decode_invalid_numbers
     decode_max_depth encode encode_invalid_numbers encode_keep_buffer encode_max_depth

@@ -1,346 +1,401 @@
-//! The keys that a script sees: a small state machine of its own, with copies of the items. So commands
-//! do in a script exactly what they do elsewhere, and nothing is changed yet.
+//! Executes operations on a small state machine of its own, and collects those that change something as
+//! the steps of one entry. So commands do in a script exactly what they do elsewhere, and nothing is
+//! changed yet.
 
-#![warn(clippy::wildcard_enum_match_arm)]
-
-use super::{Done, Inputs, Ran, SCRIPT_PUBLISHED_BYTES_MAX, Unapplied, WrittenItem};
+use super::keys::{Keys, KnownKeys, SCRATCH_INDEX, Seen, Written};
+use super::meter::TOO_LONG;
+use super::{SCRIPT_MEMORY_MAX, SCRIPT_PUBLISHED_BYTES_MAX};
+use crate::kv::redis::{Bounds, DATABASES, Db, Invocation, Reading, RedisOp, Run, Writing};
 use crate::kv::{
-    Answer, Budget, Command, ENTRY_COPIES_BYTES_MAX, EntryMoment, Item, Outcome, Refusal, Request,
-    STEPS_MAX, StepBuffer, Store, TimedOp, TransactionStep, WriteOp,
+    Budget, ENTRY_COPIES_BYTES_MAX, EntryMoment, Failure, Found, Limits, Outcome, ReadOp, Refusal,
+    STEPS_MAX, StepBuffer, StepMark, StepOutcome, Store, TimedOp, TransactionStep, WriteOp,
 };
-use crate::protocol::redis::resp::{
-    Version, error_reply, put_array, put_bulk, put_integer, put_simple,
-};
-use crate::protocol::redis::{self, Action, Call, Edited, Local, Published, Spec};
+use crate::protocol::redis::resp::error_reply;
+use crate::protocol::redis::{Published, Support};
 use crate::raft::Index;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// No log gets so far.
-const SCRATCH_INDEX: Index = 1 << 62;
+/// The work of a command between two looks at the clock.
+const SLICE_WORK: u64 = 250_000;
+/// A command allocates about one byte for so much work.
+const WORK_PER_BYTE: u64 = 8;
+/// The time and the seed in the step of a command, in bytes.
+const MOMENT_BYTES: usize = 16;
 
-/// The most keys that one script may use.
-const SCRIPT_KEYS_MAX: usize = 16 * 1024;
-
-const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
-const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";
+pub(super) const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 const NO_LEASE: &str = "ERR a script cannot give another lease to a key";
-const NOT_READ: &str = "ERR the key was not read yet; the script runs again";
 
-/// Where the items of the keys are.
+/// Whether there is time for more work.
+pub(crate) type HasTime<'a> = &'a dyn Fn() -> bool;
+
+/// What the node decides for everything that runs on one scratch.
 #[derive(Debug, Clone, Copy)]
-pub enum KnownKeys<'a> {
-    /// The state of this node, and what will change soon.
-    All { store: &'a Store, unapplied: Option<&'a Unapplied> },
-    /// Only these keys are known. A script that uses others ends with [`Ran::Needs`].
-    Only(&'a BTreeMap<Rc<[u8]>, Option<Item>>),
+pub(crate) struct Setting {
+    pub limits: Limits,
+    /// In milliseconds of Unix time. The entry must be applied with the same.
+    pub now_ms: u64,
+    /// It should differ for each scratch.
+    pub seed: u64,
+    pub support: Support,
+    /// No write can come between the scripts and their entry.
+    pub may_search: bool,
 }
 
-/// What a script asks of the node besides keys.
-pub trait Host {
-    /// Whether the client may send a command. The error is the reply.
-    fn permit(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Result<(), String>;
-    /// The same for any command of the table, also one that has no [`Spec`]. A host that only implements
-    /// [`Host::permit`] refuses those.
-    fn permit_words(&mut self, words: &[&[u8]]) -> Result<(), String> {
-        self.permit(redis::look_up(words)?, words)
-    }
-    /// How many clients of this node get messages of a channel.
-    fn listeners(&mut self, channel: &[u8]) -> usize;
+/// What scripts want to do, and what that depends on.
+#[derive(Debug, Default)]
+pub(crate) struct Effects {
+    pub seen: Vec<Seen>,
+    /// It is incomplete if they have emptied a database.
+    pub written: Vec<Written>,
+    pub steps: StepBuffer,
+    pub published: Vec<Published>,
+    /// About what their commands have allocated in collections, in bytes.
+    pub built_bytes: usize,
+    pub has_flushed: bool,
+    pub has_searched: bool,
+    /// They have to run again when the whole log is applied.
+    pub needs_applied_log: bool,
+    /// They have to run again with these keys.
+    pub(super) missing: Vec<Rc<[u8]>>,
 }
 
-pub struct Scratch<'a> {
-    inputs: &'a Inputs<'a>,
-    known: KnownKeys<'a>,
-    host: &'a mut dyn Host,
-    store: &'a mut Store,
-    /// Of the newest write. All are later than those of the log.
-    index: Index,
-    /// The keys that were seen, with the index of their last change.
-    seen: BTreeMap<Rc<[u8]>, Index>,
-    seen_bytes: usize,
-    missing: Vec<Rc<[u8]>>,
+/// What counts towards the limits, in bytes.
+#[derive(Debug, Clone, Copy, Default)]
+struct Used {
+    /// The operations that have become steps.
+    written: usize,
+    /// Values that were copied or made without being in a step.
+    copied: usize,
+    published: usize,
+    built: usize,
+}
+
+/// The state at the beginning of a script.
+pub(super) struct Mark {
+    steps: StepMark,
+    published: usize,
+    used: Used,
+}
+
+pub(crate) struct Scratch<'a> {
+    pub(super) setting: Setting,
+    pub(super) keys: Keys<'a>,
     steps: StepBuffer,
-    /// Bytes of the commands that have become steps, and of the values that were copied to append to
-    /// them.
-    written_bytes: usize,
-    copied_bytes: usize,
     published: Vec<Published>,
-    published_bytes: usize,
+    used: Used,
+    /// A command was stopped half way, so its script must fail even if it catches the error.
+    failure: Option<String>,
 }
 
 impl<'a> Scratch<'a> {
-    /// `store` is empty, and will be so again.
-    pub fn new(
-        inputs: &'a Inputs<'a>,
-        known: KnownKeys<'a>,
-        host: &'a mut dyn Host,
-        store: &'a mut Store,
-    ) -> Self {
-        Scratch {
-            inputs,
-            known,
-            host,
-            store,
-            index: SCRATCH_INDEX,
-            seen: BTreeMap::new(),
-            seen_bytes: 0,
-            missing: Vec::new(),
-            written_bytes: 0,
-            copied_bytes: 0,
-            steps: StepBuffer::default(),
-            published: Vec::new(),
-            published_bytes: 0,
+    /// `store` is empty, and [`Scratch::finish`] empties it again.
+    pub fn new(setting: Setting, known: KnownKeys<'a>, store: &'a mut Store) -> Self {
+        let keys = Keys::new(known, store, setting.limits.command_bytes_max());
+        let (steps, published, used) = Default::default();
+        Scratch { setting, keys, steps, published, used, failure: None }
+    }
+
+    pub fn finish(mut self) -> Effects {
+        let missing = std::mem::take(&mut self.keys.missing);
+        let Keys { has_searched, needs_applied_log, .. } = self.keys;
+        let has_flushed = self.keys.has_flushed();
+        let (seen, written) = self.keys.finish();
+        Effects {
+            seen,
+            written,
+            steps: self.steps,
+            published: self.published,
+            built_bytes: self.used.built,
+            has_flushed,
+            has_searched,
+            needs_applied_log,
+            missing,
         }
     }
 
-    pub fn finish(self, reply: Vec<u8>, has_failed: bool) -> Ran {
-        let is_done = self.missing.is_empty() && !has_failed;
-        let written = if is_done { self.written() } else { Vec::new() };
-        self.store.empty_scratch(self.seen.keys().map(|key| &**key));
-        if !self.missing.is_empty() {
-            return Ran::Needs(self.missing);
+    pub(super) fn begin_script(&mut self) -> Mark {
+        self.keys.set_checkpoint();
+        Mark { steps: self.steps.mark(), published: self.published.len(), used: self.used }
+    }
+
+    pub(super) fn take_failure(&mut self) -> Option<String> {
+        self.failure.take()
+    }
+
+    /// A script that fails writes and publishes nothing.
+    pub(super) fn undo_script(&mut self, mark: &Mark) {
+        self.keys.roll_back();
+        self.steps.truncate(mark.steps);
+        self.published.truncate(mark.published);
+        self.used = mark.used;
+    }
+
+    /// Once the entry needs feature level 7, older forms have no advantage.
+    pub(super) fn support(&self) -> Support {
+        if self.steps.steps().needs_collections() { Support::InUse } else { self.setting.support }
+    }
+
+    /// The index of the last change of a key; 0 if it does not exist.
+    pub fn version(&mut self, db: Db, key: &[u8]) -> Result<Index, String> {
+        self.keys.see(db, key)?;
+        Ok(self.keys.store.database_mut(db).modified(key))
+    }
+
+    /// Nobody is told before the entry has taken effect.
+    pub fn publish(&mut self, message: Published) {
+        self.published.push(message);
+    }
+
+    pub(super) fn count_published(&mut self, bytes: usize) -> Result<(), String> {
+        self.used.published += size_of::<Published>() + bytes;
+        match self.used.published > SCRIPT_PUBLISHED_BYTES_MAX {
+            true => Err(format!("ERR a script may publish {SCRIPT_PUBLISHED_BYTES_MAX} bytes")),
+            false => Ok(()),
         }
-        let (steps, published) = match has_failed {
-            true => Default::default(),
-            false => (self.steps, self.published),
+    }
+
+    /// Executes a step whose encoding has about these `bytes`. The error is that of a limit.
+    pub fn execute(
+        &mut self,
+        step: &TransactionStep<'_>,
+        bytes: usize,
+        has_time: HasTime<'_>,
+    ) -> Result<StepOutcome, String> {
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
+        self.keys.index += 1;
+        let replied = |reply| StepOutcome::Found(Found::reply(reply));
+        let op = match *step {
+            TransactionStep::Read(ref op) => {
+                return match op.command() {
+                    Some(command) => self.run(command, true, has_time).map(replied),
+                    None => self.read(op).map(StepOutcome::Found),
+                };
+            }
+            TransactionStep::Write(op) => op,
+            TransactionStep::Timed(TimedOp::Redis(RedisOp { db, what: Writing::Command(it) })) => {
+                return self.write_command(db, it, bytes + MOMENT_BYTES, has_time).map(replied);
+            }
+            TransactionStep::Timed(op) => WriteOp::Timed { stamp: 0, op },
         };
-        Ran::Done(Done { reply, seen: self.seen.into_iter().collect(), steps, written, published })
+        Ok(match self.write(op, bytes)? {
+            Outcome::Etcd(Ok(reply)) => replied(reply),
+            outcome => StepOutcome::Written(outcome),
+        })
     }
 
-    fn written(&self) -> Vec<WrittenItem> {
-        let written = self.seen.iter().filter_map(|(key, version)| {
-            let item = self.store.item(key);
-            let is_written = item.map_or(*version > 0, |item| item.modified > SCRATCH_INDEX);
-            is_written.then(|| (key.clone(), item.cloned()))
-        });
-        written.collect()
+    fn moment(&self) -> (u64, u64) {
+        (self.setting.now_ms, self.setting.seed.wrapping_add(self.keys.index))
     }
 
-    /// The reply to a command of the script, in the version of RESP that the script has chosen.
-    pub fn execute(&mut self, words: &[&[u8]], version: Version) -> Vec<u8> {
-        self.try_execute(words, version).unwrap_or_else(|error| error_reply(&error))
+    fn run(
+        &mut self,
+        command: (Db, Invocation<'_>),
+        is_read: bool,
+        has_time: HasTime<'_>,
+    ) -> Result<Vec<u8>, String> {
+        self.keys.is_read = is_read;
+        let bounds = Bounds { reply_bytes: SCRIPT_MEMORY_MAX, ..Bounds::MAX };
+        let mut run = Run::new((command.0, &command.1), self.moment(), &self.keys, bounds);
+        let failure = loop {
+            let reply = run.resume(&mut self.keys, SLICE_WORK);
+            match (reply, run.excess()) {
+                (Some(reply), None) => {
+                    self.used.built +=
+                        if is_read { 0 } else { run.work() / WORK_PER_BYTE } as usize;
+                    return Ok(reply);
+                }
+                (_, Some(excess)) => break excess,
+                (None, None) if has_time() => {}
+                (None, None) => break format!("ERR {TOO_LONG}"),
+            }
+        };
+        Err(self.fail(failure))
     }
 
-    fn try_execute(&mut self, words: &[&[u8]], version: Version) -> Result<Vec<u8>, String> {
-        let call = Call::new(words)?;
-        self.host.permit_words(words)?;
-        let action = call.action(&self.inputs.limits);
-        if !call.is_allowed_in_scripts() {
-            let Action::Local(Local::Error(error)) = action else {
-                return Err(NOT_ALLOWED.to_owned());
-            };
-            return Err(error);
+    fn fail(&mut self, failure: String) -> String {
+        self.failure.insert(failure).clone()
+    }
+
+    /// The step has the time and the seed, so that applying it gives what the script has seen.
+    fn write_command(
+        &mut self,
+        db: Db,
+        invocation: Invocation<'_>,
+        bytes: usize,
+        has_time: HasTime<'_>,
+    ) -> Result<Vec<u8>, String> {
+        self.check_write(bytes)?;
+        let invocation = Invocation { moment: Some(self.moment()), ..invocation };
+        self.keys.refusal = None;
+        let reply = self.run((db, invocation), false, has_time)?;
+        let (is_changed, string_bytes) = self.keys.settle();
+        // It has ended half way at a key that it may not use. Applying it would do the rest.
+        if let Some(refusal) = self.keys.refusal.take() {
+            return Err(self.fail(refusal));
         }
-        if matches!(&action, Action::Store { request, .. } if request.needs_collections()) {
-            return Err(NOT_ALLOWED.to_owned());
-        }
-        // Only these keys are copied, so a command that searches for keys is not allowed in scripts.
-        call.keys().try_for_each(|key| self.see(key))?;
-        match action {
-            Action::Store { request, format } => {
-                let mut reply = Vec::new();
-                format.put_answer(&self.ask(request)?, version, &mut reply);
-                Ok(reply)
-            }
-            Action::Edit(edit) => self.edit(&edit),
-            Action::Local(local) => self.answer_locally(local),
-            Action::Script(_) | Action::Scan { .. } | Action::Transaction(_) => {
-                Err(NOT_ALLOWED.to_owned())
-            }
-        }
-    }
-
-    fn answer_locally(&mut self, local: Local) -> Result<Vec<u8>, String> {
-        let mut reply = Vec::new();
-        match local {
-            Local::Ok | Local::Select(0) => put_simple(&mut reply, "OK"),
-            Local::Error(error) => return Err(error),
-            Local::Ping(None) => put_simple(&mut reply, "PONG"),
-            Local::Ping(Some(message)) | Local::Echo(message) => put_bulk(&mut reply, &message),
-            Local::Publish { channel, message } => {
-                put_integer(&mut reply, self.publish(channel, message)? as i64);
-            }
-            Local::Time => {
-                let now_ms = self.inputs.now_ms;
-                put_array(&mut reply, 2);
-                put_bulk(&mut reply, (now_ms / 1000).to_string().as_bytes());
-                put_bulk(&mut reply, (now_ms % 1000 * 1000).to_string().as_bytes());
-            }
-            // These need the client's connection or its node.
-            Local::Info { .. }
-            | Local::Help { .. }
-            | Local::Subcommands(_)
-            | Local::Select(_)
-            | Local::Quit
-            | Local::Reset
-            | Local::Hello(_)
-            | Local::Auth(_)
-            | Local::Acl(_)
-            | Local::Client(_)
-            | Local::Scripts(_)
-            | Local::ReadOnly(_)
-            | Local::Wait
-            | Local::Config(_)
-            | Local::Commands(_)
-            | Local::Word(_)
-            | Local::Why
-            | Local::Raft(_)
-            | Local::Changes { .. }
-            | Local::Subscribe(_)
-            | Local::PubSub(_)
-            | Local::Sentinel(_)
-            | Local::Unblock { .. }
-            | Local::Configure(_)
-            | Local::ResetStats
-            | Local::SlowLog(_)
-            | Local::Role => return Err(NOT_ALLOWED.to_owned()),
+        if is_changed {
+            self.used.written += bytes;
+            self.steps.push(&RedisOp::to_write(db, Writing::Command(invocation)).into());
+            self.count_copy(string_bytes).map_err(|failure| self.fail(failure))?;
         }
         Ok(reply)
     }
 
-    /// Nobody is told before the script has taken effect.
-    fn publish(&mut self, channel: Rc<[u8]>, message: Rc<[u8]>) -> Result<usize, String> {
-        if !self.inputs.may_write {
-            return Err(READ_ONLY.to_owned());
-        }
-        self.published_bytes += size_of::<Published>() + channel.len() + message.len();
-        if self.published_bytes > SCRIPT_PUBLISHED_BYTES_MAX {
-            return Err(format!("ERR a script may publish {SCRIPT_PUBLISHED_BYTES_MAX} bytes"));
-        }
-        let listeners = self.host.listeners(&channel);
-        self.published.push((channel, message));
-        Ok(listeners)
-    }
-
-    /// Copies the item of a key before its first use.
-    fn see(&mut self, key: &[u8]) -> Result<(), String> {
-        if self.seen.contains_key(key) {
-            return Ok(());
-        }
-        let bytes_max = self.inputs.limits.command_bytes_max();
-        if self.seen.len() >= SCRIPT_KEYS_MAX || self.seen_bytes + key.len() > bytes_max {
-            return Err(format!(
-                "ERR a script may use {SCRIPT_KEYS_MAX} keys, of {bytes_max} bytes in all"
-            ));
-        }
-        self.seen_bytes += key.len();
-        let item = match self.known {
-            KnownKeys::All { store, unapplied } => {
-                let newer = unapplied.and_then(|unapplied| unapplied.get(key));
-                newer.cloned().unwrap_or_else(|| store.item(key).cloned())
-            }
-            KnownKeys::Only(items) => match items.get(key) {
-                Some(item) => item.clone(),
-                None => {
-                    self.missing.push(key.into());
-                    return Err(NOT_READ.to_owned());
-                }
+    fn read(&mut self, op: &ReadOp) -> Result<Found, String> {
+        let (db, older, only) = match op {
+            ReadOp::Redis(read) => match &read.what {
+                Reading::Keys(op, only) => (read.db, op, *only),
+                Reading::Strings(op) => (read.db, op, None),
+                Reading::Command(_) => return Err(NOT_ALLOWED.to_owned()),
             },
+            op => (0, op, None),
         };
-        self.seen.insert(key.into(), item.as_ref().map_or(0, |item| item.modified));
-        if let Some(item) = item {
-            self.store.adopt(key, item);
-        }
-        Ok(())
-    }
-
-    fn ask(&mut self, request: Request) -> Result<Answer, String> {
-        let (index, leader) = (self.index, 0);
-        Ok(match request {
-            Request::Get { key } => Answer::Value { value: self.store.get(&key), index, leader },
-            Request::Read(op) => {
-                let mut budget = Budget::of(self.inputs.limits.answer_bytes_max());
-                match op.carry_out(self.store, &mut budget, 0, self.inputs.now_ms) {
-                    Ok(found) => Answer::Found { found, index, leader },
-                    Err(failure) => Answer::Failed(failure),
-                }
+        let Setting { limits, may_search, .. } = self.setting;
+        let (budget, (now_ms, seed)) = (&mut Budget::of(limits.answer_bytes_max()), self.moment());
+        let found = match older {
+            ReadOp::Values(keys) | ReadOp::Lengths(keys) | ReadOp::Versions(keys) => {
+                keys.iter().try_for_each(|key| self.keys.see(db, key).map(drop))?;
+                op.carry_out(self.keys.store, budget, seed, now_ms)
             }
-            Request::Write { command } => {
-                Answer::Written { outcome: self.write(&command)?, index, leader }
+            ReadOp::Expiry(key) => {
+                self.keys.see(db, key)?;
+                op.carry_out(self.keys.store, budget, seed, now_ms)
             }
-            Request::Digest | Request::Member(_) | Request::Backup(_) | Request::Lease(_) => {
+            ReadOp::Range(range) => {
+                let items = self.keys.begin_search(db, may_search)?.range(range, only, budget);
+                items.map(|items| Found::Keys { items, next: None })
+            }
+            ReadOp::RandomKey => {
+                let key = self.keys.begin_search(db, may_search)?.random_key(seed, budget);
+                key.map(|key| Found::Values(vec![key]))
+            }
+            // Only `DBSIZE` gets here, which does not show the digest.
+            ReadOp::Digest => {
+                let keys = self.keys.begin_search(db, may_search)?.count() as u64;
+                Ok(Found::Digest { digest: 0, keys })
+            }
+            ReadOp::Stat(_) | ReadOp::Etcd(_) | ReadOp::Redis(_) => {
                 return Err(NOT_ALLOWED.to_owned());
             }
+        };
+        found.or_else(|failure: Failure| match failure.is_wrong_type() {
+            true => Ok(Found::reply(error_reply(&failure.message))),
+            false => Err(format!("ERR {}", failure.message)),
         })
     }
 
-    /// A command that reads first, and then writes what follows from that.
-    fn edit(&mut self, edit: &redis::Edit) -> Result<Vec<u8>, String> {
-        let limits = &self.inputs.limits;
-        let Request::Write { command } = edit.read(limits) else {
-            unreachable!("it reads in a transaction")
+    /// An operation that is older than feature level 7, in any database, or `FLUSHALL`.
+    fn write(&mut self, op: WriteOp<'_>, bytes: usize) -> Result<Outcome, String> {
+        self.check_write(bytes)?;
+        let (db, older) = if let WriteOp::Timed { op: TimedOp::Redis(redis), .. } = op {
+            (redis.db, redis.older().unwrap_or(op))
+        } else {
+            (0, op)
         };
-        let Outcome::Transaction(Some(read)) = self.apply(operation(&command)?) else {
-            unreachable!("it watches no key")
-        };
-        match edit.go_on(&read, limits)? {
-            Edited::Reply(reply) => Ok(reply),
-            Edited::Write { request: Request::Write { command }, reply } => {
-                self.write(&command)?;
-                Ok(reply)
-            }
-            Edited::Write { .. } => unreachable!("it writes"),
+        let is_flush = self.touch_keys(db, older)?;
+        if let WriteOp::Append { key, .. } = older {
+            let item = self.keys.store.database_mut(db).item(key);
+            let shared = item.filter(|item| item.modified < SCRATCH_INDEX);
+            let bytes = shared.map_or(0, |item| item.value.len());
+            self.count_copy(bytes)?;
         }
-    }
-
-    /// Does it here, and notes it for the transaction.
-    fn write(&mut self, command: &[u8]) -> Result<Outcome, String> {
-        if !self.inputs.may_write {
-            return Err(READ_ONLY.to_owned());
-        }
-        let op = operation(command)?;
-        self.count_write(op, command.len())?;
         let outcome = self.apply(op);
-        match (op, &outcome) {
-            // Only the leases of its keys are known here.
-            (_, Outcome::Refused(Refusal::UnknownLease)) => return Err(NO_LEASE.to_owned()),
-            (_, Outcome::Refused(_) | Outcome::Transaction(None)) => {}
-            (WriteOp::Timed { op: TimedOp::Transaction(transaction), .. }, _) => {
-                let writes = |step: &TransactionStep<'_>| !matches!(step, TransactionStep::Read(_));
-                let steps = transaction.steps.iter().filter(writes);
-                steps.for_each(|step| self.steps.push(&step));
-            }
-            (op, _) => self.steps.push(&without_old_value(op.into())),
+        // Only the leases of its keys are known here.
+        if outcome == Outcome::Refused(Refusal::UnknownLease) {
+            return Err(NO_LEASE.to_owned());
+        }
+        if !self.keys.settle().0 && !is_flush {
+            return Ok(outcome);
+        }
+        self.used.written += bytes;
+        if let WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } = op {
+            let writes = |step: &TransactionStep<'_>| !matches!(step, TransactionStep::Read(_));
+            transaction.steps.iter().filter(writes).for_each(|step| self.steps.push(&step));
+        } else if db == 0 || is_flush {
+            self.steps.push(&without_old_value(op.into()));
+        } else {
+            let mut step = Vec::with_capacity(bytes);
+            without_old_value(older.into()).encode(&mut step);
+            self.steps.push(&RedisOp::to_write(db, Writing::Op(&step)).into());
         }
         Ok(outcome)
     }
 
-    /// Refuses a write that the script's entry could not hold, before it takes memory.
-    fn count_write(&mut self, op: WriteOp<'_>, bytes: usize) -> Result<(), String> {
-        let bytes_max = self.inputs.limits.command_bytes_max();
-        if self.steps.steps().count() >= STEPS_MAX || self.written_bytes + bytes > bytes_max {
+    /// Returns whether the operation empties a database.
+    fn touch_keys(&mut self, db: Db, op: WriteOp<'_>) -> Result<bool, String> {
+        match op {
+            WriteOp::Put { key, .. }
+            | WriteOp::Delete { key }
+            | WriteOp::CompareAndSet { key, .. }
+            | WriteOp::Increment { key, .. }
+            | WriteOp::Set { key, .. }
+            | WriteOp::Remove { key, .. }
+            | WriteOp::Append { key, .. }
+            | WriteOp::Timed {
+                op: TimedOp::Set { key, .. } | TimedOp::Expire { key, .. }, ..
+            } => self.keys.touch(db, key)?,
+            WriteOp::PutMany { pairs } => {
+                pairs.pairs().try_for_each(|(key, _)| self.keys.touch(db, key))?;
+            }
+            WriteOp::DeleteMany { keys } => {
+                keys.iter().try_for_each(|key| self.keys.touch(db, key))?;
+            }
+            WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } => {
+                transaction.watched.iter().try_for_each(|(key, _)| self.keys.touch(db, key))?;
+                for step in transaction.steps.iter() {
+                    match step {
+                        TransactionStep::Write(op) => self.touch_keys(db, op)?,
+                        TransactionStep::Timed(op) => {
+                            self.touch_keys(db, WriteOp::Timed { stamp: 0, op })?
+                        }
+                        TransactionStep::Read(_) => false,
+                    };
+                }
+            }
+            WriteOp::Flush => {
+                self.keys.touch_all(db);
+                return Ok(true);
+            }
+            WriteOp::Timed {
+                op: TimedOp::Redis(RedisOp { what: Writing::FlushAll, .. }), ..
+            } => {
+                (0..DATABASES as Db).for_each(|db| self.keys.touch_all(db));
+                return Ok(true);
+            }
+            WriteOp::Timed { op: TimedOp::Redis(_) | TimedOp::RemoveExpired { .. }, .. } => {
+                return Err(NOT_ALLOWED.to_owned());
+            }
+        }
+        Ok(false)
+    }
+
+    /// Refuses a write that the entry could not hold, before it takes memory.
+    fn check_write(&self, bytes: usize) -> Result<(), String> {
+        let bytes_max = self.setting.limits.command_bytes_max();
+        if self.steps.steps().count() >= STEPS_MAX || self.used.written + bytes > bytes_max {
             return Err(format!(
                 "ERR a script may write {STEPS_MAX} times, and {bytes_max} bytes in all"
             ));
         }
-        let shared = match op {
-            WriteOp::Append { key, .. } => self.store.item(key),
-            WriteOp::Put { .. }
-            | WriteOp::Delete { .. }
-            | WriteOp::CompareAndSet { .. }
-            | WriteOp::Increment { .. }
-            | WriteOp::Set { .. }
-            | WriteOp::Remove { .. }
-            | WriteOp::PutMany { .. }
-            | WriteOp::DeleteMany { .. }
-            | WriteOp::Flush
-            | WriteOp::Timed { .. } => None,
-        };
-        let shared = shared.filter(|item| item.modified < SCRATCH_INDEX);
-        let copied_bytes = self.copied_bytes + shared.map_or(0, |item| item.value.len());
-        if copied_bytes > ENTRY_COPIES_BYTES_MAX {
+        Ok(())
+    }
+
+    fn count_copy(&mut self, bytes: usize) -> Result<(), String> {
+        if self.used.copied + bytes > ENTRY_COPIES_BYTES_MAX {
             return Err(format!(
                 "ERR a script may append to values of {ENTRY_COPIES_BYTES_MAX} bytes in all"
             ));
         }
-        (self.written_bytes, self.copied_bytes) = (self.written_bytes + bytes, copied_bytes);
+        self.used.copied += bytes;
         Ok(())
     }
 
-    fn apply(&mut self, op: WriteOp<'_>) -> Outcome {
-        self.index += 1;
-        self.store.apply(op, EntryMoment { index: self.index, now_ms: self.inputs.now_ms })
+    /// The keys of the operation must have been seen.
+    pub(super) fn apply(&mut self, op: WriteOp<'_>) -> Outcome {
+        let at = EntryMoment { index: self.keys.index, now_ms: self.setting.now_ms };
+        self.keys.store.apply(op, at)
     }
 }
 
@@ -353,11 +408,4 @@ fn without_old_value(mut step: TransactionStep<'_>) -> TransactionStep<'_> {
         *get = false;
     }
     step
-}
-
-fn operation(command: &[u8]) -> Result<WriteOp<'_>, String> {
-    match Command::decode(command) {
-        Ok(Command::Write { request: None, op }) => Ok(op),
-        _ => Err(NOT_ALLOWED.to_owned()),
-    }
 }

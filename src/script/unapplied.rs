@@ -6,8 +6,12 @@
 //! of the same leader, so it is committed only behind the earlier one (Log Matching, section 5.3). If
 //! that one turns out to do nothing, the index differs, and neither does the later one.
 
-use crate::kv::Item;
+use super::keys::Written;
+use crate::kv::collections::Collection;
+use crate::kv::redis::{DATABASES, Db};
+use crate::kv::{Held, Item, Key};
 use crate::raft::{Index, Position, Term};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
@@ -18,31 +22,55 @@ pub type WrittenItem = (Rc<[u8]>, Option<Item>);
 pub struct Unapplied {
     /// The term that this node leads.
     term: Term,
-    items: BTreeMap<Rc<[u8]>, (Index, Option<Item>)>,
+    databases: [BTreeMap<Key, (Index, Held)>; DATABASES],
     /// The same keys, the oldest entry first.
-    order: VecDeque<(Index, Rc<[u8]>)>,
+    order: VecDeque<(Index, Db, Key)>,
     /// The newest entry that was added; 0 if further scripts must not build on it.
     newest: Index,
     /// The revision of an entry minus its index.
     pub(crate) revision_offset: u64,
+    /// Large collections that it no longer needs. The store may have deleted them, so that freeing them
+    /// at once would take long.
+    pub(crate) discarded: Vec<Collection>,
 }
 
 impl Unapplied {
     /// Forgets what is applied, and everything of another term.
     pub fn look(&mut self, term: Term, applied: Index) {
-        if self.term != term {
-            *self = Unapplied { term, ..Unapplied::default() };
+        let is_over = std::mem::replace(&mut self.term, term) != term;
+        if is_over {
+            self.newest = 0;
         }
-        while self.order.front().is_some_and(|(index, _)| *index <= applied) {
-            let (index, key) = self.order.pop_front().expect("it was just seen");
-            if self.items.get(&key).is_some_and(|(newest, _)| *newest == index) {
-                self.items.remove(&key);
+        while self.order.front().is_some_and(|(index, ..)| is_over || *index <= applied) {
+            let (index, db, key) = self.order.pop_front().expect("it was just seen");
+            if let Entry::Occupied(entry) = self.databases[usize::from(db)].entry(key)
+                && entry.get().0 == index
+            {
+                let (_, held) = entry.remove();
+                self.discard(held);
             }
         }
     }
 
+    fn discard(&mut self, held: Held) {
+        if let Held::Slot(slot) = held
+            && slot.collection.is_tree()
+        {
+            self.discarded.push(slot.collection);
+        }
+    }
+
+    /// What an entry has written to a key of database 0. A collection is no item.
     pub fn get(&self, key: &[u8]) -> Option<&Option<Item>> {
-        self.items.get(key).map(|(_, item)| item)
+        self.held(0, key).map(|held| if let Held::Item(item) = held { item } else { &None })
+    }
+
+    pub(super) fn held(&self, db: Db, key: &[u8]) -> Option<&Held> {
+        self.databases[usize::from(db)].get(key).map(|(_, held)| held)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.order.is_empty()
     }
 
     /// Whether the entry at this position is the newest one here. An entry is added only while the
@@ -56,15 +84,26 @@ impl Unapplied {
         self.newest = 0;
     }
 
-    /// The entry at `index` will write this.
+    /// The entry at `index` will write these strings of database 0.
     pub fn add(&mut self, index: Index, written: Vec<WrittenItem>) {
+        let written =
+            written.into_iter().map(|(key, item)| (0, Key::from(&*key), Held::Item(item)));
+        self.add_written(index, written.collect());
+    }
+
+    /// The same for keys of any type and database.
+    pub(crate) fn add_written(&mut self, index: Index, written: Vec<Written>) {
         self.newest = index;
-        for (key, mut item) in written {
-            if let Some(item) = &mut item {
-                item.modified = index + self.revision_offset;
+        for (db, key, mut held) in written {
+            match &mut held {
+                Held::Item(None) => {}
+                Held::Item(Some(item)) => item.modified = index + self.revision_offset,
+                Held::Slot(slot) => slot.modified = index + self.revision_offset,
             }
-            self.order.push_back((index, key.clone()));
-            self.items.insert(key, (index, item));
+            self.order.push_back((index, db, key.clone()));
+            if let Some((_, old)) = self.databases[usize::from(db)].insert(key, (index, held)) {
+                self.discard(old);
+            }
         }
     }
 }

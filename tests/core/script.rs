@@ -44,7 +44,8 @@ fn scripts_reach_these_functions_and_no_others() {
         math.acos math.asin math.atan math.atan2 math.ceil math.cos math.cosh math.deg math.exp \
         math.floor math.fmod math.frexp math.ldexp math.log math.log10 math.max math.min math.mod \
         math.modf math.pow math.rad math.random math.randomseed math.sin math.sinh math.sqrt math.tan \
-        math.tanh next pairs pcall rawequal rawget rawset redis.call redis.error_reply redis.log \
+        math.tanh next pairs pcall rawequal rawget rawset redis.acl_check_cmd redis.call \
+        redis.error_reply redis.log \
         redis.pcall redis.replicate_commands redis.set_repl redis.setresp redis.sha1hex \
         redis.status_reply select setmetatable string.byte string.char string.find string.format \
         string.gfind string.gmatch string.gsub string.len string.lower string.match string.rep \
@@ -297,7 +298,7 @@ fn an_error_names_the_script_and_its_line() {
 fn ping_select_foreach_and_rawget_answer_as_in_redis() {
     assert_eq!(reply("return redis.call('ping', 'x')"), "$1 x");
     assert_eq!(reply("return redis.call('select', 0)"), "+OK");
-    check_errors("DB index is out of range", &["redis.call('select', 1)"]);
+    check_errors("DB index is out of range", &["redis.call('select', 16)"]);
     let search = "return table.foreach(math, function(name) if name == 'pi' then return 1 end end)";
     assert_eq!(reply(search), ":1");
     check_errors("bad argument #2 to 'rawget' (value expected)", &["rawget({})"]);
@@ -405,6 +406,6 @@ fn a_full_cache_of_large_scripts_stays_and_leaves_space_for_thousands_of_argumen
         '\\220\\29\\176' .. ('\\161a'):rep(7600))))";
     // Only the table of commands finds fault with them.
     let said = reply_in(&mut scripts, text, Version::Resp2);
-    assert!(said.contains("wrong number of arguments") || said.contains("7601 arg"), "{said}");
+    assert!(said.contains("Wrong number of args") || said.contains("7601 arg"), "{said}");
     assert!(cached.iter().all(|script| scripts.find(&script.hash).is_some()));
 }

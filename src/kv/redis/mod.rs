@@ -26,7 +26,7 @@ pub(crate) use read::Reading;
 pub use read::RedisRead;
 pub(crate) use run::{Bounds, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable};
 pub use write::RedisOp;
-pub(crate) use write::{Invocation, Writing};
+pub(crate) use write::{Invocation, Writing, read_db};
 
 use super::{Failure, FailureCode, Found, Outcome};
 use crate::util::resp::error_reply;

@@ -105,7 +105,7 @@ impl<'a> Invocation<'a> {
     }
 }
 
-pub(super) fn read_db(reader: &mut Reader<'_>) -> Result<Db, Malformed> {
+pub(crate) fn read_db(reader: &mut Reader<'_>) -> Result<Db, Malformed> {
     Some(reader.u8("database")?)
         .filter(|db| usize::from(*db) < DATABASES)
         .ok_or(Malformed("database"))

@@ -20,6 +20,7 @@ pub use contents::{Item, LOOK_AHEAD_KEYS};
 pub(crate) use events::{EventClass, KeyEvent};
 pub use garbage::FreeBudget;
 pub use key::Key;
+pub(crate) use scratch::Held;
 pub(crate) use typed::{Data, Stored};
 pub use value::{BUFFER_BYTES_MIN, BufferId, Value};
 pub(super) use views::View;

@@ -2,12 +2,67 @@
 
 use super::{Item, Store};
 use crate::kv::Lease;
+use crate::kv::collections::Slot;
 use crate::raft::Index;
 
 /// The memory of a scratch that has had more keys is freed.
 const SCRATCH_KEYS_KEPT: usize = 64;
 
+/// What a key holds, with the index of its last change. A clone shares the value or the collection.
+#[derive(Debug, Clone)]
+pub(crate) enum Held {
+    /// A string, or nothing.
+    Item(Option<Item>),
+    Slot(Slot),
+}
+
+impl Held {
+    pub const NOTHING: Held = Held::Item(None);
+
+    /// As [`Store::modified`].
+    pub fn modified(&self) -> Index {
+        match self {
+            Held::Item(item) => item.as_ref().map_or(0, |item| item.modified),
+            Held::Slot(slot) => slot.modified,
+        }
+    }
+}
+
 impl Store {
+    pub(crate) fn held(&self, key: &[u8]) -> Held {
+        match self.collection(key) {
+            Some(slot) => Held::Slot(slot.clone()),
+            None => Held::Item(self.item(key).cloned()),
+        }
+    }
+
+    /// As [`Store::adopt`], for a key that this scratch does not have.
+    pub(crate) fn adopt_held(&mut self, key: &[u8], held: Held) {
+        match held {
+            Held::Item(None) => {}
+            Held::Item(Some(item)) => self.adopt(key, item),
+            Held::Slot(slot) => drop(self.collections.put(slot)),
+        }
+    }
+
+    /// Takes a key out of a scratch.
+    pub(crate) fn take_held(&mut self, key: &[u8]) -> Held {
+        let Some(slot) = self.collection(key).cloned() else {
+            return Held::Item(self.contents.remove(key));
+        };
+        self.collections.remove(key);
+        Held::Slot(slot)
+    }
+
+    /// Frees what is left in a scratch after all its keys, so many, were taken out.
+    pub(crate) fn tidy_scratch(&mut self, keys: usize) {
+        self.others.0.iter_mut().for_each(|other| other.tidy_scratch(keys));
+        (self.garbage, self.leases) = Default::default();
+        if keys > SCRATCH_KEYS_KEPT {
+            self.contents = Default::default();
+        }
+    }
+
     /// A small state to try out operations. It has no history.
     pub fn scratch() -> Self {
         let mut store = Store::default();

@@ -80,7 +80,7 @@ impl Node {
             let failure = failure(FailureCode::NoLeader, what);
             return self.answers.push((ticket, Answer::Failed(failure)));
         }
-        if request.needs_collections()
+        if (request.needs_collections() || super::scripts::is_newer_call(&request))
             && self.peers.get(leader).is_some_and(|it| it.version < COLLECTIONS_LEVEL)
         {
             let what = "the leader has an older version, which cannot do this; nothing was done";

@@ -7,13 +7,16 @@
 //! A script must see the result of every entry before its own. So while a script waits at the leader,
 //! the leader defers new writes, and the entries that it has proposed get applied.
 
-use crate::kv::{Answer, FeatureLevel, Request};
+use crate::kv::collections::Collection;
+use crate::kv::{Answer, COLLECTIONS_LEVEL, FeatureLevel, Request};
 use crate::node::{HeldRequest, Node, Origin, Outgoing, Routing, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Term};
 
 /// The first byte of a [`Request::Write`] that calls a script. No command of the log begins with it.
 /// A call names its user, so only nodes may send one: the protocol of clients takes it for malformed.
 pub(crate) const SCRIPT_CALL: u8 = 0x3f;
+/// The same from version 7 on, for a call with a database, in a pipeline, or with a transaction.
+pub(crate) const NEWER_SCRIPT_CALL: u8 = 0x3e;
 /// From this version of the protocol on, a leader runs the scripts of its followers.
 const SCRIPTS_VERSION: FeatureLevel = 5;
 
@@ -57,6 +60,14 @@ impl ScriptRequest {
         }
     }
 
+    /// Scripts of one connection have the same. The leader cannot tell the clients of a peer apart.
+    pub fn source(&self) -> (Option<NodeId>, u64) {
+        match (self.peer(), self.routing) {
+            (None, Routing::Forward { client, .. }) => (None, client),
+            (peer, _) => (peer, 0),
+        }
+    }
+
     pub fn routing(&self) -> Routing {
         self.routing
     }
@@ -67,10 +78,16 @@ impl ScriptRequest {
     }
 }
 
+/// Whether the request is a call that nodes below version 7 do not understand.
+pub(in crate::node) fn is_newer_call(request: &Request) -> bool {
+    matches!(request, Request::Write { command } if command.first() == Some(&NEWER_SCRIPT_CALL))
+}
+
 impl ScriptRouting {
     #[inline]
     pub fn is_call(&self, request: &Request) -> bool {
-        matches!(request, Request::Write { command } if command.first() == Some(&SCRIPT_CALL))
+        matches!(request, Request::Write { command }
+            if matches!(command.first(), Some(&(SCRIPT_CALL | NEWER_SCRIPT_CALL))))
             && self.is_enabled
     }
 
@@ -114,6 +131,18 @@ impl Node {
         }
     }
 
+    /// The present term, if a call goes to its leader at once, which keeps the order of a pipeline.
+    pub(crate) fn script_pipeline_term(&self) -> Option<Term> {
+        let (leader, term) = self.present_leader().filter(|_| self.routes_at_once())?;
+        let is_older = self.peers.get(leader).is_some_and(|it| it.version < COLLECTIONS_LEVEL);
+        (!is_older).then_some(term)
+    }
+
+    /// Frees a collection over the next turns, unless somebody shares it.
+    pub(crate) fn discard_collection(&mut self, collection: Collection) {
+        self.machine.discard_collection(collection);
+    }
+
     pub(crate) fn has_scripts(&self) -> bool {
         !self.scripts.arrived.is_empty()
     }
@@ -148,6 +177,15 @@ impl Node {
     pub(crate) fn reroute_script(&mut self, script: ScriptRequest) {
         let HeldRequest { origin, request, routing } = script.into_held();
         self.handle_request(origin, request, routing);
+    }
+
+    /// The same for all that wait. They came before the requests that this node holds.
+    pub(crate) fn reroute_scripts(&mut self, scripts: Vec<ScriptRequest>) {
+        if self.is_holding() || !self.held.is_empty() {
+            self.held.prepend(scripts.into_iter().map(ScriptRequest::into_held));
+        } else {
+            scripts.into_iter().for_each(|script| self.reroute_script(script));
+        }
     }
 
     /// Messages and answers that have come up since the flush. None of them depends on the disk.

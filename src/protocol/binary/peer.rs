@@ -10,7 +10,7 @@ use super::client::{
 };
 use super::hello::{put_standing, read_standing};
 use crate::kv::Request;
-use crate::node::{Applicant, DiskSpace, PeerMessage, SCRIPT_CALL};
+use crate::node::{Applicant, DiskSpace, NEWER_SCRIPT_CALL, PeerMessage, SCRIPT_CALL};
 use crate::protocol::redis::CHANNEL_BYTES_MAX;
 use crate::raft::{AppendOutcome, Bytes, Entry, INDEX_MAX, Index, Message, Term};
 use crate::util::codec::{
@@ -209,7 +209,7 @@ fn read_promise(kind: MessageKind, reader: &mut Reader<'_>) -> Result<PeerMessag
 /// A node may forward all that a client may send, and the call of a script, which its runner decodes.
 fn read_forwarded(reader: &mut Reader<'_>) -> Result<Request, Malformed> {
     match MessageKind::read(reader)? {
-        MessageKind::Write if reader.rest().first() == Some(&SCRIPT_CALL) => {
+        MessageKind::Write if matches!(reader.rest(), [SCRIPT_CALL | NEWER_SCRIPT_CALL, ..]) => {
             Ok(Request::Write { command: reader.take(reader.rest().len(), "call")?.into() })
         }
         kind => read_request(kind, reader),

@@ -4,15 +4,15 @@
 //! The call travels as the command of a write, and the answer as the outcome of a transaction. So
 //! scripts share the timeouts, retries and flow control of forwarded writes.
 
+use crate::kv::redis::{Db, read_db};
 use crate::kv::{Found, Outcome, RequestId, StepOutcome, Value};
-use crate::node::SCRIPT_CALL;
+use crate::node::{NEWER_SCRIPT_CALL, SCRIPT_CALL};
 use crate::protocol::acl::Denial;
 use crate::protocol::redis::resp::Version;
 use crate::raft::Index;
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u64, read_list,
 };
-use std::rc::Rc;
 
 /// The outcome of a call without a text, if the node does not know the hash. Nothing was done.
 pub(crate) const UNKNOWN_SCRIPT: Outcome = Outcome::Transaction(None);
@@ -20,6 +20,13 @@ pub(crate) const UNKNOWN_SCRIPT: Outcome = Outcome::Transaction(None);
 const ANONYMOUS: u8 = 0;
 const USER: u8 = 1;
 const OPERATOR: u8 = 2;
+
+const SCRIPT: u8 = 0;
+const STEP: u8 = 1;
+const PUBLISH: u8 = 2;
+
+/// What most calls need besides their words and their text, in bytes.
+const HEAD_BYTES: usize = 128;
 
 const DENIED_COMMAND: u8 = 0;
 const DENIED_KEY: u8 = 1;
@@ -38,23 +45,58 @@ pub(crate) enum Caller {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Call<'a> {
+    /// Earlier scripts of its connection have no answer yet.
+    pub is_pipelined: bool,
     /// The form of the reply.
     pub version: Version,
-    pub may_write: bool,
     pub request: Option<RequestId>,
     pub caller: Caller,
+    pub body: Body<'a>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Body<'a> {
+    Script(Eval<'a>),
+    /// A transaction with scripts. Its reply is an encoded [`Outcome`], as if it had been one entry.
+    Transaction {
+        watched: Vec<(Db, &'a [u8], Index)>,
+        parts: Vec<Part<'a>>,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Part<'a> {
+    Script(Eval<'a>),
+    /// An encoded [`crate::kv::TransactionStep`].
+    Step(&'a [u8]),
+    /// It has no outcome.
+    Publish {
+        channel: &'a [u8],
+        message: &'a [u8],
+    },
+}
+
+/// One script with its arguments.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Eval<'a> {
+    pub db: Db,
+    pub may_write: bool,
     /// The SHA-1 of the text, in hexadecimal digits.
     pub hash: &'a str,
-    pub keys: Vec<Rc<[u8]>>,
-    pub arguments: Vec<Vec<u8>>,
+    pub keys: Vec<&'a [u8]>,
+    pub arguments: Vec<&'a [u8]>,
     pub text: Option<&'a [u8]>,
 }
 
 impl<'a> Call<'a> {
+    /// It has the form of version 5 if that can express it.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = vec![SCRIPT_CALL];
+        let script = if let Body::Script(script) = &self.body { Some(script) } else { None };
+        let older = script.filter(|script| script.db == 0 && !self.is_pipelined);
+        let mut out = Vec::with_capacity(HEAD_BYTES + script.map_or(0, Eval::bytes));
+        put_u8(&mut out, if older.is_some() { SCRIPT_CALL } else { NEWER_SCRIPT_CALL });
         put_bool(&mut out, self.version == Version::Resp3);
-        put_bool(&mut out, self.may_write);
+        put_bool(&mut out, older.map_or(self.is_pipelined, |script| script.may_write));
         put_option(&mut out, self.request, |out, request| {
             put_u64(out, request.session);
             put_u64(out, request.sequence);
@@ -68,33 +110,143 @@ impl<'a> Call<'a> {
             }
             Caller::Operator => put_u8(&mut out, OPERATOR),
         }
-        put_blob(&mut out, self.hash.as_bytes());
-        put_list(&mut out, &self.keys, |out, key| put_blob(out, key));
-        put_list(&mut out, &self.arguments, |out, argument| put_blob(out, argument));
-        put_option(&mut out, self.text, put_blob);
+        match older {
+            Some(script) => script.encode_words(&mut out),
+            None => self.body.encode(&mut out),
+        }
         out
     }
 
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(bytes);
-        if reader.u8("command kind")? != SCRIPT_CALL {
-            return Err(Malformed("command kind"));
-        }
+        let is_older = match reader.u8("command kind")? {
+            SCRIPT_CALL => true,
+            NEWER_SCRIPT_CALL => false,
+            _ => return Err(Malformed("command kind")),
+        };
         let is_resp3 = reader.bool("whether the reply is in RESP3")?;
+        let flag = reader.bool("whether the script may write, or is pipelined")?;
         let call = Call {
+            is_pipelined: flag && !is_older,
             version: if is_resp3 { Version::Resp3 } else { Version::Resp2 },
-            may_write: reader.bool("whether the script may write")?,
             request: reader.option("session", |reader| {
                 Ok(RequestId { session: reader.u64("session")?, sequence: reader.u64("sequence")? })
             })?,
             caller: read_caller(&mut reader)?,
-            hash: reader.text("hash of the script")?,
-            keys: read_list(&mut reader, |reader| reader.blob("key").map(Rc::from))?,
-            arguments: read_list(&mut reader, |reader| reader.blob("argument").map(Vec::from))?,
-            text: reader.option("script", |reader| reader.blob("script"))?,
+            body: match is_older {
+                true => Body::Script(Eval::read_words(&mut reader, 0, flag)?),
+                false => Body::read(&mut reader)?,
+            },
         };
         reader.finish("call of a script: bytes after its end")?;
         Ok(call)
+    }
+
+    /// [`Call::is_pipelined`] without decoding the rest.
+    pub fn is_pipelined(bytes: &[u8]) -> bool {
+        matches!(bytes, [NEWER_SCRIPT_CALL, _, 1, ..])
+    }
+
+    pub fn is_transaction(&self) -> bool {
+        matches!(self.body, Body::Transaction { .. })
+    }
+
+    pub fn scripts_mut(&mut self) -> Vec<&mut Eval<'a>> {
+        match &mut self.body {
+            Body::Script(script) => vec![script],
+            Body::Transaction { parts, .. } => {
+                let scripts = parts.iter_mut().filter_map(|part| match part {
+                    Part::Script(script) => Some(script),
+                    Part::Step(_) | Part::Publish { .. } => None,
+                });
+                scripts.collect()
+            }
+        }
+    }
+}
+
+impl<'a> Body<'a> {
+    fn encode(&self, out: &mut Vec<u8>) {
+        put_bool(out, matches!(self, Body::Transaction { .. }));
+        let (watched, parts) = match self {
+            Body::Script(script) => return script.encode(out),
+            Body::Transaction { watched, parts } => (watched, parts),
+        };
+        put_list(out, watched, |out, (db, key, version)| {
+            put_u8(out, *db);
+            put_blob(out, key);
+            put_u64(out, *version);
+        });
+        put_list(out, parts, |out, part| match part {
+            Part::Script(script) => {
+                put_u8(out, SCRIPT);
+                script.encode(out);
+            }
+            Part::Step(step) => {
+                put_u8(out, STEP);
+                put_blob(out, step);
+            }
+            Part::Publish { channel, message } => {
+                put_u8(out, PUBLISH);
+                put_blob(out, channel);
+                put_blob(out, message);
+            }
+        });
+    }
+
+    fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+        if !reader.bool("whether it is a transaction")? {
+            return Eval::read(reader).map(Body::Script);
+        }
+        let watched = read_list(reader, |reader| {
+            Ok((read_db(reader)?, reader.blob("watched key")?, reader.u64("its version")?))
+        })?;
+        let parts = read_list(reader, |reader| match reader.u8("kind of a part")? {
+            SCRIPT => Eval::read(reader).map(Part::Script),
+            STEP => reader.blob("step").map(Part::Step),
+            PUBLISH => Ok(Part::Publish {
+                channel: reader.blob("channel")?,
+                message: reader.blob("message")?,
+            }),
+            _ => Err(Malformed("kind of a part")),
+        })?;
+        Ok(Body::Transaction { watched, parts })
+    }
+}
+
+impl<'a> Eval<'a> {
+    fn bytes(&self) -> usize {
+        let words = self.keys.iter().chain(&self.arguments).chain(&self.text);
+        words.map(|word| size_of::<u32>() + word.len()).sum()
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        put_u8(out, self.db);
+        put_bool(out, self.may_write);
+        self.encode_words(out);
+    }
+
+    fn encode_words(&self, out: &mut Vec<u8>) {
+        put_blob(out, self.hash.as_bytes());
+        put_list(out, &self.keys, |out, key| put_blob(out, key));
+        put_list(out, &self.arguments, |out, argument| put_blob(out, argument));
+        put_option(out, self.text, put_blob);
+    }
+
+    fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+        let (db, may_write) = (read_db(reader)?, reader.bool("whether the script may write")?);
+        Eval::read_words(reader, db, may_write)
+    }
+
+    fn read_words(reader: &mut Reader<'a>, db: Db, may_write: bool) -> Result<Self, Malformed> {
+        Ok(Eval {
+            db,
+            may_write,
+            hash: reader.text("hash of the script")?,
+            keys: read_list(reader, |reader| reader.blob("key"))?,
+            arguments: read_list(reader, |reader| reader.blob("argument"))?,
+            text: reader.option("script", |reader| reader.blob("script"))?,
+        })
     }
 }
 
@@ -149,16 +301,24 @@ mod tests {
         bytes.map(|byte| u8::from_str_radix(byte, 16).expect("a byte")).collect()
     }
 
-    fn example() -> Call<'static> {
-        Call {
-            version: Version::Resp2,
+    fn script() -> Eval<'static> {
+        Eval {
+            db: 0,
             may_write: true,
-            request: None,
-            caller: Caller::User { name: "app".to_owned(), created_at: 12 },
             hash: "59b6ab2fbe0ee4b25733de0f62e6cda4899ef8e9",
-            keys: vec![b"a"[..].into()],
+            keys: vec![b"a"],
             arguments: Vec::new(),
             text: Some(b"return 7"),
+        }
+    }
+
+    fn example() -> Call<'static> {
+        Call {
+            is_pipelined: false,
+            version: Version::Resp2,
+            request: None,
+            caller: Caller::User { name: "app".to_owned(), created_at: 12 },
+            body: Body::Script(script()),
         }
     }
 
@@ -172,17 +332,31 @@ mod tests {
 
     #[test]
     fn a_call_is_decoded_whole_or_not_at_all() {
+        let read_only =
+            Eval { may_write: false, arguments: vec![b"", b"x"], text: None, ..script() };
         let other = Call {
             version: Version::Resp3,
-            may_write: false,
             request: Some(RequestId { session: 7, sequence: 3 }),
             caller: Caller::Operator,
-            arguments: vec![Vec::new(), b"x".to_vec()],
-            text: None,
+            body: Body::Script(read_only.clone()),
             ..example()
         };
-        for call in [Call { caller: Caller::Anonymous, ..example() }, example(), other] {
+        let message = Part::Publish { channel: b"c", message: b"m" };
+        let parts = vec![Part::Step(b"step"), Part::Script(read_only), message];
+        let transaction = Body::Transaction { watched: vec![(15, b"w", 9)], parts };
+        for (call, kind) in [
+            (Call { caller: Caller::Anonymous, ..example() }, SCRIPT_CALL),
+            (example(), SCRIPT_CALL),
+            (other, SCRIPT_CALL),
+            (Call { is_pipelined: true, ..example() }, NEWER_SCRIPT_CALL),
+            (
+                Call { body: Body::Script(Eval { db: 1, ..script() }), ..example() },
+                NEWER_SCRIPT_CALL,
+            ),
+            (Call { body: transaction, ..example() }, NEWER_SCRIPT_CALL),
+        ] {
             let bytes = call.to_bytes();
+            assert_eq!((bytes[0], Call::is_pipelined(&bytes)), (kind, call.is_pipelined));
             assert_eq!(Call::decode(&bytes), Ok(call));
             assert!((0..bytes.len()).all(|end| Call::decode(&bytes[..end]).is_err()));
             assert!(Call::decode(&[&bytes[..], &[0]].concat()).is_err());

@@ -1,5 +1,5 @@
 //! What the handler of a command asks the node to do. `server/handlers/redis/` executes it for clients,
-//! and `script/scratch.rs` for scripts.
+//! and `script/commands.rs` for scripts.
 
 use super::reply::Format;
 use super::{

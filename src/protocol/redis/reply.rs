@@ -58,7 +58,7 @@ impl Format {
         }
     }
 
-    fn put_step(&self, step: &StepOutcome, version: Version, out: &mut Vec<u8>) {
+    pub fn put_step(&self, step: &StepOutcome, version: Version, out: &mut Vec<u8>) {
         match self {
             Format::Shape(shape) => put_step(out, Reply { shape: *shape, version }, step),
             Format::Custom(formatter) => formatter.put_step(step, version, out),

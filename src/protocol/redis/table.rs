@@ -523,7 +523,7 @@ mod tests {
                     Action::Store { request, .. } if request.needs_collections() => {
                         assert!(crate::kv::redis::is_known(row.name), "{}", row.name);
                     }
-                    Action::Store { .. } | Action::Edit(_) if call.is_allowed_in_scripts() => {
+                    Action::Edit(_) if call.is_allowed_in_scripts() => {
                         assert!(has_keys, "{} would run on a script's empty store", row.name);
                     }
                     _ => {}

@@ -94,7 +94,7 @@ impl Handlers {
         outbox: &mut Vec<u8>,
     ) {
         let reply = match self.text_client(asked.conn).is_some_and(|it| it.running.is_some()) {
-            true => self.go_on_with_script(asked, answer, form, node),
+            true => self.go_on_with_script(asked, answer, (slot, form), node),
             false => self.go_on_with_edit(asked, answer, (slot, form), node),
         };
         let Some(reply) = reply else { return };

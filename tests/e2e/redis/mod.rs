@@ -7,6 +7,7 @@ mod collections;
 mod commands;
 mod leases;
 mod notifications;
+mod script_collections;
 mod script_forwarding;
 mod scripts;
 mod sentinel;

@@ -100,7 +100,7 @@ fn a_script_ends_before_it_writes_more_than_an_entry_holds() {
     let cluster = Cluster::start(1, &[&STEADY[..], &["--value-bytes-max", "16KiB"]].concat());
     cluster.await_leader();
     let mut client = Resp::connect(&cluster, 0);
-    let script = "for i = 1, 1000 do redis.call('setrange', 'k' .. i, 16000, 'x') end";
+    let script = "for i = 1, 1000 do redis.call('set', 'k' .. i, ('x'):rep(16000)) end";
     let said = ask(&mut client, &["EVAL", script, "0"]);
     assert!(said.starts_with("-ERR a script may write "), "{said}");
     client.expect(&[("DBSIZE", ":0")]);

@@ -10,16 +10,16 @@ pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[]
 
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
-    command("keys", exactly(1), NoScript, "readonly @keyspace @read @slow @dangerous", &[], keys)
+    command("keys", exactly(1), Anywhere, "readonly @keyspace @read @slow @dangerous", &[], keys)
         .doc("KEYS pattern", "the keys that match")
         .differs("In order. If there are more than 1.5 MiB of keys, or very many to look at: an \
             error. Use `SCAN`."),
-    command("scan", at_least(1), TopLevel, "readonly @keyspace @read @slow", &[], scan)
+    command("scan", at_least(1), NoMulti, "readonly @keyspace @read @slow", &[], scan)
         .doc("SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]",
             "keys in steps, from cursor 0 to cursor 0")
         .differs("In order, each key once. A key that is there all the time is always found. A cursor \
             is only valid at the node that gave it, which remembers 4096."),
-    command("randomkey", exactly(0), NoScript, "readonly @keyspace @read @slow", &[],
+    command("randomkey", exactly(0), Anywhere, "readonly @keyspace @read @slow", &[],
         |args| read(args.scope.read_keys(ReadOp::RandomKey, None), Shape::First))
         .doc("RANDOMKEY", "any key")
         .differs("Keys after a gap are more likely."),

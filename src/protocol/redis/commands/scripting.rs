@@ -10,25 +10,25 @@ pub(super) const FAMILY: Family =
 
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
-    command("eval", at_least(2), TopLevel, "may_write @slow @scripting", &[counted(1, Declared)],
+    command("eval", at_least(2), NoScript, "may_write @slow @scripting", &[counted(1, Declared)],
         |args| eval(args, by_text, true))
         .doc("EVAL script keys [key ...] [argument ...]",
             "run a script in Lua 5.1: all of it, or nothing")
         .differs("[Below](#scripts)."),
-    command("evalsha", at_least(2), TopLevel, "may_write @slow @scripting", &[counted(1, Declared)],
+    command("evalsha", at_least(2), NoScript, "may_write @slow @scripting", &[counted(1, Declared)],
         |args| eval(args, by_hash, true))
         .doc("EVALSHA hash keys [key ...] [argument ...]",
             "the same with a script that this node knows")
         .differs("Each node knows the scripts that it has run or loaded. Others answer `NOSCRIPT`, \
             and libraries then send the text."),
-    command("eval_ro", at_least(2), TopLevel, "@slow @scripting", &[counted(1, Declared)],
+    command("eval_ro", at_least(2), NoScript, "@slow @scripting", &[counted(1, Declared)],
         |args| eval(args, by_text, false))
         .doc("EVAL_RO script keys [key ...] [argument ...]", "run a script that writes nothing"),
-    command("evalsha_ro", at_least(2), TopLevel, "@slow @scripting", &[counted(1, Declared)],
+    command("evalsha_ro", at_least(2), NoScript, "@slow @scripting", &[counted(1, Declared)],
         |args| eval(args, by_hash, false))
         .doc("EVALSHA_RO hash keys [key ...] [argument ...]",
             "the same with a script that this node knows"),
-    command("script", at_least(1), TopLevel, "@slow @scripting", &[], unknown_subcommand)
+    command("script", at_least(1), NoScript, "@slow @scripting", &[], unknown_subcommand)
         .doc("SCRIPT LOAD script|EXISTS hash [hash ...]|FLUSH [ASYNC|SYNC]|KILL",
             "the scripts that this node knows")
         .differs("`KILL` finds nothing to do: scripts have [a time limit](#scripts), and nobody can \
@@ -38,13 +38,13 @@ const ROWS: &[Row] = &[
 
 #[rustfmt::skip]
 const SCRIPT: &[Row] = &[
-    command("script|load", exactly(1), TopLevel, "@slow @scripting", &[], load)
+    command("script|load", exactly(1), NoScript, "@slow @scripting", &[], load)
         .doc("SCRIPT LOAD script", "compile and cache a script: its hash"),
-    command("script|exists", at_least(1), TopLevel, "@slow @scripting", &[], exists)
+    command("script|exists", at_least(1), NoScript, "@slow @scripting", &[], exists)
         .doc("SCRIPT EXISTS hash [hash ...]", "which of the scripts this node has cached"),
-    command("script|flush", at_least(0), TopLevel, "@slow @scripting", &[], flush)
+    command("script|flush", at_least(0), NoScript, "@slow @scripting", &[], flush)
         .doc("SCRIPT FLUSH [ASYNC|SYNC]", "empty this node's cache of scripts"),
-    command("script|kill", exactly(0), TopLevel, "@slow @scripting", &[],
+    command("script|kill", exactly(0), NoScript, "@slow @scripting", &[],
         |_| local(Local::Scripts(ScriptQuery::Kill)))
         .doc("SCRIPT KILL", "always an error, because no script runs for long"),
 ];

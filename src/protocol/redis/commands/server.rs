@@ -11,16 +11,16 @@ pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[],
 
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
-    command("flushall", at_least(0), NoScript, "@keyspace @write @admin @slow @dangerous", &[], flush)
+    command("flushall", at_least(0), Anywhere, "@keyspace @write @admin @slow @dangerous", &[], flush)
         .doc("FLUSHALL [ASYNC|SYNC]", "remove the keys of all databases")
         .differs("One log entry. Memory is freed in the background, with either word."),
-    command("flushdb", at_least(0), NoScript, "@keyspace @write @admin @slow @dangerous", &[], flush)
+    command("flushdb", at_least(0), Anywhere, "@keyspace @write @admin @slow @dangerous", &[], flush)
         .doc("FLUSHDB [ASYNC|SYNC]", "remove the keys of this database"),
     command("function", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("FUNCTION FLUSH [ASYNC|SYNC]", "there are no functions here")
         .differs("No other subcommands.")
         .with_subcommands(FUNCTION),
-    command("dbsize", exactly(0), NoScript, "@keyspace @read @fast", &[],
+    command("dbsize", exactly(0), Anywhere, "@keyspace @read @fast", &[],
         dbsize)
         .doc("DBSIZE", "how many keys this database has")
         .differs("Linearizable, like all reads."),

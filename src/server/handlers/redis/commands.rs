@@ -37,8 +37,7 @@ impl RedisHandler {
             return Err(Pause::NeedMore);
         }
         self.skip_rest(context)?;
-        // Commands that need no store wait too: a script may publish, and is remembered for `EVALSHA`.
-        if self.running.is_some() || self.waiting.is_some() {
+        if self.running.as_ref().is_some_and(|it| !it.takes_more()) || self.waiting.is_some() {
             self.is_blocked = true;
             return Err(Pause::Stalled);
         }
@@ -105,14 +104,16 @@ impl RedisHandler {
             Ok(call) => call,
             Err(error) => return self.refuse_command(context, words, &error),
         };
-        let mut action = call.action_in(self.scope(context), &context.node.cluster_limits().limits);
+        let action = call.action_in(self.scope(context), &context.node.cluster_limits().limits);
         if self.collected.is_queueing()
             && let Some(error) = call.subcommand_error(&action)
         {
             return self.refuse_command(context, words, error);
         }
-        if let Action::Script(script) = action {
-            action = self.shorten_script(context, script);
+        // Commands that need no store wait too: a script may publish, and is remembered for `EVALSHA`.
+        if self.running.as_ref().is_some_and(|it| !it.may_be_followed_by(&action, context.node)) {
+            self.is_blocked = true;
+            return Err(Pause::Stalled);
         }
         if !self.collected.is_queueing() && context.admission.is_late() && may_be_shed(&action) {
             self.consume_command(context, words, Some(call.command));
@@ -121,7 +122,8 @@ impl RedisHandler {
         }
         let blocking = self.blocking_command(&call, &action);
         let alone = blocking.as_ref().map(|_| RequestKind::Alone);
-        if let Some(kind) = alone.or_else(|| self.collected.kind(&action)) {
+        let kind = alone.or_else(|| self.collected.kind(&action));
+        if let Some(kind) = kind.filter(|_| self.running.is_none()) {
             // With READONLY this node answers from its present state: after all earlier writes.
             let led_term = if self.info.read_only { None } else { context.node.term_in_charge() };
             self.is_blocked = self.sequence.must_wait(kind, led_term);

@@ -29,7 +29,7 @@ use crate::server::admission::Owed;
 use crate::server::admission::memory::{Charge, Total};
 use clients::ClientInfo;
 use edits::Editing;
-use scripts::RunningScript;
+use scripts::RunningScripts;
 use slow_log::Unanswered;
 use std::collections::VecDeque;
 use subscriptions::Subscriptions;
@@ -66,7 +66,7 @@ pub struct RedisHandler {
     pub collected: Box<Collected>,
     /// A command that takes several requests, and is in flight.
     pub editing: Option<Box<Editing>>,
-    pub running: Option<Box<RunningScript>>,
+    pub running: Option<Box<RunningScripts>>,
     /// Its blocking command. Later commands wait behind it.
     pub waiting: Option<blocking::Waiting>,
     /// Replies that become parts of another reply are collected here.

@@ -1,42 +1,65 @@
 //! One run of a script on this node's state, and what has to happen before its reply counts.
 
+use super::transaction;
+use crate::kv::redis::{RedisOp, Writing};
 use crate::kv::{
-    Found, Outcome, Request, SESSION_VALUE_BYTES_MAX, StepBuffer, StepOutcome, Users, WatchedBuffer,
+    Found, Held, Outcome, Request, SESSION_VALUE_BYTES_MAX, StepBuffer, StepOutcome, Store, Users,
+    WatchedBuffer,
 };
 use crate::node::Node;
 use crate::protocol::acl::{self, Denial, LeaseUse};
-use crate::protocol::binary::scripts::Call;
+use crate::protocol::binary::scripts::{Body, Call, Eval};
 use crate::protocol::redis::resp::{Version, error_reply};
-use crate::protocol::redis::{self, Published, Spec, transaction_once};
-use crate::raft::{Bytes, Index};
+use crate::protocol::redis::{self, Published, Support, transaction_once};
+use crate::raft::Bytes;
 use crate::script::{
-    Done, Host, Inputs, KnownKeys, Ran, Script, Scripts, Unapplied, WrittenItem, convert_reply,
+    Arguments, CallHost, Effects, KnownKeys, Scratch, Script, Scripts, Seen, Setting, Unapplied,
+    convert_reply,
 };
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::server::handlers::users::leases::lease_error;
 use crate::server::handlers::users::{Login, NotAllowed};
 use std::rc::Rc;
 
+/// What a changed collection does not share with the store, roughly, in bytes.
+const COLLECTION_BYTES: usize = 1024;
 /// Refusals of one script that `ACL LOG` shows.
 const REFUSALS_MAX: usize = 8;
 
 /// What others learn of a script once it has taken effect.
 #[derive(Debug, Default)]
 pub struct ScriptEnd {
-    /// In RESP.
     pub reply: Vec<u8>,
     pub published: Vec<Published>,
     pub denials: Vec<Denial>,
 }
 
-/// A script has run, and has changed nothing yet.
-#[derive(Debug, Default)]
+/// The form of [`ScriptEnd::reply`].
+#[derive(Debug, Clone, Copy)]
+pub enum ReplyForm {
+    Resp(Version),
+    /// The encoded outcome of a transaction.
+    Outcome,
+}
+
+/// A script or a transaction has run, and has changed nothing yet.
+#[derive(Debug)]
 pub struct Attempt {
     pub end: ScriptEnd,
-    /// The keys that it has used, each with the index of its last change.
-    pub seen: Vec<(Rc<[u8]>, Index)>,
-    pub written: Vec<WrittenItem>,
-    steps: StepBuffer,
+    pub effects: Effects,
+}
+
+/// What an attempt runs on.
+pub struct Site<'a> {
+    pub node: &'a Node,
+    /// `None`: this node does not lead.
+    pub unapplied: Option<&'a Unapplied>,
+    pub scripts: &'a mut Scripts,
+    pub pubsub: &'a PubSub,
+    /// Empty between attempts.
+    pub scratch: &'a mut Store,
+    /// It differs for each attempt.
+    pub seed: u64,
 }
 
 /// Tells an attempt from the other attempts of the same request of a session. What the session remembers
@@ -51,14 +74,13 @@ struct NodeHost<'a> {
     denials: Vec<Denial>,
 }
 
-impl Host for NodeHost<'_> {
-    fn permit(&mut self, _: &'static Spec, words: &[&[u8]]) -> Result<(), String> {
-        self.permit_words(words)
+impl CallHost for NodeHost<'_> {
+    fn is_permitted(&mut self, call: &redis::Call<'_>) -> bool {
+        self.login.check(self.users, |user| acl::check_call(user, call)).is_ok()
     }
 
-    fn permit_words(&mut self, words: &[&[u8]]) -> Result<(), String> {
-        let call = redis::Call::new(words)?;
-        let checked = self.login.check(self.users, |user| acl::check_call(user, &call));
+    fn permit(&mut self, call: &redis::Call<'_>) -> Result<(), String> {
+        let checked = self.login.check(self.users, |user| acl::check_call(user, call));
         let Err(refused) = checked else { return Ok(()) };
         let error = refused.error(self.login.name());
         if let NotAllowed::Denied(denial) = refused
@@ -75,78 +97,112 @@ impl Host for NodeHost<'_> {
     }
 }
 
+/// `None`: the call has no text, and this node does not know the script.
+pub fn find_script(eval: &Eval<'_>, scripts: &Scripts) -> Option<Rc<Script>> {
+    scripts.find(eval.hash).or_else(|| eval.text.map(|text| Rc::new(Script::new(text.to_vec()))))
+}
+
+/// Returns the reply, which may be an error.
+pub fn run_script(
+    (script, eval): (&Rc<Script>, &Eval<'_>),
+    version: Version,
+    scripts: &mut Scripts,
+    scratch: &mut Scratch<'_>,
+    host: &mut dyn CallHost,
+) -> Vec<u8> {
+    let Eval { db, may_write, ref keys, ref arguments, .. } = *eval;
+    let arguments = Arguments { db, keys, arguments, may_write, version };
+    scripts.execute(script, &arguments, scratch, host).unwrap_or_else(|error| error_reply(&error))
+}
+
 impl Attempt {
-    /// Runs the script on the applied state and what is `unapplied`. `None`: the call has no text, and
-    /// this node does not know the script.
-    pub fn run(
-        call: &Call<'_>,
-        node: &Node,
-        unapplied: Option<&Unapplied>,
-        scripts: &mut Scripts,
-        pubsub: &PubSub,
-    ) -> Option<Attempt> {
-        let from_text = || call.text.map(|text| Rc::new(Script::new(text.to_vec())));
-        let script = scripts.find(call.hash).or_else(from_text)?;
-        let Call { keys, arguments, may_write, .. } = call;
+    /// Runs the call on the applied state and what is unapplied. `None`: this node lacks the text of a
+    /// script.
+    pub fn run(call: &Call<'_>, site: Site<'_>) -> Option<Attempt> {
+        let Site { node, unapplied, scripts, pubsub, scratch, seed } = site;
         // The entry gets the same time, so keys expire there as they did here.
         let (limits, now_ms) = (node.cluster_limits().limits, node.now_ms());
-        let inputs = Inputs { keys, arguments, may_write: *may_write, limits, now_ms };
+        let support = if node.has_collections_level() { Support::InUse } else { Support::Possible };
+        let setting = Setting { limits, now_ms, seed, support, may_search: unapplied.is_some() };
         let (users, login) = (node.machine().users(), Login::of_caller(&call.caller));
         let mut host = NodeHost { users, login, pubsub, denials: Vec::new() };
         let known = KnownKeys::All { store: node.machine().store(), unapplied };
-        Some(match scripts.run_in(call.version, &script, &inputs, known, &mut host) {
-            Ok(Ran::Done(Done { reply, seen, steps, written, published })) => {
-                let end = ScriptEnd { reply, published, denials: host.denials };
-                Attempt { end, seen, written, steps }.with_leases_checked(
-                    call,
-                    &mut host.login,
-                    node,
-                )
+        // Nothing is adopted before all scripts are found, so an early return leaves the scratch empty.
+        let mut scratch = Scratch::new(setting, known, scratch);
+        let reply = match &call.body {
+            Body::Script(eval) => {
+                let script = find_script(eval, scripts)?;
+                Ok(run_script((&script, eval), call.version, scripts, &mut scratch, &mut host))
             }
-            Ok(Ran::Needs(_)) => unreachable!("all keys are known"),
-            Err(error) => {
-                Attempt { end: ScriptEnd::of_reply(error_reply(&error)), ..Attempt::default() }
+            Body::Transaction { watched, parts } => {
+                let found = transaction::find_scripts(parts, scripts)?;
+                let run = transaction::Run { version: call.version, limits, found, scripts };
+                run.execute(watched, parts, &mut scratch, &mut host).map(|it| encoded(&it))
             }
-        })
+        };
+        let mut effects = scratch.finish();
+        let published = std::mem::take(&mut effects.published);
+        let end = ScriptEnd { reply: Vec::new(), published, denials: host.denials };
+        let mut attempt = Attempt { end, effects };
+        match reply {
+            Ok(reply) => attempt.end.reply = reply,
+            Err(error) => attempt.fail(call, &error),
+        }
+        attempt.check_leases(call, &mut host.login, node);
+        Some(attempt)
+    }
+
+    /// It has no effect.
+    fn fail(&mut self, call: &Call<'_>, error: &str) {
+        (self.effects.steps, self.effects.written, self.end.published) = Default::default();
+        self.end.reply = ReplyForm::of(call).of_resp(error_reply(error));
     }
 
     /// A script that attaches a key to a lease that its user may not use writes nothing.
-    fn with_leases_checked(mut self, call: &Call<'_>, login: &mut Login, node: &Node) -> Self {
-        if self.steps.steps().count() == 0 || login.is_unrestricted(node.machine().users()) {
-            return self;
+    fn check_leases(&mut self, call: &Call<'_>, login: &mut Login, node: &Node) {
+        if self.effects.steps.steps().count() == 0 || login.is_unrestricted(node.machine().users())
+        {
+            return;
         }
-        let request =
-            Request::Write { command: self.command(call, AttemptId::default(), &[], node) };
-        let used = LeaseUse::of(&request, node.machine().store());
-        let Some(Err(denial)) = used.map(|used| login.check_leases(&used, node, &mut 0)) else {
-            return self;
-        };
-        let reply = error_reply(&lease_error(&denial, login.name()));
-        self.end.denials.push(denial);
-        let end = ScriptEnd { reply, published: Vec::new(), denials: self.end.denials };
-        Attempt { end, seen: self.seen, ..Attempt::default() }
+        let command = self.command(call, AttemptId::default(), |_| false, node);
+        let used = LeaseUse::of(&Request::Write { command }, node.machine().store());
+        if let Some(Err(denial)) = used.map(|used| login.check_leases(&used, node, &mut 0)) {
+            self.fail(call, &lease_error(&denial, login.name()));
+            self.end.denials.push(denial);
+        }
     }
 
     /// In a session, the reply has to be in the log, whatever the script does.
     pub fn needs_entry(&self, call: &Call<'_>) -> bool {
-        self.steps.steps().count() > 0 || call.request.is_some()
+        self.effects.steps.steps().count() > 0 || call.request.is_some()
     }
 
-    /// The command for the log. It does nothing unless the `watched` keys have these versions.
+    /// The command for the log. It does nothing unless the watched keys are as they were seen.
     pub fn command(
         &self,
         call: &Call<'_>,
         id: AttemptId,
-        watched: &[(Rc<[u8]>, Index)],
+        is_watched: fn(&Seen) -> bool,
         node: &Node,
     ) -> Bytes {
-        let mut buffer = WatchedBuffer::default();
-        watched.iter().for_each(|(key, version)| buffer.push(key, *version));
+        let (mut watched, mut first) = (WatchedBuffer::default(), StepBuffer::default());
+        for Seen { db, key, version, .. } in self.effects.seen.iter().filter(|it| is_watched(it)) {
+            let version = *version;
+            match *db {
+                0 => watched.push(key, version),
+                db => first.push(&RedisOp::to_write(db, Writing::Watch { key, version }).into()),
+            }
+        }
+        let mut steps = &self.effects.steps;
+        if first.steps().count() > 0 {
+            steps.steps().iter().for_each(|step| first.push(&step));
+            steps = &first;
+        }
         // No session remembers a longer one.
         let short = &self.end.reply[..self.end.reply.len().min(SESSION_VALUE_BYTES_MAX)];
         let remembered = call.request.map(|request| (request, [&id, short].concat()));
         let once = remembered.as_ref().map(|(request, reply)| (*request, &reply[..]));
-        match transaction_once(once, &buffer, &self.steps, &node.cluster_limits().limits) {
+        match transaction_once(once, &watched, steps, &node.cluster_limits().limits) {
             Request::Write { command } => command,
             _ => unreachable!("a transaction is a write"),
         }
@@ -157,9 +213,33 @@ impl Attempt {
         let ScriptEnd { reply, published, denials } = &self.end;
         let published = published.iter().map(|(channel, message)| channel.len() + message.len());
         let denied = denials.iter().map(|denial| denial.object().len());
-        let seen = self.seen.iter().map(|(key, _)| size_of::<WrittenItem>() + key.len());
-        let written = self.written.iter().flat_map(|(_, item)| item).map(|item| item.value.len());
-        reply.capacity() + published.chain(denied).chain(seen).chain(written).sum::<usize>()
+        let seen = self.effects.seen.iter().map(|seen| size_of::<Seen>() + seen.key.len());
+        let written = self.effects.written.iter().map(|(.., held)| match held {
+            Held::Item(item) => item.as_ref().map_or(0, |item| item.value.len()),
+            Held::Slot(slot) => slot.memory_bytes().min(COLLECTION_BYTES),
+        });
+        let parts: usize = published.chain(denied).chain(seen).chain(written).sum();
+        reply.capacity() + self.effects.built_bytes + parts
+    }
+}
+
+fn encoded(outcome: &Outcome) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    outcome.encode(&mut bytes);
+    bytes
+}
+
+impl ReplyForm {
+    pub fn of(call: &Call<'_>) -> Self {
+        if call.is_transaction() { ReplyForm::Outcome } else { ReplyForm::Resp(call.version) }
+    }
+
+    /// A reply that stands for the whole call.
+    pub fn of_resp(self, reply: Vec<u8>) -> Vec<u8> {
+        match self {
+            ReplyForm::Resp(_) => reply,
+            ReplyForm::Outcome => encoded(&Outcome::reply(reply)),
+        }
     }
 }
 
@@ -170,10 +250,14 @@ impl ScriptEnd {
 
     /// The session has remembered `outcome`. If that comes from an earlier attempt, its reply counts,
     /// and its messages are not sent again. `None`: the request with this number was no script.
-    pub fn in_session(self, id: AttemptId, outcome: &Outcome, version: Version) -> Option<Self> {
+    pub fn in_session(self, id: AttemptId, outcome: &Outcome, form: ReplyForm) -> Option<Self> {
         let Outcome::Transaction(Some(steps)) = outcome else { return None };
         let [StepOutcome::Found(Found::Values(values))] = &steps[..] else { return None };
         let (first, reply) = values.first()?.as_ref()?.split_first_chunk()?;
-        Some(if *first == id { self } else { ScriptEnd::of_reply(convert_reply(reply, version)) })
+        Some(match form {
+            _ if *first == id => self,
+            ReplyForm::Resp(version) => ScriptEnd::of_reply(convert_reply(reply, version)),
+            ReplyForm::Outcome => ScriptEnd::of_reply(reply.to_vec()),
+        })
     }
 }

@@ -2,13 +2,15 @@
 //!
 //! The node that a client is connected to only collects. `EXEC` makes one entry of the log out of
 //! the commands and the watched keys, each with the index at which it last changed. So every node
-//! that applies the entry decides alike.
+//! that applies the entry decides alike. A transaction with scripts goes to the leader's runner instead
+//! ([`scripted`]).
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
 pub mod queue;
+mod scripted;
 
-use crate::kv::redis::{RedisOp, Writing};
+use crate::kv::redis::{Db, RedisOp, Writing};
 use crate::kv::{
     Command, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, TimedOp,
     Transaction, TransactionStep, WATCHED_KEYS_MAX, WatchedBuffer, WriteOp,
@@ -24,6 +26,7 @@ use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::requests::ReplyTo;
 use queue::{Collected, HELD_TIMES, KEY_BYTES, Plan, Queue, Queued, command_bytes};
+use scripted::{Ordered, OrderedPart};
 use std::rc::Rc;
 
 /// Space in an entry for what is neither a watched key nor a step, in bytes.
@@ -99,14 +102,16 @@ impl RedisHandler {
     /// Queues a command that comes after `MULTI`. If that fails, so does the transaction.
     pub fn queue(&mut self, context: &mut Context<'_>, call: &Call<'_>, action: Action) -> Step {
         let bytes = command_bytes(&action, call.words);
-        let is_read = matches!(&action, Action::Store { request, .. } if !request.is_write());
+        let is_read = matches!(&action, Action::Store { request, .. } if !request.is_write())
+            || matches!(action, Action::Script(_));
         let read_keys = || call.keys().filter(|_| is_read);
         let read_keys_bytes: usize = read_keys().map(|key| KEY_BYTES + key.len()).sum();
         if let Err(failure) = context.admission.may_keep(HELD_TIMES * bytes + read_keys_bytes) {
             self.collected.fail();
             return context.say_failed(self, failure);
         }
-        if let Err(error) = push_queued(context, &mut self.collected, call, action, bytes) {
+        let db = self.collected.queued_db().unwrap_or(self.info.db);
+        if let Err(error) = push_queued(context, &mut self.collected, (db, call), action, bytes) {
             self.collected.fail();
             return context.say_error(self, &error);
         }
@@ -129,13 +134,50 @@ impl RedisHandler {
             self.collected.forget();
             return context.say_error(self, USERS_CHANGED);
         }
-        let mut published = Vec::new();
-        let planned = self.plan(context, queue.commands, &mut published);
+        if queue.has_scripts && queue.has_digest {
+            return context
+                .say_error(self, "ERR DIGEST cannot be queued with scripts; nothing was done");
+        }
+        let mut ordered = Ordered::default();
+        let planned = self.plan(context, queue.commands, &mut ordered);
         let Some((planned, held_bytes)) = planned else {
             let error = "ERR the answers of the transaction would be too long; nothing was done";
             return context.say_error(self, error);
         };
+        if self.info.is_tracked() {
+            let keys = queue.read_keys.iter().map(|key| &**key);
+            context.shared.redis.tracking.track_read(context.conn, keys);
+        }
+        if ordered.has_scripts() {
+            let slot =
+                match self.submit_ordered(context, request, &ordered, (&watched, &queue.steps)) {
+                    Ok(slot) => slot,
+                    Err(error) => return context.say_error(self, error),
+                };
+            self.hold_bytes(held_bytes);
+            self.collected
+                .insert_plan(slot, Plan::Exec { planned, held_bytes, published: Vec::new() });
+            return Ok(());
+        }
         let (watched, steps) = split_watched(&watched, queue.steps);
+        self.submit_steps(
+            context,
+            request,
+            (&watched, &steps),
+            (planned, held_bytes),
+            ordered.into_published(),
+        )
+    }
+
+    /// A transaction without scripts becomes an entry as it is.
+    fn submit_steps(
+        &mut self,
+        context: &mut Context<'_>,
+        request: Option<RequestId>,
+        (watched, steps): (&WatchedBuffer, &StepBuffer),
+        (planned, held_bytes): (Vec<ExecPart>, usize),
+        published: Vec<Published>,
+    ) -> Step {
         let steps = steps.steps();
         if steps.count() == 0 && watched.watched().count() == 0 {
             for (channel, message) in published {
@@ -149,13 +191,6 @@ impl RedisHandler {
                     out.extend_from_slice(reply);
                 }
             });
-        }
-        if self.info.is_tracked() {
-            context
-                .shared
-                .redis
-                .tracking
-                .track_read(context.conn, queue.read_keys.iter().map(|key| &**key));
         }
         // The leader checks it against its own limits.
         let limits = context.node.cluster_limits().limits;
@@ -178,13 +213,18 @@ impl RedisHandler {
         &mut self,
         context: &mut Context<'_>,
         commands: Vec<Queued>,
-        published: &mut Vec<Published>,
+        ordered: &mut Ordered,
     ) -> Option<(Vec<ExecPart>, usize)> {
         let (mut planned, mut bytes) = (Vec::new(), 0);
         for command in commands {
             let command = match command {
                 Queued::Step(format) => {
                     planned.push(ExecPart::Step(format));
+                    ordered.steps += 1;
+                    continue;
+                }
+                Queued::Script(db, call) => {
+                    planned.push(ordered.push_script(context, db, call));
                     continue;
                 }
                 Queued::Local(command) => *command,
@@ -193,7 +233,7 @@ impl RedisHandler {
             // Subscribers get the message only after the transaction has taken effect.
             if let Local::Publish { channel, message } = command {
                 put_integer(&mut reply, context.shared.listeners(&channel) as i64);
-                published.push((channel, message));
+                ordered.push(OrderedPart::Publish((channel, message)));
             } else {
                 self.aside = Some(reply);
                 let ended = self.answer_locally(context, command);
@@ -235,7 +275,7 @@ fn transaction_bytes_max(context: &Context<'_>) -> usize {
 fn push_queued(
     context: &Context<'_>,
     collected: &mut Collected,
-    call: &Call<'_>,
+    (db, call): (Db, &Call<'_>),
     action: Action,
     bytes: usize,
 ) -> Result<(), String> {
@@ -261,6 +301,7 @@ fn push_queued(
             let step = step_of(&request).ok_or(NOT_ALLOWED)?;
             check_size()?;
             queue.steps.push(&step);
+            queue.has_digest |= call.row.name == "digest";
             // As a step, `GET` reads a list of one value.
             let is_get = matches!((&request, &format), (Request::Get { .. }, Format::Shape(_)));
             Queued::Step(if is_get { Shape::First.into() } else { format })
@@ -272,7 +313,12 @@ fn push_queued(
             }
             Queued::Local(Box::new(local))
         }
-        Action::Edit(_) | Action::Script(_) | Action::Scan { .. } | Action::Transaction(_) => {
+        Action::Script(script) => {
+            check_size()?;
+            queue.has_scripts = true;
+            Queued::Script(db, Box::new(script))
+        }
+        Action::Edit(_) | Action::Scan { .. } | Action::Transaction(_) => {
             return Err(NOT_ALLOWED.to_owned());
         }
     });

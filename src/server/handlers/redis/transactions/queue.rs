@@ -6,7 +6,7 @@ use crate::kv::{Answer, Found, Outcome, Request, StepBuffer, WatchedBuffer};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::put_simple;
 use crate::protocol::redis::{
-    self, Action, ExecPart, Format, Formatter, Greeting, Local, Published, Reply,
+    self, Action, ExecPart, Format, Formatter, Greeting, Local, Published, Reply, ScriptCall,
     TransactionCommand,
 };
 use crate::raft::Index;
@@ -91,6 +91,10 @@ pub(super) struct Queue {
     pub(super) users: Index,
     /// The database after the newest queued `SELECT`.
     pub(super) db: Option<Db>,
+    /// The leader has to run it.
+    pub(super) has_scripts: bool,
+    /// A `DIGEST` is queued, which needs the real store.
+    pub(super) has_digest: bool,
 }
 
 #[derive(Debug)]
@@ -99,6 +103,8 @@ pub(super) enum Queued {
     Step(Format),
     /// What the node need not be asked.
     Local(Box<Local>),
+    /// A script, and the database in which it begins.
+    Script(Db, Box<ScriptCall>),
 }
 
 impl Collected {
@@ -162,6 +168,11 @@ impl Collected {
         match action {
             // What it depends on is not known yet.
             Action::Transaction(Exec(_)) if self.watches_asked > 0 => Some(RequestKind::Alone),
+            Action::Transaction(Exec(_))
+                if self.queue.as_ref().is_some_and(|it| it.has_scripts) =>
+            {
+                Some(RequestKind::Alone)
+            }
             Action::Transaction(Exec(_)) => self.is_for_the_log().then_some(RequestKind::Write),
             _ if self.is_queueing() => None,
             Action::Store { request, .. } => Some(RequestKind::of(request)),

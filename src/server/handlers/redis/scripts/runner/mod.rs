@@ -7,24 +7,28 @@
 //! An entry may still do nothing, for instance because its session has expired. So a script watches the
 //! keys that it took from unapplied entries, and runs again if they have turned out differently.
 //!
+//! The scripts of one connection may be pipelined. One that a later one has overtaken fails as not done
+//! instead of running again.
+//!
 //! Each turn runs one batch of bounded length, and then the deferred writes follow.
 
 mod older_leader;
 
-use super::attempt::{Attempt, AttemptId, ScriptEnd};
+use super::attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site};
 use crate::config::Config;
-use crate::kv::{Answer, Failure, FailureCode, Found, Outcome, ReadOp, Request, WATCHED_KEYS_MAX};
+use crate::kv::{
+    Answer, Failure, FailureCode, Found, Key, Outcome, ReadOp, Request, STEPS_MAX, Store,
+    WATCHED_KEYS_MAX,
+};
 use crate::node::{Node, ScriptRequest, ScriptSite, Ticket};
 use crate::protocol::binary::scripts::{Call, UNKNOWN_SCRIPT, to_outcome};
-use crate::protocol::redis::resp::Version;
-use crate::protocol::redis::{Published, Reply, answer_to_resp};
+use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
 use crate::raft::{Index, NodeId, Term, number};
-use crate::script::{Scripts, Unapplied};
+use crate::script::{Scripts, Seen, Unapplied};
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::util::stamp::unix_time;
 use older_leader::CatchUp;
 use std::collections::{BTreeMap, VecDeque};
-use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// Replies, messages and values of the scripts that wait for their entries. Beyond it, no script begins.
@@ -49,7 +53,7 @@ struct Job {
     arrived: Instant,
     runs: u32,
     /// Under an older leader: the keys that its last run has used.
-    keys: Vec<Rc<[u8]>>,
+    keys: Vec<Key>,
 }
 
 /// A script has run, and waits for the node's answer.
@@ -57,7 +61,7 @@ struct Job {
 struct InFlight {
     job: Job,
     end: ScriptEnd,
-    version: Version,
+    form: ReplyForm,
     bytes: usize,
     awaits: Awaited,
 }
@@ -78,6 +82,14 @@ pub struct ScriptRunner {
     in_flight_bytes: usize,
     last_ticket: Ticket,
     unapplied: Unapplied,
+    /// The time of the newest entry that a script has made, in milliseconds of Unix time.
+    stamp_ms: u64,
+    scratch: Store,
+    /// The newest pipelined script of each [`ScriptRequest::source`], while older ones are in flight.
+    pipelined: BTreeMap<(Option<NodeId>, u64), Ticket>,
+    /// Pipelined scripts wait for this one. It is the newest whose entry may do nothing, or whose
+    /// messages they could overtake.
+    barrier: Ticket,
     /// Where scripts ran in the last turn.
     site: ScriptSite,
     catch_up: Option<CatchUp>,
@@ -98,6 +110,10 @@ impl ScriptRunner {
             in_flight_bytes: 0,
             last_ticket: FIRST_TICKET,
             unapplied: Unapplied::default(),
+            stamp_ms: 0,
+            scratch: Store::scratch(),
+            pipelined: BTreeMap::new(),
+            barrier: FIRST_TICKET,
             site: ScriptSite::Elsewhere,
             catch_up: None,
             paused_until: None,
@@ -148,14 +164,14 @@ impl ScriptRunner {
         let (began, mut published) = (Instant::now(), Vec::new());
         let new = |request| Job { request, arrived: began, runs: 0, keys: Vec::new() };
         self.queue.extend(context.node.take_scripts().into_iter().map(new));
-        self.follow(context.node.script_site());
+        self.follow(context.node);
         self.expire(context.node, began);
         self.paused_until = self.paused_until.filter(|until| began < *until);
         let until = began + self.tick / 2;
         match self.site {
             ScriptSite::Elsewhere => {
                 context.node.release_writes();
-                self.queue.drain(..).for_each(|job| context.node.reroute_script(job.request));
+                context.node.reroute_scripts(self.queue.drain(..).map(|job| job.request).collect());
                 return published;
             }
             _ if self.queue.is_empty() || self.paused_until.is_some() => {
@@ -181,7 +197,8 @@ impl ScriptRunner {
     }
 
     /// If leadership has changed, a read may wait for entries that are gone. Its script starts over.
-    fn follow(&mut self, site: ScriptSite) {
+    fn follow(&mut self, node: &mut Node) {
+        let site = node.script_site();
         if std::mem::replace(&mut self.site, site) == site {
             return;
         }
@@ -191,7 +208,7 @@ impl ScriptRunner {
         let reads: Vec<Ticket> = self.in_flight.iter().filter(is_read).map(|(id, _)| *id).collect();
         for ticket in reads {
             let script = self.land(ticket).expect("it was just seen");
-            self.requeue(script.job);
+            self.run_again(ticket, script.job, node);
         }
     }
 
@@ -202,10 +219,17 @@ impl ScriptRunner {
         }
     }
 
-    /// Whether the result of every entry in the log is known.
+    /// Whether the result of every entry in the log is known, and the time with which the next one
+    /// will be applied. After the clock has stepped back, that depends on the unapplied entries.
     fn knows_log(&self, node: &Node) -> bool {
         let last = node.raft().log().last();
-        node.machine().applied() == last.index || self.unapplied.reaches(last)
+        let is_known = self.unapplied.reaches(last) && self.stamp_ms <= node.now_ms();
+        (node.machine().applied() == last.index || is_known) && !node.machine().is_applying()
+    }
+
+    fn forget_applied(&mut self, node: &mut Node) {
+        self.unapplied.look(node.raft().term(), node.machine().applied());
+        self.unapplied.discarded.drain(..).for_each(|it| node.discard_collection(it));
     }
 
     fn has_capacity(&self) -> bool {
@@ -214,7 +238,10 @@ impl ScriptRunner {
 
     /// The place in the queue of the script to run next.
     fn next(&self, is_backlogged: &dyn Fn(NodeId) -> bool) -> Option<usize> {
-        self.queue.iter().position(|job| !job.request.peer().is_some_and(is_backlogged))
+        let at =
+            self.queue.iter().position(|job| !job.request.peer().is_some_and(is_backlogged))?;
+        let is_pipelined = Call::is_pipelined(&self.queue[at].request.call);
+        (!is_pipelined || !self.in_flight.contains_key(&self.barrier)).then_some(at)
     }
 
     fn run_batch(
@@ -224,7 +251,9 @@ impl ScriptRunner {
         context: &mut RunnerContext<'_>,
         published: &mut Vec<Published>,
     ) {
-        self.unapplied.look(term, context.node.machine().applied());
+        self.forget_applied(context.node);
+        let oldest = self.in_flight.first_key_value().map_or(Ticket::MAX, |(ticket, _)| *ticket);
+        self.pipelined.retain(|_, newest| *newest > oldest);
         self.unapplied.revision_offset = context.node.machine().revision_of(0);
         while self.has_capacity()
             && self.knows_log(context.node)
@@ -244,38 +273,49 @@ impl ScriptRunner {
         context: &mut RunnerContext<'_>,
     ) -> Vec<Published> {
         let bytes = job.request.call.clone();
-        let Some((job, call, mut attempt)) = begin(job, &bytes, Some(&self.unapplied), context)
-        else {
+        let Some((job, call, mut attempt)) = self.begin(job, &bytes, context) else {
             return Vec::new();
         };
-        let node = &mut *context.node;
-        if attempt.seen.is_empty() && !attempt.needs_entry(&call) {
-            return finish(node, job, attempt.end);
-        }
-        let is_unapplied = |(key, _): &&(Rc<[u8]>, Index)| self.unapplied.get(key).is_some();
-        let watched: Vec<_> = attempt.seen.iter().filter(is_unapplied).cloned().collect();
-        if watched.len() > WATCHED_KEYS_MAX {
-            // Once the log is applied, it needs to watch nothing.
+        let (node, needs_entry) = (&mut *context.node, attempt.needs_entry(&call));
+        if must_see_applied_log(&attempt, needs_entry) {
             self.unapplied.distrust();
             self.requeue(job);
             return Vec::new();
         }
+        let has_read = !attempt.effects.seen.is_empty() || attempt.effects.has_searched;
+        if !has_read && !needs_entry && !call.is_pipelined {
+            return finish(node, job, attempt.end);
+        }
         let (ticket, size, last) = (self.next_ticket(), attempt.bytes(), node.raft().log().last());
-        let awaits = if attempt.needs_entry(&call) {
-            let id = attempt_id(node, ticket);
-            node.propose_for_script(ticket, attempt.command(&call, id, &watched, node));
-            if node.raft().log().last() != last {
-                self.unapplied.add(last.index + 1, std::mem::take(&mut attempt.written));
+        if call.is_pipelined {
+            self.pipelined.insert(job.request.source(), ticket);
+        }
+        if call.request.is_some() || (!needs_entry && !attempt.end.published.is_empty()) {
+            self.barrier = ticket;
+        }
+        let awaits = if needs_entry {
+            let id = call.request.map(|_| attempt_id(node, ticket));
+            let command = attempt.command(&call, id.unwrap_or_default(), is_unapplied, node);
+            node.propose_for_script(ticket, command);
+            // What a flush has deleted is not among the written keys.
+            if node.raft().log().last() != last && !attempt.effects.has_flushed {
+                let written = std::mem::take(&mut attempt.effects.written);
+                self.unapplied.add_written(last.index + 1, written);
+                self.stamp_ms = node.now_ms();
             }
-            Awaited::Entry(call.request.map(|_| id))
+            Awaited::Entry(id)
         } else {
-            let after = if watched.is_empty() { 0 } else { last.index };
-            let (keys, versions) = watched.into_iter().unzip();
-            node.read_for_script(ticket, Request::Read(ReadOp::Versions(keys)), after);
+            let watched = || attempt.effects.seen.iter().filter(|seen| seen.is_unapplied);
+            let db = watched().next().map(|seen| seen.db);
+            let after = if db.is_some() || call.is_pipelined { last.index } else { 0 };
+            let (keys, versions) = watched().map(|seen| (seen.key.share(), seen.version)).unzip();
+            let scope = Scope { db: db.unwrap_or(0), ..Scope::default() };
+            let read = Request::Read(scope.read_here(ReadOp::Versions(keys)));
+            node.read_for_script(ticket, read, after);
             Awaited::Read { term, versions }
         };
-        let (end, version) = (attempt.end, call.version);
-        self.launch(ticket, InFlight { job, end, version, bytes: size, awaits });
+        let (end, form) = (attempt.end, ReplyForm::of(&call));
+        self.launch(ticket, InFlight { job, end, form, bytes: size, awaits });
         Vec::new()
     }
 
@@ -301,9 +341,18 @@ impl ScriptRunner {
         self.queue.insert(at, job);
     }
 
+    /// The run with this ticket has had no effect.
+    fn run_again(&mut self, ticket: Ticket, job: Job, node: &mut Node) {
+        if self.pipelined.get(&job.request.source()).is_some_and(|newest| *newest > ticket) {
+            return refuse(node, job, "the script would have to run again, after a later one");
+        }
+        self.requeue(job);
+    }
+
     /// The node has answered a request of the runner. Returns the messages of a script that has ended.
     pub fn answer(&mut self, ticket: Ticket, answer: Answer, node: &mut Node) -> Vec<Published> {
-        let Some(InFlight { job, end, version, awaits, .. }) = self.land(ticket) else {
+        self.forget_applied(node);
+        let Some(InFlight { job, end, form, awaits, .. }) = self.land(ticket) else {
             self.caught_up(ticket, answer, node);
             return Vec::new();
         };
@@ -319,8 +368,8 @@ impl ScriptRunner {
                 Some(end)
             }
             (Awaited::Entry(id), Answer::Written { outcome, .. }) => {
-                let remembered = id.and_then(|id| end.in_session(id, outcome, version));
-                Some(remembered.unwrap_or_else(|| in_resp(&answer, version)))
+                let remembered = id.and_then(|id| end.in_session(id, outcome, form));
+                Some(remembered.unwrap_or_else(|| in_resp(&answer, form)))
             }
             (Awaited::Entry(_), _) => {
                 node.answer_script(job.request, answer);
@@ -330,39 +379,60 @@ impl ScriptRunner {
         let Some(end) = end else {
             // The scripts behind it may have built on it, and further ones must not build on those.
             self.unapplied.distrust();
-            self.requeue(job);
+            self.run_again(ticket, job, node);
             return Vec::new();
         };
         finish(node, job, end)
     }
+
+    /// Runs the script of a job, whose call has these bytes. `None`: it has not run, and is answered.
+    fn begin<'a>(
+        &mut self,
+        mut job: Job,
+        bytes: &'a [u8],
+        context: &mut RunnerContext<'_>,
+    ) -> Option<(Job, Call<'a>, Attempt)> {
+        let node = &mut *context.node;
+        if node.is_abandoned(&job.request) {
+            refuse(node, job, "the connection to the node that forwarded the script was lost");
+            return None;
+        }
+        if job.runs >= SCRIPT_RUNS_MAX {
+            refuse(node, job, "the keys of the script are being changed by others all the time");
+            return None;
+        }
+        job.runs += 1;
+        let seed = self.next_ticket().rotate_left(32) ^ node.now_ms();
+        let unapplied = matches!(self.site, ScriptSite::Leader(_)).then_some(&self.unapplied);
+        let (scripts, pubsub, scratch) = (&mut *context.scripts, context.pubsub, &mut self.scratch);
+        let site = Site { node, unapplied, scripts, pubsub, scratch, seed };
+        let answer = match Call::decode(bytes) {
+            Ok(call) => match Attempt::run(&call, site) {
+                Some(attempt) => return Some((job, call, attempt)),
+                None => written(node, UNKNOWN_SCRIPT),
+            },
+            Err(malformed) => {
+                failed(FailureCode::Malformed, format!("{malformed}; nothing was done"))
+            }
+        };
+        node.answer_script(job.request, answer);
+        None
+    }
 }
 
-/// Runs the script of a job, whose call has these bytes. `None`: it has not run, and is answered.
-fn begin<'a>(
-    mut job: Job,
-    bytes: &'a [u8],
-    unapplied: Option<&Unapplied>,
-    context: &mut RunnerContext<'_>,
-) -> Option<(Job, Call<'a>, Attempt)> {
-    let node = &mut *context.node;
-    if node.is_abandoned(&job.request) {
-        refuse(node, job, "the connection to the node that forwarded the script was lost");
-        return None;
-    }
-    if job.runs >= SCRIPT_RUNS_MAX {
-        refuse(node, job, "the keys of the script are being changed by others all the time");
-        return None;
-    }
-    job.runs += 1;
-    let answer = match Call::decode(bytes) {
-        Ok(call) => match Attempt::run(&call, node, unapplied, context.scripts, context.pubsub) {
-            Some(attempt) => return Some((job, call, attempt)),
-            None => written(node, UNKNOWN_SCRIPT),
-        },
-        Err(malformed) => failed(FailureCode::Malformed, format!("{malformed}; nothing was done")),
-    };
-    node.answer_script(job.request, answer);
-    None
+fn is_unapplied(seen: &Seen) -> bool {
+    seen.is_unapplied
+}
+
+/// Whether one entry, or one read, cannot check all that the attempt has taken from unapplied entries.
+/// Once the log is applied, it needs to check nothing.
+fn must_see_applied_log(attempt: &Attempt, needs_entry: bool) -> bool {
+    let watched = || attempt.effects.seen.iter().filter(|seen| seen.is_unapplied);
+    let first_db = watched().next().map(|seen| seen.db);
+    let (count, steps) = (watched().count(), attempt.effects.steps.steps().count());
+    attempt.effects.needs_applied_log
+        || count > WATCHED_KEYS_MAX.min(STEPS_MAX.saturating_sub(steps))
+        || (!needs_entry && watched().any(|seen| Some(seen.db) != first_db))
 }
 
 /// Answers a script that has taken effect. Returns its messages.
@@ -385,10 +455,11 @@ fn failed(code: FailureCode, message: String) -> Answer {
 }
 
 /// The state machine has refused the entry, or the session remembers another kind of request.
-fn in_resp(answer: &Answer, version: Version) -> ScriptEnd {
+fn in_resp(answer: &Answer, form: ReplyForm) -> ScriptEnd {
+    let version = if let ReplyForm::Resp(version) = form { version } else { Default::default() };
     let mut reply = Vec::new();
     answer_to_resp(answer, Reply { version, ..Reply::default() }, &mut reply);
-    ScriptEnd::of_reply(reply)
+    ScriptEnd::of_reply(form.of_resp(reply))
 }
 
 /// The ticket tells two attempts apart that a coarse clock does not.

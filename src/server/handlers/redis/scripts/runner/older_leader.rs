@@ -6,13 +6,12 @@
 //! has changed one of them, the script runs again in the next round. Of the scripts with a key in
 //! common, only the oldest takes part in a round, so they take turns.
 
-use super::{Awaited, InFlight, Job, RunnerContext, ScriptRunner, attempt_id, begin, finish};
-use crate::kv::{Answer, ReadOp, Request};
+use super::{Awaited, InFlight, Job, ReplyForm, RunnerContext, ScriptRunner, attempt_id, finish};
+use crate::kv::{Answer, Key, ReadOp, Request};
 use crate::node::{Node, Routing, Ticket};
 use crate::protocol::redis::Published;
 use crate::raft::Index;
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::time::Instant;
 
 /// No client has this number.
@@ -29,7 +28,9 @@ pub(super) struct CatchUp {
 
 impl CatchUp {
     fn is_done(&self, node: &Node) -> bool {
-        node.has_state() && self.index.is_some_and(|index| index <= node.machine().applied())
+        node.has_state()
+            && !node.machine().is_applying()
+            && self.index.is_some_and(|index| index <= node.machine().applied())
     }
 }
 
@@ -71,30 +72,30 @@ impl ScriptRunner {
     fn run_at_follower(
         &mut self,
         job: Job,
-        written: &mut BTreeSet<Rc<[u8]>>,
+        written: &mut BTreeSet<Key>,
         context: &mut RunnerContext<'_>,
     ) -> Vec<Published> {
         let bytes = job.request.call.clone();
-        let Some((mut job, call, attempt)) = begin(job, &bytes, None, context) else {
+        let Some((mut job, call, attempt)) = self.begin(job, &bytes, context) else {
             return Vec::new();
         };
         let node = &mut *context.node;
         if !attempt.needs_entry(&call) {
             return finish(node, job, attempt.end);
         }
-        job.keys = attempt.seen.iter().map(|(key, _)| Rc::clone(key)).collect();
+        job.keys = attempt.effects.seen.iter().map(|seen| seen.key.clone()).collect();
         if job.uses_any(written) {
             self.queue.push_back(job);
             return Vec::new();
         }
-        written.extend(attempt.written.iter().map(|(key, _)| Rc::clone(key)));
+        written.extend(attempt.effects.written.iter().map(|(_, key, _)| key.clone()));
         let ticket = self.next_ticket();
         let id = attempt_id(node, ticket);
-        let command = attempt.command(&call, id, &attempt.seen, node);
+        let command = attempt.command(&call, id, |_| true, node);
         node.request(ticket, Request::Write { command }, job.request.routing());
-        let (awaits, version) = (Awaited::Entry(call.request.map(|_| id)), call.version);
+        let (awaits, form) = (Awaited::Entry(call.request.map(|_| id)), ReplyForm::of(&call));
         let bytes = attempt.bytes();
-        self.launch(ticket, InFlight { job, bytes, end: attempt.end, version, awaits });
+        self.launch(ticket, InFlight { job, bytes, end: attempt.end, form, awaits });
         Vec::new()
     }
 
@@ -115,7 +116,7 @@ impl ScriptRunner {
 }
 
 impl Job {
-    fn uses_any(&self, keys: &BTreeSet<Rc<[u8]>>) -> bool {
+    fn uses_any(&self, keys: &BTreeSet<Key>) -> bool {
         self.keys.iter().any(|key| keys.contains(key))
     }
 }

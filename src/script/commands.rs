@@ -1,0 +1,208 @@
+//! The commands of one script: from their words to operations on the scratch, and to their replies.
+
+use super::scratch::{HasTime, NOT_ALLOWED, Scratch};
+use crate::kv::redis::Db;
+use crate::kv::{
+    Command, Found, Outcome, Range, ReadOp, Request, StepOutcome, TransactionStep, WriteOp,
+};
+use crate::protocol::redis::resp::{
+    Version, error_reply, put_array, put_bulk, put_integer, put_simple,
+};
+use crate::protocol::redis::{self, Action, Call, Edited, Flag, Format, Local, Scope, Shape, Spec};
+
+/// Most replies need no more, in bytes.
+const REPLY_CAPACITY_BYTES: usize = 64;
+
+const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";
+
+/// What a script asks of the node besides keys.
+pub trait Host {
+    /// Whether the client may send a command. The error is the reply.
+    fn permit(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Result<(), String>;
+    /// The same for any command of the table, also one that has no [`Spec`]. A host that only implements
+    /// [`Host::permit`] refuses those.
+    fn permit_words(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        self.permit(redis::look_up(words)?, words)
+    }
+    /// How many clients of this node get messages of a channel.
+    fn listeners(&mut self, channel: &[u8]) -> usize;
+}
+
+/// The same for a command that was looked up already.
+pub(crate) trait CallHost {
+    fn permit(&mut self, call: &Call<'_>) -> Result<(), String>;
+    /// Only asks. A refusal is not logged.
+    fn is_permitted(&mut self, call: &Call<'_>) -> bool;
+    fn listeners(&mut self, channel: &[u8]) -> usize;
+}
+
+impl CallHost for &mut dyn Host {
+    fn permit(&mut self, call: &Call<'_>) -> Result<(), String> {
+        self.permit_words(call.words)
+    }
+
+    fn is_permitted(&mut self, call: &Call<'_>) -> bool {
+        self.permit_words(call.words).is_ok()
+    }
+
+    fn listeners(&mut self, channel: &[u8]) -> usize {
+        Host::listeners(*self, channel)
+    }
+}
+
+pub(super) struct Commands<'a, 'b> {
+    pub scratch: &'a mut Scratch<'b>,
+    pub host: &'a mut dyn CallHost,
+    /// `SELECT` changes it until the script ends.
+    pub db: Db,
+    pub may_write: bool,
+}
+
+impl Commands<'_, '_> {
+    /// The reply to a command, in the version of RESP that the script has chosen.
+    pub fn execute(&mut self, words: &[&[u8]], version: Version, has_time: HasTime<'_>) -> Vec<u8> {
+        self.try_execute(words, version, has_time).unwrap_or_else(|error| error_reply(&error))
+    }
+
+    /// The result of `redis.acl_check_cmd`, as a reply.
+    pub fn check(&mut self, words: &[&[u8]]) -> Vec<u8> {
+        match Call::new(words) {
+            Ok(call) if self.host.is_permitted(&call) => b"#t\r\n".to_vec(),
+            Ok(_) => b"#f\r\n".to_vec(),
+            Err(_) if redis::find(words[0]).is_none() => {
+                error_reply("ERR Invalid command passed to redis.acl_check_cmd()")
+            }
+            Err(_) => error_reply("ERR Wrong number of args for redis.acl_check_cmd()"),
+        }
+    }
+
+    fn try_execute(
+        &mut self,
+        words: &[&[u8]],
+        version: Version,
+        has_time: HasTime<'_>,
+    ) -> Result<Vec<u8>, String> {
+        let call = Call::new(words).map_err(|error| in_words_of_scripts(words, error))?;
+        self.host.permit(&call)?;
+        let scope =
+            Scope { db: self.db, version, support: self.scratch.support(), ..Scope::default() };
+        let action = call.action_in(scope, &self.scratch.setting.limits);
+        if !call.is_allowed_in_scripts() {
+            let Action::Local(Local::Error(error)) = action else {
+                return Err(NOT_ALLOWED.to_owned());
+            };
+            return Err(error);
+        }
+        if !self.may_write && call.row.has(Flag::Write) {
+            return Err(READ_ONLY.to_owned());
+        }
+        let (outcome, format) = match action {
+            // As a step, `GET` reads a list of one value.
+            Action::Store { request: request @ Request::Get { .. }, format: Format::Shape(_) } => {
+                (self.ask(request, has_time)?, Shape::First.into())
+            }
+            Action::Store { request, format } => (self.ask(request, has_time)?, format),
+            // A cursor would have to outlive the script, so the first page has all keys.
+            Action::Scan { cursor: 0, range, only } => {
+                let op =
+                    scope.read_keys(ReadOp::Range(Range { keys_max: u32::MAX, ..range }), only);
+                (self.ask(Request::Read(op), has_time)?, Shape::Page(0).into())
+            }
+            Action::Scan { .. } => return Err("ERR invalid cursor".to_owned()),
+            Action::Edit(edit) => {
+                call.keys().try_for_each(|key| self.scratch.keys.see(0, key).map(drop))?;
+                return self.edit(&edit, has_time);
+            }
+            Action::Local(local) => return self.answer_locally(local),
+            Action::Script(_) | Action::Transaction(_) => return Err(NOT_ALLOWED.to_owned()),
+        };
+        if matches!(format, Format::Shape(Shape::Plain))
+            && let StepOutcome::Found(Found::Etcd(Ok(reply))) = outcome
+        {
+            return Ok(reply);
+        }
+        let mut reply = Vec::with_capacity(REPLY_CAPACITY_BYTES);
+        format.put_step(&outcome, version, &mut reply);
+        Ok(reply)
+    }
+
+    fn ask(&mut self, request: Request, has_time: HasTime<'_>) -> Result<StepOutcome, String> {
+        let op = match request {
+            Request::Get { key } => ReadOp::Values(vec![key]),
+            Request::Read(op) => op,
+            Request::Digest => ReadOp::Digest,
+            Request::Write { .. } if !self.may_write => return Err(READ_ONLY.to_owned()),
+            Request::Write { command } => {
+                return self.scratch.execute(&operation(&command)?.into(), command.len(), has_time);
+            }
+            Request::Member(_) | Request::Backup(_) | Request::Lease(_) => {
+                return Err(NOT_ALLOWED.to_owned());
+            }
+        };
+        self.scratch.execute(&TransactionStep::Read(op), 0, has_time)
+    }
+
+    /// Below feature level 7: a command that reads first, and then writes what follows from that. Its
+    /// replies are the same in both versions of RESP.
+    fn edit(&mut self, edit: &redis::Edit, has_time: HasTime<'_>) -> Result<Vec<u8>, String> {
+        let limits = &{ self.scratch.setting.limits };
+        let Request::Write { command } = edit.read(limits) else {
+            unreachable!("it reads in a transaction")
+        };
+        let Outcome::Transaction(Some(read)) = self.scratch.apply(operation(&command)?) else {
+            unreachable!("it watches no key")
+        };
+        match edit.go_on(&read, limits)? {
+            Edited::Reply(reply) => Ok(reply),
+            Edited::Write { request, reply } => self.ask(request, has_time).map(|_| reply),
+        }
+    }
+
+    /// These replies, too, are the same in both versions.
+    fn answer_locally(&mut self, local: Local) -> Result<Vec<u8>, String> {
+        let mut reply = Vec::new();
+        match local {
+            Local::Ok => put_simple(&mut reply, "OK"),
+            Local::Select(db) => {
+                self.db = db;
+                put_simple(&mut reply, "OK");
+            }
+            Local::Error(error) => return Err(error),
+            Local::Ping(None) => put_simple(&mut reply, "PONG"),
+            Local::Ping(Some(message)) | Local::Echo(message) => put_bulk(&mut reply, &message),
+            Local::Publish { .. } if !self.may_write => return Err(READ_ONLY.to_owned()),
+            Local::Publish { channel, message } => {
+                self.scratch.count_published(channel.len() + message.len())?;
+                put_integer(&mut reply, self.host.listeners(&channel) as i64);
+                self.scratch.publish((channel, message));
+            }
+            Local::Time => {
+                let now_ms = self.scratch.setting.now_ms;
+                put_array(&mut reply, 2);
+                put_bulk(&mut reply, (now_ms / 1000).to_string().as_bytes());
+                put_bulk(&mut reply, (now_ms % 1000 * 1000).to_string().as_bytes());
+            }
+            // The others need the client's connection or its node.
+            _ => return Err(NOT_ALLOWED.to_owned()),
+        }
+        Ok(reply)
+    }
+}
+
+/// Redis has other texts for these two errors if a script makes them.
+fn in_words_of_scripts(words: &[&[u8]], error: String) -> String {
+    match redis::find(words[0]) {
+        None => "ERR Unknown Redis command called from script".to_owned(),
+        Some(row) if !row.arity.allows(words.len() - 1) => {
+            "ERR Wrong number of args calling Redis command from script".to_owned()
+        }
+        Some(_) => error,
+    }
+}
+
+fn operation(command: &[u8]) -> Result<WriteOp<'_>, String> {
+    match Command::decode(command) {
+        Ok(Command::Write { request: None, op }) => Ok(op),
+        _ => Err(NOT_ALLOWED.to_owned()),
+    }
+}

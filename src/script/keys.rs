@@ -1,0 +1,362 @@
+//! The keys that a script sees. A store of its own adopts each key on its first use, from the unapplied
+//! entries or else from the applied state. That copies nothing, because values and collections are
+//! shared until somebody changes them.
+
+use super::Unapplied;
+use crate::kv::collections::Type;
+use crate::kv::redis::{Db, Keyspace, Reading, WOULD_WRITE};
+use crate::kv::{Budget, Failure, Found, Held, Item, Key, Range, ReadOp, Store, Value};
+use crate::raft::Index;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// No log gets so far.
+pub(super) const SCRATCH_INDEX: Index = 1 << 62;
+/// The most keys that one script may use.
+const SCRIPT_KEYS_MAX: usize = 16 * 1024;
+/// So many keys are found faster in a list than in a map.
+const FEW_KEYS: usize = 16;
+
+const NOT_READ: &str = "ERR the key was not read yet; the script runs again";
+const NO_SEARCH: &str = "ERR a script cannot search for keys under this leader; nothing was done";
+
+/// Where the items of the keys are.
+#[derive(Debug, Clone, Copy)]
+pub enum KnownKeys<'a> {
+    /// The state of this node, and what will change soon.
+    All { store: &'a Store, unapplied: Option<&'a Unapplied> },
+    /// Only these strings of database 0 are known. A script that uses other keys ends with
+    /// [`super::Ran::Needs`].
+    Only(&'a BTreeMap<Rc<[u8]>, Option<Item>>),
+}
+
+/// A key that was used.
+#[derive(Debug)]
+pub(crate) struct Seen {
+    pub db: Db,
+    pub key: Key,
+    /// The index of its last change before the script; 0 if it did not exist.
+    pub version: Index,
+    /// An entry that is not applied yet has written it.
+    pub is_unapplied: bool,
+    /// The same as `version`, after the newest command.
+    latest: Index,
+    /// The length of the string that the script has put there, in bytes.
+    own_bytes: usize,
+    /// [`Checkpoint::saved`] has it.
+    is_saved: bool,
+}
+
+/// A key, and what it holds after a script.
+pub(crate) type Written = (Db, Key, Held);
+
+/// What undoes the present script. Keys that it was the first to use are simply adopted again.
+#[derive(Default)]
+struct Checkpoint {
+    seen: usize,
+    flushed: u16,
+    saved: Vec<(usize, Held)>,
+}
+
+pub(super) struct Keys<'a> {
+    known: KnownKeys<'a>,
+    pub store: &'a mut Store,
+    /// Of the present command. All are later than those of the log.
+    pub index: Index,
+    /// The present command is a read.
+    pub is_read: bool,
+    seen: Vec<Seen>,
+    /// The places of those after the first [`FEW_KEYS`].
+    places: BTreeMap<(Db, Key), usize>,
+    seen_bytes: usize,
+    seen_bytes_max: usize,
+    /// The places of the keys that the present command may change.
+    touched: Vec<usize>,
+    /// One bit for each database that was emptied.
+    flushed: u16,
+    checkpoint: Checkpoint,
+    pub missing: Vec<Rc<[u8]>>,
+    /// Why a command was last refused a key.
+    pub refusal: Option<String>,
+    pub has_searched: bool,
+    /// A search has met unapplied entries, so this run does not count.
+    pub needs_applied_log: bool,
+}
+
+impl<'a> Keys<'a> {
+    /// `store` is empty, and [`Keys::finish`] empties it again.
+    pub fn new(known: KnownKeys<'a>, store: &'a mut Store, seen_bytes_max: usize) -> Self {
+        Keys {
+            known,
+            store,
+            index: SCRATCH_INDEX,
+            is_read: false,
+            seen: Vec::new(),
+            places: BTreeMap::new(),
+            seen_bytes: 0,
+            seen_bytes_max,
+            touched: Vec::new(),
+            flushed: 0,
+            checkpoint: Checkpoint::default(),
+            missing: Vec::new(),
+            refusal: None,
+            has_searched: false,
+            needs_applied_log: false,
+        }
+    }
+
+    /// What is dropped here was either made by the script, within its time, or has other owners.
+    pub fn finish(self) -> (Vec<Seen>, Vec<Written>) {
+        let mut written = Vec::new();
+        for Seen { db, key, version, latest, .. } in &self.seen {
+            let held = self.store.database_mut(*db).take_held(key);
+            if latest != version {
+                written.push((*db, key.clone(), held));
+            }
+        }
+        self.store.tidy_scratch(self.seen.len());
+        (self.seen, written)
+    }
+
+    pub fn has_flushed(&self) -> bool {
+        self.flushed != 0
+    }
+
+    fn is_flushed(&self, db: Db) -> bool {
+        self.flushed & (1 << db) != 0
+    }
+
+    fn place(&self, db: Db, key: &[u8]) -> Option<usize> {
+        let mut few = self.seen.iter().take(FEW_KEYS);
+        let of_map = || (!self.places.is_empty()).then(|| self.places.get(&(db, key.into())));
+        few.position(|seen| seen.db == db && *seen.key == *key).or_else(|| of_map()?.copied())
+    }
+
+    /// What the key holds outside, and whether an unapplied entry says so.
+    fn look_up(&mut self, db: Db, key: &[u8]) -> Result<(Held, bool), String> {
+        match self.known {
+            KnownKeys::All { store, unapplied } => {
+                Ok(match unapplied.and_then(|unapplied| unapplied.held(db, key)) {
+                    Some(held) => (held.clone(), true),
+                    None => (store.database(db).map_or(Held::NOTHING, |it| it.held(key)), false),
+                })
+            }
+            KnownKeys::Only(_) if db != 0 => Err("ERR only database 0 is known".to_owned()),
+            KnownKeys::Only(items) => match items.get(key) {
+                Some(item) => Ok((Held::Item(item.clone()), false)),
+                None => {
+                    self.missing.push(key.into());
+                    Err(NOT_READ.to_owned())
+                }
+            },
+        }
+    }
+
+    /// Adopts a key before its first use. Returns its place.
+    pub fn see(&mut self, db: Db, key: &[u8]) -> Result<usize, String> {
+        if let Some(place) = self.place(db, key) {
+            return Ok(place);
+        }
+        let (place, bytes_max) = (self.seen.len(), self.seen_bytes_max);
+        if place >= SCRIPT_KEYS_MAX || self.seen_bytes + key.len() > bytes_max {
+            return Err(format!(
+                "ERR a script may use {SCRIPT_KEYS_MAX} keys, of {bytes_max} bytes in all"
+            ));
+        }
+        let (held, is_unapplied) = self.look_up(db, key)?;
+        let (key, version) = (Key::from(key), held.modified());
+        self.seen_bytes += key.len();
+        if place >= FEW_KEYS {
+            self.places.insert((db, key.clone()), place);
+        }
+        let (latest, own_bytes, is_saved) = (0, 0, false);
+        self.seen.push(Seen { db, key, version, is_unapplied, latest, own_bytes, is_saved });
+        if !self.is_flushed(db) {
+            self.put(place, held);
+        }
+        Ok(place)
+    }
+
+    /// The key at this place is not in the store.
+    fn put(&mut self, place: usize, held: Held) {
+        let seen = &mut self.seen[place];
+        seen.latest = held.modified();
+        self.store.database_mut(seen.db).adopt_held(&seen.key, held);
+    }
+
+    /// The same as [`Keys::see`] for a key that the present command may change.
+    pub fn touch(&mut self, db: Db, key: &[u8]) -> Result<(), String> {
+        self.see(db, key).map(|place| self.touch_at(place))
+    }
+
+    fn touch_at(&mut self, place: usize) {
+        let seen = &mut self.seen[place];
+        if place < self.checkpoint.seen && !std::mem::replace(&mut seen.is_saved, true) {
+            self.checkpoint.saved.push((place, self.store.database_mut(seen.db).held(&seen.key)));
+        }
+        if self.touched.last() != Some(&place) {
+            self.touched.push(place);
+        }
+    }
+
+    /// The present command empties this database.
+    pub fn touch_all(&mut self, db: Db) {
+        self.flushed |= 1 << db;
+        for place in 0..self.seen.len() {
+            if self.seen[place].db == db {
+                self.touch_at(place);
+            }
+        }
+    }
+
+    /// Ends a command. Returns whether it has changed a key, and by how many bytes strings have grown.
+    pub fn settle(&mut self) -> (bool, usize) {
+        let (mut is_changed, mut grown_bytes) = (false, 0);
+        for place in self.touched.drain(..) {
+            let seen = &mut self.seen[place];
+            let store = self.store.database_mut(seen.db);
+            let (latest, bytes) = match store.item(&seen.key) {
+                Some(item) => (item.modified, item.value.len()),
+                None => (store.modified(&seen.key), 0),
+            };
+            if std::mem::replace(&mut seen.latest, latest) != latest {
+                is_changed = true;
+                grown_bytes += bytes.saturating_sub(std::mem::replace(&mut seen.own_bytes, bytes));
+            }
+        }
+        (is_changed, grown_bytes)
+    }
+
+    /// A script begins.
+    pub fn set_checkpoint(&mut self) {
+        for (place, _) in self.checkpoint.saved.drain(..) {
+            self.seen[place].is_saved = false;
+        }
+        (self.checkpoint.seen, self.checkpoint.flushed) = (self.seen.len(), self.flushed);
+    }
+
+    /// Undoes what it has written. Its keys still count as seen, because its error depends on them.
+    pub fn roll_back(&mut self) {
+        self.touched.clear();
+        self.flushed = self.checkpoint.flushed;
+        for (place, held) in std::mem::take(&mut self.checkpoint.saved) {
+            self.seen[place].is_saved = false;
+            self.replace(place, held);
+        }
+        for place in self.checkpoint.seen..self.seen.len() {
+            let (db, key) = (self.seen[place].db, self.seen[place].key.clone());
+            let (held, _) = self.look_up(db, &key).expect("it was found before");
+            self.replace(place, if self.is_flushed(db) { Held::NOTHING } else { held });
+        }
+    }
+
+    fn replace(&mut self, place: usize, held: Held) {
+        let Seen { db, key, .. } = &self.seen[place];
+        self.store.database_mut(*db).take_held(key);
+        self.put(place, held);
+    }
+
+    /// Prepares a read of keys that it does not name. No entry could watch those, so the log has to be
+    /// applied.
+    pub fn begin_search(&mut self, db: Db, may_search: bool) -> Result<Search<'_>, String> {
+        let (KnownKeys::All { store, unapplied }, true) = (self.known, may_search) else {
+            return Err(NO_SEARCH.to_owned());
+        };
+        if unapplied.is_some_and(|unapplied| !unapplied.is_empty()) {
+            self.needs_applied_log = true;
+            return Err(NOT_READ.to_owned());
+        }
+        self.has_searched = true;
+        let applied = Some(store).filter(|_| !self.is_flushed(db));
+        Ok(Search { keys: self, applied, db })
+    }
+}
+
+impl Keyspace for Keys<'_> {
+    fn to_read(&mut self, db: Db, key: &[u8]) -> Result<Option<&Store>, String> {
+        self.see(db, key).inspect_err(|error| self.refusal = Some(error.clone()))?;
+        Ok(self.store.database(db))
+    }
+
+    fn to_write(&mut self, db: Db, key: &[u8]) -> Result<(&mut Store, Index), String> {
+        if self.is_read {
+            return Err(WOULD_WRITE.to_owned());
+        }
+        self.touch(db, key).inspect_err(|error| self.refusal = Some(error.clone()))?;
+        Ok((self.store.database_mut(db), self.index))
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.is_read
+    }
+}
+
+/// One database as a script sees it: the keys that it has used, and the other ones of the applied state.
+pub(super) struct Search<'a> {
+    keys: &'a Keys<'a>,
+    /// `None`: the script has emptied the database.
+    applied: Option<&'a Store>,
+    db: Db,
+}
+
+impl Search<'_> {
+    pub fn count(&self) -> usize {
+        let count = |store: &Store| store.database(self.db).map_or(0, Store::key_count);
+        let adopted = self.keys.seen.iter().filter(|seen| seen.db == self.db && seen.version > 0);
+        count(self.keys.store) + self.applied.map_or(0, |store| count(store) - adopted.count())
+    }
+
+    fn read(
+        &self,
+        store: &Store,
+        (op, only): (ReadOp, Option<Type>),
+        budget: &mut Budget,
+    ) -> Result<Vec<Value>, Failure> {
+        let op = ReadOp::in_database(self.db, Reading::Keys(op, only));
+        Ok(match op.carry_out(store, budget, self.keys.index, 0)? {
+            Found::Keys { items, .. } => items,
+            _ => Vec::new(),
+        })
+    }
+
+    /// The whole range, in one answer.
+    pub fn range(
+        &self,
+        range: &Range,
+        only: Option<Type>,
+        budget: &mut Budget,
+    ) -> Result<Vec<Value>, Failure> {
+        // Each key that the script has used may hide one of the applied state.
+        let keys_max = range.keys_max.saturating_add(self.keys.seen.len() as u32);
+        let op = || (ReadOp::Range(Range { keys_max, partial: false, ..range.clone() }), only);
+        let own = self.read(self.keys.store, op(), budget)?;
+        let applied = self.applied.map(|store| self.read(store, op(), budget));
+        let applied = applied.transpose()?.unwrap_or_default();
+        let width = 1 + usize::from(range.with_values);
+        let others = applied.chunks(width).filter(|it| self.keys.place(self.db, &it[0]).is_none());
+        let mut all: Vec<&[Value]> = others.chain(own.chunks(width)).collect();
+        all.sort_by(|one, other| one[0][..].cmp(&other[0]));
+        if range.reverse {
+            all.reverse();
+        }
+        Ok(all.into_iter().take(range.keys_max as usize).flatten().cloned().collect())
+    }
+
+    pub fn random_key(&self, seed: u64, budget: &mut Budget) -> Result<Option<Value>, Failure> {
+        let op = ReadOp::in_database(self.db, Reading::Keys(ReadOp::RandomKey, None));
+        let is_deleted = |key: &Value| {
+            self.keys.place(self.db, key).is_some_and(|place| self.keys.seen[place].latest == 0)
+        };
+        for store in self.applied.into_iter().chain([&*self.keys.store]) {
+            if let Found::Values(mut keys) = op.carry_out(store, budget, seed, 0)?
+                && let Some(key) = keys.pop().flatten().filter(|key| !is_deleted(key))
+            {
+                return Ok(Some(key));
+            }
+        }
+        let (start, end, pattern) = (Rc::default(), None, None);
+        let (reverse, with_values, partial) = (false, false, false);
+        let first = Range { start, end, reverse, pattern, with_values, keys_max: 1, partial };
+        Ok(self.range(&first, None, budget)?.pop())
+    }
+}

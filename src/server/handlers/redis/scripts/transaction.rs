@@ -1,0 +1,93 @@
+//! A transaction with scripts, at the leader. Its commands and scripts run in order on one scratch, and
+//! their effects become one entry.
+
+use super::attempt::{find_script, run_script};
+use crate::kv::redis::Db;
+use crate::kv::{Found, Limits, Outcome, StepOutcome, TransactionStep};
+use crate::protocol::binary::scripts::Part;
+use crate::protocol::redis::resp::Version;
+use crate::raft::Index;
+use crate::script::{CallHost, Scratch, Script, Scripts, cpu_time};
+use crate::util::codec::Reader;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+/// The CPU time after which a transaction with scripts is given up. All clients wait meanwhile.
+const SCRIPTED_TRANSACTION_TIME_MAX: Duration = Duration::from_millis(100);
+
+const TOO_SLOW: &str =
+    "ERR the transaction and its scripts take too long; nothing was done, send smaller ones";
+const TOO_LONG: &str =
+    "ERR the answers of the transaction would be longer than allowed; nothing was done";
+
+/// Scripts by their hashes. The cache may forget one while others are compiled.
+type FoundScripts<'a> = BTreeMap<&'a str, Rc<Script>>;
+
+pub struct Run<'a> {
+    pub version: Version,
+    pub limits: Limits,
+    pub found: FoundScripts<'a>,
+    pub scripts: &'a mut Scripts,
+}
+
+/// Only the first use of a script may have its text. `None`: one is unknown.
+pub fn find_scripts<'a>(parts: &[Part<'a>], scripts: &Scripts) -> Option<FoundScripts<'a>> {
+    let mut found = FoundScripts::new();
+    for part in parts {
+        if let Part::Script(eval) = part
+            && !found.contains_key(eval.hash)
+        {
+            found.insert(eval.hash, find_script(eval, scripts)?);
+        }
+    }
+    Some(found)
+}
+
+impl Run<'_> {
+    /// After an error, nothing of what is on the scratch may take effect.
+    pub fn execute(
+        self,
+        watched: &[(Db, &[u8], Index)],
+        parts: &[Part<'_>],
+        scratch: &mut Scratch<'_>,
+        host: &mut dyn CallHost,
+    ) -> Result<Outcome, String> {
+        for (db, key, version) in watched {
+            if scratch.version(*db, key)? != *version {
+                return Ok(Outcome::Transaction(None));
+            }
+        }
+        // Reading the CPU time is a system call, and the other clock is never behind it.
+        let (began, deadline) = (Instant::now(), cpu_time() + SCRIPTED_TRANSACTION_TIME_MAX);
+        let has_time = || began.elapsed() < SCRIPTED_TRANSACTION_TIME_MAX || cpu_time() < deadline;
+        let (mut outcomes, mut bytes) = (Vec::with_capacity(parts.len()), 0);
+        for part in parts {
+            let outcome = match part {
+                _ if !has_time() => return Err(TOO_SLOW.to_owned()),
+                Part::Script(eval) => {
+                    let script = (&self.found[eval.hash], eval);
+                    let reply = run_script(script, self.version, self.scripts, scratch, host);
+                    StepOutcome::Found(Found::reply(reply))
+                }
+                Part::Step(bytes) => {
+                    let step = TransactionStep::read(&mut Reader::new(bytes));
+                    let step = step.map_err(|malformed| format!("ERR {malformed}"))?;
+                    let outcome = scratch.execute(&step, bytes.len(), &has_time);
+                    outcome.map_err(|error| format!("{error}; the transaction was not done"))?
+                }
+                Part::Publish { channel, message } => {
+                    scratch.publish(((*channel).into(), (*message).into()));
+                    continue;
+                }
+            };
+            // The outcome has to fit into a frame between nodes.
+            bytes += outcome.bytes();
+            if bytes > self.limits.answer_bytes_max() {
+                return Err(TOO_LONG.to_owned());
+            }
+            outcomes.push(outcome);
+        }
+        Ok(Outcome::Transaction(Some(outcomes)))
+    }
+}

@@ -1,0 +1,88 @@
+//! `EXEC` with scripts. The steps, scripts and messages go to the leader in their order, as one call.
+
+use crate::kv::redis::Db;
+use crate::kv::{RequestId, StepBuffer, WatchedBuffer};
+use crate::protocol::binary::scripts::{Body, Part};
+use crate::protocol::redis::resp::error_reply;
+use crate::protocol::redis::{ExecPart, Published, ScriptCall, Shape};
+use crate::script::Script;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::RedisHandler;
+use crate::server::handlers::redis::scripts::{eval_of, resolve_script, take_name};
+use std::rc::Rc;
+
+/// What lies between the steps of a transaction.
+#[derive(Default)]
+pub(super) struct Ordered {
+    /// Each with the number of steps before it.
+    parts: Vec<(usize, OrderedPart)>,
+    /// The steps so far.
+    pub steps: usize,
+}
+
+pub(super) enum OrderedPart {
+    Script(Db, Rc<Script>, Box<ScriptCall>),
+    Publish(Published),
+}
+
+impl Ordered {
+    pub fn push(&mut self, part: OrderedPart) {
+        self.parts.push((self.steps, part));
+    }
+
+    /// A script that is unknown or does not compile is an error in its place of the reply.
+    pub fn push_script(
+        &mut self,
+        context: &mut Context<'_>,
+        db: Db,
+        mut call: Box<ScriptCall>,
+    ) -> ExecPart {
+        match resolve_script(context, take_name(&mut call)) {
+            Ok(script) => {
+                self.push(OrderedPart::Script(db, script, call));
+                ExecPart::Step(Shape::Plain.into())
+            }
+            Err(error) => ExecPart::Ready(error_reply(&error)),
+        }
+    }
+
+    pub fn has_scripts(&self) -> bool {
+        self.parts.iter().any(|(_, part)| matches!(part, OrderedPart::Script(..)))
+    }
+
+    pub fn into_published(self) -> Vec<Published> {
+        let messages = self.parts.into_iter().filter_map(|(_, part)| match part {
+            OrderedPart::Publish(message) => Some(message),
+            OrderedPart::Script(..) => None,
+        });
+        messages.collect()
+    }
+}
+
+impl RedisHandler {
+    /// Returns the slot of the reply.
+    pub(super) fn submit_ordered(
+        &mut self,
+        context: &mut Context<'_>,
+        request: Option<RequestId>,
+        ordered: &Ordered,
+        (watched, steps): (&WatchedBuffer, &StepBuffer),
+    ) -> Result<u64, &'static str> {
+        let (mut steps, mut taken) = (steps.steps().encodings().map(Part::Step), 0);
+        let (mut parts, mut scripts) = (Vec::new(), Vec::new());
+        for (before, part) in &ordered.parts {
+            parts.extend(steps.by_ref().take(before - std::mem::replace(&mut taken, *before)));
+            parts.push(match part {
+                OrderedPart::Script(db, script, call) => {
+                    scripts.push(Rc::clone(script));
+                    Part::Script(eval_of(*db, script, call))
+                }
+                OrderedPart::Publish((channel, message)) => Part::Publish { channel, message },
+            });
+        }
+        parts.extend(steps);
+        let watched = watched.watched().iter().map(|(key, version)| (key[0], &key[1..], version));
+        let body = Body::Transaction { watched: watched.collect(), parts };
+        self.begin_scripted_transaction(context, (request, body), scripts)
+    }
+}
