@@ -10,13 +10,14 @@ need_debian chromium curl etcd-client etcd-server golang-go golang-gopkg-redis.v
     ruby-redis util-linux
 need_conda kubernetes kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0
 need_conda valkey valkey-server=9.1.0
+need_conda redis redis-server=8.8.0
 for subject in etcd kubernetes redis; do
     mapfile -t requirements < <(grep -v '^#' "tests/interop/$subject/requirements.txt")
     need_pypi "python-$subject" "${requirements[@]}"
 done
 
 export PATH=$TOOLS/kubernetes/bin:$PATH
-export VALKEY_SERVER=$TOOLS/valkey/bin/valkey-server
+export VALKEY_SERVER=$TOOLS/valkey/bin/valkey-server REDIS_SERVER=$TOOLS/redis/bin/redis-server
 export PYTHON=$TOOLS/python-redis/bin/python ETCD_PYTHON=$TOOLS/python-etcd/bin/python
 export PYTHONDONTWRITEBYTECODE=1
 

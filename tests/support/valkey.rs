@@ -18,9 +18,18 @@ impl Valkey {
         Self::start_program(&program, &[])
     }
 
+    /// The same with `redis-server`, or with the program that `REDIS_SERVER` names.
+    pub fn start_redis() -> Self {
+        let program = std::env::var("REDIS_SERVER").unwrap_or("redis-server".to_owned());
+        // Blocked commands time out only `hz` times per second.
+        Self::start_program(&program, &["--hz", "100"])
+    }
+
     pub fn start_program(program: &str, flags: &[&str]) -> Self {
         let port = free_ports(1)[0];
+        // `SORT ALPHA` follows the locale.
         let process = Command::new(program)
+            .env("LC_ALL", "C")
             .args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""])
             .args(flags)
             .stdin(Stdio::null())

@@ -3,9 +3,9 @@
 //! It needs python3 with the packages `redis` and `hiredis`, which `cargo test` does not. `PYTHON`
 //! names another interpreter.
 
-use crate::support::processes::QUICK;
 use crate::support::processes::redis::{killing_the_leader, sentinel_client_survives_the_leader};
-use crate::support::processes::{Cluster, run};
+use crate::support::processes::{Cluster, QUICK, STEADY, run};
+use crate::support::valkey::Valkey;
 use std::process::Command;
 
 /// The values of `REDIS_PARSER`, which `redis_setup.py` reads.
@@ -92,4 +92,16 @@ fn its_sentinel_client_writes_through_the_death_of_the_leader() {
     let mut client = python();
     client.arg("sentinel");
     sentinel_client_survives_the_leader(client);
+}
+
+/// The sequences go to each node in turn. `differential/leeway.py` says what may differ.
+#[test]
+#[ignore = "needs python3 and Redis 8"]
+fn random_commands_of_every_type_get_the_replies_of_redis() {
+    let (cluster, redis) = (Cluster::start(3, &STEADY), Valkey::start_redis());
+    cluster.await_leader();
+    let nodes: Vec<String> = (0..3).map(|node| cluster.address(node)).collect();
+    let mut client = python_with("differential");
+    let (status, report, errors) = run(client.args([nodes.join(","), redis.address()]));
+    assert_eq!(status, Some(0), "{report}{errors}");
 }
