@@ -4,4 +4,5 @@ mod commands;
 mod import;
 mod languages;
 mod python;
+mod queues;
 mod scripts;

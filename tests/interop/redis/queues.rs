@@ -1,0 +1,55 @@
+//! Celery, RQ, Sidekiq and BullMQ, unmodified and with real workers, and a queue through twenty failovers.
+//!
+//! `QUEUES_PYTHON` names an interpreter that has the packages of `queues/requirements.txt`.
+
+use crate::support::processes::{Cluster, STEADY, run};
+use std::process::Command;
+
+fn python(script: &str) -> Command {
+    let mut command = Command::new(std::env::var("QUEUES_PYTHON").unwrap_or("python3".to_owned()));
+    command.arg(format!("{}/tests/interop/redis/queues/{script}", env!("CARGO_MANIFEST_DIR")));
+    command
+}
+
+/// Each run gets an empty cluster.
+fn passes_at_the_leader_and_at_a_follower(script: &str) {
+    for (role, offset) in [("the leader", 0), ("a follower", 1)] {
+        let cluster = Cluster::start(3, &STEADY);
+        let address = cluster.address((cluster.await_leader() + offset) % 3);
+        let (status, output, errors) = run(python(script).env("STORE", address));
+        assert_eq!(status, Some(0), "at {role}: {output}{errors}");
+    }
+}
+
+#[test]
+#[ignore = "needs python3 with celery"]
+fn celery_runs_its_jobs() {
+    passes_at_the_leader_and_at_a_follower("celery_jobs.py");
+}
+
+#[test]
+#[ignore = "needs python3 with rq"]
+fn rq_runs_its_jobs() {
+    passes_at_the_leader_and_at_a_follower("rq_jobs.py");
+}
+
+#[test]
+#[ignore = "needs python3 with redis, and sidekiq"]
+fn sidekiq_runs_its_jobs() {
+    passes_at_the_leader_and_at_a_follower("sidekiq_jobs.py");
+}
+
+#[test]
+#[ignore = "needs python3 with bullmq"]
+fn bullmq_runs_its_jobs() {
+    passes_at_the_leader_and_at_a_follower("bullmq_jobs.py");
+}
+
+#[test]
+#[ignore = "needs python3 with bullmq, unshare with user namespaces, and ip"]
+fn no_acknowledged_job_is_lost_in_twenty_kills_and_partitions_of_the_leader() {
+    let arguments = ["raftkv", env!("CARGO_BIN_EXE_srvraft"), "--faults", "20"];
+    let (status, report, errors) = run(python("failover").args(arguments));
+    assert_eq!(status, Some(0), "{report}{errors}");
+    println!("{report}");
+}

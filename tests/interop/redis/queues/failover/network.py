@@ -1,0 +1,52 @@
+"""Hosts in network namespaces, joined by a router on which the clients run."""
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+
+def enter_sandbox() -> None:
+    """Restarts this program in new namespaces. Nothing that it starts can outlive it, or reach another network."""
+    if "FAILOVER_SANDBOX" not in os.environ:
+        namespaces = ["--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child"]
+        os.execvpe("unshare", ["unshare", *namespaces, *sys.orig_argv], os.environ | {"FAILOVER_SANDBOX": "1"})
+    # The first process of a namespace gets only the signals that it handles.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+    # `ip netns` keeps its names in /run.
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
+    Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+    ip("link set lo up")
+
+
+def ip(arguments: str, prefix: tuple[str, ...] = ()) -> None:
+    subprocess.run([*prefix, "ip", *arguments.split()], check=True)
+
+
+class Host:
+    def __init__(self, number: int) -> None:
+        self.name = f"host{number}"
+        self.address, router = f"10.0.{number}.2", f"10.0.{number}.1"
+        # A command that starts with these words runs on this host.
+        self.prefix = ("nsenter", f"--net=/run/netns/{self.name}")
+        ip(f"netns add {self.name}")
+        ip(f"link add name {self.name} up type veth peer name eth0 netns {self.name}")
+        ip(f"address add {router}/24 dev {self.name}")
+        ip("link set lo up", self.prefix)
+        ip("link set eth0 up", self.prefix)
+        ip(f"address add {self.address}/24 dev eth0", self.prefix)
+        ip(f"route add default via {router}", self.prefix)
+
+    def isolate(self) -> None:
+        """The router silently drops all packets between this host and the others. Clients still reach it."""
+        self._change_rules("add")
+
+    def reconnect(self) -> None:
+        self._change_rules("delete")
+
+    def _change_rules(self, verb: str) -> None:
+        # The router's own packets pass: the table of local addresses has priority 0, and `iif lo` marks what it sends.
+        ip(f"rule {verb} priority 1 iif lo lookup main")
+        ip(f"rule {verb} priority 2 from {self.address} blackhole")
+        ip(f"rule {verb} priority 3 to {self.address} blackhole")
