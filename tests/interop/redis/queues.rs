@@ -1,4 +1,4 @@
-//! Celery, RQ, Sidekiq and BullMQ, unmodified and with real workers, and a queue through twenty failovers.
+//! Celery, RQ, Sidekiq and BullMQ with real workers, and a queue through twenty failovers.
 //!
 //! `QUEUES_PYTHON` names an interpreter that has the packages of `queues/requirements.txt`.
 

@@ -15,8 +15,8 @@ SCRIPTS = [
     "redis.setresp(3) return redis.call(unpack(ARGV))",
     "redis.setresp(3) return redis.pcall(unpack(ARGV))",
     "return type(redis.pcall(unpack(ARGV)))",
-    "redis.setresp(3) local r = redis.pcall(unpack(ARGV)) "
-    "return type(r) == 'table' and (r.err and 'err' or next(r)) or type(r)",
+    ("redis.setresp(3) local r = redis.pcall(unpack(ARGV)) "
+    "return type(r) == 'table' and (r.err and 'err' or next(r)) or type(r)"),
 ]
 TOKEN = re.compile(r"<\w+>|\)[+#*]|[\[\]{}|(]|[^\s\[\]{}|()]+")
 LINE = re.compile(r"(?:(\d+)\* )?(?:([?!]) )?(.*)")
