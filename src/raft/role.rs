@@ -27,6 +27,10 @@ pub enum Role {
 }
 
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a node has one, and a leader reads it for every request"
+)]
 pub enum RoleState {
     Follower { leader: Option<NodeId> },
     PreCandidate { votes: Votes },

@@ -8,7 +8,7 @@ use std::rc::Rc;
 const SHORT_PAIR_BYTES_MAX: usize = 37;
 const HEAD_BYTES: usize = 16;
 /// The memory of an element in its leaf, with its share of the nodes.
-const PLACE_BYTES: usize = 48;
+const IN_LEAF_BYTES: usize = 48;
 /// The memory of an allocation besides its bytes.
 const ALLOCATION_BYTES: usize = 32;
 
@@ -54,8 +54,8 @@ impl Element {
 
     pub fn memory_bytes(&self) -> usize {
         match self {
-            Element::Inline { .. } => PLACE_BYTES,
-            Element::Shared { bytes, .. } => PLACE_BYTES + ALLOCATION_BYTES + bytes.len(),
+            Element::Inline { .. } => IN_LEAF_BYTES,
+            Element::Shared { bytes, .. } => IN_LEAF_BYTES + ALLOCATION_BYTES + bytes.len(),
         }
     }
 }

@@ -144,7 +144,7 @@ impl RedisModel {
     }
 
     /// Each key of database 0 and, if it is a string, its value, expiry time and last change.
-    pub fn strings(&self) -> Vec<(&'static str, Option<(String, u64, Index)>)> {
+    pub fn strings(&self) -> Vec<(&'static str, Option<StringState>)> {
         let keys = self.at(Index::MAX);
         let string = |key| match keys.get(0, key)? {
             Held { data: Data::String(value), expires_at, modified } => {
@@ -182,3 +182,6 @@ impl RedisModel {
         self.states.iter().any(|(_, keys)| keys.longest() >= LARGE)
     }
 }
+
+/// A value, its expiry time and its last change.
+type StringState = (String, u64, Index);

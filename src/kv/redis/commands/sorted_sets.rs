@@ -13,11 +13,13 @@ struct AddOptions {
     incr: bool,
 }
 
+type ScoreAndMember<'a> = [&'a [u8]; 2];
+
 /// The options of `ZADD`, and its scores with their members.
 fn add_options<'a>(
     args: &mut Args<'a>,
     incr: bool,
-) -> Result<(AddOptions, &'a [[&'a [u8]; 2]]), String> {
+) -> Result<(AddOptions, &'a [ScoreAndMember<'a>]), String> {
     let mut options = AddOptions { incr, ..AddOptions::default() };
     let mut rest = args.rest();
     while let [word, after @ ..] = rest {

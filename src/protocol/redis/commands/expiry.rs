@@ -173,7 +173,7 @@ fn fail_if_exists(key: &[u8], error: String) -> Parsed {
         StepOutcome::Found(Found::Lengths(lengths)) if lengths[..] == [None] => {
             put_null(out, version)
         }
-        _ => put_error(out, &error),
+        StepOutcome::Found(_) | StepOutcome::Written(_) => put_error(out, &error),
     });
     read(ReadOp::Lengths(vec![key.into()]), format)
 }

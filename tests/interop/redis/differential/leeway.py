@@ -8,8 +8,8 @@
   shortest form.
 - XINFO STREAM: the values of the radix-tree fields, and the fields that only Redis 8 has.
 
-Two things are not sent. Streams are not watched, because here a change of a consumer group counts for
-WATCH. LSET gets no index beyond 32 bits, which Redis truncates.
+Three things are not sent. Streams are not watched, because here a change of a consumer group counts for
+WATCH. LSET gets no index beyond 32 bits, which Redis truncates. LCS is not queued after MULTI.
 
 Where a server chooses, a probe checks the choice against that server's own contents, and leaves the
 store in a state that does not depend on it:

@@ -114,7 +114,8 @@ class Generator:
     def steps(self) -> list[Step]:
         family = self.family if self.chance(0.85) else self.random.choice(self.families)
         template = self.random.choice(FILL if self.chance(0.05) else FAMILIES[family])
-        return self.steps() if template.mark == "?" and self.is_queued else self.steps_of(template)
+        is_unqueueable = template.mark == "?" or "LCS" in template.nodes
+        return self.steps() if is_unqueueable and self.is_queued else self.steps_of(template)
 
     def steps_of(self, template: Template) -> list[Step]:
         self.serial = self.random.choice([0, 0, 100])

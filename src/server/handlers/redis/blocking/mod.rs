@@ -39,7 +39,7 @@ use turns::Turns;
 const BLOCKING_KEYS_MAX: usize = 16 * 1024;
 /// The memory of a waiter besides its command, and that of its place in one line besides the key.
 const WAITER_BYTES: usize = 512;
-const PLACE_BYTES: usize = 320;
+const AWAITED_KEY_BYTES: usize = 320;
 
 /// Rises with every blocking command, so the oldest waiter has the lowest.
 pub type WaiterId = u64;
@@ -290,7 +290,7 @@ impl RedisHandler {
             );
             return context.say_error(self, &error);
         }
-        let bytes = WAITER_BYTES + 2 * command.request_bytes() + keys * PLACE_BYTES;
+        let bytes = WAITER_BYTES + 2 * command.request_bytes() + keys * AWAITED_KEY_BYTES;
         if let Err(failure) = context.admission.may_keep(bytes) {
             return context.say_failed(self, failure);
         }
