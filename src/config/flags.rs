@@ -285,7 +285,7 @@ pub const FLAGS: &[Flag] = &[
         name: "lease-reads",
         value: "on/off",
         default: "off",
-        help: "the leader answers reads without a round trip; clock rates must agree within 10%",
+        help: "the leader answers reads without a round trip; no clock may run over 10% faster",
         set: set!(lease_reads, parse_switch),
     },
     Flag {

@@ -159,6 +159,8 @@ impl Node {
             let what = format!("the write's entry is in a snapshot; {OUTCOME_UNKNOWN_ADVICE}");
             self.answer(write.origin, Answer::Failed(failure(FailureCode::OutcomeUnknown, what)));
         }
+        // Such a read would see what its own client has written after it.
+        self.abort_early_reads(|_, index| index <= chunk.position.index);
         is_void
     }
 }

@@ -11,6 +11,8 @@ use crate::protocol::redis::resp::{
 use crate::protocol::redis::{self, Action, Call, Edited, Flag, Format, Local, Scope, Shape, Spec};
 
 /// Most replies need no more, in bytes.
+const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
+const WRONG_NUMBER: &str = "ERR Wrong number of args calling Redis command from script";
 const REPLY_CAPACITY_BYTES: usize = 64;
 
 const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";
@@ -87,6 +89,10 @@ impl Commands<'_, '_> {
         let scope =
             Scope { db: self.db, version, support: self.scratch.support(), ..Scope::default() };
         let action = call.action_in(scope, &self.scratch.setting.limits);
+        if call.subcommand_error(&action).is_some() {
+            let is_known = call.row.subcommands.is_empty();
+            return Err(if is_known { WRONG_NUMBER } else { UNKNOWN_COMMAND }.to_owned());
+        }
         if !call.is_allowed_in_scripts() {
             let Action::Local(Local::Error(error)) = action else {
                 return Err(NOT_ALLOWED.to_owned());
@@ -192,10 +198,8 @@ impl Commands<'_, '_> {
 /// Redis has other texts for these two errors if a script makes them.
 fn in_words_of_scripts(words: &[&[u8]], error: String) -> String {
     match redis::find(words[0]) {
-        None => "ERR Unknown Redis command called from script".to_owned(),
-        Some(row) if !row.arity.allows(words.len() - 1) => {
-            "ERR Wrong number of args calling Redis command from script".to_owned()
-        }
+        None => UNKNOWN_COMMAND.to_owned(),
+        Some(row) if !row.arity.allows(words.len() - 1) => WRONG_NUMBER.to_owned(),
         Some(_) => error,
     }
 }

@@ -415,7 +415,8 @@ impl Node {
 
     pub(in crate::node) fn notice_lost_leadership(&mut self) {
         let leads = self.raft.is_leader().then(|| self.raft.term());
-        if std::mem::replace(&mut self.led_term, leads) == leads {
+        let led_term = std::mem::replace(&mut self.led_term, leads);
+        if led_term == leads {
             return;
         }
         self.count_leases_anew();
@@ -439,6 +440,10 @@ impl Node {
             failure.leader = self.leader_hint();
             self.answer(write.origin, Answer::Failed(failure));
         }
+        // Raft aborts only the reads that it has not confirmed.
+        self.abort_early_reads(|node, index| {
+            index > commit_index || node.raft.log().term_at(index) != led_term
+        });
     }
 
     pub(in crate::node) fn answer_written(&mut self, origin: Origin, executed: Executed) {

@@ -171,6 +171,15 @@ impl Node {
         }
     }
 
+    /// Fails the reads that wait for an entry which this node will not apply.
+    pub(in crate::node) fn abort_early_reads(&mut self, is_lost: impl Fn(&Node, Index) -> bool) {
+        let lost = self.reads.early.iter().filter(|(index, _)| is_lost(self, *index));
+        for (index, id) in lost.copied().collect::<Vec<_>>() {
+            self.reads.early.remove(&(index, id));
+            self.abort_read(id);
+        }
+    }
+
     /// The read fails, because this node may not lead any more.
     pub(in crate::node) fn abort_read(&mut self, id: ReadId) {
         let Some(read) = self.reads.pending.remove(&id) else { return };

@@ -20,7 +20,7 @@ const RUN_BYTES_MAX: usize = 16 * 1024;
 /// What a reply takes besides its value, at most.
 const BULK_BYTES: usize = 32;
 
-const GET: Option<&Row> = redis::find(b"get");
+const GET: &Row = redis::find(b"get").expect("the table has it");
 
 /// The replies of a run, until the leader has proved that it may send them.
 #[derive(Debug)]
@@ -102,13 +102,16 @@ impl RedisHandler {
         }
         let hits = values.iter().flatten().count();
         context.shared.counts.read_run(count as u64, hits as u64);
+        let first = leading_gets(context.unread).next().map_or(&[][..], |(key, _)| key);
         context.consume(context.unread.len() - unread.len());
-        self.info.note_command(CommandName::new(GET, &[]), context.now);
+        self.info.note_command(CommandName::new(Some(GET), &[]), context.now);
         let (slot, reply) = (self.next_slot(), Reply { version, ..Reply::default() });
         self.hold_bytes(replies.capacity());
         self.collected.reply_with(slot, GetRun { replies, count, index });
         let proof = Request::Read(ReadOp::Versions(Vec::new()));
         self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Read, proof);
+        // `SLOWLOG` shows a slow run as its first command.
+        self.time_command(context, &GET.call(&[b"GET", first]), slot);
         true
     }
 }

@@ -89,3 +89,18 @@ fn a_node_that_drops_its_state_still_gives_promises() {
     let promise = PeerMessage::Promise { term: 2, asked_at: Duration::ZERO, length: PROMISE };
     assert!(turn(&mut node).messages.contains(&(node_of(2), promise)));
 }
+
+#[test]
+fn a_lease_read_fails_with_the_write_that_it_waits_for() {
+    let mut node = leader_with_the_option();
+    is_promised(&mut node);
+    ask(&mut node, 1, put(b"new"));
+    let after = node.raft().log().last().index;
+    node.request(2, get(), Routing::Forward { client: 1, after });
+    let mut answers = Vec::new();
+    while node.raft().is_leader() {
+        answers.extend(tick(&mut node, &[]).answers);
+    }
+    let failed = answers.iter().filter(|(_, answer)| matches!(answer, Answer::Failed(_)));
+    assert_eq!(failed.map(|(ticket, _)| *ticket).collect::<Vec<_>>(), [1, 2]);
+}
