@@ -243,7 +243,8 @@ fn run_at_once(
     budget: &mut Budget,
 ) -> Found {
     let keyspace = &mut ReadOnly(Some(store));
-    let bounds = Bounds { work: budget.work as u64, reply_bytes: budget.answer_bytes };
+    let bounds =
+        Bounds { work: budget.work as u64, reply_bytes: budget.answer_bytes, ..Bounds::MAX };
     let mut run = Run::new((db, &invocation), moment, keyspace, bounds);
     let reply = run.resume(keyspace, bounds.work + 1).expect("it pauses only beyond its bounds");
     budget.work = budget.work.saturating_sub(run.work() as usize);

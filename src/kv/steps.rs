@@ -9,9 +9,7 @@ use super::{
     TransactionStep, WriteOp,
 };
 use crate::raft::Index;
-
-/// A transaction that can be undone checks the bounds itself, for all its commands together.
-const UNBOUNDED: Bounds = Bounds { work: u64::MAX, reply_bytes: usize::MAX };
+use crate::util::resp::error_reply;
 
 /// What an operation that may take several turns has done so far.
 #[derive(Default)]
@@ -59,14 +57,38 @@ impl Execution {
         let until = store.work().saturating_add(work);
         match op {
             TimedOp::Redis(RedisOp { db, what: Writing::Command(invocation) }) => {
-                let command = (db, &invocation);
-                let (reply, _) =
-                    run(&mut self.command, store, command, (at, 0), Bounds::MAX, until);
-                reply.map(Outcome::reply)
+                self.execute(store, (db, &invocation), at, until).map(Outcome::reply)
             }
             TimedOp::Transaction(transaction) => self.transact(store, transaction, at, until),
             op => Some(store.apply(WriteOp::Timed { stamp: 0, op }, at)),
         }
+    }
+
+    /// A single command. Returns its reply once it has ended.
+    fn execute(
+        &mut self,
+        store: &mut Store,
+        command: (Db, &Invocation<'_>),
+        at: EntryMoment,
+        until: u64,
+    ) -> Option<Vec<u8>> {
+        if !command.1.may_be_given_up() {
+            return run(&mut self.command, store, command, (at, 0), Bounds::MAX, until).0;
+        }
+        if self.command.is_none() {
+            store.begin();
+        }
+        let (reply, used) = run(&mut self.command, store, command, (at, 0), Bounds::NONE, until);
+        let Some(error) = Bounds::MAX.exceeded_by(used) else {
+            return reply.inspect(|_| store.commit());
+        };
+        self.give_up(store);
+        Some(error_reply(&error))
+    }
+
+    fn give_up(&mut self, store: &mut Store) {
+        self.command.take().into_iter().for_each(|command| store.discard_run(command));
+        store.roll_back();
     }
 
     /// All steps, or none of them. A step that is refused does not keep the others from being done,
@@ -100,8 +122,7 @@ impl Execution {
             Err(Stop::Conflict) => Outcome::Transaction(None),
             Err(Stop::TooLarge) => Outcome::Refused(Refusal::TransactionTooLarge),
         };
-        self.command.take().into_iter().for_each(|command| store.discard_run(command));
-        store.roll_back();
+        self.give_up(store);
         Some(outcome)
     }
 }
@@ -122,8 +143,8 @@ fn run(
     let work_before = run.work();
     let reply = run.resume(&mut keyspace, slice);
     // A command that fails may have begun its reply. That counts, as it does if it pauses meanwhile.
-    let reply_bytes = run.reply_bytes().max(reply.as_ref().map_or(0, Vec::len));
-    let used = Bounds { work: run.work(), reply_bytes };
+    let reply_bytes = run.used().reply_bytes.max(reply.as_ref().map_or(0, Vec::len));
+    let used = Bounds { reply_bytes, ..run.used() };
     store.add_work(used.work - work_before);
     if reply.is_some() {
         command.take().into_iter().for_each(|command| store.discard_run(command));
@@ -140,7 +161,7 @@ impl StepsDone {
             store.begin();
         }
         let budget = Budget::of(transaction.answer_bytes_max as usize);
-        let used = Bounds { work: 0, reply_bytes: 0 };
+        let used = Bounds::default();
         StepsDone { bytes: 0, count: 0, outcomes: Vec::new(), budget, used, can_undo }
     }
 
@@ -182,15 +203,15 @@ impl StepsDone {
         at: EntryMoment,
         until: u64,
     ) -> Result<(), Stop> {
-        let bounds = if self.can_undo { UNBOUNDED } else { Bounds::MAX };
+        // What can be undone is judged here, for all commands together.
+        let bounds = if self.can_undo { Bounds::NONE } else { Bounds::MAX };
         let (reply, used) = run(command, store, invocation, (at, self.count), bounds, until);
-        let (work, reply_bytes) =
-            (self.used.work + used.work, self.used.reply_bytes + used.reply_bytes);
-        if self.can_undo && (work > Bounds::MAX.work || reply_bytes > Bounds::MAX.reply_bytes) {
+        let used = self.used.plus(used);
+        if self.can_undo && Bounds::MAX.exceeded_by(used).is_some() {
             return Err(Stop::TooLarge);
         }
         self.outcomes.push(StepOutcome::Found(Found::reply(reply.ok_or(Stop::Paused)?)));
-        self.used = Bounds { work, reply_bytes };
+        self.used = used;
         Ok(())
     }
 

@@ -5,6 +5,7 @@
 //! retries it.
 
 use super::opcode::{Family, Keys, Opcode};
+use super::redis::Writing;
 use super::{ReadOp, TimedOp, WriteOp};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
@@ -216,7 +217,11 @@ impl<'a> Steps<'a> {
             | TransactionStep::Timed(TimedOp::Set { get, .. } | TimedOp::Expire { get, .. }) => {
                 !get
             }
-            TransactionStep::Timed(TimedOp::Redis(op)) => op.older().is_none(),
+            TransactionStep::Timed(TimedOp::Redis(op)) => match op.what {
+                Writing::Command(invocation) => !invocation.may_be_given_up(),
+                Writing::Op(_) => false,
+                Writing::Watch { .. } | Writing::FlushAll => true,
+            },
             TransactionStep::Write(_) | TransactionStep::Timed(_) => true,
             TransactionStep::Read(_) => false,
         })

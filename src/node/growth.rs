@@ -3,6 +3,7 @@
 //! the removal of expired keys go on. Writes are accepted again as soon as there is space.
 
 use super::requests::failure;
+use crate::kv::redis::REPLY_BYTES_MAX;
 use crate::kv::{
     Command, ENTRY_COPIES_BYTES_MAX, Failure, FailureCode, LeaseChange, Machine, STORE_IS_FULL,
     Seen, Store,
@@ -72,6 +73,7 @@ pub(super) struct Capacity {
     /// Lower limits than the usual ones, for a node with little memory.
     log_in_memory_bytes: Option<usize>,
     entry_copies_bytes_max: Option<usize>,
+    reply_bytes_max: Option<usize>,
 }
 
 impl Capacity {
@@ -90,6 +92,14 @@ impl Capacity {
     pub fn limit_memory(&mut self, log_bytes: usize, entry_copies_bytes: usize) {
         self.log_in_memory_bytes = Some(log_bytes);
         self.entry_copies_bytes_max = Some(entry_copies_bytes);
+    }
+
+    pub fn limit_replies(&mut self, bytes_max: usize) {
+        self.reply_bytes_max = Some(bytes_max);
+    }
+
+    pub fn reply_bytes_max(&self) -> usize {
+        self.reply_bytes_max.unwrap_or(REPLY_BYTES_MAX)
     }
 
     pub fn log_in_memory_bytes(&self, usual: usize) -> usize {

@@ -10,9 +10,10 @@ use crate::protocol::redis::resp::{
 };
 use crate::protocol::redis::{self, Action, Call, Edited, Flag, Format, Local, Scope, Shape, Spec};
 
-/// Most replies need no more, in bytes.
 const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
 const WRONG_NUMBER: &str = "ERR Wrong number of args calling Redis command from script";
+
+/// Most replies need no more, in bytes.
 const REPLY_CAPACITY_BYTES: usize = 64;
 
 const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";

@@ -161,7 +161,7 @@ impl Interpreter {
         let begin = reply.len();
         let mut writer = |value: &Value| {
             let has_booleans = self.settings.version.get() == Version::Resp3;
-            let bytes_max = limits.answer_bytes_max();
+            let bytes_max = limits.answer_bytes_max().max(super::SCRIPT_REPLY_BYTES_MAX);
             ReplyWriter { out: reply, meter: &self.meter, version, has_booleans, bytes_max }
                 .value(value, 0)
         };

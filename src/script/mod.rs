@@ -58,6 +58,8 @@ pub const SCRIPTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub const SCRIPT_MEMORY_MAX: usize = 16 * 1024 * 1024;
 /// The longest string that a library function builds, in bytes.
 pub const SCRIPT_STRING_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The longest reply of a script, in bytes. A job of a queue may have several of the longest values.
+pub(crate) const SCRIPT_REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How deep tables may lie in each other, in a reply, in JSON or in MessagePack.
 pub const SCRIPT_NESTING_MAX: usize = 128;
 /// What a script may publish, in bytes of channels and messages.

@@ -102,6 +102,8 @@ impl<D: Disk> Server<D> {
         let long_ticks_max = config.ticks(LONG_HISTORY_TIME);
         replica.inputs().set_history_limits(history_limits(&config), long_ticks_max);
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
+        // A client whose reply exceeded the memory for unread answers would be closed.
+        replica.inputs().limit_replies(config.unread_bytes_max / 8 * 7);
         replica.inputs().enable_scripts();
         if config.lease_reads {
             replica.inputs().enable_lease_reads(config.election);

@@ -115,7 +115,7 @@ pub fn run(bytes: &[u8]) {
     let took = cpu_time() - began;
     assert!(took < CPU_TIME_MAX, "{took:?}: {shown}");
     assert!(scripts.bytes() < SCRIPT_MEMORY_MAX, "{} bytes are left: {shown}", scripts.bytes());
-    assert!(reply.len() <= Limits::default().answer_bytes_max(), "{shown}");
+    assert!(reply.len() <= SCRIPT_MEMORY_MAX, "{shown}");
     assert!(convert_reply(&reply, version) == reply, "{shown}");
     check_reply(&convert_reply(&reply, Version::Resp2));
     assert_eq!(survey(&mut scripts), *PRISTINE, "{shown}");

@@ -163,6 +163,14 @@ impl Collection {
         }
     }
 
+    /// Its memory as a tree. Unlike [`Collection::memory_bytes`], this is the same at every node.
+    pub fn tree_bytes(&self) -> usize {
+        match &self.0 {
+            Form::Packed(_) => self.to_large().memory_bytes,
+            Form::Large(large) => large.memory_bytes,
+        }
+    }
+
     /// Whether a change is cheaper while nobody shares it, and freeing it may take long.
     pub fn is_tree(&self) -> bool {
         matches!(self.0, Form::Large(_))

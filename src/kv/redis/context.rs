@@ -19,6 +19,9 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The work of passing or changing one element, besides its bytes.
 pub(super) const ELEMENT_WORK: u64 = 250;
 
+/// The memory of an element besides its bytes, roughly.
+const ELEMENT_BYTES: usize = 48;
+
 /// The command has written its reply.
 pub(super) struct Replied;
 
@@ -37,6 +40,7 @@ pub(super) struct Context {
     pub reply: RefCell<Vec<u8>>,
     pub mailbox: RefCell<Mailbox>,
     pub work: Cell<u64>,
+    pub built_bytes: Cell<usize>,
     /// The command pauses when it has done this much work.
     pub pause_at: Cell<u64>,
 }
@@ -163,6 +167,12 @@ impl Context {
     /// For a collection that the command has built and no longer needs.
     pub fn discard(&self, collection: Collection) {
         self.mailbox.borrow_mut().discarded.push(collection);
+    }
+
+    /// The command makes or copies an element or a value with this many bytes, which are not in its
+    /// request.
+    pub fn build(&self, bytes: usize) {
+        self.built_bytes.set(self.built_bytes.get().saturating_add(ELEMENT_BYTES + bytes));
     }
 
     pub fn add_work(&self, work: u64) {

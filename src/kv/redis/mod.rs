@@ -36,8 +36,11 @@ pub(crate) type Db = u8;
 /// As in Redis.
 pub(crate) const DATABASES: usize = 16;
 
-/// The longest reply of a command, or of all commands of a transaction, in bytes.
-pub(crate) const REPLY_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// The longest reply of a command or a transaction in the log, in bytes. A node must be able to hold it
+/// for its client, because the elements in it may be gone from the store.
+pub(crate) const REPLY_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The most bytes that a command or a transaction may build or copy, besides those of its request.
+pub(crate) const BUILT_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// The most work ([`super::Needs`]) of a command or a transaction: forty million elements.
 pub(crate) const COMMAND_WORK_MAX: u64 = 10_000_000_000;
 

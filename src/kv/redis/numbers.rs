@@ -2,7 +2,7 @@
 
 use super::args::integer;
 use crate::kv::parse_integer;
-use rustc_apfloat::ieee::X87DoubleExtended as LongDouble;
+use rustc_apfloat::ieee::{Double, X87DoubleExtended as LongDouble};
 use rustc_apfloat::{Float, Round, Status};
 use std::ops::Range;
 
@@ -51,11 +51,20 @@ fn is_hexadecimal(text: &str) -> bool {
     text.trim_start_matches(['+', '-']).get(..2).is_some_and(|it| it.eq_ignore_ascii_case("0x"))
 }
 
+/// The library demands the exponent of a hexadecimal number.
+fn with_exponent(text: &str) -> String {
+    if text.contains(['p', 'P']) { text.to_owned() } else { format!("{text}p0") }
+}
+
 /// As C's `strtod`: a number beyond the range becomes infinity or zero.
 pub(super) fn lenient_double(text: &[u8]) -> Option<f64> {
     let text = std::str::from_utf8(text).ok()?.trim_ascii_start();
     let number = match is_hexadecimal(text) {
-        true => long_double(text.as_bytes())?.to_string().parse().ok()?,
+        true => {
+            let text = Some(text).filter(|text| text.len() <= FLOAT_BYTES_MAX)?;
+            let parsed = Double::from_str_r(&with_exponent(text), Round::NearestTiesToEven).ok()?;
+            f64::from_bits(parsed.value.to_bits() as u64)
+        }
         false => text.parse().ok()?,
     };
     Some(number).filter(|number: &f64| !number.is_nan())
@@ -63,7 +72,7 @@ pub(super) fn lenient_double(text: &[u8]) -> Option<f64> {
 
 pub(super) fn parse_double(text: &[u8]) -> Option<f64> {
     let number = lenient_double(text).filter(|_| !text[0].is_ascii_whitespace())?;
-    let mantissa = text.split(|byte| byte.eq_ignore_ascii_case(&b'e')).next()?;
+    let mantissa = text.split(|byte| b"eEpP".contains(byte)).next()?;
     let is_out_of_range = (number.is_infinite() || number == 0.0)
         && mantissa.iter().any(|byte| (b'1'..=b'9').contains(byte));
     (!is_out_of_range).then_some(number)
@@ -108,8 +117,7 @@ pub(crate) fn parse_timeout(text: &[u8], now_ms: u64) -> Result<u64, String> {
 pub(super) fn long_double(text: &[u8]) -> Option<LongDouble> {
     let text = std::str::from_utf8(text).ok().filter(|text| text.len() <= FLOAT_BYTES_MAX)?;
     let text = match is_hexadecimal(text) {
-        true if text.contains(['p', 'P']) => text.to_owned(),
-        true => format!("{text}p0"),
+        true => with_exponent(text),
         // The library knows fewer spellings of infinity, and more of other things.
         false => match text.parse::<f64>().ok().filter(|number| !number.is_nan())? {
             _ if text.contains(|letter: char| letter.is_ascii_digit()) => text.to_owned(),

@@ -1,7 +1,7 @@
 //! Runs one command, a slice at a time, and does to the store what the command asks for.
 
 use super::context::{Change, Context, Done, ELEMENT_WORK, Wanted};
-use super::{COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, commands};
+use super::{BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, commands};
 use crate::kv::collections::Collection;
 use crate::kv::store::{Data, Stored};
 use crate::kv::{Key, Store};
@@ -15,8 +15,6 @@ use std::task::{self, Poll, Waker};
 
 /// The error of a command that runs as a read, and would change something.
 pub(crate) const WOULD_WRITE: &str = "WOULDWRITE the command would change a key; nothing was done";
-const TOO_MUCH_WORK: &str =
-    "ERR the command would keep all others waiting for too long; nothing was done";
 
 /// Where a command finds its keys. An error ends the command, and is its reply.
 pub(crate) trait Keyspace {
@@ -65,15 +63,45 @@ impl Keyspace for Writable<'_> {
     }
 }
 
-/// What a command may use in all.
-#[derive(Debug, Clone, Copy)]
+/// What a command may use in all, or has used.
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Bounds {
     pub work: u64,
     pub reply_bytes: usize,
+    pub built_bytes: usize,
 }
 
 impl Bounds {
-    pub const MAX: Bounds = Bounds { work: COMMAND_WORK_MAX, reply_bytes: REPLY_BYTES_MAX };
+    pub const MAX: Bounds = Bounds {
+        work: COMMAND_WORK_MAX,
+        reply_bytes: REPLY_BYTES_MAX,
+        built_bytes: BUILT_BYTES_MAX,
+    };
+    pub const NONE: Bounds =
+        Bounds { work: u64::MAX, reply_bytes: usize::MAX, built_bytes: usize::MAX };
+
+    pub fn plus(self, other: Bounds) -> Bounds {
+        Bounds {
+            work: self.work + other.work,
+            reply_bytes: self.reply_bytes + other.reply_bytes,
+            built_bytes: self.built_bytes + other.built_bytes,
+        }
+    }
+
+    /// The error for what has `used` more than this. All three only grow, so whether a command gets it
+    /// does not depend on where it pauses.
+    pub fn exceeded_by(self, used: Bounds) -> Option<String> {
+        let what = if used.reply_bytes > self.reply_bytes {
+            format!("the reply would be longer than {} bytes", self.reply_bytes)
+        } else if used.built_bytes > self.built_bytes {
+            format!("the command would build or copy more than {} bytes", self.built_bytes)
+        } else if used.work > self.work {
+            "the command would keep all others waiting for too long".to_owned()
+        } else {
+            return None;
+        };
+        Some(format!("ERR {what}; nothing was done, ask for less at a time"))
+    }
 }
 
 /// A command that has begun.
@@ -106,6 +134,7 @@ impl Run {
             reply: RefCell::default(),
             mailbox: RefCell::default(),
             work: Cell::new(0),
+            built_bytes: Cell::new(0),
             pause_at: Cell::new(0),
         });
         let command = Box::pin(commands::execute(Rc::clone(&context), invocation.words.to_vec()));
@@ -117,22 +146,15 @@ impl Run {
         self.context.work.get()
     }
 
-    /// The length of what it has replied so far, in bytes.
-    pub fn reply_bytes(&self) -> usize {
-        self.context.mark()
+    /// What it has used so far. After its end, that lacks the reply.
+    pub fn used(&self) -> Bounds {
+        let built_bytes = self.context.built_bytes.get();
+        Bounds { work: self.work(), reply_bytes: self.context.mark(), built_bytes }
     }
 
-    /// Why it is beyond its bounds, if it is. Whether it ever is does not depend on where it pauses,
-    /// because its work and its reply only grow.
+    /// Why it is beyond its bounds, if it is.
     pub fn excess(&self) -> Option<String> {
-        let Bounds { work, reply_bytes } = self.bounds;
-        if self.reply_bytes() > reply_bytes {
-            return Some(format!(
-                "ERR the reply would be longer than {reply_bytes} bytes; nothing was done, ask for \
-                 less at a time"
-            ));
-        }
-        (self.work() > work).then(|| TOO_MUCH_WORK.to_owned())
+        self.bounds.exceeded_by(self.used())
     }
 
     /// Goes on for about this much work. Returns the reply once the command has ended.

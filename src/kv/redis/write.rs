@@ -1,8 +1,10 @@
 //! The operations that feature level 7 has added to the log, and their encoding.
 
-use super::{DATABASES, Db};
+use super::{BUILT_BYTES_MAX, DATABASES, Db};
 use crate::kv::opcode::Opcode;
-use crate::kv::{Blobs, ITEM_BYTES, Limits, Store, TimedOp, TransactionStep, WriteOp};
+use crate::kv::{
+    Blobs, ITEM_BYTES, Limits, Store, TimedOp, TransactionStep, WriteOp, parse_integer,
+};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
 use crate::util::resp::Version;
@@ -11,6 +13,9 @@ const COMMAND: u8 = 0;
 const OP: u8 = 1;
 const WATCH: u8 = 2;
 const FLUSH_ALL: u8 = 3;
+
+/// How many sources of a command count for the estimate of its result.
+const SOURCES_MAX: usize = 64;
 
 const RESP3: u8 = 1;
 const GROWS: u8 = 2;
@@ -96,6 +101,36 @@ impl<'a> Invocation<'a> {
         let count = reader.u32("number of words").ok()? as usize;
         reader.blob("name").ok()?;
         Some((reader.blob("argument").ok()?, count.saturating_sub(1)))
+    }
+
+    /// Whether its reply, or what it builds, may exceed the bounds after it has begun to change a key.
+    /// Then it needs a way back. The others write only what is in their request, or only at their end.
+    pub fn may_be_given_up(&self) -> bool {
+        let Ok(words) = Blobs::new(self.words) else { return false };
+        match words.iter().next().unwrap_or_default() {
+            b"lpop" | b"rpop" | b"spop" | b"zpopmin" | b"zpopmax" => words.count() > 2,
+            b"lmpop" | b"blmpop" | b"zmpop" | b"bzmpop" => true,
+            b"xreadgroup" | b"xclaim" | b"xautoclaim" => true,
+            _ => false,
+        }
+    }
+
+    /// An estimate of what it adds to the store, in bytes.
+    fn growth_bytes(&self, store: Option<&Store>) -> usize {
+        let Ok(blobs) = Blobs::new(self.words) else { return 0 };
+        let mut words = blobs.iter();
+        let bytes_of =
+            |key| store.and_then(|store| store.stored(key)).map_or(0, |it| it.data.bytes());
+        let offset =
+            |word: Option<&[u8]>| word.and_then(parse_integer).unwrap_or(0).max(0) as usize;
+        let made = match words.next().unwrap_or_default() {
+            b"setrange" => offset(words.nth(1)).min(self.value_bytes_max as usize),
+            b"setbit" => (offset(words.nth(1)) / 8).min(self.value_bytes_max as usize),
+            b"copy" | b"sort" => words.take(1).map(bytes_of).sum(),
+            name if name.ends_with(b"store") => words.skip(1).take(SOURCES_MAX).map(bytes_of).sum(),
+            _ => 0,
+        };
+        ITEM_BYTES + self.words.len() + made.min(BUILT_BYTES_MAX)
     }
 
     pub fn encode_words<'b>(name: &'b str, args: &[&'b [u8]]) -> Vec<u8> {
@@ -204,15 +239,13 @@ impl<'a> RedisOp<'a> {
         }
     }
 
-    /// What it adds to the store, in bytes. A command that stores a result may add more.
+    /// An estimate of what it adds to the store, in bytes.
     pub(in crate::kv) fn growth_bytes(&self, store: &Store) -> usize {
-        match (self.what, self.older().zip(store.database(self.db))) {
+        let store = store.database(self.db);
+        match (self.what, self.older().zip(store)) {
             (_, Some((op, store))) => op.growth_bytes(store),
-            (Writing::Command(Invocation { words: bytes, .. }) | Writing::Op(bytes), None)
-                if self.grows() =>
-            {
-                ITEM_BYTES + bytes.len()
-            }
+            (Writing::Command(invocation), _) if self.grows() => invocation.growth_bytes(store),
+            (Writing::Op(bytes), None) if self.grows() => ITEM_BYTES + bytes.len(),
             _ => 0,
         }
     }

@@ -410,10 +410,22 @@ impl Store {
     // The five ways in which anything ever changes.
 
     pub(super) fn put(&mut self, key: &[u8], value: &[u8], stay: Stay, modified: Index) {
+        self.put_shared(key, (value, None), stay, modified);
+    }
+
+    /// `existing` has the same bytes as the value.
+    fn put_shared(
+        &mut self,
+        key: &[u8],
+        (value, existing): (&[u8], Option<&Value>),
+        stay: Stay,
+        modified: Index,
+    ) {
         self.keep(key);
         self.note_change(modified);
         // The history shares a long value.
-        let shared = (value.len() >= self.history.shared_bytes_min()).then(|| Value::from(value));
+        let is_long = value.len() >= self.history.shared_bytes_min();
+        let shared = is_long.then(|| existing.cloned().unwrap_or_else(|| value.into()));
         let kept = shared.as_ref().map_or(KeptValue::Copied(value), KeptValue::of);
         let effect = Effect::Set { stay, value: kept };
         let (since, history) = (self.contents.counted_since, &mut self.history);

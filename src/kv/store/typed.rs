@@ -21,6 +21,14 @@ pub(crate) enum Data {
 }
 
 impl Data {
+    /// What a copy of it takes once nothing is shared. It is the same at every node.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Data::String(value) => value.len(),
+            Data::Collection(collection) => collection.tree_bytes(),
+        }
+    }
+
     pub fn key_type(&self) -> Type {
         match self {
             Data::String(_) => Type::String,
@@ -105,7 +113,11 @@ impl Store {
         at: Index,
     ) {
         let collection = match data {
-            Data::String(value) => return self.put(key, &value, stay, at),
+            Data::String(value) => {
+                // A buffer belongs to its key. Another long value moves without a copy.
+                let shared = Some(&value).filter(|it| it.buffer().is_none());
+                return self.put_shared(key, (&value, shared), stay, at);
+            }
             Data::Collection(collection) => collection,
         };
         self.count_work(key.len());

@@ -27,6 +27,11 @@ pub(in crate::node) struct Unfinished {
 pub(in crate::node) type LongCommands = VecDeque<(Origin, Box<Unfinished>)>;
 
 impl Node {
+    /// Sets the longest reply to a command that only reads, in bytes.
+    pub(crate) fn limit_replies(&mut self, bytes_max: usize) {
+        self.capacity.limit_replies(bytes_max);
+    }
+
     /// `seed` must differ for each call.
     pub(in crate::node) fn begin_command(
         &self,
@@ -39,7 +44,9 @@ impl Node {
             Origin::Peer { .. } => {
                 Bounds { reply_bytes: self.config.limits.answer_bytes_max(), ..Bounds::MAX }
             }
-            Origin::Client { .. } => Bounds::MAX,
+            Origin::Client { .. } => {
+                Bounds { reply_bytes: self.capacity.reply_bytes_max(), ..Bounds::MAX }
+            }
         };
         let (keyspace, index) = (&mut ReadOnly(Some(self.machine.store())), self.machine.applied());
         let mut run = Run::new((db, &invocation), (self.now_ms(), seed), keyspace, bounds);

@@ -13,9 +13,10 @@
 use super::permissions::Denial;
 use super::requests::{check_subcommand, name_of_timed};
 use crate::kv::etcd::leased_puts;
+use crate::kv::redis::{RedisOp, Writing};
 use crate::kv::{
-    Command, Expiry, KeyAccess, LeaseChange, LeaseId, LeaseRequest, Request, Store, TimedOp,
-    TransactionStep, User, WriteOp,
+    Blobs, Command, Expiry, Key, KeyAccess, LeaseChange, LeaseId, LeaseRequest, Request, Store,
+    TimedOp, TransactionStep, User, WriteOp,
 };
 use std::collections::BTreeSet;
 
@@ -53,15 +54,26 @@ impl LeaseUse {
 
     fn of_attaching(command: Command<'_>, store: &Store) -> Option<Self> {
         let (mut name, mut ids) = ("set", BTreeSet::new());
-        // A script writes a key back with the lease that it has, which attaches nothing.
-        let mut attach = |command, key: &[u8], id| {
-            if store.lease_of(key) != Some(id) {
+        // The source of a copy may have a lease that this node has not applied yet.
+        let mut has_source = false;
+        let mut attach = |command, key: &[u8], lease| {
+            let id = match lease {
+                LeaseFrom::Id(id) => Some(id),
+                LeaseFrom::Key(source) => {
+                    has_source = true;
+                    store.lease_of(&source)
+                }
+            };
+            // A script writes a key back with the lease that it has, which attaches nothing.
+            if let Some(id) = id.filter(|id| store.lease_of(key) != Some(*id)) {
                 name = command;
                 ids.insert(id);
             }
         };
         match command {
-            Command::Txn(txn) => leased_puts(txn.request, &mut |key, id| attach("set", key, id)),
+            Command::Txn(txn) => {
+                leased_puts(txn.request, &mut |key, id| attach("set", key, LeaseFrom::Id(id)))
+            }
             Command::Write { op: WriteOp::Timed { op, .. }, .. } => attached_by(op, &mut attach),
             Command::Write {
                 op:
@@ -83,7 +95,7 @@ impl LeaseUse {
             | Command::Compact { .. } => {}
         }
         let (command, access) = ((name, ""), KeyAccess::WRITE);
-        (!ids.is_empty()).then_some(LeaseUse { command, access, ids: Some(ids) })
+        (has_source || !ids.is_empty()).then_some(LeaseUse { command, access, ids: Some(ids) })
     }
 
     /// Adds the number of keys and ranges that it has compared with rules to `steps`.
@@ -130,12 +142,19 @@ impl LeaseUse {
     }
 }
 
+/// The lease that a key gets.
+enum LeaseFrom {
+    Id(LeaseId),
+    /// That of this key, if it has one.
+    Key(Key),
+}
+
 /// Visits each key that gets a lease, after the name of the command that does the same.
-fn attached_by(op: TimedOp<'_>, visit: &mut dyn FnMut(&'static str, &[u8], LeaseId)) {
+fn attached_by(op: TimedOp<'_>, visit: &mut dyn FnMut(&'static str, &[u8], LeaseFrom)) {
     match op {
         TimedOp::Set { key, expiry, .. } | TimedOp::Expire { key, expiry, .. } => {
             if let Expiry::Lease(id) = expiry {
-                visit(name_of_timed(&op), key, id);
+                visit(name_of_timed(&op), key, LeaseFrom::Id(id));
             }
         }
         TimedOp::Transaction(transaction) => {
@@ -147,7 +166,15 @@ fn attached_by(op: TimedOp<'_>, visit: &mut dyn FnMut(&'static str, &[u8], Lease
                 }
             }
         }
-        // The other databases have no leases, and no command of Redis gives one to a key.
+        TimedOp::Redis(RedisOp { db: 0, what: Writing::Command(invocation) }) => {
+            let mut words = Blobs::new(invocation.words).into_iter().flat_map(|words| words.iter());
+            let name = words.next().unwrap_or_default();
+            let name = ["copy", "rename", "renamenx"].into_iter().find(|it| it.as_bytes() == name);
+            if let (Some(name), Some(source), Some(key)) = (name, words.next(), words.next()) {
+                visit(name, key, LeaseFrom::Key(source.into()));
+            }
+        }
+        // The other databases have no leases.
         TimedOp::RemoveExpired { .. } | TimedOp::Redis(_) => {}
     }
 }

@@ -286,3 +286,52 @@ fn a_long_reply_of_a_write_reaches_a_client_at_a_follower() {
     let reply = client.ask("EXEC");
     assert!(reply == format!("[{} :0]", halves[1]), "in a transaction: {reply:.99}");
 }
+
+/// Each of these requests is small. Unbounded, it would exhaust the memory of every node, also at a restart.
+#[test]
+fn a_command_that_would_reply_or_build_too_much_does_nothing() {
+    let (cluster, leader) = start(1, &[]);
+    let mut client = Resp::connect(&cluster, leader);
+    let large = "x".repeat(1 << 20);
+    for _ in 0..40 {
+        client.ask(&format!("RPUSH l {large}"));
+    }
+    client.ask(&format!("XADD s 1-1 f {large}"));
+    client.ask("XGROUP CREATE s g 0");
+    client.ask("XREADGROUP GROUP g c STREAMS s >");
+    let digest = |client: &mut Resp| client.ask("DIGEST").split(" keys").next().map(str::to_owned);
+    let before = digest(&mut client);
+    for line in [
+        "LPOP l 40".to_owned(),
+        "BLMPOP 0 1 l LEFT COUNT 40".to_owned(),
+        format!("XCLAIM s g other 0{}", " 1-1".repeat(3000)),
+        format!("XREADGROUP GROUP g c STREAMS{}{}", " s".repeat(3000), " 0".repeat(3000)),
+        format!("SORT l BY nosort{} STORE d", " GET #".repeat(100)),
+        "SORT_RO l BY nosort GET # GET #".to_owned(),
+    ] {
+        let reply = client.ask(&line);
+        assert!(
+            reply.starts_with("-ERR") && reply.contains("nothing was done"),
+            "{line:.30}: {reply:.99}"
+        );
+    }
+    assert!(
+        client.ask(&format!("XREADGROUP GROUP g {large} STREAMS s >")).starts_with("-ERR the name")
+    );
+    client.ask("MULTI");
+    for number in 0..20 {
+        client.ask(&format!("COPY l l{number}"));
+    }
+    assert!(client.ask("EXEC").contains("nothing was done"));
+    assert_eq!(digest(&mut client), before);
+}
+
+#[test]
+fn pipelined_copies_do_not_pass_the_limit_of_the_store() {
+    let (cluster, leader) = start(1, &["--store-bytes-max", "4MiB"]);
+    let mut client = Resp::connect(&cluster, leader);
+    client.ask(&format!("RPUSH l {}", "x".repeat(1 << 20)));
+    (0..100).for_each(|number| client.send(&["COPY", "l", &format!("l{number}")]));
+    let copies = (0..100).filter(|_| client.hear() == ":1").count();
+    assert!((1..=4).contains(&copies), "{copies}");
+}

@@ -159,7 +159,7 @@ fn a_transaction_is_as_in_redis_at_every_node() {
             ("MULTI", "+OK"),
             ("EXEC", "[]"),
             ("MULTI", "+OK"),
-            ("MSETNX a 1", "-ERR Command not allowed inside a transaction"),
+            ("SCAN 0", "-ERR Command not allowed inside a transaction"),
             ("DISCARD", "+OK"),
             ("MULTI", "+OK"),
             ("MULTI", "-ERR MULTI calls can not be nested"),

@@ -108,9 +108,12 @@ impl Plan {
                 match result {
                     None if count == *limit => return count,
                     None => {}
-                    Some(set) if set.key_type() == Type::Set => drop(set.set_field(member, &[])),
+                    Some(set) if set.key_type() == Type::Set => {
+                        set.set_field(member, &[]).then(|| cx.build(member.len()));
+                    }
                     Some(set) => {
                         let old = set.score(member);
+                        old.is_none().then(|| cx.build(2 * member.len()));
                         set.set_score(
                             member,
                             old,

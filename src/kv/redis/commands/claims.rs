@@ -1,6 +1,6 @@
 //! Commands on the entries that a group has delivered and that nobody has acknowledged.
 
-use super::groups::see_consumer;
+use super::groups::{check_names, see_consumer};
 use super::prelude::*;
 use super::stream_ids::*;
 use crate::kv::collections::{Consumer, EntryId, Group, Pending, PendingList};
@@ -140,6 +140,7 @@ impl<'a> Claim<'a> {
         };
         let deliveries =
             self.deliveries.unwrap_or(before.saturating_add((!self.is_just_id).into()));
+        cx.build(2 * (group.len() + consumer.len()));
         stream.set_pending(group, id, Pending { delivered_ms, deliveries, consumer });
         stream.set_consumer(group, consumer, Consumer { seen_ms: cx.now_ms, active_ms: cx.now_ms });
         if self.is_just_id {
@@ -182,6 +183,7 @@ pub async fn xclaim(cx: &Context, mut args: Args<'_>) -> Done {
     let ([key, name, consumer, idle], rest) = (args.take()?, args.rest());
     let mut stream = cx.edit(key, Type::Stream).await?;
     let group = group_of(&stream, key, name)?;
+    check_names(&[consumer])?;
     let mut claim = Claim::new(cx, (name, consumer), number(idle, "min-idle-time", "XCLAIM")?);
     let ids: Vec<EntryId> = rest.iter().map_while(|id| strict_id(id).ok()).collect();
     let last_delivered = claim.read_options(cx, &rest[ids.len()..])?.max(group.last_delivered);
@@ -216,6 +218,7 @@ pub async fn xautoclaim(cx: &Context, mut args: Args<'_>) -> Done {
     }
     let mut stream = cx.edit(key, Type::Stream).await?;
     group_of(&stream, key, group)?;
+    check_names(&[consumer])?;
     see_consumer(cx, &mut stream, (group, consumer));
     let (list, mut claimed, mut deleted) = (PendingList::of_group(group), 0, Vec::new());
     for _ in 0..count * AUTOCLAIM_ATTEMPTS {

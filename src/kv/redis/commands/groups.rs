@@ -7,6 +7,16 @@ use crate::kv::collections::{Consumer, EntryId, Group, PendingList};
 const NEEDS_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE \
     you may want to use the MKSTREAM option to create an empty stream automatically.";
 
+/// The longest name of a group or a consumer, in bytes. Every pending entry has both.
+const GROUP_NAME_BYTES_MAX: usize = 4096;
+
+pub fn check_names(names: &[&[u8]]) -> Result<(), String> {
+    if names.iter().all(|name| name.len() <= GROUP_NAME_BYTES_MAX) {
+        return Ok(());
+    }
+    Err(format!("ERR the name of a group or consumer has at most {GROUP_NAME_BYTES_MAX} bytes"))
+}
+
 /// The lowest id of all if the stream has no entries.
 pub fn first_entry(stream: &Collection) -> EntryId {
     stream.entry_ranks().next().map_or(EntryId::MIN, |rank| stream.id_at(rank))
@@ -91,6 +101,7 @@ async fn with_group<'a>(cx: &'a Context, key: &'a [u8], group: &[u8]) -> Result<
 
 pub async fn create(cx: &Context, mut args: Args<'_>) -> Done {
     let [key, name, id] = args.take()?;
+    check_names(&[name])?;
     let (makes_stream, entries_read) = options(&mut args, true)?;
     let mut stream = cx.edit(key, Type::Stream).await?;
     if stream.is_empty() && !makes_stream {
@@ -136,6 +147,7 @@ pub async fn destroy(cx: &Context, mut args: Args<'_>) -> Done {
 
 pub async fn create_consumer(cx: &Context, mut args: Args<'_>) -> Done {
     let [key, group, name] = args.take()?;
+    check_names(&[name])?;
     let mut stream = with_group(cx, key, group).await?;
     Ok(cx.flag(
         stream.consumer(group, name).is_none() && see_consumer(cx, &mut stream, (group, name)),

@@ -92,6 +92,7 @@ pub async fn copy(cx: &Context, mut args: Args<'_>) -> Done {
         return Ok(cx.flag(false));
     }
     check_lease(stored.stay, db)?;
+    cx.build(stored.data.bytes());
     cx.change_in(db, to, Change::Set(stored));
     note(cx, db, to, "copy_to");
     Ok(cx.flag(true))

@@ -2,11 +2,9 @@
 
 use super::prelude::*;
 use super::sets::put_members;
-use crate::kv::redis::REPLY_BYTES_MAX;
+use crate::kv::redis::COMMAND_WORK_MAX;
+use crate::kv::redis::context::ELEMENT_WORK;
 use std::collections::BTreeMap;
-
-/// The least bytes of a member in a reply.
-const MEMBER_BYTES_MIN: usize = 6;
 
 /// Returns the length of what it has written, in bytes.
 fn put_member(cx: &Context, collection: &Collection, rank: usize, with_values: bool) -> usize {
@@ -50,7 +48,7 @@ pub async fn members(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
     let collection = cx.read(key, key_type).await?;
     let len = collection.cardinality();
     let count = if repeats && len > 0 { count } else { count.min(len) };
-    if count > REPLY_BYTES_MAX / MEMBER_BYTES_MIN {
+    if count as u64 > COMMAND_WORK_MAX / ELEMENT_WORK {
         return Err("ERR value is out of range: the reply would be too long".to_owned());
     }
     if with_values {

@@ -197,6 +197,7 @@ pub async fn range(
     let mut result = Collection::new(Layout::SortedSet);
     for (member, score) in set.iter(ranks).map(scored) {
         result.set_score(member, None, score);
+        cx.build(2 * member.len());
         cx.step(2 * member.len()).await;
     }
     Ok(cx.store(destination, result, "zrangestore").await)

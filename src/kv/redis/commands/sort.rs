@@ -65,6 +65,7 @@ async fn look_up(cx: &Context, pattern: &[u8], member: &[u8]) -> Option<Vec<u8>>
 /// Bytes that have the order in which the members are wanted.
 async fn sort_key(cx: &Context, options: &Options<'_>, member: &[u8]) -> Result<Vec<u8>, String> {
     let weight = look_up(cx, options.by.unwrap_or(b"#"), member).await;
+    cx.add_work(4 * weight.as_ref().map_or(0, Vec::len) as u64);
     if options.is_alpha {
         // A member without a weight comes first.
         return Ok(weight.map_or(Vec::new(), |weight| [&[0], &weight[..]].concat()));
@@ -75,7 +76,8 @@ async fn sort_key(cx: &Context, options: &Options<'_>, member: &[u8]) -> Result<
 }
 
 /// The members as the values of a collection, in rising order. Equal ones are in the order in which they
-/// came, also if the collection is read backwards for `DESC`.
+/// came, also if the collection is read backwards for `DESC`. If they keep their order, it has only
+/// those within the limit.
 async fn sorted(
     cx: &Context,
     source: &Collection,
@@ -83,7 +85,8 @@ async fn sorted(
 ) -> Result<Collection, String> {
     let mut sorted = Collection::new(Layout::List);
     let integers = small_integers(source);
-    for rank in 0..source.cardinality() {
+    let len = source.cardinality();
+    for rank in if options.keeps_order { limited(options, len) } else { 0..len } {
         let integer = integers.as_ref().map(|integers| integers[rank].to_string());
         let member = match (source.key_type(), &integer) {
             (_, Some(integer)) => integer.as_bytes(),
@@ -92,6 +95,7 @@ async fn sorted(
             _ => scored(source.at(rank).unwrap_or_default()).0,
         };
         cx.step(2 * member.len()).await;
+        cx.build(member.len());
         if options.keeps_order {
             sorted.push(&[], member);
             continue;
@@ -108,7 +112,8 @@ async fn sorted(
             weight.iter().flat_map(|byte| [*byte, 1].into_iter().take(1 + usize::from(*byte == 0)));
         let tie = if options.is_descending { !(rank as u32) } else { rank as u32 };
         let key: Vec<u8> = escaped.chain([0, 0]).chain(tie.to_be_bytes()).collect();
-        cx.add_work(key.len() as u64);
+        cx.add_work(4 * key.len() as u64);
+        cx.build(key.len());
         sorted.put(&key, member);
     }
     Ok(sorted)
@@ -138,7 +143,7 @@ pub async fn sort(cx: &Context, mut args: Args<'_>, may_store: bool) -> Done {
         options.is_descending &= stores;
     }
     let sorted = sorted(cx, &source, &options).await?;
-    let ranks = limited(&options, sorted.len());
+    let ranks = if options.keeps_order { 0..sorted.len() } else { limited(&options, sorted.len()) };
     let gets = if options.gets.is_empty() { &[&b"#"[..]][..] } else { &options.gets };
     let mut result = options.destination.map(|_| Collection::new(Layout::List));
     result.is_none().then(|| cx.array(ranks.len() * gets.len()));
@@ -148,7 +153,10 @@ pub async fn sort(cx: &Context, mut args: Args<'_>, may_store: bool) -> Done {
             let value = look_up(cx, pattern, member).await;
             let bytes = value.as_deref().unwrap_or_default();
             match &mut result {
-                Some(list) => list.push(&[], bytes),
+                Some(list) => {
+                    list.push(&[], bytes);
+                    cx.build(bytes.len());
+                }
                 None => {
                     cx.optional(value.as_deref());
                 }

@@ -52,7 +52,11 @@ fn add_options<'a>(
 pub async fn zadd(cx: &Context, mut args: Args<'_>, incr: bool) -> Done {
     let [key] = args.take()?;
     let (AddOptions { nx, xx, gt, lt, ch, incr }, pairs) = add_options(&mut args, incr)?;
-    let scores = pairs.iter().map(|[score, _]| double(score)).collect::<Result<Vec<_>, _>>()?;
+    let mut scores = Vec::with_capacity(pairs.len());
+    for [score, _] in pairs {
+        scores.push(double(score)?);
+        cx.step(16 * score.len()).await;
+    }
     let mut set = cx.edit(key, Type::SortedSet).await?;
     let (mut added, mut updated, mut last) = (0, 0, None);
     for ([_, member], score) in pairs.iter().zip(scores) {

@@ -1,6 +1,6 @@
 //! Commands that return the entries of streams.
 
-use super::groups::{entries_up_to, first_entry, has_deletions_from, see_consumer};
+use super::groups::{check_names, entries_up_to, first_entry, has_deletions_from, see_consumer};
 use super::prelude::*;
 use super::stream_ids::*;
 use crate::kv::collections::{Consumer, EntryId, Group, Pending, PendingList};
@@ -142,6 +142,7 @@ fn history_after(id: &[u8]) -> Result<Option<EntryId>, String> {
 pub async fn xreadgroup(cx: &Context, mut args: Args<'_>) -> Done {
     let options = options(cx, &mut args, true)?;
     let names @ (group, _) = options.names.ok_or("ERR Missing GROUP option for XREADGROUP")?;
+    check_names(&[group, names.1])?;
     let mut wanted = Vec::with_capacity(options.keys.len());
     for (key, id) in options.keys.iter().zip(options.ids) {
         if cx.read(key, Type::Stream).await?.group(group).is_none() {
@@ -158,6 +159,10 @@ pub async fn xreadgroup(cx: &Context, mut args: Args<'_>) -> Done {
         // A waiting consumer asks by reads whether there is work. That it was seen is no work.
         if !cx.is_read || stream.consumer(group, names.1).is_none() {
             see_consumer(cx, &mut stream, names);
+        }
+        // A read cannot come back to the store after a pause.
+        if !cx.is_read {
+            cx.step(4 * (group.len() + names.1.len())).await;
         }
         served += usize::from(match after {
             Some(after) => redeliver(cx, (key, &mut stream), names, after, count).await,
@@ -198,6 +203,7 @@ async fn deliver(
             _ => entries_up_to(stream, id),
         };
         if !needs_no_ack {
+            cx.build(2 * (name.len() + consumer.len()));
             stream.set_pending(
                 name,
                 id,

@@ -91,8 +91,11 @@ impl Options {
         if self.is_approximate {
             let limit = self.limit.map_or(TRIMMED_MAX, |it| if it == 0 { usize::MAX } else { it });
             count = count.min(limit);
-            // The last node need not be full.
-            count -= if count == all.len() { 0 } else { count % NODE_ENTRIES };
+            // Neither the first node nor the last one need be full.
+            let gone = (stream.top().added as usize).saturating_sub(all.len());
+            if count < all.len() {
+                count = count.saturating_sub((gone % NODE_ENTRIES + count) % NODE_ENTRIES);
+            }
         }
         stream.remove_ranks(all.start..all.start + count).await;
         stream.note_if(count > 0, "xtrim");

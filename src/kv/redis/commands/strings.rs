@@ -27,6 +27,7 @@ fn lengthened(cx: &Context, value: &[u8], bytes: usize) -> Result<Vec<u8>, Strin
     if bytes > cx.value_bytes_max {
         return Err(TOO_LONG.to_owned());
     }
+    cx.build(value.len().max(bytes));
     let mut value = value.to_vec();
     value.resize(value.len().max(bytes), 0);
     Ok(value)

@@ -13,7 +13,7 @@ const ROWS: &[Row] = &[
             "add an entry: its id"),
     command("xtrim", at_least(3), Anywhere, "write @write @stream @slow", &[key(0, Write)], invoke)
         .doc("XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT n]", "remove the oldest entries: how many")
-        .differs("`~` removes multiples of 100 entries."),
+        .differs("`~` removes entries in blocks of 100."),
     command("xdel", at_least(2), Anywhere, "write fast @write @stream @fast", &[key(0, Write)], invoke)
         .doc("XDEL key id [id ...]", "remove entries: how many there were"),
     command("xsetid", at_least(2), Anywhere, "write denyoom fast @write @stream @fast",

@@ -266,6 +266,10 @@ impl Handlers {
             return None;
         }
         let call = running.calls.remove(at);
+        // A later call must not succeed by being sent again after this one has failed.
+        if is_unknown {
+            running.calls.iter_mut().for_each(|later| later.without_text = None);
+        }
         if running.calls.is_empty() {
             client.running = None;
         }

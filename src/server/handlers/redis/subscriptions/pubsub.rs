@@ -154,12 +154,17 @@ impl Handlers {
         self.push_to(conn, push, net);
     }
 
-    /// Sends a message that answers no command. It waits behind the answers to earlier commands.
+    /// Sends a message that answers no command. It waits behind the answers to earlier commands, except
+    /// that of a blocking command, which may never come.
     pub fn push_to(&mut self, conn: ConnId, message: Vec<u8>, net: &mut Net) {
         let pushed_max = self.redis.pushed_bytes_max;
         let Some(client) = self.text_client(conn) else { return };
-        client.answer_at_once(message);
+        let only_waits = client.waiting.is_some() && client.owed().answers == 1;
         if let Some(outbox) = net.outbox(conn) {
+            match only_waits {
+                true => outbox.extend_from_slice(&message),
+                false => client.answer_at_once(message),
+            }
             client.write_ready(outbox);
         }
         if net.outbox_len(conn) + client.held_bytes() > pushed_max {
