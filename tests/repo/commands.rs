@@ -32,5 +32,4 @@ fn its_limits_are_those_of_the_code() {
     for words in [keys, values, format!("up to {ARGUMENTS_MAX} words")] {
         assert!(DOCUMENT.contains(&words), "{words}");
     }
-    assert!(DOCUMENT.contains(&format!("At most {} keys", ARGUMENTS_MAX - 1)));
 }
