@@ -3,17 +3,13 @@
 
 /// Cases whose last reply differs, each with the words of COMMANDS.md that say why.
 pub const DIFFERENT: &[(&str, &str)] = &[
-    ("SELECT 1", "One database."),
-    ("SET a 1; COPY a b DB 1", "there is one database"),
-    ("INCRBYFLOAT a 0.1; INCRBYFLOAT a 0.2", "Numbers have 64 bits; Redis's have 80."),
+    ("GETEX a EX 0", "`GETEX` of a missing key accepts any time, as in Redis; Valkey does not."),
     ("SETRANGE a 2000000 x", "values up to 1.5 MiB"),
     ("SETBIT a 16000000 1", "values up to 1.5 MiB"),
     ("SET a 1; OBJECT REFCOUNT a", "No other subcommands."),
     ("SET a 1; MEMORY USAGE a", "An estimate"),
     ("MULTI; SCAN 0", "`SCAN` and commands about the whole connection cannot be queued."),
-    ("MULTI; RENAME a b", "`MULTI` and `SESSION` do not take these commands."),
     ("MULTI; LCS a b", "up to 1 MiB. Not in transactions."),
-    ("MULTI; MSETNX a 1", "At most 1023 words. Not in transactions."),
     ("MULTI; MULTI", "gets Redis's error, not Valkey's"),
     ("MULTI; WATCH a", "gets Redis's error, not Valkey's"),
     ("MULTI; EXEC x", "With arguments, it fails and does not end the transaction."),
@@ -42,8 +38,9 @@ MSET a; MSET a 1 b; MSET a 1 a 2; GET a; MSETNX b 1 b 2; GET b; MSETNX c 1 a 3; 
 SET a 1; GETEX a EX; GETEX a EX 0; GETEX a EX x; GETEX a KEEPTTL; GETEX a EX 100 PERSIST; GETEX a NX
 SET a 1; GETEX a EX 100 EX 900; TTL a
 SET a 1 EX 100; GETEX a PERSIST PERSIST; TTL a
-GETEX a EX 0
-GETEX a EX x
+SELECT 1; SET a 1; COPY a b DB 2; SELECT 0
+INCRBYFLOAT a 0.1; INCRBYFLOAT a 0.2
+SET a 1; MULTI; RENAME a b; MSETNX a 1; EXEC
 SET a 1; GETEX a PXAT 1; EXISTS a
 
 SET a 1; EXPIRE a x; EXPIRE a 100 NOSUCH; EXPIRE a x NOSUCH; EXPIRE a 100 NX XX; EXPIRE a 100 GT LT
