@@ -8,12 +8,13 @@ use crate::{Options, data};
 use std::net::SocketAddr;
 
 /// In this order, each command finds its keys full. A write to a copy shows what copying on write costs.
+/// The whole stream would exceed the limit of a reply.
 const COMMANDS: [&str; 25] = [
     "HGETALL hash",
     "LRANGE list 0 -1",
     "SMEMBERS set",
     "ZRANGE zset 0 -1 WITHSCORES",
-    "XRANGE stream - +",
+    "XRANGE stream - + COUNT 250000",
     "SUNIONSTORE union set small",
     "ZUNIONSTORE zunion 2 zset set",
     "SORT list ALPHA",
