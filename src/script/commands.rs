@@ -37,6 +37,10 @@ pub(crate) trait CallHost {
     /// Only asks. A refusal is not logged.
     fn is_permitted(&mut self, call: &Call<'_>) -> bool;
     fn listeners(&mut self, channel: &[u8]) -> usize;
+    /// The reply to `WAIT`.
+    fn sure_replicas(&self) -> u32 {
+        0
+    }
 }
 
 impl CallHost for &mut dyn Host {
@@ -183,6 +187,7 @@ impl Commands<'_, '_> {
                 put_integer(&mut reply, self.host.listeners(&channel) as i64);
                 self.scratch.publish((channel, message));
             }
+            Local::Wait => put_integer(&mut reply, self.host.sure_replicas().into()),
             Local::Time => {
                 let now_ms = self.scratch.setting.now_ms;
                 put_array(&mut reply, 2);

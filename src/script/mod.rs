@@ -184,6 +184,10 @@ impl Scripts {
         *self = Scripts::default();
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.known.len()
+    }
+
     /// Bytes that are kept for all scripts.
     pub fn bytes(&self) -> usize {
         self.interpreter.as_ref().map_or(0, Interpreter::bytes) + self.bytes

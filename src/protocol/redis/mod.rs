@@ -57,7 +57,7 @@ pub use reply::{Reply, Shape, answer_to_resp};
 pub use requests::{store_request, watch_step};
 pub(crate) use scope::{Scope, Support};
 pub use table::AllowedCommands;
-pub(crate) use table::{Call, Flag, Row, find};
+pub(crate) use table::{Call, Flag, Row, find, rows};
 
 /// The version of Redis that this server is compatible with: the first one whose hashes have fields
 /// that expire.

@@ -1,5 +1,6 @@
 //! The node's answers on their way to the clients.
 
+use super::counts::ClientCounts;
 use super::redis::RedisHandler;
 use super::requests::{Asked, ReplyTo};
 use super::{Handler, Handlers};
@@ -8,7 +9,6 @@ use crate::net::Net;
 use crate::node::{Node, Ticket};
 use crate::protocol::binary::client::{ReplyBody, ReplyFrame};
 use crate::protocol::binary::frame;
-use crate::protocol::redis::resp;
 use crate::protocol::redis::{self, Published, Reply};
 use crate::server::admission::Admission;
 
@@ -71,8 +71,7 @@ impl Handlers {
                         self.answer_step(&asked, (slot, form), &answer, node, outbox);
                     }
                     false => {
-                        let is_error = client.answer(&asked, slot, form, &answer, outbox);
-                        self.counts.errors += u64::from(is_error);
+                        client.answer(&asked, (slot, form), &answer, outbox, &mut self.counts);
                         let published = client.collected.take_published();
                         self.publish_all(published, admission);
                     }
@@ -98,7 +97,7 @@ impl Handlers {
             false => self.go_on_with_edit(asked, answer, (slot, form), node),
         };
         let Some(reply) = reply else { return };
-        self.counts.errors += u64::from(resp::is_error(&reply));
+        self.counts.replied(&reply, asked.command);
         let Some(client) = self.text_client(asked.conn) else { return };
         client.answered(slot, asked.bytes(), outbox, |out| {
             if !asked.is_silent {
@@ -125,6 +124,7 @@ impl Handlers {
         let place = (asked.conn, ReplyTo::Slot(slot, form));
         let origin = (asked.arrived, asked.is_silent);
         let bytes = requests.submit(node, &mut client.info.login, place, request, routing, origin);
+        requests.name_newest(asked.command);
         client.awaited_bytes = client.awaited_bytes - asked.bytes() + bytes;
         None
     }
@@ -139,31 +139,28 @@ impl Handlers {
 }
 
 impl RedisHandler {
-    /// Returns whether the reply is an error.
     pub(super) fn answer(
         &mut self,
         asked: &Asked,
-        slot: u64,
-        form: Reply,
+        (slot, form): (u64, Reply),
         answer: &Answer,
         outbox: &mut Vec<u8>,
-    ) -> bool {
+        counts: &mut ClientCounts,
+    ) {
         let collected = self.collected_reply(slot, answer, form);
         if collected.is_some() {
             self.recount();
         }
-        let mut is_error = false;
         self.answered(slot, asked.bytes(), outbox, |out| {
             let begin = out.len();
             match collected {
                 Some(reply) => out.extend_from_slice(&reply),
                 None => redis::answer_to_resp(answer, form, out),
             }
-            is_error = resp::is_error(&out[begin..]);
+            counts.replied(&out[begin..], asked.command);
             if asked.is_silent {
                 out.truncate(begin);
             }
         });
-        is_error
     }
 }

@@ -1,7 +1,9 @@
 //! What the clients of this node have asked, counted.
 
+use super::command_stats::CommandStats;
 use super::etcd::call_metrics::CallMetrics;
 use crate::kv::{Answer, FailureCode, Found};
+use crate::protocol::redis::{Row, resp};
 
 #[derive(Debug, Default)]
 pub struct ClientCounts {
@@ -24,6 +26,7 @@ pub struct ClientCounts {
     /// Writes that failed because the cluster could not commit them in time.
     pub failed_writes: u64,
     pub calls: CallMetrics,
+    pub(crate) commands: CommandStats,
     /// Metrics only rise, so `CONFIG RESETSTAT` remembers the counts, and `INFO` subtracts them.
     at_reset: [u64; 4],
 }
@@ -35,6 +38,17 @@ impl ClientCounts {
 
     pub fn reset_stats(&mut self) {
         self.at_reset = self.resettable();
+        self.commands = CommandStats::default();
+    }
+
+    /// A text client gets this reply. If it is an error, it counts as a failure of `command`.
+    #[inline]
+    pub(crate) fn replied(&mut self, reply: &[u8], command: Option<&'static Row>) {
+        if resp::is_error(reply) {
+            self.errors += 1;
+            self.commands.note_error(reply);
+            command.into_iter().for_each(|row| self.commands.of(row).failed += 1);
+        }
     }
 
     /// Requests, errors, hits and misses since `CONFIG RESETSTAT`.

@@ -16,6 +16,7 @@ mod answers;
 pub mod binary;
 pub mod by_connection;
 pub mod change_streams;
+mod command_stats;
 pub mod context;
 pub mod counts;
 pub mod etcd;

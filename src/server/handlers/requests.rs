@@ -31,6 +31,8 @@ pub struct Asked {
     pub is_silent: bool,
     /// When it arrived.
     pub arrived: Instant,
+    /// The Redis command that it belongs to, unless that is a blocking one.
+    pub(crate) command: Option<&'static redis::Row>,
     answer_bytes: usize,
     request_bytes: usize,
 }
@@ -61,6 +63,8 @@ impl Asked {
 pub struct Requests {
     /// By ticket.
     asked: Slab<Asked>,
+    /// The ticket of the last [`Requests::submit`].
+    newest: usize,
     /// The requests among them that the node does not have yet.
     deferred: BTreeMap<Ticket, DeferredRequest>,
     /// Expected bytes of all answers.
@@ -74,7 +78,14 @@ pub struct Requests {
 impl Requests {
     pub fn new(under_way: &Total) -> Self {
         let (asked, deferred) = (Slab::new(), BTreeMap::new());
-        Requests { asked, deferred, awaited_bytes: 0, under_way: under_way.clone(), work: 0 }
+        Requests {
+            asked,
+            newest: 0,
+            deferred,
+            awaited_bytes: 0,
+            under_way: under_way.clone(),
+            work: 0,
+        }
     }
 
     pub fn len(&self) -> usize {
@@ -106,9 +117,18 @@ impl Requests {
         let request_bytes = node::request_bytes(&request);
         self.work += heavy_work(&request, node);
         let is_write = request.is_write();
-        let asked =
-            Asked { conn, reply, is_write, is_silent, arrived, answer_bytes: 0, request_bytes };
+        let asked = Asked {
+            conn,
+            reply,
+            is_write,
+            is_silent,
+            arrived,
+            command: None,
+            answer_bytes: 0,
+            request_bytes,
+        };
         let ticket = self.asked.insert(asked);
+        self.newest = ticket;
         let answer_bytes = ANSWER_BYTES
             + match login.must_defer(&request, node, &mut self.work) {
                 true => self.defer(node, ticket as Ticket, login.clone(), request, routing),
@@ -118,6 +138,12 @@ impl Requests {
         self.awaited_bytes += answer_bytes;
         self.under_way.set(self.under_way.get() + request_bytes + answer_bytes);
         request_bytes + answer_bytes
+    }
+
+    /// The request that was just submitted belongs to this command.
+    #[inline]
+    pub(crate) fn name_newest(&mut self, command: Option<&'static redis::Row>) {
+        self.asked[self.newest].command = command;
     }
 
     /// Returns the expected length of the answer, in bytes.
@@ -187,6 +213,7 @@ impl RedisHandler {
         let routing = self.sequence.routing(self.info.id);
         let deferred = context.shared.requests.deferred.len();
         self.awaited_bytes += context.submit(&mut self.info.login, reply, request, routing);
+        context.shared.requests.name_newest(self.command);
         let last_index = context.node.raft().log().last().index;
         match context.shared.requests.deferred.len() > deferred {
             // Later commands must not overtake it.

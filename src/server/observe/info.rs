@@ -45,6 +45,16 @@ impl View<'_> {
         ]
     }
 
+    /// The same for `INFO` with these arguments. Two sections are long, and come only on request.
+    pub fn sections_for(&self, wanted: &[String]) -> Sections {
+        let (mut sections, stats) = (self.sections(), &self.handlers.counts.commands);
+        let is_asked =
+            |title| wanted.iter().any(|name| [title, "all", "everything"].contains(&name.as_str()));
+        sections.extend(is_asked("commandstats").then(|| ("Commandstats", stats.command_fields())));
+        sections.extend(is_asked("errorstats").then(|| ("Errorstats", stats.error_fields())));
+        sections
+    }
+
     /// What `WHY` says, a field for each line.
     fn health_section(&self) -> Vec<(String, String)> {
         let why = self.why();
@@ -89,6 +99,7 @@ impl View<'_> {
             ("maxclients", &self.config.connections_max),
             ("blocked_clients", &self.handlers.redis.blocking.blocked_clients()),
             ("total_blocking_keys", &self.handlers.redis.blocking.keys()),
+            ("total_blocking_keys_on_nokey", &self.handlers.redis.blocking.group_keys()),
             ("requests_received", &self.handlers.counts.requests),
             ("requests_pending", &self.node.requests_pending()),
             ("unread_bytes", &self.admission.backlog.bytes()),
@@ -125,6 +136,7 @@ impl View<'_> {
             ("used_memory_peak_human", &human(peak)),
             ("used_memory_overhead", &(used - data)),
             ("used_memory_dataset", &data),
+            ("number_of_cached_scripts", &self.handlers.redis.cached_scripts()),
             ("maxmemory", &maxmemory),
             ("maxmemory_human", &human(maxmemory)),
             ("maxmemory_policy", &"noeviction"),

@@ -137,7 +137,9 @@ impl About for Surroundings<'_> {
             View { config, node, net, peers, handlers, admission, records, is_stopping, now };
         let mut text = |text: &str| resp::put_text(out, version, text);
         match question {
-            Question::Info { sections } => text(&info::text(&view.sections(), sections)),
+            Question::Info { sections } => {
+                text(&info::text(&view.sections_for(sections), sections))
+            }
             Question::Why => text(&view.why().text()),
             Question::Word(word) => text(&view.word(*word)),
             Question::RawWord(word) => out.extend_from_slice(view.word(*word).as_bytes()),

@@ -1,7 +1,7 @@
 //! What a node says about its commands and keys: `SLOWLOG`, `INFO`, `CLIENT LIST` and `COMMAND`.
 
 use crate::support::processes::http::metrics;
-use crate::support::processes::{Cluster, QUICK};
+use crate::support::processes::{Cluster, QUICK, await_condition};
 use crate::support::resp::Resp;
 
 fn one_node() -> (Cluster, Resp) {
@@ -101,4 +101,54 @@ fn command_finds_the_keys_of_commands_on_collections() {
         ("COMMAND GETKEYS SORT a STORE d", "[a d]"),
         ("COMMAND INFO hset", "[[hset :-4 [+write +denyoom +fast] :1 :1 :1 [] [] [] []]]"),
     ]);
+}
+
+/// The line of `INFO all` for a field, without its times.
+fn counted(client: &mut Resp, field: &str) -> String {
+    let info = client.ask("INFO all");
+    let line = info.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+    let parts = line.unwrap_or_default().split(',').filter(|part| !part.starts_with("usec"));
+    parts.collect::<Vec<_>>().join(",")
+}
+
+#[test]
+fn info_counts_commands_by_name_and_errors_by_code() {
+    let (cluster, mut client) = one_node();
+    let mut reader = Resp::connect(&cluster, 0);
+    client.expect(&[("XGROUP CREATE s g 0 MKSTREAM", "+OK"), ("CONFIG RESETSTAT", "+OK")]);
+    reader.send_line("XREADGROUP GROUP g ann BLOCK 0 STREAMS s >");
+    await_condition("a reader", || counted(&mut client, "total_blocking_keys_on_nokey") == "1");
+    let pipeline =
+        ["INCR n", "INCR s", "INCR", "GET n", "GET n", "XGROUP DESTROY s g", "SELECT 99"];
+    pipeline.iter().for_each(|line| client.send_line(line));
+    client.send_line("EVAL return{err='OWN'} 0");
+    (0..=pipeline.len()).for_each(|_| drop(client.hear()));
+    assert!(reader.hear().starts_with("-NOGROUP"));
+    for (field, expected) in [
+        ("cmdstat_incr", "calls=2,rejected_calls=1,failed_calls=1"),
+        ("cmdstat_get", "calls=2,rejected_calls=0,failed_calls=0"),
+        ("cmdstat_select", "calls=1,rejected_calls=0,failed_calls=1"),
+        ("cmdstat_eval", "calls=1,rejected_calls=0,failed_calls=1"),
+        ("cmdstat_xreadgroup", "calls=1,rejected_calls=0,failed_calls=1"),
+        ("cmdstat_xgroup|destroy", "calls=1,rejected_calls=0,failed_calls=0"),
+        ("cmdstat_xgroup|create", ""),
+        ("errorstat_ERR", "count=2"),
+        ("errorstat_OWN", "count=1"),
+        ("errorstat_NOGROUP", "count=1"),
+        ("total_blocking_keys_on_nokey", "0"),
+        ("number_of_cached_scripts", "1"),
+    ] {
+        assert_eq!(counted(&mut client, field), expected, "{field}");
+    }
+    assert!(!client.ask("INFO").contains("cmdstat_"));
+}
+
+#[test]
+fn config_set_knows_every_name_of_config_get() {
+    let (_cluster, mut client) = one_node();
+    let settings = client.ask("CONFIG GET *");
+    for name in settings[1..].split(' ').step_by(2) {
+        let said = client.ask(&format!("CONFIG SET {name} ?"));
+        assert!(said.starts_with("-ERR CONFIG SET failed"), "{name}: {said}");
+    }
 }

@@ -46,6 +46,19 @@ impl Setting {
     pub const NOTIFICATIONS: &str = "notify-keyspace-events";
     pub const SLOWER_THAN: &str = "slowlog-log-slower-than";
     pub const SLOW_ENTRIES_MAX: &str = "slowlog-max-len";
+    /// The settings that only `CONFIG GET` takes.
+    pub const FIXED: [&str; 10] = [
+        "appendfsync",
+        "appendonly",
+        "databases",
+        "maxclients",
+        "maxmemory",
+        "maxmemory-policy",
+        "port",
+        "proto-max-bulk-len",
+        "save",
+        "timeout",
+    ];
 
     /// The name in lower case, if it is one of these.
     pub fn known_name(word: &[u8]) -> Option<&'static str> {
@@ -75,6 +88,10 @@ pub(crate) enum SlowLogQuery {
     Reset,
 }
 
+fn set_failed(name: &str, why: &str) -> String {
+    format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {why}")
+}
+
 /// As in Redis, either all settings are changed or none.
 fn set(args: &mut Args<'_>) -> Parsed {
     let words = args.rest();
@@ -85,15 +102,18 @@ fn set(args: &mut Args<'_>) -> Parsed {
     for pair in words.chunks_exact(2) {
         let name = Setting::known_name(pair[0]).ok_or_else(|| {
             let name = start_of(pair[0], SHOWN_BYTES_MAX);
-            format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'")
+            match Setting::FIXED.iter().any(|fixed| name.eq_ignore_ascii_case(fixed)) {
+                true => set_failed(&name, "can't set immutable config"),
+                false => {
+                    format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'")
+                }
+            }
         })?;
         let setting = match names.contains(&name) {
             true => Err("duplicate parameter".to_owned()),
             false => Setting::parse(name, pair[1]),
         };
-        settings.push(setting.map_err(|why| {
-            format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {why}")
-        })?);
+        settings.push(setting.map_err(|why| set_failed(name, &why))?);
         names.push(name);
     }
     local(Local::Configure(settings))

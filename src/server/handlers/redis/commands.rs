@@ -6,7 +6,7 @@
 use super::RedisHandler;
 use super::clients::CommandName;
 use crate::kv::{Answer, Request};
-use crate::node::RequestKind;
+use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{self, TextLimits, TextStep, Version};
 use crate::protocol::redis::{
     self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Reply, Row, Scope,
@@ -53,7 +53,7 @@ impl RedisHandler {
         if self.arrived.as_mut().is_some_and(|it| it.is_incomplete(context.unread, &limits)) {
             return Err(Pause::NeedMore);
         }
-        self.arrived = None;
+        (self.arrived, self.command) = (None, None);
         match resp::next_command(context.unread, &mut words, &limits) {
             TextStep::NeedMore { .. } => {
                 self.arrived = resp::Arrived::of(context.unread);
@@ -117,6 +117,7 @@ impl RedisHandler {
         }
         if !self.collected.is_queueing() && context.admission.is_late() && may_be_shed(&action) {
             self.consume_command(context, words, Some(call.command));
+            context.shared.counts.commands.of(call.row).rejected += 1;
             let answer = context.admission.refuse_late();
             return self.answer_now(context, &answer, &Shape::Plain.into());
         }
@@ -132,6 +133,8 @@ impl RedisHandler {
             }
         }
         self.consume_command(context, words, Some(call.command));
+        context.shared.counts.commands.of(call.row).calls += 1;
+        self.command = Some(call.row);
         let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
         let slot = self.coming_slot();
         let step = match blocking {
@@ -176,6 +179,9 @@ impl RedisHandler {
     ) -> Step {
         let is_first = words.is_line && self.is_new();
         self.consume_command(context, words, None);
+        if let Some(command) = words.args.first().and_then(|name| redis::find(name)) {
+            context.shared.counts.commands.of(command.call(&words.args).row).rejected += 1;
+        }
         // Another protocol: from here on every reply would belong to the command before it.
         if let Some(error) = is_first.then(|| redis::other_protocol(&words.args)).flatten() {
             return context.last_words(self, &error);
@@ -224,7 +230,7 @@ impl RedisHandler {
             }
             // The answer to a read proves that this connection's earlier writes are committed.
             Action::Local(Local::Wait) => {
-                let replicas = i64::from(sure_replicas(context));
+                let replicas = i64::from(sure_replicas(context.node));
                 let format = Format::with(move |_, _, out| resp::put_integer(out, replicas));
                 self.ask_store(context, Request::Digest, format)
             }
@@ -298,7 +304,7 @@ impl RedisHandler {
             Local::Ping(message) => self.pong(context, message),
             Local::Echo(message) => context.say(self, |out, _| resp::put_bulk(out, &message)),
             Local::Wait => {
-                let replicas = sure_replicas(context);
+                let replicas = sure_replicas(context.node);
                 context.say_number(self, i64::from(replicas))
             }
             Local::Time => context.say(self, |out, _| put_time(out)),
@@ -448,8 +454,8 @@ fn read_locally(context: &mut Context<'_>, request: &Request) -> Option<Answer> 
 }
 
 /// How many other nodes have everything that is committed: the rest of a majority.
-fn sure_replicas(context: &Context<'_>) -> u32 {
-    (context.node.raft().membership().voter_count() / 2) as u32
+pub(super) fn sure_replicas(node: &Node) -> u32 {
+    (node.raft().membership().voter_count() / 2) as u32
 }
 
 /// Whether an overloaded node may refuse it. What costs the store nothing is always answered.

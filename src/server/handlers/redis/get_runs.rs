@@ -102,6 +102,8 @@ impl RedisHandler {
         }
         let hits = values.iter().flatten().count();
         context.shared.counts.read_run(count as u64, hits as u64);
+        context.shared.counts.commands.of(GET).calls += count as u64;
+        self.command = Some(GET);
         let first = leading_gets(context.unread).next().map_or(&[][..], |(key, _)| key);
         context.consume(context.unread.len() - unread.len());
         self.info.note_command(CommandName::new(Some(GET), &[]), context.now);

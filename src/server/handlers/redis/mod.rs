@@ -74,6 +74,8 @@ pub struct RedisHandler {
     pub stream: Option<ChangeStream>,
     pub subscriptions: Subscriptions,
     unanswered: Unanswered,
+    /// The newest command, unless it was refused. Its errors count as its failures.
+    pub(crate) command: Option<&'static redis::Row>,
 }
 
 impl RedisHandler {
@@ -99,6 +101,7 @@ impl RedisHandler {
             stream: None,
             subscriptions: Subscriptions::default(),
             unanswered: Unanswered::default(),
+            command: None,
         }
     }
 

@@ -20,7 +20,7 @@ impl Context<'_> {
     }
 
     pub fn said(&mut self, client: &mut RedisHandler, reply: Vec<u8>) -> Step {
-        self.shared.counts.errors += u64::from(resp::is_error(&reply));
+        self.shared.counts.replied(&reply, client.command);
         if self.is_silent && client.aside.is_none() {
             return Ok(());
         }

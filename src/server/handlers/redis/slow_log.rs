@@ -258,7 +258,8 @@ impl Handlers {
     #[inline]
     pub fn time_answer(&mut self, asked: &Asked, took: Duration) {
         let ReplyTo::Slot(slot, _) = asked.reply else { return };
-        let Handlers { all, redis, .. } = self;
+        let Handlers { all, redis, counts, .. } = self;
+        asked.command.into_iter().for_each(|row| counts.commands.of(row).time += took);
         let Some(Handler::Text(client)) = all.get_mut(&asked.conn) else {
             return;
         };

@@ -72,6 +72,10 @@ impl RedisState {
         self.scripts.bytes() + self.script_runner.bytes()
     }
 
+    pub fn cached_scripts(&self) -> usize {
+        self.scripts.count()
+    }
+
     /// Gives the answer to a `SCAN` its cursor.
     pub fn with_cursor(&mut self, form: Reply, answer: &Answer) -> Reply {
         self.cursors.with_cursor(form, answer)

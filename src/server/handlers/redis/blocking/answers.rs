@@ -4,7 +4,7 @@ use super::{Blocking, Outage, Stage, WaiterId};
 use crate::kv::{Answer, Failure};
 use crate::net::Net;
 use crate::node::Node;
-use crate::protocol::redis::{Tried, Try, resp};
+use crate::protocol::redis::{Tried, Try};
 use crate::raft::Index;
 use crate::server::handlers::Handlers;
 use std::time::Instant;
@@ -25,7 +25,8 @@ impl Handlers {
 
     pub(super) fn finish_waiter(&mut self, id: WaiterId, reply: &[u8], net: &mut Net) {
         let Some(waiter) = self.redis.blocking.remove(id) else { return };
-        self.counts.errors += u64::from(resp::is_error(reply));
+        let command = self.text_client(waiter.conn).and_then(|client| client.command);
+        self.counts.replied(reply, command);
         let Some(client) = self.text_client(waiter.conn) else { return };
         client.waiting = None;
         client.recount();

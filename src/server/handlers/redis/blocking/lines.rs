@@ -49,6 +49,8 @@ pub struct Lines {
     parked: BTreeSet<(Line, EntryId, WaiterId)>,
     /// How many of those places each key has, by database.
     places: [BTreeMap<Rc<[u8]>, usize>; DATABASES],
+    /// The same for the places of consumer groups alone.
+    group_places: [BTreeMap<Rc<[u8]>, usize>; DATABASES],
     claimed: BTreeMap<Line, usize>,
     /// The lines to look at, in order and as a set.
     queue: VecDeque<Line>,
@@ -62,6 +64,10 @@ impl Lines {
         self.places.iter().map(BTreeMap::len).sum()
     }
 
+    pub fn group_keys(&self) -> usize {
+        self.group_places.iter().map(BTreeMap::len).sum()
+    }
+
     /// Events that came before this call are in `store`.
     pub fn park(&mut self, id: WaiterId, command: &BlockingCommand, store: &Store) {
         for (line, after) in Line::all_of(command) {
@@ -71,6 +77,10 @@ impl Lines {
             let key = line.key.clone();
             // A command may name a key twice.
             if self.parked.insert((line, after, id)) {
+                if matches!(command.source, Source::Group(_)) {
+                    *self.group_places[usize::from(command.db)].entry(key.clone()).or_default() +=
+                        1;
+                }
                 *self.places[usize::from(command.db)].entry(key).or_default() += 1;
             }
         }
@@ -80,6 +90,9 @@ impl Lines {
         for (line, after) in Line::all_of(command) {
             let key = line.key.clone();
             if self.parked.remove(&(line, after, id)) {
+                if matches!(command.source, Source::Group(_)) {
+                    count_down(&mut self.group_places[usize::from(command.db)], &key, 1);
+                }
                 count_down(&mut self.places[usize::from(command.db)], &key, 1);
             }
         }

@@ -151,6 +151,11 @@ impl Blocking {
         self.lines.keys()
     }
 
+    /// Those among them whose deletion would end a wait, because a consumer group reads them.
+    pub fn group_keys(&self) -> usize {
+        self.lines.group_keys()
+    }
+
     pub fn is_blocked(&self, client: &RedisHandler) -> bool {
         client.waiting.and_then(|it| self.waiters.get(&it.id)).is_some_and(|it| it.is_blocked)
     }

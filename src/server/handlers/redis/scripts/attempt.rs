@@ -16,6 +16,7 @@ use crate::script::{
     Arguments, CallHost, Effects, KnownKeys, Scratch, Script, Scripts, Seen, Setting, Unapplied,
     convert_reply,
 };
+use crate::server::handlers::redis::commands::sure_replicas;
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::server::handlers::users::leases::lease_error;
 use crate::server::handlers::users::{Login, NotAllowed};
@@ -72,9 +73,14 @@ struct NodeHost<'a> {
     login: Login,
     pubsub: &'a PubSub,
     denials: Vec<Denial>,
+    node: &'a Node,
 }
 
 impl CallHost for NodeHost<'_> {
+    fn sure_replicas(&self) -> u32 {
+        sure_replicas(self.node)
+    }
+
     fn is_permitted(&mut self, call: &redis::Call<'_>) -> bool {
         self.login.check(self.users, |user| acl::check_call(user, call)).is_ok()
     }
@@ -125,7 +131,7 @@ impl Attempt {
         let support = if node.has_collections_level() { Support::InUse } else { Support::Possible };
         let setting = Setting { limits, now_ms, seed, support, may_search: unapplied.is_some() };
         let (users, login) = (node.machine().users(), Login::of_caller(&call.caller));
-        let mut host = NodeHost { users, login, pubsub, denials: Vec::new() };
+        let mut host = NodeHost { users, login, pubsub, denials: Vec::new(), node };
         let known = KnownKeys::All { store: node.machine().store(), unapplied };
         // Nothing is adopted before all scripts are found, so an early return leaves the scratch empty.
         let mut scratch = Scratch::new(setting, known, scratch);

@@ -308,6 +308,7 @@ impl Handlers {
         let (place, origin) = ((asked.conn, asked.reply), (asked.arrived, asked.is_silent));
         let (login, request) = (&mut Login::of_operator(), Request::Write { command });
         let bytes = self.requests.submit(node, login, place, request, routing, origin);
+        self.requests.name_newest(asked.command);
         let client = self.text_client(asked.conn)?;
         client.awaited_bytes = client.awaited_bytes - asked.bytes() + bytes;
         Some(())

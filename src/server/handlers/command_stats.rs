@@ -1,0 +1,101 @@
+//! The sections `Commandstats` and `Errorstats` of `INFO`: what this node's Redis clients have sent,
+//! by command, and the errors that they got, by code. Commands that scripts call are not counted.
+
+use crate::protocol::redis::Row;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Scripts choose the codes of their errors, so only this many codes are counted, each cut to a length.
+const ERROR_CODES_MAX: usize = 128;
+const ERROR_CODE_BYTES_MAX: usize = 32;
+/// More than there are commands and subcommands.
+const STATS_SLOTS: usize = 1024;
+
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct CommandCounts {
+    pub calls: u64,
+    /// From reading the command to the node's answer, as in `SLOWLOG`.
+    pub time: Duration,
+    /// It was refused before it was executed, and is not among the calls.
+    pub rejected: u64,
+    pub failed: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct CommandStats {
+    /// A hash table by the address of the row, because every command comes here. It is empty until then.
+    slots: Vec<(Option<&'static Row>, CommandCounts)>,
+    errors: BTreeMap<String, u64>,
+}
+
+impl CommandStats {
+    #[inline]
+    pub fn of(&mut self, row: &'static Row) -> &mut CommandCounts {
+        if self.slots.is_empty() {
+            self.slots = vec![Default::default(); STATS_SLOTS];
+        }
+        let mut at = std::ptr::from_ref(row).addr() / size_of::<Row>() % STATS_SLOTS;
+        // A constant row may have several addresses, and so several slots.
+        while !std::ptr::eq(*self.slots[at].0.get_or_insert(row), row) {
+            at = (at + 1) % STATS_SLOTS;
+        }
+        &mut self.slots[at].1
+    }
+
+    /// `reply` is an error in RESP.
+    #[cold]
+    pub fn note_error(&mut self, reply: &[u8]) {
+        let code = reply.iter().skip(1).take_while(|byte| byte.is_ascii_graphic());
+        let plain = |byte: &u8| if byte.is_ascii_alphanumeric() { char::from(*byte) } else { '_' };
+        let code: String = code.take(ERROR_CODE_BYTES_MAX).map(plain).collect();
+        if self.errors.len() < ERROR_CODES_MAX || self.errors.contains_key(&code) {
+            *self.errors.entry(code).or_default() += 1;
+        }
+    }
+
+    pub fn command_fields(&self) -> Vec<(String, String)> {
+        let mut fields = Vec::new();
+        let rows = crate::protocol::redis::rows();
+        for name in rows.flat_map(|row| row.subcommands.iter().chain([row])).map(|row| row.name) {
+            let slots = self.slots.iter().filter(|(row, _)| row.is_some_and(|it| it.name == name));
+            let [mut calls, mut usec, mut rejected, mut failed] = [0; 4];
+            for (_, counts) in slots {
+                (calls, usec) = (calls + counts.calls, usec + counts.time.as_micros() as u64);
+                (rejected, failed) = (rejected + counts.rejected, failed + counts.failed);
+            }
+            if calls + rejected + failed > 0 {
+                let mean = usec as f64 / calls.max(1) as f64;
+                let value = format!(
+                    "calls={calls},usec={usec},usec_per_call={mean:.2},rejected_calls={rejected},\
+                     failed_calls={failed}"
+                );
+                fields.push((format!("cmdstat_{name}"), value));
+            }
+        }
+        fields
+    }
+
+    pub fn error_fields(&self) -> Vec<(String, String)> {
+        let field = |(code, count)| (format!("errorstat_{code}"), format!("count={count}"));
+        self.errors.iter().map(field).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_has_a_slot_and_error_codes_are_bounded() {
+        let mut stats = CommandStats::default();
+        let rows = crate::protocol::redis::rows();
+        let rows: Vec<_> = rows.flat_map(|row| row.subcommands.iter().chain([row])).collect();
+        assert!(2 * rows.len() < STATS_SLOTS);
+        rows.iter().for_each(|row| stats.of(row).calls += 1);
+        assert_eq!(stats.command_fields().len(), rows.len());
+        (0..999).for_each(|code| stats.note_error(format!("-A:{code} why\r\n").as_bytes()));
+        stats.note_error(b"-A:0\r\n");
+        assert_eq!(stats.error_fields().len(), ERROR_CODES_MAX);
+        assert_eq!(stats.error_fields()[0], ("errorstat_A_0".into(), "count=2".into()));
+    }
+}
