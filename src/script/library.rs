@@ -2,7 +2,7 @@
 
 use super::format::before_zero;
 use super::json_options::{JSON_SETTERS, JsonOptions, configure};
-use super::meter::Meter;
+use super::meter::{Meter, cpu_time};
 use super::native::{self, Call, ErrorReply, as_number, describe};
 use super::{format, json, msgpack, strings, structs};
 use crate::kv::hex;
@@ -86,6 +86,7 @@ pub fn natives(lua: &Lua, meter: &Rc<Meter>, settings: &Rc<Settings>) -> Result<
         "setresp" => set_resp,
         "set_repl" => |call, _| set_repl(call),
         "log" => |call, _| log(call),
+        "clock" => |_, _| Ok(cpu_time().as_secs_f64()),
         "int" => |call, _| call.int(1),
         "is_over" => |call, _| Ok(call.meter.is_over()),
         "fail" => |call, _| Err::<(), _>(call.error(call.text(1)?.display())),

@@ -22,8 +22,10 @@ local tables, wrong_type, int = load_tables(native, contents_of)
 
 local function refuse() fail('Attempt to modify a readonly table') end
 
-local function read_only(contents)
-    local front = setmetatable({}, {__index = contents, __newindex = refuse, __metatable = false})
+-- `shown` is what `getmetatable` returns for it.
+local function read_only(contents, shown)
+    local hidden = {__index = contents, __newindex = refuse, __metatable = shown or false}
+    local front = setmetatable({}, hidden)
     contents_of[front] = contents
     return front
 end
@@ -172,13 +174,14 @@ local messages = allow({pack = native.pack_message, unpack = native.unpack_messa
 -- The interpreter adds `KEYS` and `ARGV` for each script.
 local globals = allow({
     next = next, pairs = pairs, pcall = pcall, rawget = rawget, xpcall = xpcall,
-    rawset = tables.rawset, unpack = tables.unpack,
+    rawset = tables.rawset, setmetatable = tables.setmetatable, unpack = tables.unpack,
     string = read_only(strings), table = read_only(lists), math = read_only(numbers),
     bit = read_only(native.bit), cjson = read_only(json), cmsgpack = read_only(messages),
     struct = read_only(allow({}, native, 'pack size unpack')), redis = read_only(redis),
-}, _G, '_VERSION assert error getmetatable ipairs rawequal select setmetatable tonumber tostring type')
+    os = read_only {clock = native.clock},
+}, _G, '_VERSION assert error getmetatable ipairs rawequal select tonumber tostring type')
 globals.server = globals.redis
-globals._G = read_only(globals)
+globals._G = read_only(globals, read_only {})
 setmetatable(globals, {__index = function(_, name)
     if type(name) ~= 'string' and type(name) ~= 'number' then name = type(name) end
     fail("Script attempted to access nonexistent global variable '" .. name .. "'")

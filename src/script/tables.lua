@@ -5,6 +5,7 @@ local native, contents_of = ...
 local fail, to_int = native.fail, native.int
 local getmetatable, next, rawget, rawset = getmetatable, next, rawget, rawset
 local select, tonumber, type, raw_unpack = select, tonumber, type, unpack
+local setmetatable = setmetatable
 
 -- Lua's stack for the results of a function in C.
 local RESULTS_MAX = 8000
@@ -151,6 +152,8 @@ end
 function tables.unpack(...)
     local list, first, last = ...
     if type(list) ~= 'table' then wrong_type('unpack', 1, 'table', ...) end
+    -- Lua's own arguments count towards the limit.
+    if first == nil and last == nil and #list < RESULTS_MAX then return raw_unpack(list) end
     first = first == nil and 1 or int('unpack', 2, ...)
     last = last == nil and #list or int('unpack', 3, ...)
     if last - first + 4 > RESULTS_MAX then fail('too many results to unpack') end
@@ -160,6 +163,15 @@ end
 function tables.rawset(...)
     check_writable('rawset', ...)
     return rawset(...)
+end
+
+function tables.setmetatable(...)
+    check_writable('setmetatable', ...)
+    local list, meta = ...
+    if type(meta) ~= 'table' and (meta ~= nil or select('#', ...) < 2) then
+        fail("bad argument #2 to 'setmetatable' (nil or table expected)")
+    end
+    return setmetatable(list, meta)
 end
 
 return tables, wrong_type, int

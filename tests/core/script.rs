@@ -44,8 +44,8 @@ fn scripts_reach_these_functions_and_no_others() {
         math.acos math.asin math.atan math.atan2 math.ceil math.cos math.cosh math.deg math.exp \
         math.floor math.fmod math.frexp math.ldexp math.log math.log10 math.max math.min math.mod \
         math.modf math.pow math.rad math.random math.randomseed math.sin math.sinh math.sqrt math.tan \
-        math.tanh next pairs pcall rawequal rawget rawset redis.acl_check_cmd redis.call \
-        redis.error_reply redis.log \
+        math.tanh next os.clock pairs pcall rawequal rawget rawset redis.acl_check_cmd \
+        redis.call redis.error_reply redis.log \
         redis.pcall redis.replicate_commands redis.set_repl redis.setresp redis.sha1hex \
         redis.status_reply select setmetatable string.byte string.char string.find string.format \
         string.gfind string.gmatch string.gsub string.len string.lower string.match string.rep \
@@ -204,8 +204,8 @@ fn errors_that_quote_long_names_do_not_pile_up() {
 fn a_script_leaves_nothing_for_the_next_one() {
     let mut scripts = Scripts::default();
     let before = survey(&mut scripts);
-    let tables = "_G string table math bit cjson cmsgpack struct redis getmetatable('') \
-        getmetatable('').__index select(2,pairs(string)) rawget(_G,'math') \
+    let tables = "_G string table math bit cjson cmsgpack struct redis os getmetatable('') \
+        getmetatable(_G) getmetatable('').__index select(2,pairs(string)) rawget(_G,'math') \
         select(2,next(getmetatable('')))";
     for table in tables.split(' ') {
         for change in
@@ -219,7 +219,7 @@ fn a_script_leaves_nothing_for_the_next_one() {
             );
         }
         let said = reply_in(&mut scripts, &format!("setmetatable({table}, {{}})"), Version::Resp2);
-        assert!(said.contains("protected metatable"), "{table}: {said}");
+        assert!(said.contains("readonly table"), "{table}: {said}");
     }
     let mut run = |text| reply_in(&mut scripts, text, Version::Resp2);
     let seeded = run("math.randomseed(1) return math.random(1e9)");
