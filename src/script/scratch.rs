@@ -169,7 +169,10 @@ impl<'a> Scratch<'a> {
         let op = match *step {
             TransactionStep::Read(ref op) => {
                 return match op.command() {
-                    Some(command) => self.run(command, true, has_time).map(replied),
+                    Some((db, invocation)) => {
+                        let invocation = Invocation { moment: Some(self.moment()), ..invocation };
+                        self.run((db, invocation), true, has_time).map(replied)
+                    }
                     None => self.read(op).map(StepOutcome::Found),
                 };
             }

@@ -129,7 +129,7 @@ impl Collection {
     }
 
     /// When the next field of a hash expires, and the rank of the element that says so.
-    pub(super) fn first_due(&self) -> Option<(u64, usize)> {
+    pub fn first_due(&self) -> Option<(u64, usize)> {
         if self.layout() != Layout::Hash {
             return None;
         }

@@ -36,6 +36,8 @@ pub(super) struct Context {
     pub value_bytes_max: usize,
     /// It runs as a read. A blocking command does so to find out whether it has to wait.
     pub is_read: bool,
+    /// A script has called it.
+    pub is_scripted: bool,
     pub seed: Cell<u64>,
     pub reply: RefCell<Vec<u8>>,
     pub mailbox: RefCell<Mailbox>,
@@ -51,6 +53,9 @@ pub(super) struct Mailbox {
     pub changes: Vec<(Db, Key, Change)>,
     pub wanted: Option<Wanted>,
     pub given: Option<Option<Stored>>,
+    /// The question and the answer of [`Context::key_from`].
+    pub wanted_from: Option<(Db, Key)>,
+    pub found_key: Option<Option<Key>>,
     /// Collections that may be large, and that the store should free.
     pub discarded: Vec<Collection>,
 }
@@ -124,6 +129,17 @@ impl Context {
 
     pub fn look(&self, key: &[u8]) -> impl Future<Output = Option<Stored>> {
         self.look_in(self.db, key)
+    }
+
+    /// The lowest key that is not below `from`.
+    pub fn key_from(&self, db: Db, from: &[u8]) -> impl Future<Output = Option<Key>> {
+        poll_fn(move |_| {
+            let mut mailbox = self.mailbox.borrow_mut();
+            mailbox.found_key.take().map(Poll::Ready).unwrap_or_else(|| {
+                mailbox.wanted_from = Some((db, from.into()));
+                Poll::Pending
+            })
+        })
     }
 
     /// The collection of a key, which is empty if the key does not exist.

@@ -26,6 +26,11 @@ pub(crate) trait Keyspace {
 
     /// Whether the command runs as a read, so that [`Keyspace::to_write`] always fails.
     fn is_read_only(&self) -> bool;
+
+    /// A database with all its keys. The scratch of scripts has only those that were named.
+    fn to_search(&self, _: Db) -> Result<Option<&Store>, String> {
+        Err("ERR this command cannot be in a transaction with scripts; nothing was done".to_owned())
+    }
 }
 
 /// The state at the moment of a read. `None`: that moment has passed.
@@ -56,6 +61,10 @@ impl Keyspace for Writable<'_> {
 
     fn to_write(&mut self, db: Db, _: &[u8]) -> Result<(&mut Store, Index), String> {
         Ok((self.0.database_mut(db), self.1))
+    }
+
+    fn to_search(&self, db: Db) -> Result<Option<&Store>, String> {
+        Ok(self.0.database(db))
     }
 
     fn is_read_only(&self) -> bool {
@@ -130,6 +139,7 @@ impl Run {
             now_ms,
             value_bytes_max: invocation.value_bytes_max as usize,
             is_read: keyspace.is_read_only(),
+            is_scripted: invocation.moment.is_some(),
             seed: Cell::new(seed),
             reply: RefCell::default(),
             mailbox: RefCell::default(),
@@ -180,7 +190,12 @@ impl Run {
                 return done.map(|_| Poll::Ready(()));
             }
             let Some(wanted) = self.context.mailbox.borrow_mut().wanted.take() else {
-                return Ok(Poll::Pending);
+                let mut mailbox = self.context.mailbox.borrow_mut();
+                let Some((db, from)) = mailbox.wanted_from.take() else { return Ok(Poll::Pending) };
+                let first =
+                    |store: &Store| Some(store.keys_of_all_types(&from, None).next()?.0.clone());
+                mailbox.found_key = Some(keyspace.to_search(db)?.and_then(first));
+                continue;
             };
             self.context.add_work(ELEMENT_WORK);
             let given = self.fetch(keyspace, &wanted)?;

@@ -8,14 +8,13 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
 /// The beginnings of the names of commands that Redis has and raftkv does not, with what they are for.
-const UNSUPPORTED: [(&str, &str); 7] = [
+const UNSUPPORTED: [(&str, &str); 6] = [
     ("geo", "geospatial indexes"),
     ("pf", "HyperLogLog"),
     ("module", "modules"),
     ("fcall", "functions"),
     ("cluster", "cluster mode"),
     ("asking", "cluster mode"),
-    ("swapdb", "swapping of databases"),
 ];
 
 /// The arguments that the handler has not read yet, and what else it may depend on.

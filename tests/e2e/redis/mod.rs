@@ -5,6 +5,7 @@ mod changes;
 mod clients;
 mod collections;
 mod commands;
+mod keyspace;
 mod leases;
 mod notifications;
 mod script_collections;

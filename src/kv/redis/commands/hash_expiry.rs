@@ -4,7 +4,7 @@
 use super::prelude::*;
 
 /// The latest time that Redis accepts for a field, in milliseconds of Unix time.
-const EXPIRES_AT_MAX: u64 = (1 << 46) - 1;
+pub const EXPIRES_AT_MAX: u64 = (1 << 46) - 1;
 
 /// The replies for one field.
 const NO_FIELD: i64 = -2;

@@ -54,9 +54,11 @@ fn note(cx: &Context, db: Db, key: &[u8], event: &'static str) {
 }
 
 /// A key keeps its lease only in database 0, which has the leases.
-fn check_lease(stay: Stay, db: Db) -> Result<(), String> {
+pub fn check_lease(stay: Stay, db: Db) -> Result<(), String> {
     match stay.lease() {
-        Some(_) if db != 0 => Err("ERR a key with a lease stays in database 0".to_owned()),
+        Some(_) if db != 0 => {
+            Err("ERR a key with a lease stays in database 0; nothing was done".to_owned())
+        }
         _ => Ok(()),
     }
 }

@@ -6,6 +6,7 @@
 
 mod algebra;
 mod claims;
+mod dump;
 mod groups;
 mod hash_expiry;
 mod hashes;
@@ -23,6 +24,7 @@ mod stream_info;
 mod stream_reads;
 mod streams;
 mod strings;
+mod swap;
 
 use super::args::Args;
 use super::context::{Context, Done};
@@ -72,6 +74,9 @@ commands! {
     "renamenx" => keys::rename(true),
     "copy" => keys::copy(),
     "move" => keys::move_key(),
+    "dump" => dump::dump(),
+    "restore" => dump::restore(),
+    "swapdb" => swap::swapdb(),
     "sort" => sort::sort(true),
     "sort_ro" => sort::sort(false),
     "mget" => strings::mget(),
@@ -201,6 +206,9 @@ commands! {
     "xinfo|groups" => stream_info::groups(),
     "xinfo|consumers" => stream_info::consumers(),
 }
+
+#[cfg(test)]
+pub(super) use dump::crc64;
 
 #[cfg(test)]
 pub(crate) fn is_known(name: &str) -> bool {

@@ -137,10 +137,11 @@ pub async fn sort(cx: &Context, mut args: Args<'_>, may_store: bool) -> Done {
         Some(_) => return Err(WRONG_TYPE.to_owned()),
     };
     if options.keeps_order && source.key_type() == Type::Set {
-        // A set has no order of its own. As in Redis, one that is stored gets that of its members.
-        let stores = options.destination.is_some();
-        (options.keeps_order, options.is_alpha, options.by) = (!stores, true, None);
-        options.is_descending &= stores;
+        // A set has no order of its own. As in Redis, it gets that of its members if it is stored, or
+        // read by a script.
+        let sorts = options.destination.is_some() || cx.is_scripted;
+        (options.keeps_order, options.is_alpha, options.by) = (!sorts, true, None);
+        options.is_descending &= sorts;
     }
     let sorted = sorted(cx, &source, &options).await?;
     let ranks = if options.keeps_order { 0..sorted.len() } else { limited(&options, sorted.len()) };

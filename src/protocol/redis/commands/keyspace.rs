@@ -35,6 +35,15 @@ const ROWS: &[Row] = &[
     command("move", exactly(2), Anywhere, "write fast @keyspace @write @fast", &[key(0, ReadWrite)],
         invoke)
         .doc("MOVE key db", "move a key to another database: 1 if so, else 0"),
+    command("dump", exactly(1), Anywhere, "readonly @keyspace @read @slow", &[key(0, Read)], invoke)
+        .doc("DUMP key", "the value in Redis's serialization format")
+        .differs("Uncompressed. Streams need Redis 7.2 to be restored."),
+    command("restore", at_least(3), Anywhere, "write denyoom @keyspace @write @slow @dangerous",
+        &[key(0, Write)], invoke)
+        .doc("RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s|FREQ n]",
+            "store what DUMP has returned")
+        .differs("Also takes payloads of Redis and Valkey, up to `--value-bytes-max`. `IDLETIME` and \
+            `FREQ` change nothing."),
     command("touch", at_least(1), Anywhere, "readonly @keyspace @read @fast", &[keys_from(0, Metadata)],
         exists)
         .doc("TOUCH key [key ...]", "how many of the keys exist")

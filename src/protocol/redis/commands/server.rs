@@ -5,8 +5,8 @@ use super::settings::{CONFIG, SLOWLOG};
 use crate::kv::redis::{RedisOp, Writing};
 use crate::kv::{ReadOp, Request, WriteOp, parse_integer};
 
-/// `FLUSHALL` and `FLUSHDB` are `@admin`, unlike in Redis, so that a user with `+@all -@admin` cannot
-/// delete everybody's data.
+/// `FLUSHALL`, `FLUSHDB` and `SWAPDB` are `@admin`, unlike in Redis, so that a user with `+@all -@admin`
+/// cannot delete everybody's data.
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
 
 #[rustfmt::skip]
@@ -16,6 +16,11 @@ const ROWS: &[Row] = &[
         .differs("One log entry. Memory is freed in the background, with either word."),
     command("flushdb", at_least(0), Anywhere, "@keyspace @write @admin @slow @dangerous", &[], flush)
         .doc("FLUSHDB [ASYNC|SYNC]", "remove the keys of this database"),
+    command("swapdb", exactly(2), NoScript, "write @keyspace @write @admin @slow @dangerous", &[],
+        invoke)
+        .doc("SWAPDB db db", "exchange the keys of two databases")
+        .differs("One [long write](#collections) that moves every key. Refused if a key has a lease, \
+            and in transactions with scripts."),
     command("function", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("FUNCTION FLUSH [ASYNC|SYNC]", "there are no functions here")
         .differs("No other subcommands.")
@@ -33,12 +38,13 @@ const ROWS: &[Row] = &[
         .doc("INFO [section ...]", "the state of this node")
         .differs("Redis's fields that mean something here, and the sections `Raft`, `Members`, \
             `Peers` and `Health`. `redis_version` is the Redis that it is compatible with; `version` \
-            is the node's own. `used_memory` counts keys, values and what connections hold."),
+            is the node's own. `used_memory` counts keys, values and what connections hold. \
+            `commandstats` and `errorstats` come on request, and leave out what scripts call."),
     command("why", exactly(0), NoScript, "@slow @dangerous", &[], |_| local(Local::Why))
         .doc("WHY", "why there is no leader, or what else is wrong, in words")
         .differs("Not in Redis. One sentence about the cluster as this node sees it, then a line for \
             each problem. Works without a leader. The page at `/` shows the same."),
-    command("wait", exactly(2), NoScript, "@slow @connection", &[], wait)
+    command("wait", exactly(2), Anywhere, "@slow @connection", &[], wait)
         .doc("WAIT replicas milliseconds",
             "how many other nodes are sure to have this connection's writes")
         .differs("It never waits: a majority of the voters has every write that was answered. So one \

@@ -1,0 +1,228 @@
+//! Reads the lengths, strings and packed sequences of a payload. Its bytes come from a client, so no
+//! length in it is trusted.
+
+use super::output::{END, LISTPACK_HEAD_BYTES, back_length_bytes};
+use crate::kv::parse_integer;
+use crate::kv::redis::context::Context;
+
+pub const BAD_FORMAT: &str = "ERR Bad data format";
+pub const TOO_LONG: &str =
+    "ERR the payload has an element that is longer than --value-bytes-max; nothing was done";
+
+/// Besides a long element, a packed sequence may have so many bytes.
+const PACKED_EXTRA_BYTES: usize = 1024 * 1024;
+const ZIPLIST_HEAD_BYTES: usize = 10;
+
+pub type Parsed<T> = Result<T, &'static str>;
+
+fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Parsed<&'a [u8]> {
+    bytes.split_off(..count).ok_or(BAD_FORMAT)
+}
+
+#[inline(never)]
+fn big_endian(bytes: &mut &[u8], count: usize) -> Parsed<usize> {
+    Ok(take(bytes, count)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
+}
+
+/// A signed number of 1 to 8 bytes.
+#[inline(never)]
+fn little_endian(bytes: &mut &[u8], count: usize) -> Parsed<i64> {
+    let mut high = [0; 8];
+    high[8 - count..].copy_from_slice(take(bytes, count)?);
+    Ok(i64::from_le_bytes(high) >> (64 - 8 * count))
+}
+
+#[inline(never)]
+fn digits(number: i64) -> Vec<u8> {
+    number.to_string().into_bytes()
+}
+
+fn within(element: Vec<u8>, bytes_max: usize) -> Parsed<Vec<u8>> {
+    if element.len() <= bytes_max { Ok(element) } else { Err(TOO_LONG) }
+}
+
+/// Expands LZF: runs of literal bytes, and copies of earlier output.
+fn decompress(mut input: &[u8], length: usize) -> Parsed<Vec<u8>> {
+    let mut out = Vec::new();
+    while let Some(control) = input.split_off_first().map(|byte| usize::from(*byte)) {
+        if control < 32 {
+            out.extend_from_slice(take(&mut input, control + 1)?);
+        } else {
+            let more = if control >> 5 == 7 { big_endian(&mut input, 1)? } else { 0 };
+            let distance = ((control & 31) << 8 | big_endian(&mut input, 1)?) + 1;
+            let from = out.len().checked_sub(distance).ok_or(BAD_FORMAT)?;
+            // The copy may overlap its own output.
+            (from..from + (control >> 5) + more + 2).for_each(|at| out.push(out[at]));
+        }
+        if out.len() > length {
+            break;
+        }
+    }
+    if out.len() == length { Ok(out) } else { Err(BAD_FORMAT) }
+}
+
+pub struct Input<'a> {
+    cx: &'a Context,
+    rest: &'a [u8],
+}
+
+impl<'a> Input<'a> {
+    pub fn new(cx: &'a Context, rest: &'a [u8]) -> Self {
+        Input { cx, rest }
+    }
+
+    pub fn array<const N: usize>(&mut self) -> Parsed<[u8; N]> {
+        take(&mut self.rest, N)?.try_into().map_err(|_| BAD_FORMAT)
+    }
+
+    #[inline(never)]
+    pub fn length(&mut self) -> Parsed<u64> {
+        match self.array()? {
+            [short @ 0..0x40] => Ok(short.into()),
+            [high @ 0x40..0x80] => {
+                Ok(u16::from_be_bytes([high & 0x3F, self.array::<1>()?[0]]).into())
+            }
+            [0x80] => Ok(u32::from_be_bytes(self.array()?).into()),
+            [0x81] => Ok(u64::from_be_bytes(self.array()?)),
+            _ => Err(BAD_FORMAT),
+        }
+    }
+
+    fn size(&mut self) -> Parsed<usize> {
+        usize::try_from(self.length()?).map_err(|_| BAD_FORMAT)
+    }
+
+    #[inline(never)]
+    fn string(&mut self, bytes_max: usize) -> Parsed<Vec<u8>> {
+        let Some((&kind @ 0xC0..=0xC3, rest)) = self.rest.split_first() else {
+            let length = self.size()?;
+            return within(take(&mut self.rest, length)?.to_vec(), bytes_max);
+        };
+        self.rest = rest;
+        if kind < 0xC3 {
+            return little_endian(&mut self.rest, 1 << (kind & 3)).map(digits);
+        }
+        let (compressed, length) = (self.size()?, self.size()?);
+        if length > bytes_max {
+            return Err(TOO_LONG);
+        }
+        self.cx.add_work(length as u64);
+        decompress(take(&mut self.rest, compressed)?, length)
+    }
+
+    pub fn element(&mut self) -> Parsed<Vec<u8>> {
+        self.string(self.cx.value_bytes_max)
+    }
+
+    #[inline(never)]
+    pub fn packed(&mut self, packing: Packing) -> Parsed<Packed> {
+        let element_bytes_max = self.cx.value_bytes_max;
+        let mut bytes = self.string(element_bytes_max + PACKED_EXTRA_BYTES)?;
+        let head = &mut &bytes[..];
+        // An intset begins with the width of its numbers, and the others with their own length.
+        let first = little_endian(head, 4)?;
+        let (at, is_sound) = match packing {
+            Packing::Intset => {
+                let count = little_endian(head, 4)?;
+                (8, matches!(first, 2 | 4 | 8) && count * first == head.len() as i64)
+            }
+            Packing::Listpack | Packing::Ziplist => {
+                let at = if packing == Packing::Ziplist {
+                    ZIPLIST_HEAD_BYTES
+                } else {
+                    LISTPACK_HEAD_BYTES
+                };
+                (at, first == bytes.len() as i64 && bytes.pop() == Some(END))
+            }
+        };
+        match is_sound && at <= bytes.len() {
+            true => Ok(Packed { packing, bytes, at, element_bytes_max }),
+            false => Err(BAD_FORMAT),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Packing {
+    Listpack,
+    Ziplist,
+    Intset,
+}
+
+/// Strings and numbers in one string. A number is read as its digits.
+pub struct Packed {
+    packing: Packing,
+    /// Without the byte that marks the end.
+    bytes: Vec<u8>,
+    at: usize,
+    element_bytes_max: usize,
+}
+
+impl Packed {
+    pub fn is_at_end(&self) -> bool {
+        self.at == self.bytes.len()
+    }
+
+    #[inline(never)]
+    pub fn element(&mut self) -> Parsed<Vec<u8>> {
+        let rest = &mut &self.bytes[self.at..];
+        let element = match self.packing {
+            Packing::Listpack => listpack_entry(rest)?,
+            Packing::Ziplist => ziplist_entry(rest)?,
+            Packing::Intset => digits(little_endian(rest, self.bytes[0].into())?),
+        };
+        self.at = self.bytes.len() - rest.len();
+        within(element, self.element_bytes_max)
+    }
+
+    /// The bits of a signed number.
+    #[inline(never)]
+    pub fn number(&mut self) -> Parsed<u64> {
+        parse_integer(&self.element()?).map(|number| number as u64).ok_or(BAD_FORMAT)
+    }
+}
+
+fn copied(rest: &mut &[u8], length: usize) -> Parsed<Vec<u8>> {
+    take(rest, length).map(<[u8]>::to_vec)
+}
+
+fn listpack_entry(rest: &mut &[u8]) -> Parsed<Vec<u8>> {
+    let before = rest.len();
+    let element = match big_endian(rest, 1)? {
+        number @ 0..0x80 => digits(number as i64),
+        length @ 0x80..0xC0 => copied(rest, length & 0x3F)?,
+        // The number has 13 bits with its sign.
+        high @ 0xC0..0xE0 => digits(((high << 8 | big_endian(rest, 1)?) as i64) << 51 >> 51),
+        high @ 0xE0..0xF0 => {
+            let length = (high & 0xF) << 8 | big_endian(rest, 1)?;
+            copied(rest, length)?
+        }
+        0xF0 => {
+            let length = little_endian(rest, 4)? as u32;
+            copied(rest, length as usize)?
+        }
+        kind @ 0xF1..=0xF4 => digits(little_endian(rest, [2, 3, 4, 8][kind - 0xF1])?),
+        _ => return Err(BAD_FORMAT),
+    };
+    take(rest, back_length_bytes(before - rest.len()))?;
+    Ok(element)
+}
+
+fn ziplist_entry(rest: &mut &[u8]) -> Parsed<Vec<u8>> {
+    // An entry begins with the length of the one before it.
+    if big_endian(rest, 1)? == 0xFE {
+        take(rest, 4)?;
+    }
+    let length = match big_endian(rest, 1)? {
+        length @ 0..0x40 => length,
+        high @ 0x40..0x80 => (high & 0x3F) << 8 | big_endian(rest, 1)?,
+        0x80 => big_endian(rest, 4)?,
+        kind @ 0xF1..=0xFD => return Ok(digits(kind as i64 - 0xF1)),
+        kind => {
+            let widths = [(0xFE, 1), (0xC0, 2), (0xF0, 3), (0xD0, 4), (0xE0, 8)];
+            let (_, width) = widths.into_iter().find(|(it, _)| *it == kind).ok_or(BAD_FORMAT)?;
+            return little_endian(rest, width).map(digits);
+        }
+    };
+    copied(rest, length)
+}

@@ -1,0 +1,118 @@
+//! Writes the lengths, strings and listpacks of a payload into the reply.
+
+use crate::kv::redis::context::{Context, Replied};
+
+/// The Jones polynomial, reflected.
+const CRC_POLYNOMIAL: u64 = 0x95AC_9329_AC4B_C9B5;
+
+static CRC_TABLE: [u64; 256] = {
+    let (mut table, mut step) = ([0; 256], 0);
+    while step < 8 * table.len() {
+        let crc = if step % 8 == 0 { step as u64 / 8 } else { table[step / 8] };
+        table[step / 8] = (crc >> 1) ^ ((crc & 1) * CRC_POLYNOMIAL);
+        step += 1;
+    }
+    table
+};
+
+/// Continues the checksum `crc`, which begins as 0.
+pub fn crc64(crc: u64, bytes: &[u8]) -> u64 {
+    bytes.iter().fold(crc, |crc, byte| CRC_TABLE[usize::from(crc as u8 ^ byte)] ^ (crc >> 8))
+}
+
+pub struct Output<'a> {
+    cx: &'a Context,
+    begin: usize,
+    crc: u64,
+}
+
+impl<'a> Output<'a> {
+    pub fn new(cx: &'a Context) -> Self {
+        Output { cx, begin: cx.mark(), crc: 0 }
+    }
+
+    #[inline(never)]
+    pub fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
+        self.crc = crc64(self.crc, bytes);
+        self.cx.raw(bytes);
+        self
+    }
+
+    #[inline(never)]
+    pub fn length(&mut self, length: u64) -> &mut Self {
+        match length {
+            0..0x40 => self.bytes(&[length as u8]),
+            0x40..0x4000 => self.bytes(&(0x4000 | length as u16).to_be_bytes()),
+            0x4000..=0xFFFF_FFFF => self.bytes(&[0x80]).bytes(&(length as u32).to_be_bytes()),
+            _ => self.bytes(&[0x81]).bytes(&length.to_be_bytes()),
+        }
+    }
+
+    pub fn string(&mut self, bytes: &[u8]) -> &mut Self {
+        self.length(bytes.len() as u64).bytes(bytes)
+    }
+
+    pub fn listpack(&mut self, listpack: &Listpack) {
+        let bytes = LISTPACK_HEAD_BYTES + listpack.bytes.len() + 1;
+        // The highest count means that a reader has to count.
+        let count = u16::try_from(listpack.count).unwrap_or(u16::MAX);
+        self.length(bytes as u64).bytes(&(bytes as u32).to_le_bytes()).bytes(&count.to_le_bytes());
+        self.bytes(&listpack.bytes).bytes(&[END]);
+    }
+
+    pub fn finish(mut self, version: u16) -> Replied {
+        let crc = self.bytes(&version.to_le_bytes()).crc;
+        self.cx.raw(&crc.to_le_bytes());
+        let head = format!("${}\r\n", self.cx.mark() - self.begin);
+        self.cx.raw(b"\r\n");
+        self.cx.insert_at(self.begin, &|| self.cx.raw(head.as_bytes()))
+    }
+}
+
+pub const LISTPACK_HEAD_BYTES: usize = 6;
+/// The last byte of a listpack or a ziplist.
+pub const END: u8 = 0xFF;
+
+/// How many bytes follow an entry of a listpack to tell its length to a reader that goes backwards.
+pub fn back_length_bytes(entry_bytes: usize) -> usize {
+    1 + [128, 16_383, 2_097_151, 268_435_455].iter().filter(|min| entry_bytes >= **min).count()
+}
+
+#[derive(Default)]
+pub struct Listpack {
+    pub bytes: Vec<u8>,
+    count: usize,
+}
+
+impl Listpack {
+    /// The bits are read as a signed number.
+    pub fn number(&mut self, number: u64) {
+        match number {
+            0..0x80 => self.entry(&[number as u8], &[]),
+            0x80..0x1000 => self.entry(&(0xC000 | number as u16).to_be_bytes(), &[]),
+            _ => self.entry(&[0xF4], &number.to_le_bytes()),
+        }
+    }
+
+    pub fn string(&mut self, bytes: &[u8]) {
+        let [first, second, third, fourth] = (bytes.len() as u32).to_le_bytes();
+        match bytes.len() {
+            0..0x40 => self.entry(&[0x80 | first], bytes),
+            0x40..0x1000 => self.entry(&[0xE0 | second, first], bytes),
+            _ => self.entry(&[0xF0, first, second, third, fourth], bytes),
+        }
+    }
+
+    #[inline(never)]
+    fn entry(&mut self, head: &[u8], body: &[u8]) {
+        self.bytes.extend_from_slice(head);
+        self.bytes.extend_from_slice(body);
+        let length = head.len() + body.len();
+        let groups = back_length_bytes(length);
+        for group in (0..groups).rev() {
+            let has_more = u8::from(group + 1 < groups);
+            self.bytes.push((length >> (7 * group)) as u8 & 0x7F | has_more << 7);
+        }
+        self.count += 1;
+    }
+}

@@ -1,0 +1,52 @@
+//! `SWAPDB`. Database 0 has revisions, a history and watchers, and a snapshot may be reading either
+//! database. So the keys change sides one by one, and all of these see ordinary writes.
+
+use super::keys::check_lease;
+use super::prelude::*;
+use crate::kv::redis::Db;
+use crate::kv::redis::context::Change;
+use crate::kv::store::EventClass;
+use crate::kv::{Key, parse_integer};
+
+/// The lowest key of both databases after `passed`.
+async fn next_key(cx: &Context, dbs: [Db; 2], passed: Option<&Key>) -> Option<Key> {
+    let from = passed.map_or(Vec::new(), |key| [key, &[0][..]].concat());
+    let keys = [cx.key_from(dbs[0], &from).await, cx.key_from(dbs[1], &from).await];
+    keys.into_iter().flatten().min()
+}
+
+pub async fn swapdb(cx: &Context, mut args: Args<'_>) -> Done {
+    let [first, second] = args.take()?;
+    for (word, which) in [(first, "first"), (second, "second")] {
+        let number = parse_integer(word).and_then(|number| i32::try_from(number).ok());
+        number.ok_or_else(|| format!("ERR invalid {which} DB index"))?;
+    }
+    let dbs = [database(first)?, database(second)?];
+    if dbs[0] == dbs[1] {
+        return Ok(cx.ok());
+    }
+    // The first pass only checks and counts, because a command cannot fail once it has written.
+    for writes in [false, true] {
+        let mut passed = None;
+        while let Some(key) = next_key(cx, dbs, passed.as_ref()).await {
+            let held = [cx.look_in(dbs[1], &key).await, cx.look_in(dbs[0], &key).await];
+            let mut bytes = key.len();
+            for (db, stored) in dbs.into_iter().zip(held) {
+                if let Some(Stored { data: Data::String(value), stay }) = &stored {
+                    check_lease(*stay, db)?;
+                    bytes += value.len();
+                }
+                if writes {
+                    cx.change_in(db, &key, stored.map_or(Change::Delete, Change::Set));
+                    cx.change_in(db, &key, Change::Event(EventClass::Unnamed, "changed"));
+                }
+            }
+            if !writes {
+                cx.build(bytes);
+            }
+            cx.step(bytes).await;
+            passed = Some(key);
+        }
+    }
+    Ok(cx.ok())
+}

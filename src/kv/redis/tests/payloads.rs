@@ -1,0 +1,177 @@
+//! `DUMP` and `RESTORE`.
+
+use super::*;
+use crate::kv::redis::commands::crc64;
+use crate::kv::{EntryMoment, Store};
+
+const LIST: &str = "a 12 -100 3000 -70000 5000000000 abababababababababababababababababababab";
+const STREAM: &str = "1-1 a 1 9-0 b 3 c 4";
+
+/// What Redis 6.2 and then 8.8 have dumped, a command that reads it, and the strings in its reply.
+const PAYLOADS: [(&str, &str, &str); 12] = [
+    (
+        "0e01c3304050045000000025200319070000016103fd02fe9c03c0b80b04f090eefe05e000f2052a01201c030a28\
+         6162e01c010162ff090088653e41473cd7d1",
+        "lrange k 0 -1",
+        LIST,
+    ),
+    (
+        "0d161600000012000000040000016103f2020162030178ff09009c46b2a1a651af0b",
+        "hgetall k",
+        "a 1 b x",
+    ),
+    (
+        "0c191900000013000000040000016203fefe0301610303312e35ff0900dd0c54b381b01cd7",
+        "zrange k 0 -1 withscores",
+        "b -2 a 1.5",
+    ),
+    (
+        "0f0110000000000000000100000000000000013b3b0000001800020101010101816102000102010001000101010401\
+         0301000101010201040100010801dfff020201816202030181630204010801ff020900010167010101000000000000\
+         000100000000000000016689e5b2a2010000010103616e6e6689e5b2a2010000010000000000000001000000000000\
+         00010900dc28d4bcf04867f1",
+        "xrange k - +",
+        STREAM,
+    ),
+    ("00c1d4fe0e00b49f5e5cad8dca5f", "mget k", "-300"),
+    (
+        "120102c32a404b1b4b00000007008161020c01df9c02cbb802f290eefe04f400f2052a01201a0309a86162e01d0101\
+         29ff0e007c41a08e547d865d",
+        "lrange k 0 -1",
+        LIST,
+    ),
+    ("0b10040000000200000090eefeff070000000e00c8b7ab4d99f9046b", "smembers k", "-70000 7"),
+    ("140c0c00000002008161020701ff0e00bf0a5366c0ea5f0e", "smembers k", "a 7"),
+    ("10121200000004008161020101816202817802ff0e000a5c94148ae4116e", "hgetall k", "a 1 b x"),
+    (
+        "1900d8c32cbb0300001e1e0000000600816202817802f400d8c32cbb0300000981610201010001ff0e0079d432b329\
+         10f64f",
+        "hpexpiretime k fields 2 a b",
+        ":-1 :4102444800000",
+    ),
+    (
+        "1115150000000400816202dffe0281610283312e3504ff0e001e6e458960e39f2c",
+        "zrange k 0 -1 withscores",
+        "b -2 a 1.5",
+    ),
+    (
+        "1b0110000000000000000100000000000000013b3b0000001800020101010101816102000102010001000101010401\
+         0301000101010201040100010801dfff020201816202030181630204010801ff0209000101010203010167010181ff\
+         ffffffffffffff01000000000000000100000000000000017189e5b2a2010000010103616e6e7189e5b2a201000071\
+         89e5b2a2010000010000000000000001000000000000000100406440640000000e002b65aaa0d71fe0ae",
+        "xpending k g",
+        ":1 1-1 1-1 ann 1",
+    ),
+];
+
+fn unhex(text: &str) -> Vec<u8> {
+    let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).expect("they are digits");
+    (0..text.len()).step_by(2).map(byte).collect()
+}
+
+fn run(store: &mut Store, name: &str, args: &[&[u8]]) -> Vec<u8> {
+    let words = &Invocation::encode_words(name, args);
+    let outcome = with_words(name, |plain| {
+        let command = Writing::Command(Invocation { words, value_bytes_max: 1 << 20, ..plain });
+        store.apply(RedisOp::to_write(0, command), EntryMoment { index: 1, now_ms: 1000 })
+    });
+    let Outcome::Etcd(Ok(reply)) = outcome else { unreachable!("a command has a reply") };
+    reply
+}
+
+/// The lines of the reply, without the lengths.
+fn ask(store: &mut Store, line: &str) -> String {
+    let words: Vec<&[u8]> = line.split(' ').skip(1).map(str::as_bytes).collect();
+    let reply = run(store, line.split(' ').next().expect("it has a name"), &words);
+    let reply = String::from_utf8_lossy(&reply);
+    reply.lines().filter(|line| !line.starts_with(['*', '$'])).collect::<Vec<_>>().join(" ")
+}
+
+fn restore(store: &mut Store, payload: &[u8]) -> String {
+    String::from_utf8_lossy(&run(store, "restore", &[b"k", b"0", payload, b"replace"])).into_owned()
+}
+
+fn dump(store: &mut Store, key: &[u8]) -> Vec<u8> {
+    let reply = run(store, "dump", &[key]);
+    reply[reply.iter().position(|byte| *byte == b'\n').expect("a line") + 1..reply.len() - 2]
+        .to_vec()
+}
+
+fn sealed(value: &[u8]) -> Vec<u8> {
+    let summed = [value, &[9, 0]].concat();
+    [&summed[..], &crc64(0, &summed).to_le_bytes()].concat()
+}
+
+#[test]
+fn payloads_of_redis_are_restored() {
+    for (payload, line, expected) in PAYLOADS {
+        let store = &mut Store::default();
+        assert_eq!(restore(store, &unhex(payload)), "+OK\r\n", "{payload}");
+        assert_eq!(ask(store, line), expected);
+    }
+}
+
+#[test]
+fn every_value_comes_back_as_it_was_dumped() {
+    for seed in 0..30 {
+        let machine = filled(seed, 200);
+        for (key, _) in machine.store().keys_of_all_types(b"", None) {
+            let (store, stored) = (&mut Store::default(), machine.store().stored(key));
+            store.set_stored(b"old", stored.expect("it was listed"), 1);
+            let payload = dump(store, b"old");
+            assert_eq!(restore(store, &payload), "+OK\r\n", "seed {seed}");
+            let sorted = |mut bytes: Vec<u8>| {
+                bytes.truncate(bytes.len() - 8);
+                bytes.sort_unstable();
+                bytes
+            };
+            // A hash or a set that has shrunk comes back small, in another order.
+            assert_eq!(sorted(dump(store, b"k")), sorted(payload), "seed {seed}");
+            if ask(store, "type k") == "+stream" {
+                let digest = |key| store.collection(key).map(|it| it.collection.digest());
+                assert_eq!(digest(b"k"), digest(b"old"), "seed {seed}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_damaged_payload_never_panics_and_a_refused_one_changes_nothing() {
+    let (mut rng, store, mut accepted) = (fastrand::Rng::with_seed(1), &mut Store::default(), 0);
+    for (payload, line, _) in PAYLOADS.iter().cycle().take(30_000) {
+        let mut bytes = unhex(payload);
+        if rng.bool() {
+            restore(store, &bytes);
+            bytes = dump(store, b"k");
+        }
+        bytes.truncate(bytes.len() - 10);
+        for _ in 0..rng.u32(1..4) {
+            let at = rng.usize(..bytes.len());
+            match rng.u32(0..12) {
+                0 => bytes.truncate(at + 1),
+                1 => drop(bytes.splice(at..at, [0x81].into_iter().chain([0xFF; 8]))),
+                _ => bytes[at] = [rng.u8(..), rng.u8(..28), 0xFF][rng.usize(..3)],
+            }
+        }
+        let before = store.digest();
+        match restore(store, &sealed(&bytes)).starts_with('+') {
+            true => accepted += 1,
+            false => assert_eq!(store.digest(), before),
+        }
+        ask(store, line);
+    }
+    assert!((1000..25_000).contains(&accepted), "{accepted}");
+}
+
+#[test]
+fn a_short_payload_cannot_build_a_huge_value() {
+    // One literal byte, and 3000 copies of 264 bytes.
+    let compressed = [&[0, b'x'][..], &[0xE0, 0xFF, 0].repeat(3000)].concat();
+    let length = |bytes: usize| [&[0x80][..], &(bytes as u32).to_be_bytes()].concat();
+    let string = [&[0xC3][..], &length(compressed.len()), &length(792_001), &compressed].concat();
+    let list = |count: usize| sealed(&[&[1][..], &length(count), &string.repeat(count)].concat());
+    let store = &mut Store::default();
+    assert_eq!(restore(store, &list(2)), "+OK\r\n");
+    assert!(restore(store, &list(90)).contains("expands to more than 64 MiB"));
+    assert_eq!(ask(store, "llen k"), ":2");
+}
