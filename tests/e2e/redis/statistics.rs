@@ -121,7 +121,7 @@ fn info_counts_commands_by_name_and_errors_by_code() {
     let pipeline =
         ["INCR n", "INCR s", "INCR", "GET n", "GET n", "XGROUP DESTROY s g", "SELECT 99"];
     pipeline.iter().for_each(|line| client.send_line(line));
-    client.send_line("EVAL return{err='OWN'} 0");
+    client.send(&["EVAL", "return {err = 'OWN'}", "0"]);
     (0..=pipeline.len()).for_each(|_| drop(client.hear()));
     assert!(reader.hear().starts_with("-NOGROUP"));
     for (field, expected) in [
