@@ -1,6 +1,6 @@
 //! A key and a value in a tree. A short pair lies in the leaf itself, so it needs no allocation.
 
-use super::tree::Keyed;
+use super::tree::{Keyed, head_of, places_of};
 use std::cmp::Ordering;
 use std::rc::Rc;
 
@@ -52,6 +52,29 @@ impl Element {
         }
     }
 
+    /// The [`head_of`] its key.
+    #[inline]
+    fn head(&self) -> u64 {
+        match self {
+            Element::Inline { key_len, bytes, .. } => {
+                let of_value = u64::MAX.checked_shr(8 * u32::from(*key_len)).unwrap_or(0);
+                head_of(bytes) & !of_value
+            }
+            Element::Shared { head, .. } => head_of(head),
+        }
+    }
+
+    #[inline]
+    fn compare(&self, key: &[u8]) -> Ordering {
+        let of_heads = match self {
+            Element::Inline { .. } => Ordering::Equal,
+            Element::Shared { key_len, head, .. } => {
+                head[..HEAD_BYTES.min(*key_len as usize)].cmp(&key[..HEAD_BYTES.min(key.len())])
+            }
+        };
+        of_heads.then_with(|| self.key().cmp(key))
+    }
+
     pub fn memory_bytes(&self) -> usize {
         match self {
             Element::Inline { .. } => IN_LEAF_BYTES,
@@ -66,13 +89,10 @@ impl Keyed for Element {
     }
 
     #[inline]
-    fn compare(&self, key: &[u8]) -> Ordering {
-        let of_heads = match self {
-            Element::Inline { .. } => Ordering::Equal,
-            Element::Shared { key_len, head, .. } => {
-                head[..HEAD_BYTES.min(*key_len as usize)].cmp(&key[..HEAD_BYTES.min(key.len())])
-            }
-        };
-        of_heads.then_with(|| self.key().cmp(key))
+    fn find(items: &[Self], key: &[u8], head: u64) -> Result<usize, usize> {
+        let tied = places_of(items.iter().map(Element::head), head);
+        let start = tied.start;
+        let found = items[tied].binary_search_by(|item| item.compare(key));
+        found.map(|at| start + at).map_err(|at| start + at)
     }
 }

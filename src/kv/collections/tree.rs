@@ -8,7 +8,6 @@
 //! meaningful only if the keys rise.
 
 use crate::kv::Key;
-use std::cmp::Ordering;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -20,9 +19,30 @@ const GROWTH: usize = 4;
 pub(super) trait Keyed: Clone {
     fn key(&self) -> &[u8];
 
-    fn compare(&self, key: &[u8]) -> Ordering {
-        self.key().cmp(key)
+    /// The place of a key among the items of a leaf, as a binary search reports it. `head` is its
+    /// [`head_of`].
+    fn find(items: &[Self], key: &[u8], _head: u64) -> Result<usize, usize> {
+        items.binary_search_by(|item| item.key().cmp(key))
     }
+}
+
+/// The first eight bytes of a key, filled up with zeros. Keys with different heads have their order.
+#[inline]
+pub(super) fn head_of(key: &[u8]) -> u64 {
+    match key.first_chunk() {
+        Some(bytes) => u64::from_be_bytes(*bytes),
+        None => key.iter().zip((0..8).rev()).map(|(byte, at)| u64::from(*byte) << (8 * at)).sum(),
+    }
+}
+
+/// The places of the rising `heads` that are equal to `head`. It looks at all of them: the CPU then
+/// fetches their cache lines together, where a binary search would wait for one after the other.
+#[inline]
+pub(super) fn places_of(heads: impl Iterator<Item = u64>, head: u64) -> Range<usize> {
+    let (below, up_to) = heads.fold((0, 0), |(below, up_to), other| {
+        (below + usize::from(other < head), up_to + usize::from(other <= head))
+    });
+    below..up_to
 }
 
 #[derive(Clone)]
@@ -42,6 +62,8 @@ enum Node<T> {
 struct Child<T> {
     len: usize,
     first: Key,
+    /// The [`head_of`] `first`.
+    head: u64,
     node: Rc<Node<T>>,
 }
 
@@ -58,17 +80,19 @@ impl<T: Keyed> Tree<T> {
 
     /// The rank of the key with its item, or the rank that it would have.
     pub fn search(&self, key: &[u8]) -> Result<(usize, &T), usize> {
-        let (mut node, mut before) = (&*self.root, 0);
+        let (mut node, mut before, head) = (&*self.root, 0, head_of(key));
         loop {
             match node {
                 Node::Leaf(items) => {
-                    return match items.binary_search_by(|item| item.compare(key)) {
+                    return match T::find(items, key, head) {
                         Ok(at) => Ok((before + at, &items[at])),
                         Err(at) => Err(before + at),
                     };
                 }
                 Node::Inner(children) => {
-                    let at = children[1..].partition_point(|child| *child.first <= *key);
+                    let later = &children[1..];
+                    let tied = places_of(later.iter().map(|child| child.head), head);
+                    let at = tied.start + later[tied].partition_point(|child| *child.first <= *key);
                     before += children[..at].iter().map(|child| child.len).sum::<usize>();
                     node = &children[at].node;
                 }
@@ -83,11 +107,14 @@ impl<T: Keyed> Tree<T> {
 
     /// The leaf that has this rank, and the place in it.
     fn leaf(&self, mut rank: usize) -> (&[T], usize) {
-        let mut node = &*self.root;
+        let (mut node, mut len) = (&*self.root, self.len);
         loop {
             match node {
                 Node::Leaf(items) => return (items, rank),
-                Node::Inner(children) => node = &children[locate(children, &mut rank)].node,
+                Node::Inner(children) => {
+                    let child = &children[locate(children, len, &mut rank)];
+                    (node, len) = (&child.node, child.len);
+                }
             }
         }
     }
@@ -99,12 +126,13 @@ impl<T: Keyed> Tree<T> {
 
     /// The caller must not change the key.
     pub fn get_mut(&mut self, mut rank: usize) -> &mut T {
-        let mut node = &mut self.root;
+        let (mut node, mut len) = (&mut self.root, self.len);
         loop {
             match Rc::make_mut(node) {
                 Node::Leaf(items) => return &mut items[rank],
                 Node::Inner(children) => {
-                    let at = locate(children, &mut rank);
+                    let at = locate(children, len, &mut rank);
+                    len = children[at].len;
                     node = &mut children[at].node;
                 }
             }
@@ -112,16 +140,17 @@ impl<T: Keyed> Tree<T> {
     }
 
     pub fn insert(&mut self, rank: usize, item: T) {
+        let right = Rc::make_mut(&mut self.root).insert(self.len, rank, item);
         self.len += 1;
-        if let Some(right) = Rc::make_mut(&mut self.root).insert(rank, item) {
+        if let Some(right) = right {
             let children = vec![Child::of(Rc::clone(&self.root)), Child::of(Rc::new(right))];
             self.root = Rc::new(Node::Inner(children));
         }
     }
 
     pub fn remove(&mut self, rank: usize) -> T {
+        let item = Rc::make_mut(&mut self.root).remove(self.len, rank);
         self.len -= 1;
-        let item = Rc::make_mut(&mut self.root).remove(rank);
         while let Node::Inner(children) = &*self.root
             && let [only] = &children[..]
         {
@@ -135,8 +164,19 @@ impl<T: Keyed> Tree<T> {
     }
 }
 
-/// The child that has this rank, or the last one. `rank` becomes the rank within that child.
-fn locate<T>(children: &[Child<T>], rank: &mut usize) -> usize {
+/// The child that has this rank among `len` items, or the last one. `rank` becomes the rank within that
+/// child. It counts from the nearer end, because queues and streams work at both.
+fn locate<T>(children: &[Child<T>], len: usize, rank: &mut usize) -> usize {
+    if *rank > len / 2 {
+        let mut at = children.len() - 1;
+        let mut start = len - children[at].len;
+        while start > *rank {
+            at -= 1;
+            start -= children[at].len;
+        }
+        *rank -= start;
+        return at;
+    }
     let mut at = 0;
     while at + 1 < children.len() && *rank >= children[at].len {
         *rank -= children[at].len;
@@ -164,7 +204,13 @@ impl<T: Keyed> Child<T> {
             Node::Leaf(items) => items.len(),
             Node::Inner(children) => children.iter().map(|child| child.len).sum(),
         };
-        Child { len, first: node.first_key(), node }
+        let first = node.first_key();
+        Child { len, head: head_of(&first), first, node }
+    }
+
+    fn renew_first(&mut self) {
+        self.first = self.node.first_key();
+        self.head = head_of(&self.first);
     }
 }
 
@@ -183,38 +229,38 @@ impl<T: Keyed> Node<T> {
         }
     }
 
-    fn insert(&mut self, mut rank: usize, item: T) -> Option<Node<T>> {
+    fn insert(&mut self, len: usize, mut rank: usize, item: T) -> Option<Node<T>> {
         let children = match self {
             Node::Leaf(items) => return insert_or_split(items, rank, item).map(Node::Leaf),
             Node::Inner(children) => children,
         };
-        let at = locate(children, &mut rank);
+        let at = locate(children, len, &mut rank);
         let child = &mut children[at];
-        let upper = Rc::make_mut(&mut child.node).insert(rank, item);
+        let upper = Rc::make_mut(&mut child.node).insert(child.len, rank, item);
         child.len += 1;
         if rank == 0 {
-            child.first = child.node.first_key();
+            child.renew_first();
         }
         let upper = Child::of(Rc::new(upper?));
         child.len -= upper.len;
         insert_or_split(children, at + 1, upper).map(Node::Inner)
     }
 
-    fn remove(&mut self, mut rank: usize) -> T {
+    fn remove(&mut self, len: usize, mut rank: usize) -> T {
         let children = match self {
             Node::Leaf(items) => return items.remove(rank),
             Node::Inner(children) => children,
         };
-        let at = locate(children, &mut rank);
+        let at = locate(children, len, &mut rank);
         let child = &mut children[at];
-        let item = Rc::make_mut(&mut child.node).remove(rank);
+        let item = Rc::make_mut(&mut child.node).remove(child.len, rank);
         child.len -= 1;
         if child.len == 0 {
             children.remove(at);
             return item;
         }
         if rank == 0 {
-            child.first = child.node.first_key();
+            child.renew_first();
         }
         if child.node.width() < WIDTH / 4 {
             Node::merge(children, at.saturating_sub(1));
