@@ -25,6 +25,7 @@ mod snapshot;
 mod steps;
 mod store;
 mod transaction;
+mod tree;
 mod users;
 mod work;
 

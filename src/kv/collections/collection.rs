@@ -5,7 +5,7 @@
 //! allocation, and a larger one is a tree. Which of the two a node uses is not part of the state.
 
 use super::element::Element;
-use super::tree::{self, Tree};
+use crate::kv::tree::{self, Tree};
 use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;

@@ -1,6 +1,6 @@
 //! A key and a value in a tree. A short pair lies in the leaf itself, so it needs no allocation.
 
-use super::tree::{Keyed, head_of, places_of};
+use crate::kv::tree::{Keyed, head_of, places_of};
 use std::cmp::Ordering;
 use std::rc::Rc;
 

@@ -2,7 +2,7 @@
 //!
 //! They are apart from the strings of their database, so that etcd's ranges, revisions and watches never
 //! meet them. [`super::Store`] makes sure that no key is in both. The map and each collection in it are
-//! copy-on-write (`tree.rs`), so a snapshot or a transaction keeps the old state by cloning the map.
+//! copy-on-write (`kv/tree.rs`), so a snapshot or a transaction keeps the old state by cloning the map.
 //!
 //! A restore brings elements from outside. So no code here relies on their form: wrong elements give
 //! wrong replies, but no panic.
@@ -14,7 +14,6 @@ mod remains;
 mod saved;
 mod sorted_set;
 mod stream;
-mod tree;
 
 pub(crate) use collection::{Collection, Layout, Pair, Type};
 pub(crate) use fields::SMALL_FIELDS_MAX;
@@ -24,11 +23,11 @@ pub(crate) use sorted_set::{Scored, ordered, scored};
 pub(crate) use stream::{Consumer, EntryId, Group, Pending, PendingList, Top};
 
 use super::Key;
+use super::tree::{Keyed, Tree};
 use crate::raft::Index;
 use element::Element;
 use std::fmt;
 use std::ops::Range;
-use tree::{Keyed, Tree};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The memory of a key besides its bytes and its collection: its place in the map, and an allocation.

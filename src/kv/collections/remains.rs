@@ -1,9 +1,9 @@
 //! Collections that the store no longer uses, freed a few nodes at a time.
 
 use super::element::Element;
-use super::tree::Remains;
 use super::{Collection, Collections, Slot};
 use crate::kv::FreeBudget;
+use crate::kv::tree::Remains;
 use std::fmt;
 
 #[derive(Default)]
