@@ -35,11 +35,16 @@ pub(super) fn head_of(key: &[u8]) -> u64 {
     }
 }
 
-/// The places of the rising `heads` that are equal to `head`. It looks at all of them: the CPU then
-/// fetches their cache lines together, where a binary search would wait for one after the other.
+/// The places of the entries with this head. It looks at all of them: the CPU then fetches their cache
+/// lines together, where a binary search would wait for one after the other.
 #[inline]
-pub(super) fn places_of(heads: impl Iterator<Item = u64>, head: u64) -> Range<usize> {
-    let (below, up_to) = heads.fold((0, 0), |(below, up_to), other| {
+pub(super) fn places_of<E>(entries: &[E], head_of: impl Fn(&E) -> u64, head: u64) -> Range<usize> {
+    if let [first, .., last] = entries
+        && (head_of(first), head_of(last)) == (head, head)
+    {
+        return 0..entries.len();
+    }
+    let (below, up_to) = entries.iter().map(head_of).fold((0, 0), |(below, up_to), other| {
         (below + usize::from(other < head), up_to + usize::from(other <= head))
     });
     below..up_to
@@ -91,7 +96,7 @@ impl<T: Keyed> Tree<T> {
                 }
                 Node::Inner(children) => {
                     let later = &children[1..];
-                    let tied = places_of(later.iter().map(|child| child.head), head);
+                    let tied = places_of(later, |child| child.head, head);
                     let at = tied.start + later[tied].partition_point(|child| *child.first <= *key);
                     before += children[..at].iter().map(|child| child.len).sum::<usize>();
                     node = &children[at].node;
@@ -185,14 +190,14 @@ fn locate<T>(children: &[Child<T>], len: usize, rank: &mut usize) -> usize {
     at
 }
 
-/// Returns the upper half if the node has become too wide.
-fn insert_or_split<E>(entries: &mut Vec<E>, at: usize, entry: E) -> Option<Vec<E>> {
+/// Returns what follows the first `kept` entries if the node has become too wide.
+fn insert_or_split<E>(entries: &mut Vec<E>, at: usize, entry: E, kept: usize) -> Option<Vec<E>> {
     if entries.len() == entries.capacity() {
         entries.reserve_exact(GROWTH);
     }
     entries.insert(at, entry);
     (entries.len() > WIDTH).then(|| {
-        let upper = entries.split_off(WIDTH / 2);
+        let upper = entries.split_off(kept);
         entries.shrink_to_fit();
         upper
     })
@@ -231,7 +236,11 @@ impl<T: Keyed> Node<T> {
 
     fn insert(&mut self, len: usize, mut rank: usize, item: T) -> Option<Node<T>> {
         let children = match self {
-            Node::Leaf(items) => return insert_or_split(items, rank, item).map(Node::Leaf),
+            Node::Leaf(items) => {
+                // Only the last leaf gets items at its end, and usually more of them follow.
+                let kept = if rank == WIDTH { WIDTH } else { WIDTH / 2 };
+                return insert_or_split(items, rank, item, kept).map(Node::Leaf);
+            }
             Node::Inner(children) => children,
         };
         let at = locate(children, len, &mut rank);
@@ -243,7 +252,7 @@ impl<T: Keyed> Node<T> {
         }
         let upper = Child::of(Rc::new(upper?));
         child.len -= upper.len;
-        insert_or_split(children, at + 1, upper).map(Node::Inner)
+        insert_or_split(children, at + 1, upper, WIDTH / 2).map(Node::Inner)
     }
 
     fn remove(&mut self, len: usize, mut rank: usize) -> T {

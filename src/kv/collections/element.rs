@@ -90,7 +90,7 @@ impl Keyed for Element {
 
     #[inline]
     fn find(items: &[Self], key: &[u8], head: u64) -> Result<usize, usize> {
-        let tied = places_of(items.iter().map(Element::head), head);
+        let tied = places_of(items, Element::head, head);
         let start = tied.start;
         let found = items[tied].binary_search_by(|item| item.compare(key));
         found.map(|at| start + at).map_err(|at| start + at)

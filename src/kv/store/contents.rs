@@ -4,6 +4,7 @@
 use super::Value;
 use super::garbage::FreeBudget;
 use super::hints::{Hints, ItemPlace};
+use super::order::Order;
 use super::pages::Pages;
 use super::value::BufferId;
 use crate::kv::{KeyStat, LeaseId, Stay};
@@ -108,7 +109,7 @@ struct Slot {
 #[derive(Default)]
 pub(super) struct Contents {
     slots: Pages<Slot>,
-    order: BTreeMap<Key, ItemPlace>,
+    order: Order,
     hints: Hints,
     /// Keys that expire, earliest first.
     expiring: BTreeSet<(u64, Key)>,
@@ -141,7 +142,7 @@ impl Contents {
             self.slots.get(*place as usize).is_some_and(|slot| *slot.key == *key)
         };
         let hinted = self.hints.places(hash).find(is_there);
-        hinted.or_else(|| self.order.get(key).copied())
+        hinted.or_else(|| self.order.get(key))
     }
 
     /// Prefetches these keys and their values into the cache. It reads all of them at the same time.
@@ -288,7 +289,7 @@ impl Contents {
         self.digest = self.digest.wrapping_add(item.digest());
         self.bytes += key.len() + item.value.len();
         let slot = Slot { key: key.into(), item };
-        self.order.insert(slot.key.clone(), self.slots.len() as ItemPlace);
+        self.order.add(slot.key.clone(), self.slots.len() as ItemPlace);
         self.slots.push(slot);
         self.reschedule(key, Stay::FOREVER, stay);
     }
@@ -328,21 +329,21 @@ impl Contents {
     }
 
     pub fn remove(&mut self, key: &[u8]) -> Option<Item> {
-        let (key, place) = self.order.remove_entry(key)?;
+        let place = self.order.remove(key)?;
         let Slot { item, .. } = self.slots.swap_remove(place as usize);
-        self.hints.remove(hash_of(&key), place);
+        self.hints.remove(hash_of(key), place);
         // The last one has taken its place.
         if let Some(moved) = self.slots.get(place as usize) {
             let (hash, last) = (hash_of(&moved.key), self.slots.len() as ItemPlace);
-            *self.order.get_mut(&moved.key).expect("every key is in order") = place;
+            self.order.move_to(&moved.key, place);
             self.hints.remove(hash, last);
             self.hints.add(hash, place);
         }
         self.fit_hints();
         self.digest = self.digest.wrapping_sub(item.digest());
         self.bytes -= key.len() + item.value.len();
-        self.note_buffer(&key, item.value.is_buffer(), false);
-        self.reschedule(&key, item.stay, Stay::FOREVER);
+        self.note_buffer(key, item.value.is_buffer(), false);
+        self.reschedule(key, item.stay, Stay::FOREVER);
         Some(item)
     }
 
@@ -357,19 +358,19 @@ impl Contents {
             (Bound::Included(key), Bound::Included(last)) if key == last => {
                 (self.place(key, hash_of(key)), None)
             }
-            bounds => (None, Some(self.order.range::<[u8], _>(bounds))),
+            _ => (None, Some(self.order.range(from, to))),
         };
-        let places = many.into_iter().flatten().map(|(_, place)| *place);
+        let places = many.into_iter().flatten();
         let slots = one.into_iter().chain(places).map(|place| &self.slots[place as usize]);
         slots.map(|slot| (&slot.key, &slot.item))
     }
 
     pub fn first_key(&self) -> Option<&Key> {
-        self.order.first_key_value().map(|(key, _)| key)
+        self.order.first()
     }
 
     pub fn last_key(&self) -> Option<&Key> {
-        self.order.last_key_value().map(|(key, _)| key)
+        self.order.last()
     }
 
     /// The key that expires first, and when.
@@ -404,7 +405,7 @@ impl Contents {
         while budget.has_some()
             && let Some(slot) = self.slots.pop()
         {
-            self.order.pop_first();
+            self.order.drop_last();
             self.buffers.pop_first();
             budget.take(slot.item.value.len());
         }

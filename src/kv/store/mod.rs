@@ -10,6 +10,7 @@ mod frozen;
 mod garbage;
 mod hints;
 mod key;
+mod order;
 mod pages;
 mod scratch;
 mod typed;
