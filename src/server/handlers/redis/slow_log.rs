@@ -16,6 +16,7 @@ use crate::server::handlers::{Handler, Handlers};
 use crate::util::stamp::unix_time;
 use std::collections::VecDeque;
 use std::io::Write;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The most bytes of all entries, whatever `slowlog-max-len` is.
@@ -25,23 +26,61 @@ const SLOW_WORDS_MAX: usize = 32;
 const SLOW_WORD_BYTES_MAX: usize = 128;
 /// The capacity that a connection keeps while it waits for nothing.
 const IDLE_WORDS_BYTES: usize = 1024;
+/// Larger buffers are kept for any connection: so many, up to this capacity.
+const SPARES: usize = 64;
+const SPARE_WORDS_BYTES: usize = 16 * 1024;
 
 #[derive(Debug)]
 pub struct SlowLog {
     /// `None`: no command is logged.
     slower_than: Option<Duration>,
     entries_max: usize,
-    /// Each as it is in a reply, the newest first.
-    entries: VecDeque<Box<[u8]>>,
+    /// The newest first.
+    entries: VecDeque<Entry>,
+    /// The capacity of their texts.
     bytes: usize,
     next_id: i64,
+    /// Empty buffers of pipelines, which would otherwise grow anew for each batch.
+    spare: Vec<Unanswered>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    id: i64,
+    /// In seconds of Unix time.
+    at_s: u64,
+    took: Duration,
+    remote: SocketAddr,
+    /// The words, and then the name of the client.
+    text: Vec<u8>,
+    words_bytes: usize,
+}
+
+impl Entry {
+    fn put(&self, out: &mut Vec<u8>) {
+        let (mut words, name) = self.text.split_at(self.words_bytes);
+        let words: Vec<&[u8]> = std::iter::from_fn(|| {
+            let length = *words.split_off_first()?;
+            words.split_off(..usize::from(length))
+        })
+        .collect();
+        put_array(out, 6);
+        put_integer(out, self.id);
+        put_integer(out, self.at_s as i64);
+        put_integer(out, self.took.as_micros() as i64);
+        put_array(out, words.len());
+        words.iter().for_each(|word| put_bulk(out, word));
+        put_bulk(out, self.remote.to_string().as_bytes());
+        put_bulk(out, name);
+    }
 }
 
 /// The defaults are those of Redis.
 impl Default for SlowLog {
     fn default() -> Self {
         let slower_than = Some(Duration::from_millis(10));
-        SlowLog { slower_than, entries_max: 128, entries: VecDeque::new(), bytes: 0, next_id: 0 }
+        let (entries, spare) = Default::default();
+        SlowLog { slower_than, entries_max: 128, entries, bytes: 0, next_id: 0, spare }
     }
 }
 
@@ -73,31 +112,25 @@ impl SlowLog {
         while (self.entries.len() > self.entries_max || self.bytes > SLOW_LOG_BYTES_MAX)
             && let Some(oldest) = self.entries.pop_back()
         {
-            self.bytes -= oldest.len();
+            self.bytes -= oldest.text.capacity();
         }
     }
 
-    /// `words` is what [`put_words`] has written.
-    fn add(&mut self, mut words: &[u8], took: Duration, client: &ClientInfo) {
-        let words: Vec<&[u8]> = std::iter::from_fn(|| {
-            let (length, rest) = words.split_first()?;
-            let (word, rest) = rest.split_at(usize::from(*length));
-            words = rest;
-            Some(word)
-        })
-        .collect();
-        let mut entry = Vec::new();
-        put_array(&mut entry, 6);
-        put_integer(&mut entry, self.next_id);
-        put_integer(&mut entry, unix_time().as_secs() as i64);
-        put_integer(&mut entry, took.as_micros() as i64);
-        put_array(&mut entry, words.len());
-        words.iter().for_each(|word| put_bulk(&mut entry, word));
-        put_bulk(&mut entry, client.remote.to_string().as_bytes());
-        put_bulk(&mut entry, client.name.as_bytes());
+    /// `words` is what [`put_words`] has written. Under load every command of a pipeline may be slow, so
+    /// this reuses the oldest entry, and leaves all formatting to [`SlowLog::answer`].
+    fn add(&mut self, words: &[u8], took: Duration, client: &ClientInfo) {
+        let is_full = self.entries.len() >= self.entries_max;
+        let oldest = is_full.then(|| self.entries.pop_back()).flatten();
+        let mut text = oldest.map_or(Vec::new(), |oldest| oldest.text);
+        self.bytes -= text.capacity();
+        text.clear();
+        text.reserve_exact(words.len() + client.name.len());
+        text.extend_from_slice(words);
+        text.extend_from_slice(client.name.as_bytes());
+        self.bytes += text.capacity();
+        let (id, at_s, words_bytes) = (self.next_id, unix_time().as_secs(), words.len());
+        self.entries.push_front(Entry { id, at_s, took, remote: client.remote, text, words_bytes });
         self.next_id += 1;
-        self.bytes += entry.len();
-        self.entries.push_front(entry.into());
         self.trim();
     }
 
@@ -106,7 +139,7 @@ impl SlowLog {
         match query {
             SlowLogQuery::Get(count) => {
                 put_array(&mut reply, count.min(self.entries.len()));
-                self.entries.iter().take(count).for_each(|entry| reply.extend_from_slice(entry));
+                self.entries.iter().take(count).for_each(|entry| entry.put(&mut reply));
             }
             SlowLogQuery::Len => put_integer(&mut reply, self.entries.len() as i64),
             SlowLogQuery::Reset => {
@@ -184,7 +217,10 @@ pub struct Unanswered {
 }
 
 impl Unanswered {
-    fn push(&mut self, slot: u64, call: &Call<'_>) {
+    fn push(&mut self, slot: u64, call: &Call<'_>, spare: &mut Vec<Unanswered>) {
+        if self.words.capacity() == 0 {
+            *self = spare.pop().unwrap_or_default();
+        }
         let before = self.words.len();
         put_words(&mut self.words, call);
         self.commands.push_back((slot, self.words.len() - before));
@@ -202,7 +238,7 @@ impl Unanswered {
     }
 
     /// Forgets the commands before this slot.
-    fn forget_before(&mut self, first_slot: u64) {
+    fn forget_before(&mut self, first_slot: u64, spare: &mut Vec<Unanswered>) {
         while let Some((slot, length)) = self.commands.front().copied()
             && slot < first_slot
         {
@@ -210,7 +246,11 @@ impl Unanswered {
             self.begin += length;
         }
         if self.commands.is_empty() && self.words.capacity() > IDLE_WORDS_BYTES {
-            *self = Unanswered::default();
+            let Unanswered { mut words, commands, .. } = std::mem::take(self);
+            if spare.len() < SPARES && words.capacity() <= SPARE_WORDS_BYTES {
+                words.clear();
+                spare.push(Unanswered { words, begin: 0, commands });
+            }
         } else if self.begin > self.words.len() / 2 {
             self.words.drain(..std::mem::take(&mut self.begin));
         }
@@ -237,8 +277,8 @@ impl RedisHandler {
             return;
         }
         if self.is_unanswered(slot) {
-            self.unanswered.forget_before(self.first_slot);
-            return self.unanswered.push(slot, call);
+            self.unanswered.forget_before(self.first_slot, &mut log.spare);
+            return self.unanswered.push(slot, call, &mut log.spare);
         }
         // Queued commands are timed together, as their `EXEC`.
         if self.collected.is_queueing() {
@@ -270,6 +310,6 @@ impl Handlers {
         {
             redis.slow_log.add(words, took, &client.info);
         }
-        client.unanswered.forget_before(client.first_slot);
+        client.unanswered.forget_before(client.first_slot, &mut redis.slow_log.spare);
     }
 }
