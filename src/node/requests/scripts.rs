@@ -148,8 +148,8 @@ impl Node {
     }
 
     /// The scripts that have arrived since the last call, in order.
-    pub(crate) fn take_scripts(&mut self) -> Vec<ScriptRequest> {
-        std::mem::take(&mut self.scripts.arrived)
+    pub(crate) fn take_scripts(&mut self) -> impl Iterator<Item = ScriptRequest> {
+        self.scripts.arrived.drain(..)
     }
 
     /// Whether the connection on which a peer has forwarded the script has ended. Then its client has an

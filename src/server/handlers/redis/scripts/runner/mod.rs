@@ -78,7 +78,8 @@ enum Awaited {
 #[derive(Debug)]
 pub struct ScriptRunner {
     queue: VecDeque<Job>,
-    in_flight: BTreeMap<Ticket, InFlight>,
+    /// Boxed, because the allocator is slow for nodes of more than a kilobyte.
+    in_flight: BTreeMap<Ticket, Box<InFlight>>,
     in_flight_bytes: usize,
     last_ticket: Ticket,
     unapplied: Unapplied,
@@ -163,7 +164,7 @@ impl ScriptRunner {
     pub fn run(&mut self, context: &mut RunnerContext<'_>) -> Vec<Published> {
         let (began, mut published) = (Instant::now(), Vec::new());
         let new = |request| Job { request, arrived: began, runs: 0, keys: Vec::new() };
-        self.queue.extend(context.node.take_scripts().into_iter().map(new));
+        self.queue.extend(context.node.take_scripts().map(new));
         self.follow(context.node);
         self.expire(context.node, began);
         self.paused_until = self.paused_until.filter(|until| began < *until);
@@ -204,7 +205,7 @@ impl ScriptRunner {
         }
         self.catch_up = None;
         let is_read =
-            |(_, script): &(&Ticket, &InFlight)| matches!(script.awaits, Awaited::Read { .. });
+            |(_, script): &(&Ticket, &Box<InFlight>)| matches!(script.awaits, Awaited::Read { .. });
         let reads: Vec<Ticket> = self.in_flight.iter().filter(is_read).map(|(id, _)| *id).collect();
         for ticket in reads {
             let script = self.land(ticket).expect("it was just seen");
@@ -326,13 +327,13 @@ impl ScriptRunner {
 
     fn launch(&mut self, ticket: Ticket, script: InFlight) {
         self.in_flight_bytes += script.bytes;
-        self.in_flight.insert(ticket, script);
+        self.in_flight.insert(ticket, Box::new(script));
     }
 
     fn land(&mut self, ticket: Ticket) -> Option<InFlight> {
         let script = self.in_flight.remove(&ticket)?;
         self.in_flight_bytes -= script.bytes;
-        Some(script)
+        Some(*script)
     }
 
     /// The script keeps its place among those that wait.
