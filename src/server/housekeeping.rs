@@ -14,12 +14,15 @@ use crate::recover::while_running::{self, Decision};
 use crate::util::stamp::unix_ms;
 use crate::wal::Disk;
 use log::{info, warn};
+use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 /// A pause of this process that is worth a log line.
 const PAUSE_TOLD: Duration = Duration::from_secs(1);
 /// How often a busy node looks at itself. Meanwhile connections cannot take much memory.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
+/// Larger than the blocks that glibc's allocator caches.
+const LARGE_BLOCK_BYTES: usize = 4 * 1024;
 /// The longest silence of a client in the middle of a request.
 const REQUEST_SILENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// After so many of the longest elections without a leader, there is no majority.
@@ -57,6 +60,14 @@ impl<D: Disk> Server<D> {
     pub(super) fn look_for_stall(&mut self, began: Instant, now: Instant) {
         if now - began >= PAUSE_TOLD {
             self.peers.was_paused(now);
+        }
+    }
+
+    /// glibc only notes that a small block is free, and merges all of them when a large one is next
+    /// needed. For a million that takes 200 ms, however slowly they were freed. So this needs one often.
+    pub(super) fn merge_free_blocks(&self, now: Instant) {
+        if now >= self.next_look {
+            black_box(Vec::<u8>::with_capacity(LARGE_BLOCK_BYTES));
         }
     }
 

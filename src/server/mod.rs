@@ -164,6 +164,7 @@ impl<D: Disk> Server<D> {
             }
             self.serve_waiting(flushed);
             self.push();
+            self.merge_free_blocks(flushed);
             ended = Instant::now();
             self.turned(now, ended);
         }
