@@ -1,15 +1,15 @@
 //! The node's answers on their way to the clients.
 
 use super::counts::ClientCounts;
-use super::redis::RedisHandler;
+use super::redis::{RedisHandler, append_reply};
 use super::requests::{Asked, ReplyTo};
 use super::{Handler, Handlers};
-use crate::kv::Answer;
+use crate::kv::{Answer, Found, Outcome};
 use crate::net::Net;
 use crate::node::{Node, Ticket};
 use crate::protocol::binary::client::{ReplyBody, ReplyFrame};
 use crate::protocol::binary::frame;
-use crate::protocol::redis::{self, Published, Reply};
+use crate::protocol::redis::{self, Published, Reply, Shape};
 use crate::server::admission::Admission;
 
 impl Handlers {
@@ -71,7 +71,7 @@ impl Handlers {
                         self.answer_step(&asked, (slot, form), &answer, node, outbox);
                     }
                     false => {
-                        client.answer(&asked, (slot, form), &answer, outbox, &mut self.counts);
+                        client.answer(&asked, (slot, form), answer, outbox, &mut self.counts);
                         let published = client.collected.take_published();
                         self.publish_all(published, admission);
                     }
@@ -143,19 +143,24 @@ impl RedisHandler {
         &mut self,
         asked: &Asked,
         (slot, form): (u64, Reply),
-        answer: &Answer,
+        answer: Answer,
         outbox: &mut Vec<u8>,
         counts: &mut ClientCounts,
     ) {
-        let collected = self.collected_reply(slot, answer, form);
+        let collected = self.collected_reply(slot, &answer, form);
         if collected.is_some() {
             self.recount();
         }
         self.answered(slot, asked.bytes(), outbox, |out| {
             let begin = out.len();
-            match collected {
-                Some(reply) => out.extend_from_slice(&reply),
-                None => redis::answer_to_resp(answer, form, out),
+            match (collected, answer) {
+                (Some(reply), _) => append_reply(out, reply),
+                (
+                    None,
+                    Answer::Found { found: Found::Etcd(Ok(reply)), .. }
+                    | Answer::Written { outcome: Outcome::Etcd(Ok(reply)), .. },
+                ) if matches!(form.shape, Shape::Plain) => append_reply(out, reply),
+                (None, answer) => redis::answer_to_resp(&answer, form, out),
             }
             counts.replied(&out[begin..], asked.command);
             if asked.is_silent {

@@ -135,7 +135,7 @@ fn a_reply_waits_for_the_answers_to_earlier_commands() {
     let requests::ReplyTo::Slot(slot, form) = asked.reply else { panic!("a text command") };
     let Handler::Text(client) = &mut stage.handler else { panic!("a text client") };
     let mut out = Vec::new();
-    client.answer(&asked, (slot, form), answer, &mut out, &mut Default::default());
+    client.answer(&asked, (slot, form), answer.clone(), &mut out, &mut Default::default());
     assert_eq!(String::from_utf8(out).unwrap(), "+OK\r\n+PONG\r\n");
 }
 

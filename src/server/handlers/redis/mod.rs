@@ -39,6 +39,8 @@ use transactions::queue::Collected;
 const SLOT_BYTES: usize = 64;
 /// Capacity that an empty list of slots keeps.
 const KEPT_SLOTS: usize = 16;
+/// From this length on, a reply is moved into the outbox.
+const MOVED_REPLY_BYTES_MIN: usize = 1024 * 1024;
 
 #[derive(Debug)]
 pub struct RedisHandler {
@@ -216,9 +218,9 @@ impl RedisHandler {
 
     /// Writes the replies that wait for no earlier one.
     pub fn write_ready(&mut self, outbox: &mut Vec<u8>) {
-        while let Some(Some(reply)) = self.slots.front() {
-            outbox.extend_from_slice(reply);
+        while let Some(reply) = self.slots.front_mut().and_then(Option::take) {
             self.held.take(SLOT_BYTES + reply.capacity());
+            append_reply(outbox, reply);
             self.pop_slot();
         }
     }
@@ -233,6 +235,16 @@ impl RedisHandler {
     }
 }
 
+/// Copying a long reply into new memory would take a page fault for every 4 KiB, all in one turn.
+pub(super) fn append_reply(out: &mut Vec<u8>, mut reply: Vec<u8>) {
+    if reply.len() < MOVED_REPLY_BYTES_MIN.max(out.len()) {
+        return out.extend_from_slice(&reply);
+    }
+    reply.splice(..0, out.iter().copied());
+    reply.shrink_to_fit();
+    *out = reply;
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -241,6 +253,19 @@ mod tests {
 
     fn info(id: u64) -> ClientInfo {
         ClientInfo::new(id, SocketAddr::from(([127, 0, 0, 1], 1)), Instant::now())
+    }
+
+    #[test]
+    fn a_long_reply_follows_what_was_there_and_keeps_its_memory() {
+        let (mut out, long) = (Vec::new(), vec![7; MOVED_REPLY_BYTES_MIN]);
+        let moved = long.clone();
+        let address = moved.as_ptr();
+        append_reply(&mut out, moved);
+        assert_eq!(out.as_ptr(), address);
+        out = b"before".to_vec();
+        append_reply(&mut out, long.clone());
+        append_reply(&mut out, b"after".to_vec());
+        assert!(out == [b"before", &long[..], b"after"].concat());
     }
 
     #[test]
