@@ -57,8 +57,18 @@ impl Collection {
         if let Some(old) = old {
             self.delete(&score_key(ordered(old), member));
         }
-        self.put(&score_key(ordered(score), member), &[]);
+        self.put_by_score(member, score);
+        self.put_by_member(member, score);
+    }
+
+    /// One of the two elements of a member. The set is whole once each member has both.
+    pub fn put_by_member(&mut self, member: &[u8], score: f64) {
         self.put(&hashed_key(BY_MEMBER, member), &ordered(score).to_be_bytes());
+    }
+
+    /// The other one.
+    pub fn put_by_score(&mut self, member: &[u8], score: f64) {
+        self.put(&score_key(ordered(score), member), &[]);
     }
 
     /// Returns whether the member was there.

@@ -16,8 +16,10 @@ use std::ops::{Deref, DerefMut, Range};
 use std::task::Poll;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The work of passing or changing one element, besides its bytes.
+/// The work of passing one element, besides its bytes.
 pub(super) const ELEMENT_WORK: u64 = 250;
+/// The further work of finding an element in a large tree, most of which is not in the cache.
+const SEARCH_WORK: u64 = 750;
 
 /// The memory of an element besides its bytes, roughly.
 const ELEMENT_BYTES: usize = 48;
@@ -180,7 +182,12 @@ impl Context {
         self.count(cardinality)
     }
 
-    /// For a collection that the command has built and no longer needs.
+    /// An empty collection for the command to fill.
+    pub fn begin_collection(&self, layout: Layout) -> Built<'_> {
+        Built { context: self, collection: Collection::new(layout) }
+    }
+
+    /// For a collection that the command no longer needs.
     pub fn discard(&self, collection: Collection) {
         self.mailbox.borrow_mut().discarded.push(collection);
     }
@@ -201,6 +208,12 @@ impl Context {
         poll_fn(
             |_| if self.work.get() < self.pause_at.get() { Poll::Ready(()) } else { Poll::Pending },
         )
+    }
+
+    /// The same for an element that the command has to search for.
+    pub fn search(&self, bytes: usize) -> impl Future<Output = ()> {
+        self.add_work(SEARCH_WORK);
+        self.step(bytes)
     }
 
     /// No library's generator promises the same numbers in all its versions, as replicas need them.
@@ -329,6 +342,33 @@ impl Context {
     }
 }
 
+/// A collection that a command makes. However the command ends, it is freed over the next turns, unless
+/// the store has a clone.
+pub(super) struct Built<'a> {
+    context: &'a Context,
+    collection: Collection,
+}
+
+impl Deref for Built<'_> {
+    type Target = Collection;
+
+    fn deref(&self) -> &Collection {
+        &self.collection
+    }
+}
+
+impl DerefMut for Built<'_> {
+    fn deref_mut(&mut self) -> &mut Collection {
+        &mut self.collection
+    }
+}
+
+impl Drop for Built<'_> {
+    fn drop(&mut self) {
+        self.context.discard(self.collection.clone());
+    }
+}
+
 /// A collection that a command is changing. Dropping it writes it back, or deletes its key if it is
 /// empty.
 pub(super) struct Edit<'a> {
@@ -383,8 +423,13 @@ impl Deref for Edit<'_> {
     }
 }
 
+/// Every change of an element passes here, so this counts its work. A list changes where it has just
+/// changed, while the other types search for the element and for its entry in an index.
 impl DerefMut for Edit<'_> {
     fn deref_mut(&mut self) -> &mut Collection {
+        if self.key_type() != Type::List {
+            self.context.add_work(2 * SEARCH_WORK);
+        }
         self.collection.as_mut().expect("the edit is not dropped")
     }
 }

@@ -1,6 +1,6 @@
 //! Runs one command, a slice at a time, and does to the store what the command asks for.
 
-use super::context::{Change, Context, Done, ELEMENT_WORK, Wanted};
+use super::context::{Change, Context, Done, ELEMENT_WORK, Mailbox, Wanted};
 use super::{BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, commands};
 use crate::kv::collections::Collection;
 use crate::kv::store::{Data, Stored};
@@ -15,6 +15,10 @@ use std::task::{self, Poll, Waker};
 
 /// The error of a command that runs as a read, and would change something.
 pub(crate) const WOULD_WRITE: &str = "WOULDWRITE the command would change a key; nothing was done";
+
+/// From this length on, a reply gets its memory at once, up to the second.
+const LONG_REPLY_BYTES: usize = 1024 * 1024;
+const RESERVED_REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Where a command finds its keys. An error ends the command, and is its reply.
 pub(crate) trait Keyspace {
@@ -171,9 +175,27 @@ impl Run {
     pub fn resume(&mut self, keyspace: &mut dyn Keyspace, work: u64) -> Option<Vec<u8>> {
         self.context.pause_at.set(self.work().saturating_add(work));
         match self.advance(keyspace) {
-            Ok(Poll::Pending) => None,
-            Ok(Poll::Ready(())) => Some(self.context.reply.take()),
+            Ok(Poll::Pending) => {
+                self.reserve_for_long_reply();
+                None
+            }
+            Ok(Poll::Ready(())) => {
+                let mut reply = self.context.reply.take();
+                reply.shrink_to(reply.len().max(LONG_REPLY_BYTES));
+                Some(reply)
+            }
             Err(error) => Some(error_reply(&error)),
+        }
+    }
+
+    /// Doubling the reply later would copy many megabytes in one turn. Pages that stay unused cost
+    /// nothing.
+    fn reserve_for_long_reply(&self) {
+        let mut reply = self.context.reply.borrow_mut();
+        if reply.len() >= LONG_REPLY_BYTES {
+            let bytes = self.bounds.reply_bytes.min(RESERVED_REPLY_BYTES_MAX);
+            let missing = bytes.saturating_sub(reply.len());
+            reply.reserve_exact(missing);
         }
     }
 
@@ -246,7 +268,13 @@ impl Run {
     /// Ends it. Returns the collections that it has held, which may take long to free.
     pub fn finish(self) -> Vec<Collection> {
         drop(self.command);
-        std::mem::take(&mut self.context.mailbox.borrow_mut().discarded)
+        let Mailbox { mut discarded, changes, .. } = self.context.mailbox.take();
+        // A command that was given up has left its edits.
+        discarded.extend(changes.into_iter().filter_map(|(.., change)| match change {
+            Change::Set(Stored { data: Data::Collection(it), .. }) | Change::Return(it) => Some(it),
+            _ => None,
+        }));
+        discarded
     }
 }
 

@@ -51,11 +51,13 @@ struct Operand {
 }
 
 impl Operand {
+    /// Large sets of both types have them in the order of their hashes. So each search in another set
+    /// ends near the one before, in memory that is in the cache.
     fn members(&self) -> impl Iterator<Item = Scored<'_>> {
         let (set, len) = (&self.set, self.set.cardinality());
         let (sorted, plain) = if set.key_type() == Type::Set { (0, len) } else { (len, 0) };
         let plain = set.fields(0..plain).map(|(member, _)| (member, 1.0));
-        set.iter(0..sorted).map(scored).chain(plain)
+        set.iter(sorted..2 * sorted).map(scored).chain(plain)
     }
 
     fn score(&self, member: &[u8]) -> Option<f64> {
@@ -66,23 +68,23 @@ impl Operand {
     }
 }
 
-struct Plan {
+struct Plan<'a> {
     operation: Operation,
     operands: Vec<Operand>,
     aggregate: Aggregate,
     /// `None`: the members are only counted.
-    result: Option<Collection>,
+    result: Option<Built<'a>>,
     /// Counting stops here, unless it is 0.
     limit: usize,
 }
 
-impl Plan {
-    fn new(operation: Operation, operands: Vec<Operand>, output: Output, layout: Layout) -> Self {
-        let result = (output != Output::Count).then(|| Collection::new(layout));
+impl<'a> Plan<'a> {
+    fn new(operation: Operation, operands: Vec<Operand>, output: Output, empty: Built<'a>) -> Self {
+        let result = (output != Output::Count).then_some(empty);
         Plan { operation, operands, aggregate: Aggregate::Sum, result, limit: 0 }
     }
 
-    /// Fills the result. Returns how many members it has, unless it is a union.
+    /// Fills the result, but does not order it by score yet. Returns how many members it has, unless it is a union.
     async fn execute(&mut self, cx: &Context) -> usize {
         let Plan { operation, operands, aggregate, result, limit } = self;
         // The smallest set comes first. That is less work, and the order of Redis's additions.
@@ -95,9 +97,9 @@ impl Plan {
         for operand in walked {
             'members: for (member, score) in operand.members() {
                 let mut score = or_zero(score * operand.weight);
-                cx.step(2 * member.len()).await;
+                cx.search(2 * member.len()).await;
                 for other in others {
-                    cx.step(member.len()).await;
+                    cx.search(member.len()).await;
                     match (other.score(member), *operation == Operation::Intersection) {
                         (Some(next), true) => score = aggregate.of(score, next * other.weight),
                         (None, false) => {}
@@ -114,11 +116,8 @@ impl Plan {
                     Some(set) => {
                         let old = set.score(member);
                         old.is_none().then(|| cx.build(2 * member.len()));
-                        set.set_score(
-                            member,
-                            old,
-                            old.map_or(score, |old| aggregate.of(old, score)),
-                        );
+                        let score = old.map_or(score, |old| aggregate.of(old, score));
+                        set.put_by_member(member, score);
                     }
                 }
             }
@@ -133,16 +132,22 @@ impl Plan {
         with_scores: bool,
     ) -> Replied {
         let count = self.execute(cx).await;
-        let Some(result) = self.result else { return cx.count(count) };
+        let Some(mut result) = self.result else { return cx.count(count) };
+        if result.key_type() == Type::SortedSet {
+            let mut unordered = cx.begin_collection(Layout::SortedSet);
+            *unordered = result.clone();
+            for (member, score) in unordered.iter(0..unordered.len()).map(scored) {
+                result.put_by_score(member, score);
+                cx.search(member.len()).await;
+            }
+        }
         if let Some(destination) = destination {
-            return cx.store(destination, result, name).await;
+            return cx.store(destination, result.clone(), name).await;
         }
         match result.key_type() {
             Type::Set => put_members(cx, &result).await,
             _ => put_range(cx, (&result, 0..result.cardinality()), false, with_scores).await,
-        };
-        cx.discard(result);
-        Replied
+        }
     }
 }
 
@@ -179,7 +184,8 @@ pub async fn of_sets(
     }
     args.end()?;
     let operands = operands(cx, keys, &[Type::Set]).await?;
-    let plan = Plan { limit, ..Plan::new(operation, operands, output, Layout::SmallSet) };
+    let empty = cx.begin_collection(Layout::SmallSet);
+    let plan = Plan { limit, ..Plan::new(operation, operands, output, empty) };
     Ok(plan.reply(cx, (destination, args.name), false).await)
 }
 
@@ -198,7 +204,7 @@ pub async fn of_sorted_sets(
     };
     let keys = args.several(count).ok_or_else(syntax_error)?;
     let operands = operands(cx, keys, &[Type::Set, Type::SortedSet]).await?;
-    let mut plan = Plan::new(operation, operands, output, Layout::SortedSet);
+    let mut plan = Plan::new(operation, operands, output, cx.begin_collection(Layout::SortedSet));
     let (has_scores, mut with_scores) =
         (operation != Operation::Difference && output != Output::Count, false);
     while let Some(option) = args.option() {

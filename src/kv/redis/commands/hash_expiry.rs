@@ -126,7 +126,7 @@ pub async fn ttl(cx: &Context, mut args: Args<'_>, form: TimeForm) -> Done {
                 at_ms.saturating_sub(form.base_ms(cx)).div_ceil(form.unit_ms) as i64
             }
         });
-        cx.step(field.len()).await;
+        cx.search(field.len()).await;
     }
     Ok(Replied)
 }

@@ -36,7 +36,7 @@ use std::rc::Rc;
 mod prelude {
     pub(super) use crate::kv::collections::{Collection, Layout, Type};
     pub(super) use crate::kv::redis::args::*;
-    pub(super) use crate::kv::redis::context::{Context, Done, Edit, Replied};
+    pub(super) use crate::kv::redis::context::{Built, Context, Done, Edit, Replied};
     pub(super) use crate::kv::redis::numbers::*;
     pub(super) use crate::kv::store::{Data, Stored};
 }

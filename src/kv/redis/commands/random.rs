@@ -68,7 +68,7 @@ pub async fn members(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
                 if other == place { here } else { moved.insert(other, here).unwrap_or(other) }
             }
         };
-        cx.step(put_member(cx, &collection, rank, with_values)).await;
+        cx.search(put_member(cx, &collection, rank, with_values)).await;
     }
     Ok(Replied)
 }

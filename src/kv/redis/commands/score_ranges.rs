@@ -194,11 +194,11 @@ pub async fn range(
     let Some(destination) = destination else {
         return Ok(put_range(cx, (&set, ranks), options.is_reversed, options.with_scores).await);
     };
-    let mut result = Collection::new(Layout::SortedSet);
+    let mut result = cx.begin_collection(Layout::SortedSet);
     for (member, score) in set.iter(ranks).map(scored) {
         result.set_score(member, None, score);
         cx.build(2 * member.len());
-        cx.step(2 * member.len()).await;
+        cx.search(2 * member.len()).await;
     }
-    Ok(cx.store(destination, result, "zrangestore").await)
+    Ok(cx.store(destination, result.clone(), "zrangestore").await)
 }

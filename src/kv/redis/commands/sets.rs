@@ -47,7 +47,7 @@ pub async fn smismember(cx: &Context, mut args: Args<'_>) -> Done {
     cx.array(members.len());
     for member in members {
         cx.flag(set.field(member).is_some());
-        cx.step(member.len()).await;
+        cx.search(member.len()).await;
     }
     Ok(Replied)
 }

@@ -48,7 +48,7 @@ async fn look_up(cx: &Context, pattern: &[u8], member: &[u8]) -> Option<Vec<u8>>
     if pattern == b"#" {
         return Some(member.to_vec());
     }
-    cx.step(pattern.len() + member.len()).await;
+    cx.search(pattern.len() + member.len()).await;
     let star = pattern.iter().position(|byte| *byte == b'*')?;
     let (before, after) = (&pattern[..star], &pattern[star + 1..]);
     let arrow = after.windows(2).position(|it| it == b"->").filter(|at| at + 2 < after.len());
@@ -78,12 +78,12 @@ async fn sort_key(cx: &Context, options: &Options<'_>, member: &[u8]) -> Result<
 /// The members as the values of a collection, in rising order. Equal ones are in the order in which they
 /// came, also if the collection is read backwards for `DESC`. If they keep their order, it has only
 /// those within the limit.
-async fn sorted(
-    cx: &Context,
+async fn sorted<'a>(
+    cx: &'a Context,
     source: &Collection,
     options: &Options<'_>,
-) -> Result<Collection, String> {
-    let mut sorted = Collection::new(Layout::List);
+) -> Result<Built<'a>, String> {
+    let mut sorted = cx.begin_collection(Layout::List);
     let integers = small_integers(source);
     let len = source.cardinality();
     for rank in if options.keeps_order { limited(options, len) } else { 0..len } {
@@ -94,19 +94,13 @@ async fn sorted(
             (Type::Set, _) => source.field_at(rank).0,
             _ => scored(source.at(rank).unwrap_or_default()).0,
         };
-        cx.step(2 * member.len()).await;
+        cx.search(2 * member.len()).await;
         cx.build(member.len());
         if options.keeps_order {
             sorted.push(&[], member);
             continue;
         }
-        let weight = match sort_key(cx, options, member).await {
-            Ok(weight) => weight,
-            Err(error) => {
-                cx.discard(sorted);
-                return Err(error);
-            }
-        };
+        let weight = sort_key(cx, options, member).await?;
         // Escaped zeros and a terminator keep the rank from being compared with a longer weight.
         let escaped =
             weight.iter().flat_map(|byte| [*byte, 1].into_iter().take(1 + usize::from(*byte == 0)));
@@ -114,6 +108,7 @@ async fn sorted(
         let key: Vec<u8> = escaped.chain([0, 0]).chain(tie.to_be_bytes()).collect();
         cx.add_work(4 * key.len() as u64);
         cx.build(key.len());
+        cx.search(0).await;
         sorted.put(&key, member);
     }
     Ok(sorted)
@@ -146,7 +141,7 @@ pub async fn sort(cx: &Context, mut args: Args<'_>, may_store: bool) -> Done {
     let sorted = sorted(cx, &source, &options).await?;
     let ranks = if options.keeps_order { 0..sorted.len() } else { limited(&options, sorted.len()) };
     let gets = if options.gets.is_empty() { &[&b"#"[..]][..] } else { &options.gets };
-    let mut result = options.destination.map(|_| Collection::new(Layout::List));
+    let mut result = options.destination.map(|_| cx.begin_collection(Layout::List));
     result.is_none().then(|| cx.array(ranks.len() * gets.len()));
     let mut members = sorted.iter(ranks);
     while let Some((_, member)) = members.next_from(options.is_descending) {
@@ -165,9 +160,8 @@ pub async fn sort(cx: &Context, mut args: Args<'_>, may_store: bool) -> Done {
             cx.step(4 * bytes.len()).await;
         }
     }
-    cx.discard(sorted);
     Ok(match options.destination.zip(result) {
-        Some((destination, list)) => cx.store(destination, list, "sortstore").await,
+        Some((destination, list)) => cx.store(destination, list.clone(), "sortstore").await,
         None => Replied,
     })
 }

@@ -60,7 +60,7 @@ pub async fn zadd(cx: &Context, mut args: Args<'_>, incr: bool) -> Done {
     let mut set = cx.edit(key, Type::SortedSet).await?;
     let (mut added, mut updated, mut last) = (0, 0, None);
     for ([_, member], score) in pairs.iter().zip(scores) {
-        cx.step(2 * member.len()).await;
+        cx.search(2 * member.len()).await;
         let old = set.score(member);
         if if old.is_some() { nx } else { xx } {
             continue;
@@ -104,7 +104,7 @@ pub async fn scores(cx: &Context, mut args: Args<'_>, is_array: bool) -> Done {
     is_array.then(|| cx.array(members.len()));
     for member in members {
         set.score(member).map_or_else(|| cx.null(), |score| cx.double(score));
-        cx.step(member.len()).await;
+        cx.search(member.len()).await;
     }
     Ok(Replied)
 }

@@ -51,11 +51,11 @@ pub async fn msetnx(cx: &Context, mut args: Args<'_>) -> Done {
         if cx.look(key).await.is_some() {
             return Ok(cx.flag(false));
         }
-        cx.step(key.len()).await;
+        cx.search(key.len()).await;
     }
     for [key, value] in pairs {
         set(cx, key, (value, Stay::FOREVER), "set");
-        cx.step(key.len()).await;
+        cx.search(key.len()).await;
     }
     Ok(cx.flag(true))
 }
