@@ -29,6 +29,8 @@ const GARBAGE_PERCENT: i32 = 1000;
 /// The compiler gets a script in pieces of this size, and the clock is read before each. It needs
 /// quadratic time for some texts, such as a long chain of `or`.
 const PIECE_BYTES: usize = 512;
+/// The clock is read after so many keys or arguments.
+const STRINGS_PER_LOOK: usize = 64;
 /// An error that a script raises is cut to this length.
 const ERROR_BYTES_MAX: usize = 16 * 1024;
 /// The first byte of compiled Lua, which the virtual machine would trust blindly.
@@ -132,6 +134,7 @@ impl Interpreter {
                 self.meter.check_time()?;
                 pieces.next().map(|piece| lua.create_string(piece)).transpose()
             })?;
+            self.meter.start_clock();
             self.meter.start(&self.lua, 0)?;
             let loaded = self.load.call::<(Option<Function>, Value)>((read, SCRIPT_SOURCE));
             Meter::lift_memory_limit(&self.lua);
@@ -198,6 +201,7 @@ impl Interpreter {
         let lengths = keys.clone().chain(arguments.clone()).map(<[u8]>::len);
         let longest = lengths.fold(script.text.len(), usize::max);
         let [keys_name, arguments_name, call_name] = &self.names;
+        self.meter.start_clock();
         self.globals.raw_set(keys_name, self.list(keys)?)?;
         self.globals.raw_set(arguments_name, self.list(arguments)?)?;
         let result = lua.scope(|scope| {
@@ -229,6 +233,10 @@ impl Interpreter {
         let list = self.lua.create_table_with_capacity(items.len(), 0)?;
         for (index, item) in (1..).zip(items) {
             list.raw_seti(index, self.lua.create_string(item)?)?;
+            // Lua hashes only some bytes of a long string, and compares it with all that have its hash.
+            if index % STRINGS_PER_LOOK == 0 {
+                self.meter.check_time()?;
+            }
         }
         Ok(list)
     }

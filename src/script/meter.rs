@@ -63,13 +63,17 @@ impl Meter {
         })
     }
 
-    /// Gives a script its time and memory. `longest` is the size of the longest string that it starts
-    /// with. The memory is limited until [`Meter::lift_memory_limit`].
-    pub fn start(self: &Rc<Self>, lua: &Lua, longest: usize) -> Result<()> {
-        let memory = lua.used_memory();
+    /// Gives a script its time.
+    pub fn start_clock(&self) {
         self.next_check.set(Instant::now() + UNMEASURED);
         self.cpu_deadline.set(None);
         self.is_over.set(false);
+    }
+
+    /// Gives a script its memory. `longest` is the size of the longest string that it starts
+    /// with. The memory is limited until [`Meter::lift_memory_limit`].
+    pub fn start(self: &Rc<Self>, lua: &Lua, longest: usize) -> Result<()> {
+        let memory = lua.used_memory();
         self.memory.set(memory);
         self.collect_at.set(memory + SCRIPT_MEMORY_MAX / 2);
         self.memory_max.set(memory + SCRIPT_MEMORY_MAX);
