@@ -2,6 +2,7 @@
 //! collection of some hundred slices shows the same as one of a million elements.
 
 use super::*;
+use crate::kv::redis::{Bounds, ReadOnly, Run};
 
 const MEMBERS: usize = 10_000;
 const SLICE_WORK: u64 = 25_000;
@@ -99,6 +100,33 @@ fn what_is_deleted_replaced_or_expired_is_freed_over_many_calls() {
         assert_eq!(pauses(&mut machine, &command) + pauses(&mut machine, &remove_expired(9)), 0);
         let calls = calls_to_free(&mut machine);
         assert!(calls >= MEMBERS / (2 * FREED_PER_CALL), "{way} in {db} is freed in {calls} calls");
+    }
+}
+
+#[test]
+fn a_command_that_is_given_up_hands_over_what_it_has_built() {
+    let machine = large();
+    let bounds = Bounds { built_bytes: 20 * MEMBERS, ..Bounds::MAX };
+    for line in ["sunion s s", "zunion 2 z s", "sort_ro l", "zrangestore y z 0 -1"] {
+        let keyspace = &mut ReadOnly(Some(machine.store()));
+        let mut run = with_words(line, |it| Run::new((0, &it), (0, 0), keyspace, bounds));
+        let reply = std::iter::repeat_with(|| run.resume(keyspace, SLICE_WORK)).flatten().next();
+        assert!(reply.is_some_and(|it| it.starts_with(b"-ERR the command would build")), "{line}");
+        let is_partial = |len| (MEMBERS / 10..MEMBERS).contains(&len);
+        assert!(run.finish().iter().any(|it| is_partial(it.len())), "{line}");
+    }
+}
+
+#[test]
+fn a_change_of_a_large_map_counts_as_more_work_than_one_of_a_list() {
+    let mut machine = large();
+    let mut pauses =
+        |head: &str, form| pauses(&mut machine, &single(0, &(head.to_owned() + &members(form))));
+    let of_list = pauses("rpush l", " #");
+    for (head, form) in
+        [("hset h", " # v"), ("sadd s", " m#"), ("zadd z", " 1 #"), ("zrem z", " #")]
+    {
+        assert!(pauses(head, form) > 4 * of_list, "{head}");
     }
 }
 
