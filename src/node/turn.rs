@@ -22,7 +22,7 @@ pub(super) const APPLY_ENTRIES_PER_TURN: Index = 16_384;
 
 /// The same in work ([`crate::kv::Needs`]), some milliseconds, as a few bytes of log may move megabytes.
 /// The last entry may exceed the limit by its own cost.
-const APPLY_WORK_PER_TURN: u64 = 8_000_000;
+const APPLY_WORK_PER_TURN: u64 = 4_000_000;
 
 /// Items whose memory is freed per turn after they were flushed, replaced or deleted. If many wait, a
 /// turn frees a fraction of them, up to a maximum, so that it stays short. The maximum is about what one

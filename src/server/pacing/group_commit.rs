@@ -35,7 +35,11 @@ const LAG_MAX: Duration = Duration::from_millis(10);
 const LAG_BYTES_MAX: usize = 1024 * 1024;
 /// How long an entry that was sent waits for the others' disks; then it is written to this one as well.
 const LAG_PATIENCE: Duration = Duration::from_millis(2);
-/// After that was needed, how long this disk is not late again.
+/// Large groups take the others longer, and a leader that has them is short of time. So both times grow
+/// by themselves for each so many bytes in flight, up to this factor.
+const STRETCH_BYTES: usize = 64 * 1024;
+const STRETCH_MAX: usize = 5;
+/// After the others were too slow, how long this disk is not late again.
 const DISTRUST: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Default)]
@@ -47,6 +51,8 @@ pub struct GroupCommit {
     /// All writes and reads until then, and how many had come since the sending before.
     asked: u64,
     asked_for_batch: u64,
+    /// The bytes in flight when a group was sent, smoothed.
+    in_flight_bytes: usize,
     /// When the oldest entry that was not sent arrived.
     gathering: Option<Instant>,
     /// What was sent and is not on this disk: since when, and the newest of it at that time.
@@ -146,8 +152,12 @@ impl GroupCommit {
     fn lag_patience(&self) -> Duration {
         match self.distance() {
             Some(_) => (self.groups.shortest() + 2 * self.syncs.get()).min(LAG_MAX),
-            None => LAG_PATIENCE,
+            None => LAG_PATIENCE * self.stretch(),
         }
+    }
+
+    fn stretch(&self) -> u32 {
+        (1 + self.in_flight_bytes / STRETCH_BYTES).min(STRETCH_MAX) as u32
     }
 
     /// Half of the time that this disk can lose and still be done before the first acknowledgement.
@@ -160,7 +170,7 @@ impl GroupCommit {
     /// committed that.
     fn may_lag_until(&self, (since, index): (Instant, Index), raft: &Raft) -> (Instant, bool) {
         let is_committed = raft.commit_index() >= index;
-        let relying = if is_committed { LAG_MAX } else { self.lag_patience() };
+        let relying = if is_committed { LAG_MAX * self.stretch() } else { self.lag_patience() };
         (since + self.early_lag.unwrap_or(relying), is_committed)
     }
 
@@ -181,6 +191,7 @@ impl GroupCommit {
                 self.asked_for_batch =
                     asked.saturating_sub(std::mem::replace(&mut self.asked, asked));
                 self.sent = last;
+                self.in_flight_bytes = (3 * self.in_flight_bytes + raft.uncommitted_bytes()) / 4;
                 let is_small =
                     self.batch <= TIMED_ENTRIES_MAX && raft.uncommitted_bytes() <= TIMED_BYTES_MAX;
                 self.groups.begun(last, is_small, self.syncs.get(), now);
@@ -351,6 +362,24 @@ mod tests {
         leader.passes(LAG_MAX);
         assert_eq!(leader.turn(0), Waits::default());
         assert_eq!(leader.turn(1), SENDS, "and then again");
+    }
+
+    #[test]
+    fn large_groups_get_more_time_until_groups_are_small_again() {
+        let mut leader = Leader::new();
+        let lags_for = |leader: &mut Leader, bytes| {
+            leader.raft.propose(Payload::Command(vec![0; bytes].into())).expect("a leader");
+            leader.turn(0);
+            let time = leader.pace.deadline().expect("the own disk is late") - leader.now;
+            leader.acknowledged_by(2..=3);
+            leader.passes(LAG_MAX * STRETCH_MAX as u32);
+            assert_eq!(leader.turn(0), Waits::default(), "it has caught up");
+            time
+        };
+        let large: Vec<_> = (0..9).map(|_| lags_for(&mut leader, 8 * STRETCH_BYTES)).collect();
+        assert_eq!(large.last(), Some(&(LAG_PATIENCE * STRETCH_MAX as u32)));
+        let small: Vec<_> = (0..9).map(|_| lags_for(&mut leader, 10)).collect();
+        assert_eq!(small.last(), Some(&LAG_PATIENCE));
     }
 
     #[test]
