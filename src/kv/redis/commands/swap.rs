@@ -44,7 +44,7 @@ pub async fn swapdb(cx: &Context, mut args: Args<'_>) -> Done {
             if !writes {
                 cx.build(bytes);
             }
-            cx.step(bytes).await;
+            cx.search(bytes).await;
             passed = Some(key);
         }
     }

@@ -148,11 +148,7 @@ pub async fn restore(cx: &Context, mut args: Args<'_>) -> Done {
         data if at_ms == 0 || at_ms > cx.now_ms => {
             (Change::Set(Stored { data, stay: Stay::until(at_ms) }), "restore")
         }
-        Data::String(_) => (Change::Delete, "del"),
-        Data::Collection(collection) => {
-            cx.discard(collection);
-            (Change::Delete, "del")
-        }
+        _ => (Change::Delete, "del"),
     };
     if exists || matches!(change, Change::Set(_)) {
         cx.change_in(cx.db, key, change);
@@ -163,7 +159,7 @@ pub async fn restore(cx: &Context, mut args: Args<'_>) -> Done {
 
 async fn read_value(cx: &Context, input: &mut Input<'_>) -> Parsed<Data> {
     let [kind] = input.array()?;
-    let mut collection = Collection::new(match kind {
+    let mut collection = cx.begin_collection(match kind {
         STRING => return Ok(Data::String(input.element()?[..].into())),
         LIST | LIST_ZIPLISTS | LIST_LISTPACKS => Layout::List,
         SET | SET_INTSET | SET_LISTPACK => Layout::SmallSet,
@@ -174,15 +170,11 @@ async fn read_value(cx: &Context, input: &mut Input<'_>) -> Parsed<Data> {
         STREAM_1 | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5 => Layout::Stream,
         _ => return Err(BAD_FORMAT),
     });
-    let read = match collection.layout() {
-        Layout::Stream => streams::restore(cx, input, kind, &mut collection).await,
-        _ => read_members(cx, input, kind, &mut collection).await,
-    };
-    if read.is_ok() && !collection.is_empty() {
-        return Ok(Data::Collection(collection));
+    match collection.layout() {
+        Layout::Stream => streams::restore(cx, input, kind, &mut collection).await?,
+        _ => read_members(cx, input, kind, &mut collection).await?,
     }
-    cx.discard(collection);
-    Err(read.err().unwrap_or(BAD_FORMAT))
+    if collection.is_empty() { Err(BAD_FORMAT) } else { Ok(Data::Collection(collection.clone())) }
 }
 
 async fn read_members(
@@ -212,12 +204,12 @@ async fn read_members(
                 while !packed.is_at_end() {
                     let member = Member::packed(&mut packed, collection.key_type(), has_times)?;
                     member.add_to(cx, collection)?;
-                    cx.step(0).await;
+                    cx.search(0).await;
                 }
             }
             None => Member::plain(input, kind, first_due)?.add_to(cx, collection)?,
         }
-        cx.step(0).await;
+        cx.search(0).await;
     }
     Ok(())
 }

@@ -153,10 +153,8 @@ pub async fn restore(
         }
         build(cx, name.len())?;
         stream.set_group(&name, Group { last_delivered, entries_read });
-        let mut unowned = Collection::new(Layout::List);
-        let read = read_group(cx, input, (kind, &name), stream, &mut unowned).await;
-        cx.discard(unowned);
-        read?;
+        let mut unowned = cx.begin_collection(Layout::List);
+        read_group(cx, input, (kind, &name), stream, &mut unowned).await?;
         cx.step(0).await;
     }
     Ok(())
@@ -241,7 +239,7 @@ async fn read_group(
             build(cx, 2 * (group.len() + name.len()))?;
             let pending = Pending { delivered_ms, deliveries, consumer: &name };
             stream.set_pending(group, EntryId(u128::from_be_bytes(id)), pending);
-            cx.step(0).await;
+            cx.search(0).await;
         }
         cx.step(0).await;
     }
