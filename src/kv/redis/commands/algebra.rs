@@ -84,7 +84,8 @@ impl<'a> Plan<'a> {
         Plan { operation, operands, aggregate: Aggregate::Sum, result, limit: 0 }
     }
 
-    /// Fills the result, but does not order it by score yet. Returns how many members it has, unless it is a union.
+    /// Fills the result, but does not order it by score yet. Returns how many members it has, unless it
+    /// is a union.
     async fn execute(&mut self, cx: &Context) -> usize {
         let Plan { operation, operands, aggregate, result, limit } = self;
         // The smallest set comes first. That is less work, and the order of Redis's additions.

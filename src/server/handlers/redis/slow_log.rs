@@ -37,7 +37,7 @@ pub struct SlowLog {
     entries_max: usize,
     /// The newest first.
     entries: VecDeque<Entry>,
-    /// The capacity of their texts.
+    /// What they take.
     bytes: usize,
     next_id: i64,
     /// Empty buffers of pipelines, which would otherwise grow anew for each batch.
@@ -57,6 +57,11 @@ struct Entry {
 }
 
 impl Entry {
+    /// The list of entries may have twice the capacity that it needs.
+    fn bytes(&self) -> usize {
+        2 * size_of::<Entry>() + self.text.capacity()
+    }
+
     fn put(&self, out: &mut Vec<u8>) {
         let (mut words, name) = self.text.split_at(self.words_bytes);
         let words: Vec<&[u8]> = std::iter::from_fn(|| {
@@ -112,7 +117,7 @@ impl SlowLog {
         while (self.entries.len() > self.entries_max || self.bytes > SLOW_LOG_BYTES_MAX)
             && let Some(oldest) = self.entries.pop_back()
         {
-            self.bytes -= oldest.text.capacity();
+            self.bytes -= oldest.bytes();
         }
     }
 
@@ -121,15 +126,16 @@ impl SlowLog {
     fn add(&mut self, words: &[u8], took: Duration, client: &ClientInfo) {
         let is_full = self.entries.len() >= self.entries_max;
         let oldest = is_full.then(|| self.entries.pop_back()).flatten();
+        self.bytes -= oldest.as_ref().map_or(0, Entry::bytes);
         let mut text = oldest.map_or(Vec::new(), |oldest| oldest.text);
-        self.bytes -= text.capacity();
         text.clear();
         text.reserve_exact(words.len() + client.name.len());
         text.extend_from_slice(words);
         text.extend_from_slice(client.name.as_bytes());
-        self.bytes += text.capacity();
         let (id, at_s, words_bytes) = (self.next_id, unix_time().as_secs(), words.len());
-        self.entries.push_front(Entry { id, at_s, took, remote: client.remote, text, words_bytes });
+        let entry = Entry { id, at_s, took, remote: client.remote, text, words_bytes };
+        self.bytes += entry.bytes();
+        self.entries.push_front(entry);
         self.next_id += 1;
         self.trim();
     }
