@@ -2,3 +2,5 @@
 
 #[path = "3d80abb.rs"]
 mod release_3d80abb;
+#[path = "5b691a0.rs"]
+mod release_5b691a0;
