@@ -45,7 +45,7 @@ pub fn send(
             let requests = scaled(requests).next_multiple_of(pipeline as u64);
             redis_benchmark(target, requests, (clients, pipeline), words, options)
         }
-        Load::Multiplexed { requests } => multiplexed(target, scaled(requests), options),
+        Load::Multiplexed { requests, .. } => multiplexed(target, scaled(requests), options),
         Load::Grpc { method, clients } => h2load(target, method, clients, scratch, options),
     }
 }

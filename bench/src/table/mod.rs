@@ -9,7 +9,7 @@ mod rows;
 use crate::report::{figure, median};
 use crate::servers::{Cluster, Kind, Setup};
 use crate::{Options, data, load, process, redis};
-use rows::Row;
+use rows::{Load, Row};
 use std::time::Instant;
 
 /// One round of one server.
@@ -102,8 +102,10 @@ fn measure_in_turns(row: &Row, servers: &[Server], options: &Options) -> Vec<Rou
 fn measure(row: &Row, cluster: &Cluster, options: &Options) -> Result<Round, String> {
     let leader = cluster.await_writable()?;
     let pid = cluster.pids()[leader];
+    let is_at_follower = matches!(row.load, Load::Multiplexed { at_follower: true, .. });
+    let target = cluster.addresses()[if is_at_follower { cluster.follower()? } else { leader }];
     let before = process::threads_cpu(pid);
-    let sent = generators::send(row.load, cluster.addresses()[leader], cluster.folder(), options)?;
+    let sent = generators::send(row.load, target, cluster.folder(), options)?;
     let cpu = process::threads_cpu(pid).saturating_sub(before);
     // The calls that h2load has left in flight must end before another server has its turn.
     cluster.await_writable()?;

@@ -40,7 +40,7 @@ pub enum Load {
     /// One Redis command, sent by redis-benchmark.
     Command { requests: u64, clients: usize, pipeline: usize, words: &'static [&'static str] },
     /// SET and GET in turns on one connection, each sent by itself.
-    Multiplexed { requests: u64 },
+    Multiplexed { requests: u64, at_follower: bool },
     /// One method of etcd's API, called by h2load.
     Grpc { method: Method, clients: usize },
 }
@@ -62,7 +62,9 @@ pub fn all() -> Vec<Row> {
         redis(name, Load::Command { requests, clients, pipeline, words }, &[])
     });
     let mut rows = Vec::from(commands);
-    rows.push(redis("multiplexed", Load::Multiplexed { requests: 50_000 }, &[]));
+    let multiplexed = |requests, at_follower| Load::Multiplexed { requests, at_follower };
+    rows.push(redis("multiplexed", multiplexed(50_000, false), &[]));
+    rows.push(redis("multiplexed-follower", multiplexed(20_000, true), &[]));
     let one_reader = Load::Command { requests: 10_000, clients: 1, pipeline: 1, words: GET };
     rows.push(redis("get-1-lease", one_reader, &["--lease-reads", "on"]));
     for milliseconds in [0, 2, 20] {
