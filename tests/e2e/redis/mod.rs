@@ -8,6 +8,7 @@ mod commands;
 mod keyspace;
 mod leases;
 mod notifications;
+mod pipelines;
 mod script_collections;
 mod script_forwarding;
 mod scripts;

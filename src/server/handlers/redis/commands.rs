@@ -5,6 +5,7 @@
 
 use super::RedisHandler;
 use super::clients::CommandName;
+use super::logged_reads::LOGGED_READS_MAX;
 use crate::kv::{Answer, Request};
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{self, TextLimits, TextStep, Version};
@@ -124,12 +125,20 @@ impl RedisHandler {
         let blocking = self.blocking_command(&call, &action);
         let alone = blocking.as_ref().map(|_| RequestKind::Alone);
         let kind = alone.or_else(|| self.collected.kind(&action));
+        let mut logged = None;
         if let Some(kind) = kind.filter(|_| self.running.is_none()) {
             // With READONLY this node answers from its present state: after all earlier writes.
             let led_term = if self.info.read_only { None } else { context.node.term_in_charge() };
-            self.is_blocked = self.sequence.must_wait(kind, led_term);
+            let must_wait = self.sequence.must_wait(kind, led_term);
+            if must_wait && kind == RequestKind::Read {
+                logged = self.logged_read(context, &call, &action);
+            }
+            self.is_blocked = must_wait && logged.is_none();
             if self.is_blocked {
                 return Err(Pause::Stalled);
+            }
+            if kind == RequestKind::Write {
+                self.loggable_reads = LOGGED_READS_MAX;
             }
         }
         self.consume_command(context, words, Some(call.command));
@@ -137,9 +146,10 @@ impl RedisHandler {
         self.command = Some(call.row);
         let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
         let slot = self.coming_slot();
-        let step = match blocking {
-            Some(command) => self.begin_blocking(context, command),
-            None => self.execute(context, &call, action, words.is_line),
+        let step = match (blocking, logged) {
+            (Some(command), _) => self.begin_blocking(context, command),
+            (None, Some(transaction)) => self.submit_logged_read(context, action, transaction),
+            (None, None) => self.execute(context, &call, action, words.is_line),
         };
         self.time_command(context, &call, slot);
         if !is_caching && !self.collected.is_queueing() {

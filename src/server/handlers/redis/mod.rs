@@ -9,6 +9,7 @@ pub mod commands;
 pub mod edits;
 mod get_runs;
 mod key_events;
+mod logged_reads;
 mod replies;
 pub mod scan_cursors;
 pub mod scripts;
@@ -51,6 +52,8 @@ pub struct RedisHandler {
     pub sequence: Sequence,
     /// The next command has to wait for them.
     pub is_blocked: bool,
+    /// How many more reads may follow its last write through the log.
+    loggable_reads: u8,
     /// The requests of empty slots, with their expected answers, in bytes.
     pub awaited_bytes: usize,
     /// Bytes in filled slots behind an empty one.
@@ -88,6 +91,7 @@ impl RedisHandler {
             first_slot: 0,
             sequence: Sequence::default(),
             is_blocked: false,
+            loggable_reads: 0,
             awaited_bytes: 0,
             held: Charge::new(all_held),
             kept: Charge::new(all_kept),

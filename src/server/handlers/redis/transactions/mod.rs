@@ -327,7 +327,7 @@ fn push_queued(
 }
 
 /// The request as a step of a transaction, if the log has a form for that.
-fn step_of(request: &Request) -> Option<TransactionStep<'_>> {
+pub(super) fn step_of(request: &Request) -> Option<TransactionStep<'_>> {
     match request {
         Request::Get { key } => Some(TransactionStep::Read(ReadOp::Values(vec![key.clone()]))),
         Request::Read(op) => op.may_be_step().then(|| TransactionStep::Read(op.clone())),

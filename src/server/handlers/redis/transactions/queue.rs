@@ -12,6 +12,7 @@ use crate::protocol::redis::{
 use crate::raft::Index;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::get_runs::GetRun;
+use crate::server::handlers::redis::logged_reads::put_logged_read;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -56,6 +57,8 @@ pub(super) enum Plan {
     /// The reply to a single command with a format of its own.
     Format(Formatter),
     Gets(GetRun),
+    /// The reply to a read that is the only step of a transaction.
+    LoggedRead(Format),
 }
 
 impl Plan {
@@ -63,7 +66,7 @@ impl Plan {
         PLAN_BYTES
             + match self {
                 Plan::Watch(keys) => keys.iter().map(|key| KEY_BYTES + key.len()).sum(),
-                Plan::Format(_) | Plan::Gets(_) => 0,
+                Plan::Format(_) | Plan::Gets(_) | Plan::LoggedRead(_) => 0,
                 // Answers that are known already count as waiting replies.
                 Plan::Exec { planned, published, .. } => {
                     let messages = published.iter().map(|(channel, message)| {
@@ -197,6 +200,10 @@ impl Collected {
         self.insert_plan(slot, Plan::Gets(run));
     }
 
+    pub(in crate::server::handlers::redis) fn unwrap_with(&mut self, slot: u64, format: Format) {
+        self.insert_plan(slot, Plan::LoggedRead(format));
+    }
+
     pub(super) fn insert_plan(&mut self, slot: u64, plan: Plan) {
         self.plans_bytes += plan.bytes();
         self.watches_asked += usize::from(matches!(plan, Plan::Watch(_)));
@@ -249,6 +256,7 @@ impl RedisHandler {
                 reply = run.into_replies(answer, form);
             }
             Plan::Format(formatter) => formatter.put_answer(answer, form.version, &mut reply),
+            Plan::LoggedRead(format) => put_logged_read(&format, answer, form.version, &mut reply),
             Plan::Exec { planned, held_bytes, published } => {
                 self.release(held_bytes);
                 let is_done = matches!(
