@@ -190,14 +190,14 @@ fn locate<T>(children: &[Child<T>], len: usize, rank: &mut usize) -> usize {
     at
 }
 
-/// Returns what follows the first `kept` entries if the node has become too wide.
-fn insert_or_split<E>(entries: &mut Vec<E>, at: usize, entry: E, kept: usize) -> Option<Vec<E>> {
+/// Returns the upper half if the node has become too wide.
+fn insert_or_split<E>(entries: &mut Vec<E>, at: usize, entry: E) -> Option<Vec<E>> {
     if entries.len() == entries.capacity() {
         entries.reserve_exact(GROWTH);
     }
     entries.insert(at, entry);
     (entries.len() > WIDTH).then(|| {
-        let upper = entries.split_off(kept);
+        let upper = entries.split_off(WIDTH / 2);
         entries.shrink_to_fit();
         upper
     })
@@ -236,11 +236,14 @@ impl<T: Keyed> Node<T> {
 
     fn insert(&mut self, len: usize, mut rank: usize, item: T) -> Option<Node<T>> {
         let children = match self {
-            Node::Leaf(items) => {
-                // Only the last leaf gets items at its end, and usually more of them follow.
-                let kept = if rank == WIDTH { WIDTH } else { WIDTH / 2 };
-                return insert_or_split(items, rank, item, kept).map(Node::Leaf);
+            // Only the last leaf gets items at its end, and usually more of them follow. So it stays
+            // full, and the next one does not grow in steps, which would leave gaps in the heap.
+            Node::Leaf(_) if rank == WIDTH => {
+                let mut next = Vec::with_capacity(WIDTH);
+                next.push(item);
+                return Some(Node::Leaf(next));
             }
+            Node::Leaf(items) => return insert_or_split(items, rank, item).map(Node::Leaf),
             Node::Inner(children) => children,
         };
         let at = locate(children, len, &mut rank);
@@ -252,7 +255,7 @@ impl<T: Keyed> Node<T> {
         }
         let upper = Child::of(Rc::new(upper?));
         child.len -= upper.len;
-        insert_or_split(children, at + 1, upper, WIDTH / 2).map(Node::Inner)
+        insert_or_split(children, at + 1, upper).map(Node::Inner)
     }
 
     fn remove(&mut self, len: usize, mut rank: usize) -> T {
