@@ -145,7 +145,7 @@ fn run(
     // A command that fails may have begun its reply. That counts, as it does if it pauses meanwhile.
     let reply_bytes = run.used().reply_bytes.max(reply.as_ref().map_or(0, Vec::len));
     let used = Bounds { reply_bytes, ..run.used() };
-    store.add_work(used.work - work_before);
+    store.add_work(run.work() - work_before);
     if reply.is_some() {
         command.take().into_iter().for_each(|command| store.discard_run(command));
     }

@@ -16,9 +16,11 @@ use std::ops::{Deref, DerefMut, Range};
 use std::task::Poll;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The work of passing one element, besides its bytes.
+/// The work of passing one element, besides its bytes. It decides whether an entry exceeds its bounds,
+/// so it is part of the log's format.
 pub(super) const ELEMENT_WORK: u64 = 250;
-/// The further work of finding an element in a large tree, most of which is not in the cache.
+/// The further work of finding an element in a large tree, most of which is not in the cache. It only
+/// decides when a command pauses.
 const SEARCH_WORK: u64 = 750;
 
 /// The memory of an element besides its bytes, roughly.
@@ -44,8 +46,9 @@ pub(super) struct Context {
     pub reply: RefCell<Vec<u8>>,
     pub mailbox: RefCell<Mailbox>,
     pub work: Cell<u64>,
+    pub search_work: Cell<u64>,
     pub built_bytes: Cell<usize>,
-    /// The command pauses when it has done this much work.
+    /// The command pauses when it has done this much work of both kinds.
     pub pause_at: Cell<u64>,
 }
 
@@ -205,15 +208,32 @@ impl Context {
     /// Counts the work on one element with this many bytes, and pauses if the turn has had enough.
     pub fn step(&self, bytes: usize) -> impl Future<Output = ()> {
         self.add_work(ELEMENT_WORK + bytes as u64 / BYTES_PER_WORK);
-        poll_fn(
-            |_| if self.work.get() < self.pause_at.get() { Poll::Ready(()) } else { Poll::Pending },
-        )
+        self.pause()
     }
 
-    /// The same for an element that the command has to search for.
+    pub fn all_work(&self) -> u64 {
+        self.work.get().saturating_add(self.search_work.get())
+    }
+
+    fn pause(&self) -> impl Future<Output = ()> {
+        let goes_on = || self.all_work() < self.pause_at.get();
+        poll_fn(move |_| if goes_on() { Poll::Ready(()) } else { Poll::Pending })
+    }
+
+    fn add_searches(&self, count: u64) {
+        self.search_work.set(self.search_work.get() + count * SEARCH_WORK);
+    }
+
+    /// A [`Context::step`] for an element that the command has to search for.
     pub fn search(&self, bytes: usize) -> impl Future<Output = ()> {
-        self.add_work(SEARCH_WORK);
+        self.add_searches(1);
         self.step(bytes)
+    }
+
+    /// A further search for an element that has had its step.
+    pub fn search_again(&self) -> impl Future<Output = ()> {
+        self.add_searches(1);
+        self.pause()
     }
 
     /// No library's generator promises the same numbers in all its versions, as replicas need them.
@@ -428,7 +448,7 @@ impl Deref for Edit<'_> {
 impl DerefMut for Edit<'_> {
     fn deref_mut(&mut self) -> &mut Collection {
         if self.key_type() != Type::List {
-            self.context.add_work(2 * SEARCH_WORK);
+            self.context.add_searches(2);
         }
         self.collection.as_mut().expect("the edit is not dropped")
     }

@@ -41,7 +41,7 @@ pub(crate) const DATABASES: usize = 16;
 pub(crate) const REPLY_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The most bytes that a command or a transaction may build or copy, besides those of its request.
 pub(crate) const BUILT_BYTES_MAX: usize = 512 * 1024 * 1024;
-/// The most work ([`super::Needs`]) of a command or a transaction: about ten seconds.
+/// The most work ([`super::Needs`]) of a command or a transaction: forty million elements.
 pub(crate) const COMMAND_WORK_MAX: u64 = 10_000_000_000;
 
 pub(crate) const WRONG_TYPE: &str =

@@ -148,6 +148,7 @@ impl Run {
             reply: RefCell::default(),
             mailbox: RefCell::default(),
             work: Cell::new(0),
+            search_work: Cell::new(0),
             built_bytes: Cell::new(0),
             pause_at: Cell::new(0),
         });
@@ -157,13 +158,13 @@ impl Run {
 
     /// The work that it has done.
     pub fn work(&self) -> u64 {
-        self.context.work.get()
+        self.context.all_work()
     }
 
     /// What it has used so far. After its end, that lacks the reply.
     pub fn used(&self) -> Bounds {
         let built_bytes = self.context.built_bytes.get();
-        Bounds { work: self.work(), reply_bytes: self.context.mark(), built_bytes }
+        Bounds { work: self.context.work.get(), reply_bytes: self.context.mark(), built_bytes }
     }
 
     /// Why it is beyond its bounds, if it is.

@@ -139,7 +139,7 @@ impl<'a> Plan<'a> {
             *unordered = result.clone();
             for (member, score) in unordered.iter(0..unordered.len()).map(scored) {
                 result.put_by_score(member, score);
-                cx.search(member.len()).await;
+                cx.search_again().await;
             }
         }
         if let Some(destination) = destination {

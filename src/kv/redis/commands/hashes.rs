@@ -43,8 +43,8 @@ pub async fn hmget(cx: &Context, mut args: Args<'_>) -> Done {
     let hash = cx.read(key, Type::Hash).await?;
     cx.array(fields.len());
     for field in fields {
-        cx.search(field.len()).await;
         cx.value(hash.field(field)).await;
+        cx.search_again().await;
     }
     Ok(Replied)
 }

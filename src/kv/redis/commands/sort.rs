@@ -108,7 +108,7 @@ async fn sorted<'a>(
         let key: Vec<u8> = escaped.chain([0, 0]).chain(tie.to_be_bytes()).collect();
         cx.add_work(4 * key.len() as u64);
         cx.build(key.len());
-        cx.search(0).await;
+        cx.search_again().await;
         sorted.put(&key, member);
     }
     Ok(sorted)

@@ -117,6 +117,20 @@ fn a_command_that_is_given_up_hands_over_what_it_has_built() {
     }
 }
 
+/// A replayed entry that counted more than at first could be given up, although it was acknowledged.
+#[test]
+fn searches_do_not_count_towards_the_bounds() {
+    let machine = large();
+    let keyspace = &mut ReadOnly(Some(machine.store()));
+    let mut run =
+        with_words("sintercard 2 s s", |it| Run::new((0, &it), (0, 0), keyspace, Bounds::MAX));
+    assert_eq!(run.resume(keyspace, u64::MAX).as_deref(), Some(&b":10000\r\n"[..]));
+    let lengths = (0..MEMBERS).map(|number| number.to_string().len() as u64);
+    let of_members: u64 = lengths.map(|len| 250 + 2 * len / 4 + 250 + len / 4).sum();
+    assert_eq!(run.used().work, 2 * 250 + of_members);
+    assert!(run.work() > 3 * of_members);
+}
+
 #[test]
 fn a_change_of_a_large_map_counts_as_more_work_than_one_of_a_list() {
     let mut machine = large();
