@@ -126,8 +126,7 @@ impl<'a> Invocation<'a> {
         let made = match words.next().unwrap_or_default() {
             b"setrange" => offset(words.nth(1)).min(self.value_bytes_max as usize),
             b"setbit" => (offset(words.nth(1)) / 8).min(self.value_bytes_max as usize),
-            // A payload is packed, and often compressed.
-            b"restore" => 4 * self.words.len(),
+            b"restore" => words.nth(2).map_or(0, super::commands::restored_bytes),
             b"copy" | b"sort" => words.take(1).map(bytes_of).sum(),
             name if name.ends_with(b"store") => words.skip(1).take(SOURCES_MAX).map(bytes_of).sum(),
             _ => 0,

@@ -8,7 +8,7 @@ const NEEDS_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. No
     you may want to use the MKSTREAM option to create an empty stream automatically.";
 
 /// The longest name of a group or a consumer, in bytes. Every pending entry has both.
-const GROUP_NAME_BYTES_MAX: usize = 4096;
+pub const GROUP_NAME_BYTES_MAX: usize = 4096;
 
 pub fn check_names(names: &[&[u8]]) -> Result<(), String> {
     if names.iter().all(|name| name.len() <= GROUP_NAME_BYTES_MAX) {

@@ -209,6 +209,7 @@ commands! {
 
 #[cfg(test)]
 pub(super) use dump::crc64;
+pub(super) use dump::restored_bytes;
 
 #[cfg(test)]
 pub(crate) fn is_known(name: &str) -> bool {

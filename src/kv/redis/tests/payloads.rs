@@ -1,7 +1,7 @@
 //! `DUMP` and `RESTORE`.
 
 use super::*;
-use crate::kv::redis::commands::crc64;
+use crate::kv::redis::commands::{crc64, restored_bytes};
 use crate::kv::{EntryMoment, Store};
 
 const LIST: &str = "a 12 -100 3000 -70000 5000000000 abababababababababababababababababababab";
@@ -174,4 +174,34 @@ fn a_short_payload_cannot_build_a_huge_value() {
     assert_eq!(restore(store, &list(2)), "+OK\r\n");
     assert!(restore(store, &list(90)).contains("expands to more than 64 MiB"));
     assert_eq!(ask(store, "llen k"), ":2");
+    assert!(restored_bytes(&list(2)) >= store.stored(b"k").expect("it is there").data.bytes());
+    assert!((792_001..810_000).contains(&restored_bytes(&sealed(&[&[0], &string[..]].concat()))));
+}
+
+#[test]
+fn fields_keep_their_times_and_expired_ones_are_left_out() {
+    let store = &mut Store::default();
+    let of_valkey = "16020161c00100d8c32cbb0300000162c002ffffffffffffffff50005f5f2bc0a7e3b8d3";
+    assert_eq!(restore(store, &unhex(of_valkey)), "+OK\r\n");
+    assert_eq!(ask(store, "hpexpiretime k fields 2 a b"), ":4102444800000 :-1");
+    // The first field expires at 1000, which is now, and the second one never.
+    let hash = |count: u8, fields: &[u8]| {
+        sealed(&[&[24][..], &1000_u64.to_le_bytes(), &[count], fields].concat())
+    };
+    assert_eq!(restore(store, &hash(2, b"\x01\x01a\x01v\x00\x01b\x01w")), "+OK\r\n");
+    assert_eq!(ask(store, "hgetall k"), "b w");
+    assert_eq!(restore(store, &hash(1, b"\x01\x01a\x01v")), "+OK\r\n");
+    assert_eq!(ask(store, "exists k"), ":0");
+}
+
+#[test]
+fn the_name_of_a_restored_group_has_the_usual_limit() {
+    // An empty stream with one group, which has no consumers.
+    let stream = |bytes: u16| {
+        let name = [&(0x4000 | bytes).to_be_bytes()[..], &vec![b'g'; bytes.into()]].concat();
+        sealed(&[&[15, 0, 0, 0, 0, 1][..], &name, &[0, 0, 0, 0]].concat())
+    };
+    let store = &mut Store::default();
+    assert_eq!(restore(store, &stream(4096)), "+OK\r\n");
+    assert_eq!(restore(store, &stream(4097)), "-ERR Bad data format\r\n");
 }

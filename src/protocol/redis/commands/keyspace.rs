@@ -37,7 +37,8 @@ const ROWS: &[Row] = &[
         .doc("MOVE key db", "move a key to another database: 1 if so, else 0"),
     command("dump", exactly(1), Anywhere, "readonly @keyspace @read @slow", &[key(0, Read)], invoke)
         .doc("DUMP key", "the value in Redis's serialization format")
-        .differs("Uncompressed. Streams need Redis 7.2 to be restored."),
+        .differs("Uncompressed. Streams need Redis 7.2 to be restored. Expiring fields need Redis 7.4, \
+            and not Valkey."),
     command("restore", at_least(3), Anywhere, "write denyoom @keyspace @write @slow @dangerous",
         &[key(0, Write)], invoke)
         .doc("RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s|FREQ n]",

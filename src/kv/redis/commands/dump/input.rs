@@ -12,6 +12,9 @@ pub const TOO_LONG: &str =
 /// Besides a long element, a packed sequence may have so many bytes.
 const PACKED_EXTRA_BYTES: usize = 1024 * 1024;
 const ZIPLIST_HEAD_BYTES: usize = 10;
+/// The first byte of a compressed string. Three bytes of LZF stand for at most 264.
+const COMPRESSED: u8 = 0xC3;
+const LZF_TIMES_MAX: u64 = 88;
 
 pub type Parsed<T> = Result<T, &'static str>;
 
@@ -61,6 +64,30 @@ fn decompress(mut input: &[u8], length: usize) -> Parsed<Vec<u8>> {
     if out.len() == length { Ok(out) } else { Err(BAD_FORMAT) }
 }
 
+fn length(bytes: &mut &[u8]) -> Parsed<u64> {
+    let [first] = *take(bytes, 1)? else { return Err(BAD_FORMAT) };
+    let (high, count) = match first {
+        0..0x40 => (first, 0),
+        0x40..0x80 => (first & 0x3F, 1),
+        0x80 => (0, 4),
+        0x81 => (0, 8),
+        _ => return Err(BAD_FORMAT),
+    };
+    Ok(take(bytes, count)?.iter().fold(high.into(), |sum, byte| sum << 8 | u64::from(*byte)))
+}
+
+/// At least the length of a payload once its strings are decompressed. It counts all bytes that look
+/// like the head of a compressed string, so it need not know the types.
+pub fn expanded_bytes(payload: &[u8]) -> u64 {
+    let expansion = |mut head: &[u8]| {
+        let (compressed, expanded) = (length(&mut head).ok()?, length(&mut head).ok()?);
+        let is_possible = compressed <= head.len() as u64 && expanded <= LZF_TIMES_MAX * compressed;
+        is_possible.then_some(expanded)
+    };
+    let heads = (0..payload.len()).filter(|at| payload[*at] == COMPRESSED);
+    payload.len() as u64 + heads.filter_map(|at| expansion(&payload[at + 1..])).sum::<u64>()
+}
+
 pub struct Input<'a> {
     cx: &'a Context,
     rest: &'a [u8],
@@ -77,15 +104,7 @@ impl<'a> Input<'a> {
 
     #[inline(never)]
     pub fn length(&mut self) -> Parsed<u64> {
-        match self.array()? {
-            [short @ 0..0x40] => Ok(short.into()),
-            [high @ 0x40..0x80] => {
-                Ok(u16::from_be_bytes([high & 0x3F, self.array::<1>()?[0]]).into())
-            }
-            [0x80] => Ok(u32::from_be_bytes(self.array()?).into()),
-            [0x81] => Ok(u64::from_be_bytes(self.array()?)),
-            _ => Err(BAD_FORMAT),
-        }
+        length(&mut self.rest)
     }
 
     fn size(&mut self) -> Parsed<usize> {
@@ -94,12 +113,12 @@ impl<'a> Input<'a> {
 
     #[inline(never)]
     fn string(&mut self, bytes_max: usize) -> Parsed<Vec<u8>> {
-        let Some((&kind @ 0xC0..=0xC3, rest)) = self.rest.split_first() else {
+        let Some((&kind @ 0xC0..=COMPRESSED, rest)) = self.rest.split_first() else {
             let length = self.size()?;
             return within(take(&mut self.rest, length)?.to_vec(), bytes_max);
         };
         self.rest = rest;
-        if kind < 0xC3 {
+        if kind < COMPRESSED {
             return little_endian(&mut self.rest, 1 << (kind & 3)).map(digits);
         }
         let (compressed, length) = (self.size()?, self.size()?);

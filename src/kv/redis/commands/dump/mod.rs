@@ -34,6 +34,9 @@ const LIST_LISTPACKS: u8 = 18;
 const STREAM_2: u8 = 19;
 const SET_LISTPACK: u8 = 20;
 const STREAM_3: u8 = 21;
+/// Only from [`VALKEY_VERSION`] on. In Redis, the number belongs to a type that was never released.
+const VALKEY_HASH: u8 = 22;
+const VALKEY_VERSION: u16 = 80;
 const EXPIRING_HASH: u8 = 24;
 const EXPIRING_HASH_LISTPACK: u8 = 25;
 /// These two end with what Redis remembers of idempotent producers, which is not read.
@@ -44,9 +47,26 @@ const STREAM_5: u8 = 27;
 const PLAIN_NODE: u64 = 1;
 const PACKED_NODE: u64 = 2;
 
-/// The most that `RESTORE` builds. Compression lets a payload stand for a thousand times its size, and
-/// the leader admits it by its size.
+/// The most that `RESTORE` builds. Compression lets a payload stand for a thousand times its size.
 const RESTORED_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// An element may have two bytes in a payload, and takes 48 in a tree.
+const BUILT_PER_BYTE_MAX: u64 = 24;
+/// The fewest bytes of an entry of a stream, which may repeat the names of an earlier one's fields.
+const ENTRY_BYTES_MIN: u64 = 10;
+
+/// An estimate of the memory of a restored value, in bytes.
+pub(in crate::kv::redis) fn restored_bytes(payload: &[u8]) -> usize {
+    let expanded = input::expanded_bytes(payload);
+    let times = match payload.first() {
+        Some(&STRING) => 1,
+        Some(&(STREAM_1 | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5)) => {
+            BUILT_PER_BYTE_MAX + expanded / (4 * ENTRY_BYTES_MIN)
+        }
+        _ => BUILT_PER_BYTE_MAX,
+    };
+    // The members of a sorted set have two elements each.
+    expanded.saturating_mul(times).min(2 * RESTORED_BYTES_MAX as u64) as usize
+}
 
 pub async fn dump(cx: &Context, mut args: Args<'_>) -> Done {
     let [key] = args.take()?;
@@ -125,11 +145,13 @@ fn restore_options(args: &mut Args<'_>) -> Result<(bool, bool), String> {
     Ok((replaces, is_absolute))
 }
 
-/// The type and the value. The version does not matter: a later one only adds types.
+/// The type and the value. A later version only adds types.
 fn checked(payload: &[u8]) -> Option<&[u8]> {
     let (summed, crc) = payload.split_last_chunk()?;
-    let (value, _) = summed.split_last_chunk::<2>()?;
-    (crc64(0, summed) == u64::from_le_bytes(*crc)).then_some(value)
+    let (value, version) = summed.split_last_chunk()?;
+    let is_known =
+        value.first() != Some(&VALKEY_HASH) || u16::from_le_bytes(*version) >= VALKEY_VERSION;
+    (is_known && crc64(0, summed) == u64::from_le_bytes(*crc)).then_some(value)
 }
 
 pub async fn restore(cx: &Context, mut args: Args<'_>) -> Done {
@@ -145,6 +167,7 @@ pub async fn restore(cx: &Context, mut args: Args<'_>) -> Done {
     let data = read_value(cx, &mut Input::new(cx, value)).await?;
     let at_ms = if time == 0 || is_absolute { time } else { time.saturating_add(cx.now_ms) };
     let (change, event) = match data {
+        Data::Collection(hash) if hash.is_empty() => (Change::Delete, "del"),
         data if at_ms == 0 || at_ms > cx.now_ms => {
             (Change::Set(Stored { data, stay: Stay::until(at_ms) }), "restore")
         }
@@ -163,9 +186,8 @@ async fn read_value(cx: &Context, input: &mut Input<'_>) -> Parsed<Data> {
         STRING => return Ok(Data::String(input.element()?[..].into())),
         LIST | LIST_ZIPLISTS | LIST_LISTPACKS => Layout::List,
         SET | SET_INTSET | SET_LISTPACK => Layout::SmallSet,
-        HASH | HASH_ZIPLIST | HASH_LISTPACK | EXPIRING_HASH | EXPIRING_HASH_LISTPACK => {
-            Layout::SmallHash
-        }
+        HASH | HASH_ZIPLIST | HASH_LISTPACK => Layout::SmallHash,
+        EXPIRING_HASH | EXPIRING_HASH_LISTPACK | VALKEY_HASH => Layout::SmallHash,
         SORTED_SET | SORTED_SET_ZIPLIST | SORTED_SET_LISTPACK => Layout::SortedSet,
         STREAM_1 | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5 => Layout::Stream,
         _ => return Err(BAD_FORMAT),
@@ -174,7 +196,12 @@ async fn read_value(cx: &Context, input: &mut Input<'_>) -> Parsed<Data> {
         Layout::Stream => streams::restore(cx, input, kind, &mut collection).await?,
         _ => read_members(cx, input, kind, &mut collection).await?,
     }
-    if collection.is_empty() { Err(BAD_FORMAT) } else { Ok(Data::Collection(collection.clone())) }
+    // A hash is empty if all its fields have expired.
+    let may_be_empty = matches!(kind, EXPIRING_HASH | EXPIRING_HASH_LISTPACK | VALKEY_HASH);
+    if collection.is_empty() && !may_be_empty {
+        return Err(BAD_FORMAT);
+    }
+    Ok(Data::Collection(collection.clone()))
 }
 
 async fn read_members(
@@ -186,7 +213,7 @@ async fn read_members(
     let has_times = matches!(kind, EXPIRING_HASH | EXPIRING_HASH_LISTPACK);
     let first_due = if has_times { u64::from_le_bytes(input.array()?) } else { 0 };
     let packing = match kind {
-        LIST | SET | HASH | SORTED_SET | EXPIRING_HASH => None,
+        LIST | SET | HASH | SORTED_SET | EXPIRING_HASH | VALKEY_HASH => None,
         SET_INTSET => Some(Packing::Intset),
         LIST_ZIPLISTS | HASH_ZIPLIST | SORTED_SET_ZIPLIST => Some(Packing::Ziplist),
         _ => Some(Packing::Listpack),
@@ -240,6 +267,11 @@ impl Member {
         let mut member = Member { name: input.element()?, expires_at, ..Member::default() };
         match kind {
             HASH | EXPIRING_HASH => member.value = input.element()?,
+            VALKEY_HASH => {
+                member.value = input.element()?;
+                member.expires_at =
+                    u64::try_from(i64::from_le_bytes(input.array()?)).map_or(0, |at| at.max(1));
+            }
             SORTED_SET => member.score = f64::from_le_bytes(input.array()?),
             _ => {}
         }
@@ -268,6 +300,7 @@ impl Member {
             return Err(BAD_FORMAT);
         }
         match collection.key_type() {
+            _ if (1..=cx.now_ms).contains(expires_at) => {}
             Type::List => collection.push(&[], name),
             Type::SortedSet if collection.score(name).is_some() => return Err(BAD_FORMAT),
             Type::SortedSet => collection.set_score(name, None, *score),

@@ -9,6 +9,7 @@ use super::output::{Listpack, Output};
 use super::{STREAM_1, STREAM_3, STREAM_5, build};
 use crate::kv::collections::{Consumer, EntryId, Group, Pending, PendingList, Top};
 use crate::kv::parse_integer;
+use crate::kv::redis::commands::groups::GROUP_NAME_BYTES_MAX;
 use crate::kv::redis::commands::groups::{entries_up_to, first_entry};
 use crate::kv::redis::commands::prelude::*;
 use crate::kv::redis::commands::streams::NODE_ENTRIES;
@@ -148,7 +149,7 @@ pub async fn restore(
             STREAM_1 => entries_up_to(stream, last_delivered),
             _ => Some(input.length()?).filter(|read| *read <= i64::MAX as u64),
         };
-        if stream.group(&name).is_some() {
+        if name.len() > GROUP_NAME_BYTES_MAX || stream.group(&name).is_some() {
             return Err(BAD_FORMAT);
         }
         build(cx, name.len())?;
@@ -226,7 +227,7 @@ async fn read_group(
     for _ in 0..input.length()? {
         let (name, seen_ms) = (input.element()?, read_time(input)?);
         let active_ms = if kind >= STREAM_3 { read_time(input)? } else { seen_ms };
-        if stream.consumer(group, &name).is_some() {
+        if name.len() > GROUP_NAME_BYTES_MAX || stream.consumer(group, &name).is_some() {
             return Err(BAD_FORMAT);
         }
         build(cx, group.len() + name.len())?;
