@@ -49,11 +49,12 @@ fn a_swapdb_that_is_refused_moves_nothing() {
         ("SWAPDB 0 0", "+OK"),
         ("DEL b", ":1"),
         ("MULTI", "+OK"),
+        ("SET c 1", "+QUEUED"),
         ("EVAL return(1) 0", "+QUEUED"),
         ("SWAPDB 0 1", "+QUEUED"),
+        ("EXEC", "-ERR SWAPDB cannot be queued with scripts; nothing was done"),
+        ("KEYS *", "[a]"),
     ]);
-    assert!(client.ask("EXEC").ends_with("with scripts; nothing was done]"));
-    client.expect(&[("KEYS *", "[a]")]);
 }
 
 #[test]

@@ -19,8 +19,8 @@ const ROWS: &[Row] = &[
     command("swapdb", exactly(2), NoScript, "write @keyspace @write @admin @slow @dangerous", &[],
         invoke)
         .doc("SWAPDB db db", "exchange the keys of two databases")
-        .differs("One [long write](#collections) that moves every key. Refused if a key has a lease, \
-            and in transactions with scripts."),
+        .differs("One [long write](#collections) that moves every key, and takes seconds for a \
+            million. Refused if a key has a lease, and in or with scripts."),
     command("function", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("FUNCTION FLUSH [ASYNC|SYNC]", "there are no functions here")
         .differs("No other subcommands.")

@@ -134,9 +134,10 @@ impl RedisHandler {
             self.collected.forget();
             return context.say_error(self, USERS_CHANGED);
         }
-        if queue.has_scripts && queue.has_digest {
-            return context
-                .say_error(self, "ERR DIGEST cannot be queued with scripts; nothing was done");
+        if let Some(name) = queue.needs_store.filter(|_| queue.has_scripts) {
+            let name = name.to_ascii_uppercase();
+            let error = format!("ERR {name} cannot be queued with scripts; nothing was done");
+            return context.say_error(self, &error);
         }
         let mut ordered = Ordered::default();
         let planned = self.plan(context, queue.commands, &mut ordered);
@@ -301,7 +302,9 @@ fn push_queued(
             let step = step_of(&request).ok_or(NOT_ALLOWED)?;
             check_size()?;
             queue.steps.push(&step);
-            queue.has_digest |= call.row.name == "digest";
+            if let name @ ("digest" | "swapdb") = call.row.name {
+                queue.needs_store = Some(name);
+            }
             // As a step, `GET` reads a list of one value.
             let is_get = matches!((&request, &format), (Request::Get { .. }, Format::Shape(_)));
             Queued::Step(if is_get { Shape::First.into() } else { format })

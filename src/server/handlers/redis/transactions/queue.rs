@@ -96,8 +96,8 @@ pub(super) struct Queue {
     pub(super) db: Option<Db>,
     /// The leader has to run it.
     pub(super) has_scripts: bool,
-    /// A `DIGEST` is queued, which needs the real store.
-    pub(super) has_digest: bool,
+    /// A queued command that needs the whole store, which scripts do not have.
+    pub(super) needs_store: Option<&'static str>,
 }
 
 #[derive(Debug)]
