@@ -4,7 +4,7 @@ use super::write::read_db;
 use super::{Db, Invocation};
 use crate::kv::collections::Type;
 use crate::kv::opcode::ReadOpcode;
-use crate::kv::{Budget, Failure, Found, Key, Limits, ReadOp, Store, Value};
+use crate::kv::{Budget, Failure, Found, Limits, ReadOp, Store, Value};
 use crate::util::codec::{Malformed, Reader, put_option, put_u8};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -15,9 +15,6 @@ const COMMAND: u8 = 2;
 
 /// What a reply takes for each element besides its bytes, roughly.
 const ELEMENT_REPLY_BYTES: usize = 16;
-
-/// `RANDOMKEY` passes fewer keys than this.
-const RANDOM_KEYS_PASSED_MAX: usize = 64;
 
 /// A read of a Redis client in one of the databases.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,15 +59,6 @@ fn read_older(reader: &mut Reader<'_>) -> Result<ReadOp, Malformed> {
         return Err(Malformed("what to read in a database"));
     }
     Some(ReadOp::read(reader)?).filter(ReadOp::may_be_step).ok_or(Malformed("what to read"))
-}
-
-/// Picks one of the keys that follow a random place, continuing at the first key after the last. So all
-/// keys of a small database are equally likely.
-fn random_string(store: &Store, number: u64) -> Option<Key> {
-    let place = store.random_key(number)?;
-    let around = store.range(&place, None).chain(store.range(b"", Some(&place)));
-    let skipped = xxh3_64(&number.to_le_bytes()) % store.len().min(RANDOM_KEYS_PASSED_MAX) as u64;
-    around.map(|(key, _)| key).nth(skipped as usize).cloned()
 }
 
 impl RedisRead {
@@ -152,8 +140,8 @@ impl RedisRead {
             Reading::Keys(ReadOp::RandomKey, _) => {
                 let rank = xxh3_64(&(!number).to_be_bytes()) as usize % store.key_count().max(1);
                 let of_collection = store.collections().iter(rank..rank + 1).next();
-                let key = of_collection.map(|slot| slot.key.clone());
-                let key = key.or_else(|| random_string(store, number));
+                let of_string = || store.key_at(rank - store.collections().len());
+                let key = of_collection.map(|slot| &slot.key).or_else(of_string);
                 Ok(Found::Values(vec![key.map(|key| Value::from(key.share()))]))
             }
             Reading::Strings(op) | Reading::Keys(op, _) => op.carry_out(store, budget, number, now),

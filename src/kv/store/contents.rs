@@ -365,8 +365,8 @@ impl Contents {
         slots.map(|slot| (&slot.key, &slot.item))
     }
 
-    pub fn first_key(&self) -> Option<&Key> {
-        self.order.first()
+    pub fn key_at(&self, rank: usize) -> Option<&Key> {
+        self.order.at(rank)
     }
 
     pub fn last_key(&self) -> Option<&Key> {

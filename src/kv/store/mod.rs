@@ -204,10 +204,15 @@ impl Store {
         items.map(|(key, item)| (key, &item.value))
     }
 
+    /// The key of the string with this rank.
+    pub(crate) fn key_at(&self, rank: usize) -> Option<&Key> {
+        self.contents.key_at(rank)
+    }
+
     /// Picks a key by a random number with one lookup: the first key after a random place between the
     /// first and the last. So a key after a gap is more likely than others.
     pub fn random_key(&self, number: u64) -> Option<Key> {
-        let (first, last) = (self.contents.first_key()?, self.contents.last_key()?);
+        let (first, last) = (self.key_at(0)?, self.contents.last_key()?);
         let common = first.iter().zip(last.iter()).take_while(|(one, other)| one == other).count();
         let (low, high) = (head_number(&first[common..]), head_number(&last[common..]));
         let place = match (high - low).checked_add(1) {

@@ -52,12 +52,12 @@ impl Order {
         }
     }
 
-    pub fn first(&self) -> Option<&Key> {
-        self.0.get(0).map(|placed| &placed.key)
+    pub fn at(&self, rank: usize) -> Option<&Key> {
+        self.0.get(rank).map(|placed| &placed.key)
     }
 
     pub fn last(&self) -> Option<&Key> {
-        self.0.get(self.0.len().checked_sub(1)?).map(|placed| &placed.key)
+        self.at(self.0.len().checked_sub(1)?)
     }
 
     pub fn range<'a>(
@@ -116,7 +116,7 @@ mod tests {
             let wanted = || model.iter().filter(|it| within(it.0)).map(|(_, place)| *place);
             prop_assert!(order.range(from, to).eq(wanted()));
             prop_assert!(order.range(from, to).rev().eq(wanted().rev()));
-            let ends = [order.first(), order.last()].map(|key| key.map(|key| key.to_vec()));
+            let ends = [order.at(0), order.last()].map(|key| key.map(|key| key.to_vec()));
             prop_assert_eq!(ends, [model.keys().next().cloned(), model.keys().next_back().cloned()]);
         }
     }

@@ -85,11 +85,14 @@ fn restore_takes_a_time_and_replaces_only_on_request() {
 }
 
 #[test]
-fn randomkey_finds_every_key_of_a_small_database() {
+fn randomkey_finds_every_key() {
     let (_cluster, mut client) = one_node();
     client.expect(&[("MSET aaa 1 aab 1 zzz 1", "+OK"), ("SADD set 1", ":1")]);
     let found: BTreeSet<_> = (0..200).map(|_| client.ask("RANDOMKEY")).collect();
     assert_eq!(Vec::from_iter(found), ["aaa", "aab", "set", "zzz"]);
+    (0..200).for_each(|number| client.expect(&[(&format!("SET user:{number} 1"), "+OK")]));
+    let found: BTreeSet<_> = (0..2000).map(|_| client.ask("RANDOMKEY")).collect();
+    assert!(found.len() > 190, "{}", found.len());
 }
 
 #[test]

@@ -21,8 +21,7 @@ const ROWS: &[Row] = &[
             is only valid at the node that gave it, which remembers 4096."),
     command("randomkey", exactly(0), Anywhere, "readonly @keyspace @read @slow", &[],
         |args| read(args.scope.read_keys(ReadOp::RandomKey, None), Shape::First))
-        .doc("RANDOMKEY", "any key")
-        .differs("Keys after a gap are more likely."),
+        .doc("RANDOMKEY", "any key"),
     command("range", at_least(2), NoScript, "readonly @keyspace @read @slow", &[], range)
         .doc("RANGE start end [LIMIT n] [REV]",
             "keys and values in order; end is not included, \"\" is no end")
