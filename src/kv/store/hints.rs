@@ -19,6 +19,11 @@ const BUCKETS_PER_KEY_MAX: usize = 2;
 /// After the table has grown, each write enters this many more of the existing keys.
 const REFILLED_PER_WRITE: usize = 8;
 
+/// A table with more buckets is cleared in steps before it is used, so many for each write. Otherwise
+/// the first writes would meet all its pages, and the page faults would take one long turn.
+const CLEARED_AT_ONCE_MAX: usize = 16 * 1024;
+const CLEARED_PER_WRITE: usize = 16;
+
 /// The number of an item, below 2^32. Each item takes more than a hundred bytes, and no node has 400 GB.
 pub(super) type ItemPlace = u32;
 
@@ -31,6 +36,8 @@ pub(super) struct Hints {
     buckets: Vec<[Hint; BUCKET_HINTS]>,
     /// Items up to this place have been entered since the table grew, unless their bucket was full.
     filled: usize,
+    /// The part of the next table that is cleared.
+    next: Vec<[Hint; BUCKET_HINTS]>,
 }
 
 fn hint(hash: u64, place: ItemPlace) -> Hint {
@@ -80,10 +87,22 @@ impl Hints {
         let is_small = keys > self.buckets.len() * BUCKET_KEYS_MAX;
         if is_small || self.buckets.len() > BUCKETS_PER_KEY_MAX * (keys + 1) {
             let count = (keys / BUCKET_KEYS_MAX + 1).next_power_of_two();
-            *self = Hints { buckets: vec![[0; BUCKET_HINTS]; count], filled: 0 };
+            self.prepare(count);
         }
         if self.filled < keys {
             self.refill(keys, hash_of);
+        }
+    }
+
+    /// Clears more of the next table, and takes it once it has `count` buckets.
+    fn prepare(&mut self, count: usize) {
+        if self.next.capacity() != count {
+            self.next = Vec::with_capacity(count);
+        }
+        let more = if count <= CLEARED_AT_ONCE_MAX { count } else { CLEARED_PER_WRITE };
+        self.next.resize(count.min(self.next.len() + more), [0; BUCKET_HINTS]);
+        if self.next.len() == count {
+            (self.buckets, self.filled) = (std::mem::take(&mut self.next), 0);
         }
     }
 
@@ -138,6 +157,16 @@ mod tests {
     fn just_after_it_has_grown_it_knows_some_and_nothing_that_is_wrong() {
         let hints = filled(5 * 8192 + 1);
         assert_eq!(found(&hints, 5 * 8192 + 1), REFILLED_PER_WRITE);
+    }
+
+    #[test]
+    fn a_large_table_is_cleared_in_steps_while_the_old_one_serves() {
+        let full = BUCKET_KEYS_MAX * CLEARED_AT_ONCE_MAX;
+        let steps = 2 * CLEARED_AT_ONCE_MAX / CLEARED_PER_WRITE;
+        let hints = filled(full + steps - 1);
+        assert_eq!(hints.buckets.len(), CLEARED_AT_ONCE_MAX);
+        assert!(found(&hints, full) * 100 >= full * 97);
+        assert_eq!(filled(full + steps).buckets.len(), 2 * CLEARED_AT_ONCE_MAX);
     }
 
     #[test]
