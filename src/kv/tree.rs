@@ -54,6 +54,8 @@ pub(super) fn places_of<E>(entries: &[E], head_of: impl Fn(&E) -> u64, head: u64
 pub(super) struct Tree<T> {
     root: Rc<Node<T>>,
     len: usize,
+    /// The rank after that of the newest item. An item that gets it continues a run of rising keys.
+    run_rank: usize,
 }
 
 /// Only the root may be empty.
@@ -74,7 +76,7 @@ struct Child<T> {
 
 impl<T> Default for Tree<T> {
     fn default() -> Self {
-        Tree { root: Rc::new(Node::Leaf(Vec::new())), len: 0 }
+        Tree { root: Rc::new(Node::Leaf(Vec::new())), len: 0, run_rank: 0 }
     }
 }
 
@@ -145,7 +147,8 @@ impl<T: Keyed> Tree<T> {
     }
 
     pub fn insert(&mut self, rank: usize, item: T) {
-        let right = Rc::make_mut(&mut self.root).insert(self.len, rank, item);
+        let is_in_run = std::mem::replace(&mut self.run_rank, rank + 1) == rank || rank == self.len;
+        let right = Rc::make_mut(&mut self.root).insert(self.len, rank, item, is_in_run);
         self.len += 1;
         if let Some(right) = right {
             let children = vec![Child::of(Rc::clone(&self.root)), Child::of(Rc::new(right))];
@@ -234,21 +237,21 @@ impl<T: Keyed> Node<T> {
         }
     }
 
-    fn insert(&mut self, len: usize, mut rank: usize, item: T) -> Option<Node<T>> {
+    fn insert(&mut self, len: usize, mut rank: usize, item: T, is_in_run: bool) -> Option<Self> {
         let children = match self {
-            // Only the last leaf gets items at its end, and usually more of them follow. So it stays
-            // full, and the next one does not grow in steps, which would leave gaps in the heap.
-            Node::Leaf(_) if rank == WIDTH => {
-                let mut next = Vec::with_capacity(WIDTH);
-                next.push(item);
-                return Some(Node::Leaf(next));
+            // The run leaves a leaf without spare places behind, and goes on in the same memory. Growing
+            // in steps would leave gaps in the heap.
+            Node::Leaf(items) if is_in_run && items.len() == WIDTH && rank >= WIDTH / 2 => {
+                let passed = items.drain(..rank).collect();
+                items.insert(0, item);
+                return Some(Node::Leaf(std::mem::replace(items, passed)));
             }
             Node::Leaf(items) => return insert_or_split(items, rank, item).map(Node::Leaf),
             Node::Inner(children) => children,
         };
         let at = locate(children, len, &mut rank);
         let child = &mut children[at];
-        let upper = Rc::make_mut(&mut child.node).insert(child.len, rank, item);
+        let upper = Rc::make_mut(&mut child.node).insert(child.len, rank, item, is_in_run);
         child.len += 1;
         if rank == 0 {
             child.renew_first();
@@ -412,6 +415,27 @@ mod tests {
         assert_eq!(tree.len(), 0);
         assert!(clones.iter().any(|(tree, _)| tree.len() > WIDTH * WIDTH));
         clones.iter().for_each(|(tree, model)| assert_same(tree, model));
+    }
+
+    /// The places of all leaves.
+    fn capacity(node: &Node<[u8; 4]>) -> Vec<usize> {
+        match node {
+            Node::Leaf(items) => vec![items.capacity()],
+            Node::Inner(children) => children.iter().flat_map(|it| capacity(&it.node)).collect(),
+        }
+    }
+
+    #[test]
+    fn rising_keys_fill_their_leaves_also_before_other_keys() {
+        for later in [0, 1, 5] {
+            let mut tree = Tree::default();
+            let keys = (10_000..10_000 + later).chain(0..10_000_u32).map(u32::to_be_bytes);
+            keys.for_each(|key| tree.insert(tree.rank(&key), key));
+            assert_same(&tree, &Vec::from_iter((0..10_000 + later).map(u32::to_be_bytes)));
+            let leaves = capacity(&tree.root);
+            assert!(leaves.iter().sum::<usize>() <= tree.len() + WIDTH, "{later}");
+            assert!(leaves.len() <= 2 + tree.len() / (WIDTH - later as usize), "{later}");
+        }
     }
 
     #[test]
