@@ -46,13 +46,35 @@ fn each_read_sees_the_writes_before_it_and_none_after_it() {
     }
 }
 
+/// A pipeline of a few bytes arrives as a whole, so its write is unanswered when its reads come.
 #[test]
-fn long_reads_and_those_long_after_a_write_take_no_entries() {
+fn short_reads_behind_a_write_take_entries_and_long_ones_do_not() {
     let cluster = Cluster::start(3, &STEADY);
     let mut client = Resp::connect(&cluster, (cluster.await_leader() + 1) % 3);
-    client.expect(&[("RPUSH l a", ":1")]);
-    let long = said(&[("RPUSH l b", ":2"), ("LRANGE l 0 -1", "[a b]"), ("LLEN l", ":2")]);
-    assert_eq!(entries_of(&cluster, &mut client, &long), 1);
-    let many = [said(&[("SET a 1", "+OK")]), said(&[("GET a", "1"); 1000])].concat();
-    assert!(entries_of(&cluster, &mut client, &many) <= 1 + 128);
+    let long = &"v".repeat(5000);
+    client.expect(&[(&format!("MSET s ab long {long}"), "+OK"), ("ZADD z 1 a", ":1")]);
+    client.expect(&[(&format!("HSET h f ab long {long}"), ":2"), ("RPUSH l a", ":1")]);
+    let logged = [
+        ("GET s", "ab"),
+        ("GET none", "(nil2)"),
+        ("HGET h f", "ab"),
+        ("STRLEN long", ":5000"),
+        ("EXISTS h", ":1"),
+        ("TYPE z", "+zset"),
+        ("TTL s", ":-1"),
+        ("LLEN l", ":1"),
+        ("ZSCORE z a", "1"),
+    ];
+    let waiting = [("GET long", &**long), ("HGET h long", long), ("LRANGE l 0 -1", "[a]")];
+    for (reads, entries) in [(&logged[..], 2), (&waiting, 1)] {
+        for read in reads {
+            let pipeline = said(&[("SET w 1", "+OK"), *read]);
+            assert_eq!(entries_of(&cluster, &mut client, &pipeline), entries, "{}", read.0);
+        }
+    }
+    // A value is read once at a time, and the last write is soon too far back.
+    for (read, entries) in [(("GET s", "ab"), 2..=2), (("TTL s", ":-1"), 3..=1 + 128)] {
+        let pipeline = [said(&[("SET w 1", "+OK")]), said(&[read; 300])].concat();
+        assert!(entries.contains(&entries_of(&cluster, &mut client, &pipeline)), "{}", read.0);
+    }
 }

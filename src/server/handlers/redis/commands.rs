@@ -148,7 +148,7 @@ impl RedisHandler {
         let slot = self.coming_slot();
         let step = match (blocking, logged) {
             (Some(command), _) => self.begin_blocking(context, command),
-            (None, Some(transaction)) => self.submit_logged_read(context, action, transaction),
+            (None, Some(read)) => self.submit_logged_read(context, action, read),
             (None, None) => self.execute(context, &call, action, words.is_line),
         };
         self.time_command(context, &call, slot);

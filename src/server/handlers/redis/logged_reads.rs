@@ -6,49 +6,106 @@
 
 use super::RedisHandler;
 use super::transactions::step_of;
-use crate::kv::{Answer, Failure, FailureCode, Outcome, Request, StepBuffer, WatchedBuffer};
+use crate::kv::{Answer, Failure, FailureCode, Outcome, Request, StepBuffer, Store, WatchedBuffer};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::Version;
-use crate::protocol::redis::{self, Action, Call, Flag, Format, Reply, Shape};
+use crate::protocol::redis::{self, Action, Call, Format, Reply, Shape};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::requests::ReplyTo;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// After so many since its last write, a client waits once, and its reads need no entries again.
 pub(super) const LOGGED_READS_MAX: u8 = 128;
-/// A read with more arguments may have a long reply, which every node would have to make.
-const LOGGED_ARGUMENTS_MAX: usize = 4;
+/// Every node makes the reply, and the leader sends it. So a read waits as before if this node has a
+/// longer value, or if the client's unanswered requests, which may store one, have more bytes.
+const LOGGED_VALUE_BYTES_MAX: usize = 4 * 1024;
+const LOGGED_AWAITED_BYTES_MAX: usize = 256 * 1024;
+
+/// A read in the log, until it has its answer.
+#[derive(Debug)]
+pub(super) struct LoggedRead {
+    format: Format,
+    /// The hash of its arguments, if its reply is a value.
+    pub value: Option<u64>,
+}
+
+/// The length of the value that a command would read here. `None`: its reply may be long.
+fn value_bytes(store: Option<&Store>, call: &Call<'_>) -> Option<usize> {
+    let field = |key, field| store?.collection(key)?.collection.field(field).map(<[u8]>::len);
+    match (call.row.name, call.args) {
+        ("get", [key]) => Some(store.and_then(|store| store.value_bytes(key)).unwrap_or(0)),
+        ("hget", [key, name]) => Some(field(key, name).unwrap_or(0)),
+        _ => None,
+    }
+}
+
+/// Whether the reply is a number or a word, whatever the key holds.
+fn has_short_reply(call: &Call<'_>) -> bool {
+    const NAMES: [&str; 15] = [
+        "exists",
+        "type",
+        "ttl",
+        "pttl",
+        "strlen",
+        "hlen",
+        "hexists",
+        "llen",
+        "scard",
+        "sismember",
+        "zcard",
+        "zscore",
+        "zrank",
+        "zrevrank",
+        "xlen",
+    ];
+    NAMES.contains(&call.row.name) && call.keys().count() == 1
+}
 
 impl RedisHandler {
-    /// The transaction for a command that would wait for earlier writes, if it is such a read.
+    /// For a command that would wait for earlier writes, if it is such a read: the transaction, and
+    /// [`LoggedRead::value`].
     pub(super) fn logged_read(
         &self,
         context: &Context<'_>,
         call: &Call<'_>,
         action: &Action,
-    ) -> Option<Request> {
+    ) -> Option<(Request, Option<u64>)> {
         let (node, Action::Store { request, .. }) = (&*context.node, action) else { return None };
-        let is_suited = RequestKind::of(request) == RequestKind::Read
-            && call.row.has(Flag::Fast)
-            && call.args.len() <= LOGGED_ARGUMENTS_MAX
-            && self.loggable_reads > 0
-            && !self.sequence.must_wait(RequestKind::Write, None)
-            && !self.info.read_only
-            && !self.info.is_tracked()
+        let is_possible = self.loggable_reads > 0
             && !node.raft().is_leader()
             && node.has_collections_level()
+            && !self.sequence.must_wait(RequestKind::Write, None)
+            && self.awaited_bytes <= LOGGED_AWAITED_BYTES_MAX
+            && !self.info.read_only
+            && !self.info.is_tracked()
             && context.config.limits.check(request).is_ok();
+        if !is_possible {
+            return None;
+        }
+        let value = match value_bytes(node.machine().store().database(self.info.db), call) {
+            None if has_short_reply(call) => None,
+            Some(..=LOGGED_VALUE_BYTES_MAX) => {
+                Some(call.args.iter().fold(0, |seed, word| xxh3_64_with_seed(word, seed)))
+            }
+            _ => return None,
+        };
+        // The value may have grown without this node's knowledge. Then at least it is sent only once.
+        if value.is_some_and(|value| self.collected.awaits_value(value)) {
+            return None;
+        }
         let mut steps = StepBuffer::default();
-        steps.push(&step_of(Some(request).filter(|_| is_suited)?)?);
-        Some(redis::transaction(&WatchedBuffer::default(), &steps, &node.cluster_limits().limits))
+        steps.push(&step_of(request)?);
+        let limits = &node.cluster_limits().limits;
+        Some((redis::transaction(&WatchedBuffer::default(), &steps, limits), value))
     }
 
-    /// `action` is the read for which [`RedisHandler::logged_read`] has made this transaction.
+    /// `action` is the read for which [`RedisHandler::logged_read`] has returned the rest.
     pub(super) fn submit_logged_read(
         &mut self,
         context: &mut Context<'_>,
         action: Action,
-        transaction: Request,
+        (transaction, value): (Request, Option<u64>),
     ) -> Step {
         let format = match action {
             // As a step, `GET` reads a list of one value.
@@ -61,32 +118,31 @@ impl RedisHandler {
         self.loggable_reads -= 1;
         let (slot, reply) =
             (self.next_slot(), Reply { version: self.version(), ..Reply::default() });
-        self.collected.unwrap_with(slot, format);
+        self.collected.unwrap_with(slot, LoggedRead { format, value });
         self.recount();
         self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Write, transaction);
         Ok(())
     }
 }
 
-/// Appends the reply to a logged read. It changes nothing, so no outcome of it is unknown.
-pub(super) fn put_logged_read(
-    format: &Format,
-    answer: &Answer,
-    version: Version,
-    out: &mut Vec<u8>,
-) {
-    match answer {
-        Answer::Written { outcome: Outcome::Transaction(Some(steps)), .. } if steps.len() == 1 => {
-            format.put_step(&steps[0], version, out);
-        }
-        Answer::Failed(failure) if !failure.code.outcome_is_unknown() => {
-            format.put_answer(answer, version, out);
-        }
-        _ => {
-            let message = "the leader has not answered; nothing was read, try again".to_owned();
-            let failure = Failure { code: FailureCode::NoLeader, message, leader: None };
-            format.put_answer(&Answer::Failed(failure), version, out);
-        }
+impl LoggedRead {
+    /// It changes nothing, so no outcome of it is unknown.
+    pub fn put_reply(&self, answer: &Answer, version: Version, out: &mut Vec<u8>) {
+        let (code, why) = match answer {
+            Answer::Written { outcome: Outcome::Transaction(Some(steps)), .. }
+                if steps.len() == 1 =>
+            {
+                return self.format.put_step(&steps[0], version, out);
+            }
+            Answer::Failed(failure) if !failure.code.outcome_is_unknown() => {
+                return self.format.put_answer(answer, version, out);
+            }
+            Answer::Failed(_) => (FailureCode::NoLeader, "the leader has not answered"),
+            _ => (FailureCode::Overloaded, "the value has become too long for this pipeline"),
+        };
+        let message = format!("{why}; nothing was read, try again");
+        let failed = Answer::Failed(Failure { code, message, leader: None });
+        self.format.put_answer(&failed, version, out);
     }
 }
 
@@ -103,7 +159,8 @@ mod tests {
         ] {
             let failed = Answer::Failed(Failure { code, message: String::new(), leader: None });
             let mut reply = Vec::new();
-            put_logged_read(&Shape::First.into(), &failed, Version::Resp2, &mut reply);
+            let read = LoggedRead { format: Shape::First.into(), value: None };
+            read.put_reply(&failed, Version::Resp2, &mut reply);
             assert!(reply.starts_with(word.as_bytes()), "{code:?}");
         }
     }

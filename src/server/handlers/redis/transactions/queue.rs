@@ -12,7 +12,7 @@ use crate::protocol::redis::{
 use crate::raft::Index;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::get_runs::GetRun;
-use crate::server::handlers::redis::logged_reads::put_logged_read;
+use crate::server::handlers::redis::logged_reads::LoggedRead;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -57,8 +57,7 @@ pub(super) enum Plan {
     /// The reply to a single command with a format of its own.
     Format(Formatter),
     Gets(GetRun),
-    /// The reply to a read that is the only step of a transaction.
-    LoggedRead(Format),
+    LoggedRead(LoggedRead),
 }
 
 impl Plan {
@@ -200,8 +199,14 @@ impl Collected {
         self.insert_plan(slot, Plan::Gets(run));
     }
 
-    pub(in crate::server::handlers::redis) fn unwrap_with(&mut self, slot: u64, format: Format) {
-        self.insert_plan(slot, Plan::LoggedRead(format));
+    pub(in crate::server::handlers::redis) fn unwrap_with(&mut self, slot: u64, read: LoggedRead) {
+        self.insert_plan(slot, Plan::LoggedRead(read));
+    }
+
+    /// Whether an unanswered read has this [`LoggedRead::value`].
+    pub fn awaits_value(&self, value: u64) -> bool {
+        let is_it = |plan: &Plan| matches!(plan, Plan::LoggedRead(it) if it.value == Some(value));
+        self.plans.values().any(is_it)
     }
 
     pub(super) fn insert_plan(&mut self, slot: u64, plan: Plan) {
@@ -256,7 +261,7 @@ impl RedisHandler {
                 reply = run.into_replies(answer, form);
             }
             Plan::Format(formatter) => formatter.put_answer(answer, form.version, &mut reply),
-            Plan::LoggedRead(format) => put_logged_read(&format, answer, form.version, &mut reply),
+            Plan::LoggedRead(read) => read.put_reply(answer, form.version, &mut reply),
             Plan::Exec { planned, held_bytes, published } => {
                 self.release(held_bytes);
                 let is_done = matches!(
