@@ -39,7 +39,9 @@ const ROWS: &[Row] = &[
         .differs("Redis's fields that mean something here, and the sections `Raft`, `Members`, \
             `Peers` and `Health`. `redis_version` is the Redis that it is compatible with; `version` \
             is the node's own. `used_memory` counts keys, values and what connections hold. \
-            `commandstats` and `errorstats` come on request, and leave out what scripts call."),
+            `commandstats` and `errorstats` come on request. They leave out what scripts call and \
+            errors inside `EXEC`, count a command when it is queued, and include the wait for a \
+            commit."),
     command("why", exactly(0), NoScript, "@slow @dangerous", &[], |_| local(Local::Why))
         .doc("WHY", "why there is no leader, or what else is wrong, in words")
         .differs("Not in Redis. One sentence about the cluster as this node sees it, then a line for \
