@@ -184,9 +184,9 @@ async fn read_node(
         put_array(&mut entry, pairs.saturating_mul(2));
         for at in 0..pairs {
             let before = entry.len();
-            match shares {
-                true => put_bulk(&mut entry, &shared[at]),
-                false => put_bulk(&mut entry, &node.element()?),
+            match shared.get(at).filter(|_| shares) {
+                Some(field) => put_bulk(&mut entry, field),
+                None => put_bulk(&mut entry, &node.element()?),
             }
             put_bulk(&mut entry, &node.element()?);
             // No `XADD` could make a longer one.

@@ -204,9 +204,9 @@ impl ScriptRunner {
             return;
         }
         self.catch_up = None;
-        let is_read =
-            |(_, script): &(&Ticket, &Box<InFlight>)| matches!(script.awaits, Awaited::Read { .. });
-        let reads: Vec<Ticket> = self.in_flight.iter().filter(is_read).map(|(id, _)| *id).collect();
+        let reads =
+            self.in_flight.iter().filter(|(_, it)| matches!(it.awaits, Awaited::Read { .. }));
+        let reads: Vec<Ticket> = reads.map(|(ticket, _)| *ticket).collect();
         for ticket in reads {
             let script = self.land(ticket).expect("it was just seen");
             self.run_again(ticket, script.job, node);
