@@ -33,8 +33,12 @@ const SURVEY: &str = "
     for name, value in pairs(_G) do
         found[#found + 1] = name .. ' ' .. type(value)
         if type(value) == 'table' then
+            local meta = getmetatable(value)
+            if type(meta) == 'table' then
+                meta = table.maxn(meta) .. tostring(rawget(meta, 'x')) .. tostring(getmetatable(meta))
+            end
             found[#found + 1] = name .. ' ' .. table.maxn(value) .. tostring(rawget(value, 'x'))
-                .. tostring(getmetatable(value))
+                .. tostring(meta)
             for field, inner in pairs(name ~= '_G' and value or {}) do
                 found[#found + 1] = name .. '.' .. field .. ' ' .. type(inner)
             end

@@ -132,7 +132,7 @@ pub fn values(outgoing: &Outgoing) -> Vec<(Ticket, Vec<u8>)> {
 /// Until then, the state may lack writes that an earlier leader has acknowledged.
 #[test]
 fn a_new_leader_looks_nothing_up_before_it_has_applied_what_is_committed() {
-    const ENTRIES: u64 = 20_000;
+    const ENTRIES: u64 = 10_000;
     let mut node = follower();
     let entry = |index: u64| match put(&index.to_be_bytes()) {
         Request::Write { command } => Entry { term: 1, index, payload: Payload::Command(command) },

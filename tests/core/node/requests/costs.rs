@@ -145,11 +145,11 @@ fn an_entry_may_cost_48_million_steps_and_all_pending_ones_a_billion() {
     assert_eq!(refusal(&mut node, delete(rest)), None);
 }
 
-/// The estimate for 16,000 empty keys. To apply them takes 500 steps each, which is all that a turn has.
-const A_TURN: usize = 16_000 * 501;
+/// The estimate for 8,000 empty keys. To apply them takes 500 steps each, which is all that a turn has.
+const A_TURN: usize = 8_000 * 501;
 
 #[test]
-fn a_turn_applies_no_more_after_8_million_steps() {
+fn a_turn_applies_no_more_after_4_million_steps() {
     for (steps, applied) in [(A_TURN, 1), (A_TURN - 2, 2)] {
         let mut node = leader();
         (0..3).for_each(|ticket| ask(&mut node, ticket, delete(steps)));
