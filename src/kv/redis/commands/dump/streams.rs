@@ -25,7 +25,8 @@ const NONE: u64 = u64::MAX;
 /// The words of a stored entry, which is an array of RESP.
 fn words(entry: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
     fn line<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-        rest.split_off(..memchr::memchr(b'\n', rest)? + 1)?.trim_ascii_end().get(1..)
+        let end = rest.iter().position(|byte| *byte == b'\n')?;
+        rest.split_off(..=end)?.trim_ascii_end().get(1..)
     }
     let mut rest = entry;
     line(&mut rest);
