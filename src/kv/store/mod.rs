@@ -29,6 +29,7 @@ pub(super) use views::View;
 use super::collections::{CollectionSaver, Collections};
 use super::history::{CollectionEffect, Effect, KeptChange, KeptItem, KeptValue};
 use super::load::Intake;
+use super::tree::head_of;
 use super::work::{BYTES_PER_WORK, OP_WORK};
 use super::{History, KeyStat, LeaseId, Leases, Stay};
 use crate::raft::Index;
@@ -214,7 +215,7 @@ impl Store {
     pub fn random_key(&self, number: u64) -> Option<Key> {
         let (first, last) = (self.key_at(0)?, self.contents.last_key()?);
         let common = first.iter().zip(last.iter()).take_while(|(one, other)| one == other).count();
-        let (low, high) = (head_number(&first[common..]), head_number(&last[common..]));
+        let (low, high) = (head_of(&first[common..]), head_of(&last[common..]));
         let place = match (high - low).checked_add(1) {
             Some(width) => low + xxh3_64(&number.to_be_bytes()) % width,
             None => xxh3_64(&number.to_be_bytes()),
@@ -605,11 +606,4 @@ impl Store {
     pub fn garbage_bytes(&self) -> usize {
         self.garbage.bytes()
     }
-}
-
-/// The first 8 bytes as a number. A smaller key never has a larger number.
-fn head_number(key: &[u8]) -> u64 {
-    let mut head = [0; 8];
-    head.iter_mut().zip(key).for_each(|(to, byte)| *to = *byte);
-    u64::from_be_bytes(head)
 }
