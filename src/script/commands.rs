@@ -108,11 +108,10 @@ impl Commands<'_, '_> {
             return Err(READ_ONLY.to_owned());
         }
         let (outcome, format) = match action {
-            // As a step, `GET` reads a list of one value.
-            Action::Store { request: request @ Request::Get { .. }, format: Format::Shape(_) } => {
-                (self.ask(request, has_time)?, Shape::First.into())
+            Action::Store { request, format } => {
+                let format = format.for_step_of(&request);
+                (self.ask(request, has_time)?, format)
             }
-            Action::Store { request, format } => (self.ask(request, has_time)?, format),
             // A cursor would have to outlive the script, so the first page has all keys.
             Action::Scan { cursor: 0, range, only } => {
                 let op =

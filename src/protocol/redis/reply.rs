@@ -6,8 +6,8 @@ use super::commands::leases::{LeaseReply, UNKNOWN_LEASE, put_lease, put_leases, 
 use super::lcs::{LCS_PAIRS_MAX, Lcs};
 use super::parts::Part;
 use crate::kv::{
-    Answer, Failure, FailureCode, Found, ITEM_BYTES, KeyStat, Outcome, Refusal, Stay, StepOutcome,
-    UserError, Value,
+    Answer, Failure, FailureCode, Found, ITEM_BYTES, KeyStat, Outcome, Refusal, Request, Stay,
+    StepOutcome, UserError, Value,
 };
 use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_error, put_integer, put_map, put_null, put_simple,
@@ -41,6 +41,14 @@ impl Format {
     /// The closure should capture only a few numbers, because its memory is not charged to the client.
     pub fn with(put: impl Fn(&StepOutcome, Version, &mut Vec<u8>) + 'static) -> Self {
         Format::Custom(Formatter(Box::new(put)))
+    }
+
+    /// The format for this request as a step of a transaction. There `GET` reads a list of one value.
+    pub fn for_step_of(self, request: &Request) -> Format {
+        match (request, self) {
+            (Request::Get { .. }, Format::Shape(_)) => Shape::First.into(),
+            (_, format) => format,
+        }
     }
 
     /// Steps of work that writing the reply takes, if they are many.

@@ -9,7 +9,7 @@ use super::transactions::step_of;
 use crate::kv::{Answer, Failure, FailureCode, Outcome, Request, StepBuffer, Store, WatchedBuffer};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::Version;
-use crate::protocol::redis::{self, Action, Call, Format, Reply, Shape};
+use crate::protocol::redis::{self, Action, Call, Format, Reply};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::requests::ReplyTo;
@@ -107,14 +107,10 @@ impl RedisHandler {
         action: Action,
         (transaction, value): (Request, Option<u64>),
     ) -> Step {
-        let format = match action {
-            // As a step, `GET` reads a list of one value.
-            Action::Store { request: Request::Get { .. }, format: Format::Shape(_) } => {
-                Shape::First.into()
-            }
-            Action::Store { format, .. } => format,
-            _ => unreachable!("only a request to the store is logged"),
+        let Action::Store { request, format } = action else {
+            unreachable!("only a request to the store is logged")
         };
+        let format = format.for_step_of(&request);
         self.loggable_reads -= 1;
         let (slot, reply) =
             (self.next_slot(), Reply { version: self.version(), ..Reply::default() });
@@ -149,6 +145,7 @@ impl LoggedRead {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::redis::Shape;
 
     #[test]
     fn a_read_whose_entry_may_be_lost_is_not_done() {

@@ -19,7 +19,7 @@ use crate::node::RequestKind;
 use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::redis::resp::{put_array, put_integer, put_simple};
 use crate::protocol::redis::{
-    Action, Call, ExecPart, Format, Local, Published, Reply, Shape, TransactionCommand,
+    Action, Call, ExecPart, Local, Published, Reply, Shape, TransactionCommand,
 };
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
@@ -305,9 +305,7 @@ fn push_queued(
             if let name @ ("digest" | "swapdb") = call.row.name {
                 queue.needs_store = Some(name);
             }
-            // As a step, `GET` reads a list of one value.
-            let is_get = matches!((&request, &format), (Request::Get { .. }, Format::Shape(_)));
-            Queued::Step(if is_get { Shape::First.into() } else { format })
+            Queued::Step(format.for_step_of(&request))
         }
         Action::Local(local) => {
             check_size()?;
