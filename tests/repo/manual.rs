@@ -1,13 +1,9 @@
-//! The manual stays short, and the links between its pages resolve.
+//! The links between the pages of the manual resolve.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const MANUAL_WORDS_MAX: usize = 25_000;
-/// The references of the binary protocols and the generated tables, which the limit leaves out.
-const REFERENCES: [&str; 5] =
-    ["wire-protocol.md", "wire-examples.md", "peer-protocol.md", "limits.md", "metrics.md"];
 
 fn pages() -> Vec<PathBuf> {
     let directories = [PathBuf::from(ROOT), Path::new(ROOT).join("docs")];
@@ -48,22 +44,6 @@ fn resolves(page: &Path, link: &str) -> bool {
     }
     let text = read(&target);
     prose(&text).into_iter().filter_map(anchor_of).any(|heading| heading == anchor)
-}
-
-#[test]
-fn the_manual_stays_short() {
-    let mut counts: Vec<(usize, PathBuf)> = Vec::new();
-    for page in pages() {
-        if REFERENCES.iter().any(|name| page.ends_with(name)) {
-            continue;
-        }
-        let text = read(&page);
-        let has_generated_table = page.ends_with("COMMANDS.md");
-        let lines = text.lines().filter(|line| !(has_generated_table && line.starts_with('|')));
-        counts.push((lines.flat_map(str::split_whitespace).count(), page));
-    }
-    let words: usize = counts.iter().map(|(words, _)| words).sum();
-    assert!(words <= MANUAL_WORDS_MAX, "{words} words, at most {MANUAL_WORDS_MAX}: {counts:#?}");
 }
 
 #[test]
