@@ -124,11 +124,14 @@ pub const VERSIONS_LEVEL: FeatureLevel = 4;
 pub const LARGE_LEVEL: FeatureLevel = 6;
 /// From this version on, there are Redis's collections and databases.
 pub(crate) const COLLECTIONS_LEVEL: FeatureLevel = 7;
+/// Members that have agreed on this level apply some entries with corrected results. It adds no entry
+/// and no kind of data, so only [`crate::raft::Membership::level`] tells whether it is in force.
+pub(crate) const LEVEL_8: FeatureLevel = 8;
 /// This program knows them all.
-pub const NEWEST_LEVEL: FeatureLevel = COLLECTIONS_LEVEL;
+pub const NEWEST_LEVEL: FeatureLevel = LEVEL_8;
 /// The levels that members can agree on. Version 5 of the protocol only added messages.
-pub(crate) const LEVELS: [FeatureLevel; 5] =
-    [FIRST_LEVEL, 3, USERS_LEVEL, LARGE_LEVEL, COLLECTIONS_LEVEL];
+pub(crate) const LEVELS: [FeatureLevel; 6] =
+    [FIRST_LEVEL, 3, USERS_LEVEL, LARGE_LEVEL, COLLECTIONS_LEVEL, LEVEL_8];
 
 const ALWAYS: u8 = 0;
 const ABSENT: u8 = 1;

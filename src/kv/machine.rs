@@ -445,7 +445,7 @@ impl Machine {
     /// The oldest version of the protocol whose nodes can read this state.
     pub fn level(&self) -> FeatureLevel {
         if self.membership.level >= COLLECTIONS_LEVEL || self.store.has_redis_data() {
-            return COLLECTIONS_LEVEL;
+            return COLLECTIONS_LEVEL.max(self.membership.level);
         }
         if self.loads != Loads::default() || self.store.leases().has_negative_ids() {
             return LARGE_LEVEL;

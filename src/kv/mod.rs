@@ -31,7 +31,7 @@ mod work;
 
 pub use crate::compat::kv::*;
 pub use blobs::Blobs;
-pub(crate) use command::{COLLECTIONS_LEVEL, LEVELS};
+pub(crate) use command::{COLLECTIONS_LEVEL, LEVEL_8, LEVELS};
 pub use command::{
     Command, Condition, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, RequestId,
     USERS_LEVEL, VERSIONS_LEVEL, WriteOp,

@@ -209,7 +209,7 @@ impl Request {
         match self {
             Request::Read(op) => matches!(op, ReadOp::Redis(_)),
             Request::Write { command } => {
-                Opcode::of(command).is_some_and(|opcode| opcode.level() == COLLECTIONS_LEVEL)
+                Opcode::of(command).is_some_and(|opcode| opcode.level() >= COLLECTIONS_LEVEL)
             }
             _ => false,
         }

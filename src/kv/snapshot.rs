@@ -82,15 +82,33 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
     };
     figures.put(out, machine.membership(), machine.sessions(), machine.users(), store.leases());
     if figures.version >= VERSION {
-        put_u8(out, store.databases().count() as u8);
-        for (_, database) in store.databases() {
-            put_u64(out, database.collections().len() as u64);
-            put_u64(out, database.len() as u64);
-        }
-        put_u64(out, store.intake.id);
-        put_u64(out, store.intake.sequence);
-        put_bool(out, !store.intake.unfinished.is_empty());
+        let counts =
+            store.databases().map(|(_, it)| (it.collections().len() as u64, it.len() as u64));
+        let intake = (store.intake.id, store.intake.sequence);
+        put_databases(
+            out,
+            &counts.collect::<Vec<_>>(),
+            intake,
+            !store.intake.unfinished.is_empty(),
+        );
     }
+}
+
+/// Writes the end of a head from version 6 on. The parameters are the fields of [`Head`].
+fn put_databases(
+    out: &mut Vec<u8>,
+    databases: &[(u64, u64)],
+    intake: (u64, u64),
+    has_unfinished: bool,
+) {
+    put_u8(out, databases.len() as u8);
+    for &(collections, strings) in databases {
+        put_u64(out, collections);
+        put_u64(out, strings);
+    }
+    put_u64(out, intake.0);
+    put_u64(out, intake.1);
+    put_bool(out, has_unfinished);
 }
 
 /// The fields of a head that have a fixed length.
@@ -190,6 +208,15 @@ struct Head {
     /// The id and the sequence number of the records that are being loaded.
     intake: (u64, u64),
     has_unfinished: bool,
+}
+
+impl Head {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.figures.put(out, &self.membership, &self.sessions, &self.users, &self.leases);
+        if self.figures.version >= VERSION {
+            put_databases(out, &self.databases, self.intake, self.has_unfinished);
+        }
+    }
 }
 
 impl Loader {

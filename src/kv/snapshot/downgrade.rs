@@ -5,13 +5,14 @@
 //! versions of keys. It has no sessions, because their outcomes may be of newer kinds. A revision offset
 //! becomes part of the applied index. A state whose users or leases would be lost is not converted.
 //! For a reader of version 5 only the head changes, because it knows no feature level above 6.
+//! For a program of feature level 7 only the level of the members changes.
 
 use super::{
-    Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION_OF_KEYS, VERSION_OF_LOADS, VERSION_OF_USERS,
-    read_head,
+    Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION, VERSION_OF_KEYS, VERSION_OF_LOADS,
+    VERSION_OF_USERS, read_head,
 };
 use crate::kv::machine::members_count_versions;
-use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, Sessions, USERS_LEVEL};
+use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, Sessions, USERS_LEVEL};
 use crate::raft::{Index, Membership};
 use crate::util::codec::Reader;
 
@@ -48,12 +49,13 @@ pub(crate) struct Outline {
 impl Downgrade {
     /// Whether a program that speaks this version of the protocol may need it.
     pub fn is_needed(protocol: FeatureLevel) -> bool {
-        protocol < COLLECTIONS_LEVEL
+        protocol < LEVEL_8
     }
 
     pub fn new(protocol: FeatureLevel, source_bytes: u64) -> Self {
         Downgrade {
             version: match protocol {
+                COLLECTIONS_LEVEL.. => VERSION,
                 LARGE_LEVEL.. => VERSION_OF_LOADS,
                 USERS_LEVEL.. => VERSION_OF_USERS,
                 _ => VERSION_OF_KEYS,
@@ -112,7 +114,11 @@ impl Downgrade {
         let source_item_bytes = self.source_bytes.saturating_sub(bytes.len() as u64);
         let (before, figures) = (out.len(), head.figures);
         if figures.version <= self.version {
-            if figures.version == VERSION_OF_LOADS {
+            if self.version == VERSION {
+                let level = head.membership.level.min(COLLECTIONS_LEVEL);
+                let membership = Membership { level, ..Membership::clone(&head.membership) };
+                Head { membership: membership.into(), ..head }.put(out);
+            } else if figures.version == VERSION_OF_LOADS {
                 let level = head.membership.level.min(LARGE_LEVEL);
                 let membership = Membership { level, ..Membership::clone(&head.membership) };
                 figures.put(out, &membership, &Sessions::default(), &head.users, &head.leases);

@@ -12,7 +12,7 @@ const FORWARDED_OUTCOME_BYTES_MAX: usize = 1024 * 1024;
 #[inline]
 pub(in crate::node) fn is_long(command: &[u8], outcome: &Outcome) -> bool {
     outcome.value_bytes() > FORWARDED_OUTCOME_BYTES_MAX
-        && Command::level(command) == COLLECTIONS_LEVEL
+        && Command::level(command) >= COLLECTIONS_LEVEL
 }
 
 /// What the leader sends instead. It is also true if the client's node never applies the entry.

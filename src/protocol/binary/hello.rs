@@ -23,7 +23,7 @@ use std::fmt;
 /// The oldest version of the messages that this program speaks.
 pub const VERSION_MIN: u16 = 2;
 /// The newest version of the messages that this program speaks.
-pub const VERSION_MAX: u16 = 7;
+pub const VERSION_MAX: u16 = 8;
 /// From this version on, clients can say who they are.
 pub const USERS_VERSION: u16 = USERS_LEVEL;
 
