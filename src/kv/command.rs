@@ -5,7 +5,9 @@
 
 use super::lifetime::leases::is_negative;
 use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits};
-use super::{Blobs, EtcdTxn, LeaseChange, Load, Outcome, TimedOp, Transaction, UsersChange};
+use super::{
+    Blobs, EtcdTxn, LeaseChange, Load, Outcome, RemoveDue, TimedOp, Transaction, UsersChange,
+};
 use crate::raft::{Bytes, Index};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_option, put_u8, put_u32, put_u64,
@@ -346,6 +348,7 @@ impl<'a> WriteOp<'a> {
             | Opcode::Redis
             | Opcode::RedisTransaction
             | Opcode::RedisScript
+            | Opcode::RemoveDue
             | Opcode::Load => return Err(Malformed("command kind")),
         })
     }
@@ -446,10 +449,12 @@ impl<'a> Command<'a> {
         out
     }
 
-    /// Whether the bytes are a command or a step of a load: what a log entry may hold.
+    /// Whether the bytes are something that a log entry may hold.
     pub(crate) fn check_form(bytes: &[u8]) -> Result<(), Malformed> {
         if Load::is_one(bytes) {
             Load::decode(bytes).map(drop)
+        } else if RemoveDue::is_one(bytes) {
+            RemoveDue::decode(bytes).map(drop)
         } else {
             Command::decode(bytes).map(drop)
         }
@@ -475,6 +480,7 @@ impl<'a> Command<'a> {
             // Only writes have flags.
             _ if first != opcode as u8 => return Err(Malformed("command kind")),
             Family::Load => return Err(Malformed("command kind: a load has a type of its own")),
+            Family::RemoveDue => return Err(Malformed("command kind: only a leader makes it")),
             Family::OpenSession => return Ok(Command::OpenSession),
             Family::Users => return UsersChange::read(opcode, reader).map(Command::Users),
             Family::Lease => return LeaseChange::read(opcode, reader).map(Command::Lease),
@@ -512,7 +518,7 @@ impl<'a> Command<'a> {
 
     /// Whether it removes expired keys.
     pub fn removes_expired(bytes: &[u8]) -> bool {
-        Opcode::of(bytes) == Some(Opcode::RemoveExpired)
+        matches!(Opcode::of(bytes), Some(Opcode::RemoveExpired | Opcode::RemoveDue))
     }
 
     /// The oldest version of the protocol whose nodes can apply it.
@@ -553,6 +559,7 @@ impl<'a> Command<'a> {
             | Family::Write
             | Family::TimedWrite
             | Family::Users
+            | Family::RemoveDue
             | Family::Lease => false,
         })
     }

@@ -2,7 +2,7 @@
 
 use super::collections::Type;
 use super::lifetime::timed::Fate;
-use super::redis::{Db, RedisOp, Writing};
+use super::redis::{RedisOp, Writing};
 use super::steps::Execution;
 use super::store::EventClass;
 use super::{Condition, Expiry, Outcome, Refusal, Stay, Store, TimeCondition, TimedOp, WriteOp};
@@ -108,7 +108,9 @@ impl Store {
             TimedOp::Expire { key, expiry, condition, get } => {
                 self.expire(key, expiry, condition, get, at)
             }
-            TimedOp::RemoveExpired { keys_max } => self.remove_expired(keys_max, at),
+            TimedOp::RemoveExpired { keys_max } => {
+                Outcome::Counter(self.remove_due(None, keys_max, at).0)
+            }
             TimedOp::Transaction(_) | TimedOp::Redis(RedisOp { what: Writing::Command(_), .. }) => {
                 let outcome = Execution::default().resume(self, (op, at), u64::MAX);
                 outcome.expect("nothing pauses without a limit")
@@ -234,12 +236,6 @@ impl Store {
             }
         }
         Outcome::Changed { done, old }
-    }
-
-    fn remove_expired(&mut self, keys_max: u32, at: EntryMoment) -> Outcome {
-        let (mut left, databases) = (keys_max, self.databases().count() as Db);
-        let remove = |db| self.database_mut(db).remove_due(&mut left, (at.now_ms, at.index));
-        Outcome::Counter((0..databases).map(remove).sum())
     }
 
     fn append(&mut self, key: &[u8], value: &[u8], bytes_max: u32, at: EntryMoment) -> Outcome {

@@ -13,7 +13,7 @@ use super::store::{KeyEvent, Store};
 use super::{
     COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, FIRST_LEVEL, FeatureLevel, FreeBudget,
     History, LARGE_LEVEL, LeaseChange, LeaseRequest, NEWEST_LEVEL, Outcome, ReadOp, Refusal,
-    Request, RequestId, TimedOp, USERS_LEVEL, Users, VERSIONS_LEVEL, WriteOp, snapshot,
+    RemoveDue, Request, RequestId, TimedOp, USERS_LEVEL, Users, VERSIONS_LEVEL, WriteOp, snapshot,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
@@ -91,6 +91,15 @@ impl Machine {
             }
             Payload::Command(bytes) if Load::is_one(bytes) => {
                 let outcome = self.loads.apply(&Load::decode(bytes)?, entry.index, &mut self.store);
+                Some(Executed { index: entry.index, outcome })
+            }
+            Payload::Command(bytes) if RemoveDue::is_one(bytes) => {
+                let RemoveDue { stamp, key } = RemoveDue::decode(bytes)?;
+                self.clock_ms = self.clock_ms.max(stamp);
+                let removal = Resumable::RemoveDue(Some(key), self.clock_ms);
+                let Some(outcome) = self.resume(entry.index, removal, true) else {
+                    return Ok(Progress::Partly);
+                };
                 Some(Executed { index: entry.index, outcome })
             }
             Payload::Command(bytes) => {
@@ -301,6 +310,8 @@ impl Machine {
                     let outcome = self.resume(index, Resumable::Redis(op, self.clock_ms), true)?;
                     self.attempts.note(index, &whole, &outcome);
                     return Some(outcome);
+                } else if matches!(op, TimedOp::RemoveExpired { keys_max: u32::MAX }) {
+                    return self.resume(index, Resumable::RemoveDue(None, self.clock_ms), true);
                 } else if matches!(op, TimedOp::Redis(RedisOp { what: Writing::FlushAll, .. })) {
                     self.loads.abandon(&mut self.store);
                 }
@@ -481,6 +492,12 @@ impl Machine {
     /// The members of the cluster as of the newest applied entry.
     pub fn membership(&self) -> &Rc<Membership> {
         &self.membership
+    }
+
+    /// [`Store::next_expiry`] as of [`Machine::applied`].
+    #[inline]
+    pub(crate) fn next_expiry(&self) -> Option<u64> {
+        self.resumer.next_expiry(&self.store)
     }
 
     /// The time of the log, in milliseconds of Unix time.

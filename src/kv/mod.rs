@@ -45,6 +45,7 @@ pub use history::{
 pub(crate) use history::{ChangeId, Hold};
 pub(crate) use history::{CollectionChange, CollectionEffect};
 pub use lifetime::Stay;
+pub(crate) use lifetime::due::{NEVER_MS, RemoveDue, Times, UsedKey};
 pub use lifetime::leases::{
     EndedLeases, LEASE_ID_MAX, LEASE_KEYS_MAX, LEASE_TTL_MS_MAX, LEASES_MAX, Lease, LeaseChange,
     LeaseId, Leases, read_lease_id,

@@ -3,7 +3,7 @@
 //! A released number never changes. No match in the codecs has a wildcard arm, so the compiler lists
 //! every place that must know about a new opcode. `wire-protocol.md` describes the fields of each.
 
-use super::{COLLECTIONS_LEVEL, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, USERS_LEVEL};
+use super::{COLLECTIONS_LEVEL, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, USERS_LEVEL};
 
 /// Defines an enum of opcodes together with its decoder, so that each number is written once.
 macro_rules! opcodes {
@@ -59,6 +59,8 @@ opcodes! {
         /// `Transaction` and `Script`, if a step needs the same level as `Redis`.
         RedisTransaction = 24,
         RedisScript = 25,
+        /// Removes one key, or its fields, if they are due.
+        RemoveDue = 26,
         /// A step of a restore or an import.
         Load = 43,
     }
@@ -104,6 +106,8 @@ pub(super) enum Family {
     Compact,
     /// No variant: it decodes to a [`super::Load`].
     Load,
+    /// No variant: it decodes to a [`super::RemoveDue`].
+    RemoveDue,
 }
 
 /// What a node needs to know about a command before it decodes it.
@@ -175,6 +179,7 @@ impl Opcode {
             Opcode::Redis => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
             Opcode::RedisTransaction => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
             Opcode::RedisScript => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
+            Opcode::RemoveDue => (Family::RemoveDue, LEVEL_8, Other, ByLength),
             Opcode::Load => (Family::Load, LARGE_LEVEL, Other, ByLength),
         };
         Traits { family, level, keys, cost }

@@ -1,5 +1,5 @@
-//! Entries that are applied over several turns: transactions of etcd's clients, the end of leases, and
-//! Redis's commands.
+//! Entries that are applied over several turns: transactions of etcd's clients, the end of leases,
+//! Redis's commands, and the removal of due keys.
 //!
 //! Between two slices the keys are in a state that no client may see. So [`super::Machine::is_applying`]
 //! holds all readers back, and the revision and the digest stay those of the entry before. Nothing of
@@ -40,12 +40,14 @@ struct Unfinished {
     /// The revision of the store with its changes.
     revision: Index,
     digest_before: u64,
+    next_expiry_before: Option<u64>,
 }
 
 enum Task {
     Txn(Box<TxnWriter>),
     EndLeases { deleted: u64 },
     Redis(Execution),
+    RemoveDue { keys: i64 },
 }
 
 /// The commands that may take several turns.
@@ -55,6 +57,8 @@ pub(super) enum Resumable<'a> {
     EndLeases(EndedLeases<'a>),
     /// With the time of the log.
     Redis(TimedOp<'a>, u64),
+    /// All that is due at this time, or only the keys of this name.
+    RemoveDue(Option<&'a [u8]>, u64),
 }
 
 pub(super) struct Resumer {
@@ -74,6 +78,12 @@ impl Resumer {
     /// While an entry is partly applied: the digest of the machine before it.
     pub fn digest_before(&self) -> Option<u64> {
         self.unfinished.as_ref().map(|unfinished| unfinished.digest_before)
+    }
+
+    /// [`Store::next_expiry`] without an entry that is partly applied.
+    #[inline]
+    pub fn next_expiry(&self, store: &Store) -> Option<u64> {
+        self.unfinished.as_ref().map_or_else(|| store.next_expiry(), |it| it.next_expiry_before)
     }
 
     /// Continues for a state that has replaced that of `old`.
@@ -99,7 +109,7 @@ impl Resumer {
         is_answered: bool,
         digest_before: u64,
     ) -> Option<Outcome> {
-        let revision_before = store.revision();
+        let (revision_before, next_expiry_before) = (store.revision(), self.next_expiry(store));
         let mut task = match (self.unfinished.take(), command) {
             (Some(Unfinished { task, revision, .. }), _) => {
                 store.revisions.newest = revision;
@@ -111,6 +121,7 @@ impl Resumer {
             }
             (None, Resumable::EndLeases(_)) => Task::EndLeases { deleted: 0 },
             (None, Resumable::Redis(..)) => Task::Redis(Execution::default()),
+            (None, Resumable::RemoveDue(..)) => Task::RemoveDue { keys: 0 },
         };
         let slice = &mut Slice::of(self.work_per_turn);
         store.history.set_unfinished(true);
@@ -131,12 +142,18 @@ impl Resumer {
             (Task::Redis(execution), Resumable::Redis(op, now_ms)) => {
                 execution.resume(store, (op, EntryMoment { index: at, now_ms }), self.work_per_turn)
             }
+            (Task::RemoveDue { keys }, Resumable::RemoveDue(name, now_ms)) => {
+                let work_max = store.work().saturating_add(self.work_per_turn);
+                let at = EntryMoment { index: at, now_ms };
+                store.remove_all_due(name, at, work_max, keys).then_some(Outcome::Counter(*keys))
+            }
             _ => unreachable!("an entry is resumed with its own command"),
         };
         store.history.set_unfinished(outcome.is_none());
         if outcome.is_none() {
             let revision = std::mem::replace(&mut store.revisions.newest, revision_before);
-            self.unfinished = Some(Unfinished { task, revision, digest_before });
+            self.unfinished =
+                Some(Unfinished { task, revision, digest_before, next_expiry_before });
         }
         outcome
     }

@@ -291,6 +291,7 @@ impl<'a> TransactionStep<'a> {
             | Family::Lease
             | Family::EtcdTxn
             | Family::Compact
+            | Family::RemoveDue
             | Family::Load => Err(REFUSED),
         }
     }

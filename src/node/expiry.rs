@@ -1,35 +1,76 @@
-//! Removes keys that have expired. The leader proposes their removal. Until that entry is applied, every
-//! client still sees them. So only the log decides, and a clock that is behind brings nothing back.
+//! Expiry. Only an entry of the log removes a key or a field, so all nodes agree, and a clock that is
+//! behind brings nothing back.
 //!
-//! Old changes are another matter. What a node remembers of them is no part of the state, so each one
-//! forgets them by its own time, and saves as many as its own disk has room for.
+//! The leader removes due keys in the background, a bounded number per entry. A request must not meet
+//! one that is still there. So the leader checks each request first, and proposes the removal ahead of
+//! it. A write then follows that entry in the log, and a read waits until it is applied.
+//!
+//! Usually that entry is a *sweep*, which removes everything that is due. If a million keys have expired
+//! at once, a sweep would keep all clients waiting. Then the leader removes only the request's keys.
 
 use super::Node;
-use crate::kv::{Command, EXPIRED_PER_ENTRY_MAX, HistoryLimits, TimedOp, WriteOp};
-use crate::raft::{Index, Payload, Position};
-use std::collections::VecDeque;
+use super::snapshot::entry_at;
+use crate::kv::{
+    Command, EXPIRED_PER_ENTRY_MAX, LEVEL_8, NEVER_MS, READ_KEYS_MAX, ReadOp, RemoveDue, Request,
+    TimedOp, Times, UsedKey, WriteOp,
+};
+use crate::raft::{Index, Payload, ProposeError};
+use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
 
-/// A change stays longer than it has to by less than one part of so many.
-const HISTORY_STEPS: u64 = 64;
+/// The most keys that the leader removes by name for one request. For more, it sweeps.
+const NAMED_REMOVALS_MAX: usize = READ_KEYS_MAX;
+/// The most bytes of names with which a follower asks for their removal. So many fit into a frame between
+/// nodes, however low their limits are.
+const ASKED_NAMES_BYTES_MAX: usize = 64 * 1024;
 
+/// What a leader knows about the entries in its log that are not applied yet. It is empty at other nodes.
 #[derive(Debug, Default)]
-pub(super) struct Aging {
-    /// The newest entry of this node that removes expired keys.
-    removing: Option<Position>,
-    /// How old changes may become; 0: that does not matter.
-    change_ticks_max: u64,
-    /// Without that limit: how old they may become beyond the short history.
-    long_ticks_max: u64,
-    /// The newest change at these ticks.
-    changes: VecDeque<(u64, Index)>,
-    /// The disk space for the history in a snapshot, if the disk tells how much is free.
-    saved_bytes_max: Option<usize>,
+pub(super) struct Expirations {
+    /// Entries with the earliest expiry time that each may set. Both rise, so the first has the earliest.
+    upcoming: VecDeque<(Index, u64)>,
+    /// The latest stamp. The wall clock may have stepped back since.
+    stamp_ms: u64,
+    /// The newest entry that removes keys in the background, or that sweeps.
+    removal: Index,
+    /// The newest sweep, and the time at which nothing is due after it.
+    sweep: (Index, u64),
 }
 
-impl Aging {
-    /// The same limits, for a node that starts over.
-    pub fn restarted(&self) -> Self {
-        Aging { removing: None, changes: VecDeque::new(), ..*self }
+/// The due keys that requests would meet.
+#[derive(Debug, Default)]
+pub(crate) struct DueKeys {
+    names: BTreeSet<Rc<[u8]>>,
+    /// The names are unknown, or too many.
+    needs_sweep: bool,
+}
+
+impl DueKeys {
+    pub fn add(&mut self, key: UsedKey<'_>) {
+        match key {
+            UsedKey::Named(name) if self.names.len() < NAMED_REMOVALS_MAX => {
+                self.names.insert(name.into());
+            }
+            UsedKey::Named(_) | UsedKey::Any => self.needs_sweep = true,
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        !self.has_names() && !self.needs_sweep
+    }
+
+    pub fn has_names(&self) -> bool {
+        !self.names.is_empty()
+    }
+
+    /// A short read that meets the same keys. Once it is answered, they are gone if the leader's clock
+    /// agrees. Leaders of all versions understand it.
+    pub fn into_read(self) -> Request {
+        let bytes: usize = self.names.iter().map(|name| name.len()).sum();
+        match self.needs_sweep || bytes > ASKED_NAMES_BYTES_MAX {
+            true => Request::Read(ReadOp::RandomKey),
+            false => Request::Read(ReadOp::Versions(self.names.into_iter().collect())),
+        }
     }
 }
 
@@ -39,83 +80,146 @@ impl Node {
         self.wall_ms = unix_ms;
     }
 
-    /// Changes are forgotten when they are this old. 0: they stay as long as there is room.
-    pub fn limit_age_of_changes(&mut self, ticks_max: u64) {
-        self.aging.change_ticks_max = ticks_max;
+    /// The time that a leader uses: never earlier than that of the log.
+    #[inline]
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.wall_ms.max(self.machine.clock_ms()).max(self.expirations.stamp_ms)
     }
 
-    /// Sets the memory for the history. Changes that are `long_ticks_max` old stay only as far as the
-    /// short history has room, so that a cluster in which nobody compacts does not fill the long one.
-    pub(crate) fn set_history_limits(&mut self, limits: HistoryLimits, long_ticks_max: u64) {
-        self.machine.set_history_limits(limits);
-        self.aging.long_ticks_max = long_ticks_max;
+    /// What the expiry times of the next entry depend on.
+    #[inline]
+    pub(super) fn times(&self) -> Times {
+        let applied = self.machine.next_expiry().unwrap_or(NEVER_MS);
+        Times { now_ms: self.now_ms(), next_expiry_ms: applied.min(self.next_unapplied_expiry()) }
     }
 
-    pub(crate) fn limit_saved_history(&mut self, bytes_max: u64) {
-        self.aging.saved_bytes_max = usize::try_from(bytes_max).ok();
+    #[inline]
+    fn next_unapplied_expiry(&self) -> u64 {
+        self.expirations.upcoming.front().map_or(NEVER_MS, |(_, at_ms)| *at_ms)
     }
 
-    pub(super) fn saved_history_bytes_max(&self) -> usize {
-        self.aging.saved_bytes_max.unwrap_or(usize::MAX)
-    }
-
-    /// About how many bytes the history would add to a snapshot.
-    pub(super) fn saved_history_bytes(&self) -> usize {
-        let bytes = if self.machine.saves_history() { self.machine.history().bytes() } else { 0 };
-        bytes.min(self.saved_history_bytes_max())
-    }
-
-    pub(super) fn forget_old_changes(&mut self) {
-        let Aging { change_ticks_max, long_ticks_max, changes, .. } = &mut self.aging;
-        let forgets_all = *change_ticks_max > 0;
-        let ticks_max = if forgets_all { change_ticks_max } else { long_ticks_max };
-        if *ticks_max == 0 {
-            return;
-        }
-        let (now, newest) = (self.now_ticks, self.machine.newest_change());
-        let is_new = changes.back().is_none_or(|(_, index)| *index < newest);
-        if is_new && now.is_multiple_of((*ticks_max / HISTORY_STEPS).max(1)) {
-            changes.push_back((now, newest));
-        }
-        while let Some(&(at, upto)) = changes.front()
-            && at.saturating_add(*ticks_max) <= now
+    /// This node has begun to lead, or has ceased to. A new leader knows neither the expiry times nor
+    /// the stamps in the entries of its predecessors, so it assumes the worst until they are applied.
+    pub(super) fn track_expiry_anew(&mut self) {
+        self.expirations = Expirations::default();
+        let may_set_times = |index: &Index| match entry_at(&self.raft, &self.reread, *index) {
+            Some(entry) => matches!(&entry.payload,
+                Payload::Command(command) if Command::may_set_times(command)),
+            None => true,
+        };
+        let mut unapplied = self.machine.applied() + 1..=self.raft.log().last().index;
+        if self.raft.is_leader()
+            && let Some(index) = unapplied.rfind(may_set_times)
         {
-            changes.pop_front();
-            match forgets_all {
-                true => self.machine.forget_changes(upto),
-                false => self.machine.shorten_history(upto),
+            self.expirations.upcoming.push_back((index, 0));
+        }
+    }
+
+    /// This leader has proposed an entry with a stamp, or one that may set expiry times.
+    #[inline]
+    pub(super) fn note_times(&mut self, index: Index, stamp_ms: u64, earliest_expiry_ms: u64) {
+        let Expirations { upcoming, sweep: (_, swept_ms), .. } = &mut self.expirations;
+        if earliest_expiry_ms != NEVER_MS {
+            while upcoming.back().is_some_and(|(_, at_ms)| *at_ms >= earliest_expiry_ms) {
+                upcoming.pop_back();
+            }
+            upcoming.push_back((index, earliest_expiry_ms));
+            *swept_ms = earliest_expiry_ms.saturating_sub(1).min(*swept_ms);
+        }
+        self.expirations.stamp_ms = stamp_ms.max(self.expirations.stamp_ms);
+    }
+
+    /// The store has the expiry times of the entries that it has applied.
+    #[inline]
+    pub(super) fn forget_applied_expiries(&mut self) {
+        let (upcoming, applied) = (&mut self.expirations.upcoming, self.machine.applied());
+        while upcoming.front().is_some_and(|(index, _)| *index <= applied) {
+            upcoming.pop_front();
+        }
+    }
+
+    /// Whether any key or field is due, or may be after the entries that are not applied yet.
+    #[inline]
+    pub(crate) fn has_due_keys(&self) -> bool {
+        let Times { now_ms, next_expiry_ms } = self.times();
+        next_expiry_ms <= now_ms
+    }
+
+    /// The due keys that this request may meet, by this node's clock. `None`: there are none.
+    #[inline]
+    pub(crate) fn due_keys_of(&self, request: &Request) -> Option<DueKeys> {
+        if self.has_due_keys() { self.find_due_keys([request]) } else { None }
+    }
+
+    /// As [`Node::due_keys_of`], for several requests together.
+    pub(super) fn find_due_keys<'r>(
+        &self,
+        requests: impl IntoIterator<Item = &'r Request>,
+    ) -> Option<DueKeys> {
+        let (store, now_ms, mut due) = (self.machine.store(), self.now_ms(), DueKeys::default());
+        // The store cannot tell which keys the entries ahead of it leave due.
+        let is_unknown = self.next_unapplied_expiry() <= now_ms || self.machine.is_applying();
+        let key_bytes_max = self.config.limits.key_bytes_max as usize;
+        for request in requests {
+            request.visit_keys(&mut |key| match key {
+                UsedKey::Named(_) if due.needs_sweep => {}
+                UsedKey::Named(name) if name.len() > key_bytes_max => {}
+                UsedKey::Named(name) if !is_unknown && !store.is_due(name, now_ms) => {}
+                key => due.add(key),
+            });
+        }
+        Some(due).filter(|due| !due.is_empty())
+    }
+
+    /// At the leader: makes sure that the log removes these keys, as far as they are due. Returns the
+    /// entry after which they are gone.
+    pub(crate) fn remove_due(&mut self, due: DueKeys) -> Result<Index, ProposeError> {
+        let (now_ms, (sweep, swept_ms)) = (self.now_ms(), self.expirations.sweep);
+        let is_sweeping = sweep > self.machine.applied();
+        if is_sweeping && swept_ms >= now_ms {
+            return Ok(sweep);
+        }
+        let per_entry = EXPIRED_PER_ENTRY_MAX as usize;
+        let count_due = |count_max| self.machine.store().count_due(now_ms, count_max);
+        if !is_sweeping && count_due(per_entry) == per_entry {
+            if !due.needs_sweep && self.raft.membership().level >= LEVEL_8 {
+                for key in &due.names {
+                    self.propose_removal(RemoveDue { stamp: now_ms, key }.to_bytes())?;
+                }
+                return Ok(self.raft.log().last().index);
+            }
+            // Older members apply an entry in one turn, and subscribers get the events of one entry at
+            // a time. So bounded entries do most of the work.
+            for _ in 0..count_due(usize::MAX) / per_entry {
+                self.remove_earliest(EXPIRED_PER_ENTRY_MAX)?;
             }
         }
+        self.expirations.sweep = (self.remove_earliest(u32::MAX)?, now_ms);
+        Ok(self.expirations.removal)
     }
 
-    /// The time that a leader uses: never earlier than that of the log.
-    pub(crate) fn now_ms(&self) -> u64 {
-        self.wall_ms.max(self.machine.clock_ms())
-    }
-
-    /// At the leader: proposes one entry at a time. Each is small, and if more keys have expired, the
-    /// next follows when this one is applied. Call this before the turn is written. Otherwise the log in
-    /// memory would have an entry that the disk was not given.
+    /// At the leader: removes due keys in the background, one entry at a time. Call this before the turn
+    /// is written. Otherwise the log in memory would have an entry that the disk was not given.
     pub(super) fn remove_expired(&mut self) {
-        if !self.raft.is_leader() || self.is_removing_expired() {
-            return;
+        let is_idle = self.raft.is_leader() && self.expirations.removal <= self.machine.applied();
+        if is_idle && self.machine.next_expiry().is_some_and(|at_ms| at_ms <= self.now_ms()) {
+            // If it cannot be proposed now, a later turn tries again.
+            let _ = self.remove_earliest(EXPIRED_PER_ENTRY_MAX);
         }
-        let now = self.now_ms();
-        if self.machine.store().next_expiry().is_none_or(|at| at > now) {
-            return;
-        }
-        let op = TimedOp::RemoveExpired { keys_max: EXPIRED_PER_ENTRY_MAX };
-        let op = WriteOp::Timed { stamp: now, op };
-        let command = Command::Write { request: None, op }.to_bytes();
-        // If it cannot be proposed now, a later turn tries again.
-        self.aging.removing = self.raft.propose(Payload::Command(command.into())).ok();
     }
 
-    /// Whether such an entry of this term is not applied yet.
-    fn is_removing_expired(&self) -> bool {
-        let is_pending = |position: Position| {
-            position.term == self.raft.term() && position.index > self.machine.applied()
-        };
-        self.aging.removing.is_some_and(is_pending)
+    fn remove_earliest(&mut self, keys_max: u32) -> Result<Index, ProposeError> {
+        let op = WriteOp::Timed { stamp: self.now_ms(), op: TimedOp::RemoveExpired { keys_max } };
+        let command = Command::Write { request: None, op }.to_bytes();
+        self.expirations.removal = self.propose_removal(command)?;
+        Ok(self.expirations.removal)
+    }
+
+    fn propose_removal(&mut self, command: Vec<u8>) -> Result<Index, ProposeError> {
+        let level = Command::level(&command);
+        let index = self.raft.propose(Payload::Command(command.into()))?.index;
+        self.newer.proposed(index, level);
+        self.note_times(index, self.now_ms(), NEVER_MS);
+        Ok(index)
     }
 }

@@ -9,6 +9,7 @@
 //!
 //! The inputs are here. `turn.rs` is the flush, and `requests.rs` handles the requests.
 
+mod aging;
 mod audit;
 mod backups;
 mod divergence;
@@ -30,6 +31,7 @@ mod users;
 pub use crate::compat::node::*;
 pub use backups::{BackupBytes, BackupRead, BackupTicket};
 pub use divergence::Divergence;
+pub(crate) use expiry::DueKeys;
 pub use growth::{DiskSpace, NoGrowth};
 pub use limits::ClusterLimits;
 pub use members::{Applicant, Standing};
@@ -45,9 +47,10 @@ use crate::raft::{
     self, Distrust, Entry, Index, Membership, Message, NodeId, Position, Raft, Restored, Term,
 };
 use crate::util::codec::Malformed;
+use aging::Aging;
 use audit::{Audit, Point};
 use backups::Backups;
-use expiry::Aging;
+use expiry::Expirations;
 use growth::Capacity;
 use leases::LeaseTimers;
 use level::NewerEntries;
@@ -193,6 +196,7 @@ pub struct Node {
     /// In milliseconds of Unix time.
     wall_ms: u64,
     aging: Aging,
+    expirations: Expirations,
     /// At the leader.
     lease_timers: LeaseTimers,
     ids: RequestIds,
@@ -286,6 +290,7 @@ impl Node {
             now_ticks: 0,
             wall_ms: 0,
             aging: Aging::default(),
+            expirations: Expirations::default(),
             lease_timers: LeaseTimers::default(),
             writes: PendingWrites::default(),
             reads: Reads::default(),

@@ -192,6 +192,7 @@ impl Node {
             self.answer_entry((index, term), executed, long_command);
             self.carry_out_reads(index);
         }
+        self.forget_applied_expiries();
         self.release_early_answers();
         self.drop_applied_reread();
         Ok(())

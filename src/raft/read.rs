@@ -170,14 +170,21 @@ impl Raft {
     pub fn read_index_for(&mut self, asker: NodeId) -> Option<Index> {
         let suffice =
             self.is_majority(|id| id == self.config.id || id == asker) || self.has_read_lease();
-        let RoleState::Leader(leadership) = &mut self.role else { return None };
+        let RoleState::Leader(leadership) = &self.role else { return None };
         if !suffice || !leadership.knows_commit(self.commit_index) {
             return None;
         }
-        if let Some(peer) = leadership.progress.get_mut(&asker) {
+        self.tell_commit(asker);
+        Some(self.commit_index)
+    }
+
+    /// The next turn sends the commit index to this follower, unless it has been told already.
+    pub(crate) fn tell_commit(&mut self, follower: NodeId) {
+        if let RoleState::Leader(leadership) = &mut self.role
+            && let Some(peer) = leadership.progress.get_mut(&follower)
+        {
             peer.owe_commit(self.commit_index);
         }
-        Some(self.commit_index)
     }
 
     /// Begins a round for the waiting reads, if it is time. A leader must first have committed an entry

@@ -39,6 +39,8 @@ pub(crate) struct Seen {
     pub version: Index,
     /// An entry that is not applied yet has written it.
     pub is_unapplied: bool,
+    /// It or one of its fields had reached its expiry time, so this run does not count.
+    pub is_due: bool,
     /// The same as `version`, after the newest command.
     latest: Index,
     /// The length of the string that the script has put there, in bytes.
@@ -61,6 +63,7 @@ struct Checkpoint {
 pub(super) struct Keys<'a> {
     known: KnownKeys<'a>,
     pub store: &'a mut Store,
+    now_ms: u64,
     /// Of the present command. All are later than those of the log.
     pub index: Index,
     /// The present command is a read.
@@ -85,10 +88,16 @@ pub(super) struct Keys<'a> {
 
 impl<'a> Keys<'a> {
     /// `store` is empty, and [`Keys::finish`] empties it again.
-    pub fn new(known: KnownKeys<'a>, store: &'a mut Store, seen_bytes_max: usize) -> Self {
+    pub fn new(
+        known: KnownKeys<'a>,
+        store: &'a mut Store,
+        now_ms: u64,
+        seen_bytes_max: usize,
+    ) -> Self {
         Keys {
             known,
             store,
+            now_ms,
             index: SCRATCH_INDEX,
             is_read: false,
             seen: Vec::new(),
@@ -164,13 +173,22 @@ impl<'a> Keys<'a> {
             ));
         }
         let (held, is_unapplied) = self.look_up(db, key)?;
-        let (key, version) = (Key::from(key), held.modified());
+        let (key, version, is_due) = (Key::from(key), held.modified(), held.is_due(self.now_ms));
         self.seen_bytes += key.len();
         if place >= FEW_KEYS {
             self.places.insert((db, key.clone()), place);
         }
         let (latest, own_bytes, is_saved) = (0, 0, false);
-        self.seen.push(Seen { db, key, version, is_unapplied, latest, own_bytes, is_saved });
+        self.seen.push(Seen {
+            db,
+            key,
+            version,
+            is_unapplied,
+            is_due,
+            latest,
+            own_bytes,
+            is_saved,
+        });
         if !self.is_flushed(db) {
             self.put(place, held);
         }

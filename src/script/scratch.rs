@@ -90,7 +90,7 @@ pub(crate) struct Scratch<'a> {
 impl<'a> Scratch<'a> {
     /// `store` is empty, and [`Scratch::finish`] empties it again.
     pub fn new(setting: Setting, known: KnownKeys<'a>, store: &'a mut Store) -> Self {
-        let keys = Keys::new(known, store, setting.limits.command_bytes_max());
+        let keys = Keys::new(known, store, setting.now_ms, setting.limits.command_bytes_max());
         let (steps, published, used) = Default::default();
         Scratch { setting, keys, steps, published, used, failure: None }
     }

@@ -139,6 +139,12 @@ impl Collection {
         Some((number_at(self.at(rank)?.0, 1), rank))
     }
 
+    /// How many fields have reached their expiry time.
+    pub fn due_fields(&self, now_ms: u64) -> usize {
+        let Some((_, first)) = self.first_due() else { return 0 };
+        self.rank(&due_key(now_ms.saturating_add(1), &[])).saturating_sub(first)
+    }
+
     /// Removes the field that expires first, if its time has come.
     pub fn remove_due_field(&mut self, now_ms: u64) -> bool {
         let Some((_, rank)) = self.first_due().filter(|(at_ms, _)| *at_ms <= now_ms) else {

@@ -66,6 +66,11 @@ impl Slot {
         let of_field = self.collection.first_due().map(|(at_ms, _)| at_ms);
         of_field.into_iter().chain((self.expires_at > 0).then_some(self.expires_at)).min()
     }
+
+    /// Whether the time of the key or of one of its fields has come.
+    pub fn is_due(&self, now_ms: u64) -> bool {
+        self.due_at().is_some_and(|at_ms| at_ms <= now_ms)
+    }
 }
 
 #[derive(Clone, Default)]
@@ -125,6 +130,13 @@ impl Collections {
     pub fn first_due(&self) -> Option<(u64, &[u8])> {
         let key = self.due.get(0)?.key();
         Some((number_at(key, 0), &key[8..]))
+    }
+
+    /// The keys for which [`Slot::is_due`] holds.
+    pub fn due_slots(&self, now_ms: u64) -> impl Iterator<Item = &Slot> {
+        let keys = self.due.iter(0..self.due.len()).map(Keyed::key);
+        keys.take_while(move |key| number_at(key, 0) <= now_ms)
+            .filter_map(|key| self.get(&key[8..]))
     }
 
     /// Returns what the key held before.

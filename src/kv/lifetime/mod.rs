@@ -1,5 +1,6 @@
 //! How long keys stay: for ever, until a time, or with a lease.
 
+pub(super) mod due;
 pub mod leases;
 pub mod timed;
 
@@ -60,6 +61,12 @@ impl Stay {
     #[inline]
     pub fn expires_at(self) -> u64 {
         if self.number < OF_LEASE { self.number } else { 0 }
+    }
+
+    /// Whether the key has an expiry time, and that time has come.
+    #[inline]
+    pub(crate) fn is_over(self, now_ms: u64) -> bool {
+        (1..=now_ms).contains(&self.expires_at())
     }
 
     #[inline]

@@ -3,7 +3,7 @@
 //! No node uses its own clock when it applies one. The leader that proposes the operation writes a
 //! *stamp* into its bytes, always at the same place, and all nodes use that. [`crate::kv::Machine`]
 //! makes sure that time never goes back. A key exists until an entry of the log removes it, whatever
-//! any clock says.
+//! any clock says. `node/expiry.rs` puts that entry before every request that would meet the key.
 
 use super::leases::{is_negative, read_lease_id};
 use super::{LeaseId, Stay};
@@ -41,7 +41,7 @@ pub enum TimedOp<'a> {
         get: bool,
     },
     /// Removes up to `keys_max` expired keys, the earliest first. The limit is in the log so that all
-    /// nodes remove the same ones. Leaders propose it.
+    /// nodes remove the same ones. Leaders propose it. `u32::MAX` removes all, over several turns.
     RemoveExpired {
         keys_max: u32,
     },
@@ -177,6 +177,7 @@ impl<'a> TimedOp<'a> {
             | Opcode::EtcdTxn
             | Opcode::Compact
             | Opcode::ChangeAuth
+            | Opcode::RemoveDue
             | Opcode::Load => return Err(Malformed("command kind")),
         })
     }

@@ -373,9 +373,10 @@ impl Contents {
         self.order.last()
     }
 
-    /// The key that expires first, and when.
-    pub fn first_to_go(&self) -> Option<&(u64, Key)> {
-        self.expiring.first()
+    /// The keys that have an expiry time, the earliest first.
+    #[inline]
+    pub fn expiring_keys(&self) -> impl Iterator<Item = &(u64, Key)> {
+        self.expiring.iter()
     }
 
     /// How many keys have a time at which they expire.

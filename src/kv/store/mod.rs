@@ -5,6 +5,7 @@
 
 mod contents;
 mod databases;
+mod due;
 mod events;
 mod frozen;
 mod garbage;
@@ -136,20 +137,6 @@ impl Store {
     /// When a key was made and changed, how long it stays, and how long its value is.
     pub fn stat(&self, key: &[u8]) -> Option<KeyStat> {
         self.contents.get(key).map(|item| item.stat(self.contents.counted_since))
-    }
-
-    /// When the next key or field of any database expires, in milliseconds of Unix time.
-    pub fn next_expiry(&self) -> Option<u64> {
-        let of_strings = self.contents.first_to_go().map(|(at, _)| *at);
-        let of_collections = self.collections.first_due().map(|(at, _)| at);
-        let of_others = self.others.0.iter().filter_map(Store::next_expiry);
-        of_others.chain(of_strings).chain(of_collections).min()
-    }
-
-    /// The key that expires first, if it has expired.
-    pub(super) fn due(&self, now: u64) -> Option<Key> {
-        let (at, key) = self.contents.first_to_go()?;
-        (*at <= now).then(|| key.clone())
     }
 
     pub fn leases(&self) -> &Leases {

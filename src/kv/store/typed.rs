@@ -171,42 +171,4 @@ impl Store {
     pub(crate) fn discard_collection(&mut self, collection: Collection) {
         self.garbage.collections.add(collection);
     }
-
-    /// Removes expired keys and fields of hashes from this database, and takes their number from `left`.
-    /// Returns how many keys it has removed.
-    pub(in crate::kv) fn remove_due(&mut self, left: &mut u32, (now_ms, at): (u64, Index)) -> i64 {
-        let mut keys = 0;
-        while *left > 0 {
-            let of_collections = self.collections.first_due().filter(|(due, _)| *due <= now_ms);
-            let Some(key) = self.due(now_ms).or(of_collections.map(|(_, key)| key.into())) else {
-                break;
-            };
-            if self.stay_of(&key).is_some_and(|stay| (1..=now_ms).contains(&stay.expires_at())) {
-                self.remove_key(&key, at);
-                self.note_event(EventClass::Expired, "expired", &key);
-                (*left, keys) = (*left - 1, keys + 1);
-            } else {
-                self.remove_due_fields(&key, left, (now_ms, at));
-            }
-        }
-        keys
-    }
-
-    fn remove_due_fields(&mut self, key: &[u8], left: &mut u32, (now_ms, at): (u64, Index)) {
-        let Some(Stored { data: Data::Collection(mut hash), stay }) = self.lend(key, Type::Hash)
-        else {
-            unreachable!("only a hash is due before it expires")
-        };
-        while *left > 0 && hash.remove_due_field(now_ms) {
-            self.count_work(0);
-            *left -= 1;
-        }
-        self.note_event(EventClass::Of(Type::Hash), "hexpired", key);
-        if hash.is_empty() {
-            self.remove_collection(key);
-            self.note_event(EventClass::Generic, "del", key);
-        } else {
-            self.set_stored(key, Stored { data: Data::Collection(hash), stay }, at);
-        }
-    }
 }

@@ -16,7 +16,7 @@ pub(in crate::node) mod sequence;
 use crate::kv::{
     Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, Executed, Failure, FailureCode,
     LeaderHint, LeaseRequest, Load, MemberRequest, Needs, ReadOp, Request, RequestId, Seen,
-    USERS_HAVE_CHANGED, USERS_LEVEL,
+    USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
 };
 use crate::node::{
     HeldRequest, Node, Origin, Outgoing, PeerMessage, PendingWrite, REQUESTS_MAX, Routing,
@@ -36,6 +36,8 @@ pub(in crate::node) struct Checked {
     id: Option<RequestId>,
     needs: Needs,
     growth_bytes: usize,
+    /// At the leader, for a write that has a stamp or loads keys: the earliest expiry time that it may set.
+    earliest_expiry_ms: Option<u64>,
 }
 
 /// Ids of forwarded requests and of reads. They start at a random number. So an answer to a request of
@@ -152,18 +154,12 @@ impl Node {
                 Request::Write { .. } if self.scripts.defers_writes => {
                     self.scripts.defer(HeldRequest { origin, request, routing });
                 }
-                Request::Write { command } => self.propose(origin, command, checked),
+                Request::Write { .. } => self.take_write(origin, request, checked),
                 Request::Get { .. }
                 | Request::Digest
                 | Request::Read(_)
                 | Request::Backup(_)
-                | Request::Lease(_) => {
-                    let after = match routing {
-                        Routing::Forward { after, .. } => after,
-                        Routing::Redirect => 0,
-                    };
-                    return self.begin_read(origin, request, after);
-                }
+                | Request::Lease(_) => return self.take_read(origin, request, routing),
                 Request::Member(request) => self.change_members(origin, request),
             },
             (Some(leader), Origin::Client { ticket, users }, Routing::Forward { client, .. }) => {
@@ -292,7 +288,9 @@ impl Node {
         Ok(match command {
             Command::Write { request: id, op } => {
                 let answer_bytes = op.answer_bytes(store, limits);
-                Checked { answer_bytes, id, needs, growth_bytes }
+                let is_timed = self.raft.is_leader() && matches!(op, WriteOp::Timed { .. });
+                let earliest_expiry_ms = is_timed.then(|| op.earliest_expiry(self.times()));
+                Checked { answer_bytes, id, needs, growth_bytes, earliest_expiry_ms }
             }
             Command::Txn(txn) => {
                 let answer_bytes = txn.answer_bytes(store);
@@ -315,7 +313,9 @@ impl Node {
         }
         self.check_level(Command::level(bytes))?;
         self.check_versions()?;
-        Ok(Checked { needs: load.needs(), growth_bytes: load.growth_bytes(), ..Checked::default() })
+        let (needs, growth_bytes) = (load.needs(), load.growth_bytes());
+        let earliest_expiry_ms = Some(load.earliest_expiry());
+        Ok(Checked { needs, growth_bytes, earliest_expiry_ms, ..Checked::default() })
     }
 
     /// Refuses what would take a part of a restore for the whole. A node that is behind cannot tell.
@@ -326,8 +326,19 @@ impl Node {
         }
     }
 
+    /// At the leader: proposes a write, after the removal of the due keys that it would meet.
+    #[inline]
+    fn take_write(&mut self, origin: Origin, request: Request, checked: Checked) {
+        let removed = self.due_keys_of(&request).map(|due| self.remove_due(due));
+        match (removed, request) {
+            (Some(Err(error)), _) => self.fail_proposal(origin, error),
+            (_, Request::Write { command }) => self.propose(origin, command, checked),
+            (_, _) => unreachable!("it is a write"),
+        }
+    }
+
     fn propose(&mut self, origin: Origin, mut command: Bytes, checked: Checked) {
-        let Checked { id, needs, growth_bytes, .. } = checked;
+        let Checked { id, needs, growth_bytes, earliest_expiry_ms, .. } = checked;
         // A retry of a write that is already applied needs no second entry. The check at apply stays.
         if let Some(id) = id
             && let Seen::Before(executed) = self.machine.sessions().seen(id)
@@ -345,12 +356,19 @@ impl Node {
                 let write = PendingWrite { term, origin, work, growth_bytes };
                 self.writes.insert(position.index, write);
                 self.newer.proposed(position.index, level);
+                if let Some(earliest_expiry_ms) = earliest_expiry_ms {
+                    self.note_times(position.index, self.now_ms(), earliest_expiry_ms);
+                }
                 self.tally.proposals += 1;
             }
-            Err(ProposeError::NotLeader | ProposeError::HandingOver) => {
-                self.fail_not_leader(origin)
-            }
-            Err(ProposeError::Overloaded) => {
+            Err(error) => self.fail_proposal(origin, error),
+        }
+    }
+
+    fn fail_proposal(&mut self, origin: Origin, error: ProposeError) {
+        match error {
+            ProposeError::NotLeader | ProposeError::HandingOver => self.fail_not_leader(origin),
+            ProposeError::Overloaded => {
                 let limit = self.config.raft.uncommitted_bytes_max;
                 let what = format!("{limit} bytes of writes are not yet committed");
                 self.answer(origin, Answer::Failed(overloaded(what)));
@@ -420,6 +438,8 @@ impl Node {
             return;
         }
         self.count_leases_anew();
+        self.track_expiry_anew();
+        self.reads.floor = 0;
         self.release_writes();
         if leads.is_some() {
             self.look_for_users();

@@ -12,10 +12,13 @@
 //!
 //! Reads are carried out in the order in which they came. An answer counts for all reads that had come
 //! before its question.
+//!
+//! If a read meets a key that is due by this node's clock, the node asks once more, with a read of that
+//! key. The leader removes the key first if its own clock agrees (`node/expiry.rs`).
 
 use crate::kv::{Answer, Failure, FailureCode, Found, ReadOp, Request};
 use crate::node::requests::{failure, overloaded, users_have_changed};
-use crate::node::{HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
+use crate::node::{DueKeys, HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
 use crate::raft::{Index, NodeId, READ_ROUNDS_MAX, ReadProgress, Term, number};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -46,6 +49,8 @@ pub(in crate::node) struct OwnReads {
     /// The `end` of the newest question, and the highest that the leader has answered.
     asked_end: u64,
     answered_end: u64,
+    /// Reads below this number were checked for due keys, and every question since has named those.
+    checked_end: u64,
 }
 
 #[derive(Debug)]
@@ -95,6 +100,11 @@ impl OwnReads {
         let asked = self.questions.values().map(|question| question.end);
         let answered = self.answered.iter().map(|(end, _)| *end);
         !self.waiting.is_empty() && asked.chain(answered).max().unwrap_or(0) < self.end()
+    }
+
+    /// The waiting reads below [`OwnReads::checked_end`].
+    fn checked(&self) -> impl Iterator<Item = &OwnRead> {
+        self.waiting.iter().take(self.checked_end.saturating_sub(self.first) as usize)
     }
 
     /// Answers from this node will not come.
@@ -166,7 +176,8 @@ impl Node {
         self.own_reads.questions.insert(id, IndexQuestion { to, end });
         self.own_reads.asked_end = end;
         self.tally.forwards += 1;
-        let request = question();
+        let unremoved = self.own_reads.checked().map(|read| &read.request);
+        let request = self.find_due_keys(unremoved).map_or_else(question, DueKeys::into_read);
         let users = self.machine.users().version();
         self.messages.push((leader, PeerMessage::Forward { id, request, users }));
     }
@@ -304,13 +315,32 @@ impl Node {
             && index <= self.machine.applied()
         {
             self.own_reads.answered.pop_front();
-            for read in self.own_reads.take_below(end) {
+            let blocked = self.first_read_of_due_key(end);
+            for read in self.own_reads.take_below(blocked.unwrap_or(end)) {
                 self.carry_out_own_read(read);
+            }
+            if blocked.is_some() {
+                // Later reads may be the same client's, so all of them wait for the next question.
+                let reads = &mut self.own_reads;
+                reads.checked_end = end;
+                reads.questions.clear();
+                reads.answered.clear();
+                reads.answered_end = reads.asked_end;
             }
         }
         if self.own_reads.waiting.len() < before {
             (self.own_reads.rounds, self.own_reads.of_round) = (self.own_reads.rounds + 1, before);
         }
+    }
+
+    /// The number of the first read below `end` that meets a due key which no question has named.
+    fn first_read_of_due_key(&self, end: u64) -> Option<u64> {
+        let OwnReads { waiting, first, checked_end, .. } = &self.own_reads;
+        let unchecked = (*first..end).zip(waiting).skip_while(|(number, _)| number < checked_end);
+        let mut candidates = self.has_due_keys().then_some(unchecked)?;
+        candidates
+            .find(|(_, read)| self.due_keys_of(&read.request).is_some())
+            .map(|(number, _)| number)
     }
 
     fn carry_out_own_read(&mut self, read: OwnRead) {

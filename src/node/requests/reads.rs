@@ -5,6 +5,7 @@ use super::*;
 use crate::kv::RANGE_WORK_MAX;
 use crate::kv::etcd::Reply;
 use crate::kv::{AwaitedReply, EtcdError, LeaseId};
+use crate::node::DueKeys;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Steps that searches through keys may take per turn. Once they are used up, further searches wait for
@@ -19,6 +20,9 @@ pub(in crate::node) struct Reads {
     early: BTreeSet<(Index, ReadId)>,
     /// Confirmed reads that look at many keys. They wait here, so that short reads can overtake them.
     searches: VecDeque<Search>,
+    /// At the leader: the newest removal of due keys that a read waits for. Later reads wait for it too,
+    /// because they may be the same client's, and must not see an older state.
+    pub floor: Index,
     pub commands: LongCommands,
     /// The hits and misses of this node's clients' commands, until the caller takes them.
     pub lookups: std::cell::Cell<(u64, u64)>,
@@ -91,6 +95,36 @@ impl Reads {
 }
 
 impl Node {
+    /// At the leader: begins a client's read, after the removal of the due keys that it would meet.
+    /// Returns the length in bytes of the requested value.
+    #[inline]
+    pub(super) fn take_read(
+        &mut self,
+        origin: Origin,
+        request: Request,
+        routing: Routing,
+    ) -> usize {
+        let due = self.due_keys_of(&request);
+        if self.scripts.defers_read(&request, due.is_some()) {
+            let value_bytes = self.value_bytes(&request);
+            self.scripts.defer(HeldRequest { origin, request, routing });
+            return value_bytes;
+        }
+        match due.map(|due| self.remove_due(due)) {
+            Some(Ok(removal)) => self.reads.floor = removal.max(self.reads.floor),
+            Some(Err(error)) => {
+                self.fail_proposal(origin, error);
+                return 0;
+            }
+            None => {}
+        }
+        let after = match routing {
+            Routing::Forward { after, .. } => after,
+            Routing::Redirect => 0,
+        };
+        self.begin_read(origin, request, after.max(self.reads.floor))
+    }
+
     /// Begins a read. It sees the state after the newest committed entry, and after its client's earlier
     /// writes. The node carries it out when exactly that much is applied, so it sees nothing that its
     /// client writes later. The answer waits until this node has proved that it still led after the read
@@ -243,6 +277,10 @@ impl Node {
 
     /// Answers a confirmed read. A search joins the queue instead.
     pub(in crate::node) fn answer_read(&mut self, id: ReadId, origin: Origin, wanted: Wanted) {
+        // The follower may wait until it has applied as much as this read has seen.
+        if let Origin::Peer { node, .. } = origin {
+            self.raft.tell_commit(node);
+        }
         let answer = match wanted {
             Wanted::Found(answer) => answer,
             Wanted::Unfinished(command) => return self.reads.commands.push_back((origin, command)),
@@ -253,6 +291,13 @@ impl Node {
             Wanted::Request(request) => return self.reads.add_search(id, origin, request),
         };
         self.answer(origin, answer);
+    }
+
+    /// The due keys that the leader has to remove before this node may answer a read from its own
+    /// state. Without a leader, a search goes ahead, so that the keys can still be listed.
+    pub(crate) fn due_keys_of_local_read(&self, request: &Request) -> Option<DueKeys> {
+        let has_leader = self.present_leader().is_some();
+        self.due_keys_of(request).filter(|due| has_leader || due.has_names())
     }
 
     /// Reads this node's present state. It may be out of date.

@@ -7,6 +7,7 @@
 //! A script must see the result of every entry before its own. So while a script waits at the leader,
 //! the leader defers new writes, and the entries that it has proposed get applied.
 
+use super::own_reads::question;
 use crate::kv::collections::Collection;
 use crate::kv::{Answer, COLLECTIONS_LEVEL, FeatureLevel, Request};
 use crate::node::{HeldRequest, Node, Origin, Outgoing, Routing, Ticket};
@@ -27,7 +28,9 @@ pub(in crate::node) struct ScriptRouting {
     /// Calls that the caller has not taken yet.
     arrived: Vec<ScriptRequest>,
     pub defers_writes: bool,
+    /// Writes, and reads from the first one on that needs an entry to remove due keys.
     deferred: Vec<HeldRequest>,
+    has_deferred_read: bool,
 }
 
 /// A call of a script. Its owner must give it back to [`Node::answer_script`] or
@@ -95,13 +98,26 @@ impl ScriptRouting {
         self.arrived.len() + self.deferred.len()
     }
 
-    pub fn defer(&mut self, write: HeldRequest) {
-        self.deferred.push(write);
+    /// Whether a read has to wait with the writes. Reads keep their order, except those that see no key.
+    #[inline]
+    pub fn defers_read(&self, read: &Request, meets_due_key: bool) -> bool {
+        let sees_keys = || !matches!(read, Request::Lease(_)) && *read != question();
+        self.defers_writes && (meets_due_key || (self.has_deferred_read && sees_keys()))
+    }
+
+    pub fn defer(&mut self, held: HeldRequest) {
+        self.has_deferred_read |= !held.request.is_write();
+        self.deferred.push(held);
+    }
+
+    fn take_deferred(&mut self) -> Vec<HeldRequest> {
+        self.has_deferred_read = false;
+        std::mem::take(&mut self.deferred)
     }
 
     pub fn take_waiting(&mut self) -> Vec<HeldRequest> {
-        let arrived = self.arrived.drain(..).map(ScriptRequest::into_held);
-        arrived.chain(self.deferred.drain(..)).collect()
+        let deferred = self.take_deferred();
+        self.arrived.drain(..).map(ScriptRequest::into_held).chain(deferred).collect()
     }
 }
 
@@ -158,9 +174,14 @@ impl Node {
         script.peer().is_some_and(|peer| !self.peers.is_connected_since(peer, script.id))
     }
 
-    /// At the leader: proposes the effects of a script, ahead of the deferred writes.
+    /// At the leader: proposes the effects of a script, ahead of the deferred writes. The script has met
+    /// no due key.
     pub(crate) fn propose_for_script(&mut self, ticket: Ticket, command: Bytes) {
-        self.check_and_propose(self.client_origin(ticket), command);
+        let origin = self.client_origin(ticket);
+        match self.check_command(&command) {
+            Ok(checked) => self.propose(origin, command, checked),
+            Err(failure) => self.answer(origin, Answer::Failed(failure)),
+        }
     }
 
     /// At the leader: a read that sees the state after the entry `after`, or after a later committed
@@ -213,23 +234,19 @@ impl Node {
         if !std::mem::take(&mut self.scripts.defers_writes) && !self.has_deferred_writes() {
             return;
         }
-        let deferred = std::mem::take(&mut self.scripts.deferred);
+        let deferred = self.scripts.take_deferred();
         if !self.raft.is_leader() || self.is_holding() {
             return self.held.prepend(deferred);
         }
         // Scripts that never stop coming must not keep keys and leases alive.
         self.remove_expired();
         self.end_leases();
-        for HeldRequest { origin, request, .. } in deferred {
-            let Request::Write { command } = request else { unreachable!("only writes wait") };
-            self.check_and_propose(origin, command);
-        }
-    }
-
-    fn check_and_propose(&mut self, origin: Origin, command: Bytes) {
-        match self.check_command(&command) {
-            Ok(checked) => self.propose(origin, command, checked),
-            Err(failure) => self.answer(origin, Answer::Failed(failure)),
+        for HeldRequest { origin, request, routing } in deferred {
+            match self.check(&request) {
+                Ok(checked) if request.is_write() => self.take_write(origin, request, checked),
+                Ok(_) => drop(self.take_read(origin, request, routing)),
+                Err(failure) => self.answer(origin, Answer::Failed(failure)),
+            }
         }
     }
 }

@@ -106,7 +106,7 @@ impl Node {
         let applied = self.machine.applied();
         self.term_in_charge().is_some()
             && self.raft.read_index() == Some(applied)
-            && after <= applied
+            && after.max(self.reads.floor) <= applied
     }
 
     /// Whether a new request is neither held nor refused.

@@ -105,9 +105,9 @@ fn a_follower_uses_the_times_in_the_log_and_not_its_own_clock() {
     assert_eq!(replica.node().raft().log().last().index, 1, "it proposes nothing");
 }
 
-/// A connection that accepts old values sees every key that the node has.
+/// Only an entry removes a key. So the server does not answer a read of a due key in this way.
 #[test]
-fn a_read_only_connection_sees_every_key_whatever_the_clock_says() {
+fn the_local_state_has_every_key_whatever_the_clock_says() {
     let mut replica = leader_at(10_000);
     let answer = ask(&mut replica, set_for(b"a", 100, 0));
     let Answer::Written { outcome, .. } = answer else { panic!("{answer:?}") };

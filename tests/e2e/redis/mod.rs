@@ -5,6 +5,7 @@ mod changes;
 mod clients;
 mod collections;
 mod commands;
+mod expiry;
 mod keyspace;
 mod leases;
 mod notifications;

@@ -75,6 +75,8 @@ pub(super) struct LongAnswer {
     head: Vec<u8>,
     reply: Option<Reply>,
     is_sending: bool,
+    /// The leader was asked to remove the due keys that it would meet.
+    has_asked_for_removal: bool,
     /// When it began, or when its client last took some of it.
     moved_at: Instant,
     /// Its memory, as a part of that of all calls, and of its connection's.
@@ -106,8 +108,8 @@ enum Next {
     Entry(Index),
     Client,
     Memory,
-    /// The node, as the call has to ask it what it must have applied.
-    Barrier,
+    /// The node, whose answer to this read says what it must have applied.
+    Barrier(Request),
     Nothing,
 }
 
@@ -166,6 +168,7 @@ impl LongAnswers {
             head,
             reply,
             is_sending: false,
+            has_asked_for_removal: false,
             moved_at: now,
             kept,
             sorting,
@@ -254,6 +257,12 @@ impl LongAnswer {
                 };
             }
             self.check_access(client, id, turn.node)?;
+            if let (Wanted::Read(request), false) = (&self.wanted, self.has_asked_for_removal)
+                && let Some(due) = turn.node.due_keys_of_local_read(request)
+            {
+                self.has_asked_for_removal = true;
+                return Ok(Next::Barrier(due.into_read()));
+            }
         }
         let is_read = matches!(self.wanted, Wanted::Read(_));
         match self.open(method, turn.node).and_then(|()| self.send(client, id, turn)) {
@@ -283,7 +292,7 @@ impl LongAnswer {
                 if self.after == 0 && turn.node.raft().leader().is_some() =>
             {
                 self.reply = None;
-                Ok(Next::Barrier)
+                Ok(Next::Barrier(DeferredRequest::barrier()))
             }
             Err(Halt::Refused(EtcdError::NoVersions)) => {
                 Err(status_of_failure(&versions_not_counted()))
@@ -477,7 +486,7 @@ impl Handlers {
                     net.tell_when_drained(conn);
                 }
                 Next::Memory => self.etcd.long_answers.unsorted.push_back(place),
-                Next::Barrier => self.submit_for_call(place, DeferredRequest::barrier(), node, now),
+                Next::Barrier(read) => self.submit_for_call(place, read, node, now),
                 Next::Nothing => ended.push(conn),
             }
         }

@@ -454,6 +454,9 @@ impl RedisHandler {
 
 /// The answer from this node's present state. `None`: the request has to go the usual way.
 fn read_locally(context: &mut Context<'_>, request: &Request) -> Option<Answer> {
+    if context.node.due_keys_of_local_read(request).is_some() {
+        return None;
+    }
     if let Request::Read(op) = request
         && let Some(command) = op.command()
     {

@@ -75,13 +75,15 @@ impl RedisHandler {
     fn take_run(&mut self, context: &mut Context<'_>) -> bool {
         let (store, index) = (context.node.machine().store(), context.node.machine().applied());
         let (mut values, mut count) = ([None; RUN_GETS_MAX], 0);
-        let (mut bytes, mut unread) = (0, context.unread);
+        let (mut bytes, mut unread, now_ms) = (0, context.unread, context.node.now_ms());
         for (key, rest) in leading_gets(unread).take(RUN_GETS_MAX) {
-            let value = store.item(key).map(|item| &*item.value);
+            let item = store.item(key);
+            let value = item.map(|item| &*item.value);
             let with_it = bytes + BULK_BYTES + value.map_or(0, <[u8]>::len);
-            // A command that fails goes the usual way.
+            // A command that fails, or that has to wait for the removal of its key, goes the usual way.
             let fails = value.is_none() && store.collection(key).is_some();
             if fails
+                || item.is_some_and(|item| item.stay.is_over(now_ms))
                 || with_it > RUN_BYTES_MAX
                 || context.config.limits.check_key(key.len()).is_err()
             {

@@ -60,43 +60,6 @@ fn a_read_is_not_done_once_leadership_is_lost() {
     assert_eq!(node.requests_pending(), 0);
 }
 
-/// Before the removal is committed, every read sees the key. Otherwise another leader, whose clock is
-/// behind, would seem to bring the key back.
-#[test]
-fn an_expired_key_is_read_until_its_removal_is_applied() {
-    let mut node = leader();
-    node.set_time(10_000);
-    ask(&mut node, 1, put_for_a_while());
-    turn(&mut node);
-    hear(&mut node, node_of(2), accepted(1, 2));
-    assert_eq!(turn(&mut node).answers.len(), 1);
-
-    node.set_time(20_000);
-    let mut read = |ticket, match_index, value: Option<&[u8]>| {
-        ask(&mut node, ticket, get());
-        let asked = turn(&mut node).messages.into_iter().find_map(|(_, message)| match message {
-            PeerMessage::Raft(Message::AppendEntries { round, .. }) => Some(round),
-            _ => None,
-        });
-        let round = asked.expect("the others are asked whether it leads");
-        assert_eq!(node.raft().log().last().index, 3, "the removal is proposed, once");
-        hear(&mut node, node_of(2), accepted_in_round(1, match_index, round));
-        let answers = turn(&mut node).answers;
-        let told = |answer: &Answer| match answer {
-            Answer::Value { value, .. } => value.as_deref().map(<[u8]>::to_vec),
-            other => panic!("{other:?}"),
-        };
-        let told: Vec<_> = answers.iter().map(|(of, answer)| (*of, told(answer))).collect();
-        assert_eq!(told, [(ticket, value.map(<[u8]>::to_vec))]);
-    };
-    // The reply confirms the leader, but does not commit the removal.
-    read(2, 2, Some(b"v"));
-    read(3, 2, Some(b"v"));
-    // The client asked before the removal was committed, and gets the answer after it.
-    read(4, 3, Some(b"v"));
-    read(5, 3, None);
-}
-
 /// What a turn applies may make keys expire at once. Their removal waits for the next turn, because this
 /// turn's entries are already on their way to the disk.
 #[test]

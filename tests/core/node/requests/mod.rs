@@ -7,6 +7,7 @@ mod backups;
 mod costs;
 mod counts;
 mod divergence;
+mod expiry;
 mod forwards;
 mod lease_reads;
 mod leases;

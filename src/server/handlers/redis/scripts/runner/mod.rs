@@ -7,6 +7,9 @@
 //! An entry may still do nothing, for instance because its session has expired. So a script watches the
 //! keys that it took from unapplied entries, and runs again if they have turned out differently.
 //!
+//! A script that has met a due key has no effect. It runs again after the removal of that key, at the time
+//! of the removal, so that no further key becomes due meanwhile.
+//!
 //! The scripts of one connection may be pipelined. One that a later one has overtaken fails as not done
 //! instead of running again.
 //!
@@ -17,10 +20,10 @@ mod older_leader;
 use super::attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site};
 use crate::config::Config;
 use crate::kv::{
-    Answer, Failure, FailureCode, Found, Key, Outcome, ReadOp, Request, STEPS_MAX, Store,
+    Answer, Failure, FailureCode, Found, Key, Outcome, ReadOp, Request, STEPS_MAX, Store, UsedKey,
     WATCHED_KEYS_MAX,
 };
-use crate::node::{Node, ScriptRequest, ScriptSite, Ticket};
+use crate::node::{DueKeys, Node, ScriptRequest, ScriptSite, Ticket};
 use crate::protocol::binary::scripts::{Call, UNKNOWN_SCRIPT, to_outcome};
 use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
 use crate::raft::{Index, NodeId, Term, number};
@@ -52,6 +55,8 @@ struct Job {
     request: ScriptRequest,
     arrived: Instant,
     runs: u32,
+    /// When its last run has met a due key, in milliseconds of Unix time.
+    met_due_key_at: Option<u64>,
     /// Under an older leader: the keys that its last run has used.
     keys: Vec<Key>,
 }
@@ -83,8 +88,6 @@ pub struct ScriptRunner {
     in_flight_bytes: usize,
     last_ticket: Ticket,
     unapplied: Unapplied,
-    /// The time of the newest entry that a script has made, in milliseconds of Unix time.
-    stamp_ms: u64,
     scratch: Store,
     /// The newest pipelined script of each [`ScriptRequest::source`], while older ones are in flight.
     pipelined: BTreeMap<(Option<NodeId>, u64), Ticket>,
@@ -111,7 +114,6 @@ impl ScriptRunner {
             in_flight_bytes: 0,
             last_ticket: FIRST_TICKET,
             unapplied: Unapplied::default(),
-            stamp_ms: 0,
             scratch: Store::scratch(),
             pipelined: BTreeMap::new(),
             barrier: FIRST_TICKET,
@@ -163,7 +165,13 @@ impl ScriptRunner {
     /// Once per turn, before the flush. Returns the messages of scripts that have ended.
     pub fn run(&mut self, context: &mut RunnerContext<'_>) -> Vec<Published> {
         let (began, mut published) = (Instant::now(), Vec::new());
-        let new = |request| Job { request, arrived: began, runs: 0, keys: Vec::new() };
+        let new = |request| Job {
+            request,
+            arrived: began,
+            runs: 0,
+            met_due_key_at: None,
+            keys: Vec::new(),
+        };
         self.queue.extend(context.node.take_scripts().map(new));
         self.follow(context.node);
         self.expire(context.node, began);
@@ -193,7 +201,11 @@ impl ScriptRunner {
         let ended = Instant::now();
         let excess = (ended - began).checked_sub(self.tick);
         self.paused_until = excess.map(|excess| ended + excess.min(self.heartbeat));
-        context.node.release_writes();
+        // Writes advance the log's time, which must not keep a script from ever running.
+        match self.queue.front() {
+            Some(Job { met_due_key_at: Some(_), runs: 2.., .. }) => context.node.defer_writes(),
+            _ => context.node.release_writes(),
+        }
         published
     }
 
@@ -220,11 +232,10 @@ impl ScriptRunner {
         }
     }
 
-    /// Whether the result of every entry in the log is known, and the time with which the next one
-    /// will be applied. After the clock has stepped back, that depends on the unapplied entries.
+    /// Whether the result of every entry in the log is known.
     fn knows_log(&self, node: &Node) -> bool {
         let last = node.raft().log().last();
-        let is_known = self.unapplied.reaches(last) && self.stamp_ms <= node.now_ms();
+        let is_known = self.unapplied.reaches(last);
         (node.machine().applied() == last.index || is_known) && !node.machine().is_applying()
     }
 
@@ -260,7 +271,10 @@ impl ScriptRunner {
             && self.knows_log(context.node)
             && let Some(job) = self.next(context.is_backlogged).and_then(|at| self.queue.remove(at))
         {
+            let wall_ms = context.node.wall_ms();
+            context.node.set_time(job.met_due_key_at.unwrap_or(wall_ms));
             published.extend(self.run_at_leader(job, term, context));
+            context.node.set_time(wall_ms);
             if Instant::now() >= until {
                 break;
             }
@@ -274,11 +288,17 @@ impl ScriptRunner {
         context: &mut RunnerContext<'_>,
     ) -> Vec<Published> {
         let bytes = job.request.call.clone();
-        let Some((job, call, mut attempt)) = self.begin(job, &bytes, context) else {
+        let Some((mut job, call, mut attempt)) = self.begin(job, &bytes, context) else {
             return Vec::new();
         };
         let (node, needs_entry) = (&mut *context.node, attempt.needs_entry(&call));
-        if must_see_applied_log(&attempt, needs_entry) {
+        let due = due_keys(&attempt, job.runs, node);
+        if due.is_some() || must_see_applied_log(&attempt, needs_entry) {
+            job.met_due_key_at = due.is_some().then(|| node.now_ms());
+            if due.is_some_and(|due| node.remove_due(due).is_err()) {
+                refuse(node, job, "the leader cannot remove the script's expired keys now");
+                return Vec::new();
+            }
             self.unapplied.distrust();
             self.requeue(job);
             return Vec::new();
@@ -302,7 +322,6 @@ impl ScriptRunner {
             if node.raft().log().last() != last && !attempt.effects.has_flushed {
                 let written = std::mem::take(&mut attempt.effects.written);
                 self.unapplied.add_written(last.index + 1, written);
-                self.stamp_ms = node.now_ms();
             }
             Awaited::Entry(id)
         } else {
@@ -423,6 +442,18 @@ impl ScriptRunner {
 
 fn is_unapplied(seen: &Seen) -> bool {
     seen.is_unapplied
+}
+
+/// The due keys that the attempt has met. A script may find further keys in each run, so after a few
+/// runs all due keys are removed.
+fn due_keys(attempt: &Attempt, runs: u32, node: &Node) -> Option<DueKeys> {
+    let mut due = DueKeys::default();
+    let seen = attempt.effects.seen.iter();
+    seen.filter(|seen| seen.is_due).for_each(|seen| due.add(UsedKey::Named(&seen.key)));
+    if (attempt.effects.has_searched && node.has_due_keys()) || (runs > 3 && !due.is_empty()) {
+        due.add(UsedKey::Any);
+    }
+    Some(due).filter(|due| !due.is_empty())
 }
 
 /// Whether one entry, or one read, cannot check all that the attempt has taken from unapplied entries.

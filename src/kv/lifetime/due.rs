@@ -1,0 +1,232 @@
+//! What a leader needs to know to keep requests away from due keys: which keys a request uses, and which
+//! expiry times an entry may set. This also has the entry that removes one due key.
+
+use super::Stay;
+use super::timed::Fate;
+use crate::kv::etcd::{Touch, touched, touched_by_range};
+use crate::kv::opcode::{Family, Opcode};
+use crate::kv::redis::{Invocation, RedisOp, Writing};
+use crate::kv::{
+    Blobs, Command, Load, LoadStep, ReadOp, Record, Request, TimedOp, TransactionStep, WriteOp,
+    parse_integer,
+};
+use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
+
+/// Later than every expiry time.
+pub(crate) const NEVER_MS: u64 = u64::MAX;
+
+/// An entry that removes whatever is due at its stamp from the keys of one name, in all databases.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct RemoveDue<'a> {
+    pub stamp: u64,
+    pub key: &'a [u8],
+}
+
+impl<'a> RemoveDue<'a> {
+    #[inline]
+    pub fn is_one(command: &[u8]) -> bool {
+        command.first() == Some(&(Opcode::RemoveDue as u8))
+    }
+
+    pub fn to_bytes(self) -> Vec<u8> {
+        let mut out = Vec::new();
+        put_u8(&mut out, Opcode::RemoveDue as u8);
+        put_u64(&mut out, self.stamp);
+        put_blob(&mut out, self.key);
+        out
+    }
+
+    pub fn decode(command: &'a [u8]) -> Result<Self, Malformed> {
+        let mut reader = Reader::new(command);
+        reader.u8("command kind")?;
+        let removal = RemoveDue { stamp: reader.u64("stamp")?, key: reader.blob("key")? };
+        reader.finish("command: bytes after its end").map(|()| removal)
+    }
+}
+
+/// A key on which the result of a request depends.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum UsedKey<'a> {
+    Named(&'a [u8]),
+    /// The request searches, so it may meet any key.
+    Any,
+}
+
+type Visitor<'v> = &'v mut dyn FnMut(UsedKey<'_>);
+
+impl Request {
+    /// Shows every key that it may use, and possibly others. As in Redis, counting the keys uses none.
+    pub(crate) fn visit_keys(&self, visit: Visitor<'_>) {
+        match self {
+            Request::Get { key } => visit(UsedKey::Named(key)),
+            Request::Read(op) => op.visit_keys(visit),
+            Request::Write { command } if Load::is_one(command) => visit(UsedKey::Any),
+            Request::Write { command } => match Command::decode(command) {
+                Ok(Command::Write { op, .. }) => op.visit_keys(visit),
+                Ok(Command::Txn(txn)) => touched(txn.request, &mut |it| visit(used_by(it))),
+                Ok(Command::OpenSession | Command::Users(_) | Command::Lease(_))
+                | Ok(Command::Compact { .. })
+                | Err(_) => {}
+            },
+            Request::Digest | Request::Backup(_) | Request::Member(_) | Request::Lease(_) => {}
+        }
+    }
+}
+
+fn used_by(touch: Touch<'_>) -> UsedKey<'_> {
+    if touch.range_end.is_empty() { UsedKey::Named(touch.key) } else { UsedKey::Any }
+}
+
+impl ReadOp {
+    fn visit_keys(&self, visit: Visitor<'_>) {
+        match self {
+            ReadOp::Values(keys) | ReadOp::Lengths(keys) | ReadOp::Versions(keys) => {
+                keys.iter().for_each(|key| visit(UsedKey::Named(key)));
+            }
+            ReadOp::Expiry(key) | ReadOp::Stat(key) => visit(UsedKey::Named(key)),
+            ReadOp::Range(_) | ReadOp::RandomKey => visit(UsedKey::Any),
+            ReadOp::Etcd(range) => touched_by_range(range).map(used_by).into_iter().for_each(visit),
+            ReadOp::Redis(read) => {
+                read.older().into_iter().for_each(|op| op.visit_keys(visit));
+                self.command().into_iter().for_each(|(_, command)| command.visit_keys(visit));
+            }
+            ReadOp::Digest => {}
+        }
+    }
+}
+
+impl Invocation<'_> {
+    /// Any argument may be a key. Removing a due key that the command does not use does no harm.
+    fn visit_keys(&self, visit: Visitor<'_>) {
+        let Ok(words) = Blobs::new(self.words) else { return };
+        let is_sort = matches!(words.iter().next(), Some(b"sort" | b"sort_ro"));
+        for word in words.iter().skip(1) {
+            let is_pattern = is_sort && word.contains(&b'*');
+            visit(if is_pattern { UsedKey::Any } else { UsedKey::Named(word) });
+        }
+    }
+
+    fn earliest_expiry(&self, times: Times) -> u64 {
+        let Ok(words) = Blobs::new(self.words) else { return NEVER_MS };
+        let mut words = words.iter();
+        let (base_ms, unit_ms) = match words.next().unwrap_or_default() {
+            b"hexpire" => (times.now_ms, 1000),
+            b"hpexpire" => (times.now_ms, 1),
+            b"hexpireat" => (0, 1000),
+            b"hpexpireat" => (0, 1),
+            b"rename" | b"renamenx" | b"copy" => return times.next_expiry_ms,
+            // The payload may have expiring fields.
+            b"restore" => return times.now_ms,
+            _ => return NEVER_MS,
+        };
+        let time = words.nth(1).and_then(parse_integer).and_then(|it| u64::try_from(it).ok());
+        time.map_or(NEVER_MS, |time| time.saturating_mul(unit_ms).saturating_add(base_ms))
+    }
+}
+
+/// What the expiry times of an entry depend on, in milliseconds of Unix time.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Times {
+    /// The stamp of the entry.
+    pub now_ms: u64,
+    /// No key that exists before the entry expires earlier.
+    pub next_expiry_ms: u64,
+}
+
+impl WriteOp<'_> {
+    fn visit_keys(&self, visit: Visitor<'_>) {
+        match *self {
+            WriteOp::PutMany { pairs } => {
+                pairs.pairs().for_each(|(key, _)| visit(UsedKey::Named(key)));
+            }
+            WriteOp::DeleteMany { keys } => keys.iter().map(UsedKey::Named).for_each(visit),
+            WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } => {
+                transaction.watched.iter().for_each(|(key, _)| visit(UsedKey::Named(key)));
+                for step in transaction.steps.iter() {
+                    match step {
+                        TransactionStep::Write(op) => op.visit_keys(visit),
+                        TransactionStep::Timed(op) => {
+                            WriteOp::Timed { stamp: 0, op }.visit_keys(visit)
+                        }
+                        TransactionStep::Read(op) => op.visit_keys(visit),
+                    }
+                }
+            }
+            WriteOp::Timed { op: TimedOp::Redis(op @ RedisOp { what, .. }), .. } => match what {
+                Writing::Command(invocation) => invocation.visit_keys(visit),
+                Writing::Watch { key, .. } => visit(UsedKey::Named(key)),
+                Writing::Op(_) | Writing::FlushAll => {
+                    op.older().into_iter().for_each(|op| op.visit_keys(visit));
+                }
+            },
+            op => op.first_key().map(UsedKey::Named).into_iter().for_each(visit),
+        }
+    }
+
+    /// No key or field that gets its expiry time from this operation is due before the result.
+    #[inline]
+    pub(crate) fn earliest_expiry(&self, times: Times) -> u64 {
+        match self {
+            // A time that has come removes its key at once.
+            WriteOp::Timed { op, .. } => {
+                op.earliest_expiry(times).max(times.now_ms.saturating_add(1))
+            }
+            _ => NEVER_MS,
+        }
+    }
+}
+
+impl TimedOp<'_> {
+    fn earliest_expiry(&self, times: Times) -> u64 {
+        match self {
+            TimedOp::Set { expiry, .. } | TimedOp::Expire { expiry, .. } => {
+                match expiry.fate(Stay::FOREVER, times.now_ms) {
+                    Fate::Stays(stay) => or_never(stay.expires_at()),
+                    Fate::Gone => NEVER_MS,
+                }
+            }
+            TimedOp::RemoveExpired { .. } => NEVER_MS,
+            TimedOp::Transaction(transaction) => {
+                let of_steps = transaction.steps.iter().map(|step| match step {
+                    TransactionStep::Timed(op) => op.earliest_expiry(times),
+                    TransactionStep::Write(_) | TransactionStep::Read(_) => NEVER_MS,
+                });
+                of_steps.min().unwrap_or(NEVER_MS)
+            }
+            TimedOp::Redis(RedisOp { what: Writing::Command(it), .. }) => it.earliest_expiry(times),
+            TimedOp::Redis(op) => op.older().map_or(NEVER_MS, |op| op.earliest_expiry(times)),
+        }
+    }
+}
+
+impl Load<'_> {
+    /// No key or field that it loads is due before the result, which may be in the past.
+    pub(crate) fn earliest_expiry(&self) -> u64 {
+        let earliest = match &self.step {
+            LoadStep::Keys(keys) => keys.iter().map(|it| or_never(it.stay.expires_at())).min(),
+            LoadStep::Records { records, .. } => {
+                let of_records = records.iter().map(|record| match record {
+                    Record::String(destination, _) => or_never(destination.expires_at),
+                    // The times of fields are among the elements, which earlier steps have brought.
+                    Record::End(_) => 0,
+                    Record::Begin(_) | Record::Element(..) | Record::More(_) => NEVER_MS,
+                });
+                of_records.min()
+            }
+            _ => None,
+        };
+        earliest.unwrap_or(NEVER_MS)
+    }
+}
+
+fn or_never(expires_at: u64) -> u64 {
+    if expires_at == 0 { NEVER_MS } else { expires_at }
+}
+
+impl Command<'_> {
+    /// Whether commands of this kind can advance the log's time, or set expiry times.
+    pub(crate) fn may_set_times(command: &[u8]) -> bool {
+        let family = Opcode::of(command).map(|opcode| opcode.traits().family);
+        matches!(family, Some(Family::TimedWrite | Family::Load | Family::RemoveDue))
+    }
+}

@@ -1,0 +1,132 @@
+//! Keys and fields of hashes whose expiry time has come. They are *due* until an entry removes them.
+
+use super::{Data, EventClass, Held, Key, Store, Stored};
+use crate::kv::collections::Type;
+use crate::kv::{EXPIRED_PER_ENTRY_MAX, EntryMoment};
+
+impl Held {
+    /// Whether the key or one of its fields is due.
+    pub fn is_due(&self, now_ms: u64) -> bool {
+        match self {
+            Held::Item(item) => item.as_ref().is_some_and(|item| item.stay.is_over(now_ms)),
+            Held::Slot(slot) => slot.is_due(now_ms),
+        }
+    }
+}
+
+impl Store {
+    /// When the next key or field of any database expires, in milliseconds of Unix time.
+    #[inline]
+    pub fn next_expiry(&self) -> Option<u64> {
+        let of_others = self.others.0.iter().filter_map(Store::next_own_expiry);
+        of_others.chain(self.next_own_expiry()).min()
+    }
+
+    #[inline]
+    fn next_own_expiry(&self) -> Option<u64> {
+        let of_strings = self.contents.expiring_keys().next().map(|(at, _)| *at);
+        of_strings.into_iter().chain(self.collections.first_due().map(|(at, _)| at)).min()
+    }
+
+    /// Whether a key of this name, or one of its fields, is due in any database.
+    pub(crate) fn is_due(&self, key: &[u8], now_ms: u64) -> bool {
+        let has_any = |store: &&Store| store.next_own_expiry().is_some_and(|at| at <= now_ms);
+        let mut databases = self.databases().map(|(_, store)| store).filter(has_any);
+        databases.any(|store| match store.item(key) {
+            Some(item) => item.stay.is_over(now_ms),
+            None => store.collection(key).is_some_and(|slot| slot.is_due(now_ms)),
+        })
+    }
+
+    /// How many keys and fields of all databases are due. It stops counting at `count_max`.
+    pub(crate) fn count_due(&self, now_ms: u64, count_max: usize) -> usize {
+        let mut count = 0;
+        for (_, store) in self.databases() {
+            let strings = store.contents.expiring_keys().take_while(|(at, _)| *at <= now_ms);
+            let collections = store.collections.due_slots(now_ms).map(|slot| {
+                let is_over = (1..=now_ms).contains(&slot.expires_at);
+                if is_over { 1 } else { slot.collection.due_fields(now_ms) }
+            });
+            for items in strings.map(|_| 1).chain(collections) {
+                count += items;
+                if count >= count_max {
+                    return count_max;
+                }
+            }
+        }
+        count
+    }
+
+    /// Removes up to `items_max` due keys and fields from all databases, the earliest of each first.
+    /// With a `name`, it removes only from the keys of that name. Returns how many keys it has removed,
+    /// and whether more may be due.
+    pub(in crate::kv) fn remove_due(
+        &mut self,
+        name: Option<&[u8]>,
+        items_max: u32,
+        at: EntryMoment,
+    ) -> (i64, bool) {
+        let (mut left, mut keys) = (items_max, 0);
+        for db in 0..self.databases().count() {
+            let store = self.database_mut(db as u8);
+            while left > 0
+                && let Some(key) = store.next_due(name, at.now_ms)
+            {
+                if store.stay_of(&key).is_some_and(|stay| stay.is_over(at.now_ms)) {
+                    store.remove_key(&key, at.index);
+                    store.note_event(EventClass::Expired, "expired", &key);
+                    (left, keys) = (left - 1, keys + 1);
+                } else {
+                    store.remove_due_fields(&key, &mut left, at);
+                }
+            }
+        }
+        (keys, left == 0)
+    }
+
+    /// Goes on until nothing is due, or until the store's work has reached `work_max`. Adds the removed
+    /// keys to `keys`, and returns whether it has ended.
+    pub(in crate::kv) fn remove_all_due(
+        &mut self,
+        name: Option<&[u8]>,
+        at: EntryMoment,
+        work_max: u64,
+        keys: &mut i64,
+    ) -> bool {
+        loop {
+            let (removed, has_more) = self.remove_due(name, EXPIRED_PER_ENTRY_MAX, at);
+            *keys += removed;
+            if !has_more || self.work() >= work_max {
+                return !has_more;
+            }
+        }
+    }
+
+    /// The key of this database to remove from next. Strings come before collections.
+    fn next_due(&self, name: Option<&[u8]>, now_ms: u64) -> Option<Key> {
+        if let Some(name) = name {
+            return self.held(name).is_due(now_ms).then(|| name.into());
+        }
+        let of_strings = self.contents.expiring_keys().next().filter(|(at, _)| *at <= now_ms);
+        let of_collections = || self.collections.first_due().filter(|(at, _)| *at <= now_ms);
+        of_strings.map(|(_, key)| key.clone()).or_else(|| Some(of_collections()?.1.into()))
+    }
+
+    fn remove_due_fields(&mut self, key: &[u8], left: &mut u32, at: EntryMoment) {
+        let Some(Stored { data: Data::Collection(mut hash), stay }) = self.lend(key, Type::Hash)
+        else {
+            unreachable!("only a hash is due before it expires")
+        };
+        while *left > 0 && hash.remove_due_field(at.now_ms) {
+            self.count_work(0);
+            *left -= 1;
+        }
+        self.note_event(EventClass::Of(Type::Hash), "hexpired", key);
+        if hash.is_empty() {
+            self.remove_collection(key);
+            self.note_event(EventClass::Generic, "del", key);
+        } else {
+            self.set_stored(key, Stored { data: Data::Collection(hash), stay }, at.index);
+        }
+    }
+}

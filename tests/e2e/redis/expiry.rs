@@ -1,0 +1,82 @@
+//! A command that is sent after the expiry time of a key or a field does not meet it, in any protocol.
+
+use crate::support::processes::http::etcd_call;
+use crate::support::processes::{Cluster, STEADY};
+use crate::support::resp::Resp;
+use std::thread;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+fn unix_ms() -> u128 {
+    SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis()
+}
+
+/// Runs the commands, in which `AT!` stands for a time just ahead, and returns as soon as that has come.
+/// An idle leader removes keys only at its next tick, so the following request is there first.
+fn expire(client: &mut Resp, commands: &[&str]) {
+    let at = unix_ms() + 15;
+    for command in std::iter::once(&"FLUSHALL").chain(commands) {
+        let reply = client.ask(&command.replace("AT!", &at.to_string()));
+        assert!(!reply.starts_with('-') || reply.contains("no such key"), "{command}: {reply}");
+    }
+    thread::sleep(Duration::from_millis(at.saturating_sub(unix_ms()) as u64));
+}
+
+const STRING: &[&str] = &["SET k 41 PXAT AT!"];
+const LIST: &[&str] = &["RPUSH k old", "PEXPIREAT k AT!"];
+const FIELD: &[&str] = &["HSET k f 41 g 1", "HPEXPIREAT k AT! FIELDS 1 f"];
+
+/// What expires, and then commands with their replies.
+const CASES: &[(&[&str], &[(&str, &str)])] = &[
+    (STRING, &[("GET k", "(nil2)")]),
+    (STRING, &[("MGET other k", "[(nil2) (nil2)]")]),
+    (STRING, &[("TTL k", ":-2")]),
+    (STRING, &[("EXISTS k", ":0")]),
+    (STRING, &[("KEYS *", "[]")]),
+    (STRING, &[("SCAN 0", "[0 []]")]),
+    (STRING, &[("RANDOMKEY", "(nil2)")]),
+    (STRING, &[("INCR k", ":1"), ("TTL k", ":-1")]),
+    (STRING, &[("SET k new NX", "+OK"), ("GET k", "new")]),
+    (STRING, &[("PERSIST k", ":0"), ("GET k", "(nil2)")]),
+    (STRING, &[("RENAME k other", "-ERR no such key")]),
+    (STRING, &[("SADD k member", ":1")]),
+    (STRING, &[("EVAL return(redis.call('incr',KEYS[1])) 1 k", ":1"), ("TTL k", ":-1")]),
+    (STRING, &[("EVAL return(redis.call('get','k')) 0", "(nil2)")]),
+    (STRING, &[("EVAL return(redis.call('keys','*')) 0", "[]")]),
+    (STRING, &[("READONLY", "+OK"), ("GET k", "(nil2)"), ("READWRITE", "+OK")]),
+    (&["SET old 41 PXAT AT!", "RENAME old k"], &[("INCR k", ":1")]),
+    (&["RPUSH ids k", "SET k 41 PXAT AT!"], &[("SORT_RO ids BY none GET *", "[(nil2)]")]),
+    (&["SELECT 3", "SET k 41 PXAT AT!"], &[("APPEND k x", ":1"), ("SELECT 0", "+OK")]),
+    (LIST, &[("RPUSH k new", ":1"), ("LRANGE k 0 -1", "[new]"), ("TTL k", ":-1")]),
+    (LIST, &[("LRANGE k 0 -1", "[]")]),
+    (LIST, &[("BLPOP k 0.01", "(nil2)")]),
+    (LIST, &[("MULTI", "+OK"), ("RPUSH k new", "+QUEUED"), ("EXEC", "[:1]")]),
+    (FIELD, &[("HGETALL k", "[g 1]")]),
+    (FIELD, &[("HINCRBY k f 1", ":1"), ("HTTL k FIELDS 1 f", "[:-1]")]),
+    (FIELD, &[("EVAL return(redis.call('hlen',KEYS[1])) 1 k", ":1")]),
+];
+
+#[test]
+fn no_command_meets_a_key_or_a_field_after_its_time_at_the_leader_or_at_a_follower() {
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    for node in [leader, (leader + 1) % 3] {
+        let mut client = Resp::connect(&cluster, node);
+        for (setup, commands) in CASES {
+            expire(&mut client, setup);
+            client.expect(commands);
+        }
+        expire(&mut client, STRING);
+        client.send_line("GET k\nGET k\nSET k new\nGET k");
+        let replies: Vec<_> = (0..4).map(|_| client.hear()).collect();
+        assert_eq!(replies, ["(nil2)", "(nil2)", "+OK", "new"]);
+        // The key "k", alone and as the start of a range.
+        for range in [r#"{"key":"aw=="}"#, r#"{"key":"aw==","range_end":"bA=="}"#] {
+            expire(&mut client, STRING);
+            let answer = etcd_call(&cluster, node, "kv/range", range);
+            assert!(answer.contains("header") && !answer.contains("kvs"), "{answer}");
+        }
+        expire(&mut client, STRING);
+        let answer = etcd_call(&cluster, node, "kv/put", r#"{"key":"aw==","prev_kv":true}"#);
+        assert!(answer.contains("header") && !answer.contains("prev_kv"), "{answer}");
+    }
+}
