@@ -30,6 +30,10 @@
 //! version is 3. Otherwise it is 4 below feature level 6, and 5 while there are only strings in database
 //! 0. So an older node can read it.
 //!
+//! Up to the last key, equal states give equal bytes, whichever snapshots a node has loaded on the way.
+//! The list of databases therefore ends with the highest one that has keys. Release 0.3.0 also listed
+//! empty ones after it.
+//!
 //! The checksums of the file detect damage. The digest proves that the loaded state equals the frozen
 //! one.
 
@@ -83,7 +87,7 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
     figures.put(out, machine.membership(), machine.sessions(), machine.users(), store.leases());
     if figures.version >= VERSION {
         let counts =
-            store.databases().map(|(_, it)| (it.collections().len() as u64, it.len() as u64));
+            store.saved_databases().map(|it| (it.collections().len() as u64, it.len() as u64));
         let intake = (store.intake.id, store.intake.sequence);
         put_databases(
             out,

@@ -171,6 +171,20 @@ impl Collection {
         }
     }
 
+    /// Its memory at a node that has just loaded it from a snapshot, and so has packed it if it fits.
+    /// This too is the same at every node, so an outcome may contain it.
+    pub fn loaded_bytes(&self) -> usize {
+        let packed_bytes = || {
+            self.iter(0..self.len()).try_fold(HEAD_BYTES, |bytes, (key, value)| {
+                let bytes = bytes + 2 + key.len() + value.len();
+                let is_short = key.len().max(value.len()) <= usize::from(u8::MAX);
+                (is_short && bytes <= PACKED_BYTES_MAX).then_some(bytes)
+            })
+        };
+        let may_shrink = self.is_tree() && self.len() <= PACKED_ELEMENTS_MAX;
+        may_shrink.then(packed_bytes).flatten().unwrap_or_else(|| self.memory_bytes())
+    }
+
     /// Whether a change is cheaper while nobody shares it, and freeing it may take long.
     pub fn is_tree(&self) -> bool {
         matches!(self.0, Form::Large(_))
@@ -420,6 +434,7 @@ mod tests {
             let mut copy = Collection::new(Layout::Hash);
             pairs().for_each(|(key, value)| copy.push(key, value));
             prop_assert_eq!(copy.digest(), collection.digest());
+            prop_assert_eq!(copy.memory_bytes(), collection.loaded_bytes());
         }
     }
 }

@@ -127,7 +127,7 @@ impl RedisRead {
         match &self.what {
             Reading::Keys(ReadOp::Lengths(keys), _) => {
                 let of_collection =
-                    |key| store.collection(key).map(|it| it.collection.memory_bytes());
+                    |key| store.collection(key).map(|it| it.collection.loaded_bytes());
                 let lengths =
                     keys.iter().map(|key| store.value_bytes(key).or_else(|| of_collection(key)));
                 Ok(Found::Lengths(lengths.map(|bytes| bytes.map(length)).collect()))

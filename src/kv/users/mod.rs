@@ -99,7 +99,7 @@ impl Users {
     /// The index of the entry that changed the users last. 0 while there is only `default`, it may do
     /// everything, and there are no roles.
     pub fn version(&self) -> Index {
-        if self.encoded_bytes == 0 { 0 } else { self.changed_at }
+        self.changed_at
     }
 
     pub fn are_initial(&self) -> bool {
@@ -154,10 +154,11 @@ impl Users {
     }
 
     fn changed(&mut self, at: Index) {
-        self.changed_at = at;
-        (self.digest, self.encoded_bytes) = (0, 0);
+        // A snapshot of the initial users may leave them out, and with them the index of their change.
+        (self.changed_at, self.digest, self.encoded_bytes) = (0, 0, 0);
         let is_initial = self.get(DEFAULT_USER) == Some(&User::initial_default());
         if self.by_name.len() > 1 || !is_initial || !self.roles.is_empty() {
+            self.changed_at = at;
             let mut encoded = Vec::new();
             self.encode(&mut encoded);
             (self.digest, self.encoded_bytes) = (xxh3_64(&encoded), encoded.len());

@@ -1,6 +1,97 @@
 //! Snapshots of collections and databases.
 
 use super::*;
+use crate::kv::redis::Reading;
+use crate::kv::{ReadOp, RequestId};
+use crate::raft::Membership;
+
+fn reloaded(machine: &mut Machine) -> Machine {
+    load(snapshot(machine).chunks(1000)).expect("it is sound")
+}
+
+/// Returns a machine that has applied these commands, and one that has then loaded its snapshot.
+fn running_and_restarted(commands: &[Vec<u8>]) -> [Machine; 2] {
+    let mut running = Machine::default();
+    commands.iter().for_each(|command| drop(apply(&mut running, command)));
+    let restarted = reloaded(&mut running);
+    [running, restarted]
+}
+
+#[test]
+fn databases_that_were_emptied_leave_no_trace_in_a_snapshot() {
+    let machines = running_and_restarted(&[single(3, "SET k v"), single(3, "DEL k")]);
+    let [running, restarted] = machines.map(|mut machine| {
+        apply(&mut machine, &single(1, "rpush l a"));
+        snapshot(&mut machine)
+    });
+    assert_eq!(running, restarted);
+}
+
+#[test]
+fn users_that_are_the_initial_ones_again_leave_no_trace_in_a_snapshot() {
+    let mut users = crate::kv::Users::default();
+    users.set("ann", b"on", 1).expect("a valid rule");
+    assert_eq!(users.delete(["ann"].into_iter(), 2), 1);
+    let [emptied, initial] = [users, Default::default()].map(|users| {
+        let mut bytes = Vec::new();
+        users.encode(&mut bytes);
+        bytes
+    });
+    assert_eq!(emptied, initial);
+}
+
+/// The session remembers the outcome, so it is a part of the state.
+#[test]
+fn the_memory_usage_in_a_transaction_is_the_same_for_a_tree_and_its_packed_copy() {
+    let long = single(0, &format!("rpush l a {}", "b".repeat(300)));
+    let machines =
+        running_and_restarted(&[Command::OpenSession.to_bytes(), long, single(0, "rpop l")]);
+    let (watched, mut steps) = (WatchedBuffer::default(), StepBuffer::default());
+    let usage = Reading::Keys(ReadOp::Lengths(vec![b"l"[..].into()]), None);
+    steps.push(&TransactionStep::Read(ReadOp::in_database(0, usage)));
+    let (watched, steps) = (watched.watched(), steps.steps());
+    let transaction = Transaction { watched, answer_bytes_max: ANSWER_BYTES, steps, reply: None };
+    let op = WriteOp::Timed { stamp: 0, op: TimedOp::Transaction(transaction) };
+    let command = Command::Write { request: Some(RequestId { session: 1, sequence: 1 }), op };
+    let [running, restarted] = machines.map(|mut machine| {
+        let is_tree = machine.store().collection(b"l").expect("a list").collection.is_tree();
+        (is_tree, apply(&mut machine, &command.to_bytes()), snapshot(&mut machine))
+    });
+    assert!(running.0 && !restarted.0 && matches!(running.1, Outcome::Transaction(Some(_))));
+    assert_eq!((running.1, running.2), (restarted.1, restarted.2));
+}
+
+#[test]
+fn a_node_that_restarts_often_has_the_outcomes_and_the_snapshots_of_one_that_never_did() {
+    for seed in 0..30 {
+        let (mut running, mut restarted) = (Machine::default(), Machine::default());
+        let mut rng = fastrand::Rng::with_seed(seed);
+        for index in 1..=120 {
+            let command = match rng.u32(0..30) {
+                0 => single(0, "FLUSHALL"),
+                1 => single(rng.u8(0..16), "DEL h"),
+                _ => any_command(&mut rng),
+            };
+            if index % 40 == seed {
+                let level = rng.choice([0, 6, crate::kv::NEWEST_LEVEL]).expect("there are some");
+                let payload =
+                    Payload::Members(Membership { level, ..Membership::default() }.into());
+                let entry = Entry { term: 1, index, payload };
+                assert_eq!(running.apply(&entry), restarted.apply(&entry));
+            } else {
+                let outcome = apply(&mut running, &command);
+                assert_eq!(apply(&mut restarted, &command), outcome, "seed {seed}, entry {index}");
+            }
+            if rng.u32(0..4) == 0 {
+                assert!(
+                    snapshot(&mut running) == snapshot(&mut restarted),
+                    "seed {seed}, entry {index}"
+                );
+                restarted = reloaded(&mut restarted);
+            }
+        }
+    }
+}
 
 #[test]
 fn a_snapshot_in_pieces_is_the_state_at_its_start_and_loads_cut_anywhere() {
