@@ -266,7 +266,12 @@ impl Machine {
                 Executed { index, outcome: Outcome::Etcd(self.store.etcd_txn(txn, revision)) }
             }
             Command::Compact { revision } => {
-                Executed { index, outcome: Outcome::Etcd(self.store.compact(revision)) }
+                let result = self.store.compact(revision);
+                if result.is_ok() && self.membership.level >= super::LEVEL_8 {
+                    self.sessions
+                        .forget_values(revision.saturating_sub(self.loads.revision_offset));
+                }
+                Executed { index, outcome: Outcome::Etcd(result) }
             }
             Command::Write { .. } => unreachable!("a write may take several turns"),
         }
@@ -400,7 +405,8 @@ impl Machine {
     pub(crate) fn begin_snapshot_within(&mut self, history_bytes_max: usize) {
         assert!(!self.is_applying(), "no snapshot has a part of an entry");
         self.snapshot_history =
-            HistorySaver::new(&self.store, history_bytes_max).filter(|_| self.saves_history());
+            HistorySaver::new(&self.store, self.membership.level, history_bytes_max)
+                .filter(|_| self.saves_history());
         let mut head = Vec::new();
         snapshot::put_head(&mut head, self);
         self.snapshot_head = Some(head);

@@ -55,7 +55,8 @@ pub enum Refusal {
     StaleSequence,
     /// The value would be longer than allowed.
     TooLong,
-    /// This request was executed before. Its answer had a value that was too long to be remembered.
+    /// This request was executed before. Its answer had a value that was too long to be remembered, or
+    /// that a compaction has given up.
     AnswerForgotten,
     /// The answers to the steps of a transaction would be longer than allowed, or its reads too
     /// much work.

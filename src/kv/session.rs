@@ -86,6 +86,15 @@ impl Sessions {
         };
     }
 
+    /// Forgets the outcomes up to this log index that may contain values. A compaction gives those up,
+    /// and no later backup may have them.
+    pub(super) fn forget_values(&mut self, upto: Index) {
+        let all = self.by_id.values_mut().filter_map(|session| session.executed.as_mut());
+        for executed in all.filter(|it| it.index <= upto && it.outcome.value_bytes() > 0) {
+            executed.outcome = Outcome::Refused(Refusal::AnswerForgotten);
+        }
+    }
+
     /// For a snapshot.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         put_u32(out, self.by_id.len() as u32);

@@ -25,7 +25,7 @@ pub struct Event<'a> {
     pub revision: Index,
     /// `None`: the key was deleted.
     pub put: Option<KeyValue<'a>>,
-    /// `None`: the key did not exist.
+    /// `None`: the key did not exist, or its revision was compacted.
     pub before: Option<KeyValue<'a>>,
 }
 
@@ -91,7 +91,17 @@ impl Store {
         if from < first {
             return Err(Compacted { first });
         }
-        Ok(self.events_at(ChangeId::first_of(from))?.map(|(_, event)| event))
+        let old_values_from = self.old_values_from(from);
+        Ok(self.events_at(ChangeId::first_of(from))?.map(move |(_, event)| Event {
+            before: event.before.filter(|_| event.revision >= old_values_from),
+            ..event
+        }))
+    }
+
+    /// For a watch that begins now at this revision, the first one whose events may show what they have
+    /// replaced; 0 if all may. As in etcd, that is not so for the compacted revision.
+    pub(crate) fn old_values_from(&self, start: Index) -> Index {
+        if start == self.revisions.oldest { start + 1 } else { 0 }
     }
 
     /// The events from this one on, with their ids. It also has those that clients have given up, as
@@ -112,11 +122,12 @@ impl Store {
     fn event<'a>(&'a self, kept: KeptAt<'a>) -> Option<Event<'a>> {
         let KeptAt { index, change, .. } = kept;
         let before = self.key_before(&change);
+        let shown = before.filter(|_| self.history.without_old_values != Some(index));
         let (stay, value) = match change.effect {
             Effect::Set { stay, value } => (stay, self.kept_bytes(change.key, value)),
             Effect::Rescheduled { stay } => (stay, before.map_or(&b""[..], |before| before.value)),
             Effect::Deleted => {
-                return Some(Event { key: change.key, revision: index, put: None, before });
+                return Some(Event { key: change.key, revision: index, put: None, before: shown });
             }
             // Nobody can ask for events from before it.
             Effect::Flushed => return None,
@@ -138,7 +149,7 @@ impl Store {
             version,
             lease,
         };
-        Some(Event { key: change.key, revision: index, put: Some(put), before })
+        Some(Event { key: change.key, revision: index, put: Some(put), before: shown })
     }
 
     /// The key as it was before a change; `None` if it did not exist.

@@ -42,6 +42,8 @@ pub struct History {
     first: Index,
     /// No keys were removed without their names from this index on.
     named_since: Index,
+    /// The changes of this index have come in a snapshot, without the values that they replaced.
+    pub(in crate::kv) without_old_values: Option<Index>,
     /// The next change of the entry that is being applied. Index 0: none, and nothing is recorded.
     current: ChangeId,
     /// That entry goes on in a later turn.
@@ -72,6 +74,7 @@ impl Default for History {
             ceiling: HISTORY_BYTES_MAX,
             first: 0,
             named_since: 0,
+            without_old_values: None,
             current: ChangeId::default(),
             is_unfinished: false,
             mark: Mark::default(),
@@ -232,6 +235,11 @@ impl History {
     /// This history has replaced `old`, and takes over its limits and its readers.
     pub(in crate::kv) fn succeed(&mut self, mut old: History) {
         self.retention.inherit(&old.retention);
+        // A watch may have sent a part of those events with their old values. The rest would not fit.
+        let was_reached = |index: &Index| old.newest() >= *index || old.first > *index;
+        if let Some(index) = self.without_old_values.filter(was_reached) {
+            self.named_since = self.named_since.max(index + 1);
+        }
         self.ceiling = self.retention.bytes_max().max(self.bytes());
         self.replaced.append(&mut old.replaced);
         if !old.pages.is_empty() {

@@ -5,6 +5,10 @@
 //! what the next change of its key has replaced, or else the value in the snapshot. And the section may
 //! end anywhere, when the node has forgotten the rest meanwhile or has no disk space for it.
 //!
+//! Snapshots are also backups, so the section has no value that a compaction has given up. The changes
+//! of the compacted revision itself can still be watched, but what they have replaced is saved as an
+//! empty value and never shown, as in etcd. Where that is not possible, the section ends before them.
+//!
 //! ```text
 //! version 1, index 8 of the newest write through etcd's API
 //! any number of blocks: 1, length 4, number 4 of the oldest change among those of its entry, changes
@@ -19,7 +23,7 @@ use super::History;
 use super::page::{Address, ChangeId, HistoryPage, KeptAt};
 use super::record::{Effect, KeptChange, KeptItem, KeptValue, LONG_SHARED_BYTES_MIN};
 use super::retention::HistoryLimits;
-use crate::kv::{KeyStat, Stay, Store, Value};
+use crate::kv::{FeatureLevel, KeyStat, LEVEL_8, Stay, Store, Value};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_sized, put_u8, put_u32, put_u64};
 use std::collections::BTreeMap;
@@ -48,6 +52,10 @@ pub(in crate::kv) struct HistorySaver {
     /// The changes from `first` to `newest` are saved.
     first: Index,
     newest: Index,
+    /// The oldest revision that clients have not given up.
+    compacted: Index,
+    /// Whether all members know that the changes of that revision lack what they have replaced.
+    may_omit_values: bool,
     /// The next page, going back.
     page: i64,
     /// How many more bytes the section may take.
@@ -55,11 +63,27 @@ pub(in crate::kv) struct HistorySaver {
 }
 
 impl HistorySaver {
-    /// `None` if the history is short.
-    pub fn new(store: &Store, bytes_max: usize) -> Option<Self> {
-        let etcd_write = Some(store.history.retention.etcd_write?);
-        let (first, page) = (store.compact_revision(), store.history.end().page);
-        Some(HistorySaver { etcd_write, first, newest: store.revision(), page, room: bytes_max })
+    /// `None` if the history is short. `level` is that of the members.
+    pub fn new(store: &Store, level: FeatureLevel, bytes_max: usize) -> Option<Self> {
+        Some(HistorySaver {
+            etcd_write: Some(store.history.retention.etcd_write?),
+            first: store.compact_revision(),
+            newest: store.revision(),
+            compacted: store.revisions.oldest,
+            may_omit_values: level >= LEVEL_8,
+            page: store.history.end().page,
+            room: bytes_max,
+        })
+    }
+
+    /// Whether the compacted revision has to be left out because of this change.
+    fn would_reveal(&self, kept: &KeptAt<'_>) -> bool {
+        let Some(before) = kept.change.before.filter(|_| kept.index == self.compacted) else {
+            return false;
+        };
+        // An earlier change of the same revision has set that value, and cannot be saved without it.
+        let is_needed = before.stat.mod_revision == kept.index;
+        is_needed || !(self.may_omit_values || keeps_old_value(&kept.change))
     }
 
     /// Appends blocks until `out` has `bytes_max` bytes. Returns whether that was all.
@@ -68,12 +92,16 @@ impl HistorySaver {
             put_u8(out, VERSION);
             put_u64(out, etcd_write);
         }
-        let known_from = self.first.max(store.history.first()).min(self.newest + 1);
+        let mut known_from = self.first.max(store.history.first()).min(self.newest + 1);
         while let Some(page) = store.history.page(self.page).filter(|page| page.last >= known_from)
         {
             let saved = known_from..=self.newest;
-            let changes: Vec<_> =
+            let mut changes: Vec<_> =
                 page.all(self.page).filter(|it| saved.contains(&it.index)).collect();
+            if changes.iter().any(|kept| self.would_reveal(kept)) {
+                (self.first, known_from) = (self.compacted + 1, self.compacted + 1);
+                changes.retain(|kept| kept.index >= known_from);
+            }
             if let (0, Some(newest)) = (self.room, changes.last()) {
                 return end(out, newest.index + 1);
             }
@@ -82,7 +110,9 @@ impl HistorySaver {
                 put_u8(out, BLOCK);
                 put_sized(out, |out| {
                     put_u32(out, oldest.nth);
-                    changes.iter().rev().for_each(|kept| put_change(store, kept, out));
+                    for kept in changes.iter().rev() {
+                        put_change(store, kept, kept.index == self.compacted, out);
+                    }
                 });
             }
             self.room = self.room.saturating_sub(out.len() - begin);
@@ -101,7 +131,13 @@ fn end(out: &mut Vec<u8>, first: Index) -> bool {
     true
 }
 
-fn put_change(store: &Store, kept: &KeptAt<'_>, out: &mut Vec<u8>) {
+/// Whether the new value is the old one, or begins with it.
+fn keeps_old_value(change: &KeptChange<'_>) -> bool {
+    matches!(change.effect, Effect::Rescheduled { .. })
+        || matches!(change.before, Some(KeptItem { value: KeptValue::Beginning, .. }))
+}
+
+fn put_change(store: &Store, kept: &KeptAt<'_>, is_compacted: bool, out: &mut Vec<u8>) {
     let KeptChange { key, before, effect } = kept.change;
     let (kind, stay, length) = match effect {
         Effect::Set { stay, value } => (SET, stay, store.kept_bytes(key, value).len() as u32),
@@ -117,15 +153,16 @@ fn put_change(store: &Store, kept: &KeptAt<'_>, out: &mut Vec<u8>) {
     stay.encode(out);
     put_u32(out, length);
     let Some(KeptItem { stat, value }) = before else { return put_u8(out, NOTHING) };
-    let is_prefix = kind == RESCHEDULED || matches!(value, KeptValue::Beginning);
+    let is_prefix = keeps_old_value(&kept.change);
     put_u8(out, if is_prefix { PREFIX } else { OTHER_VALUE });
     for number in [stat.create_revision, stat.mod_revision, stat.version] {
         put_u64(out, number);
     }
     stat.stay.encode(out);
-    put_u32(out, stat.value_bytes);
-    if !is_prefix {
-        out.extend_from_slice(store.kept_bytes(key, value));
+    match (is_prefix, is_compacted) {
+        (true, _) => put_u32(out, stat.value_bytes),
+        (false, true) => put_blob(out, b""),
+        (false, false) => put_blob(out, store.kept_bytes(key, value)),
     }
 }
 
@@ -231,6 +268,9 @@ impl HistoryLoader {
         changes.iter().rev().for_each(|change| change.put(&mut page));
         page.bytes.shrink_to_fit();
         self.oldest = Some(first);
+        if first.index == store.revisions.oldest {
+            self.history.without_old_values = Some(first.index);
+        }
         self.history.load_page(page);
         Ok(())
     }

@@ -2,7 +2,10 @@
 
 use super::{ChangeRef, HistoryLimits};
 use crate::kv::etcd::KeyValue;
-use crate::kv::{Blobs, Command, FreeBudget, LARGE_LEVEL, Loader, Machine, Store, WriteOp};
+use crate::kv::{
+    Blobs, COLLECTIONS_LEVEL, Command, FeatureLevel, FreeBudget, LARGE_LEVEL, LEVEL_8, Loader,
+    Machine, Outcome, Refusal, RequestId, Store, WriteOp,
+};
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::protobuf::{put_bytes, put_nested, put_number};
 use proptest::prelude::*;
@@ -20,9 +23,13 @@ fn apply(machine: &mut Machine, payload: Payload) -> Index {
 }
 
 fn bootstrapped() -> Machine {
+    at_level(LARGE_LEVEL)
+}
+
+fn at_level(level: FeatureLevel) -> Machine {
     let mut machine = Machine::default();
     machine.set_history_limits(LIMITS);
-    let membership = Membership { level: LARGE_LEVEL, ..Membership::default() };
+    let membership = Membership { level, ..Membership::default() };
     apply(&mut machine, Payload::Members(membership.into()));
     machine
 }
@@ -172,6 +179,111 @@ fn compaction_and_age_free_the_long_history_unless_a_reader_holds_it() {
         drop(hold);
         apply(&mut machine, Payload::Noop);
         assert!(machine.history().bytes() <= MIB);
+    }
+}
+
+const SECRET: &[u8] = b"nobody may find this value later";
+
+fn compact(machine: &mut Machine, revision: Index) {
+    apply(machine, Payload::Command(Command::Compact { revision }.to_bytes().into()));
+    assert_eq!(machine.store().compact_revision(), revision);
+}
+
+fn has_secret(bytes: &[u8]) -> bool {
+    bytes.windows(SECRET.len()).any(|part| part == SECRET)
+}
+
+fn put_many(machine: &mut Machine, pairs: &[&[u8]]) -> Index {
+    let pairs = Blobs::to_bytes(pairs.iter().copied());
+    write(machine, WriteOp::PutMany { pairs: Blobs::new(&pairs).expect("pairs") })
+}
+
+/// Each way removes the values of `a` and `b` in one revision, whose changes fill several pages.
+#[test]
+fn a_snapshot_has_no_value_that_was_compacted_and_still_has_the_later_revisions() {
+    type Removal = fn(&mut Machine) -> Index;
+    let delete: Removal = |machine| {
+        let keys = Blobs::to_bytes([&b"a"[..], b"b"]);
+        write(machine, WriteOp::DeleteMany { keys: Blobs::new(&keys).expect("keys") })
+    };
+    let overwrite: Removal = |machine| put_many(machine, &[b"a", b"1", b"b", b"2"]);
+    let twice: Removal = |machine| put_many(machine, &[b"a", SECRET, b"a", b"1", b"b", b"2"]);
+    for (level, remove, keeps_events) in [
+        (LEVEL_8, delete, true),
+        (LEVEL_8, overwrite, true),
+        (LEVEL_8, twice, false),
+        (COLLECTIONS_LEVEL, delete, false),
+        (COLLECTIONS_LEVEL, overwrite, false),
+    ] {
+        let mut machine = at_level(level);
+        through_etcd(&mut machine, b"a", SECRET);
+        through_etcd(&mut machine, b"b", &SECRET.repeat(10_000));
+        let revision = remove(&mut machine);
+        through_etcd(&mut machine, b"a", b"later");
+        assert!(has_secret(&snapshot(&mut machine, usize::MAX)), "it is not compacted yet");
+        compact(&mut machine, revision);
+        let saved = snapshot(&mut machine, usize::MAX);
+        assert!(!has_secret(&saved), "level {level}");
+        let mut loaded = load(&saved, LIMITS);
+        let from = loaded.store().compact_revision();
+        assert_eq!(from, revision + u64::from(!keeps_events), "level {level}");
+        assert_eq!(events(loaded.store(), from), events(machine.store(), from));
+        assert!(!has_secret(&events(machine.store(), from).concat()));
+        let [before, after] = [&machine, &loaded].map(|it| keys_at(it.store(), revision, false));
+        assert_eq!(before, after);
+        let again = load(&snapshot(&mut loaded, usize::MAX), LIMITS);
+        assert_eq!(events(again.store(), from), events(machine.store(), from));
+    }
+}
+
+#[test]
+fn a_watch_does_not_continue_a_revision_whose_old_values_a_snapshot_has_taken_away() {
+    for has_applied_it in [false, true] {
+        let (mut leader, mut follower) = (at_level(LEVEL_8), at_level(LEVEL_8));
+        through_etcd(&mut leader, b"a", SECRET);
+        through_etcd(&mut follower, b"a", SECRET);
+        let revision = through_etcd(&mut leader, b"a", b"");
+        if has_applied_it {
+            through_etcd(&mut follower, b"a", b"");
+        }
+        compact(&mut leader, revision);
+        let mut installed = load(&snapshot(&mut leader, usize::MAX), LIMITS);
+        installed.free_slowly(follower);
+        let events = installed.store().events_at(super::ChangeId::first_of(revision));
+        let old_values =
+            events.map(|all| all.map(|(_, it)| it.before.is_some()).collect::<Vec<_>>());
+        assert_eq!(old_values.ok(), (!has_applied_it).then_some(vec![false]));
+    }
+}
+
+#[test]
+fn from_level_8_on_sessions_forget_the_values_that_a_compaction_gives_up() {
+    for level in [COLLECTIONS_LEVEL, LEVEL_8] {
+        let mut machine = at_level(level);
+        let take = |key| WriteOp::Remove { key, expected: None, get: true };
+        let ops = [WriteOp::Increment { key: b"count", delta: 1 }, take(b"a"), take(b"b")];
+        put_many(&mut machine, &[b"a", SECRET, b"b", b"later"]);
+        let commands = ops.map(|op| {
+            let session =
+                apply(&mut machine, Payload::Command(Command::OpenSession.to_bytes().into()));
+            Command::Write { request: Some(RequestId { session, sequence: 1 }), op }.to_bytes()
+        });
+        let send_all = |machine: &mut Machine| {
+            commands.clone().map(|command| {
+                let (index, payload) = (machine.applied() + 1, Payload::Command(command.into()));
+                machine
+                    .apply(&Entry { term: 1, index, payload })
+                    .expect("valid")
+                    .expect("a command")
+            })
+        };
+        let mut expected = send_all(&mut machine);
+        compact(&mut machine, expected[1].index);
+        if level == LEVEL_8 {
+            expected[1].outcome = Outcome::Refused(Refusal::AnswerForgotten);
+        }
+        assert_eq!(send_all(&mut machine), expected);
+        assert_eq!(has_secret(&snapshot(&mut machine, usize::MAX)), level < LEVEL_8);
     }
 }
 

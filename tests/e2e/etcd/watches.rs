@@ -1,7 +1,7 @@
 //! Watches and old revisions across snapshots and restarts, and observers of an election.
 
 use super::{JSON, begin_post, call, number, post, read_head};
-use crate::support::processes::{Cluster, STEADY, await_condition};
+use crate::support::processes::{Cluster, STEADY, await_condition, run};
 use raftkv::util::base64;
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
@@ -57,6 +57,37 @@ fn nodes_that_restart_or_are_sent_a_snapshot_serve_the_revisions_before_it() {
         let range = format!(r#"{{"key":"YQ==","range_end":"Yg==","revision":"{first}"}}"#);
         assert_eq!(number(&call(&cluster, node, "/v3/kv/range", &range), "mod_revision"), first);
     }
+}
+
+#[test]
+fn after_a_compaction_neither_a_backup_nor_a_new_watch_has_what_was_deleted() {
+    const SECRET: &str = "nobody may find this value later";
+    let mut cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    let file = cluster.data_dir(0).with_extension("backup");
+    let backup_has_secret = |cluster: &Cluster| {
+        let mut cltraft = std::process::Command::new(env!("CARGO_BIN_EXE_cltraft"));
+        cltraft.env_clear().args(["--servers", &cluster.address(0), "backup", "--force"]);
+        let (status, _, errors) = run(cltraft.arg(&file));
+        assert_eq!(status, Some(0), "{errors}");
+        String::from_utf8_lossy(&std::fs::read(&file).expect("a backup")).contains(SECRET)
+    };
+    put(&cluster, 0, SECRET);
+    let revision =
+        number(&call(&cluster, 0, "/v3/kv/deleterange", r#"{"key":"YQ=="}"#), "revision");
+    ["first", "second"].into_iter().for_each(|value| _ = put(&cluster, 0, value));
+    assert!(backup_has_secret(&cluster), "it is not compacted yet");
+    call(&cluster, 0, "/v3/kv/compaction", &format!(r#"{{"revision":{revision}}}"#));
+    assert!(!backup_has_secret(&cluster));
+    let wanted = format!(r#""key":"YQ==","start_revision":{revision},"prev_kv":true"#);
+    let wanted = format!(r#"{{"create_request":{{{wanted}}}}}"#);
+    let watched = |cluster: &Cluster| values(&mut stream(cluster, 0, "/v3/watch", &wanted), 3);
+    assert_eq!(watched(&cluster), ["first", "second", "first"]);
+    cluster.kill(0);
+    cluster.start_node(0);
+    cluster.await_leader();
+    assert!(!backup_has_secret(&cluster));
+    assert_eq!(watched(&cluster), ["first", "second", "first"]);
 }
 
 #[test]

@@ -106,7 +106,7 @@ impl EtcdClient {
         let watch = Watch {
             wanted: Wanted {
                 keys,
-                with_before: wanted.prev_kv,
+                before_from: wanted.prev_kv.then(|| store.old_values_from(next)),
                 no_puts: wanted.without_puts,
                 no_deletes: wanted.without_deletes,
             },

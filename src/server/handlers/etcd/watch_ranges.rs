@@ -2,6 +2,7 @@
 //! their number for each that it finds, so idle watches do not slow down writes.
 
 use crate::kv::etcd::Event;
+use crate::raft::Index;
 use std::cmp::Ordering;
 use std::ops::{Bound, ControlFlow};
 use std::rc::Rc;
@@ -69,12 +70,17 @@ impl WatchedKeys {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Wanted {
     pub keys: WatchedKeys,
-    pub with_before: bool,
+    /// Events from this revision on come with what they have replaced. `None`: none does.
+    pub before_from: Option<Index>,
     pub no_puts: bool,
     pub no_deletes: bool,
 }
 
 impl Wanted {
+    pub fn with_before(&self, event: &Event<'_>) -> bool {
+        self.before_from.is_some_and(|from| event.revision >= from)
+    }
+
     pub fn has(&self, event: &Event<'_>) -> bool {
         let is_filtered = if event.put.is_some() { self.no_puts } else { self.no_deletes };
         !is_filtered && self.keys.contain(event.key)
@@ -232,7 +238,7 @@ mod tests {
             let (mut map, mut model) = (RangeMap::default(), BTreeSet::new());
             for (start, end, with_before, key) in steps {
                 let keys = WatchedKeys::new(&start, &end);
-                let wanted = Wanted { keys, with_before, no_puts: false, no_deletes: false };
+                let wanted = Wanted { keys, before_from: with_before.then_some(0), no_puts: false, no_deletes: false };
                 prop_assert_eq!(map.get_mut(&wanted).is_some(), model.contains(&wanted));
                 if model.remove(&wanted) {
                     map.remove(&wanted);

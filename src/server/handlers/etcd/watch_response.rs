@@ -134,7 +134,8 @@ impl LongResponse {
             }
             *step.work = step.work.saturating_sub(LOOK_WORK);
             if self.wanted.has(&event) {
-                let length = step.encoded.get(id, &event, self.wanted.with_before, step.work).len();
+                let length =
+                    step.encoded.get(id, &event, self.wanted.with_before(&event), step.work).len();
                 if bytes > 0 && bytes + length > self.message_bytes_max {
                     return Ok(Stage::Measured(bytes, id));
                 }
@@ -167,7 +168,8 @@ impl LongResponse {
                 looks -= 1;
                 continue;
             }
-            let rest = &step.encoded.get(id, &event, self.wanted.with_before, step.work)[sent..];
+            let rest =
+                &step.encoded.get(id, &event, self.wanted.with_before(&event), step.work)[sent..];
             let length = rest.len().min(full - out.len());
             out.extend_from_slice(&rest[..length]);
             if length < rest.len() {

@@ -232,14 +232,14 @@ impl<'a> Gathered<'a> {
             if !wanted.has(event) {
                 return ControlFlow::Continue(());
             }
-            let bytes_max = event.bytes_max_with(wanted.with_before);
+            let bytes_max = event.bytes_max_with(wanted.with_before(event));
             let has_bytes = self.batches.get(wanted).map_or(0, |batch| batch.events.len());
             if has_bytes + bytes_max > MERGED_EVENTS_BYTES_MAX {
                 return ControlFlow::Break(());
             }
-            let bytes = &mut encoded[usize::from(wanted.with_before)];
+            let bytes = &mut encoded[usize::from(wanted.with_before(event))];
             if bytes.is_empty() {
-                encode_event(event, wanted.with_before, bytes);
+                encode_event(event, wanted.with_before(event), bytes);
             }
             self.spend(bytes.len())?;
             // Many watches do not make a revision large, but they end the gathering sooner.

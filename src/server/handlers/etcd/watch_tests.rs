@@ -156,7 +156,7 @@ impl Bench {
 
     fn watch(&mut self, (number, id): (u32, i64), keys: WatchedKeys, next: Index, fragments: bool) {
         let mut watch = Watch::waking(keys, next, Instant::now());
-        (watch.wanted.with_before, watch.takes_fragments) = (true, fragments);
+        (watch.wanted.before_from, watch.takes_fragments) = (Some(0), fragments);
         let place: WatchPlace = (call(number).0, 1, id);
         self.watches.insert(place, watch, self.machine.store());
     }

@@ -53,7 +53,7 @@ pub struct Watch {
 impl Watch {
     /// Wakes a call that waits in the node.
     pub fn waking(keys: WatchedKeys, next: Index, now: Instant) -> Self {
-        let wanted = Wanted { keys, with_before: false, no_puts: false, no_deletes: false };
+        let wanted = Wanted { keys, before_from: None, no_puts: false, no_deletes: false };
         Watch {
             wanted,
             next,
