@@ -2,8 +2,9 @@
 //! goes on.
 
 use super::packed::{pack, unpack};
-use super::{ALL, RELEASES, Release, Version, etcd_call};
+use super::{ALL, COLLECTIONS_LEVEL, RELEASES, Release, Version, etcd_call};
 use crate::support::processes::{Cluster, STEADY, run};
+use crate::support::redis_data::{KEYS, contents, succeed, write_all_types};
 use crate::support::resp::Resp;
 use raftkv::kv::USERS_LEVEL;
 use std::fs;
@@ -103,6 +104,40 @@ fn check_level_4(release: Release, cluster: &Cluster, node: usize) {
     }
 }
 
+/// The keys of level 7 begin with these words: those in the snapshot and the backup, those that the log
+/// has as the records of a restore, and those that it has as commands.
+const SAVED: &str = "7-saved-";
+const LOADED: &str = "7-loaded-";
+const LOGGED: &str = "7-logged-";
+/// Too many for the small layouts.
+const ELEMENTS: usize = 130;
+
+/// Writes all types in several databases, and then keys of database 7 through a transaction, a script, a
+/// blocking command and a move.
+fn write_level_7(cluster: &Cluster, prefix: &str) {
+    let mut client = Resp::connect(cluster, 0);
+    write_all_types(&mut client, prefix, ELEMENTS, true);
+    let lines = "SELECT 7; WATCH @queue; MULTI; RPUSH @queue a b c; INCR @count; EXEC; \
+        EVAL return(redis.call('hset',KEYS[1],'f','v')) 1 @scripted; BLMOVE @queue @taken LEFT LEFT 0; \
+        SELECT 8; SADD @moved a; MOVE @moved 7";
+    lines.split("; ").for_each(|line| drop(succeed(&mut client, &line.replace('@', prefix))));
+}
+
+/// Compares with a new cluster of this version that has got the same commands.
+fn check_level_7(release: Release, cluster: &Cluster, prefixes: &[&str]) {
+    if release.level < COLLECTIONS_LEVEL {
+        return;
+    }
+    let fresh = Cluster::start(1, &STEADY);
+    fresh.await_leader();
+    prefixes.iter().for_each(|prefix| write_level_7(&fresh, prefix));
+    let expected = contents(&mut Resp::connect(&fresh, 0), true);
+    assert_eq!(expected.len(), prefixes.len() * (KEYS + 5));
+    let mut found = contents(&mut Resp::connect(cluster, 0), true);
+    found.retain(|line| line.split(' ').nth(1).is_some_and(|key| key.starts_with("7-")));
+    assert_eq!(found, expected);
+}
+
 fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
     let mut cluster = opened(release, "stopped");
     for node in ALL {
@@ -115,6 +150,7 @@ fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
         assert!(info["raft_snapshot_index"] != "0", "it has read a snapshot");
         check_level_4(release, &cluster, node);
     }
+    check_level_7(release, &cluster, &[SAVED, LOADED, LOGGED]);
     let mut client = Resp::connect(&cluster, 0);
     let session = client.ask("GET session");
     // It was carried out by the previous release.
@@ -137,6 +173,7 @@ fn a_killed_cluster_of_the_previous_release_has_all_that_was_answered(release: R
     let mut client = Resp::connect(&cluster, 0);
     check_contents(&mut client);
     check_level_4(release, &cluster, 0);
+    check_level_7(release, &cluster, &[SAVED, LOADED, LOGGED]);
     let hits: usize = client.ask("GET hits").parse().expect("a number");
     assert!(hits >= ANSWERED, "{hits}");
     assert_eq!(client.ask("INCR hits"), format!(":{}", hits + 1));
@@ -152,6 +189,7 @@ fn a_backup_of_the_previous_release_is_restored(release: Release) {
         assert_eq!(status, Some(0), "{words:?}: {errors}");
     }
     check_contents(&mut Resp::connect(&cluster, 0));
+    check_level_7(release, &cluster, &[SAVED]);
     if release.level >= USERS_LEVEL {
         check_user_and_keys(&cluster, 0, IN_SNAPSHOT);
     }
@@ -184,6 +222,9 @@ fn write_fixtures(release: Release) {
         (&format!("SESSION {session} 1 INCR counter"), ":42"),
     ]);
     write_level_4(release, &cluster, IN_SNAPSHOT);
+    if release.level >= COLLECTIONS_LEVEL {
+        write_level_7(&cluster, SAVED);
+    }
     // Each leader takes a snapshot for its backup.
     let backup = kept(release, "all.backup");
     let backup = backup.to_str().expect("text");
@@ -197,6 +238,10 @@ fn write_fixtures(release: Release) {
     let leader = cluster.await_leader();
     Resp::connect(&cluster, leader).expect(&[("SET added later", "+OK")]);
     write_level_4(release, &cluster, IN_LOG);
+    if release.level >= COLLECTIONS_LEVEL {
+        merge_level_7(release, &cluster);
+        write_level_7(&cluster, LOGGED);
+    }
     cluster.await_same_applied();
     ALL.iter().for_each(|node| assert!(cluster.terminate(*node).success()));
     keep(release, &cluster, "stopped");
@@ -208,6 +253,22 @@ fn write_fixtures(release: Release) {
     (1..=ANSWERED).for_each(|hits| assert_eq!(client.hear(), format!(":{hits}")));
     ALL.iter().for_each(|node| cluster.kill(*node));
     keep(release, &cluster, "killed");
+}
+
+/// Restores the backup of another cluster of the release into this one.
+fn merge_level_7(release: Release, cluster: &Cluster) {
+    let (released, mut source) = (Version::Released(release), Cluster::stopped(1, &STEADY));
+    released.start(&mut source, 0);
+    source.await_leader();
+    write_level_7(&source, LOADED);
+    let file = source.data_dir(0).with_extension("backup");
+    let file = file.to_str().expect("text");
+    for (cluster, words) in
+        [(&source, &["backup", file][..]), (cluster, &["restore", "--merge", file])]
+    {
+        let (status, _, errors) = run(&mut released.cltraft(cluster, words));
+        assert_eq!(status, Some(0), "{words:?}: {errors}");
+    }
 }
 
 fn keep(release: Release, cluster: &Cluster, state: &str) {

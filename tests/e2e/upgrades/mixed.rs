@@ -1,9 +1,13 @@
 //! Clusters whose nodes are of a release and of this version, with real processes. Writers and
 //! `cltraft verify` work meanwhile, so a lost or doubled write shows.
 
-use super::{ALL, RELEASE_3D80ABB, RELEASE_5B691A0, RELEASE_CC96E85, Release, Version, etcd_call};
+use super::{
+    ALL, COLLECTIONS_LEVEL, RELEASE_3D80ABB, RELEASE_5B691A0, RELEASE_A6C336AD, RELEASE_CC96E85,
+    Release, Version, etcd_call,
+};
 use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::{Cluster, await_condition, run, wait_for_exit};
+use crate::support::redis_data::{contents, succeed, write_all_types};
 use crate::support::resp::Resp;
 use raftkv::kv::{FIRST_LEVEL, LARGE_LEVEL, MemberRequest, USERS_LEVEL};
 use raftkv::protocol::binary::hello::VERSION_MAX;
@@ -347,6 +351,62 @@ fn collections_come_after_the_upgrade_and_go_before_the_way_back() {
     agree(mixed.cluster, LARGE_LEVEL);
     ALL.iter().for_each(|node| mixed.replace(*node, released));
     Resp::connect(mixed.cluster, 0).expect(&[("INCR count", ":4"), ("KEYS *", "[count]")]);
+    check_logs(mixed.cluster);
+}
+
+fn await_same_digest(cluster: &Cluster) {
+    cluster.await_same_applied();
+    let digests = ALL.map(|node| cluster.info(node).expect("it answers")["digest"].clone());
+    assert!(digests.iter().all(|digest| *digest == digests[0]), "{digests:?}");
+}
+
+/// Uses what has other results from level 8 on: writes to keys and fields that are due, watched keys
+/// that end as they began, and consumers that find nothing.
+fn use_collections(cluster: &Cluster, node: usize, prefix: &str) {
+    let mut client = Resp::connect(cluster, node);
+    write_all_types(&mut client, prefix, 200, true);
+    let lines = "RPUSH @due a; PEXPIRE @due 1; RPUSH @due b; HSET @fields f 1 g 2; \
+        HPEXPIRE @fields 1 FIELDS 1 f; HINCRBY @fields f 1; WATCH @queue @empty-stream; RPUSH @queue a; \
+        LPOP @queue; XREADGROUP GROUP idle ann STREAMS @empty-stream >; MULTI; RPUSH @list z; EXEC; \
+        DEL @due @fields";
+    lines.split("; ").for_each(|line| drop(succeed(&mut client, &line.replace('@', prefix))));
+}
+
+#[test]
+#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+fn collections_work_beside_release_0_3_0_and_level_8_waits_for_its_last_member() {
+    let released = Version::Released(RELEASE_A6C336AD);
+    let mut cluster = started(released);
+    let mut mixed = Mixed { cluster: &mut cluster, versions: [released; 4] };
+    [0, 1].into_iter().for_each(|node| mixed.replace(node, Version::Current));
+    for (leader, other, why) in [(0, 2, "raft-2 has an older version"), (2, 0, "are the levels")] {
+        let to = Some(format!("raft-{leader}"));
+        mixed.cluster.client().member(MemberRequest::Transfer { to }).expect("it can lead");
+        assert_eq!(mixed.cluster.await_leader_among(&ALL), leader);
+        ALL.iter()
+            .for_each(|node| use_collections(mixed.cluster, *node, &format!("{leader}{node}-")));
+        let refused = Resp::connect(mixed.cluster, leader).ask("RAFT LEVEL 8");
+        assert!(refused.contains(why) && refused.ends_with("nothing was done"), "{refused}");
+        await_same_digest(mixed.cluster);
+        // The node of the other version gets the leader's snapshot.
+        mixed.cluster.kill(other);
+        mixed.cluster.wipe(other);
+        mixed.start_node(other);
+        mixed.cluster.await_voters(&ALL);
+        await_same_digest(mixed.cluster);
+        assert_ne!(mixed.cluster.info(other).expect("it answers")["raft_snapshot_index"], "0");
+    }
+    mixed.replace(2, Version::Current);
+    ALL.iter().for_each(|node| await_field(mixed.cluster, *node, "feature_level_held_back_by", ""));
+    ALL.iter().for_each(|node| await_field(mixed.cluster, *node, "feature_level", "7"));
+    agree(mixed.cluster, 8);
+    use_collections(mixed.cluster, 0, "at-8-");
+    let expected = contents(&mut Resp::connect(mixed.cluster, 0), true);
+
+    agree(mixed.cluster, COLLECTIONS_LEVEL);
+    ALL.iter().for_each(|node| mixed.replace(*node, released));
+    assert_eq!(contents(&mut Resp::connect(mixed.cluster, 0), true), expected);
+    mixed.cluster.await_same_applied();
     check_logs(mixed.cluster);
 }
 

@@ -10,6 +10,7 @@ macro_rules! for_each_release {
         for_each_release!(@in release_cc96e85, RELEASE_CC96E85, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_3d80abb, RELEASE_3D80ABB, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_5b691a0, RELEASE_5B691A0, $($(#[$attribute])* $test),*);
+        for_each_release!(@in release_a6c336ad, RELEASE_A6C336AD, $($(#[$attribute])* $test),*);
     };
     (@in $module:ident, $release:ident, $($(#[$attribute:meta])* $test:ident),*) => {
         mod $module {
@@ -39,6 +40,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 const ALL: [usize; 3] = [0, 1, 2];
+/// The library does not export this level.
+const COLLECTIONS_LEVEL: FeatureLevel = 7;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Release {
@@ -50,7 +53,9 @@ struct Release {
 const RELEASE_CC96E85: Release = Release { commit: "cc96e85", level: FIRST_LEVEL };
 const RELEASE_3D80ABB: Release = Release { commit: "3d80abb", level: USERS_LEVEL };
 const RELEASE_5B691A0: Release = Release { commit: "5b691a0", level: LARGE_LEVEL };
-const RELEASES: [Release; 3] = [RELEASE_CC96E85, RELEASE_3D80ABB, RELEASE_5B691A0];
+const RELEASE_A6C336AD: Release = Release { commit: "a6c336ad", level: COLLECTIONS_LEVEL };
+const RELEASES: [Release; 4] =
+    [RELEASE_CC96E85, RELEASE_3D80ABB, RELEASE_5B691A0, RELEASE_A6C336AD];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Version {

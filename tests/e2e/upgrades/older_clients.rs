@@ -1,6 +1,6 @@
 //! The `cltraft` of a release against a new cluster of this version.
 
-use super::{RELEASE_3D80ABB, RELEASE_CC96E85, Release, Version, etcd_call};
+use super::{COLLECTIONS_LEVEL, RELEASE_3D80ABB, RELEASE_CC96E85, Release, Version, etcd_call};
 use crate::support::processes::{Cluster, STEADY, run};
 use crate::support::resp::Resp;
 
@@ -42,7 +42,12 @@ fn its_backup_works_until_the_state_has_something_newer(release: Release) {
     let mut client = Resp::connect(&cluster, 0);
     for (db, write) in [("SELECT 0", "RPUSH new 1"), ("SELECT 1", "INCR new")] {
         client.expect(&[(db, "+OK"), (write, ":1")]);
-        is_refused();
+        if release.level < COLLECTIONS_LEVEL {
+            is_refused();
+        } else {
+            succeeds(older, &cluster, &["backup", "--force", file]);
+            assert!(succeeds(older, &started(), &["restore", file]).ends_with("the same\n"));
+        }
         client.expect(&[("DEL new", ":1")]);
         succeeds(older, &cluster, &["backup", "--force", file]);
     }

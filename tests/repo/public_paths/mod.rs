@@ -4,3 +4,5 @@
 mod release_3d80abb;
 #[path = "5b691a0.rs"]
 mod release_5b691a0;
+#[path = "a6c336ad.rs"]
+mod release_a6c336ad;

@@ -5,6 +5,8 @@
 mod release_3d80abb;
 #[path = "5b691a0.rs"]
 mod release_5b691a0;
+#[path = "a6c336ad.rs"]
+mod release_a6c336ad;
 #[path = "cc96e85.rs"]
 mod release_cc96e85;
 
@@ -26,4 +28,10 @@ fn a_program_for_3d80abb_works() {
 fn a_program_for_5b691a0_works() {
     let cluster = Cluster::start(1, &[]);
     release_5b691a0::run(&cluster.address(cluster.await_leader()));
+}
+
+#[test]
+fn a_program_for_a6c336ad_works() {
+    let cluster = Cluster::start(1, &[]);
+    release_a6c336ad::run(&cluster.address(cluster.await_leader()));
 }
