@@ -225,6 +225,7 @@ fn a_new_cluster_has_the_newest_level_that_all_founders_understand() {
     for (versions, level) in [
         ([NEWEST_LEVEL, NEWEST_LEVEL], NEWEST_LEVEL),
         ([NEWEST_LEVEL + 1, NEWEST_LEVEL], NEWEST_LEVEL),
+        ([NEWEST_LEVEL, 7], 7),
         ([NEWEST_LEVEL, 5], 4),
         ([NEWEST_LEVEL, 3], 3),
         ([FIRST_LEVEL, NEWEST_LEVEL], 0),

@@ -19,6 +19,7 @@ fn members_with_an_older_version_are_named_with_the_level_that_they_allow() {
     let (two, three) = ("node-2", "node-3");
     for (versions, highest, names) in [
         ([NEWEST, NEWEST], NEWEST, vec![]),
+        ([NEWEST, 7], 7, vec![three]),
         ([NEWEST, 5], 4, vec![three]),
         ([NEWEST, 3], 3, vec![three]),
         ([3, FIRST_LEVEL], FIRST_LEVEL, vec![two, three]),
@@ -33,7 +34,7 @@ fn members_with_an_older_version_are_named_with_the_level_that_they_allow() {
 #[test]
 fn an_operator_sets_the_level_and_the_first_one_is_written_as_none() {
     let mut node = leader_of([NEWEST_LEVEL; 2]);
-    for (level, written) in [(6, 6), (4, 4), (3, 3), (2, 0)] {
+    for (level, written) in [(8, 8), (7, 7), (6, 6), (4, 4), (3, 3), (2, 0)] {
         ask(&mut node, 7, Request::Member(MemberRequest::Level { level }));
         let last = node.raft().log().last().index;
         tick(&mut node, &[node_of(2)]);
