@@ -9,6 +9,7 @@ mod leases;
 mod limits;
 mod machine;
 mod model;
+mod pinned;
 mod reads;
 mod roles;
 mod scratch;
