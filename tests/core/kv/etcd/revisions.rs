@@ -141,7 +141,8 @@ fn pair_of(pair: KeyValue<'_>) -> Pair {
 }
 
 /// The events lead from each state to the next, and each says what it replaced.
-fn compare_events(machine: &Machine, states: &BTreeMap<Index, State>) {
+/// As in etcd, the events of the compacted revision do not show what they have replaced.
+fn compare_events(machine: &Machine, states: &BTreeMap<Index, State>, compacted: Index) {
     let store = machine.store();
     let first = store.compact_revision();
     let mut state = states.range(..first).next_back().map(|(_, state)| state.clone());
@@ -150,7 +151,8 @@ fn compare_events(machine: &Machine, states: &BTreeMap<Index, State>) {
     assert!(events.is_sorted_by_key(|event| event.revision));
     for (revision, expected) in states.range(first..) {
         for event in events.iter().filter(|event| event.revision == *revision) {
-            assert_eq!(state.get(event.key).cloned(), event.before.map(pair_of), "{event:?}");
+            let before = state.get(event.key).filter(|_| *revision != compacted);
+            assert_eq!(before.cloned(), event.before.map(pair_of), "{event:?}");
             match event.put {
                 Some(put) => drop(state.insert(event.key.to_vec(), pair_of(put))),
                 None => drop(state.remove(event.key)),
@@ -196,6 +198,7 @@ proptest! {
         }
         machine.limit_history(history_bytes);
         let mut states = BTreeMap::from([(machine.store().revision(), State::new())]);
+        let mut compacted = 0;
         for step in &steps {
             match step {
                 Step::Redis(op) => drop(write(&mut machine, op.as_write())),
@@ -207,7 +210,9 @@ proptest! {
                 }
                 Step::Compact(ago) => {
                     let revision = machine.store().revision().saturating_sub(*ago);
-                    let _ = compact(&mut machine, revision);
+                    if compact(&mut machine, revision).is_ok() {
+                        compacted = revision;
+                    }
                 }
                 Step::Reload => machine = reloaded(&mut machine),
             }
@@ -216,7 +221,7 @@ proptest! {
             prop_assert!(revision > *newest.0 || now == *newest.1, "{:?} is no revision", step);
             states.insert(revision, now);
         }
-        compare_events(&machine, &states);
+        compare_events(&machine, &states, compacted);
         asked.iter().for_each(|asked| compare_reads(&machine, &states, asked));
     }
 }
