@@ -20,14 +20,16 @@ use std::rc::Rc;
 
 /// The most keys that the leader removes by name for one request. For more, it sweeps.
 const NAMED_REMOVALS_MAX: usize = READ_KEYS_MAX;
-/// The most bytes of names with which a follower asks for their removal. So many fit into a frame between
-/// nodes, however low their limits are.
+/// The most bytes of names with which a follower asks for their removal. So many fit into a frame
+/// between nodes, however low their limits are.
 const ASKED_NAMES_BYTES_MAX: usize = 64 * 1024;
 
-/// What a leader knows about the entries in its log that are not applied yet. It is empty at other nodes.
+/// What a leader knows about the entries in its log that are not applied yet. It is empty at other
+/// nodes.
 #[derive(Debug, Default)]
 pub(super) struct Expirations {
-    /// Entries with the earliest expiry time that each may set. Both rise, so the first has the earliest.
+    /// Entries with the earliest expiry time that each may set. Both rise, so the first has the
+    /// earliest.
     upcoming: VecDeque<(Index, u64)>,
     /// The latest stamp. The wall clock may have stepped back since.
     stamp_ms: u64,

@@ -36,7 +36,8 @@ pub(in crate::node) struct Checked {
     id: Option<RequestId>,
     needs: Needs,
     growth_bytes: usize,
-    /// At the leader, for a write that has a stamp or loads keys: the earliest expiry time that it may set.
+    /// At the leader, for a write that has a stamp or loads keys: the earliest expiry time that it may
+    /// set.
     earliest_expiry_ms: Option<u64>,
 }
 

@@ -25,8 +25,10 @@ const STRING: &[&str] = &["SET k 41 PXAT AT!"];
 const LIST: &[&str] = &["RPUSH k old", "PEXPIREAT k AT!"];
 const FIELD: &[&str] = &["HSET k f 41 g 1", "HPEXPIREAT k AT! FIELDS 1 f"];
 
-/// What expires, and then commands with their replies.
-const CASES: &[(&[&str], &[(&str, &str)])] = &[
+/// The commands that make something expire, and then commands with their replies.
+type Case = (&'static [&'static str], &'static [(&'static str, &'static str)]);
+
+const CASES: &[Case] = &[
     (STRING, &[("GET k", "(nil2)")]),
     (STRING, &[("MGET other k", "[(nil2) (nil2)]")]),
     (STRING, &[("TTL k", ":-2")]),

@@ -7,8 +7,8 @@
 //! An entry may still do nothing, for instance because its session has expired. So a script watches the
 //! keys that it took from unapplied entries, and runs again if they have turned out differently.
 //!
-//! A script that has met a due key has no effect. It runs again after the removal of that key, at the time
-//! of the removal, so that no further key becomes due meanwhile.
+//! A script that has met a due key has no effect. It runs again after the removal of that key, at the
+//! time of the removal, so that no further key becomes due meanwhile.
 //!
 //! The scripts of one connection may be pipelined. One that a later one has overtaken fails as not done
 //! instead of running again.
