@@ -86,11 +86,14 @@ impl Sessions {
         };
     }
 
-    /// Forgets the outcomes up to this log index that may contain values. A compaction gives those up,
-    /// and no later backup may have them.
+    /// Forgets the outcomes up to this log index that have the old value of a string. A compaction gives
+    /// those up, and no later backup may have them. The replies of commands and transactions stay: they
+    /// may hold the only copy of a popped job.
     pub(super) fn forget_values(&mut self, upto: Index) {
         let all = self.by_id.values_mut().filter_map(|session| session.executed.as_mut());
-        for executed in all.filter(|it| it.index <= upto && it.outcome.value_bytes() > 0) {
+        let has_old_value =
+            |it: &Executed| matches!(it.outcome, Outcome::Changed { old: Some(_), .. });
+        for executed in all.filter(|it| it.index <= upto && has_old_value(it)) {
             executed.outcome = Outcome::Refused(Refusal::AnswerForgotten);
         }
     }
