@@ -3,7 +3,7 @@
 use super::Exit;
 use super::command_line::tls::CertsPlan;
 use super::commands::Trouble;
-use crate::util::text_file::plain_string;
+use crate::net::tls::tidy_pem;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
@@ -52,8 +52,13 @@ fn open_ca(folder: &Path, out: &mut dyn Write) -> Result<Issuer<'static, KeyPair
     let path = folder.join("ca-key.pem");
     let wrong = |error: &rcgen::Error| Trouble::Input(format!("{}: {error}", path.display()));
     let params = ca_params();
-    match fs::read(&path).map(|bytes| plain_string(&bytes)) {
-        Ok(key) => Ok(Issuer::new(params, KeyPair::from_pem(&key).map_err(|error| wrong(&error))?)),
+    match fs::read(&path).map(|bytes| KeyPair::from_pem(&tidy_pem(&bytes))) {
+        Ok(Ok(key)) => Ok(Issuer::new(params, key)),
+        // The parser's error may quote the key.
+        Ok(Err(_)) => Err(Trouble::Input(format!(
+            "{}: it is damaged, or no unencrypted key in PEM (-----BEGIN PRIVATE KEY-----)",
+            path.display()
+        ))),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             if folder.join("ca.pem").exists() {
                 return Err(Trouble::Input(format!(

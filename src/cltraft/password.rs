@@ -5,23 +5,31 @@ use super::command_line::backups::FileName;
 use super::command_line::users::NewPassword;
 use crate::kv::hex;
 use crate::protocol::acl::PASSWORD_CHARS_MIN;
-use crate::util::text_file::plain_string;
+use crate::util::text_file::{is_comment, plain_string};
 use crate::util::watched_files::read_file;
 use ring::rand::{SecureRandom, SystemRandom};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::path::Path;
 
-/// The longest line of standard input that is a password.
+/// The most bytes of standard input up to the end of a password.
 const PASSWORD_BYTES_MAX: u64 = 4 * 1024;
 
-/// The first line that is not empty. The error begins with the path.
+/// The first line that is neither empty nor a comment. An existing password may look like a comment, so
+/// that counts if there is nothing else. The error begins with the path.
 pub fn from_file(path: &Path) -> Result<String, String> {
-    first_line(&read_file(path)?).ok_or_else(|| format!("{}: it is empty", path.display()))
+    let bytes = read_file(path)?;
+    let password = password_in(&bytes).or_else(|| first_line(&bytes, |_| true));
+    password.ok_or_else(|| format!("{}: it is empty", path.display()))
 }
 
-fn first_line(bytes: &[u8]) -> Option<String> {
-    plain_string(bytes).lines().map(str::trim).find(|line| !line.is_empty()).map(str::to_owned)
+fn password_in(bytes: &[u8]) -> Option<String> {
+    first_line(bytes, |line| !is_comment(line))
+}
+
+fn first_line(bytes: &[u8], is_wanted: fn(&str) -> bool) -> Option<String> {
+    let text = plain_string(bytes);
+    text.lines().map(str::trim).find(|line| !line.is_empty() && is_wanted(line)).map(str::to_owned)
 }
 
 /// 256 random bits, in hexadecimal.
@@ -37,10 +45,12 @@ pub fn new(source: &NewPassword, user: &str) -> Result<Option<String>, String> {
         NewPassword::None => return Ok(None),
         NewPassword::Generate => generate(),
         NewPassword::File(FileName::Path(path)) => {
-            from_file(path).map_err(|error| format!("--new-password-file {error}"))?
+            let missing = || format!("{}: it is empty, or has only comments", path.display());
+            let password = read_file(path).and_then(|it| password_in(&it).ok_or_else(missing));
+            password.map_err(|error| format!("--new-password-file {error}"))?
         }
         _ if io::stdin().is_terminal() => from_terminal(user)?,
-        NewPassword::Ask | NewPassword::File(FileName::Standard) => from_stdin()?,
+        NewPassword::Ask | NewPassword::File(FileName::Standard) => from_pipe(io::stdin().lock())?,
     };
     if password.len() < PASSWORD_CHARS_MIN {
         return Err(format!(
@@ -50,15 +60,33 @@ pub fn new(source: &NewPassword, user: &str) -> Result<Option<String>, String> {
     Ok(Some(password))
 }
 
-fn from_stdin() -> Result<String, String> {
-    let mut line = Vec::new();
-    let read = io::stdin().lock().take(PASSWORD_BYTES_MAX + 1).read_until(b'\n', &mut line);
-    read.map_err(|error| format!("cannot read standard input: {error}"))?;
-    if line.len() as u64 > PASSWORD_BYTES_MAX && !line.ends_with(b"\n") {
+const NONE_IN_STDIN: &str =
+    "standard input has no password; see --new-password-file and --generate-password";
+
+/// Reads no further than the password's line, because the other end may stay open.
+fn from_pipe(mut input: impl BufRead) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    while read_line(&mut input, &mut bytes)? {
+        if let Some(password) = password_in(&bytes) {
+            return Ok(password);
+        }
+    }
+    Err(NONE_IN_STDIN.to_owned())
+}
+
+/// Appends a line to `bytes`. Returns whether there was one.
+fn read_line(input: &mut impl BufRead, bytes: &mut Vec<u8>) -> Result<bool, String> {
+    let failed = |error| format!("cannot read standard input: {error}");
+    let left = (PASSWORD_BYTES_MAX + 1).saturating_sub(bytes.len() as u64);
+    let read = input.take(left).read_until(b'\n', bytes).map_err(failed)?;
+    if bytes.len() as u64 > PASSWORD_BYTES_MAX && !bytes.ends_with(b"\n") {
         return Err(format!("a password has at most {PASSWORD_BYTES_MAX} bytes"));
     }
-    let missing = "standard input has no password; see --new-password-file and --generate-password";
-    first_line(&line).ok_or_else(|| missing.to_owned())
+    // In UTF-16, as PowerShell writes it, one more byte belongs to the end of the line.
+    if bytes.len() % 2 == 1 && bytes.contains(&0) {
+        input.take(1).read_to_end(bytes).map_err(failed)?;
+    }
+    Ok(read > 0)
 }
 
 /// Asks twice, without echo.
@@ -72,11 +100,32 @@ fn from_terminal(user: &str) -> Result<String, String> {
     let ask = |prompt: &str| {
         // Without a prompt, the password can still be typed.
         let _ = io::stderr().write_all(prompt.as_bytes());
-        from_stdin()
+        let mut line = Vec::new();
+        read_line(&mut io::stdin().lock(), &mut line)?;
+        first_line(&line, |_| true).ok_or_else(|| NONE_IN_STDIN.to_owned())
     };
     let typed = ask(&format!("New password of {user}: "))
         .and_then(|first| Ok((first, ask("Type it again: ")?)));
     tcsetattr(io::stdin(), OptionalActions::Now, &modes).map_err(failed)?;
     let (first, second) = typed?;
     if first == second { Ok(first) } else { Err("the two passwords differ".to_owned()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_comment_never_becomes_a_password() {
+        let comment = "# The password of the administrator";
+        for password in ["0123456789abcdef0123456789", "#1$generated-with-symbols!"] {
+            let text = format!("\u{feff}{comment}\r\n\r\n  {password}\r\nuser: admin\r\n");
+            let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            for bytes in [text.as_bytes(), &utf16] {
+                assert_eq!(password_in(bytes).as_deref(), Some(password));
+                assert_eq!(from_pipe(bytes).as_deref(), Ok(password));
+            }
+        }
+        assert_eq!(from_pipe(comment.as_bytes()), Err(NONE_IN_STDIN.to_owned()));
+    }
 }

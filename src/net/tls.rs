@@ -12,6 +12,7 @@ mod pem_files;
 
 pub use credentials::{Pem, TlsCredentials};
 pub(crate) use expiry::ChainEnd;
+pub(crate) use pem_files::tidy_pem;
 
 use super::buffer::{Flushed, Outbox};
 use super::connection::Connection;

@@ -23,6 +23,13 @@ pub(crate) fn plain_string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&plain_text(bytes)).into_owned()
 }
 
+/// Whether a trimmed line of a file with a secret is clearly a comment: a comment sign, and then words
+/// or a ruler. A generated secret may begin with such a sign too, but it has no spaces.
+pub(crate) fn is_comment(line: &str) -> bool {
+    let has_sign = ["#", ";", "//"].iter().any(|sign| line.starts_with(sign));
+    has_sign && (line.contains(char::is_whitespace) || !line.contains(char::is_alphanumeric))
+}
+
 /// PowerShell's `>` writes UTF-16 with a mark. Without one, ASCII in UTF-16 shows by its zero bytes.
 fn from_utf16(bytes: &[u8]) -> Option<String> {
     let (pairs, []) = bytes.as_chunks::<2>() else { return None };

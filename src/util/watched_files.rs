@@ -55,5 +55,17 @@ fn read_all(paths: &[PathBuf]) -> Result<Vec<Vec<u8>>, String> {
 pub fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
-    read.map(|_| bytes).map_err(|error| format!("{}: {error}", path.display()))
+    read.map(|_| bytes).map_err(|error| format!("{}: {error}", shown_path(path)))
+}
+
+/// A variable such as `RAFTKV_TLS_KEY` is easily given a file's content instead of its path.
+fn shown_path(path: &Path) -> String {
+    /// `-----BEGIN` in base64, as a Secret of Kubernetes shows it.
+    const ENCODED_PEM: &str = "LS0tLS1CRUdJT";
+    /// As long as the shortest secret of a cluster.
+    const SECRET_CHARS: usize = 32;
+    let text = path.to_string_lossy();
+    let is_content = ["\n", "-----BEGIN", ENCODED_PEM].iter().any(|sign| text.contains(sign))
+        || (text.len() >= SECRET_CHARS && text.chars().all(|c| c.is_ascii_alphanumeric()));
+    if is_content { "(not shown: it looks like a secret, not a path)".into() } else { text.into() }
 }

@@ -1,11 +1,17 @@
 //! Certificates and keys in PEM files, and what is wrong with those that cannot be used.
+//!
+//! Any of these files may hold a private key, if only by mistake. So no error quotes a file, and none
+//! passes on the text of a parser's error, which would.
 
 use super::der::SEQUENCE;
+use crate::util::base64;
 use crate::util::text_file::plain_string;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
+/// Around the words of PEM's markers.
+const DASHES: &str = "-----";
 const USABLE_KEYS: &str = "use ECDSA with P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits";
 const ENCRYPTED: &str = "it is encrypted with a passphrase: decrypt it with 'openssl pkey'";
 
@@ -40,10 +46,16 @@ pub(super) fn certificates(
     what: &str,
     file: &[u8],
 ) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(tidy(file).as_bytes()).collect();
+    let text = tidy_pem(file);
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let found =
         found.and_then(|it| if it.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(it) });
-    found.map_err(|error| format!("{what}: {}", pem_error(&error, file)))
+    found.map_err(|error| match error {
+        pem::Error::NoItemsFound if text.contains("PRIVATE KEY-----") => {
+            format!("{what}: it is a private key, and a certificate is needed")
+        }
+        error => format!("{what}: {}", pem_error(&error, file)),
+    })
 }
 
 /// A key that the provider can sign with.
@@ -51,7 +63,7 @@ pub(super) fn key(
     file: &[u8],
     provider: &CryptoProvider,
 ) -> Result<PrivateKeyDer<'static>, String> {
-    let text = tidy(file);
+    let text = tidy_pem(file);
     let key =
         PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| {
             match OTHER_KEY_FILES.iter().find(|(sign, _)| text.contains(sign)) {
@@ -74,20 +86,39 @@ pub(super) fn key(
     })
 }
 
-/// Text that was pasted may be indented. A file without a final newline, followed by another, has two
-/// markers on one line.
-fn tidy(file: &[u8]) -> String {
-    let text = plain_string(file).replace("----------BEGIN", "-----\n-----BEGIN");
-    text.lines().flat_map(|line| [line.trim(), "\n"]).collect()
+/// Undoes what happens to PEM on its way through variables, JSON, YAML and Kubernetes's Secrets:
+/// indentation, quotes, base64, and line ends that became `\n` or spaces.
+pub(crate) fn tidy_pem(file: &[u8]) -> String {
+    let is_padding = |c: char| c.is_whitespace() || c == '"' || c == '\'';
+    let text = plain_string(file);
+    let decoded = base64::decode(text.replace(is_padding, "").as_bytes());
+    // PEM itself may pass for base64, whose alphabet for URLs has the dash.
+    let text = decoded.map(|it| plain_string(&it)).filter(|it| it.contains(DASHES)).unwrap_or(text);
+    let text = text.replace("\\r\\n", "\n").replace("\\n", "\n");
+    let mut tidy = String::new();
+    for line in text.lines().map(|line| line.trim_matches(is_padding)) {
+        // A marker that does not begin its line was commented out.
+        if !line.starts_with(DASHES) {
+            tidy.extend([line, "\n"]);
+            continue;
+        }
+        for part in line.split(DASHES) {
+            match part.starts_with("BEGIN ") || part.starts_with("END ") {
+                true => tidy.extend([DASHES, part, DASHES, "\n"]),
+                false => tidy.extend(part.split_whitespace().flat_map(|word| [word, "\n"])),
+            }
+        }
+    }
+    tidy
 }
 
-fn pem_error(error: &pem::Error, file: &[u8]) -> String {
+fn pem_error(error: &pem::Error, file: &[u8]) -> &'static str {
     match error {
         pem::Error::NoItemsFound if file.first() == Some(&SEQUENCE) && !file.is_ascii() => {
-            "it is binary (DER or PKCS #12): convert it to PEM with openssl".to_owned()
+            "it is binary (DER or PKCS #12): convert it to PEM with openssl"
         }
-        pem::Error::NoItemsFound => "it has no such part in PEM (-----BEGIN ...)".to_owned(),
-        pem::Error::MissingSectionEnd { .. } => "it ends before its -----END line".to_owned(),
-        other => other.to_string(),
+        pem::Error::NoItemsFound => "it has no such part in PEM (-----BEGIN ...)",
+        pem::Error::MissingSectionEnd { .. } => "it ends before its -----END line",
+        _ => "it is damaged: PEM has only base64 between its -----BEGIN and -----END lines",
     }
 }

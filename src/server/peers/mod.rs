@@ -114,8 +114,8 @@ impl Peers {
         net: &mut Net,
         now: Instant,
     ) -> Result<Self, String> {
-        let secret = SecretFile::open(config, now)?;
         let is_member = matches!(standing, Standing::Member { .. });
+        let secret = SecretFile::open(config, is_member, now)?;
         let certificates = Certificates::open(config, is_member, net, now)?;
         let others = || config.members.iter().filter(|(number, _)| **number != config.number);
         for (number, member) in others() {

@@ -1,6 +1,9 @@
 //! Nodes prove to each other that they know the cluster's secret
 //! ([`proof`](crate::protocol::binary::proof)). It is in a file, which is read again when it changes. So
 //! a new secret needs no restart.
+//!
+//! Releases up to 0.3.0 take every line of the file for a secret, also a comment. One common secret is
+//! enough for a proof, so a node that skips the comment still gets along with them.
 
 use super::Peers;
 use super::handshake::{Met, put_hello, take_frame};
@@ -11,7 +14,7 @@ use crate::protocol::binary::hello::{HELLO_BYTES_MAX, HelloReply, Refused, Refus
 use crate::protocol::binary::proof::{Greetings, NONCE_BYTES, Nonce, Proof, Secrets};
 use crate::raft::number;
 use crate::server::admission::Pause;
-use crate::util::text_file::plain_string;
+use crate::util::text_file::{is_comment, plain_string};
 use crate::util::watched_files::WatchedFiles;
 use log::{info, warn};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -27,12 +30,13 @@ pub struct SecretFile {
 }
 
 impl SecretFile {
-    /// `None`: the cluster has no secret.
-    pub fn open(config: &Config, now: Instant) -> Result<Option<Self>, String> {
+    /// `None`: the cluster has no secret. `is_member`: this node's disk belongs to a cluster.
+    pub fn open(config: &Config, is_member: bool, now: Instant) -> Result<Option<Self>, String> {
         let Some(path) = config.cluster_secret_file.clone() else { return Ok(None) };
         let file = WatchedFiles::open(vec![path.clone()], now);
-        let secrets =
-            parse(&file, &path).map_err(|what| format!("--cluster-secret-file {what}"))?;
+        let secrets = parse(&file, &path)
+            .or_else(|what| is_member.then(|| parse_comments(&file, &path)).flatten().ok_or(what))
+            .map_err(|what| format!("--cluster-secret-file {what}"))?;
         let is_optional = config.cluster_secret_optional;
         Ok(Some(SecretFile { path, file, is_optional, secrets }))
     }
@@ -57,11 +61,44 @@ impl SecretFile {
 }
 
 fn parse(file: &WatchedFiles, path: &Path) -> Result<Secrets, String> {
-    let bytes = &file.contents()?[0];
-    let secrets = Secrets::parse(&plain_string(bytes));
-    let secrets = secrets.map_err(|what| format!("{}: {what}", path.display()))?;
-    // Nodes of earlier releases take a byte order mark for a part of the secret.
-    Ok(secrets.with_alias(&String::from_utf8_lossy(bytes)))
+    secrets_in(&file.contents()?[0]).map_err(|what| format!("{}: {what}", path.display()))
+}
+
+fn secrets_in(bytes: &[u8]) -> Result<Secrets, String> {
+    let text = plain_string(bytes);
+    let lines = secret_lines(&text);
+    let Some(first) = lines.first() else {
+        return Err("it has no secret, and comments do not count: make one with \
+                    'openssl rand -hex 32'"
+            .to_owned());
+    };
+    let secrets = Secrets::parse(&lines.join("\n"))?;
+    // Nodes of earlier releases take a byte order mark for a part of the first line.
+    Ok(match text.trim_start().starts_with(first) {
+        true => secrets.with_alias(&String::from_utf8_lossy(bytes)),
+        false => secrets,
+    })
+}
+
+/// A word after `#` is a secret that was commented out, unless the file has no other secret.
+fn secret_lines(text: &str) -> Vec<&str> {
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !is_comment(line));
+    let (marked, unmarked): (Vec<_>, Vec<_>) = lines.partition(|line| line.starts_with('#'));
+    if unmarked.is_empty() { marked } else { unmarked }
+}
+
+/// A cluster of an earlier release may run on a file that has nothing but a comment. Its members must
+/// still find each other after an upgrade.
+fn parse_comments(file: &WatchedFiles, path: &Path) -> Option<Secrets> {
+    let bytes = &file.contents().ok()?[0];
+    let text = plain_string(bytes);
+    let secrets = Secrets::parse(&text).ok().filter(|_| secret_lines(&text).is_empty())?;
+    warn!(
+        "{} has only a comment, which this member uses as the secret, and with which no new node \
+         starts: add a line from 'openssl rand -hex 32' on every node",
+        path.display()
+    );
+    Some(secrets.with_alias(&String::from_utf8_lossy(bytes)))
 }
 
 fn new_nonce() -> Nonce {
@@ -160,5 +197,63 @@ impl Peers {
         }
         net.mark_spoken(conn);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ONE: &str = "0123456789abcdef0123456789abcdef";
+    const OTHER: &str = "fedcba9876543210fedcba9876543210";
+    const COMMENT: &str = "# The secret of the cluster. Do not share it.";
+
+    fn agree(ours: &Secrets, theirs: &Secrets) -> bool {
+        let greetings = |has_dialled| Greetings { hello: vec![1], welcome: vec![2], has_dialled };
+        theirs.accept(&greetings(false), &ours.prove(&greetings(true)))
+    }
+
+    #[test]
+    fn no_comment_is_a_secret_however_the_file_was_saved() {
+        let saved: [fn(String) -> Vec<u8>; 4] = [
+            |text| text.into_bytes(),
+            |text| format!("\u{feff}{}\r\n", text.replace('\n', "\r\n")).into_bytes(),
+            |text| format!("  {}", text.replace('\n', "\n\t")).into_bytes(),
+            |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        ];
+        let others = [
+            "#".repeat(40),
+            format!("#{}", "5".repeat(40)),
+            COMMENT.replace('#', ";"),
+            COMMENT.replace('#', "//"),
+            format!("# short\n\n{COMMENT}"),
+        ];
+        for comment in others.iter().map(String::as_str).chain([COMMENT]) {
+            for save in saved {
+                let read = |text| secrets_in(&save(text)).unwrap();
+                let before = |secret| read(format!("{comment}\n{secret}"));
+                let after = |secret| read(format!("{secret}\n{comment}"));
+                assert!(!agree(&before(ONE), &before(OTHER)), "{comment}");
+                assert!(!agree(&after(ONE), &after(OTHER)), "{comment}");
+                assert!(agree(&before(ONE), &after(ONE)), "{comment}");
+            }
+        }
+        assert!(secrets_in(COMMENT.as_bytes()).unwrap_err().contains("comments do not count"));
+    }
+
+    #[test]
+    fn a_node_agrees_with_an_earlier_release_that_reads_the_same_file() {
+        for text in [
+            format!("{COMMENT}\n{ONE}\n"),
+            format!("\u{feff}{COMMENT}\n{ONE}\n"),
+            format!("\u{feff}{ONE}\n"),
+            format!("#{ONE}\n"),
+            format!("{COMMENT}\n#{ONE}\n"),
+            format!("//{ONE}\n"),
+            format!("{ONE} # since May\n"),
+        ] {
+            let (ours, theirs) = (secrets_in(text.as_bytes()), Secrets::parse(&text));
+            assert!(agree(&ours.unwrap(), &theirs.unwrap()), "{text}");
+        }
     }
 }

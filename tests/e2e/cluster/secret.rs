@@ -133,3 +133,23 @@ fn a_node_does_not_start_with_a_secret_that_it_cannot_use() {
     assert!(log.contains("a secret has 7 characters, and needs 32"), "{log}");
     assert!(!log.contains("letmein"), "{log}");
 }
+
+#[test]
+fn a_comment_lets_no_node_in() {
+    const COMMENT: &str = "# The secret of the cluster. Do not share it.";
+    let mut cluster = Cluster::with_joiners(2, 1, &[]);
+    start_with_secret(&mut cluster, 0, &format!("{COMMENT}\n{SECRET}\n"), &[]);
+    cluster.await_voters(&[0]);
+    start_with_secret(&mut cluster, 1, &format!("{COMMENT}\n{OTHER}\n"), &[]);
+    cluster.await_log(1, "different secrets");
+    cluster.kill(1);
+    start_with_secret(&mut cluster, 1, COMMENT, &[]);
+    assert_eq!(cluster.await_exit(1).code(), Some(1));
+    cluster.await_log(1, "comments do not count");
+
+    // An earlier release may have made it a member with such a file.
+    cluster.terminate(0);
+    start_with_secret(&mut cluster, 0, COMMENT, &[]);
+    cluster.await_log(0, "has only a comment");
+    cluster.await_voters(&[0]);
+}

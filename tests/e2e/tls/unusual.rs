@@ -238,6 +238,87 @@ fn pem_files_work_however_they_were_saved_and_concatenated() {
     }
 }
 
+/// PEM after its way through variables, JSON and Kubernetes's Secrets.
+fn pasted(pem: &str) -> [String; 6] {
+    let escaped = pem.replace('\n', "\\n");
+    [
+        format!("\"{escaped}\"\n"),
+        escaped,
+        pem.replace('\n', "\\r\\n"),
+        pem.replace('\n', " "),
+        format!("'{pem}'"),
+        raftkv::util::base64::encode(pem.as_bytes()) + "\n",
+    ]
+}
+
+#[test]
+fn pem_files_work_however_they_were_pasted() {
+    let ca = ca("root", 900, None);
+    let (certificate, key) = issue("raft-0", BOTH, &ca);
+    let [cas, certificates, keys] = [&ca.pem(), &certificate, &key].map(|text| pasted(text));
+    for ((ca, certificate), key) in cas.iter().zip(&certificates).zip(&keys) {
+        let credentials = credentials(ca.as_bytes(), certificate.as_bytes(), key.as_bytes());
+        assert_eq!(credentials.and_then(|it| it.judge_own("raft-0")), Ok(()), "{ca}");
+    }
+    let disabled = format!("# {}", ca.pem());
+    assert!(credentials(disabled.as_bytes(), certificate.as_bytes(), key.as_bytes()).is_err());
+}
+
+/// Whether an error has a part of the key, as text or as a list of bytes.
+fn quotes(error: &str, key: &str) -> bool {
+    let body: String = key.lines().filter(|line| !line.starts_with('-')).collect();
+    body.as_bytes().windows(8).any(|part| {
+        let list = format!("{part:?}");
+        error.contains(str::from_utf8(part).unwrap()) || error.contains(&list[1..list.len() - 1])
+    })
+}
+
+/// A key that has lost or gained something.
+fn damaged(key: &str) -> Vec<String> {
+    let line = key.replace('\n', "");
+    vec![
+        line[..line.len() - 30].to_owned(),
+        line.replacen("KEY-----", "KEY", 1),
+        line.replacen("KEY-----", "KEY ", 1) + "\n-----END PRIVATE KEY-----\n",
+        key.replace('\n', "\\\\n"),
+        key.replace('\n', "%0A"),
+        key.replacen('\n', "\n\n", 3).replacen("\n\n", "\n", 1),
+        key.replace("PRIVATE KEY", "CERTIFICATE"),
+        format!("KEY={line}"),
+    ]
+}
+
+#[test]
+fn no_error_quotes_a_key_in_whichever_file_it_is() {
+    let (files, ca) = (Certificates::new(), ca("root", 900, None));
+    let (certificate, key) = issue("raft-0", BOTH, &ca);
+    let mut errors = Vec::new();
+    for text in damaged(&key).into_iter().chain(pasted(&key)).chain([key.clone()]) {
+        for place in 0..3 {
+            let mut pem = [ca.pem(), certificate.clone(), key.clone()];
+            pem[place].clone_from(&text);
+            errors
+                .extend(credentials(pem[0].as_bytes(), pem[1].as_bytes(), pem[2].as_bytes()).err());
+        }
+        fs::write(files.file("ca-key.pem"), &text).unwrap();
+        let cltraft = || Command::new(env!("CARGO_BIN_EXE_cltraft"));
+        errors.push(run(cltraft().arg("certs").arg(&files.folder)).2);
+    }
+    assert!(errors.iter().any(|error| error.contains("it is a private key")), "{errors:?}");
+    // The variable has the key instead of its path.
+    for text in pasted(&key).into_iter().chain([key.clone()]) {
+        let cluster = Cluster::stopped(1, &[]);
+        let mut command = cluster.command(0);
+        command.env("RAFTKV_TLS_KEY", text).env("RAFTKV_TLS_CA", files.file("ca.pem"));
+        let (status, _, log) = run(command.env("RAFTKV_TLS_CERT", files.file("raft-0.pem")));
+        assert!(status == Some(1) && log.contains("not a path"), "{log}");
+        errors.push(log);
+    }
+    for error in errors {
+        assert!(!quotes(&error, &key), "{error}");
+    }
+}
+
 #[test]
 fn secrets_and_passwords_work_however_they_were_saved() {
     let (folder, files) = (Certificates::new(), saved(&format!("{}\n", super::PASSWORD)));
