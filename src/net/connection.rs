@@ -112,6 +112,8 @@ pub(super) struct Connection {
     pub(super) is_awaited: bool,
     /// When its present phase times out.
     pub(super) deadline: Option<Instant>,
+    /// Since when it is one of the [`newcomers`](super::newcomers), if it is.
+    pub(super) newcomer_since: Option<Instant>,
     /// When bytes last came or went, or reading resumed.
     pub(super) active_at: Instant,
     registered: Option<Interest>,
@@ -163,6 +165,7 @@ impl Connection {
             drained: false,
             is_awaited: false,
             deadline: None,
+            newcomer_since: None,
             active_at: now,
             registered: None,
         }
@@ -176,8 +179,8 @@ impl Connection {
         self.outbox.keep_for_peer();
     }
 
-    /// How long it may send no valid message, and how long it may take at its end to accept the last
-    /// answers.
+    /// How long it may take for its first message, and how long it may take at its end to accept the
+    /// last answers.
     pub(super) fn patience(&self, silent_timeout: Duration) -> Duration {
         if self.is_http_only { silent_timeout.min(HTTP_SILENT_TIMEOUT) } else { silent_timeout }
     }

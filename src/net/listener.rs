@@ -1,9 +1,9 @@
 //! The listening socket, and what to do when there is no room for one more connection.
 //!
 //! A connection that nobody accepts stays in the kernel's queue, which does not report it again. So
-//! every connection is accepted, and one beyond the limit is closed at once. Without free file
-//! descriptors even that fails. Then the listener briefly gives up a descriptor that it keeps in
-//! reserve.
+//! every connection is accepted, and one beyond the limit is closed at once, unless it can replace
+//! one of the [`newcomers`](super::newcomers). Without free file descriptors even that fails. Then the
+//! listener briefly gives up a descriptor that it keeps in reserve.
 //!
 //! Existing connections come first. An idle loop accepts as fast as it can. A busy one spends a part of
 //! its time on new connections. The rest of a storm waits in the kernel's queue, or finds that full and

@@ -22,6 +22,7 @@ mod dialer;
 pub mod dns;
 mod intake;
 mod listener;
+mod newcomers;
 pub(crate) mod notify;
 mod peers;
 mod resolve_blocking;
@@ -46,6 +47,7 @@ use listener::Acceptor;
 use mio::{Interest, Poll, Token};
 use signal_hook_mio::v1_0::Signals;
 use slab::Slab;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -70,7 +72,7 @@ const HTTP_LISTENER_TOKEN: Token = Token(usize::MAX - 3);
 /// Connections to the listener for HTTP. One more closes the connection that has been silent longest, so
 /// that nobody can lock out a health probe.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
-/// How long such a connection may be silent.
+/// How long such a connection may take for a request that it has begun.
 const HTTP_SILENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection: the slot it uses, and which of the slot's connections it is.
@@ -129,7 +131,8 @@ pub struct NetConfig {
     /// Address and port, not a name: `0.0.0.0:6000` or `[::]:6000` (which takes IPv4 as well).
     pub listen: String,
     pub peers: Vec<PeerAddress>,
-    /// Accepted connections, clients and peers together; one more is closed at once.
+    /// Accepted connections, clients and peers together; one more replaces a connection that has
+    /// sent no valid message, or else is closed at once.
     pub connections_max: usize,
     /// The most unconsumed bytes of one connection. The longest message must fit.
     pub inbox_bytes_max: usize,
@@ -150,8 +153,9 @@ pub struct NetConfig {
     pub redial_max: Duration,
     /// How long bytes sent to a peer may stay unacknowledged. 3 s is a good value.
     pub user_timeout: Duration,
-    /// How long a new connection may send no valid message. Also how long a closing one may take to
-    /// accept its last answers, and how long a message may take while others wait. 10 s is a good value.
+    /// How long a connection may take for its first message, once that has begun. Also how long a
+    /// closing one may take to accept its last answers, and how long a message may take while others
+    /// wait. 10 s is a good value.
     pub silent_timeout: Duration,
     pub resolver: ResolverConfig,
     /// For jitter and DNS query ids. It must differ for each start of the process.
@@ -206,6 +210,8 @@ pub struct Net {
     accepted_ever: u64,
     /// The same for the HTTP listener. `inbound` does not include them.
     http_inbound: usize,
+    /// The [`newcomers`] among `inbound`, by the time since which they wait.
+    newcomers: BTreeSet<(Instant, ConnId)>,
     /// Connections to read from or to announce. The kernel will not report them again.
     readable: Vec<ConnId>,
     /// The list that the present turn works through; empty between turns.
@@ -259,6 +265,7 @@ impl Net {
             inbound: 0,
             accepted_ever: 0,
             http_inbound: 0,
+            newcomers: BTreeSet::new(),
             readable: Vec::new(),
             reading: Vec::new(),
             dirty: Vec::new(),
@@ -280,7 +287,7 @@ impl Net {
     }
 
     /// Listens on a second address, for HTTP only. Its connections have a limit of their own
-    /// ([`HTTP_CONNECTIONS_MAX`]), do not count among the others, and must send a request within 5 s.
+    /// ([`HTTP_CONNECTIONS_MAX`]), and do not count among the others.
     pub fn listen_for_http(&mut self, address: SocketAddr) -> io::Result<SocketAddr> {
         let mut listener = listener::listen(&address.to_string())?;
         let local_addr = listener.local_addr()?;
@@ -403,25 +410,6 @@ impl Net {
             connection.announce = true;
             self.list_readable(conn);
         }
-    }
-
-    /// The connection has sent a valid message, so it may be silent from now on.
-    pub fn mark_spoken(&mut self, conn: ConnId) {
-        let Some(connection) = self.open(conn) else { return };
-        connection.deadline = None;
-        if let Some(peer) = connection.peer {
-            self.dialer.spoken(peer);
-        }
-    }
-
-    /// The connection must send a valid message again within the silent timeout.
-    pub fn await_words(&mut self, conn: ConnId) {
-        let now = self.now;
-        let silent_timeout = self.config.silent_timeout;
-        let Some(connection) = self.open(conn) else { return };
-        let deadline = now + connection.patience(silent_timeout);
-        connection.deadline = Some(deadline);
-        self.sweep_no_later_than(deadline);
     }
 
     /// Closes the connection now, even after [`Net::close_after_flush`]. Unsent bytes are lost.

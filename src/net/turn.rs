@@ -146,7 +146,18 @@ impl Net {
     /// Accepts connections, and reads at once what they have sent, before the kernel watches the socket.
     /// So a connection that was reset in the queue is closed at once.
     fn accept(&mut self) {
-        while let Some((stream, remote)) = self.acceptor.accept(self.inbound, self.now) {
+        loop {
+            let is_full = self.inbound >= self.config.connections_max;
+            let replaced = self.newcomers.first().copied().filter(|_| is_full);
+            // Those of this turn are read before the next ones can replace them.
+            if replaced.is_some_and(|(since, _)| since == self.now) {
+                return;
+            }
+            let staying = self.inbound - usize::from(replaced.is_some());
+            let Some((stream, remote)) = self.acceptor.accept(staying, self.now) else { return };
+            if let Some((_, conn)) = replaced {
+                self.lose(conn, false, "it asks nothing, and a new connection needs its place");
+            }
             self.inbound += 1;
             self.accepted_ever += 1;
             self.begin_accepted(stream, remote, false);
@@ -167,11 +178,11 @@ impl Net {
         }
     }
 
-    /// Closes the HTTP connection that has been silent longest: the one with the earliest deadline.
+    /// Closes the HTTP connection that has been silent longest.
     fn close_most_silent_http(&mut self) {
         let open = self.connections.iter().map(|(_, connection)| connection);
         let http = open.filter(|connection| connection.is_http_only && !connection.is_closed());
-        let most_silent = http.min_by_key(|connection| connection.deadline);
+        let most_silent = http.min_by_key(|connection| connection.active_at);
         if let Some(conn) = most_silent.map(|connection| connection.id) {
             self.lose(conn, false, "too many connections for HTTP");
         }
@@ -182,10 +193,8 @@ impl Net {
         let connection = &mut self.connections[conn.slot as usize];
         connection.is_http_only = is_http_only;
         connection.may_speak_tls = self.tls.is_some() && !is_http_only;
-        let deadline = self.now + connection.patience(self.config.silent_timeout);
-        connection.deadline = Some(deadline);
         connection.may_read = true;
-        self.sweep_no_later_than(deadline);
+        self.await_request(conn);
         self.list_readable(conn);
     }
 
@@ -287,6 +296,7 @@ impl Net {
                 // Its next part, or what had to wait for its end.
                 self.mark_dirty(conn);
             }
+            self.time_newcomer(conn, is_handshaking);
             self.count_held(conn);
             match result.end {
                 None => self.list_readable(conn),
@@ -437,6 +447,7 @@ impl Net {
     }
 
     fn close_socket(&mut self, conn: ConnId) {
+        self.forget_newcomer(conn);
         let Some(connection) = self.get(conn) else { return };
         connection.close();
         let counted = std::mem::take(&mut connection.counted_unsent);

@@ -98,6 +98,7 @@ impl<D: Disk> Server<D> {
             return Err(Pause::TurnIsOver);
         }
         let is_stopping = self.stopping.is_some();
+        let is_newcomer = matches!(handler, Handler::Undecided | Handler::Http);
         let (encryption, login) = match handler {
             Handler::Undecided => {
                 (peers.judge_encryption(net, conn), first_login(replica.node(), net, peers, conn))
@@ -117,11 +118,10 @@ impl<D: Disk> Server<D> {
             out: &mut out,
             unsent: net.outbox_len(conn),
             is_http_only: net.is_http_only(conn),
-            is_crowded: admission.is_crowded(net.accepted()),
+            is_crowded: admission.is_crowded(net.established() + usize::from(is_newcomer)),
             encryption,
             login,
             has_spoken: false,
-            must_speak: false,
             has_more: false,
             is_silent: false,
             config,
@@ -132,7 +132,7 @@ impl<D: Disk> Server<D> {
             now,
         };
         let step = handler.receive(&mut context);
-        let Context { consumed, has_spoken, must_speak, has_more, .. } = context;
+        let Context { consumed, has_spoken, has_more, .. } = context;
         let said = out.len();
         if said > 0
             && let Some(outbox) = net.outbox(conn)
@@ -144,9 +144,8 @@ impl<D: Disk> Server<D> {
         net.consume(conn, consumed);
         if has_spoken {
             net.mark_spoken(conn);
-        }
-        if must_speak {
-            net.await_words(conn);
+        } else if consumed > 0 && matches!(handler, Handler::Http) {
+            net.await_request(conn);
         }
         if has_more {
             net.tell_when_drained(conn);
@@ -163,8 +162,8 @@ impl<D: Disk> Server<D> {
     fn hear_node(&mut self, conn: ConnId, handler: &mut Handler, now: Instant) -> Step {
         let met = match handler {
             Handler::AwaitingHello => {
-                let crowd = self.admission.is_crowded(self.net.accepted()).then(|| self.crowd());
-                let is_crowded = crowd.is_some();
+                let is_crowded = self.admission.is_crowded(self.net.established() + 1);
+                let crowd = is_crowded.then(|| self.crowd());
                 self.peers.tell_clients(self.replica.node().standing_to_tell());
                 let met = self.peers.take_hello(&mut self.net, conn, crowd, now);
                 if is_crowded && matches!(met, Err(Pause::CloseAfterFlush)) {

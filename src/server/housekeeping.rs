@@ -25,6 +25,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(1);
 const LARGE_BLOCK_BYTES: usize = 4 * 1024;
 /// The longest silence of a client in the middle of a request.
 const REQUEST_SILENT_TIMEOUT: Duration = Duration::from_secs(60);
+const IDLE: &str = "it has asked nothing for --client-idle-timeout";
 /// After so many of the longest elections without a leader, there is no majority.
 const STUCK_ELECTIONS: u32 = 10;
 
@@ -129,7 +130,9 @@ impl<D: Disk> Server<D> {
             let idle_timeout = idle_timeout.filter(|_| is_idle);
             Some((conn, silent_for_too_long(silence, is_asking, idle_timeout)?))
         };
-        let silent: Vec<(ConnId, &str)> = handlers.all.iter().filter_map(reason).collect();
+        let mut silent: Vec<(ConnId, &str)> = handlers.all.iter().filter_map(reason).collect();
+        let unused = idle_timeout.iter().flat_map(|timeout| net.silent_newcomers(*timeout));
+        silent.extend(unused.map(|conn| (conn, IDLE)));
         for (conn, reason) in silent {
             self.close(conn, reason, now);
         }
@@ -216,7 +219,7 @@ fn silent_for_too_long(
         return Some("its request did not end");
     }
     let is_over = idle_timeout.is_some_and(|timeout| silence >= timeout);
-    is_over.then_some("it has asked nothing for --client-idle-timeout")
+    is_over.then_some(IDLE)
 }
 
 /// The connections that may be closed, and what each makes this node hold. Members are never among them.

@@ -87,10 +87,8 @@ pub struct Context<'a> {
     pub encryption: Result<(), Refused>,
     /// Who it is as long as it does not say so.
     pub login: Login,
-    /// The other side has said something valid, so it may be silent from now on.
+    /// The other side has said something valid, so it counts as a client from now on.
     pub has_spoken: bool,
-    /// It has to speak again soon.
-    pub must_speak: bool,
     /// More waits for it than its outbox takes.
     pub has_more: bool,
     /// The client wants no reply to the present command.

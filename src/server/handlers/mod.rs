@@ -107,6 +107,12 @@ impl Handler {
             Handler::Binary(client) => client.receive(context),
             Handler::Text(client) => client.receive(context),
             Handler::Http if etcd::is_call(context) => {
+                // It would stay, in a place that is kept for members.
+                if context.is_crowded {
+                    context.shared.counts.rejected += 1;
+                    put_error(Status::Unavailable, context.out);
+                    return Err(Pause::CloseAfterFlush);
+                }
                 *self = Handler::Etcd(Box::new(context.new_gateway_client()));
                 Ok(())
             }
@@ -135,7 +141,7 @@ impl Handler {
                 put_error(Status::UpgradeRequired, context.out);
                 return Err(Pause::CloseAfterFlush);
             }
-            // It is not heard yet: each request has to come in time, the first as well.
+            // It does not count as a client, so probes are answered however many there are.
             Sniffed::Http => *self = Handler::Http,
             Sniffed::Http2 => {
                 if let Some(refused) = context.refusal() {

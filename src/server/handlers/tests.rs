@@ -97,7 +97,6 @@ impl Scene {
                 encryption: Ok(()),
                 login: Login::default(),
                 has_spoken: false,
-                must_speak: false,
                 has_more: false,
                 is_silent: false,
                 config: &self.config,

@@ -1,9 +1,11 @@
 //! Real processes over HTTP, on the port of the text commands: liveness, readiness and hosts.
 
+use crate::support::certificates::Certificates;
 use crate::support::processes;
 use crate::support::processes::http::metrics;
 use crate::support::processes::{Cluster, QUICK, await_condition};
 use raftkv::kv::MemberRequest;
+use raftkv::net::tls::TlsStream;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
@@ -295,6 +297,8 @@ fn a_probe_is_answered_even_with_too_many_clients() {
         assert_eq!(&answer, b"+PONG\r\n");
     }
     assert_eq!(cluster.nc(0, "PING\n"), "-ERR max number of clients reached\r\n");
+    let call = "POST /v3/maintenance/status HTTP/1.0\r\nContent-Length: 2\r\n\r\n{}";
+    assert!(cluster.nc(0, call).starts_with("HTTP/1.1 503 "));
     let mut stream = cluster.connect(0);
     stream.write_all(b"GET /livez HTTP/1.1\r\nHost: n\r\n\r\n").expect("it is sent");
     let answer = read_answer(&mut stream, false);
@@ -307,31 +311,56 @@ fn a_probe_is_answered_even_with_too_many_clients() {
 }
 
 #[test]
-fn a_silent_http_connection_is_closed_and_that_of_a_text_client_is_not() {
-    let cluster = Cluster::start(1, &QUICK);
+fn only_a_connection_with_half_a_request_is_closed_for_its_silence() {
+    let certificates = Certificates::new();
+    let mut cluster = Cluster::stopped(1, &QUICK);
+    crate::tls::start(&mut cluster, 0, &certificates, "required", "optional");
     cluster.await_leader();
-    let mut text = cluster.connect(0);
-    text.write_all(b"PING\n").expect("it is sent");
-    text.read_exact(&mut [0; 7]).expect("it is answered");
     let request = b"GET /livez HTTP/1.1\r\nHost: n\r\n\r\n";
-    // A request and nothing more, a request and half of another, and only half a request.
-    let says = [(true, &b""[..]), (true, b"GET /livez HTTP/1.1\r\nHo"), (false, b"GET /li")];
-    let mut streams = says.map(|(asks, then)| {
+    let call = b"POST /v3/maintenance/status HTTP/1.1\r\nHost: n\r\nContent-Length: 2\r\n\r\n{}";
+    let after = |requests: &[&[u8]], then: &[u8]| {
         let mut stream = cluster.connect(0);
-        if asks {
+        for request in requests {
             stream.write_all(request).expect("it is sent");
             assert_eq!(read_answer(&mut stream, false).status, 200);
         }
         stream.write_all(then).expect("it is sent");
         stream
-    });
-    for stream in &mut streams {
+    };
+    let encrypted = TlsStream::connect(cluster.connect(0), &certificates.of(None), "localhost");
+    let mut encrypted = encrypted.expect("a valid name");
+    encrypted.shake_hands().expect("it accepts");
+    let pooled = [after(&[], b""), after(&[request], b""), after(&[call, request], b"")];
+    let half_a_handshake = b"\x16\x03\x01";
+    let halves =
+        [after(&[request], b"GET /li"), after(&[], b"GET /li"), after(&[], half_a_handshake)];
+    for mut stream in halves {
         assert_eq!(stream.read(&mut [0]).expect("its end"), 0);
     }
-    text.write_all(b"PING\n").expect("it is sent");
+    for mut stream in pooled {
+        stream.write_all(request).expect("it is sent");
+        assert_eq!(read_answer(&mut stream, false).status, 200);
+    }
+    encrypted.write_all(b"PING\n").expect("it is sent");
     let mut answer = [0; 7];
-    text.read_exact(&mut answer).expect("it is still connected");
+    encrypted.read_exact(&mut answer).expect("it is still connected");
     assert_eq!(&answer, b"+PONG\r\n");
+}
+
+#[test]
+fn unused_connections_keep_no_client_out_and_end_with_the_idle_timeout() {
+    let mut cluster = Cluster::start(1, &["--connections-max", "8"]);
+    cluster.await_leader();
+    let _unused: Vec<TcpStream> = (0..200).map(|_| cluster.connect(0)).collect();
+    assert_eq!(cluster.nc(0, "PING\n"), "+PONG\r\n");
+    cluster.client().put(b"a", b"1").expect("it is written");
+
+    cluster.terminate(0);
+    let mut command = cluster.command(0);
+    command.args(["--client-idle-timeout", "1s"]);
+    cluster.start_command(0, command);
+    cluster.await_leader();
+    assert_eq!(cluster.connect(0).read(&mut [0]).expect("its end"), 0);
 }
 
 /// The address of a node's HTTP port, from its log.

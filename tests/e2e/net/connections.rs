@@ -373,41 +373,48 @@ fn closing_one_connection_of_a_batch_leaves_no_event_of_it() {
 #[test]
 fn a_storm_beyond_the_limit_is_turned_away_and_the_rest_served() {
     let mut node = Node::start(NetConfig { connections_max: 4, ..config(None) });
-    let mut clients: Vec<TcpStream> = (0..50).map(|_| node.connect()).collect();
-    node.until("the storm is over", |net| net.connections() == 4);
-    let mut served = Vec::new();
-    for (number, client) in clients.iter_mut().enumerate() {
-        if number < 4 {
-            client.write_all(b"!").unwrap();
-            let conn = node.readable();
-            node.net.consume(conn, 1);
-            served.push(conn);
-        } else {
-            node.turn();
-            let ended = client.read(&mut [0; 1]);
-            assert!(matches!(ended, Ok(0)) || ended.is_err(), "one too many is served");
-            assert!(!matches!(ended, Err(error) if error.kind() == ErrorKind::WouldBlock));
-        }
+    let served: Vec<(TcpStream, _)> = (0..4).map(|_| node.client()).collect();
+    served.iter().for_each(|(_, conn)| node.net.mark_spoken(*conn));
+    let storm: Vec<TcpStream> = (0..46).map(|_| node.connect()).collect();
+    for client in &storm {
+        client.set_nonblocking(true).unwrap();
+        let is_open =
+            || matches!(client.peek(&mut [0]), Err(e) if e.kind() == ErrorKind::WouldBlock);
+        node.until("one too many is closed", |_| !is_open());
     }
-    assert_eq!(node.net.connections(), 4);
-    node.net.close(served[0]);
+    assert!(served.iter().all(|(_, conn)| node.net.inbox(*conn).is_some()));
+    node.net.close(served[0].1);
     let (_, conn) = node.client();
-    assert!(!served.contains(&conn), "a free place is taken again");
+    assert!(served.iter().all(|(_, other)| *other != conn), "a free place is taken again");
 }
 
 #[test]
-fn a_connection_that_is_silent_at_first_is_closed() {
+fn at_the_limit_the_oldest_connection_without_a_message_makes_way() {
+    let mut node = Node::start(NetConfig { connections_max: 3, ..config(None) });
+    let (_spoken, spoken_conn) = node.client();
+    node.net.mark_spoken(spoken_conn);
+    let (_older, older_conn) = node.client();
+    let (_newer, newer_conn) = node.client();
+    let _newest = node.connect();
+    node.until("the older one is closed", |net| net.is_closed(older_conn));
+    assert!(!node.net.is_closed(spoken_conn) && !node.net.is_closed(newer_conn));
+    assert_eq!(node.net.connections(), 3);
+}
+
+#[test]
+fn only_a_first_message_that_has_begun_must_end_in_time() {
     let silent_timeout = Duration::from_millis(50);
     let mut node = Node::start(NetConfig { silent_timeout, ..config(None) });
+    let mut unused = node.connect();
     let (_spoken, spoken_conn) = node.client();
     node.net.mark_spoken(spoken_conn);
     let (_garbage, garbage_conn) = node.client();
-    let mut silent = node.connect();
     let (_, by_other_side, reason) = node.closed(garbage_conn);
     assert_eq!((by_other_side, reason.as_str()), (false, "said nothing for 0.1 s"));
-    node.until("only one is left", |net| net.connections() == 1);
-    assert_eq!(silent.read(&mut [0; 1]).unwrap(), 0);
     assert!(node.net.inbox(spoken_conn).is_some());
+    unused.write_all(b"!").unwrap();
+    let conn = node.readable();
+    assert_eq!(node.net.inbox(conn), Some(&b"!"[..]));
 }
 
 #[test]

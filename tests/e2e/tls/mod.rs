@@ -15,7 +15,13 @@ const ALL: [usize; 3] = [0, 1, 2];
 const PASSWORD: &str = "0123456789abcdef0123456789abcdef";
 
 /// Starts a node as `who`, with these modes for peers and clients.
-fn start(cluster: &mut Cluster, node: usize, who: &Certificates, peers: &str, clients: &str) {
+pub(crate) fn start(
+    cluster: &mut Cluster,
+    node: usize,
+    who: &Certificates,
+    peers: &str,
+    clients: &str,
+) {
     let mut command = cluster.command(node);
     if peers != "plain" {
         with_certificate(&mut command, &format!("raft-{node}"), who);

@@ -68,10 +68,7 @@ impl Context<'_> {
                 self.out.extend_from_slice(&response);
                 match request.connection {
                     AfterAnswer::Close => Err(Pause::CloseAfterFlush),
-                    AfterAnswer::Keep | AfterAnswer::KeepAlive => {
-                        self.must_speak = true;
-                        Ok(())
-                    }
+                    AfterAnswer::Keep | AfterAnswer::KeepAlive => Ok(()),
                 }
             }
         }
