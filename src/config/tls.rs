@@ -1,7 +1,7 @@
 //! The files and modes of TLS, checked together.
 
-use super::UsageError;
 use super::flags::Raw;
+use super::{Config, UsageError};
 use crate::net::tls::TlsMode;
 use std::path::PathBuf;
 
@@ -38,5 +38,12 @@ impl TlsConfig {
             clients: raw.tls_clients.unwrap_or(TlsMode::Required),
             peers: raw.tls_peers.unwrap_or(TlsMode::Required),
         }))
+    }
+}
+
+impl Config {
+    /// Whether the main port refuses clients without TLS.
+    pub(crate) fn clients_need_tls(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.clients == TlsMode::Required)
     }
 }

@@ -10,7 +10,6 @@ use super::handlers::binary::BinaryClient;
 use super::handlers::context::Context;
 use super::handlers::users::Login;
 use super::observe::Surroundings;
-use super::peers::Peers;
 use super::peers::forward_queue::PEER_ANSWERS_BYTES_MAX;
 use super::peers::handshake::{Met, take_frame, take_magic};
 use crate::kv::{Answer, Failure, FailureCode};
@@ -101,12 +100,13 @@ impl<D: Disk> Server<D> {
         let is_newcomer = matches!(handler, Handler::Undecided | Handler::Http);
         let (encryption, login) = match handler {
             Handler::Undecided => {
-                (peers.judge_encryption(net, conn), first_login(replica.node(), net, peers, conn))
+                (peers.judge_encryption(net, conn), first_login(replica.node(), net, conn))
             }
-            Handler::Http => (Ok(()), first_login(replica.node(), net, peers, conn)),
+            Handler::Http => (Ok(()), first_login(replica.node(), net, conn)),
             _ => (Ok(()), Login::default()),
         };
-        let about = Surroundings { config, net, peers, records, is_stopping };
+        let is_encrypted = net.is_encrypted(conn);
+        let about = Surroundings { config, net, peers, records, is_stopping, is_encrypted };
         let (searched, awaited) = (replica.node().search_steps(), handlers.requests.awaited_bytes);
         let work = handlers.requests.work;
         let mut out = std::mem::take(&mut handlers.scratch);
@@ -119,6 +119,7 @@ impl<D: Disk> Server<D> {
             unsent: net.outbox_len(conn),
             is_http_only: net.is_http_only(conn),
             is_crowded: admission.is_crowded(net.established() + usize::from(is_newcomer)),
+            is_encrypted,
             encryption,
             login,
             has_spoken: false,
@@ -188,7 +189,7 @@ impl<D: Disk> Server<D> {
         };
         match met {
             Met::Client { version } => {
-                let login = first_login(self.replica.node(), &self.net, &self.peers, conn);
+                let login = first_login(self.replica.node(), &self.net, conn);
                 let client = BinaryClient::new(&self.admission.memory.kept, login, version);
                 *handler = Handler::Binary(Box::new(client));
             }
@@ -402,13 +403,7 @@ impl<D: Disk> Server<D> {
 }
 
 /// Who a client is before it says anything. Its certificate may name a user.
-fn first_login(node: &Node, net: &Net, peers: &Peers, conn: ConnId) -> Login {
-    if peers.certificates().is_none() || net.is_http_only(conn) {
-        return Login::default();
-    }
-    match net.user_of(conn) {
-        Some(name) => Login::of_certificate(&name, node.machine().users()),
-        None if net.is_encrypted(conn) => Login::default(),
-        None => Login::exposed(),
-    }
+fn first_login(node: &Node, net: &Net, conn: ConnId) -> Login {
+    let users = node.machine().users();
+    net.user_of(conn).map_or_else(Login::default, |name| Login::of_certificate(&name, users))
 }

@@ -40,6 +40,7 @@ impl<D: Disk> Server<D> {
             admission: &self.admission,
             records: &self.records,
             is_stopping: self.stopping.is_some(),
+            is_encrypted: false,
             now,
         }
     }

@@ -83,6 +83,7 @@ pub struct Context<'a> {
     pub is_http_only: bool,
     /// There are too many clients.
     pub is_crowded: bool,
+    pub is_encrypted: bool,
     /// Whether clients may talk on this connection, plain or encrypted as it is.
     pub encryption: Result<(), Refused>,
     /// Who it is as long as it does not say so.

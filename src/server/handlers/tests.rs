@@ -94,6 +94,7 @@ impl Scene {
                 unsent: 0,
                 is_http_only: false,
                 is_crowded: false,
+                is_encrypted: false,
                 encryption: Ok(()),
                 login: Login::default(),
                 has_spoken: false,

@@ -74,6 +74,8 @@ pub struct View<'a> {
     pub admission: &'a Admission,
     pub records: &'a Records,
     pub is_stopping: bool,
+    /// Whether the client that asks speaks TLS.
+    pub is_encrypted: bool,
     pub now: Instant,
 }
 
@@ -84,6 +86,8 @@ pub struct Surroundings<'a> {
     pub peers: &'a Peers,
     pub records: &'a Records,
     pub is_stopping: bool,
+    /// Whether the client that asks speaks TLS.
+    pub is_encrypted: bool,
 }
 
 impl Records {
@@ -131,10 +135,20 @@ impl About for Surroundings<'_> {
         version: Version,
         out: &mut Vec<u8>,
     ) {
-        let Surroundings { config, net, peers, records, is_stopping } = *self;
+        let Surroundings { config, net, peers, records, is_stopping, is_encrypted } = *self;
         let Moment { node, handlers, admission, now, .. } = *moment;
-        let view =
-            View { config, node, net, peers, handlers, admission, records, is_stopping, now };
+        let view = View {
+            config,
+            node,
+            net,
+            peers,
+            handlers,
+            admission,
+            records,
+            is_stopping,
+            is_encrypted,
+            now,
+        };
         let mut text = |text: &str| resp::put_text(out, version, text);
         match question {
             Question::Info { sections } => {

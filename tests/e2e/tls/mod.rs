@@ -226,7 +226,7 @@ fn ask(cluster: &Cluster, certificates: &Certificates, who: Option<&str>, lines:
 }
 
 #[test]
-fn a_clients_certificate_names_its_user_and_no_password_goes_over_a_plain_connection() {
+fn a_clients_certificate_names_its_user() {
     let certificates = Certificates::new();
     certificates.make(&["--nodes", "", "--clients", "shop"]);
     let mut cluster = Cluster::stopped(1, &[]);
@@ -246,12 +246,51 @@ fn a_clients_certificate_names_its_user_and_no_password_goes_over_a_plain_connec
     let again = format!("AUTH admin {PASSWORD}\nRESET\nACL WHOAMI\n");
     let said = ask(&cluster, &certificates, Some("shop"), &again);
     assert_eq!(said, "+OK\r\n+RESET\r\n$4\r\nshop\r\n", "as at the start of the connection");
-    assert!(cluster.nc(0, &login).starts_with("-ERR AUTH needs TLS here"));
+}
+
+/// A request over HTTP/1 as `admin`. With a body, it is a call of etcd's API.
+fn as_admin(host: &str, path: &str, body: &str) -> String {
     let credentials = raftkv::util::base64::encode(format!("admin:{PASSWORD}").as_bytes());
-    let call = format!(
-        "POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
-         Connection: close\r\nContent-Length: 2\r\nAuthorization: Basic {credentials}\r\n\r\n{{}}"
-    );
-    let said = cluster.nc(0, &call);
-    assert!(said.contains("needs TLS here"), "clients of etcd, too: {said}");
+    let (method, length) = (if body.is_empty() { "GET" } else { "POST" }, body.len());
+    let length = if length == 0 { String::new() } else { format!("Content-Length: {length}\r\n") };
+    format!(
+        "{method} {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\n\
+         Connection: close\r\n{length}Authorization: Basic {credentials}\r\n\r\n{body}"
+    )
+}
+
+#[test]
+fn clients_without_tls_log_in_and_get_plain_urls_until_tls_is_required() {
+    let certificates = Certificates::new();
+    let mut cluster = Cluster::start(1, &[]);
+    cluster.await_leader();
+    let users = format!("ACL SETUSER admin on >{PASSWORD} ~* &* +@all\nACL SETUSER default off\n");
+    assert_eq!(cluster.nc(0, &users), "+OK\r\n+OK\r\n");
+    let (address, list) = (cluster.address(0), as_admin("n", "/v3/cluster/member/list", "{}"));
+    let urls = |peer: &str, client: &str| {
+        format!(r#""peerURLs":["{peer}://{address}"],"clientURLs":["{client}://{address}"]"#)
+    };
+    for (peers, peer_scheme, clients) in [("required", "https", "off"), ("off", "http", "optional")]
+    {
+        cluster.terminate(0);
+        start(&mut cluster, 0, &certificates, peers, clients);
+        let mut config = ClientConfig::new([&*address]);
+        config.user = Some(("admin".to_owned(), PASSWORD.to_owned()));
+        Client::new(config).put(b"a", b"1").expect("it is written");
+        let login = format!("AUTH admin {PASSWORD}\nRESET\nAUTH admin {PASSWORD}\nGET a\n");
+        assert_eq!(cluster.nc(0, &login), "+OK\r\n+RESET\r\n+OK\r\n$1\r\n1\r\n");
+        let login = format!(r#"{{"name":"admin","password":"{PASSWORD}"}}"#);
+        for (request, expected) in [
+            (as_admin("n", "/v3/auth/authenticate", &login), "\"token\":".to_owned()),
+            (as_admin("n", "/status.json", ""), format!("\"http://{address}/\"")),
+            (list.clone(), urls(peer_scheme, "http")),
+        ] {
+            let said = cluster.nc(0, &request);
+            assert!(said.contains(&expected), "{clients}: {said}");
+        }
+    }
+    let said = ask(&cluster, &certificates, None, &list);
+    assert!(said.contains(&urls("http", "https")), "{said}");
+    let said = ask(&cluster, &certificates, None, &as_admin("n", "/status.json", ""));
+    assert!(said.contains(&format!("\"https://{address}/\"")), "{said}");
 }

@@ -11,9 +11,7 @@ use crate::raft::Index;
 use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::users::denials::Asker;
-use crate::server::handlers::users::{
-    Login, NEEDS_TLS, NotAllowed, WRONG_PASSWORD, uses_legacy_tokens,
-};
+use crate::server::handlers::users::{Login, NotAllowed, WRONG_PASSWORD, uses_legacy_tokens};
 use std::net::SocketAddr;
 use std::time::Instant;
 
@@ -128,12 +126,11 @@ impl Handlers {
         }
         let (user, password) = requests::login(message)?;
         let wanted = Credentials::new(Some(user.as_bytes()), password.as_bytes());
-        let login = self.etcd_client(conn).map(|client| client.login.with_password(users, &wanted));
-        if let Some(Err(error)) = login {
+        if let Err(error) = Login::of_password(users, &wanted) {
             if error == WRONG_PASSWORD {
                 self.note_wrong_password(conn, Asker { user, client: None, remote, at });
             }
-            return Err(status_of_login(error));
+            return Err(RpcStatus::AUTH_FAILED);
         }
         let known = users.get(user).ok_or(RpcStatus::AUTH_FAILED)?;
         let legacy = acl::token_of(user, known).filter(|_| uses_legacy_tokens(node));
@@ -143,14 +140,6 @@ impl Handlers {
                 acl::TOKEN_PASSWORD_BYTES_MAX
             ))
         })
-    }
-}
-
-pub(super) fn status_of_login(error: &str) -> RpcStatus {
-    match error {
-        // Only Redis's clients know its codes of errors.
-        NEEDS_TLS => RpcStatus::invalid(NEEDS_TLS.trim_start_matches("ERR ").to_owned()),
-        _ => RpcStatus::AUTH_FAILED,
     }
 }
 

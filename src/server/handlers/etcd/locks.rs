@@ -4,6 +4,7 @@
 //! while the cluster has no leader. If it ends in any other way than with the lock, its key is removed
 //! ([`super::withdrawals`]).
 
+use super::maintenance::Schemes;
 use super::watches::{Watch, WatchedKeys};
 use super::withdrawals::{
     AbandonedKeys, CREATED, QueuedKey, compare, is_transient, own_and_holder,
@@ -161,7 +162,7 @@ impl Waiter {
                 {
                     self.queued = None;
                 }
-                return super::answers::answer_of(method, 0, other, node, false)
+                return super::answers::answer_of(method, 0, other, node, Schemes::default())
                     .map(WaitStep::Done);
             }
         };

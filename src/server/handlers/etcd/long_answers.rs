@@ -433,7 +433,8 @@ impl Handlers {
                 Answer::Found { found: Found::Lease(lease), index, .. },
             ) => {
                 let (is_there, index) = (lease.is_some(), *index);
-                long.head = answer_of(call.method, *id, answer, node, false).unwrap_or_default();
+                long.head =
+                    answer_of(call.method, *id, answer, node, client.schemes).unwrap_or_default();
                 if !is_there {
                     long.reply = Some(Reply::default());
                 }

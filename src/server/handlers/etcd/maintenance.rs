@@ -3,6 +3,7 @@
 
 use super::{CallId, DispatchResult, Dispatched, EtcdClient, hashes};
 use crate::kv::{MemberRequest, Request};
+use crate::net::tls::TlsMode;
 use crate::node::Node;
 use crate::protocol::acl;
 use crate::protocol::etcd::answers::{self, EtcdMember, StatusAnswer};
@@ -17,6 +18,23 @@ use crate::util::protobuf::put_bytes;
 pub const ETCD_VERSION: &str = "3.6.14";
 /// etcd gives the versions of its cluster and of its storage without a patch level.
 pub const ETCD_CLUSTER_VERSION: &str = "3.6.0";
+
+/// Whether the URLs of members begin with `https`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Schemes {
+    peers_have_tls: bool,
+    /// Clients such as Patroni replace their endpoints by the members' URLs. So each gets the scheme
+    /// that it speaks: while a cluster gets or loses TLS, it may not know the other one.
+    client_has_tls: bool,
+}
+
+impl Schemes {
+    pub fn of(context: &Context<'_>) -> Self {
+        let peers = context.config.tls.as_ref().map(|tls| tls.peers);
+        let peers_have_tls = peers.is_some_and(|mode| mode != TlsMode::Off);
+        Schemes { peers_have_tls, client_has_tls: context.is_encrypted }
+    }
+}
 
 impl EtcdClient {
     pub(super) fn maintain(
@@ -40,11 +58,11 @@ impl EtcdClient {
                 AlarmRequest::List { .. } | AlarmRequest::End => {}
                 AlarmRequest::Begin => return Err(RpcStatus::unimplemented("to raise an alarm")),
             },
-            Method::MemberList => put_members(context.node, self.has_tls, 2, &mut answer),
+            Method::MemberList => put_members(context.node, self.schemes, 2, &mut answer),
             Method::MemberAdd => return self.add_member(context, id, message, answer),
             Method::MemberUpdate => {
                 check_new_address(context, message)?;
-                put_members(context.node, self.has_tls, 2, &mut answer);
+                put_members(context.node, self.schemes, 2, &mut answer);
             }
             Method::Status => put_status(context, &mut answer),
             // Below feature level 4 there are no revisions, and only the present state has a hash.
@@ -116,7 +134,7 @@ impl EtcdClient {
             self.may(context, id, &request)?;
             const IS_LEARNER: u64 = 2;
             let is_learner = etcd::number_in(message, IS_LEARNER) != 0;
-            put_new_member(context.node, self.has_tls, (new, address, is_learner), &mut answer);
+            put_new_member(context.node, self.schemes, (new, address, is_learner), &mut answer);
             return Ok(Dispatched::Answered(answer));
         }
         if new == 0 {
@@ -188,16 +206,16 @@ fn put_status(context: &Context<'_>, out: &mut Vec<u8>) {
 /// The answer to MemberAdd: the new member, and all of them.
 pub(super) fn put_new_member(
     node: &Node,
-    has_tls: bool,
+    schemes: Schemes,
     (id, address, is_learner): (NodeId, &str, bool),
     out: &mut Vec<u8>,
 ) {
     let members = &node.raft().membership().members;
     let address = members.get(&id).map_or(address, |member| &member.address);
-    let url = &url_of(address, has_tls);
+    let url = &url_of(address, schemes.peers_have_tls);
     let new = EtcdMember { id, name: "", peer_url: url, client_url: "", is_learner };
     new.put(2, out);
-    put_members(node, has_tls, 3, out);
+    put_members(node, schemes, 3, out);
     if !members.contains_key(&id) {
         new.put(3, out);
     }
@@ -208,11 +226,11 @@ fn url_of(address: &str, has_tls: bool) -> String {
 }
 
 /// `field`: their place in the answer.
-pub(super) fn put_members(node: &Node, has_tls: bool, field: u64, out: &mut Vec<u8>) {
+pub(super) fn put_members(node: &Node, schemes: Schemes, field: u64, out: &mut Vec<u8>) {
     for (id, member) in &node.raft().membership().members {
-        let url = url_of(&member.address, has_tls);
+        let peer_url = &url_of(&member.address, schemes.peers_have_tls);
+        let client_url = &url_of(&member.address, schemes.client_has_tls);
         let is_learner = !member.is_voter;
-        let (peer_url, client_url) = (&url, &url);
         let member = EtcdMember { id: *id, name: &member.name, peer_url, client_url, is_learner };
         member.put(field, out);
     }

@@ -50,6 +50,7 @@ use crate::server::admission::{Owed, Pause, Step};
 use call_metrics::CallMeter;
 use gateway::OpenBody;
 use locks::Waiter;
+use maintenance::Schemes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
@@ -114,8 +115,7 @@ pub struct EtcdClient {
     number: u64,
     /// It closes once its answers are out.
     is_leaving: bool,
-    /// Whether members have TLS.
-    has_tls: bool,
+    schemes: Schemes,
     remote: SocketAddr,
 }
 
@@ -363,7 +363,7 @@ impl Context<'_> {
             held: Charge::new(&self.admission.backlog.held),
             number,
             is_leaving: false,
-            has_tls: self.config.tls.is_some(),
+            schemes: Schemes::of(self),
             remote: self.remote,
         }
     }
@@ -415,7 +415,7 @@ impl EtcdClient {
         if options.needs_leader && context.shared.etcd.leaderless.is_long {
             return Err(leaderless::status_without_leader(method, context.node));
         }
-        let login = self.caller(context, options.token, options.credentials)?;
+        let login = Self::caller(context, options.token, options.credentials)?;
         let deadline = wait.and_then(|wait| context.now.checked_add(wait));
         if let Some(deadline) = deadline {
             self.deadlines.insert((deadline, id));

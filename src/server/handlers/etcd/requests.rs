@@ -1,7 +1,6 @@
 //! Messages of calls to requests for the node.
 
 use super::answers::answer_of;
-use super::auth::status_of_login;
 use super::locks::{end_or_change, read_leader};
 use super::long_answers::Wanted;
 use super::{CallId, DispatchResult, Dispatched, EtcdClient, responder};
@@ -29,18 +28,17 @@ const MS_PER_SECOND: u64 = 1000;
 impl EtcdClient {
     /// Who makes a call, if it says so: by a token, or by name and password.
     pub(super) fn caller(
-        &self,
         context: &mut Context<'_>,
         token: Option<&str>,
         credentials: Option<&Credentials>,
     ) -> Result<Option<Login>, RpcStatus> {
         let users = context.node.machine().users();
         if let Some(wanted) = credentials {
-            return self.login.with_password(users, wanted).map(Some).map_err(|error| {
+            return Login::of_password(users, wanted).map(Some).map_err(|error| {
                 if error == WRONG_PASSWORD {
                     context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
                 }
-                status_of_login(error)
+                RpcStatus::AUTH_FAILED
             });
         }
         match token.map(|token| Login::of_token(token, context.node)) {
@@ -195,7 +193,7 @@ impl EtcdClient {
                 let is_renewal = method == Method::LeaseKeepAlive;
                 let found = if is_renewal { Found::Renewed(vec![0]) } else { Found::Lease(None) };
                 let answer = crate::kv::Answer::Found { found, index: 0, leader: 0 };
-                answer_of(method, 0, answer, context.node, self.has_tls).map(Dispatched::Answered)
+                answer_of(method, 0, answer, context.node, self.schemes).map(Dispatched::Answered)
             }
             _ => {
                 let request = match method {

@@ -84,8 +84,7 @@ fn connection_user(context: &Context<'_>) -> Option<String> {
 
 /// The user that the request names with its password, if it may see the page.
 fn request_user(context: &mut Context<'_>, request: &HttpRequest) -> Result<String, Status> {
-    let wanted = request.credentials.as_ref().filter(|_| context.login.may_send_passwords());
-    let wanted = wanted.ok_or(Status::Unauthorized)?;
+    let wanted = request.credentials.as_ref().ok_or(Status::Unauthorized)?;
     let Some((name, user)) = acl::user_of(context.node.machine().users(), wanted) else {
         context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
         return Err(Status::Unauthorized);
@@ -99,7 +98,7 @@ fn request_user(context: &mut Context<'_>, request: &HttpRequest) -> Result<Stri
 }
 
 /// Operators open the port of `--http` to probes and scrapers, whom the main port's firewall and
-/// certificates keep out. So it shows data only on request, and never around TLS.
+/// certificates keep out. So it shows data only on request, and never if clients need TLS.
 fn read_data(
     context: &mut Context<'_>,
     route: Route,
@@ -109,8 +108,9 @@ fn read_data(
     if !foreign.is_empty() {
         return Err((Status::Misdirected, String::from_utf8_lossy(&foreign).trim_end().into()));
     }
-    if context.is_http_only && (context.config.tls.is_some() || !context.config.http_keys) {
-        let reason = if context.config.tls.is_some() { DATA_NEEDS_TLS } else { DATA_IS_OFF };
+    let needs_tls = context.config.clients_need_tls();
+    if context.is_http_only && (needs_tls || !context.config.http_keys) {
+        let reason = if needs_tls { DATA_NEEDS_TLS } else { DATA_IS_OFF };
         return Err((Status::Forbidden, reason.to_owned()));
     }
     // With `login`, the answer 401 makes a browser ask for a password although the page needs none.

@@ -40,8 +40,6 @@ impl Access {
 const SENTINEL_USER: &str = "sentinel";
 
 const NOT_LOGGED_IN: &str = "NOAUTH Authentication required.";
-pub const NEEDS_TLS: &str =
-    "ERR AUTH needs TLS here, because others could read the password on its way";
 pub const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \
     default user. Are you sure your configuration is correct?";
@@ -53,8 +51,6 @@ pub struct Login {
     named: Option<NamedUser>,
     /// Whom its certificate names. It need not say who it is.
     certified: Option<NamedUser>,
-    /// A password could be read on its way, although this node speaks TLS.
-    is_exposed: bool,
     /// It comes from this machine, where the operator has lost a password (`--local-admin`).
     is_operator: bool,
     /// It calls etcd's API. There, nobody is checked as long as nobody needs a password, whatever token
@@ -98,20 +94,15 @@ impl Login {
         Some(Login { named, is_of_etcd: true, ..Login::default() })
     }
 
-    /// For one call on this connection.
-    pub fn with_password(&self, users: &Users, wanted: &Credentials) -> Result<Self, &'static str> {
-        let mut login = Login { is_exposed: self.is_exposed, ..Login::default() };
+    /// For one call.
+    pub fn of_password(users: &Users, wanted: &Credentials) -> Result<Self, &'static str> {
+        let mut login = Login::default();
         login.log_in(users, wanted).map(|()| login)
     }
 
     /// The same for calls of etcd's API.
     pub fn for_etcd(self) -> Self {
         Login { is_of_etcd: true, ..self }
-    }
-
-    /// For a plain connection to a node that speaks TLS, too.
-    pub fn exposed() -> Self {
-        Login { is_exposed: true, ..Login::default() }
     }
 
     /// Who it is, for the node that runs its script.
@@ -139,13 +130,7 @@ impl Login {
     /// `RESET`: as at the start of the connection.
     pub fn reset(&mut self) {
         let certified = self.certified.take();
-        let is_exposed = self.is_exposed;
-        *self = Login { named: certified.clone(), certified, is_exposed, ..Login::default() };
-    }
-
-    /// Whether passwords that it sends count.
-    pub fn may_send_passwords(&self) -> bool {
-        !self.is_exposed
+        *self = Login { named: certified.clone(), certified, ..Login::default() };
     }
 
     pub fn name(&self) -> &str {
@@ -200,9 +185,6 @@ impl Login {
 
     /// Becomes another user, if the password is right. Otherwise it stays the same.
     pub fn log_in(&mut self, users: &Users, wanted: &Credentials) -> Result<(), &'static str> {
-        if self.is_exposed {
-            return Err(NEEDS_TLS);
-        }
         let name = wanted.name.as_deref().unwrap_or(DEFAULT_USER);
         let user = match users.get(name) {
             // Libraries for sentinels need a name, and nothing is gained by it.

@@ -109,7 +109,9 @@ fn page_url(view: &View<'_>, number: u64, address: &str) -> Option<String> {
     let (host, _) = address.rsplit_once(':')?;
     Some(match view.node.http_port_of(id) {
         Some(port) => format!("http://{host}:{port}/"),
-        None if view.config.tls.is_some() => format!("https://{address}/"),
+        None if view.is_encrypted || view.config.clients_need_tls() => {
+            format!("https://{address}/")
+        }
         None => format!("http://{address}/"),
     })
 }
