@@ -89,6 +89,12 @@ impl Net {
         connection.begin_tls(&credentials, &name)
     }
 
+    /// Whether this node's own certificate is for this host name, also by a wildcard.
+    pub(crate) fn has_certificate_for(&self, name: &str) -> bool {
+        let own = self.tls.as_ref().and_then(|(credentials, _)| credentials.own.first());
+        own.is_some_and(|certificate| names::is_for(certificate, name))
+    }
+
     /// Whom the certificate of a client names, if it has shown one.
     pub fn user_of(&self, conn: ConnId) -> Option<String> {
         self.tls_of(conn)?.certificates().first().and_then(names::user_of)

@@ -36,7 +36,7 @@ pub struct TlsCredentials {
     pub(super) server: Option<Arc<ServerConfig>>,
     nodes: Arc<WebPkiServerVerifier>,
     clients: Arc<dyn ClientCertVerifier>,
-    own: Vec<CertificateDer<'static>>,
+    pub(super) own: Vec<CertificateDer<'static>>,
     cas: Vec<CertificateDer<'static>>,
 }
 

@@ -1,7 +1,7 @@
-//! Whom a client's certificate names.
+//! Whom a certificate names.
 
 use super::der::{OBJECT_IDENTIFIER, SEQUENCE, SET, next, next_of};
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, ServerName};
 use webpki::EndEntityCert;
 
 /// The type of a common name (RFC 5280, appendix A: id-at-commonName).
@@ -12,6 +12,13 @@ pub(super) fn user_of(certificate: &CertificateDer<'_>) -> Option<String> {
     let certificate = EndEntityCert::try_from(certificate).ok()?;
     let uri = certificate.valid_uri_names().next().map(str::to_owned);
     uri.or_else(|| common_name(certificate.subject()))
+}
+
+pub(super) fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let both = EndEntityCert::try_from(certificate).ok().zip(ServerName::try_from(host).ok());
+    both.is_some_and(|(certificate, host)| {
+        certificate.verify_is_valid_for_subject_name(&host).is_ok()
+    })
 }
 
 /// The subject is a list of sets, and each set one of pairs of type and value (RFC 5280, 4.1.2.4).

@@ -2,7 +2,8 @@
 //!
 //! A page can always send requests to its own site. If DNS then leads that site's name to a node, the
 //! browser lets the page read what the node answers (DNS rebinding). So a node answers only for names
-//! that no such site has: addresses, private names, and those of members. `--http-hosts` adds others.
+//! that no such site has: addresses, private names, those of members and of their Services, and those
+//! in its certificate. `--http-hosts` adds others.
 
 use super::View;
 use crate::config::parse_host_port;
@@ -13,6 +14,8 @@ use std::net::IpAddr;
 const ANY: &str = "*";
 /// Below these, nobody can have a site on the Internet.
 const PRIVATE: [&str; 3] = [".localhost", ".svc", ".svc.cluster.local"];
+/// The Services of the chart besides the headless one, which is part of the members' names.
+const SERVICES: [&str; 2] = ["raft-clients", "raft-leader"];
 
 impl View<'_> {
     /// Why a request for this `Host` is refused, if it is.
@@ -23,7 +26,9 @@ impl View<'_> {
         let known = members.chain([self.config.advertise.as_str()]);
         let known = known.filter_map(|address| Some(parse_host_port(address).ok()?.0));
         let known = known.chain(self.config.members.values().map(|member| member.host.clone()));
-        (!is_known(&name, &self.config.http_hosts, known)).then(|| {
+        let is_own = is_known(&name, &self.config.http_hosts, known)
+            || self.net.has_certificate_for(name.trim_end_matches('.'));
+        (!is_own).then(|| {
             let own = &self.config.name;
             format!("{own} is not known as {name}: if it should be, add --http-hosts {name}\n")
         })
@@ -36,7 +41,23 @@ fn is_known(name: &str, wanted: &[String], mut known: impl Iterator<Item = Strin
     name.parse::<IpAddr>().is_ok()
         || is_private
         || wanted.iter().any(|wanted| wanted == ANY || wanted.eq_ignore_ascii_case(&name))
-        || known.any(|known| is_short_for(&name, &known.to_ascii_lowercase()))
+        || known.any(|known| {
+            let known = known.to_ascii_lowercase();
+            is_short_for(&name, &known) || services_of(&known).any(|it| is_short_for(&name, &it))
+        })
+}
+
+/// The whole names of the Services that lead to a pod, which is `POD.SERVICE.NAMESPACE.svc.DOMAIN`.
+fn services_of(pod: &str) -> impl Iterator<Item = String> {
+    let labels: Vec<&str> = pod.splitn(5, '.').collect();
+    let names = match labels[..] {
+        [_, headless, namespace, "svc", domain] => {
+            let services = SERVICES.into_iter().chain([headless]);
+            services.map(|service| format!("{service}.{namespace}.svc.{domain}")).collect()
+        }
+        _ => Vec::new(),
+    };
+    names.into_iter()
 }
 
 /// Whether both are the same name. Pods may leave out the end of a name of Kubernetes.
@@ -63,6 +84,9 @@ mod tests {
             "raft-service",
             "raft-0.raft-service",
             "raft-0.raft-service.prod",
+            "raft-service.prod",
+            "raft-clients.prod",
+            "Raft-Leader.prod.",
             "raft-clients.prod.svc",
             "raft-clients.prod.svc.cluster.local",
             "N1.Example.COM.",
@@ -76,6 +100,10 @@ mod tests {
             "localhost.evil.example",
             "raft-0.raft-service.evil.example",
             "raft-0.raft",
+            "evil.prod",
+            "raft-clients.example",
+            "raft-clients.example.com",
+            "raft-clients.prod.example",
             "10.0.0.1.evil.example",
             "svc.cluster.local.evil.example",
         ] {

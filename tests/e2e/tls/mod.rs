@@ -294,3 +294,21 @@ fn clients_without_tls_log_in_and_get_plain_urls_until_tls_is_required() {
     let said = ask(&cluster, &certificates, None, &as_admin("n", "/status.json", ""));
     assert!(said.contains(&format!("\"https://{address}/\"")), "{said}");
 }
+
+#[test]
+fn the_gateway_answers_to_the_names_in_the_certificate_and_tells_others_the_flag() {
+    let certificates = Certificates::new();
+    certificates.make(&["--hosts", "etcd.db.example,*.nodes.example"]);
+    let cluster = node_with_users(&certificates);
+    for (path, body) in [("/v3/maintenance/status", "{}"), ("/status.json", "")] {
+        let ask = |host| ask(&cluster, &certificates, None, &as_admin(host, path, body));
+        for host in ["etcd.db.example:2379", "ETCD.db.example.", "one.nodes.example"] {
+            assert!(ask(host).starts_with("HTTP/1.1 200 "), "{host}{path}");
+        }
+        for host in ["db.example", "nodes.example", "a.b.nodes.example", "etcd.db.example.org"] {
+            let said = ask(host);
+            assert!(said.starts_with("HTTP/1.1 421 "), "{said}");
+            assert!(said.ends_with(&format!("add --http-hosts {host}\n")), "{said}");
+        }
+    }
+}

@@ -9,7 +9,10 @@ use super::wire::{AnswerPlace, CallWire};
 use super::{CallOptions, EtcdClient};
 use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::etcd::{JsonSplitter, Method, RpcStatus, from_json};
-use crate::protocol::http1::{self, AfterAnswer, BodyReader, HttpBody, HttpRequest, RequestHead};
+use crate::protocol::http1::Status::Misdirected;
+use crate::protocol::http1::{
+    self, AfterAnswer, BodyReader, HttpBody, HttpRequest, PLAIN_TEXT, RequestHead, Response,
+};
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::{Context, Question};
 
@@ -55,7 +58,8 @@ impl EtcdClient {
             Err(status) => return Err(refuse_last(context, status)),
         };
         let (request, body) = (&head.request, head.request.body.unwrap_or_default());
-        let method = call_in(context, request, body);
+        let foreign = context.answer_about(&Question::IsForeign(request), None);
+        let method = if foreign.is_empty() { call_in(request, body) } else { Err(Misdirected) };
         let bytes_max = client_frame_bytes_max(&context.config.limits);
         if body.bytes > bytes_max && !method.is_ok_and(Method::hears_many) {
             return Err(refuse_last(context, http1::Status::ContentTooLarge));
@@ -72,6 +76,11 @@ impl EtcdClient {
         }
         match method {
             Ok(method) => self.begin_json_call(context, method, &head),
+            Err(status @ Misdirected) => {
+                let refusal =
+                    Response { status, content_type: PLAIN_TEXT, policy: None, body: &foreign };
+                refusal.encode(false, request.connection, context.out);
+            }
             Err(status) => http1::put_refusal(status, request, context.out),
         }
         let reader =
@@ -187,17 +196,10 @@ fn refuse_last(context: &mut Context<'_>, status: http1::Status) -> Pause {
     Pause::CloseAfterFlush
 }
 
-/// Pages of other sites cannot send JSON without asking, and have no name for this node.
-fn call_in(
-    context: &Context<'_>,
-    request: &HttpRequest,
-    body: HttpBody,
-) -> Result<Method, http1::Status> {
+/// Pages of other sites cannot send JSON without asking.
+fn call_in(request: &HttpRequest, body: HttpBody) -> Result<Method, http1::Status> {
     if !body.is_json {
         return Err(http1::Status::UnsupportedMediaType);
-    }
-    if !context.answer_about(&Question::IsForeign(request), None).is_empty() {
-        return Err(http1::Status::Misdirected);
     }
     Method::of_http(&request.path).ok_or(http1::Status::NotFound)
 }
