@@ -129,3 +129,16 @@ fn an_observer_is_told_every_proclamation_however_quickly_they_come() {
     pipeline.iter().for_each(|line| redis.send_line(line));
     assert_eq!(values(&mut observer, 20), proclaimed);
 }
+
+#[test]
+fn a_watch_gets_its_events_whatever_its_id() {
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    for id in [i64::MIN, i64::MIN + 1, -1, 1, i64::MAX] {
+        let revision = put(&cluster, 0, "value");
+        let wanted = format!(
+            r#"{{"create_request":{{"key":"YQ==","start_revision":"{revision}","watch_id":"{id}"}}}}"#
+        );
+        assert_eq!(values(&mut stream(&cluster, 0, "/v3/watch", &wanted), 1), ["value"], "{id}");
+    }
+}

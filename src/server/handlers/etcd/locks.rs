@@ -28,9 +28,6 @@ use std::time::Instant;
 
 /// The time to live of a lease for a client that brings none, in seconds, as in etcd.
 const TTL_SECONDS: u64 = 60;
-/// The ids of the watches that wake a waiting call: one for the key ahead, one for its own. Their events
-/// are not sent to the client.
-pub const WAKING_WATCHES: [i64; 2] = [i64::MIN, i64::MIN + 1];
 
 /// A call that waits for a lock or an election, or for news of one.
 #[derive(Debug)]
@@ -338,7 +335,7 @@ impl Handlers {
             Ok(WaitStep::Ask) => self.submit_for_waiter((conn, id), node, now),
             Ok(WaitStep::Repeat) => drop(self.etcd.leaderless_waiters.insert((conn, id))),
             Ok(WaitStep::Wait(keys, seen)) => {
-                for (keys, watch_id) in keys.into_iter().zip(WAKING_WATCHES) {
+                for (keys, watch_id) in keys.into_iter().zip(0..) {
                     let watch = Watch::waking(keys, seen + 1, now);
                     self.etcd.watches.insert((conn, id, watch_id), watch, node.machine().store());
                 }

@@ -111,6 +111,7 @@ impl EtcdClient {
                 no_deletes: wanted.without_deletes,
             },
             next,
+            is_waking: false,
             wants_progress: wanted.progress_notify,
             takes_fragments: wanted.fragment,
             told_at: context.now,

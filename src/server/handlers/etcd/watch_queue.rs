@@ -3,7 +3,6 @@
 //! One response is sent at a time, and nothing comes between its fragments: etcd's Go client would lose
 //! them. A waiting watch holds no events, so a client that does not read costs no memory for them.
 
-use super::locks::WAKING_WATCHES;
 use super::watch_response::{LongResponse, Step};
 use super::watch_scan::Span;
 use super::watches::{CallPlace, Feed, WatchPlace, WatchState, Watches, calls_of};
@@ -204,8 +203,9 @@ impl Watches {
     /// The history does not have the events that the watch needs.
     fn end_compacted(&mut self, place: WatchPlace, feed: &mut Feed<'_>) {
         let (call, watch_id) = ((place.0, place.1), place.2);
+        let is_waking = self.all.get(&place).is_some_and(|(watch, _)| watch.is_waking);
         self.remove(place);
-        if WAKING_WATCHES.contains(&watch_id) {
+        if is_waking {
             return feed.outlet.wake(call, 0);
         }
         let compact_revision = feed.store.compact_revision().max(self.compacted);

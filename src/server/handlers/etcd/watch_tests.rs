@@ -157,6 +157,7 @@ impl Bench {
     fn watch(&mut self, (number, id): (u32, i64), keys: WatchedKeys, next: Index, fragments: bool) {
         let mut watch = Watch::waking(keys, next, Instant::now());
         (watch.wanted.before_from, watch.takes_fragments) = (Some(0), fragments);
+        watch.is_waking = false;
         let place: WatchPlace = (call(number).0, 1, id);
         self.watches.insert(place, watch, self.machine.store());
     }

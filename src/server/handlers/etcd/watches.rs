@@ -11,7 +11,6 @@
 //! A progress notification says how far a watch is. It leaves only after all events up to there.
 
 use super::CallId;
-use super::locks::WAKING_WATCHES;
 use super::watch_queue::CallQueue;
 use super::watch_response::{LastEncoded, Piece};
 use super::watch_scan::{Delivery, LOOK_WORK, MESSAGE_WORK, Scan, Span};
@@ -42,6 +41,8 @@ pub struct Watch {
     pub wanted: Wanted,
     /// The first revision that it wants. Later: where it goes on after it has waited.
     pub next: Index,
+    /// It wakes a call that waits in the node, and its events are not sent to the client.
+    pub is_waking: bool,
     pub wants_progress: bool,
     pub takes_fragments: bool,
     /// When a response left.
@@ -57,6 +58,7 @@ impl Watch {
         Watch {
             wanted,
             next,
+            is_waking: true,
             wants_progress: false,
             takes_fragments: false,
             told_at: now,
@@ -227,7 +229,7 @@ impl Watches {
     /// What the client of a connection watches, with the call of each watch.
     pub fn of(&self, conn: ConnId) -> impl Iterator<Item = (CallId, &WatchedKeys)> {
         let all = self.all.range((conn, 0, i64::MIN)..=(conn, CallId::MAX, i64::MAX));
-        let told = all.filter(|((_, _, watch_id), _)| !WAKING_WATCHES.contains(watch_id));
+        let told = all.filter(|(_, (watch, _))| !watch.is_waking);
         told.map(|((_, call, _), (watch, _))| (*call, &watch.wanted.keys))
     }
 
@@ -347,7 +349,7 @@ impl Watches {
     ) {
         let (conn, call, watch_id) = place;
         let (watch, _) = self.all.get_mut(&place).expect("it is in a scan");
-        if WAKING_WATCHES.contains(&watch_id) {
+        if watch.is_waking {
             feed.outlet.wake((conn, call), delivery.span.first.index);
             self.remove(place);
             return;
