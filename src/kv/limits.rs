@@ -188,7 +188,7 @@ impl Limits {
             check_range(request).map_err(refused_by_etcd)?;
         }
         few("keys", op.keys(), READ_KEYS_MAX)?;
-        within("key", op.key_bytes(), self.key_bytes_max)
+        within("key", op.limited_key_bytes(), self.key_bytes_max)
     }
 }
 

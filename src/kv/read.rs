@@ -161,6 +161,18 @@ impl ReadOp {
         }
     }
 
+    /// The length of the longest key or pattern to which the limit of keys applies, in bytes. Bounds are
+    /// exempt, because the next page begins at the last key plus a zero byte. So are the keys of etcd's
+    /// ranges, whose clients know no such limit.
+    pub(super) fn limited_key_bytes(&self) -> usize {
+        match self {
+            ReadOp::Range(range) => range.pattern.as_ref().map_or(0, |pattern| pattern.len()),
+            ReadOp::Etcd(_) => 0,
+            ReadOp::Redis(read) => read.older().map_or(0, ReadOp::limited_key_bytes),
+            _ => self.key_bytes(),
+        }
+    }
+
     /// Whether it looks at keys that it does not name.
     pub fn is_search(&self) -> bool {
         match self {

@@ -118,7 +118,7 @@ impl<'a> Transaction<'a> {
         let used = self.steps.iter().map(|step| match step {
             TransactionStep::Write(op) => op.key_bytes(),
             TransactionStep::Timed(op) => op.key_bytes(),
-            TransactionStep::Read(op) => op.key_bytes(),
+            TransactionStep::Read(op) => op.limited_key_bytes(),
         });
         watched.chain(used).max().unwrap_or(0)
     }

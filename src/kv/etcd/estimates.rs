@@ -19,19 +19,19 @@ impl<'a> EtcdTxn<'a> {
         let _ = TxnRequest(self.request).visit(TXN_OPS_MAX, visit);
     }
 
-    /// The lengths of the longest key and of the longest value in it, in bytes.
+    /// The lengths of the longest key that it may store and of the longest value in it, in bytes. Other
+    /// keys are only compared with stored ones, and may be longer: see [`ReadOp::limited_key_bytes`].
+    ///
+    /// [`ReadOp::limited_key_bytes`]: crate::kv::ReadOp::limited_key_bytes
     pub(in crate::kv) fn longest(&self) -> (usize, usize) {
         let (mut key_bytes, mut value_bytes) = (0, 0);
-        self.each_part(&mut |part| {
-            let (keys, value) = match part {
-                TxnPart::Compare(compare) => (compare.keys, compare.value),
-                TxnPart::Op(EtcdOp::Range(range)) => (range.keys, &b""[..]),
-                TxnPart::Op(EtcdOp::Put(put)) => (KeyRange::of(put.key), put.value),
-                TxnPart::Op(EtcdOp::Delete(delete)) => (delete.keys, &b""[..]),
-                TxnPart::Op(EtcdOp::Txn(_) | EtcdOp::Empty) => return,
-            };
-            key_bytes = key_bytes.max(keys.key_bytes());
-            value_bytes = value_bytes.max(value.len());
+        self.each_part(&mut |part| match part {
+            TxnPart::Compare(compare) => value_bytes = value_bytes.max(compare.value.len()),
+            TxnPart::Op(EtcdOp::Put(put)) => {
+                key_bytes = key_bytes.max(put.key.len());
+                value_bytes = value_bytes.max(put.value.len());
+            }
+            TxnPart::Op(_) => {}
         });
         (key_bytes, value_bytes)
     }

@@ -81,12 +81,12 @@ fn a_read_with_a_long_key_is_refused() {
             ReadOp::Versions(keys()),
             ReadOp::Expiry(key.into()),
             ReadOp::Stat(key.into()),
-            range(key, None, None),
-            range(b"", Some(key), None),
             range(b"", None, Some(key)),
         ] {
             assert_eq!(asked(&Request::Read(op.clone())), expected(key_bytes == 10), "{op:?}");
         }
+        // A bound is no key.
+        assert_eq!(asked(&Request::Read(range(key, Some(key), None))), expected(true));
     }
 }
 

@@ -1,6 +1,7 @@
 //! etcd's API at real nodes. Small clients here speak JSON and gRPC with plain sockets. Those that
 //! others have written need Python and etcdctl, which `cargo test` does not.
 
+mod bounds;
 mod collections;
 mod hashes;
 mod large;

@@ -92,12 +92,12 @@ fn a_transaction_with_a_long_key_or_value_is_refused() {
         (TxnOf::of(put_of(&key, &value)), true),
         (TxnOf::of(put_of(&long_key, &value)), false),
         (TxnOf::of(put_of(&key, &long_value)), false),
-        (TxnOf::of(range(one(&long_key))), false),
-        (TxnOf::of(range((b"a".to_vec(), long_key.clone().into()))), false),
-        (TxnOf::of(Asked::Delete(one(&long_key), false)), false),
+        (TxnOf::of(range(one(&long_key))), true),
+        (TxnOf::of(range((b"a".to_vec(), long_key.clone().into()))), true),
+        (TxnOf::of(Asked::Delete(one(&long_key), false)), true),
         (only_if(compare(one(&key), 3, &value)), true),
         (only_if(compare(one(&key), 3, &long_value)), false),
-        (only_if(compare(one(&long_key), 0, "")), false),
+        (only_if(compare(one(&long_key), 0, "")), true),
     ] {
         let bytes = Command::txn_bytes(&txn.bytes(), 100);
         let command = Command::decode(&bytes).expect("a transaction");
