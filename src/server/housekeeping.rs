@@ -73,6 +73,14 @@ impl<D: Disk> Server<D> {
         }
     }
 
+    /// Tells the clients that watch gRPC's health check what has changed.
+    pub(super) fn tell_health(&mut self, now: Instant) {
+        if !self.handlers.etcd.health_watchers.is_empty() {
+            let is_healthy = self.view(now).is_healthy();
+            self.handlers.tell_health(is_healthy, &mut self.net, self.admission.unread_bytes_max());
+        }
+    }
+
     /// A turn has ended.
     pub(super) fn turned(&mut self, began: Instant, ended: Instant) {
         self.look_for_stall(began, ended);

@@ -330,6 +330,7 @@ impl<D: Disk> Server<D> {
         handlers.tell_old_keys(replica.node().machine(), net);
         handlers.deliver_published(net);
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
+        self.tell_health(now);
         self.serve_blocked(now);
         self.do_what_clients_want(now);
         // Before anybody else is served: answers must not wait for other clients' commands.

@@ -41,6 +41,8 @@ pub enum Question<'a> {
     /// Whether a request over HTTP is for another name than this node's. The answer is empty if it is
     /// not.
     IsForeign(&'a http1::HttpRequest),
+    /// Whether `/health` fails. The answer is empty if it does not.
+    IsUnhealthy,
 }
 
 /// The state at the moment of a question.

@@ -56,9 +56,7 @@ impl View<'_> {
             "/health" if request.query.split('&').any(|it| it == "serializable=true") => {
                 health(if self.node.has_state() { Status::Ok } else { Status::Unavailable })
             }
-            // Clients of etcd are refused meanwhile. The form above is for liveness probes.
-            "/health" if self.node.machine().is_incomplete() => health(Status::Unavailable),
-            "/health" => health(self.readiness().0),
+            "/health" => health(if self.is_healthy() { Status::Ok } else { Status::Unavailable }),
             "/version" => (Status::Ok, page::JSON, versions().into()),
             // Any answer means yes: a loop that hangs, or waits for its disk, sends none.
             "/livez" => plain(Status::Ok, "alive\n"),

@@ -170,6 +170,7 @@ impl About for Surroundings<'_> {
                 frame::put_frame(out, |out| reply.encode(out));
             }
             Question::Http(request) => view.respond(request, out),
+            Question::IsUnhealthy => out.extend((!view.is_healthy()).then_some(b'1')),
             Question::IsForeign(request) => {
                 let refusal = request.host.as_ref().and_then(|host| view.refuse_host(host));
                 out.extend_from_slice(refusal.unwrap_or_default().as_bytes());

@@ -80,6 +80,11 @@ impl View<'_> {
         reasons
     }
 
+    /// Whether it serves etcd's clients, which are also refused while a restore is incomplete.
+    pub fn is_healthy(&self) -> bool {
+        !self.node.machine().is_incomplete() && self.unready().is_empty()
+    }
+
     /// Why a request would reach no leader.
     fn unreached(&self) -> Option<(ProblemKind, String)> {
         let node = self.node;

@@ -4,6 +4,7 @@
 mod bounds;
 mod collections;
 mod hashes;
+mod health;
 mod large;
 mod locks;
 mod mixed_locks;

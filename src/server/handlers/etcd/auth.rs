@@ -1,6 +1,8 @@
 //! Users, roles and tokens. Each call first waits until this node knows all that any node had answered
-//! before. So a client may make its calls at several nodes, one after the other.
+//! before. So a client may make its calls at several nodes, one after the other. A linearizable
+//! `MemberList` waits in the same way.
 
+use super::maintenance::put_members;
 use super::{CallId, DispatchResult, EtcdClient, responder};
 use crate::kv::{Answer, ReadOp, Request};
 use crate::net::ConnId;
@@ -49,6 +51,8 @@ impl Handlers {
         out: &mut Vec<u8>,
         now: Instant,
     ) {
+        let call = self.etcd_client(conn).and_then(|client| client.calls.get(&id));
+        let lists_members = call.is_some_and(|call| call.method == Method::MemberList);
         let next = match answer {
             Answer::Found { index, .. } if index <= node.machine().applied() => {
                 let next = self.carry_out_auth((conn, id), message, node, now);
@@ -59,6 +63,7 @@ impl Handlers {
                     false => status,
                 })
             }
+            Answer::Failed(failure) if lists_members => Err(status_of_failure(&failure)),
             Answer::Failed(failure) => Err(status_of_failure(&failure).for_write()),
             // This node is far behind, so the leader has read in its place.
             _ => Err(RpcStatus::NOT_DONE),
@@ -85,6 +90,10 @@ impl Handlers {
         let mut answer = Vec::new();
         etcd::put_header(&mut answer, &responder(node), node.machine().store().revision());
         match method {
+            Method::MemberList => {
+                put_members(node, client.schemes, 2, &mut answer);
+                return Ok(AuthStep::Answer(answer));
+            }
             Method::AuthStatus => {
                 answers::put_auth_status(&mut answer, !users.are_open(), users.version());
                 return Ok(AuthStep::Answer(answer));

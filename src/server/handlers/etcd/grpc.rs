@@ -38,6 +38,9 @@ impl EtcdClient {
                     false => self.take_page(context, stream, &head),
                 }
             }
+            Some(Http2Event::Data { stream, bytes, is_end }) if self.health.contains(stream) => {
+                self.take_health_data(context, stream, bytes, is_end);
+            }
             Some(Http2Event::Data { stream, bytes, is_end }) => {
                 self.take_data(context, stream, bytes, is_end);
             }
@@ -55,6 +58,9 @@ impl EtcdClient {
         head: &RequestHead,
         is_end: bool,
     ) {
+        if self.health.begin(id, &head.path) {
+            return self.take_health_data(context, id, &[], is_end);
+        }
         let said = head.header("token").or(head.header("authorization"));
         let credentials = said.and_then(|value| http1::authorization(value.as_bytes()));
         let options = CallOptions {

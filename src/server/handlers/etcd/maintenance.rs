@@ -58,6 +58,9 @@ impl EtcdClient {
                 AlarmRequest::List { .. } | AlarmRequest::End => {}
                 AlarmRequest::Begin => return Err(RpcStatus::unimplemented("to raise an alarm")),
             },
+            Method::MemberList if requests::requested_number(message)? != 0 => {
+                return self.dispatch_later(context, id, message);
+            }
             Method::MemberList => put_members(context.node, self.schemes, 2, &mut answer),
             Method::MemberAdd => return self.add_member(context, id, message, answer),
             Method::MemberUpdate => {

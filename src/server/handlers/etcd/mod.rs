@@ -12,6 +12,7 @@ mod deferred;
 mod gateway;
 mod grpc;
 pub mod hashes;
+mod health;
 mod leaderless;
 mod locks;
 mod long_answers;
@@ -49,6 +50,7 @@ use crate::server::admission::memory::{Charge, Total};
 use crate::server::admission::{Owed, Pause, Step};
 use call_metrics::CallMeter;
 use gateway::OpenBody;
+use health::HealthCalls;
 use locks::Waiter;
 use maintenance::Schemes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -83,6 +85,7 @@ pub struct EtcdClient {
     wire: CallWire,
     /// Boxed, as most clients have one at a time, and the map makes room for several.
     calls: BTreeMap<CallId, Box<EtcdCall>>,
+    health: HealthCalls,
     /// Requests that wait until it has read more, with their calls.
     deferred: VecDeque<(CallId, Request)>,
     /// As the connection says. A call may have a token of another user.
@@ -202,7 +205,7 @@ impl EtcdClient {
 
     /// Whether it waits for nothing.
     pub fn is_idle(&self) -> bool {
-        self.calls.is_empty()
+        self.calls.is_empty() && self.health.is_empty()
     }
 
     /// Whether its users may still see what its watches tell.
@@ -243,7 +246,8 @@ impl EtcdClient {
             CallWire::Grpc(http2) => http2.allocated_bytes(),
             CallWire::Json(_) => 0,
         };
-        let own = wire + self.calls_bytes + self.uploads.allocated_bytes();
+        let calls = self.calls_bytes + self.health.allocated_bytes();
+        let own = wire + calls + self.uploads.allocated_bytes();
         let deferred = self.deferred.iter().map(|(_, request)| request_bytes(request));
         self.kept.set(own + deferred.sum::<usize>());
         self.held.set(self.wire.unsent());
@@ -347,6 +351,7 @@ impl Context<'_> {
         EtcdClient {
             wire,
             calls: BTreeMap::new(),
+            health: HealthCalls::default(),
             deferred: VecDeque::new(),
             login: std::mem::take(&mut self.login).for_etcd(),
             owed: Owed::default(),

@@ -1,6 +1,7 @@
 //! What all clients of etcd share, and the work for them that no message begins.
 
 use super::hashes::Hashes;
+use super::health::HealthWatchers;
 use super::snapshots::SnapshotCall;
 use super::watches::Watches;
 use super::{CallId, CallTimers, Leaderless, LongAnswers, Pings, Withdrawals};
@@ -26,6 +27,7 @@ pub struct EtcdState {
     /// Calls that fetch a snapshot.
     pub(super) snapshots: BTreeMap<(ConnId, CallId), SnapshotCall>,
     pub(super) hashes: Hashes,
+    pub health_watchers: HealthWatchers,
     pub(super) leaderless: Leaderless,
     pub(super) pings: Pings,
     pub(super) call_timers: CallTimers,
@@ -44,6 +46,7 @@ impl EtcdState {
             readers: BTreeSet::new(),
             snapshots: BTreeMap::new(),
             hashes: Hashes::default(),
+            health_watchers: HealthWatchers::default(),
             leaderless: Leaderless::default(),
             pings: Pings::default(),
             call_timers: CallTimers::default(),
@@ -70,6 +73,7 @@ impl EtcdState {
     /// The connection has ended.
     pub fn forget(&mut self, conn: ConnId) {
         self.watches.forget(conn);
+        self.health_watchers.forget(conn);
     }
 }
 

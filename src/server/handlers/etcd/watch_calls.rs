@@ -126,6 +126,7 @@ impl EtcdClient {
     pub(super) fn forget_call(&mut self, context: &mut Context<'_>, id: CallId) {
         context.shared.etcd.watches.end_call((context.conn, id));
         context.shared.etcd.leaderless_waiters.remove(&(context.conn, id));
+        self.health.remove(id);
         self.remove_call(id);
     }
 }
