@@ -21,3 +21,15 @@ fn etcd_gives_the_same_answers() {
         .args([&node, "{endpoints}", "1000", "1"]));
     assert_eq!(status, Some(0), "{output}{errors}");
 }
+
+#[test]
+#[ignore = "needs PostgreSQL, and Python with patroni and redis"]
+fn patroni_and_redis_py_go_on_while_a_cluster_with_users_gets_tls() {
+    let python = std::env::var("ETCD_PYTHON").unwrap_or("python3".to_owned());
+    let (status, output, errors) = run(Command::new(python).current_dir(DIRECTORY).args([
+        "tls_rollout.py",
+        env!("CARGO_BIN_EXE_srvraft"),
+        env!("CARGO_BIN_EXE_cltraft"),
+    ]));
+    assert_eq!(status, Some(0), "{output}{errors}");
+}

@@ -7,8 +7,7 @@ Between these steps the shell runs COMMAND, such as one that kills the leader of
 primary has to stay. There may never be two primaries, and no acknowledged row may be lost. It prints a
 log; the exit status is 1 if a promise was broken.
 
-It needs Debian's postgresql, and from PyPI: patroni[etcd3] psycopg2-binary. As root it runs them as
-`postgres`.
+It needs Debian's postgresql, and the packages of requirements.txt. As root it runs them as `postgres`.
 """
 
 import contextlib
@@ -63,12 +62,10 @@ class Instance:
         self.port, self.rest = free_ports(2)
         # Processes are killed here, but never the machine, so nothing needs to reach the disk.
         parameters = {"max_connections": 20, "shared_buffers": "16MB", "fsync": "off"}
-        programs = subprocess.run(
-            ["pg_config", "--bindir"], capture_output=True, check=True, text=True
-        ).stdout.strip()
+        programs = subprocess.run(["pg_config", "--bindir"], capture_output=True, check=True, text=True).stdout.strip()
         user = {"username": "postgres", "password": "secret"}
         times = {"ttl": TTL_SECONDS, "loop_wait": LOOP_SECONDS, "retry_timeout": RETRY_SECONDS}
-        config = {
+        self.config = {
             "scope": f"shop-{os.getpid()}",
             "name": name,
             "restapi": {"listen": f"127.0.0.1:{self.rest}", "connect_address": f"127.0.0.1:{self.rest}"},
@@ -91,9 +88,14 @@ class Instance:
             },
         }
         os.mkdir(self.folder)
+        self.configure()
+
+    def configure(self, **etcd3):
+        """Adds settings of the store, for the next start."""
+        self.config["etcd3"].update(etcd3)
         # JSON is YAML as well.
         with open(f"{self.folder}/patroni.yml", "w", encoding="ascii") as file:
-            json.dump(config, file)
+            json.dump(self.config, file)
 
     def start(self):
         command = [*as_postgres(), sys.executable, "-m", "patroni", f"{self.folder}/patroni.yml"]
@@ -120,9 +122,7 @@ class Instance:
 
     def is_primary(self):
         try:
-            connection = psycopg2.connect(
-                f"host=127.0.0.1 port={self.port} user=postgres connect_timeout=2"
-            )
+            connection = psycopg2.connect(f"host=127.0.0.1 port={self.port} user=postgres connect_timeout=2")
             try:
                 with connection.cursor() as cursor:
                     cursor.execute("select pg_is_in_recovery()")
@@ -139,11 +139,7 @@ class Instance:
                 members = json.load(answer)["members"]
         except OSError:
             return {}
-        return {
-            member["name"]: member["role"]
-            for member in members
-            if member["state"] in ("running", "streaming")
-        }
+        return {member["name"]: member["role"] for member in members if member["state"] in ("running", "streaming")}
 
     def switch_over(self, candidate):
         body = json.dumps({"leader": self.name, "candidate": candidate.name}).encode()
@@ -159,9 +155,7 @@ class Writer(threading.Thread):
         super().__init__(daemon=True)
         ports = ",".join(str(instance.port) for instance in instances)
         hosts = ",".join("127.0.0.1" for _ in instances)
-        self.where = (
-            f"host={hosts} port={ports} user=postgres connect_timeout=2 target_session_attrs=read-write"
-        )
+        self.where = f"host={hosts} port={ports} user=postgres connect_timeout=2 target_session_attrs=read-write"
         self.acknowledged = []
         self.longest_pause = 0
         self.ends = False
