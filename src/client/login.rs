@@ -23,7 +23,9 @@ impl ServerConnection {
         match self.ask(&RequestBody::LogIn { user, password }, timeout, patience) {
             Ok(ReplyBody::LoggedIn) => Ok(()),
             Ok(ReplyBody::Answer(Answer::Failed(failure))) => {
-                Err(Lost { is_refused: true, ..Lost::new(failure.message) })
+                // A node that has just started may not know the user yet.
+                let is_refused = failure.code != crate::kv::FailureCode::Overloaded;
+                Err(Lost { is_refused, ..Lost::new(failure.message) })
             }
             Ok(_) => Err(Lost::new("did not answer whether the password is right")),
             // The caller's own request has not left.

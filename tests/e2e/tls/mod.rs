@@ -312,3 +312,26 @@ fn the_gateway_answers_to_the_names_in_the_certificate_and_tells_others_the_flag
         }
     }
 }
+
+/// In a roll-out, every node is such a one for a moment.
+#[test]
+fn a_node_that_has_just_restarted_calls_no_right_password_wrong() {
+    let mut cluster = Cluster::start(2, &STEADY);
+    let leader = cluster.await_voters(&[0, 1]);
+    let user = format!("ACL SETUSER admin on >{PASSWORD} ~* &* +@all\n");
+    assert_eq!(cluster.nc(leader, &user), "+OK\r\n");
+    cluster.kill(0);
+    cluster.kill(1);
+    cluster.start_node(0);
+    await_condition("the node to answer", || cluster.info(0).is_some());
+    let login = format!("AUTH admin {PASSWORD}\n");
+    assert!(cluster.nc(0, &login).starts_with("-TRYAGAIN "));
+    let call = cluster.nc(0, &as_admin("n", "/v3/maintenance/status", "{}"));
+    assert!(call.starts_with("HTTP/1.1 503 "), "{call}");
+    cluster.start_node(1);
+    let mut config = ClientConfig::new([cluster.address(0)]);
+    config.user = Some(("admin".to_owned(), PASSWORD.to_owned()));
+    config.total_timeout = Some(crate::support::processes::PATIENCE);
+    Client::new(config).put(b"a", b"1").expect("it tries again");
+    assert_eq!(cluster.nc(0, &login), "+OK\r\n");
+}

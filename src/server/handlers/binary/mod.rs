@@ -185,7 +185,10 @@ impl BinaryClient {
         if error == WRONG_PASSWORD {
             context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
         }
-        let (code, message) = (FailureCode::NotPossible, format!("{error}; nothing was done"));
+        let (code, message) = match context.node.has_caught_up_once() {
+            true => (FailureCode::NotPossible, format!("{error}; nothing was done")),
+            false => (FailureCode::Overloaded, context.refusal_of_login(error).to_owned()),
+        };
         reply_failed(context, id, Failure { code, message, leader: None })
     }
 }

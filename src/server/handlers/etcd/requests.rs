@@ -38,7 +38,10 @@ impl EtcdClient {
                 if error == WRONG_PASSWORD {
                     context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
                 }
-                RpcStatus::AUTH_FAILED
+                match context.node.has_caught_up_once() {
+                    true => RpcStatus::AUTH_FAILED,
+                    false => RpcStatus::NOT_DONE,
+                }
             });
         }
         match token.map(|token| Login::of_token(token, context.node)) {

@@ -87,7 +87,8 @@ fn request_user(context: &mut Context<'_>, request: &HttpRequest) -> Result<Stri
     let wanted = request.credentials.as_ref().ok_or(Status::Unauthorized)?;
     let Some((name, user)) = acl::user_of(context.node.machine().users(), wanted) else {
         context.note_wrong_password(wanted.name.as_deref().unwrap_or_default(), None);
-        return Err(Status::Unauthorized);
+        let knows_users = context.node.has_caught_up_once();
+        return Err(if knows_users { Status::Unauthorized } else { Status::Unavailable });
     };
     let name = name.to_owned();
     if let Err(denial) = acl::check_sets(user, acl::check_status) {

@@ -41,6 +41,9 @@ const SENTINEL_USER: &str = "sentinel";
 
 const NOT_LOGGED_IN: &str = "NOAUTH Authentication required.";
 pub const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+/// In place of a refused login, while the node may not have applied the user or its password yet.
+const USERS_NOT_LOADED: &str =
+    "TRYAGAIN this node has just started, and may not know the user yet: not done, try again";
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \
     default user. Are you sure your configuration is correct?";
 
@@ -231,6 +234,13 @@ impl NotAllowed {
     }
 }
 
+impl Context<'_> {
+    /// Clients take a refused password for final, so a node that has just restarted must not say that.
+    pub fn refusal_of_login(&self, error: &'static str) -> &'static str {
+        if self.node.has_caught_up_once() { error } else { USERS_NOT_LOADED }
+    }
+}
+
 impl RedisHandler {
     /// Whether a text client may send this command now.
     pub fn check_command(
@@ -282,7 +292,7 @@ impl RedisHandler {
             }
             Err(_) => {}
         }
-        result
+        result.map_err(|error| context.refusal_of_login(error))
     }
 }
 
