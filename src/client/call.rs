@@ -1,6 +1,7 @@
 //! One request, until it is answered or given up: attempts, rounds and pauses.
 
-use super::connection::{Dial, Lost, Patience, ServerConnection};
+use super::connection::{Dial, Lost, ServerConnection};
+use super::patience::Patience;
 use super::{
     CONNECTIONS_MAX, Client, ClientError, ErrorCause, LeaderChange, ToldLeader, parse_address,
 };
@@ -16,6 +17,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// A pause is the time since a leader last answered, divided by this. So pauses grow, but add at most an
 /// eighth to the length of an election.
 const PAUSE_FRACTION: u32 = 8;
+/// The most by which the timeouts of an attempt are multiplied while every server is too slow for them.
+const BACKOFF_MAX: u32 = 8;
 /// The longest address accepted from a server, in bytes. A DNS name has up to 255.
 const ADDRESS_BYTES_MAX: usize = 300;
 /// How many characters of a server's message are shown.
@@ -23,8 +26,14 @@ const MESSAGE_CHARS_MAX: usize = 300;
 
 /// A request under way.
 pub(super) struct Attempts {
-    began: Instant,
+    deadline: Option<Instant>,
     timeout: Option<Duration>,
+    /// The factor for the timeouts of an attempt.
+    backoff: u32,
+    /// An attempt of this round has timed out.
+    has_timed_out: bool,
+    /// A server has answered in time, so the timeouts suit the link.
+    has_answer: bool,
     /// Whether the caller must know if an attempt may have been carried out.
     matters: bool,
     /// There is no further attempt after one that may have been carried out.
@@ -42,8 +51,11 @@ pub(super) struct Attempts {
 impl Attempts {
     pub fn read(timeout: Option<Duration>) -> Self {
         Attempts {
-            began: Instant::now(),
+            deadline: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
             timeout,
+            backoff: 1,
+            has_timed_out: false,
+            has_answer: false,
             matters: false,
             is_once: false,
             founded: None,
@@ -70,14 +82,20 @@ impl Attempts {
     pub fn note(&mut self, lost: &Lost) {
         self.has_usable_server |= lost.sent || lost.timed_out;
         self.has_tls_mismatch |= lost.is_tls_mismatch;
+        self.has_timed_out |= lost.timed_out;
     }
 
-    fn deadline(&self) -> Option<Instant> {
-        self.began.checked_add(self.timeout?)
+    /// After a round. If nobody has answered, the link may be too slow for the timeouts.
+    fn back_off(&mut self) {
+        if self.has_answer {
+            self.backoff = 1;
+        } else if std::mem::take(&mut self.has_timed_out) {
+            self.backoff = (2 * self.backoff).min(BACKOFF_MAX);
+        }
     }
 
     fn is_over(&self, now: Instant) -> bool {
-        self.deadline().is_some_and(|deadline| deadline <= now)
+        self.deadline.is_some_and(|deadline| deadline <= now)
     }
 }
 
@@ -103,6 +121,7 @@ impl Client {
             let Some(server) = self.route.next(now) else {
                 self.end_of_round(now - began, call);
                 self.check_tls(call)?;
+                call.back_off();
                 has_asked_all = true;
                 continue;
             };
@@ -142,11 +161,15 @@ impl Client {
                 return Err(self.give_up(ErrorCause::Interrupted, false));
             }
             self.check_time(&call)?;
-            match self.attempt(server, &body, &call) {
+            match self.attempt(server, &body, &mut call) {
                 Ok(Answer::Failed(failure)) => self.failure(server, failure, &mut call)?,
                 Ok(answer) => return Ok(answer),
-                Err(lost) => self.lost(server, lost),
+                Err(lost) => {
+                    call.note(&lost);
+                    self.lost(server, lost);
+                }
             }
+            call.back_off();
             let _ = (self.pause)(PAUSE_MAX);
         }
     }
@@ -175,10 +198,9 @@ impl Client {
         &mut self,
         server: &str,
         body: &RequestBody,
-        call: &Attempts,
+        call: &mut Attempts,
     ) -> Result<Answer, Lost> {
-        let deadline = call.deadline();
-        let mut connection = match self.connection(server, deadline) {
+        let mut connection = match self.connection(server, call) {
             Err(Lost { is_refused: true, reason: message, .. }) => {
                 let code = FailureCode::NotPossible;
                 return Ok(Answer::Failed(Failure { code, message, leader: None }));
@@ -199,8 +221,12 @@ impl Client {
         }
         let Client { config, pause, .. } = self;
         let mut stop = || pause(Duration::ZERO).is_break();
-        let mut patience = Patience { total: deadline, stop: &mut stop };
-        let reply = connection.ask(body, config.request_timeout, &mut patience)?;
+        let dial = config.dial();
+        let mut patience = Patience::new(call.deadline, &mut stop).towards(server, &dial);
+        let timeout = config.request_timeout.saturating_mul(call.backoff);
+        let reply = connection.ask(body, timeout, &mut patience);
+        call.deadline = patience.total;
+        let reply = reply?;
         self.keep(server, connection);
         self.founded = founded;
         match reply {
@@ -215,7 +241,7 @@ impl Client {
     pub(super) fn connection(
         &mut self,
         server: &str,
-        deadline: Option<Instant>,
+        call: &Attempts,
     ) -> Result<ServerConnection, Lost> {
         if let Some(kept) = self.connections.remove(server)
             && kept.is_usable()
@@ -226,8 +252,9 @@ impl Client {
         }
         let Client { config, pause, .. } = self;
         let mut stop = || pause(Duration::ZERO).is_break();
-        let mut patience = Patience { total: deadline, stop: &mut stop };
-        let dial = Dial { cluster_id: self.cluster_id, ..config.dial() };
+        let mut patience = Patience::new(call.deadline, &mut stop);
+        let connect_timeout = config.connect_timeout.saturating_mul(call.backoff);
+        let dial = Dial { cluster_id: self.cluster_id, connect_timeout, ..config.dial() };
         let connection = ServerConnection::open(server, &dial, &mut patience)?;
         // Sessions and log indices mean nothing in another cluster. Servers refuse a wrong id too,
         // except those that have none yet.
@@ -257,7 +284,7 @@ impl Client {
         call: &mut Attempts,
     ) -> Result<(), ClientError> {
         let reason = in_words(&failure);
-        call.has_usable_server = true;
+        (call.has_usable_server, call.has_answer) = (true, true);
         match failure.code {
             FailureCode::NotLeader | FailureCode::NoLeader => self.counts.redirects += 1,
             _ => self.counts.refusals += 1,
@@ -317,7 +344,7 @@ impl Client {
         // Uses half to all of the pause, so that clients that lost the leader at the same time spread
         // out.
         let pause = pause.mul_f64(0.5 + self.rng.f64() / 2.0);
-        let left = call.deadline().map(|end| end.saturating_duration_since(Instant::now()));
+        let left = call.deadline.map(|end| end.saturating_duration_since(Instant::now()));
         // The loop asks again whether to stop, so the result does not matter here.
         let _ = (self.pause)(left.map_or(pause, |left| pause.min(left)));
     }

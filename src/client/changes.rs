@@ -2,7 +2,8 @@
 //! last one it has seen.
 
 use super::call::{Attempts, in_words};
-use super::connection::{Lost, Patience, ServerConnection};
+use super::connection::{Lost, ServerConnection};
+use super::patience::Patience;
 use super::{Client, ClientError, ErrorCause};
 use crate::kv::{Answer, Change, Failure, FailureCode};
 use crate::protocol::binary::changes::Streamed;
@@ -168,11 +169,11 @@ impl Client {
         server: &str,
         progress: &mut StreamProgress<'_>,
     ) -> Result<std::convert::Infallible, Ended> {
-        let mut connection = self.connection(server, None)?;
+        let mut connection = self.connection(server, &Attempts::read(None))?;
         let cluster = progress.check_cluster(connection.founded())?;
         let Client { config, pause, .. } = self;
         let mut stop = || pause(Duration::ZERO).is_break();
-        let mut patience = Patience { total: None, stop: &mut stop };
+        let mut patience = Patience::new(None, &mut stop);
         let (prefix, from) = (progress.prefix.to_vec(), progress.next);
         let body = RequestBody::Changes { prefix, from };
         let id = connection.send(&body, config.request_timeout, &mut patience)?;

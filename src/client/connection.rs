@@ -5,8 +5,9 @@
 
 use super::ClientConfig;
 use super::login::UserPassword;
+use super::patience::Patience;
 use crate::net::tls::{HANDSHAKE_FAILED, TlsCredentials};
-use crate::net::transport::Transport;
+use crate::net::transport::{Transport, set_client_options};
 use crate::net::{ResolverConfig, resolve_unless};
 use crate::node::Standing;
 use crate::protocol::Limits;
@@ -20,8 +21,6 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// How often a wait checks whether the caller wants to stop.
-const SLICE: Duration = Duration::from_millis(50);
 /// The limit for the look-up of a name, per connection attempt. It leaves time for a name server that is
 /// down, or that has to ask others.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -55,22 +54,6 @@ impl Lost {
 
     pub(super) fn timed_out(reason: impl Into<String>) -> Self {
         Lost { timed_out: true, ..Lost::new(reason) }
-    }
-}
-
-/// What bounds an attempt.
-pub(super) struct Patience<'a> {
-    /// The end of the whole call, if it has one.
-    pub total: Option<Instant>,
-    /// Whether the caller wants to stop.
-    pub stop: &'a mut dyn FnMut() -> bool,
-}
-
-impl Patience<'_> {
-    /// `limit` from now, or the end of the whole call if that is earlier.
-    fn until(&self, limit: Duration) -> Instant {
-        let end = Instant::now() + limit;
-        self.total.map_or(end, |total| total.min(end))
     }
 }
 
@@ -249,7 +232,7 @@ impl ServerSocket {
             }
             match TcpStream::connect_timeout(address, left) {
                 Ok(stream) => {
-                    stream.set_nodelay(true).map_err(|error| Lost::new(io_text(&error)))?;
+                    set_client_options(&stream).map_err(|error| Lost::new(io_text(&error)))?;
                     let transport =
                         Transport::dialled(stream, dial.tls, host).map_err(Lost::new)?;
                     let waits = Duration::ZERO;
@@ -268,9 +251,9 @@ impl ServerSocket {
 
     /// With TLS, both sides agree on keys first.
     fn shake_hands(&mut self, timeout: Duration, patience: &mut Patience<'_>) -> Result<(), Lost> {
-        let until = patience.until(timeout);
+        let mut until = patience.until(timeout);
         loop {
-            self.wait_at_most(slice(until, timeout)?)?;
+            self.wait_at_most(patience.slice(&mut until, timeout)?)?;
             let Transport::Tls(stream) = &mut self.transport else { return Ok(()) };
             match stream.shake_hands() {
                 Ok(()) => return Ok(()),
@@ -298,7 +281,7 @@ impl ServerSocket {
         limited.map_err(|error| Lost::new(io_text(&error)))
     }
 
-    fn hello(&mut self, dial: &Dial<'_>, patience: &mut Patience<'_>) -> Result<Welcome, Lost> {
+    pub fn hello(&mut self, dial: &Dial<'_>, patience: &mut Patience<'_>) -> Result<Welcome, Lost> {
         let hello = Hello {
             version_min: VERSION_MIN,
             version_max: VERSION_MAX,
@@ -335,11 +318,12 @@ impl ServerSocket {
     ) -> Result<(), Lost> {
         let mut until = patience.until(timeout);
         while !bytes.is_empty() {
-            self.wait_at_most(slice(until, timeout)?)?;
+            self.wait_at_most(patience.slice(&mut until, timeout)?)?;
             match self.transport.write(bytes) {
                 Ok(0) => return Err(Lost::new("the connection was closed")),
                 Ok(count) => {
                     bytes = &bytes[count..];
+                    patience.note_sent(count);
                     until = patience.until(timeout);
                 }
                 Err(error) => wait_on(&error, patience)?,
@@ -348,7 +332,7 @@ impl ServerSocket {
         // TLS may have taken bytes that the socket has not.
         while let Err(error) = self.transport.flush() {
             wait_on(&error, patience)?;
-            self.wait_at_most(slice(until, timeout)?)?;
+            self.wait_at_most(patience.slice(&mut until, timeout)?)?;
         }
         Ok(())
     }
@@ -400,14 +384,15 @@ impl ServerSocket {
 
     /// Waits for some bytes.
     fn fill(&mut self, timeout: Duration, patience: &mut Patience<'_>) -> Result<(), Lost> {
-        let until = patience.until(timeout);
+        let mut until = patience.until(timeout);
         let mut chunk = [0; READ_BYTES];
         loop {
-            self.wait_at_most(slice(until, timeout)?)?;
+            self.wait_at_most(patience.slice(&mut until, timeout)?)?;
             match self.transport.read(&mut chunk) {
                 Ok(0) => return Err(Lost::new("the connection was closed before the answer")),
                 Ok(count) => {
                     self.inbox.extend_from_slice(&chunk[..count]);
+                    patience.note_moved(count);
                     return Ok(());
                 }
                 Err(error) => wait_on(&error, patience)?,
@@ -437,15 +422,6 @@ fn accept(welcome: Welcome) -> Result<Welcome, Lost> {
         "chose protocol version {}, this client speaks {VERSION_MIN} to {VERSION_MAX}",
         welcome.version
     )))
-}
-
-/// How long the next system call may wait.
-fn slice(until: Instant, timeout: Duration) -> Result<Duration, Lost> {
-    let left = until.saturating_duration_since(Instant::now());
-    if left.is_zero() {
-        return Err(Lost::timed_out(format!("no answer within {timeout:?}")));
-    }
-    Ok(left.min(SLICE))
 }
 
 /// After a failed system call: `Ok` if the caller should repeat it.

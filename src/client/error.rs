@@ -137,6 +137,11 @@ impl fmt::Display for ServerReason {
     }
 }
 
+/// Whether a server's message says that the user lacks a permission.
+pub(crate) fn is_denial(message: &str) -> bool {
+    message.contains("NOPERM")
+}
+
 /// Whether a leader has refused because the store is full.
 pub(crate) fn is_store_full(servers: &[ServerReason]) -> bool {
     servers.iter().any(|server| server.reason.contains(STORE_IS_FULL))

@@ -1,6 +1,7 @@
 //! Tells a server who the client is, on each new connection.
 
-use super::connection::{Lost, Patience, ServerConnection};
+use super::connection::{Lost, ServerConnection};
+use super::patience::Patience;
 use crate::kv::Answer;
 use crate::protocol::binary::client::{ReplyBody, RequestBody};
 use crate::protocol::binary::hello::USERS_VERSION;

@@ -39,6 +39,7 @@ mod load;
 mod locks;
 mod login;
 pub mod owned;
+mod patience;
 mod route;
 mod session;
 mod status;
@@ -64,9 +65,9 @@ pub use crate::raft::{Index, NodeId, Term};
 pub use crate::util::address::parse_address;
 pub use backup::BackupSource;
 pub use changes::{Place, StreamEvent};
-#[cfg(feature = "server")]
-pub(crate) use error::is_store_full;
 pub use error::{ClientError, ErrorCause, ServerReason, joined};
+#[cfg(feature = "server")]
+pub(crate) use error::{is_denial, is_store_full};
 pub(crate) use load::Loaded;
 pub use locks::{Candidate, Lock, LockError, LockRequest};
 pub use login::UserPassword;
@@ -110,12 +111,15 @@ pub struct ClientConfig {
     pub connect_timeout: Duration,
     /// The client gives up an attempt when no byte has moved for this long. It should be longer than
     /// several fsyncs of a slow disk. Repeating a write too early does no harm, but costs the
-    /// repetition.
+    /// repetition. A long request may still be on its way after this time, so the client waits on for as
+    /// long as its server greets a second connection. While no server answers at all, this limit and
+    /// `connect_timeout` double in each round, up to eight times their length.
     pub request_timeout: Duration,
     /// The observer gets [`LeaderChange::NoLeader`] when no server has answered for this long, so that
     /// a short election is not reported.
     pub tell_after: Duration,
-    /// The limit for a request with all its attempts. `None`: no limit.
+    /// The limit for a request with all its attempts. The time in which a long request or answer is
+    /// moving over a slow link does not count. `None`: no limit.
     pub total_timeout: Option<Duration>,
     pub resolver: ResolverConfig,
     /// `None`: without TLS.

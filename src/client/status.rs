@@ -1,8 +1,10 @@
 //! Reads the status of servers.
 
 use super::call::{self, Attempts};
-use super::connection::{Dial, Lost, Patience, ServerConnection};
-use super::{Client, ClientError, UserPassword};
+use super::connection::{Dial, Lost, ServerConnection};
+use super::error::is_denial;
+use super::patience::Patience;
+use super::{Client, ClientError, ErrorCause, UserPassword};
 use crate::kv::{Answer, Request};
 use crate::node::Standing;
 use crate::protocol::binary::client::{ReplyBody, RequestBody};
@@ -29,6 +31,10 @@ impl Client {
             let reason = match self.status(&server) {
                 Ok(fields) if leads(&fields) => return Ok(fields),
                 Ok(_) => "no longer leads".to_owned(),
+                Err(reason) if is_denial(&reason) => {
+                    let message = format!("{server} refused the request: {reason}");
+                    return Err(self.give_up(ErrorCause::Rejected(message), false));
+                }
                 Err(reason) => reason,
             };
             self.route.failed(&server, reason);
@@ -70,7 +76,7 @@ impl Client {
     ) -> Result<T, String> {
         let Client { config, pause, .. } = self;
         let mut stop = || pause(Duration::ZERO).is_break();
-        let mut patience = Patience { total: None, stop: &mut stop };
+        let mut patience = Patience::new(None, &mut stop);
         let dial = Dial { user, ..config.dial() };
         let answer = ServerConnection::open(server, &dial, &mut patience)
             .and_then(|mut connection| ask(&mut connection, &mut patience));

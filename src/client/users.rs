@@ -1,7 +1,8 @@
 //! Reads and changes single users, for `cltraft user`.
 
 use super::call::{Attempts, printable};
-use super::connection::{Lost, Patience, ServerSocket};
+use super::connection::{Lost, ServerSocket};
+use super::patience::Patience;
 use super::{Client, ClientError, ErrorCause};
 use crate::kv::{Answer, AuthChange, Command, Outcome, Refusal, Request, UsersChange};
 use crate::protocol::redis::resp::{put_array, put_bulk};
@@ -50,7 +51,7 @@ impl Client {
     fn list_users_at(&mut self, server: &str) -> Result<Vec<String>, Lost> {
         let Client { config, pause, .. } = self;
         let mut stop = || pause(Duration::ZERO).is_break();
-        let mut patience = Patience { total: None, stop: &mut stop };
+        let mut patience = Patience::new(None, &mut stop);
         let mut socket = ServerSocket::open(server, &config.dial(), &mut patience)?;
         let mut ask = |words: &[&str]| {
             let mut request = Vec::new();

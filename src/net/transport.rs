@@ -2,7 +2,19 @@
 
 use super::buffer::{Flushed, Outbox};
 use super::tls::{TlsCredentials, TlsStream};
+use socket2::SockRef;
 use std::io::{self, ErrorKind, Read, Write};
+use std::net::TcpStream;
+
+/// How much of a request the kernel takes before the network does, in bytes.
+const REQUEST_UNSENT_BYTES: u32 = 64 * 1024;
+
+/// For a client's socket. Small messages leave at once, and a write that proceeds shows that the link
+/// does.
+pub(crate) fn set_client_options(socket: &TcpStream) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    SockRef::from(socket).set_tcp_notsent_lowat(REQUEST_UNSENT_BYTES)
+}
 
 pub enum Transport<S> {
     Plain(S),

@@ -3,6 +3,7 @@
 #[path = "../support"]
 mod support {
     pub mod certificates;
+    pub mod link;
     pub mod load;
     pub mod mock;
     pub mod names;

@@ -3,3 +3,4 @@
 mod calls;
 mod changes;
 mod owned;
+mod slow_links;
