@@ -8,6 +8,7 @@ mod credentials;
 mod der;
 mod expiry;
 mod names;
+mod other_stores;
 mod pem_files;
 
 pub use credentials::{Pem, TlsCredentials};

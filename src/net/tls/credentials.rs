@@ -6,6 +6,7 @@
 
 use super::der::CertificateFields;
 use super::expiry::{ChainEnd, end_of_chain};
+use super::other_stores::StoreVerifier;
 use super::pem_files::{self, certificates};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
@@ -87,21 +88,21 @@ impl TlsCredentials {
     }
 
     fn for_other_store(pem: &Pem<'_>, protocols: Vec<Vec<u8>>) -> Result<Self, String> {
-        let credentials = Self::new(pem)?;
+        let credentials = Self::new(&Pem { own: None, ..*pem })?;
         let provider = Arc::new(CryptoProvider {
             cipher_suites: ring::ALL_CIPHER_SUITES.to_vec(),
             ..provider()
         });
-        let client = ClientConfig::builder_with_provider(provider.clone())
-            .with_safe_default_protocol_versions()
-            .map_err(in_words)?
-            .with_root_certificates(roots(&credentials.cas)?);
-        let mut client = match pem.own {
-            Some((_, key)) => client
-                .with_client_auth_cert(credentials.own.clone(), pem_files::key(key, &provider)?)
-                .map_err(in_words)?,
-            None => client.with_no_client_auth(),
+        let own = match pem.own {
+            Some((chain, key)) => {
+                Some((certificates("the certificate", chain)?, pem_files::key(key, &provider)?))
+            }
+            None => None,
         };
+        let (usual, cas) = (credentials.nodes.clone(), credentials.cas.clone());
+        let mut client = StoreVerifier { usual, cas, provider }
+            .into_config(own)
+            .map_err(|error| format!("certificate and key do not fit: {}", in_words(error)))?;
         client.alpn_protocols = protocols;
         Ok(TlsCredentials { client: Arc::new(client), ..credentials })
     }
