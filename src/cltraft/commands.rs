@@ -20,6 +20,11 @@ pub enum Trouble {
     Output(io::Error),
 }
 
+/// A refusal before the first change.
+pub(super) fn nothing_done(why: String) -> Trouble {
+    Trouble::Input(format!("{why}; nothing was done"))
+}
+
 impl From<ClientError> for Trouble {
     fn from(error: ClientError) -> Self {
         Trouble::Client(error)

@@ -185,6 +185,11 @@ impl<'a> Load<'a> {
         command.first() == Some(&LOAD)
     }
 
+    /// Whether a step may overtake its neighbours of the same kind.
+    pub fn is_unordered(command: &[u8]) -> bool {
+        command.get(1 + size_of::<u64>()) == Some(&KEYS)
+    }
+
     /// The oldest version of the protocol whose nodes can apply this step.
     pub(super) fn level(command: &[u8]) -> FeatureLevel {
         let step = command.get(1 + size_of::<u64>());

@@ -131,16 +131,31 @@ impl Capacity {
         machine: &Machine,
         pending_bytes: usize,
     ) -> Result<(), Failure> {
+        self.check_within(0, command, machine, pending_bytes)
+    }
+
+    /// As [`Capacity::check`], but the store may be `beyond_bytes` over its limit.
+    pub fn check_within(
+        &self,
+        beyond_bytes: usize,
+        command: &Command<'_>,
+        machine: &Machine,
+        pending_bytes: usize,
+    ) -> Result<(), Failure> {
         let store = machine.store();
         let bytes = store.stored_bytes() + pending_bytes;
         let what = match self.store_bytes_max {
             _ if self.is_disk_low && grows(command) => {
                 "the disk is full: nothing was done; delete keys or make space".to_string()
             }
-            Some(max) if bytes >= max && command.growth_bytes(store) > 0 => format!(
-                "{STORE_IS_FULL}: it has {bytes} bytes, the limit is {max} (--store-bytes-max); \
+            Some(max)
+                if bytes >= max.saturating_add(beyond_bytes) && command.growth_bytes(store) > 0 =>
+            {
+                format!(
+                    "{STORE_IS_FULL}: it has {bytes} bytes, the limit is {max} (--store-bytes-max); \
                  nothing was done, delete keys"
-            ),
+                )
+            }
             _ => return Ok(()),
         };
         // A retry makes nothing larger.

@@ -2,11 +2,11 @@
 //! this, and `kv/load.rs` describes the entries.
 
 use super::super::commands::Trouble;
-use super::records::RecordSink;
+use super::window::Window;
 use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded};
 use crate::kv::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
 use crate::raft::Index;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
@@ -14,38 +14,45 @@ use std::thread;
 const BATCH_BYTES_MAX: usize = 64 * 1024;
 /// The bytes of a key in an entry besides the key and its value.
 const KEY_OVERHEAD_BYTES: usize = 48;
-/// Entries in flight.
+/// Entries in flight, as far as the [`Window`] allows.
 const WRITERS: usize = 8;
 
 const TAKEN_OVER: &str = "another restore or import has begun, or somebody has removed all keys";
 const RAISE_LIMITS: &str = "Start all nodes with a higher --key-bytes-max or --value-bytes-max";
 
-/// A load that has begun. The cluster is marked as incomplete until [`Loading::run`] has succeeded.
+/// Takes the next step of a load, as a command.
+pub(in crate::cltraft) type SendStep<'a> = &'a mut dyn FnMut(Vec<u8>) -> Result<(), String>;
+
+/// The cluster is marked as incomplete from [`Loading::begin`] until [`Loading::run`] has succeeded.
+#[derive(Clone, Copy)]
 pub(in crate::cltraft) struct Loading {
-    id: u64,
+    pub id: u64,
 }
 
 impl Loading {
-    /// Revisions go on above `above`. `None`: the cluster has keys, and nothing was done.
+    pub fn new() -> Self {
+        Loading { id: fastrand::u64(1..) }
+    }
+
+    /// Revisions go on above `above`. Returns false if the cluster has keys, and nothing was done.
     pub fn begin(
+        self,
         client: &mut Client,
         above: Index,
         existing: ExistingKeys,
-    ) -> Result<Option<Self>, ClientError> {
-        let id = fastrand::u64(1..);
-        let begun =
-            client.load(Load { id, step: LoadStep::Begin { above, existing } }.to_bytes())?;
-        Ok((begun == Loaded::Accepted).then_some(Loading { id }))
+    ) -> Result<bool, ClientError> {
+        let begin = Load { id: self.id, step: LoadStep::Begin { above, existing } };
+        Ok(client.load(begin.to_bytes())? == Loaded::Accepted)
     }
 
-    /// `fill` passes everything to the sink, and returns the newest revision of its source.
+    /// `fill` sends all steps, and returns the newest revision of its source.
     pub fn run(
         self,
         client: &mut Client,
         config: &ClientConfig,
-        fill: impl FnOnce(&mut Sink<'_>) -> Result<Index, String>,
+        fill: impl FnOnce(SendStep<'_>) -> Result<Index, String>,
     ) -> Result<(), Trouble> {
-        let above = self.write_all(client, config, fill).map_err(incomplete)?;
+        let above = write_all(client, config, fill).map_err(incomplete)?;
         match client.load(Load { id: self.id, step: LoadStep::Finish { above } }.to_bytes()) {
             // The caller compares the keys with those of the source.
             Ok(Loaded::Accepted | Loaded::RefusedAgain) => Ok(()),
@@ -53,28 +60,34 @@ impl Loading {
             Err(error) => Err(incomplete(error.to_string())),
         }
     }
+}
 
-    fn write_all(
-        &self,
-        client: &mut Client,
-        config: &ClientConfig,
-        fill: impl FnOnce(&mut Sink<'_>) -> Result<Index, String>,
-    ) -> Result<Index, String> {
-        let (sender, receiver) = sync_channel(WRITERS);
-        let receiver = Arc::new(Mutex::new(receiver));
-        thread::scope(|scope| {
-            let spawn = |receiver: Arc<_>| scope.spawn(move || write_batches(config, &receiver));
-            let writers: Vec<_> = std::iter::repeat_n(receiver, WRITERS).map(spawn).collect();
-            let (leases, batch) = (Vec::new(), Vec::new());
-            let has_failed = &|| writers.iter().any(|writer| writer.is_finished());
-            let mut sink = Sink { id: self.id, client, sender, has_failed, leases, batch, keys: 0 };
-            let filled = fill(&mut sink).and_then(|above| sink.flush().map(|()| above));
-            drop(sink);
-            let joined = writers.into_iter().map(|it| it.join().expect("writers do not panic"));
-            // A writer's error is the reason for that of the sink.
-            joined.collect::<Result<(), String>>().and(filled)
-        })
-    }
+/// Steps with keys go to the writers. For all others the answer is awaited, so that no key overtakes its
+/// lease, and records keep their order.
+fn write_all(
+    client: &mut Client,
+    config: &ClientConfig,
+    fill: impl FnOnce(SendStep<'_>) -> Result<Index, String>,
+) -> Result<Index, String> {
+    let (sender, receiver) = sync_channel(0);
+    let (receiver, window) = (Arc::new(Mutex::new(receiver)), &Window::default());
+    thread::scope(|scope| {
+        let spawn = |batches: Arc<_>| scope.spawn(move || write_batches(config, &batches, window));
+        let writers: Vec<_> = std::iter::repeat_n(receiver, WRITERS).map(spawn).collect();
+        let filled = fill(&mut |command| {
+            if !Load::is_unordered(&command) {
+                return window.admit(command.len(), || write(client, command));
+            }
+            match writers.iter().any(|it| it.is_finished()) || sender.send(command).is_err() {
+                true => Err("a write has failed".to_owned()),
+                false => Ok(()),
+            }
+        });
+        drop(sender);
+        let joined = writers.into_iter().map(|it| it.join().expect("writers do not panic"));
+        // A writer's error is the reason for that of `fill`.
+        joined.collect::<Result<(), String>>().and(filled)
+    })
 }
 
 /// Later writes get revisions above this one.
@@ -91,10 +104,15 @@ fn incomplete(why: String) -> Trouble {
     ))
 }
 
-fn write_batches(config: &ClientConfig, batches: &Mutex<Receiver<Vec<u8>>>) -> Result<(), String> {
+fn write_batches(
+    config: &ClientConfig,
+    batches: &Mutex<Receiver<Vec<u8>>>,
+    window: &Window,
+) -> Result<(), String> {
     let mut client = Client::new(ClientConfig { seed: fastrand::u64(..), ..config.clone() });
     let next = || batches.lock().ok()?.recv().ok();
-    std::iter::from_fn(next).try_for_each(|command| write(&mut client, command))
+    std::iter::from_fn(next)
+        .try_for_each(|command| window.admit(command.len(), || write(&mut client, command)))
 }
 
 pub(super) fn write(client: &mut Client, command: Vec<u8>) -> Result<(), String> {
@@ -113,22 +131,18 @@ pub(super) fn write(client: &mut Client, command: Vec<u8>) -> Result<(), String>
 }
 
 /// Collects keys and leases into entries. A lease must come before its keys.
-pub(in crate::cltraft) struct Sink<'a> {
+pub(in crate::cltraft) struct KeySink<'a> {
     id: u64,
-    client: &'a mut Client,
-    sender: SyncSender<Vec<u8>>,
-    has_failed: &'a dyn Fn() -> bool,
+    send: SendStep<'a>,
     leases: Vec<LoadedLease>,
     /// The next command, and the number of keys in it.
     batch: Vec<u8>,
     keys: usize,
 }
 
-impl Sink<'_> {
-    /// For keys of every type and database. They get new revisions, and existing keys stay.
-    pub fn records(&mut self) -> Result<RecordSink<'_>, String> {
-        self.flush()?;
-        RecordSink::open(self.client, self.id, false)
+impl<'a> KeySink<'a> {
+    pub fn new(loading: Loading, send: SendStep<'a>) -> Self {
+        KeySink { id: loading.id, send, leases: Vec::new(), batch: Vec::new(), keys: 0 }
     }
 
     pub fn add_lease(&mut self, lease: LoadedLease) -> Result<(), String> {
@@ -149,23 +163,20 @@ impl Sink<'_> {
         Ok(())
     }
 
-    /// Waits for the answer, so that no key overtakes its lease.
     fn flush_leases(&mut self) -> Result<(), String> {
         if self.leases.is_empty() {
             return Ok(());
         }
         let step = LoadStep::Leases(std::mem::take(&mut self.leases));
-        write(self.client, Load { id: self.id, step }.to_bytes())
+        (self.send)(Load { id: self.id, step }.to_bytes())
     }
 
-    fn flush(&mut self) -> Result<(), String> {
+    /// Sends all that was added.
+    pub fn flush(&mut self) -> Result<(), String> {
         self.flush_leases()?;
-        if std::mem::take(&mut self.keys) == 0 {
-            return Ok(());
-        }
-        match (self.has_failed)() || self.sender.send(std::mem::take(&mut self.batch)).is_err() {
-            true => Err("a write has failed".to_owned()),
-            false => Ok(()),
+        match std::mem::take(&mut self.keys) {
+            0 => Ok(()),
+            _ => (self.send)(std::mem::take(&mut self.batch)),
         }
     }
 }

@@ -1,11 +1,14 @@
 //! `cltraft backup`, `check` and `restore`.
 
+pub(super) mod capacity;
+mod checks;
 mod file;
 mod first_folder;
 pub(super) mod load;
 pub(super) mod records;
 mod restore;
 mod rotation;
+mod window;
 
 use super::commands::Trouble;
 use super::progress::ProgressLine;

@@ -2,8 +2,8 @@
 //! describes. One entry is in flight at a time, because their order matters.
 
 use super::super::commands::Trouble;
-use super::load::write;
-use crate::client::{Client, ClientError, ErrorCause};
+use super::load::{Loading, SendStep};
+use crate::client::{Client, ClientError, ErrorCause, is_denial};
 use crate::kv::collections::Collection;
 use crate::kv::{Destination, LOADED_RECORDS_MAX, Limits, Load, LoadStep, Record};
 
@@ -18,18 +18,32 @@ const PART_BYTES_MIN: usize = 32 * 1024;
 pub(in crate::cltraft) fn check_support(client: &mut Client, need: &str) -> Result<(), Trouble> {
     match client.load(Load { id: fastrand::u64(1..), step: LoadStep::Close }.to_bytes()) {
         Ok(_) => Ok(()),
-        Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. }) => Err(Trouble::Input(
-            format!("{need}, so all nodes need version 0.3.0 or later: nothing was done ({why})"),
-        )),
-        Err(error) => Err(Trouble::Input(format!("{error}; no key was changed"))),
+        Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. }) if !is_denial(&why) => {
+            Err(Trouble::Input(format!(
+                "{need}, so all nodes need version 0.3.0 or later: nothing was done ({why})"
+            )))
+        }
+        Err(error) => Err(Trouble::Input(format!("{error}; nothing was done"))),
     }
 }
 
+fn part_bytes(limits: &Limits) -> usize {
+    PART_BYTES_MIN.max(limits.value_bytes_max as usize)
+}
+
+/// The longest entry that an element needs, in bytes. Unlike its value, its key is never cut.
+pub(super) fn longest_record(collection: &Collection, limits: &Limits) -> usize {
+    let bytes = |(key, value): (&[u8], &[u8])| {
+        Record::Element(key, &value[..value.len().min(part_bytes(limits))]).growth_bytes()
+    };
+    collection.iter(0..collection.len()).map(bytes).max().unwrap_or(0)
+}
+
 pub(in crate::cltraft) struct RecordSink<'a> {
-    client: &'a mut Client,
+    send: SendStep<'a>,
     id: u64,
     overwrites: bool,
-    pub limits: Limits,
+    limits: Limits,
     sequence: u64,
     /// The next command, and the number of records in it.
     batch: Vec<u8>,
@@ -37,18 +51,15 @@ pub(in crate::cltraft) struct RecordSink<'a> {
 }
 
 impl<'a> RecordSink<'a> {
-    pub(super) fn open(client: &'a mut Client, id: u64, overwrites: bool) -> Result<Self, String> {
-        write(client, Load { id, step: LoadStep::Open }.to_bytes())?;
-        let limits = client.leader_limits();
-        Ok(RecordSink {
-            client,
-            id,
-            overwrites,
-            limits,
-            sequence: 0,
-            batch: Vec::new(),
-            records: 0,
-        })
+    /// The keys get new revisions. Existing ones stay, unless it `overwrites` them.
+    pub fn open(
+        Loading { id }: Loading,
+        send: SendStep<'a>,
+        limits: Limits,
+        overwrites: bool,
+    ) -> Result<Self, String> {
+        send(Load { id, step: LoadStep::Open }.to_bytes())?;
+        Ok(RecordSink { send, id, overwrites, limits, sequence: 0, batch: Vec::new(), records: 0 })
     }
 
     pub fn add_string(&mut self, destination: Destination<'_>, value: &[u8]) -> Result<(), String> {
@@ -60,7 +71,7 @@ impl<'a> RecordSink<'a> {
         destination: Destination<'_>,
         collection: &Collection,
     ) -> Result<(), String> {
-        let part_bytes = PART_BYTES_MIN.max(self.limits.value_bytes_max as usize);
+        let part_bytes = part_bytes(&self.limits);
         self.add(Record::Begin(collection.layout()))?;
         for (key, value) in collection.iter(0..collection.len()) {
             let mut parts = value.chunks(part_bytes);
@@ -88,16 +99,16 @@ impl<'a> RecordSink<'a> {
         Ok(())
     }
 
-    /// Waits until the cluster has all that was added.
+    /// Sends all that was added.
     pub fn flush(&mut self) -> Result<(), String> {
         match std::mem::take(&mut self.records) {
             0 => Ok(()),
-            _ => write(self.client, std::mem::take(&mut self.batch)),
+            _ => (self.send)(std::mem::take(&mut self.batch)),
         }
     }
 
     /// Only needed outside a load. The cluster drops a collection that is not whole.
     pub(super) fn close(self) -> Result<(), String> {
-        write(self.client, Load { id: self.id, step: LoadStep::Close }.to_bytes())
+        (self.send)(Load { id: self.id, step: LoadStep::Close }.to_bytes())
     }
 }

@@ -5,21 +5,24 @@
 //! merged with the keys of a cluster, or if the cluster is too old for a load. Collections and
 //! the keys of other databases have no revisions to keep ([`super::records`]).
 
-use super::super::commands::{Trouble, unless_enough};
+use super::super::commands::{Trouble, nothing_done, unless_enough};
 use super::super::progress::ProgressLine;
 use super::super::table::cell;
 use super::super::{Exit, complain};
-use super::load::{Loading, Sink, raise_revision};
+use super::capacity::Capacity;
+use super::checks::{check_fit, check_leases, check_users};
+use super::load::{KeySink, Loading, raise_revision, write};
 use super::records::{RecordSink, check_support};
+use super::window::Window;
 use super::{name_of, read};
-use crate::client::{Client, ClientConfig, ClientError, Digest, ErrorCause, Written};
+use crate::client::{Client, ClientConfig, ClientError, Digest, ErrorCause, Written, is_denial};
 use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::backups::{FileName, OldKeys};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::{
-    Blobs, DEFAULT_USER, Destination, ExistingKeys, Expiry, Lease, LeaseId, LoadedKey, LoadedLease,
-    Machine, READ_KEYS_MAX, Range, Refusal, Stay, Store, Users,
+    Blobs, DEFAULT_USER, Destination, ExistingKeys, Expiry, Lease, LeaseId, Limits, LoadedKey,
+    LoadedLease, Machine, READ_KEYS_MAX, Range, Refusal, Stay, Store, Users,
 };
 use crate::raft::Index;
 use crate::replica::INDEX_JUMP;
@@ -56,13 +59,17 @@ pub fn restore(
     if has_redis_data {
         check_support(client, "the backup has collections, or keys outside database 0")?;
     }
+    let capacity = Capacity::of(client)?;
+    check_fit(client, &capacity, machine.store(), old)?;
+    check_users(client, &users)?;
     let origin = match begin(client, &machine, old, before)? {
         Some(loading) => {
             before = 0;
-            loading.run(client, config, |sink| {
-                fill(sink, &machine)?;
+            loading.run(client, config, |send| {
+                fill(&mut KeySink::new(loading, send), &machine)?;
                 if has_redis_data {
-                    fill_records(&mut sink.records()?, machine.store())?;
+                    let mut sink = RecordSink::open(loading, send, capacity.limits, false)?;
+                    fill_records(&mut sink, machine.store())?;
                 }
                 Ok(0)
             })?;
@@ -78,14 +85,14 @@ pub fn restore(
                 restore_lease(client, id, lease)?;
             }
             if has_redis_data {
-                merge_records(client, machine.store())?;
+                merge_records(client, machine.store(), capacity.limits)?;
             }
             drop(machine);
             Origin::Entries(write_all(config, &batches, old)?)
         }
     };
     let after = client.digest().map_err(perhaps_done)?;
-    restore_users(client, &users)?;
+    restore_users(client, config, &users)?;
     unless_enough(report(file, (keys, digest), &after, output, out))?;
     if after.digest == digest {
         return Ok(Exit::Done);
@@ -159,14 +166,20 @@ fn begin(
          overwrites those of the same name, and leaves the others"
         ))
     };
-    match Loading::begin(client, above, existing) {
-        Ok(Some(loading)) => return Ok(Some(loading)),
-        Ok(None) if old == OldKeys::Refuse => return Err(has_keys()),
-        Ok(None) => raise_revision(client, above)?,
+    let loading = Loading::new();
+    match loading.begin(client, above, existing) {
+        Ok(true) => return Ok(Some(loading)),
+        Ok(false) if old == OldKeys::Refuse => return Err(has_keys()),
+        Ok(false) => raise_revision(client, above)?,
         Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. }) => {
             if keys > 0 && old == OldKeys::Refuse {
                 return Err(has_keys());
             }
+            // Such a user might be allowed to remove the keys, but not to write the new ones.
+            if is_denial(&why) && old == OldKeys::Replace {
+                return Err(nothing_done(why));
+            }
+            check_leases(client, backup.store())?;
             complain(&format!(
                 "the keys get new revisions and versions, and fencing tokens may go back. Keeping them \
                  needs feature level 6, and {why}"
@@ -178,7 +191,7 @@ fn begin(
 }
 
 /// Each lease gets its whole time.
-fn fill(sink: &mut Sink<'_>, backup: &Machine) -> Result<(), String> {
+fn fill(sink: &mut KeySink<'_>, backup: &Machine) -> Result<(), String> {
     let store = backup.store();
     for (id, Lease { ttl_ms, .. }) in store.leases().iter() {
         sink.add_lease(LoadedLease { id, ttl_ms, left_ms: ttl_ms })?;
@@ -199,7 +212,7 @@ fn fill(sink: &mut Sink<'_>, backup: &Machine) -> Result<(), String> {
         })
     });
     progress.end();
-    filled
+    filled.and_then(|()| sink.flush())
 }
 
 /// Everything besides the strings of database 0.
@@ -227,8 +240,9 @@ fn fill_records(sink: &mut RecordSink<'_>, backup: &Store) -> Result<(), String>
 }
 
 /// The cluster is not marked as incomplete meanwhile, and each key is replaced in one moment.
-fn merge_records(client: &mut Client, backup: &Store) -> Result<(), Trouble> {
-    let merged = RecordSink::open(client, fastrand::u64(1..), true).and_then(|mut sink| {
+fn merge_records(client: &mut Client, backup: &Store, limits: Limits) -> Result<(), Trouble> {
+    let send = &mut |command| write(client, command);
+    let merged = RecordSink::open(Loading::new(), send, limits, true).and_then(|mut sink| {
         let filled = fill_records(&mut sink, backup);
         filled.and(sink.close())
     });
@@ -314,17 +328,21 @@ fn restore_lease(client: &mut Client, id: LeaseId, lease: Lease) -> Result<(), C
     }
 }
 
-/// Users and roles of the same name are replaced. `default` comes last: this client may be `default`,
-/// and lose its permission.
-fn restore_users(client: &mut Client, users: &Users) -> Result<(), ClientError> {
+/// Users and roles of the same name are replaced. This client's own user comes last, because it may
+/// lose its permission.
+fn restore_users(
+    client: &mut Client,
+    config: &ClientConfig,
+    users: &Users,
+) -> Result<(), ClientError> {
     if users.are_initial() {
         return Ok(());
     }
     for (name, role) in users.roles() {
         client.set_role(name, role).map_err(perhaps_done)?;
     }
-    let (last, others): (Vec<_>, Vec<_>) =
-        users.iter().partition(|(name, _)| *name == DEFAULT_USER);
+    let own = config.user.as_ref().map_or(DEFAULT_USER, |(name, _)| name);
+    let (last, others): (Vec<_>, Vec<_>) = users.iter().partition(|(name, _)| *name == own);
     for (name, user) in others.into_iter().chain(last) {
         client.set_user(name, &user.rules()).map_err(perhaps_done)?;
     }
@@ -394,6 +412,7 @@ fn write_all(
     let total: u64 = batches.iter().map(|batch| batch.bytes as u64).sum();
     let (next, done, failed) = (AtomicUsize::new(0), AtomicU64::new(0), AtomicBool::new(false));
     let (error, written) = (Mutex::new(None), Mutex::new(BTreeSet::new()));
+    let window = Window::default();
     thread::scope(|scope| {
         let writers: Vec<_> = (0..WRITERS.min(batches.len()))
             .map(|_| {
@@ -403,7 +422,7 @@ fn write_all(
                     while !failed.load(Ordering::Relaxed)
                         && let Some(batch) = batches.get(next.fetch_add(1, Ordering::Relaxed))
                     {
-                        match batch.carry_out(&mut client) {
+                        match window.admit(batch.bytes, || batch.carry_out(&mut client)) {
                             Err(trouble) => {
                                 unlocked(&error).get_or_insert(trouble);
                                 failed.store(true, Ordering::Relaxed);

@@ -31,6 +31,8 @@ pub(crate) struct RedisSource {
     pub endpoint: Endpoint,
     pub tls: Option<TlsFiles>,
     pub user: Option<CliUser>,
+    /// Leave out the keys that the cluster cannot take, instead of refusing the import.
+    pub is_partial: bool,
 }
 
 #[derive(Debug)]
@@ -61,6 +63,9 @@ pub(super) fn import(
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<ImportPlan, String> {
     let source = match (given.text("from-etcd"), given.text("from-redis")) {
+        (Some(_), None) if given.has("partial") => {
+            return Err("takes --partial only with --from-redis".to_owned());
+        }
         (Some(endpoints), None) => Source::Etcd(etcd_source(endpoints, given, env)?),
         (None, Some(address)) => Source::Redis(redis_source(address, given, env)?),
         (None, None) => return Err("needs a source".to_owned()),
@@ -129,7 +134,8 @@ fn redis_source(
     let name = name.unwrap_or(DEFAULT_USER).to_owned();
     let endpoint = parse_redis_address(address, tls.is_some())
         .map_err(|why| format!("cannot use --from-redis: {why}"))?;
-    Ok(RedisSource { endpoint, tls, user: password.map(|password| CliUser { name, password }) })
+    let user = password.map(|password| CliUser { name, password });
+    Ok(RedisSource { endpoint, tls, user, is_partial: given.has("partial") })
 }
 
 /// An error never repeats a password in the address.

@@ -1,13 +1,17 @@
-//! `cltraft import`: copies the state of another store into a running cluster. It reads one revision of
-//! etcd page by page, and holds no more than a page in memory. `redis/` does the same for Redis.
+//! `cltraft import`: copies the state of another store into a running cluster. It reads all of the
+//! source into a [`Spool`] first, and changes the cluster only if that has succeeded and the data fit.
+//! It reads one revision of etcd page by page, and holds no more than a page in memory. `redis/` reads
+//! Redis.
 
 mod etcd;
 mod grpc;
 mod redis;
 mod socket;
+mod spool;
 
-use super::backup::load::{Loading, Sink};
-use super::commands::{Trouble, unless_enough};
+use super::backup::capacity::{Capacity, Footprint};
+use super::backup::load::{KeySink, Loading};
+use super::commands::{Trouble, nothing_done, unless_enough};
 use super::progress::ProgressLine;
 use super::{Exit, complain};
 use crate::client::{Client, ClientConfig};
@@ -18,6 +22,7 @@ use crate::json::Object;
 use crate::kv::{ExistingKeys, LeaseId};
 use crate::raft::Index;
 use etcd::Etcd;
+use spool::Spool;
 use std::collections::BTreeMap;
 use std::io::Write;
 
@@ -36,6 +41,7 @@ struct Copied {
     bytes: u64,
     /// With the number of their keys.
     leases: BTreeMap<LeaseId, u64>,
+    footprint: Footprint,
 }
 
 /// How etcd differs from the copy at its end.
@@ -46,6 +52,8 @@ struct Changes {
     deleted: u64,
     /// Keys that are gone with their leases. Those end here too.
     expired: u64,
+    /// Leases that the copy lacks.
+    granted: u64,
 }
 
 pub fn import(
@@ -62,10 +70,44 @@ pub fn import(
     }
 }
 
-fn has_keys(keys: u64) -> Trouble {
-    Trouble::Input(format!(
-        "the cluster has {keys} keys: nothing was done; --replace removes them first"
-    ))
+/// The cluster, before the import changes it.
+struct Target {
+    capacity: Capacity,
+    existing: ExistingKeys,
+    keys: u64,
+    loading: Loading,
+}
+
+impl Target {
+    fn inspect(client: &mut Client, existing: ExistingKeys) -> Result<Self, Trouble> {
+        let keys = client.digest()?.keys;
+        let target =
+            Target { capacity: Capacity::of(client)?, existing, keys, loading: Loading::new() };
+        // The cluster decides that in the end, but reading the source may take long.
+        match keys > 0 && existing == ExistingKeys::Refuse && !target.capacity.may_be_incomplete() {
+            true => Err(target.has_keys()),
+            false => Ok(target),
+        }
+    }
+
+    /// Begins the load if the data fit. Revisions go on above `above`.
+    fn begin(&self, client: &mut Client, mut data: Footprint, above: Index) -> Result<(), Trouble> {
+        if self.existing != ExistingKeys::Replace {
+            self.capacity.add_present_leases(client, &mut data)?;
+        }
+        self.capacity.check(&data).map_err(nothing_done)?;
+        match self.loading.begin(client, above, self.existing)? {
+            true => Ok(()),
+            false => Err(self.has_keys()),
+        }
+    }
+
+    fn has_keys(&self) -> Trouble {
+        Trouble::Input(format!(
+            "the cluster has {} keys: nothing was done; --replace removes them first",
+            self.keys
+        ))
+    }
 }
 
 fn from_etcd(
@@ -75,36 +117,44 @@ fn from_etcd(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<Exit, Trouble> {
-    let not_done = |why: String| Trouble::Input(format!("{why}; nothing was done"));
-    let mut etcd = Etcd::new(source).map_err(not_done)?;
-    let before = client.digest()?.keys;
-    let (revision, total) = etcd.status().map_err(not_done)?;
+    let mut etcd = Etcd::new(source).map_err(nothing_done)?;
+    let target = Target::inspect(client, existing);
+    let (revision, total) = etcd.status().map_err(nothing_done)?;
     if client.founded_as() == Some(etcd.cluster_id) {
-        return Err(not_done("--from-etcd and --servers name the same cluster".to_owned()));
+        return Err(nothing_done("--from-etcd and --servers name the same cluster".to_owned()));
     }
-    let Some(loading) = Loading::begin(client, revision + REVISION_MARGIN, existing)? else {
-        return Err(has_keys(before));
-    };
-    let (mut copied, mut changes) = (Copied { revision, ..Copied::default() }, Changes::default());
-    loading.run(client, config, |sink| {
-        copied.copy(&mut etcd, sink, total)?;
-        changes = copied.compare(&mut etcd)?;
-        Ok(changes.revision + REVISION_MARGIN)
+    let (target, mut spool) = (target?, Spool::new());
+    let mut copied = Copied { revision, ..Copied::default() };
+    let keep = &mut |step: Vec<u8>| spool.add(&step);
+    let sink = &mut KeySink::new(target.loading, keep);
+    copied.copy(&mut etcd, sink, &target.capacity, total).map_err(nothing_done)?;
+    target.begin(client, std::mem::take(&mut copied.footprint), revision + REVISION_MARGIN)?;
+    let mut compared = Ok(Changes::default());
+    target.loading.run(client, config, |send| {
+        spool.replay(send)?;
+        compared = copied.compare(&mut etcd);
+        Ok(compared.as_ref().map_or(revision, |changes| changes.revision) + REVISION_MARGIN)
     })?;
+    let doubt = compared.as_ref().err().cloned();
+    let changes = compared.unwrap_or_default();
     let after = client.digest().map_err(|error| {
         Trouble::Unknown(format!("the keys were sent, but cannot be counted: {error}"))
     })?;
     unless_enough(report(&copied, &changes, after.index, output, out))?;
     complain(NOT_COPIED);
-    let Changes { written, deleted, expired, .. } = changes;
+    if let Some(why) = doubt {
+        complain(&format!("the copy has revision {revision}, but may lack later writes: {why}"));
+        return Ok(Exit::No);
+    }
+    let Changes { written, deleted, expired, granted, .. } = changes;
     if expired > 0 {
         complain(&format!("{expired} keys with a lease have left etcd during the copy"));
     }
-    if written + deleted > 0 {
+    if written + deleted + granted > 0 {
         complain(&format!(
             "etcd has changed during the copy: {written} keys were written and {deleted} deleted after \
-             revision {revision}, and the copy lacks that. Stop its clients, and import again with \
-             --replace"
+             revision {revision}, and {granted} leases were granted. The copy lacks that. Stop its \
+             clients, and import again with --replace"
         ));
         return Ok(Exit::No);
     }
@@ -116,13 +166,21 @@ fn from_etcd(
 }
 
 impl Copied {
-    fn copy(&mut self, etcd: &mut Etcd<'_>, sink: &mut Sink<'_>, total: u64) -> Result<(), String> {
+    fn copy(
+        &mut self,
+        etcd: &mut Etcd<'_>,
+        sink: &mut KeySink<'_>,
+        capacity: &Capacity,
+        total: u64,
+    ) -> Result<(), String> {
         for id in etcd.lease_ids()? {
             self.leases.insert(id, 0);
             sink.add_lease(etcd.lease(id)?)?;
         }
         let mut progress = ProgressLine::on_stderr();
         let visited = etcd.visit_keys(self.revision, true, |etcd, key| {
+            capacity.check_string(0, key.key, key.value)?;
+            self.footprint.add_string(key.key, key.value);
             if let Some(id) = key.stay.lease() {
                 self.keys_with_lease += 1;
                 // It has ended since the revision.
@@ -138,8 +196,9 @@ impl Copied {
         });
         progress.end();
         visited?;
+        self.footprint.leases.extend(self.leases.keys());
         match self.keys == total {
-            true => Ok(()),
+            true => sink.flush(),
             false => Err(format!("etcd has counted {total} keys, and sent {}", self.keys)),
         }
     }
@@ -147,6 +206,12 @@ impl Copied {
     /// If etcd has a newer revision by now, reads its keys again, without their values.
     fn compare(&self, etcd: &mut Etcd<'_>) -> Result<Changes, String> {
         let mut changes = Changes { revision: etcd.status()?.0, ..Changes::default() };
+        if changes.revision < self.revision {
+            return Err(format!("etcd has gone back to revision {}", changes.revision));
+        }
+        // A grant has no revision of its own.
+        let leases = etcd.lease_ids()?;
+        changes.granted = leases.iter().filter(|id| !self.leases.contains_key(id)).count() as u64;
         if changes.revision == self.revision {
             return Ok(changes);
         }

@@ -309,7 +309,10 @@ impl Node {
         if let Some(put) = load.longest_put() {
             self.limits.smallest().check(&put, bytes.len(), &self.config.limits)?;
             if self.raft.is_leader() {
-                self.capacity.check(&put, &self.machine, self.writes.growth_bytes())?;
+                // A full store is one command beyond its limit, and its backup must fit in any order.
+                let beyond = self.config.limits.command_bytes_max();
+                let pending = self.writes.growth_bytes();
+                self.capacity.check_within(beyond, &put, &self.machine, pending)?;
             }
         }
         self.check_level(Command::level(bytes))?;

@@ -298,7 +298,7 @@ impl View<'_> {
         let newest = storage.newest_snapshot;
         let snapshot_index = newest.map_or(0, |file| file.position.index);
         let is_taking_snapshot = u8::from(storage.is_taking_snapshot);
-        fields(&[
+        let mut section = fields(&[
             // A node listens once it has its data.
             ("loading", &0),
             ("rdb_changes_since_last_save", &(node.machine().applied() - snapshot_index)),
@@ -316,6 +316,7 @@ impl View<'_> {
             ("raft_snapshot_in_progress", &is_taking_snapshot),
             ("disk_space", &storage.space.name()),
             ("growth_refused", &node.no_growth().map_or("", NoGrowth::name)),
+            ("restore_unfinished", &u8::from(node.machine().is_incomplete())),
             ("raft_damaged", &u8::from(raft.is_damaged())),
             ("slowest_flush_milliseconds", &self.records.slowest_flush.as_millis()),
             ("slowest_turn_milliseconds", &self.records.turns.slowest.as_millis()),
@@ -323,7 +324,15 @@ impl View<'_> {
                 "slowest_turn_unsynced_milliseconds",
                 &self.records.turns.slowest_unsynced.as_millis(),
             ),
-        ])
+        ]);
+        // The space that the log and the snapshots could take, whatever they take now.
+        section.extend(storage.room.map(|room| {
+            let snapshots = newest.map_or(0, |file| file.payload_bytes) * storage.snapshots as u64;
+            let reserve = room.needed.saturating_sub(node.machine().snapshot_bytes() as u64);
+            let bytes = (room.free + storage.log_bytes + snapshots).saturating_sub(reserve);
+            ("disk_capacity_bytes".to_owned(), bytes.to_string())
+        }));
+        section
     }
 
     fn keyspace_section(&self) -> Vec<(String, String)> {

@@ -8,6 +8,7 @@ mod examples;
 mod first_minutes;
 mod locks;
 mod port;
+mod refusals;
 mod run_sh;
 mod users;
 mod verify;

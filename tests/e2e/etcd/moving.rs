@@ -2,6 +2,7 @@
 //! leases. The source of an import is a cluster of raftkv here, and a real etcd in `tests/interop/etcd`.
 
 use super::{JSON, begin_post, call, get, number, post, read_head};
+use crate::support::link::Link;
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
 use crate::support::resp::Resp;
 use raftkv::util::base64;
@@ -210,13 +211,15 @@ fn an_import_tells_a_released_lock_from_a_lease_that_has_ended() {
 #[test]
 fn an_import_that_fails_half_way_is_marked_and_can_be_repeated() {
     let source = source();
-    Resp::connect(&source, 0).expect(&[(&format!("SET long {}", "x".repeat(2000)), "+OK")]);
-    let cluster = Cluster::start(1, &[&STEADY[..], &["--value-bytes-max", "1KiB"]].concat());
-    cluster.await_leader();
+    Resp::connect(&source, 0).expect(&[(&format!("SET long {}", "x".repeat(100_000)), "+OK")]);
+    let cluster = started(1);
     let import = ["import", "--from-etcd", &source.address(0)];
-    let (status, _, errors) = cltraft(&cluster, &import);
-    assert!(status == Some(4) && errors.contains("value of 2000 bytes"), "{errors}");
-    assert!(errors.contains("--value-bytes-max"), "{errors}");
+    let link = Link::to(cluster.address(0));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+    command.env_clear().args(["--servers", &link.address]).args(import);
+    let mut process = command.spawn().expect("it starts");
+    await_condition("the long value", || link.stalled() > 0);
+    process.kill().and_then(|()| process.wait()).expect("it ends");
     for (path, request) in [
         ("/v3/kv/range", ALL_KEYS),
         ("/v3/kv/range", r#"{"key":"aw=="}"#),

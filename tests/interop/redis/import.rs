@@ -1,11 +1,13 @@
 //! `cltraft import` from a real Valkey or Redis.
 
 use crate::support::certificates::Certificates;
+use crate::support::link::Link;
 use crate::support::processes::{Cluster, STEADY, await_condition, free_ports, run};
 use crate::support::redis_data::{KEYS, contents, succeed, write_all_types};
 use crate::support::resp::Resp;
 use crate::support::valkey::Valkey;
 use std::process::Command;
+use std::thread;
 
 fn started(flags: &[&str]) -> Cluster {
     let cluster = Cluster::start(1, &[&STEADY, flags].concat());
@@ -72,9 +74,12 @@ fn what_cannot_be_imported_is_named() {
         "\"value\" in database 0: its value has 9000 bytes",
         "\"list\" in database 0: an element has 9000 bytes",
         "1 keys of database 17",
-        "1 keys imported from Redis; 4 refused",
     ];
-    expect(&mut import(&cluster, &source.address(), &[]), 1, &named);
+    Resp::connect(&cluster, 0).expect(&[("SET precious kept", "+OK")]);
+    expect(&mut import(&cluster, &source.address(), &["--replace"]), 3, &named);
+    Resp::connect(&cluster, 0).expect(&[("KEYS *", "[precious]")]);
+    let mut partial = import(&cluster, &source.address(), &["--replace", "--partial"]);
+    expect(&mut partial, 1, &["1 keys imported from Redis; 4 refused"]);
 
     let nodes = cluster.data_dir(0).with_extension("nodes");
     let (nodes, bus) = (nodes.to_str().expect("text"), free_ports(1)[0].to_string());
@@ -88,7 +93,7 @@ fn what_cannot_be_imported_is_named() {
 
 #[test]
 #[ignore = "needs redis-server"]
-fn an_import_with_tls_and_a_user_that_fails_half_way_is_marked_and_run_again() {
+fn an_import_with_tls_and_a_user_who_may_not_read_all_changes_nothing() {
     let (cluster, certificates, port) = (started(&[]), Certificates::new(), free_ports(1)[0]);
     certificates.make(&["--nodes", "redis", "--hosts", "127.0.0.1", "--clients", "importer"]);
     let folder = certificates.folder.to_str().expect("text");
@@ -99,7 +104,7 @@ fn an_import_with_tls_and_a_user_that_fails_half_way_is_marked_and_run_again() {
     let source = Valkey::start_program("redis-server", &flags.split(' ').collect::<Vec<_>>());
     let mut redis = Resp::over(source.connect());
     write_all_types(&mut redis, "", 10, false);
-    // Database 0 is sent before the first key of database 1 turns out to be forbidden.
+    // Database 0 is read before the first key of database 1 turns out to be forbidden.
     let push = format!("RPUSH long{}", " x".repeat(10_000));
     for line in
         [&push, "SELECT 1", "SET ~ 1", "ACL SETUSER reader on >secret ~[a-z]* +@read +info +select"]
@@ -115,11 +120,96 @@ fn an_import_with_tls_and_a_user_that_fails_half_way_is_marked_and_run_again() {
         command
     };
     expect(&mut importing("wrong"), 3, &["WRONGPASS", "nothing was done"]);
-    expect(&mut importing("secret"), 4, &["NOPERM", "marked as incomplete"]);
-    let is_marked = || cluster.nc(0, "INFO\n").contains("load_incomplete");
-    await_condition("the mark", is_marked);
+    expect(&mut importing("secret"), 3, &["NOPERM", "nothing was done"]);
+    Resp::connect(&cluster, 0).expect(&[("DBSIZE", ":0")]);
     succeed(&mut redis, "ACL SETUSER reader resetkeys ~*");
     expect(&mut importing("secret"), 0, &[]);
-    await_condition("the end of the mark", || !is_marked());
     assert_eq!(contents(&mut Resp::connect(&cluster, 0), false), contents(&mut redis, false));
+}
+
+fn info_number(redis: &mut Resp, name: &str) -> u64 {
+    let info = redis.ask("INFO");
+    let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    value.and_then(|it| it.trim().parse().ok()).expect("the field is a number")
+}
+
+/// About 60 MB of every type, with long elements that follow short ones.
+const UNEVEN_KEYS: &str = "local long = ('x'):rep(1000000) \
+    for i = 1, 2000 do \
+        redis.call('rpush', 'list', i) redis.call('zadd', 'zset', i, i) \
+        redis.call('xadd', 'stream', '*', 'f', i) redis.call('hset', 'hash', i, i) \
+        redis.call('hset', 'even' .. i % 20, i, long:sub(1, 5000)) \
+    end \
+    for i = 1, 10 do \
+        redis.call('rpush', 'list', long) redis.call('zadd', 'zset', 9999, i .. long) \
+        redis.call('xadd', 'stream', '*', 'f', long) redis.call('hset', 'hash', -i, long) \
+        redis.call('set', 'string' .. i, long) \
+    end";
+
+#[test]
+#[ignore = "needs redis-server and valkey-server"]
+fn a_source_with_little_memory_to_spare_keeps_its_keys() {
+    let cluster = started(&[]);
+    for source in [Valkey::start(), Valkey::start_redis()] {
+        let mut redis = Resp::over(source.connect());
+        redis.send(&["EVAL", UNEVEN_KEYS, "0"]);
+        redis.hear();
+        let importing = || import(&cluster, &source.address(), &["--replace"]);
+        let limit = |redis: &mut Resp, spare: u64| {
+            let bytes = info_number(redis, "used_memory") + spare;
+            succeed(redis, &format!("CONFIG SET maxmemory {bytes} maxmemory-policy allkeys-lru"));
+        };
+        limit(&mut redis, 6 << 20);
+        thread::scope(|scope| {
+            let import = scope.spawn(|| expect(&mut importing(), 0, &["34 keys imported"]));
+            // Redis evicts when any command finds it over its limit.
+            await_condition("the import", || redis.ask("PING") == "+PONG" && import.is_finished());
+        });
+        assert_eq!(info_number(&mut redis, "evicted_keys"), 0);
+        Resp::connect(&cluster, 0)
+            .expect(&[("LLEN list", ":2010"), ("STRLEN string1", ":1000000")]);
+        limit(&mut redis, 300 << 10);
+        expect(&mut importing(), 3, &["noeviction", "nothing was done"]);
+        redis.send(&[
+            "CONFIG",
+            "SET",
+            "maxmemory",
+            "0",
+            "client-output-buffer-limit",
+            "normal 6mb 0 0",
+        ]);
+        assert_eq!(redis.hear(), "+OK");
+        expect(&mut importing(), 0, &["34 keys imported"]);
+    }
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn only_an_import_from_an_unchanged_source_is_complete() {
+    let cluster = started(&[]);
+    let directory = cluster.data_dir(0).with_extension("redis");
+    std::fs::create_dir(&directory).expect("a new directory");
+    let source =
+        Valkey::start_program("redis-server", &["--dir", directory.to_str().expect("text")]);
+    let mut redis = Resp::over(source.connect());
+    for (lines, status) in [
+        ("GET long, SAVE", 0),
+        ("SET a 1", 1),
+        ("SET a 2, SAVE", 1),
+        ("SWAPDB 0 1, SAVE", 1),
+        ("EVAL redis.call('del','long') 0, SAVE", 1),
+        ("FLUSHALL, SAVE, CONFIG RESETSTAT", 1),
+    ] {
+        succeed(&mut redis, &format!("SET long {}", "x".repeat(100_000)));
+        let link = Link::to(cluster.address(0));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+        command.env_clear().args(["--servers", &link.address, "import", "--replace"]);
+        command.args(["--from-redis", &source.address()]);
+        thread::scope(|scope| {
+            scope.spawn(|| expect(&mut command, status, &["keys imported"]));
+            await_condition("the long value", || link.stalled() > 0);
+            lines.split(", ").for_each(|line| drop(succeed(&mut redis, line)));
+            link.release();
+        });
+    }
 }

@@ -251,6 +251,7 @@ pub(crate) const IMPORT: CommandRow = CommandRow {
         option("redis-key", "FILE", "its private key"),
         option("redis-user", "NAME", "a user of Redis who may read all keys, and run INFO"),
         option("redis-password-file", "FILE", "a file with the password (else from REDISCLI_AUTH)"),
+        option("partial", "", "leave out Redis's keys that the cluster cannot take"),
         option("replace", "", "remove all keys of the cluster first"),
     ],
     about: "\
@@ -260,13 +261,14 @@ etcd. From Redis, it copies databases 0 to 15 with expiry times and consumer gro
 the keys that it cannot take. Redis must not be in cluster mode.
 
 It only reads from the source. Stop the source's clients first, because later writes are not
-copied. Neither are users, roles and older revisions.
+copied. Neither are users, roles and older revisions. It keeps the copy in a temporary file
+(TMPDIR), and changes the cluster only when it knows that all of it fits.
 
 Without --replace, a cluster with keys is refused. Until the end, the cluster is marked as
 incomplete, and refuses etcd's clients. After an interruption, run the command again.
 
-Exit status: 0 if the copy is complete; 1 if clients have changed the source meanwhile, or keys
-were left out; 3 if nothing was changed; 4 if it failed half-way.
+Exit status: 0 if the copy is complete; 1 if clients have changed the source meanwhile, or with
+--partial keys were left out; 3 if nothing was changed; 4 if it failed half-way.
 ",
     examples: &[
         "cltraft --servers 10.0.0.1:6000 import --from-etcd 10.0.1.1:2379",

@@ -1,13 +1,16 @@
 //! Reads one key of Redis in pieces. Each reply says what to ask next, so that the commands for many
 //! keys can share a round trip.
 
+use super::budget::{Budget, Pace};
 use super::connection::{RedisConnection, Reply, UNEXPECTED};
+use crate::cltraft::backup::capacity::{check_element, check_name, check_value};
 use crate::kv::Limits;
-use crate::kv::collections::{Collection, Consumer, EntryId, Group, Layout, Pending, Top};
+use crate::kv::collections::{Collection, Consumer, EntryId, Group, Layout, Pending, Top, Type};
 use crate::util::resp::{put_array, put_bulk};
+use std::collections::VecDeque;
 
-/// How many elements one command asks for.
-const PIECE_ELEMENTS: usize = 512;
+/// What a command with a short reply takes in Redis, in bytes.
+const SHORT_REPLY_BYTES: usize = 64;
 
 pub(super) enum Contents {
     Unknown,
@@ -24,7 +27,13 @@ enum Question {
     ExpiryTime,
     /// Asked of every key, so that a string that is too long is never fetched.
     Length,
-    String,
+    /// A string of this length.
+    String(usize),
+    /// The next part of a string of this length.
+    StringPart(usize),
+    /// The size of a collection, for its [`Pace`].
+    Memory,
+    Cardinality(&'static str),
     /// From this rank on.
     List(usize),
     SortedSet(usize),
@@ -44,6 +53,7 @@ enum Question {
 #[derive(Clone, Copy)]
 pub(super) struct Round {
     pub limits: Limits,
+    pub budget: Budget,
     pub has_field_expiry: bool,
     /// Redis reports the times of consumers as ages.
     pub now_ms: u64,
@@ -54,35 +64,49 @@ pub(super) struct KeyReader {
     /// In milliseconds of Unix time; 0: never.
     pub expires_at: u64,
     pub contents: Contents,
-    questions: Vec<Question>,
+    questions: VecDeque<Question>,
+    /// How many of the questions are in flight, and how many elements each has asked for.
+    asked: usize,
+    count: usize,
+    pace: Pace,
 }
 
-impl Question {
-    fn send(&self, key: &[u8], redis: &mut RedisConnection) {
+impl KeyReader {
+    fn send_question(&self, question: &Question, redis: &mut RedisConnection, round: &Round) {
+        let (key, count) = (&self.key[..], self.count);
         // Words before the key, a name after it, and further words.
         let mut send = |command: &str, name: Option<&[u8]>, rest: &str| {
             let before = command.split(' ').map(str::as_bytes);
             let after = rest.split_whitespace().map(str::as_bytes);
             redis.send(&before.chain([key]).chain(name).chain(after).collect::<Vec<_>>());
         };
-        let ranks = |first: &usize| format!("{first} {}", first + PIECE_ELEMENTS - 1);
-        match self {
+        let ranks = |first: &usize| format!("{first} {}", first + count - 1);
+        match question {
             Question::Type => send("TYPE", None, ""),
             Question::ExpiryTime => send("PEXPIRETIME", None, ""),
             Question::Length => send("STRLEN", None, ""),
-            Question::String => send("GET", None, ""),
+            Question::String(_) => send("GET", None, ""),
+            Question::StringPart(_) => {
+                let first =
+                    if let Contents::String(part) = &self.contents { part.len() } else { 0 };
+                send(
+                    "GETRANGE",
+                    None,
+                    &format!("{first} {}", first + round.budget.round_bytes - 1),
+                );
+            }
+            Question::Memory => send("MEMORY USAGE", None, "SAMPLES 0"),
+            Question::Cardinality(command) => send(command, None, ""),
             Question::List(first) => send("LRANGE", None, &ranks(first)),
             Question::SortedSet(first) => send("ZRANGE", None, &(ranks(first) + " WITHSCORES")),
-            Question::Hash(at) => send("HSCAN", None, &format!("{at} COUNT {PIECE_ELEMENTS}")),
-            Question::Set(at) => send("SSCAN", None, &format!("{at} COUNT {PIECE_ELEMENTS}")),
+            Question::Hash(at) => send("HSCAN", None, &format!("{at} COUNT {count}")),
+            Question::Set(at) => send("SSCAN", None, &format!("{at} COUNT {count}")),
             Question::Top => send("XINFO STREAM", None, ""),
-            Question::Entries(id) => {
-                send("XRANGE", None, &format!("{id} + COUNT {PIECE_ELEMENTS}"))
-            }
+            Question::Entries(id) => send("XRANGE", None, &format!("{id} + COUNT {count}")),
             Question::Groups => send("XINFO GROUPS", None, ""),
             Question::Consumers(group) => send("XINFO CONSUMERS", Some(group), ""),
             Question::Pending(group, id) => {
-                send("XPENDING", Some(group), &format!("{id} + {PIECE_ELEMENTS}"));
+                send("XPENDING", Some(group), &format!("{id} + {count}"));
             }
             Question::FieldExpiry(fields) => {
                 let count = fields.len().to_string();
@@ -92,48 +116,88 @@ impl Question {
             }
         }
     }
-}
 
-impl KeyReader {
     pub fn new(key: Vec<u8>, limits: &Limits) -> Self {
-        let (contents, questions) =
-            match too_long("its name", key.len(), limits.key_bytes_max, "key") {
-                Some(refused) => (refused, Vec::new()),
-                None => (
-                    Contents::Unknown,
-                    vec![Question::Type, Question::ExpiryTime, Question::Length],
-                ),
-            };
-        KeyReader { key, expires_at: 0, contents, questions }
+        let (contents, questions) = match check_name(&key, limits) {
+            Err(why) => (Contents::Refused(why), VecDeque::new()),
+            Ok(()) => {
+                (Contents::Unknown, [Question::Type, Question::ExpiryTime, Question::Length].into())
+            }
+        };
+        let pace = Pace::default();
+        KeyReader { key, expires_at: 0, contents, questions, asked: 0, count: 0, pace }
     }
 
     pub fn is_done(&self) -> bool {
         self.questions.is_empty()
     }
 
-    pub fn send(&self, redis: &mut RedisConnection) {
-        self.questions.iter().for_each(|question| question.send(&self.key, redis));
+    /// Asks as much as the round trip has capacity for, and adds the expected replies to `asked_bytes`.
+    /// The first question of a round trip is always asked. Returns whether all were.
+    pub fn send(
+        &mut self,
+        redis: &mut RedisConnection,
+        round: &Round,
+        asked_bytes: &mut usize,
+    ) -> bool {
+        if let Contents::Collection(collection) = &self.contents {
+            let longest = round.limits.value_bytes_max as usize;
+            self.count = self.pace.next_count(collection.key_type(), &round.budget, longest);
+        }
+        for question in &self.questions {
+            let bytes =
+                self.reply_bytes(question).min(round.budget.round_bytes) + SHORT_REPLY_BYTES;
+            if *asked_bytes > 0 && *asked_bytes + bytes > round.budget.round_bytes {
+                return false;
+            }
+            self.send_question(question, redis, round);
+            *asked_bytes += bytes;
+            self.asked += 1;
+        }
+        true
+    }
+
+    /// A piece of a large key counts as the whole key, so that it has a round trip to itself.
+    fn reply_bytes(&self, question: &Question) -> usize {
+        match question {
+            Question::Type
+            | Question::ExpiryTime
+            | Question::Length
+            | Question::Memory
+            | Question::Cardinality(_) => 0,
+            Question::String(bytes) | Question::StringPart(bytes) => *bytes,
+            Question::FieldExpiry(fields) => fields.len() * SHORT_REPLY_BYTES,
+            _ => self.pace.reply_bytes(),
+        }
     }
 
     /// Takes the replies to what [`KeyReader::send`] has asked.
-    pub fn receive(&mut self, redis: &mut RedisConnection, round: Round) -> Result<(), String> {
-        for question in std::mem::take(&mut self.questions) {
+    pub fn receive(&mut self, redis: &mut RedisConnection, round: &Round) -> Result<(), String> {
+        let is_over =
+            |contents: &Contents| matches!(contents, Contents::Gone | Contents::Refused(_));
+        let asked: Vec<_> = self.questions.drain(..std::mem::take(&mut self.asked)).collect();
+        for question in asked {
             let reply = redis.receive()?;
-            if !matches!(self.contents, Contents::Gone | Contents::Refused(_)) {
+            if !is_over(&self.contents) {
                 self.take(question, reply, round)?;
             }
-            if matches!(self.contents, Contents::Gone | Contents::Refused(_)) {
-                self.questions.clear();
-            }
+        }
+        if is_over(&self.contents) {
+            self.questions.clear();
         }
         Ok(())
     }
 
-    fn take(&mut self, question: Question, reply: Reply, round: Round) -> Result<(), String> {
+    fn take(&mut self, question: Question, reply: Reply, round: &Round) -> Result<(), String> {
         const CHANGED: [&str; 3] = ["WRONGTYPE", "NOGROUP", "ERR no such key"];
-        let Limits { key_bytes_max, value_bytes_max } = round.limits;
         match (&question, &mut self.contents, &reply) {
             (Question::Length, Contents::Collection(_), _) => {}
+            // The import can do without these two.
+            (Question::Cardinality(_), ..) => self.pace.elements = reply.number().ok(),
+            (Question::Memory, Contents::Collection(collection), _) => {
+                self.pace.memory_bytes = reply.number().ok();
+                self.questions.extend(first_questions(collection.key_type()));
+            }
             (_, _, Reply::Null) => self.contents = Contents::Gone,
             (_, _, Reply::Error(error)) if CHANGED.iter().any(|it| error.starts_with(it)) => {
                 self.contents = Contents::Gone;
@@ -144,23 +208,32 @@ impl KeyReader {
                 at_ms @ 1.. => self.expires_at = at_ms as u64,
                 _ => self.contents = Contents::Gone,
             },
-            (Question::Length, ..) => {
-                let refused = too_long("its value", reply.number()?, value_bytes_max, "value");
-                self.contents = refused.unwrap_or(Contents::Unknown);
+            (Question::Length, ..) => self.begin_string(reply.number()?, round),
+            // The user may be allowed nothing but `GET`.
+            (Question::StringPart(bytes), _, Reply::Error(_)) => {
+                self.questions.push_back(Question::String(*bytes));
             }
-            (Question::String, ..) => {
+            (Question::StringPart(bytes), Contents::String(value), _) => {
+                value.extend_from_slice(reply.bytes()?);
+                if reply.bytes()?.is_empty() || value.len() > *bytes {
+                    self.contents = Contents::Gone;
+                } else if value.len() < *bytes {
+                    self.questions.push_back(question);
+                }
+            }
+            (Question::String(_), ..) => {
                 let value = reply.bytes()?;
-                let refused = too_long("its value", value.len(), value_bytes_max, "value");
-                self.contents = refused.unwrap_or_else(|| Contents::String(value.to_vec()));
+                self.contents = check_value(value.len(), &round.limits)
+                    .map_or_else(Contents::Refused, |()| Contents::String(value.to_vec()));
             }
             (_, Contents::Collection(collection), _) => {
-                let bytes_max = value_bytes_max.max(key_bytes_max);
                 let longest = if matches!(question, Question::Top) { 0 } else { longest(&reply) };
-                match too_long("an element", longest, bytes_max, "value") {
-                    Some(refused) => self.contents = refused,
-                    None => {
-                        let mut piece = Piece { collection, next: &mut self.questions, round };
-                        piece.add(question, &reply)?;
+                match check_element(longest, &round.limits) {
+                    Err(why) => self.contents = Contents::Refused(why),
+                    Ok(()) => {
+                        let (next, pace) = (&mut self.questions, &mut self.pace);
+                        Piece { collection, next, pace, count: self.count, round }
+                            .add(question, &reply)?;
                     }
                 }
             }
@@ -170,31 +243,53 @@ impl KeyReader {
     }
 
     fn begin(&mut self, key_type: &[u8]) {
-        let (layout, questions) = match key_type {
-            b"string" => return self.questions.push(Question::String),
-            b"list" => (Layout::List, vec![Question::List(0)]),
-            b"hash" => (Layout::SmallHash, vec![Question::Hash(0)]),
-            b"set" => (Layout::SmallSet, vec![Question::Set(0)]),
-            b"zset" => (Layout::SortedSet, vec![Question::SortedSet(0)]),
-            b"stream" => (
-                Layout::Stream,
-                vec![Question::Entries(EntryId::MIN), Question::Groups, Question::Top],
-            ),
+        let (layout, cardinality) = match key_type {
+            b"string" => return,
+            b"list" => (Layout::List, "LLEN"),
+            b"hash" => (Layout::SmallHash, "HLEN"),
+            b"set" => (Layout::SmallSet, "SCARD"),
+            b"zset" => (Layout::SortedSet, "ZCARD"),
+            b"stream" => (Layout::Stream, "XLEN"),
             b"none" => return self.contents = Contents::Gone,
             other => {
                 let why = format!("raftkv has no type {}", other.escape_ascii());
                 return self.contents = Contents::Refused(why);
             }
         };
-        (self.contents, self.questions) =
-            (Contents::Collection(Collection::new(layout)), questions);
+        self.contents = Contents::Collection(Collection::new(layout));
+        self.questions.extend([Question::Cardinality(cardinality), Question::Memory]);
+    }
+
+    fn begin_string(&mut self, bytes: usize, round: &Round) {
+        if let Err(why) = check_value(bytes, &round.limits) {
+            return self.contents = Contents::Refused(why);
+        }
+        self.contents = Contents::String(Vec::new());
+        let is_short = bytes <= round.budget.round_bytes;
+        let question = if is_short { Question::String } else { Question::StringPart };
+        self.questions.push_back(question(bytes));
     }
 }
 
-fn too_long(what: &str, bytes: usize, limit: u32, flag: &str) -> Option<Contents> {
-    (bytes > limit as usize).then(|| {
-        Contents::Refused(format!("{what} has {bytes} bytes, and --{flag}-bytes-max is {limit}"))
-    })
+/// What to ask about a collection once its size is known.
+fn first_questions(key_type: Type) -> Vec<Question> {
+    match key_type {
+        Type::String => Vec::new(),
+        Type::List => vec![Question::List(0)],
+        Type::Hash => vec![Question::Hash(0)],
+        Type::Set => vec![Question::Set(0)],
+        Type::SortedSet => vec![Question::SortedSet(0)],
+        Type::Stream => vec![Question::Entries(EntryId::MIN), Question::Groups, Question::Top],
+    }
+}
+
+/// The length of all strings in it together, in bytes.
+fn total_bytes(reply: &Reply) -> usize {
+    match reply {
+        Reply::Bytes(bytes) => bytes.len(),
+        Reply::Array(items) => items.iter().map(total_bytes).sum(),
+        Reply::Null | Reply::Error(_) => 0,
+    }
 }
 
 /// The length of the longest string in it, in bytes.
@@ -215,8 +310,11 @@ fn entry_id(reply: &Reply) -> Result<EntryId, String> {
 /// Adds one reply to a collection.
 struct Piece<'a> {
     collection: &'a mut Collection,
-    next: &'a mut Vec<Question>,
-    round: Round,
+    next: &'a mut VecDeque<Question>,
+    pace: &'a mut Pace,
+    /// How many elements were asked for.
+    count: usize,
+    round: &'a Round,
 }
 
 impl Piece<'_> {
@@ -226,7 +324,8 @@ impl Piece<'_> {
                 for value in reply.items()? {
                     self.collection.push(b"", value.bytes()?);
                 }
-                self.go_on(reply.items()?.len(), Some(Question::List(first + PIECE_ELEMENTS)));
+                self.pace.note_piece(reply.items()?.len(), total_bytes(reply));
+                self.go_on(reply.items()?.len(), Some(Question::List(first + self.count)));
             }
             Question::SortedSet(first) => {
                 for [member, score] in reply.pairs()? {
@@ -237,7 +336,8 @@ impl Piece<'_> {
                         score.number()?,
                     );
                 }
-                self.go_on(reply.pairs()?.len(), Some(Question::SortedSet(first + PIECE_ELEMENTS)));
+                self.pace.note_piece(reply.pairs()?.len(), total_bytes(reply));
+                self.go_on(reply.pairs()?.len(), Some(Question::SortedSet(first + self.count)));
             }
             Question::Set(_) => {
                 for member in self.page(reply, Question::Set)?.items()? {
@@ -265,16 +365,14 @@ impl Piece<'_> {
                 reply.items()?.iter().try_for_each(|it| self.add_consumer(&group, it))?;
             }
             Question::Pending(group, _) => self.add_pending(group, reply.items()?)?,
-            Question::Type | Question::ExpiryTime | Question::Length | Question::String => {
-                return Err(UNEXPECTED.to_owned());
-            }
+            _ => return Err(UNEXPECTED.to_owned()),
         }
         Ok(())
     }
 
     /// A piece that is not full is the last one.
     fn go_on(&mut self, elements: usize, next: Option<Question>) {
-        self.next.extend(next.filter(|_| elements >= PIECE_ELEMENTS));
+        self.next.extend(next.filter(|_| elements >= self.count));
     }
 
     /// The elements of a scan's reply.
@@ -285,6 +383,8 @@ impl Piece<'_> {
     ) -> Result<&'r Reply, String> {
         let [cursor, elements] = reply.tuple()?;
         self.next.extend(Some(cursor.number()?).filter(|cursor| *cursor != 0).map(next));
+        let words = if self.collection.key_type() == Type::Hash { 2 } else { 1 };
+        self.pace.note_piece(elements.items()?.len() / words, total_bytes(elements));
         Ok(elements)
     }
 
@@ -295,7 +395,7 @@ impl Piece<'_> {
             fields.push(field.bytes()?.to_vec());
         }
         if self.round.has_field_expiry && !fields.is_empty() {
-            self.next.push(Question::FieldExpiry(fields));
+            self.next.push_front(Question::FieldExpiry(fields));
         }
         Ok(())
     }
@@ -311,6 +411,7 @@ impl Piece<'_> {
             last = entry_id(id)?;
             self.collection.add_entry(last, &encoded);
         }
+        self.pace.note_piece(entries.len(), entries.iter().map(total_bytes).sum());
         self.go_on(entries.len(), last.next().map(Question::Entries));
         Ok(())
     }
@@ -320,8 +421,8 @@ impl Piece<'_> {
         let last_delivered = entry_id(info.field("last-delivered-id")?)?;
         let entries_read = info.field("entries-read")?.number().ok();
         self.collection.set_group(name, Group { last_delivered, entries_read });
-        self.next.push(Question::Consumers(name.to_vec()));
-        self.next.push(Question::Pending(name.to_vec(), EntryId::MIN));
+        self.next.push_back(Question::Consumers(name.to_vec()));
+        self.next.push_back(Question::Pending(name.to_vec(), EntryId::MIN));
         Ok(())
     }
 

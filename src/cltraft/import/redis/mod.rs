@@ -1,45 +1,53 @@
 //! `cltraft import --from-redis`: scans each database, and reads its keys with ordinary commands, which
-//! hosted servers allow too. It holds a batch of small keys in memory, or one large key.
+//! hosted servers allow too. It holds the keys of one round trip in memory, or one large key.
 
+mod budget;
 mod connection;
+mod info;
 mod key;
 
-use super::super::backup::load::Loading;
+use super::super::backup::capacity::{Footprint, key_in_words};
 use super::super::backup::records::{RecordSink, check_support};
-use super::super::commands::{Trouble, unless_enough};
+use super::super::commands::{Trouble, nothing_done, unless_enough};
 use super::super::progress::ProgressLine;
 use super::super::{Exit, complain};
+use super::Target;
+use super::spool::Spool;
 use crate::client::{Client, ClientConfig};
 use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::import::RedisSource;
 use crate::json::Object;
 use crate::kv::redis::{DATABASES, Db};
-use crate::kv::{Destination, ExistingKeys};
-use crate::util::stamp::unix_time;
+use crate::kv::{Destination, ExistingKeys, Limits};
+use crate::util::stamp::unix_ms;
+use budget::Budget;
 use connection::{RedisConnection, Reply, UNEXPECTED};
+use info::{Changes, Info};
 use key::{Contents, KeyReader, Round};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{HashSet, VecDeque};
 use std::io::{self, Write};
+use std::time::{Duration, Instant};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// How many keys are read together, and for how many round trips. A small key needs no more, and the
-/// others go on alone.
-const BATCH_KEYS: usize = 256;
-const SHARED_ROUNDS: usize = 3;
-/// How much of a key's name a message shows, in bytes.
-const SHOWN_KEY_BYTES: usize = 200;
+/// How many keys one `SCAN` asks for at most, and the bytes that it allows for the name of each.
+const SCAN_KEYS_MAX: usize = 256;
+const SCANNED_KEY_BYTES: usize = 1024;
+/// How often the import checks that a Redis with an eviction policy has not begun to evict.
+const EVICTION_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 const BE_IDLE: &str =
     "Redis should be idle during the copy: what its clients write now may be lost";
 const NOT_COPIED: &str = "not copied: Redis's users, settings, scripts and functions";
-
-/// The fields of `INFO`.
-struct Info(BTreeMap<String, String>);
+const IMPORT_AGAIN: &str = "Stop its clients, and import again with --replace";
 
 struct Copying {
     redis: RedisConnection,
-    has_field_expiry: bool,
+    /// From before the first key was read.
+    info: Info,
+    evictions_checked_at: Instant,
+    round: Round,
     progress: ProgressLine,
+    footprint: Footprint,
     /// Redis's own count, at the beginning.
     total: u64,
     copied: u64,
@@ -54,110 +62,95 @@ pub(super) fn import(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<Exit, Trouble> {
-    let not_done = |why: String| Trouble::Input(format!("{why}; nothing was done"));
-    let (mut copying, info) = Copying::prepare(source).map_err(not_done)?;
-    let before = client.digest()?.keys;
+    let mut copying = Copying::prepare(source).map_err(nothing_done)?;
+    let target = Target::inspect(client, existing)?;
     check_support(client, "Redis has collections and databases")?;
-    let Some(loading) = Loading::begin(client, 0, existing)? else {
-        return Err(super::has_keys(before));
-    };
     complain(BE_IDLE);
-    let mut changes = 0;
-    loading.run(client, config, |sink| {
-        let mut sink = sink.records()?;
-        let copied = info.databases().try_for_each(|it| copying.copy_database(it, &mut sink));
-        copying.progress.end();
-        copied?;
-        changes = Info::of(&mut copying.redis)?.changes_since(&info);
-        sink.flush().map(|()| 0)
-    })?;
-    unless_enough(copying.report(changes, output, out))?;
+    let spool = copying.read_all(&target).map_err(nothing_done)?;
+    let refused = copying.refused;
+    if refused > 0 && !source.is_partial {
+        return Err(Trouble::Input(format!(
+            "the cluster cannot take the {refused} keys that are named above: nothing was done; \
+             --partial copies the others"
+        )));
+    }
+    target.begin(client, std::mem::take(&mut copying.footprint), 0)?;
+    target.loading.run(client, config, |send| spool.replay(send).map(|()| 0))?;
+    let changes = copying.changes(source);
+    unless_enough(copying.report(&changes, output, out))?;
     complain(NOT_COPIED);
-    if copying.refused > 0 {
-        complain(&format!("the copy lacks the {} keys that are named above", copying.refused));
+    if refused > 0 {
+        complain(&format!("the copy lacks the {refused} keys that are named above"));
     }
-    if changes > 0 {
-        complain(&format!(
-            "Redis has counted {changes} changes during the copy, which may lack them. Stop its \
-             clients, and import again with --replace"
-        ));
-    }
-    Ok(if copying.refused + changes > 0 { Exit::No } else { Exit::Done })
-}
-
-impl Info {
-    fn of(redis: &mut RedisConnection) -> Result<Self, String> {
-        let reply = redis.ask(&[b"INFO"])?;
-        if matches!(&reply, Reply::Error(error) if error.starts_with("NOAUTH")) {
-            return Err(
-                "Redis needs a password: --redis-password-file, or REDISCLI_AUTH".to_owned()
-            );
-        }
-        let text = String::from_utf8_lossy(reply.bytes()?);
-        let fields = text.lines().filter_map(|line| line.split_once(':'));
-        Ok(Info(fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()))
-    }
-
-    fn get(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
-    }
-
-    /// Why this server cannot be a source.
-    fn check(&self) -> Result<(), &'static str> {
-        let modes = [self.get("redis_mode"), self.get("server_mode")];
-        let major =
-            self.get("redis_version").split('.').next().and_then(|it| it.parse::<u32>().ok());
-        if self.0.contains_key("raft_snapshot_index") {
-            Err("--from-redis names a node of raftkv: use cltraft backup and cltraft restore")
-        } else if modes.contains(&"cluster") || self.get("cluster_enabled") == "1" {
-            Err(
-                "this Redis is in cluster mode, and has only a part of the keys: that is not supported",
-            )
-        } else if modes.contains(&"sentinel") {
-            Err("--from-redis names a Sentinel: name its master")
-        } else if major.is_none_or(|major| major < 7) {
-            Err("the source must be Redis 7.0 or later, or Valkey")
-        } else {
-            Ok(())
+    match changes {
+        Changes::Counted(0) if refused == 0 => return Ok(Exit::Done),
+        Changes::Counted(0) => {}
+        Changes::Counted(changes) => complain(&format!(
+            "Redis has counted {changes} changes during the copy, which may lack them. {IMPORT_AGAIN}"
+        )),
+        Changes::Unknown(why) => {
+            complain(&format!("{why}, so the copy may lack changes. {IMPORT_AGAIN}"));
         }
     }
-
-    /// Each database that has keys, with their number.
-    fn databases(&self) -> impl Iterator<Item = (usize, u64)> {
-        self.0.iter().filter_map(|(name, value)| {
-            let keys = value.strip_prefix("keys=")?.split(',').next()?;
-            Some((name.strip_prefix("db")?.parse().ok()?, keys.parse().ok()?))
-        })
-    }
-
-    /// A lower bound, because Redis counts anew whenever it saves.
-    fn changes_since(&self, before: &Info) -> u64 {
-        let changes =
-            |info: &Info| info.get("rdb_changes_since_last_save").parse().unwrap_or(0_u64);
-        match self.get("rdb_last_save_time") == before.get("rdb_last_save_time") {
-            true => changes(self).saturating_sub(changes(before)),
-            false => changes(self),
-        }
-    }
+    Ok(Exit::No)
 }
 
 impl Copying {
-    /// Finds what would make the copy fail at once, before the cluster is emptied.
-    fn prepare(source: &RedisSource) -> Result<(Self, Info), String> {
+    fn prepare(source: &RedisSource) -> Result<Self, String> {
         let mut redis = RedisConnection::open(source)?;
         let info = Info::of(&mut redis)?;
         info.check()?;
+        let budget = Budget::of(&mut redis, &info)?;
+        // An empty Redis would not show that it refuses to be read.
         redis.ask(&[b"SCAN", b"0", b"COUNT", b"1"])?.items()?;
         let has_field_expiry = !matches!(
             redis.ask(&[b"HPEXPIRETIME"])?,
             Reply::Error(error) if error.starts_with("ERR unknown command")
         );
-        let total = info.databases().map(|(_, keys)| keys).fold(0, u64::saturating_add);
-        let progress = ProgressLine::on_stderr();
-        Ok((
-            Copying { redis, has_field_expiry, progress, total, copied: 0, refused: 0, gone: 0 },
+        Ok(Copying {
+            redis,
+            total: info.databases().map(|(_, keys)| keys).fold(0, u64::saturating_add),
             info,
-        ))
+            evictions_checked_at: Instant::now(),
+            round: Round { limits: Limits::default(), budget, has_field_expiry, now_ms: 0 },
+            progress: ProgressLine::on_stderr(),
+            footprint: Footprint::default(),
+            copied: 0,
+            refused: 0,
+            gone: 0,
+        })
+    }
+
+    fn read_all(&mut self, target: &Target) -> Result<Spool, String> {
+        self.round.limits = target.capacity.limits;
+        let mut spool = Spool::new();
+        let keep = &mut |step: Vec<u8>| spool.add(&step);
+        let mut sink = RecordSink::open(target.loading, keep, self.round.limits, false)?;
+        let databases: Vec<_> = self.info.databases().collect();
+        let copied = databases.into_iter().try_for_each(|it| self.copy_database(it, &mut sink));
+        self.progress.end();
+        copied.and_then(|()| self.check_evictions()).and_then(|()| sink.flush())?;
+        Ok(spool)
+    }
+
+    /// Whatever has filled Redis, more reading would cost more keys.
+    fn check_evictions(&mut self) -> Result<(), String> {
+        let evicted = Info::of(&mut self.redis)?.since(&self.info, "evicted_keys");
+        self.evictions_checked_at = Instant::now();
+        match evicted {
+            0 => Ok(()),
+            _ => Err(format!(
+                "Redis has evicted {evicted} keys during the copy. Raise its maxmemory, or run CONFIG \
+                 SET maxmemory-policy noeviction"
+            )),
+        }
+    }
+
+    /// Redis may have closed the connection, which was idle while the cluster took the copy.
+    fn changes(&mut self, source: &RedisSource) -> Changes {
+        let anew = |_| Info::of(&mut RedisConnection::open(source)?);
+        let info = Info::of(&mut self.redis).or_else(anew);
+        info.map_or_else(Changes::Unknown, |info| info.changes_since(&self.info))
     }
 
     fn copy_database(
@@ -171,18 +164,24 @@ impl Copying {
             return Ok(());
         }
         self.redis.ask(&[b"SELECT", db.to_string().as_bytes()])?.bytes()?;
+        let count = (self.round.budget.round_bytes / SCANNED_KEY_BYTES).clamp(1, SCAN_KEYS_MAX);
         // A scan may return a key twice.
-        let (mut cursor, mut seen, count) = (b"0".to_vec(), HashSet::new(), BATCH_KEYS.to_string());
+        let (mut cursor, mut seen, count) = (b"0".to_vec(), HashSet::new(), count.to_string());
         loop {
             let page = self.redis.ask(&[b"SCAN", &cursor, b"COUNT", count.as_bytes()])?;
             let [next, keys] = page.tuple()?;
-            let mut batch = Vec::new();
+            let mut readers = VecDeque::new();
             for key in keys.items()? {
                 if seen.insert(xxh3_128(key.bytes()?)) {
-                    batch.push(KeyReader::new(key.bytes()?.to_vec(), &sink.limits));
+                    readers.push_back(KeyReader::new(key.bytes()?.to_vec(), &self.round.limits));
                 }
             }
-            self.copy_batch(db as Db, batch, sink)?;
+            while !readers.is_empty() {
+                self.round_trip(readers.make_contiguous())?;
+                while readers.front().is_some_and(KeyReader::is_done) {
+                    self.keep(db as Db, readers.pop_front().expect("it was just looked at"), sink)?;
+                }
+            }
             cursor = next.bytes()?.to_vec();
             if cursor == b"0" {
                 return Ok(());
@@ -190,45 +189,40 @@ impl Copying {
         }
     }
 
-    fn copy_batch(
-        &mut self,
-        db: Db,
-        mut batch: Vec<KeyReader>,
-        sink: &mut RecordSink<'_>,
-    ) -> Result<(), String> {
-        (0..SHARED_ROUNDS).try_for_each(|_| self.round_trip(&mut batch, sink))?;
-        for mut reader in batch {
-            while !reader.is_done() {
-                self.round_trip(std::slice::from_mut(&mut reader), sink)?;
-            }
-            let destination = Destination { db, key: &reader.key, expires_at: reader.expires_at };
-            match &reader.contents {
-                Contents::String(value) => {
-                    sink.add_string(destination, value)?;
-                    self.copied += 1;
-                }
-                Contents::Collection(collection) if !collection.is_empty() => {
-                    sink.add_collection(destination, collection)?;
-                    self.copied += 1;
-                }
-                Contents::Collection(_) | Contents::Gone => self.gone += 1,
-                Contents::Refused(why) => {
-                    let name = reader.key[..reader.key.len().min(SHOWN_KEY_BYTES)].escape_ascii();
-                    self.refuse(&format!("\"{name}\" in database {db}"), why, 1);
-                }
-                Contents::Unknown => return Err(UNEXPECTED.to_owned()),
-            }
-        }
-        Ok(())
-    }
-
-    fn round_trip(&mut self, keys: &mut [KeyReader], sink: &RecordSink<'_>) -> Result<(), String> {
+    /// Asks about as many keys as the budget allows, beginning with the first.
+    fn round_trip(&mut self, keys: &mut [KeyReader]) -> Result<(), String> {
         let done = self.copied + self.refused + self.gone;
         self.progress.bar_or_log(done, self.total, |keys| format!("{keys} keys"));
-        let now_ms = unix_time().as_millis() as u64;
-        let round = Round { limits: sink.limits, has_field_expiry: self.has_field_expiry, now_ms };
-        keys.iter().for_each(|key| key.send(&mut self.redis));
-        keys.iter_mut().try_for_each(|key| key.receive(&mut self.redis, round))
+        if self.round.budget.evicts && self.evictions_checked_at.elapsed() > EVICTION_CHECK_INTERVAL
+        {
+            self.check_evictions()?;
+        }
+        let round = Round { now_ms: unix_ms(), ..self.round };
+        let mut asked_bytes = 0;
+        let last =
+            keys.iter_mut().position(|key| !key.send(&mut self.redis, &round, &mut asked_bytes));
+        let asked = last.map_or(keys.len(), |last| last + 1);
+        keys[..asked].iter_mut().try_for_each(|key| key.receive(&mut self.redis, &round))
+    }
+
+    fn keep(&mut self, db: Db, reader: KeyReader, sink: &mut RecordSink<'_>) -> Result<(), String> {
+        let destination = Destination { db, key: &reader.key, expires_at: reader.expires_at };
+        match &reader.contents {
+            Contents::String(value) => {
+                self.footprint.add_string(&reader.key, value);
+                sink.add_string(destination, value)?;
+                self.copied += 1;
+            }
+            Contents::Collection(collection) if !collection.is_empty() => {
+                self.footprint.add_collection(&reader.key, collection);
+                sink.add_collection(destination, collection)?;
+                self.copied += 1;
+            }
+            Contents::Collection(_) | Contents::Gone => self.gone += 1,
+            Contents::Refused(why) => self.refuse(&key_in_words(db.into(), &reader.key), why, 1),
+            Contents::Unknown => return Err(UNEXPECTED.to_owned()),
+        }
+        Ok(())
     }
 
     fn refuse(&mut self, what: &str, why: &str, keys: u64) {
@@ -237,8 +231,9 @@ impl Copying {
         self.refused += keys;
     }
 
-    fn report(&self, changes: u64, output: Output, out: &mut dyn Write) -> io::Result<()> {
+    fn report(&self, changes: &Changes, output: Output, out: &mut dyn Write) -> io::Result<()> {
         let Copying { copied, refused, gone, .. } = *self;
+        let changes = if let Changes::Counted(changes) = changes { *changes } else { 0 };
         match output {
             Output::Table => writeln!(
                 out,

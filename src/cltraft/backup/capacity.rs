@@ -1,0 +1,226 @@
+//! Whether data fit into a cluster. `restore` and `import` find that out before they change anything.
+//!
+//! The data are counted as the nodes count them, so that what fits is not refused. Any member may become
+//! the leader, and all store everything. So the lowest limit among the members counts.
+
+use super::super::members::Listed;
+use super::records::longest_record;
+use crate::client::{Client, ClientError};
+use crate::cltraft::command_line::units::format_bytes;
+use crate::kv::collections::{Collection, SLOT_BYTES};
+use crate::kv::{ITEM_BYTES, LEASES_MAX, LeaseId, Limits};
+use std::collections::BTreeSet;
+
+/// What a snapshot has for a key and for an element, besides their own bytes.
+const SAVED_KEY_BYTES: usize = 24;
+const SAVED_ELEMENT_BYTES: usize = 2;
+/// A node keeps its data once in its log or snapshot, and needs the space for the next snapshot.
+const COPIES_ON_DISK: u64 = 2;
+/// How much of a key's name a message shows, in bytes.
+const SHOWN_KEY_BYTES: usize = 200;
+
+/// What some keys and leases take.
+#[derive(Default, Clone)]
+pub(in crate::cltraft) struct Footprint {
+    /// As `--store-bytes-max` counts.
+    store_bytes: u64,
+    snapshot_bytes: u64,
+    /// The most that one key or element adds to `store_bytes`.
+    largest_write: u64,
+    pub leases: BTreeSet<LeaseId>,
+}
+
+impl Footprint {
+    pub fn add_string(&mut self, key: &[u8], value: &[u8]) {
+        let bytes = key.len() + value.len();
+        self.store_bytes += (ITEM_BYTES + bytes) as u64;
+        self.snapshot_bytes += (SAVED_KEY_BYTES + bytes) as u64;
+        self.largest_write = self.largest_write.max((ITEM_BYTES + bytes) as u64);
+    }
+
+    pub fn add_collection(&mut self, key: &[u8], collection: &Collection) {
+        self.store_bytes += (SLOT_BYTES + key.len() + collection.memory_bytes()) as u64;
+        self.snapshot_bytes += (SAVED_KEY_BYTES + key.len()) as u64;
+        for (name, value) in collection.iter(0..collection.len()) {
+            let bytes = name.len() + value.len();
+            self.snapshot_bytes += (SAVED_ELEMENT_BYTES + bytes) as u64;
+            self.largest_write = self.largest_write.max((ITEM_BYTES + key.len() + bytes) as u64);
+        }
+    }
+}
+
+/// The lowest value of a limit, and the member that has it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct MemberLimit {
+    bytes: u64,
+    member: String,
+}
+
+/// The fields of a node's status.
+struct Status(Vec<(String, String)>);
+
+impl Status {
+    fn text(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(field, _)| field == name).map(|(_, value)| value.as_str())
+    }
+
+    fn number<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
+        self.text(name)?.parse().ok()
+    }
+
+    fn limit(&self, name: &str) -> Option<MemberLimit> {
+        Some(MemberLimit { bytes: self.number(name)?, member: self.text("raft_name")?.to_owned() })
+    }
+}
+
+/// What a cluster can take.
+pub(in crate::cltraft) struct Capacity {
+    pub limits: Limits,
+    leader: Status,
+    store: Option<MemberLimit>,
+    disk: Option<MemberLimit>,
+}
+
+impl Capacity {
+    /// A member that the client cannot reach is left out, except for its limits on keys and values,
+    /// which the leader knows.
+    pub fn of(client: &mut Client) -> Result<Self, ClientError> {
+        let leader = Status(client.leader_status()?);
+        let announced = client.leader_limits();
+        let limits = Limits {
+            key_bytes_max: leader.number("key_bytes_max").unwrap_or(announced.key_bytes_max),
+            value_bytes_max: leader.number("value_bytes_max").unwrap_or(announced.value_bytes_max),
+        };
+        let others: Vec<_> = (leader.0.iter())
+            .filter_map(|(field, value)| Listed::of(field, value))
+            .filter(|it| it.is_member() && Some(it.name) != leader.text("raft_name"))
+            .filter_map(|member| client.status(member.address).ok().map(Status))
+            .filter(|status| status.text("raft_cluster_id") == leader.text("raft_cluster_id"))
+            .collect();
+        let all = |name| others.iter().chain([&leader]).filter_map(move |it| it.limit(name));
+        let store = all("store_bytes_max").filter(|limit| limit.bytes > 0).min();
+        let disk = all("disk_capacity_bytes").min();
+        Ok(Capacity { limits, leader, store, disk })
+    }
+
+    /// Whether the cluster may hold the rest of an interrupted load. An older leader does not say.
+    pub fn may_be_incomplete(&self) -> bool {
+        self.leader.text("restore_unfinished") != Some("0")
+    }
+
+    /// The data and all that the cluster has now, as if no key were in both.
+    pub fn with_present_keys(&self, data: &Footprint) -> Footprint {
+        let present = |name| self.leader.number::<u64>(name).unwrap_or(0);
+        Footprint {
+            store_bytes: data.store_bytes + present("store_bytes"),
+            snapshot_bytes: data.snapshot_bytes + present("store_bytes"),
+            ..data.clone()
+        }
+    }
+
+    /// Adds the cluster's leases, which stay without `--replace`, if they can matter.
+    pub fn add_present_leases(
+        &self,
+        client: &mut Client,
+        data: &mut Footprint,
+    ) -> Result<(), ClientError> {
+        if data.leases.len() + self.leader.number("leases").unwrap_or(0) > LEASES_MAX {
+            data.leases.extend(client.leases()?);
+        }
+        Ok(())
+    }
+
+    pub fn check_string(&self, db: usize, key: &[u8], value: &[u8]) -> Result<(), String> {
+        check_name(key, &self.limits)
+            .and_then(|()| check_value(value.len(), &self.limits))
+            .map_err(|why| format!("cannot copy {}: {why}", key_in_words(db, key)))
+    }
+
+    pub fn check_collection(&self, db: usize, key: &[u8], it: &Collection) -> Result<(), String> {
+        let (bytes, limit) = (longest_record(it, &self.limits), self.limits.value_bytes_max);
+        let why = match check_name(key, &self.limits) {
+            Err(why) => why,
+            Ok(()) if bytes > self.limits.command_bytes_max() => {
+                format!("an element has about {bytes} bytes, and --value-bytes-max is {limit}")
+            }
+            Ok(()) => return Ok(()),
+        };
+        Err(format!("cannot copy {}: {why}", key_in_words(db, key)))
+    }
+
+    /// Whether the cluster can hold this, and nothing else.
+    pub fn check(&self, data: &Footprint) -> Result<(), String> {
+        // The write that fills a store goes beyond its limit, and the backup of that store fits again.
+        let beyond = data.largest_write.min(self.limits.command_bytes_max() as u64);
+        if let Some(MemberLimit { bytes, member }) = &self.store
+            && data.store_bytes - beyond.min(data.store_bytes) >= *bytes
+        {
+            return Err(format!(
+                "the data do not fit: the store would have {}, and that of {member} may have {} \
+                 (--store-bytes-max, or --memory-limit)",
+                format_bytes(data.store_bytes),
+                format_bytes(*bytes)
+            ));
+        }
+        let on_disk = COPIES_ON_DISK * data.snapshot_bytes;
+        if let Some(MemberLimit { bytes, member }) =
+            self.disk.as_ref().filter(|it| on_disk > it.bytes)
+        {
+            return Err(format!(
+                "the data do not fit: they need {} of disk space with their next snapshot, and {member} \
+                 has {} for that",
+                format_bytes(on_disk),
+                format_bytes(*bytes)
+            ));
+        }
+        match data.leases.len() {
+            ..=LEASES_MAX => Ok(()),
+            leases => Err(format!("there would be {leases} leases, and the limit is {LEASES_MAX}")),
+        }
+    }
+}
+
+pub(in crate::cltraft) fn key_in_words(db: usize, key: &[u8]) -> String {
+    format!("\"{}\" in database {db}", key[..key.len().min(SHOWN_KEY_BYTES)].escape_ascii())
+}
+
+pub(in crate::cltraft) fn check_name(key: &[u8], limits: &Limits) -> Result<(), String> {
+    check_length("its name", key.len(), limits.key_bytes_max, "key")
+}
+
+pub(in crate::cltraft) fn check_value(bytes: usize, limits: &Limits) -> Result<(), String> {
+    check_length("its value", bytes, limits.value_bytes_max, "value")
+}
+
+/// The limit that applies to an argument of a command.
+pub(in crate::cltraft) fn check_element(bytes: usize, limits: &Limits) -> Result<(), String> {
+    check_length("an element", bytes, limits.value_bytes_max.max(limits.key_bytes_max), "value")
+}
+
+fn check_length(what: &str, bytes: usize, limit: u32, flag: &str) -> Result<(), String> {
+    match bytes > limit as usize {
+        true => Err(format!("{what} has {bytes} bytes, and --{flag}-bytes-max is {limit}")),
+        false => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_disk_must_hold_the_data_twice_and_leases_have_a_limit() {
+        let disk = Some(MemberLimit { bytes: 5000, member: "raft-2".to_owned() });
+        let cluster =
+            Capacity { limits: Limits::default(), leader: Status(Vec::new()), store: None, disk };
+        let mut data = Footprint::default();
+        data.add_string(b"a", &[0; 2400]);
+        data.leases.extend(1..=LEASES_MAX as LeaseId);
+        assert_eq!(cluster.check(&data), Ok(()));
+        data.leases.insert(LeaseId::MAX);
+        assert!(cluster.check(&data).unwrap_err().contains("leases"));
+        data.add_string(b"b", &[0; 200]);
+        let why = cluster.check(&data).unwrap_err();
+        assert!(why.contains("disk space") && why.contains("raft-2"), "{why}");
+    }
+}

@@ -1,0 +1,217 @@
+//! What Redis says of itself, and whether two of its reports show that its keys have changed between
+//! them.
+
+use super::connection::{RedisConnection, Reply};
+use crate::protocol::redis::find;
+use std::collections::BTreeMap;
+
+/// Commands that change no key, and that raftkv's table of commands may lack.
+const HARMLESS: [&str; 24] = [
+    "acl",
+    "bgrewriteaof",
+    "bgsave",
+    "client",
+    "command",
+    "commandlog",
+    "config",
+    "function",
+    "lastsave",
+    "latency",
+    "lolwut",
+    "memory",
+    "module",
+    "monitor",
+    "object",
+    "pfcount",
+    "psync",
+    "replconf",
+    "role",
+    "save",
+    "script",
+    "slowlog",
+    "sync",
+    "waitaof",
+];
+
+/// The fields of `INFO`.
+pub(super) struct Info(BTreeMap<String, String>);
+
+/// What has happened to the keys, besides their expiry.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Changes {
+    /// A lower bound. With 0, there were none.
+    Counted(u64),
+    /// Why nobody can tell.
+    Unknown(String),
+}
+
+/// The commands that a script runs are counted on their own, so the script itself does not count.
+fn may_write(command: &str) -> bool {
+    let (name, subcommand) = command.split_once('|').unwrap_or((command, ""));
+    let row = find(name.as_bytes()).and_then(|row| match subcommand {
+        "" => Some(row),
+        _ => row.subcommand(subcommand.as_bytes()),
+    });
+    !HARMLESS.contains(&name) && row.is_none_or(|row| row.categories.contains("write"))
+}
+
+/// The first number of a field such as `calls=3,usec=9`.
+fn first_number(value: &str, name: &str) -> Option<u64> {
+    value.strip_prefix(name)?.strip_prefix('=')?.split(',').next()?.parse().ok()
+}
+
+impl Info {
+    pub fn of(redis: &mut RedisConnection) -> Result<Self, String> {
+        let reply = redis.ask(&[b"INFO", b"all"])?;
+        if matches!(&reply, Reply::Error(error) if error.starts_with("NOAUTH")) {
+            return Err(
+                "Redis needs a password: --redis-password-file, or REDISCLI_AUTH".to_owned()
+            );
+        }
+        Ok(Info::parse(&String::from_utf8_lossy(reply.bytes()?)))
+    }
+
+    fn parse(text: &str) -> Self {
+        let fields = text.lines().filter_map(|line| line.split_once(':'));
+        Info(fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    pub fn get(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// A field that is missing counts as 0.
+    pub fn number(&self, name: &str) -> u64 {
+        self.get(name).parse().unwrap_or(0)
+    }
+
+    /// Why this server cannot be a source.
+    pub fn check(&self) -> Result<(), &'static str> {
+        let modes = [self.get("redis_mode"), self.get("server_mode")];
+        let major =
+            self.get("redis_version").split('.').next().and_then(|it| it.parse::<u32>().ok());
+        if self.0.contains_key("raft_snapshot_index") {
+            Err("--from-redis names a node of raftkv: use cltraft backup and cltraft restore")
+        } else if modes.contains(&"cluster") || self.get("cluster_enabled") == "1" {
+            Err(
+                "this Redis is in cluster mode, and has only a part of the keys: that is not supported",
+            )
+        } else if modes.contains(&"sentinel") {
+            Err("--from-redis names a Sentinel: name its master")
+        } else if major.is_none_or(|major| major < 7) {
+            Err("the source must be Redis 7.0 or later, or Valkey")
+        } else if self.get("loading") == "1" || self.get("master_sync_in_progress") == "1" {
+            Err("Redis is still loading its keys")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Each database that has keys, with their number.
+    pub fn databases(&self) -> impl Iterator<Item = (usize, u64)> {
+        self.0.iter().filter_map(|(name, value)| {
+            Some((name.strip_prefix("db")?.parse().ok()?, first_number(value, "keys")?))
+        })
+    }
+
+    /// How often each command has run.
+    fn calls(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.0.iter().filter_map(|(name, value)| {
+            Some((name.strip_prefix("cmdstat_")?, first_number(value, "calls")?))
+        })
+    }
+
+    fn calls_of(&self, command: &str) -> u64 {
+        first_number(self.get(&format!("cmdstat_{command}")), "calls").unwrap_or(0)
+    }
+
+    /// By how much a counter has grown.
+    pub fn since(&self, before: &Info, name: &str) -> u64 {
+        self.number(name).saturating_sub(before.number(name))
+    }
+
+    /// Redis counts changes exactly, but anew whenever it saves. Then the calls of commands that write
+    /// are the evidence, although some of them may have changed nothing.
+    pub fn changes_since(&self, before: &Info) -> Changes {
+        const CHANGES: &str = "rdb_changes_since_last_save";
+        let differs = |name: &str| self.get(name) != before.get(name);
+        let has_fallen = |name: &str| self.number(name) < before.number(name);
+        let unknown = |why: &str| Changes::Unknown(why.to_owned());
+        if differs("run_id") {
+            return unknown("Redis has restarted");
+        }
+        let is_replica = [self, before].iter().any(|info| info.get("role") == "slave");
+        let link = ["role", "master_replid", "master_link_status", "master_sync_in_progress"];
+        if is_replica && link.into_iter().any(differs) {
+            return unknown("Redis has lost or changed its master");
+        }
+        if differs("cmdstat_config|resetstat")
+            || ["total_commands_processed", "total_connections_received"]
+                .into_iter()
+                .any(has_fallen)
+            || before.calls().any(|(command, calls)| self.calls_of(command) < calls)
+        {
+            return unknown("Redis's statistics were reset");
+        }
+        let has_saved = ["rdb_last_save_time", "rdb_saves"].into_iter().any(differs)
+            || before.get("rdb_bgsave_in_progress") == "1"
+            || has_fallen(CHANGES);
+        let written = match has_saved {
+            false => self.since(before, CHANGES),
+            true if self.calls().next().is_none() => {
+                return unknown("Redis has saved, and does not count its commands");
+            }
+            true => (self.calls().filter(|(command, _)| may_write(command)))
+                .map(|(command, calls)| calls.saturating_sub(before.calls_of(command)))
+                .sum(),
+        };
+        Changes::Counted(written + self.since(before, "evicted_keys"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BEFORE: &str = "run_id:a role:master rdb_changes_since_last_save:40 rdb_saves:3 \
+        evicted_keys:2 expired_keys:0 total_commands_processed:90 cmdstat_set:calls=40,usec=9";
+    const SAVED: &str = "rdb_changes_since_last_save:0 rdb_saves:4 cmdstat_save:calls=1,usec=9";
+
+    /// A later field replaces an earlier one.
+    fn after(fields: &str) -> Changes {
+        let info = |text: &str| Info::parse(&text.replace(' ', "\n"));
+        info(&format!("{BEFORE} {fields}")).changes_since(&info(BEFORE))
+    }
+
+    #[test]
+    fn expiry_reads_and_saves_are_no_changes() {
+        let reads = "cmdstat_get:calls=9 cmdstat_config|get:calls=1 cmdstat_evalsha:calls=1";
+        for fields in
+            ["expired_keys:7", "cmdstat_brpop:calls=5", SAVED, &format!("{SAVED} {reads}")]
+        {
+            assert_eq!(after(fields), Changes::Counted(0), "{fields}");
+        }
+    }
+
+    #[test]
+    fn no_save_hides_a_write() {
+        assert_eq!(after("rdb_changes_since_last_save:43"), Changes::Counted(3));
+        assert_eq!(after("evicted_keys:4"), Changes::Counted(2));
+        assert_eq!(after(&format!("{SAVED} cmdstat_set:calls=41")), Changes::Counted(1));
+        for command in
+            ["flushall", "swapdb", "lpop", "xreadgroup", "xgroup|create", "json.set", "debug"]
+        {
+            let changes = after(&format!("{SAVED} cmdstat_{command}:calls=1"));
+            assert_eq!(changes, Changes::Counted(1), "{command}");
+        }
+    }
+
+    #[test]
+    fn a_restart_or_a_reset_leaves_it_unknown() {
+        for fields in
+            ["run_id:b", "role:slave", "cmdstat_set:calls=1", "cmdstat_config|resetstat:calls=1"]
+        {
+            assert!(matches!(after(fields), Changes::Unknown(_)), "{fields}");
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! A restore or an import that the cluster cannot take changes nothing, and one that fits is not
+//! refused.
+
+use crate::support::processes::{Cluster, STEADY, run};
+use crate::support::redis_data::succeed;
+use crate::support::resp::Resp;
+use std::process::Command;
+
+const SMALL_STORE: [&str; 2] = ["--store-bytes-max", "1MiB"];
+
+/// `@` in a line stands for a value of 100 KiB.
+fn started(flags: &[&str], lines: &[&str]) -> Cluster {
+    let cluster = Cluster::start(1, &[&STEADY, flags].concat());
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    for line in lines {
+        succeed(&mut client, &line.replace('@', &"x".repeat(100 * 1024)));
+    }
+    cluster
+}
+
+fn cltraft(cluster: &Cluster, words: &[&str], status: i32) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+    let said = run(command.env_clear().args(["--servers", &cluster.address(0)]).args(words));
+    assert_eq!(said.0, Some(status), "{words:?}: {said:?}");
+    said.1 + &said.2
+}
+
+fn backup_of(cluster: &Cluster) -> String {
+    let file = cluster.data_dir(0).with_extension("backup").to_str().expect("text").to_owned();
+    cltraft(cluster, &["backup", &file], 0);
+    file
+}
+
+fn is_refused(cluster: &Cluster, words: &[&str], reason: &str) {
+    let digest = || cluster.client().digest().expect("it answers").digest;
+    let before = digest();
+    let said = cltraft(cluster, words, 3);
+    assert!(said.contains(reason) && said.contains("nothing was done"), "{words:?}: {said}");
+    assert_eq!(digest(), before);
+    assert_eq!(cluster.info(0).expect("it answers")["restore_unfinished"], "0");
+}
+
+#[test]
+fn data_beyond_a_limit_are_refused_before_the_first_change() {
+    let long_key = format!("SET {} 1", "k".repeat(2000));
+    let source = started(&[], &["MSET a @ b @ c @ d @ e @ f @ g @ h @ i @ j @ k @ l @", &long_key]);
+    let (file, from) = (backup_of(&source), source.address(0));
+    for limit in [SMALL_STORE, ["--value-bytes-max", "8KiB"], ["--key-bytes-max", "1KiB"]] {
+        let cluster = started(&limit, &[]);
+        is_refused(&cluster, &["restore", &file], limit[0]);
+        is_refused(&cluster, &["import", "--from-etcd", &from], limit[0]);
+        Resp::connect(&cluster, 0).expect(&[("SET precious kept", "+OK")]);
+        is_refused(&cluster, &["restore", "--replace", &file], limit[0]);
+        is_refused(&cluster, &["restore", "--merge", &file], limit[0]);
+        is_refused(&cluster, &["import", "--replace", "--from-etcd", &from], limit[0]);
+    }
+}
+
+#[test]
+fn collections_count_and_so_does_the_smallest_member() {
+    let source = started(&[], &["SELECT 3", "SADD set @", "RPUSH list @ @ @ @ @ @ @ @ @ @ @ @"]);
+    let file = backup_of(&source);
+    for (limit, reason) in [(SMALL_STORE, "raft-1"), (["--value-bytes-max", "8KiB"], "\"set\"")] {
+        let mut cluster = Cluster::stopped(2, &STEADY);
+        cluster.start_node(0);
+        let mut smaller = cluster.command(1);
+        smaller.args(limit);
+        cluster.start_command(1, smaller);
+        cluster.await_voters(&[0, 1]);
+        is_refused(&cluster, &["restore", "--replace", &file], reason);
+    }
+}
+
+#[test]
+fn the_backup_of_a_full_store_fits_into_it_again() {
+    // The last write goes beyond the limit, and its key is restored first.
+    let cluster = started(
+        &SMALL_STORE,
+        &["SET z 1", "MSET b @ c @ d @ e @ f @ g @ h @ i @ j @ k @", "SET a @"],
+    );
+    assert!(Resp::connect(&cluster, 0).ask("SET more 1").starts_with("-OOM"));
+    let file = backup_of(&cluster);
+    assert!(cltraft(&cluster, &["restore", "--replace", &file], 0).contains("the same"));
+}
+
+#[test]
+fn a_merge_counts_the_keys_that_stay() {
+    let source = started(&[], &["MSET a @ b @ c @ d @ e @ f @ g @"]);
+    let (file, cluster) =
+        (backup_of(&source), started(&SMALL_STORE, &["MSET a @ b @ c @ d @ e @ x @"]));
+    cltraft(&cluster, &["restore", "--merge", &file], 0);
+    let other = started(&SMALL_STORE, &["MSET u @ v @ w @ x @ y @ z @"]);
+    is_refused(&other, &["restore", "--merge", &file], "--store-bytes-max");
+}
+
+#[test]
+fn a_user_who_may_not_restore_everything_removes_nothing() {
+    let source = started(&[], &["SET a 1", "ACL SETUSER app on nopass +get"]);
+    let file = backup_of(&source);
+    for denied in ["-set", "-acl|setuser"] {
+        let cluster =
+            started(&[], &["SET precious kept", &format!("ACL SETUSER default {denied}")]);
+        is_refused(&cluster, &["restore", "--replace", &file], "NOPERM");
+    }
+}
