@@ -388,7 +388,7 @@ impl Loads {
                 if !keys.iter().all(|key| key.is_before(index + self.revision_offset)) {
                     return Outcome::Swapped(false);
                 }
-                keys.iter().for_each(|key| store.load_key(key));
+                keys.iter().for_each(|key| store.load_key(key, index + self.revision_offset));
                 self.has_other_writes = has_other_writes;
             }
             LoadStep::Finish { above } => {
@@ -440,12 +440,12 @@ impl Store {
         true
     }
 
-    fn load_key(&mut self, loaded: &LoadedKey<'_>) {
+    fn load_key(&mut self, loaded: &LoadedKey<'_>, at: Index) {
         let LoadedKey { key, value, created, modified, version, stay } = *loaded;
         let is_revoked = stay.lease().is_some_and(|id| self.leases.get(id).is_none());
         if !is_revoked && self.stay_of(key).is_none() {
             let item = Item::new(key, value.into(), modified, stay);
-            self.add_backdated(key, item.counted(created, version));
+            self.add_backdated(key, item.counted(created, version), at);
         }
     }
 }

@@ -71,7 +71,7 @@ pub use session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Session
 pub(crate) use snapshot::Downgrade;
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
 pub use store::{BUFFER_BYTES_MIN, FreeBudget, Item, Key, LOOK_AHEAD_KEYS, Store, Value};
-pub(crate) use store::{Data, EventClass, Held, KeyEvent, Stored};
+pub(crate) use store::{CreationWatch, Data, EventClass, Held, KeyEvent, Stored};
 pub(crate) use transaction::StepMark;
 pub use transaction::{
     STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, Steps, Transaction, TransactionStep,

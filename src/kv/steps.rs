@@ -16,6 +16,8 @@ use crate::util::resp::error_reply;
 pub(super) struct Execution {
     command: Option<Run>,
     steps: Option<Box<StepsDone>>,
+    /// It was given up, and has this outcome once its changes are undone.
+    given_up: Option<Outcome>,
 }
 
 struct StepsDone {
@@ -55,13 +57,20 @@ impl Execution {
         work: u64,
     ) -> Option<Outcome> {
         let until = store.work().saturating_add(work);
-        match op {
-            TimedOp::Redis(RedisOp { db, what: Writing::Command(invocation) }) => {
-                self.execute(store, (db, &invocation), at, until).map(Outcome::reply)
+        if self.given_up.is_none() {
+            let ended = match op {
+                TimedOp::Redis(RedisOp { db, what: Writing::Command(invocation) }) => {
+                    self.execute(store, (db, &invocation), at, until).map(Outcome::reply)
+                }
+                TimedOp::Transaction(transaction) => self.transact(store, transaction, at, until),
+                op => Some(store.apply(WriteOp::Timed { stamp: 0, op }, at)),
+            };
+            if self.given_up.is_none() {
+                return ended;
             }
-            TimedOp::Transaction(transaction) => self.transact(store, transaction, at, until),
-            op => Some(store.apply(WriteOp::Timed { stamp: 0, op }, at)),
         }
+        let left = &mut until.saturating_sub(store.work()).max(1);
+        self.given_up.take_if(|_| store.roll_back_some(left))
     }
 
     /// A single command. Returns its reply once it has ended.
@@ -82,13 +91,13 @@ impl Execution {
         let Some(error) = Bounds::MAX.exceeded_by(used) else {
             return reply.inspect(|_| store.commit());
         };
-        self.give_up(store);
-        Some(error_reply(&error))
+        self.give_up(store, Outcome::reply(error_reply(&error)));
+        None
     }
 
-    fn give_up(&mut self, store: &mut Store) {
+    fn give_up(&mut self, store: &mut Store, outcome: Outcome) {
         self.command.take().into_iter().for_each(|command| store.discard_run(command));
-        store.roll_back();
+        self.given_up = Some(outcome);
     }
 
     /// All steps, or none of them. A step that is refused does not keep the others from being done,
@@ -122,8 +131,8 @@ impl Execution {
             Err(Stop::Conflict) => Outcome::Transaction(None),
             Err(Stop::TooLarge) => Outcome::Refused(Refusal::TransactionTooLarge),
         };
-        self.give_up(store);
-        Some(outcome)
+        self.give_up(store, outcome);
+        None
     }
 }
 

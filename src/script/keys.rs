@@ -82,6 +82,8 @@ pub(super) struct Keys<'a> {
     /// Why a command was last refused a key.
     pub refusal: Option<String>,
     pub has_searched: bool,
+    /// The entry will change a key without changing its version.
+    pub has_amended: bool,
     /// A search has met unapplied entries, so this run does not count.
     pub needs_applied_log: bool,
 }
@@ -110,6 +112,7 @@ impl<'a> Keys<'a> {
             missing: Vec::new(),
             refusal: None,
             has_searched: false,
+            has_amended: false,
             needs_applied_log: false,
         }
     }
@@ -306,6 +309,16 @@ impl Keyspace for Keys<'_> {
 
     fn is_read_only(&self) -> bool {
         self.is_read
+    }
+
+    /// On the scratch, versions tell what a command has changed.
+    fn may_keep_version(&mut self) -> bool {
+        self.has_amended = true;
+        false
+    }
+
+    fn has_level_8(&self) -> bool {
+        matches!(self.known, KnownKeys::All { store, .. } if store.has_level_8)
     }
 }
 

@@ -45,13 +45,14 @@ pub(crate) struct Setting {
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub seen: Vec<Seen>,
-    /// It is incomplete if they have emptied a database.
     pub written: Vec<Written>,
     pub steps: StepBuffer,
     pub published: Vec<Published>,
     /// About what their commands have allocated in collections, in bytes.
     pub built_bytes: usize,
-    pub has_flushed: bool,
+    /// `written` has every changed key, and the entry gives each a new version. That is not so after a
+    /// flush, or after a change of a stream's consumer groups.
+    pub is_predictable: bool,
     pub has_searched: bool,
     /// They have to run again when the whole log is applied.
     pub needs_applied_log: bool,
@@ -98,7 +99,7 @@ impl<'a> Scratch<'a> {
     pub fn finish(mut self) -> Effects {
         let missing = std::mem::take(&mut self.keys.missing);
         let Keys { has_searched, needs_applied_log, .. } = self.keys;
-        let has_flushed = self.keys.has_flushed();
+        let is_predictable = !self.keys.has_flushed() && !self.keys.has_amended;
         let (seen, written) = self.keys.finish();
         Effects {
             seen,
@@ -106,7 +107,7 @@ impl<'a> Scratch<'a> {
             steps: self.steps,
             published: self.published,
             built_bytes: self.used.built,
-            has_flushed,
+            is_predictable,
             has_searched,
             needs_applied_log,
             missing,

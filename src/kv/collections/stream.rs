@@ -9,6 +9,8 @@
 //! | 4, name of the group, name of the consumer, id 16 | |
 //! | 5, id 16 | the fields and values of the entry, as an array of RESP |
 //!
+//! A pending entry that Redis's `XNACK` has given back has no element of kind 4, and an empty consumer.
+//!
 //! The first element always exists, so a stream without entries stays, as in Redis.
 
 use super::{Collection, Pair, number_at};
@@ -249,6 +251,21 @@ impl Collection {
         let value = [numbers.as_flattened(), pending.consumer].concat();
         self.put(&id.after(&PendingList::of_group(group).0), &value);
         self.put(&id.after(&PendingList::of_consumer(group, pending.consumer).0), &[]);
+    }
+
+    /// Adds a pending entry that belongs to no consumer, and that any may claim at once.
+    pub fn set_unowned(&mut self, group: &[u8], id: EntryId, deliveries: u64) {
+        let value = [0, deliveries].map(u64::to_be_bytes);
+        self.put(&id.after(&PendingList::of_group(group).0), value.as_flattened());
+    }
+
+    pub fn is_unowned(&self, group: &[u8], id: EntryId) -> bool {
+        self.pending(group, id).is_some_and(|pending| pending.consumer.is_empty())
+            && self.get(&id.after(&PendingList::of_consumer(group, b"").0)).is_none()
+    }
+
+    pub fn has_unowned(&self) -> bool {
+        self.section(&[PENDING]).len() > self.section(&[OWNED]).len()
     }
 
     /// Returns whether the entry was pending.

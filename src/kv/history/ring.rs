@@ -389,19 +389,8 @@ impl History {
     /// The current entry is undone. Forgets its changes, and does not record those that undo it.
     pub(in crate::kv) fn take_back(&mut self) {
         self.collections.take_back(self.current.index);
-        let begin = self.mark.address.max(Address { page: self.oldest_page, offset: 0 });
-        for number in (begin.page..=self.indexed.page).rev() {
-            let Some(page) = self.pages.get((number - self.oldest_page) as usize) else { continue };
-            let undone = page.all(number).filter(|it| (begin..self.indexed).contains(&it.address));
-            for kept in undone.collect::<Vec<_>>().into_iter().rev() {
-                self.index.remove(kept.change.key, kept.address);
-            }
-        }
-        while self.end().page > self.mark.address.page
-            && let Some(page) = self.pages.pop_back()
-        {
-            self.bytes -= page.counted_bytes();
-        }
+        while self.take_back_page().is_some() {}
+        self.unindex_last_page();
         if let Some(page) = self.pages.back_mut() {
             page.bytes.truncate(self.mark.address.offset);
             page.shared.truncate(self.mark.shared);
@@ -419,6 +408,27 @@ impl History {
         self.named_since = self.mark.named_since;
         self.first = self.first.min(self.mark.newest + 1);
         (self.current, self.is_unfinished) = (ChangeId::default(), false);
+    }
+
+    /// A part of [`History::take_back`]: drops the last page if the current entry has begun it. Returns
+    /// how many changes it had.
+    pub(in crate::kv) fn take_back_page(&mut self) -> Option<usize> {
+        let number = Some(self.end().page).filter(|last| *last > self.mark.address.page)?;
+        self.unindex_last_page();
+        let page = self.pages.pop_back()?;
+        self.bytes -= page.counted_bytes();
+        self.indexed = self.indexed.min(self.end());
+        Some(page.all(number).count())
+    }
+
+    /// Removes the current entry's changes in the last page from the index.
+    fn unindex_last_page(&mut self) {
+        let Some(page) = self.pages.back() else { return };
+        let indexed = self.mark.address..self.indexed;
+        let undone = page.all(self.end().page).filter(|it| indexed.contains(&it.address));
+        for kept in undone.collect::<Vec<_>>().into_iter().rev() {
+            self.index.remove(kept.change.key, kept.address);
+        }
     }
 
     /// Adds a page of a snapshot, which is older than all others.

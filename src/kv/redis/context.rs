@@ -42,6 +42,8 @@ pub(super) struct Context {
     pub is_read: bool,
     /// A script has called it.
     pub is_scripted: bool,
+    /// The members have agreed on feature level 8.
+    pub has_level_8: bool,
     pub seed: Cell<u64>,
     pub reply: RefCell<Vec<u8>>,
     pub mailbox: RefCell<Mailbox>,
@@ -73,7 +75,12 @@ pub(super) struct Wanted {
 }
 
 pub(super) enum Change {
+    /// Notes the event `new` if the key did not exist.
     Set(Stored),
+    /// The same without that event.
+    Place(Stored),
+    /// The same for an existing key that keeps its version, so that `WATCH` does not notice.
+    Amend(Stored),
     Delete,
     /// The end of an [`Edit`] that has changed nothing.
     Return(Collection),
@@ -124,7 +131,17 @@ impl Context {
             let (collection, stay) = expect(stored, key_type)?;
             let (digest, existed) = (collection.digest(), !collection.is_empty());
             let collection = Some(collection);
-            Ok(Edit { context: self, key, collection, stay, digest, existed, has_event: false })
+            let (has_event, keeps_version) = (false, false);
+            Ok(Edit {
+                context: self,
+                key,
+                collection,
+                stay,
+                digest,
+                existed,
+                has_event,
+                keeps_version,
+            })
         })
     }
 
@@ -159,6 +176,20 @@ impl Context {
         of: Type,
     ) -> impl Future<Output = Result<Edit<'a>, String>> {
         poll_fn(move |_| self.poll_edit(key, of))
+    }
+
+    /// An edit of only what a stream keeps besides its entries, such as its consumer groups. As in
+    /// Redis, that does not count for `WATCH`.
+    pub async fn edit_groups<'a>(&'a self, key: &'a [u8]) -> Result<Edit<'a>, String> {
+        let mut stream = self.edit(key, Type::Stream).await?;
+        stream.keeps_version = stream.existed && self.has_level_8;
+        Ok(stream)
+    }
+
+    /// Redis removes the key that such a command replaces, so the key is new in any case.
+    pub fn create_in(&self, db: Db, key: &[u8], stored: Stored) {
+        self.change_in(db, key, Change::Event(EventClass::New, "new"));
+        self.change_in(db, key, Change::Place(stored));
     }
 
     #[inline(never)]
@@ -401,12 +432,19 @@ pub(super) struct Edit<'a> {
     digest: u64,
     existed: bool,
     has_event: bool,
+    keeps_version: bool,
 }
 
 impl Edit<'_> {
     /// Notes a keyspace event. The key then counts as changed, even if its elements are the same.
     pub fn note(&mut self, event: &'static str) {
-        self.has_event = true;
+        if !std::mem::replace(&mut self.has_event, true) && !self.existed {
+            self.context.change_in(
+                self.context.db,
+                self.key,
+                Change::Event(EventClass::New, "new"),
+            );
+        }
         let class = EventClass::Of(self.key_type());
         self.context.change_in(self.context.db, self.key, Change::Event(class, event));
     }
@@ -466,7 +504,12 @@ impl Drop for Edit<'_> {
                 change(Change::Event(EventClass::Generic, "del"));
             }
             (false, true) => {
-                change(Change::Set(Stored { data: Data::Collection(collection), stay: self.stay }));
+                let stored = Stored { data: Data::Collection(collection), stay: self.stay };
+                change(if self.keeps_version {
+                    Change::Amend(stored)
+                } else {
+                    Change::Place(stored)
+                });
             }
             (false, false) if collection.is_tree() => change(Change::Return(collection)),
             (true, _) | (false, false) => {}

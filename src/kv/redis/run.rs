@@ -31,6 +31,14 @@ pub(crate) trait Keyspace {
     /// Whether the command runs as a read, so that [`Keyspace::to_write`] always fails.
     fn is_read_only(&self) -> bool;
 
+    /// Whether the members have agreed on feature level 8.
+    fn has_level_8(&self) -> bool;
+
+    /// Asked for each change that should leave the version of its key as it is.
+    fn may_keep_version(&mut self) -> bool {
+        true
+    }
+
     /// A database with all its keys. The scratch of scripts has only those that were named.
     fn to_search(&self, _: Db) -> Result<Option<&Store>, String> {
         Err("ERR this command cannot be in a transaction with scripts; nothing was done".to_owned())
@@ -53,6 +61,10 @@ impl Keyspace for ReadOnly<'_> {
     fn is_read_only(&self) -> bool {
         true
     }
+
+    fn has_level_8(&self) -> bool {
+        self.0.is_some_and(|store| store.has_level_8)
+    }
 }
 
 /// The state while the entry with this revision is applied.
@@ -73,6 +85,10 @@ impl Keyspace for Writable<'_> {
 
     fn is_read_only(&self) -> bool {
         false
+    }
+
+    fn has_level_8(&self) -> bool {
+        self.0.has_level_8
     }
 }
 
@@ -144,6 +160,7 @@ impl Run {
             value_bytes_max: invocation.value_bytes_max as usize,
             is_read: keyspace.is_read_only(),
             is_scripted: invocation.moment.is_some(),
+            has_level_8: keyspace.has_level_8(),
             seed: Cell::new(seed),
             reply: RefCell::default(),
             mailbox: RefCell::default(),
@@ -255,10 +272,13 @@ impl Run {
         if keyspace.is_read_only() && matches!(change, Change::Return(_)) {
             return Ok(());
         }
+        let keeps_version = matches!(change, Change::Amend(_)) && keyspace.may_keep_version();
         let (store, at) = keyspace.to_write(db, &key)?;
+        let at = if keeps_version { store.modified(&key) } else { at };
         self.has_written = true;
         match change {
             Change::Set(stored) => store.set_stored(&key, stored, at),
+            Change::Place(stored) | Change::Amend(stored) => store.place_stored(&key, stored, at),
             Change::Delete => drop(store.remove_key(&key, at)),
             Change::Return(collection) => store.take_back(&key, collection),
             Change::Event(class, name) => store.note_event(class, name, &key),
@@ -272,8 +292,14 @@ impl Run {
         let Mailbox { mut discarded, changes, .. } = self.context.mailbox.take();
         // A command that was given up has left its edits.
         discarded.extend(changes.into_iter().filter_map(|(.., change)| match change {
-            Change::Set(Stored { data: Data::Collection(it), .. }) | Change::Return(it) => Some(it),
-            _ => None,
+            Change::Set(stored) | Change::Place(stored) | Change::Amend(stored) => {
+                match stored.data {
+                    Data::Collection(it) => Some(it),
+                    Data::String(_) => None,
+                }
+            }
+            Change::Return(it) => Some(it),
+            Change::Delete | Change::Event(..) => None,
         }));
         discarded
     }

@@ -1,6 +1,7 @@
 //! What has happened to keys, under the names of Redis's keyspace notifications. The server takes these
 //! events in every turn. They are no part of the state, and are only kept while somebody listens.
 
+use super::creations::Creations;
 use super::{Key, Store};
 use crate::kv::collections::Type;
 use crate::kv::redis::Db;
@@ -41,7 +42,8 @@ impl KeyEvent {
 /// Where one database notes its events.
 #[derive(Default)]
 pub(super) struct Events {
-    db: Db,
+    pub db: Db,
+    pub creations: Creations,
     /// All databases share it, which keeps their events in order. `None`: nobody listens.
     kept: Option<Rc<RefCell<Kept>>>,
 }
@@ -75,7 +77,7 @@ impl Kept {
 impl Events {
     /// The same for another database.
     pub fn of_database(&self, db: Db) -> Events {
-        Events { db, kept: self.kept.clone() }
+        Events { db, creations: self.creations.clone(), kept: self.kept.clone() }
     }
 
     /// A transaction begins. Returns the place to which [`Events::take_back`] goes back.

@@ -1,13 +1,17 @@
 //! Memory that the store no longer uses and has not freed yet. Freeing a gigabyte in one turn would take
 //! so long that a leader loses its leadership.
 
-use super::Value;
 use super::contents::Contents;
 use super::frozen::Frozen;
+use super::{Item, Key, Value};
 use crate::kv::collections::CollectionRemains;
+use std::collections::BTreeMap;
 
 /// A value shorter than this many bytes is freed at once, which costs no more than writing it did.
 const KEPT_BYTES_MIN: usize = 4 * 1024;
+
+/// The same for the old items of a transaction, if they are fewer than this.
+const KEPT_ITEMS_MIN: usize = 1024;
 
 /// How much may be freed at a time.
 #[derive(Debug, Clone, Copy)]
@@ -44,6 +48,8 @@ impl FreeBudget {
 pub(super) struct Garbage {
     contents: Vec<Contents>,
     frozen: Vec<Frozen>,
+    /// What committed transactions had kept to be undone.
+    old_items: Vec<BTreeMap<Key, Option<Item>>>,
     values: Vec<Value>,
     /// How many bytes the values have.
     value_bytes: usize,
@@ -62,6 +68,12 @@ impl Garbage {
         self.contents.push(contents);
     }
 
+    pub fn add_old_items(&mut self, items: BTreeMap<Key, Option<Item>>) {
+        if items.len() >= KEPT_ITEMS_MIN {
+            self.old_items.push(items);
+        }
+    }
+
     pub fn add_frozen(&mut self, mut frozen: Frozen) {
         self.contents.extend(frozen.emptied.take());
         if frozen.old_items() > 0 {
@@ -72,6 +84,7 @@ impl Garbage {
     pub fn append(&mut self, mut other: Garbage) {
         self.contents.append(&mut other.contents);
         self.frozen.append(&mut other.frozen);
+        self.old_items.append(&mut other.old_items);
         self.values.append(&mut other.values);
         self.value_bytes += other.value_bytes;
         self.collections.append(other.collections);
@@ -83,6 +96,14 @@ impl Garbage {
         {
             self.value_bytes -= value.len();
             budget.take(value.len());
+        }
+        while budget.has_some()
+            && let Some(items) = self.old_items.last_mut()
+        {
+            match items.pop_first() {
+                Some((_, item)) => budget.take(item.map_or(0, |item| item.value.len())),
+                None => drop(self.old_items.pop()),
+            }
         }
         self.collections.free_some(&mut budget);
         while let Some(contents) = self.contents.last_mut() {
@@ -105,7 +126,10 @@ impl Garbage {
     pub fn items(&self) -> usize {
         let contents = self.contents.iter().map(|contents| contents.len() + contents.expiring());
         let frozen = self.frozen.iter().map(Frozen::old_items);
-        contents.chain(frozen).sum::<usize>() + self.values.len() + self.collections.len()
+        let old = self.old_items.iter().map(BTreeMap::len);
+        contents.chain(frozen).chain(old).sum::<usize>()
+            + self.values.len()
+            + self.collections.len()
     }
 
     /// Bytes of values and flushed contents that are not freed yet.

@@ -4,6 +4,7 @@
 //! collections, and `databases.rs` the other databases.
 
 mod contents;
+mod creations;
 mod databases;
 mod due;
 mod events;
@@ -19,6 +20,7 @@ mod value;
 mod views;
 
 pub use contents::{Item, LOOK_AHEAD_KEYS};
+pub(crate) use creations::CreationWatch;
 pub(crate) use events::{EventClass, KeyEvent};
 pub use garbage::FreeBudget;
 pub use key::Key;
@@ -64,6 +66,8 @@ pub struct Store {
     pub(super) leases: Leases,
     /// The members have agreed on feature level 6, so a lease may have any number of keys.
     pub(super) has_large_leases: bool,
+    /// The members have agreed on feature level 8.
+    pub(crate) has_level_8: bool,
     meter: Meter,
 }
 
@@ -354,11 +358,12 @@ impl Store {
     }
 
     /// Adds a key that does not exist, with the revisions that it had in another cluster.
-    pub(super) fn add_backdated(&mut self, key: &[u8], item: Item) {
+    pub(super) fn add_backdated(&mut self, key: &[u8], item: Item, at: Index) {
         self.keep(key);
         if let Some(frozen) = &mut self.frozen {
             frozen.keep_absent(key);
         }
+        self.note_creation(key, at);
         self.count_work(key.len() + item.value.len());
         self.contents.insert(key, item);
     }
@@ -366,14 +371,19 @@ impl Store {
     /// Keeps the old item of a key before it changes, for views, for the present snapshot and to undo
     /// the change.
     fn keep(&mut self, key: &[u8]) {
-        self.views.keep_old(key, &self.contents);
-        if let Some(frozen) = &mut self.frozen {
-            frozen.keep_old(key, &self.contents);
-        }
+        self.keep_for_readers(key);
         if let Some(stage) = self.undo.as_mut().and_then(|undo| undo.stages.last_mut())
             && !stage.before.contains_key(key)
         {
             stage.before.insert(key.into(), self.contents.get(key).cloned());
+        }
+    }
+
+    #[inline]
+    fn keep_for_readers(&mut self, key: &[u8]) {
+        self.views.keep_old(key, &self.contents);
+        if let Some(frozen) = &mut self.frozen {
+            frozen.keep_old(key, &self.contents);
         }
     }
 
@@ -404,17 +414,19 @@ impl Store {
     // The five ways in which anything ever changes.
 
     pub(super) fn put(&mut self, key: &[u8], value: &[u8], stay: Stay, modified: Index) {
-        self.put_shared(key, (value, None), stay, modified);
+        if self.put_shared(key, (value, None), stay, modified) {
+            self.note_event(EventClass::New, "new", key);
+        }
     }
 
-    /// `existing` has the same bytes as the value.
+    /// `existing` has the same bytes as the value. Returns whether the key is new.
     fn put_shared(
         &mut self,
         key: &[u8],
         (value, existing): (&[u8], Option<&Value>),
         stay: Stay,
         modified: Index,
-    ) {
+    ) -> bool {
         self.keep(key);
         self.note_change(modified);
         // The history shares a long value.
@@ -430,11 +442,13 @@ impl Store {
             let before = item.map(|item| KeptItem::of(item, since));
             history.record(KeptChange { key, before, effect });
         });
-        if is_new && !self.drop_collection(key) {
-            self.note_event(EventClass::New, "new", key);
+        let is_new = is_new && !self.drop_collection(key);
+        if is_new {
+            self.note_creation(key, modified);
         }
         self.discard(replaced);
         self.count_work(key.len() + value.len());
+        is_new
     }
 
     /// Appends to the value of an existing key. Returns the new length.
@@ -520,36 +534,68 @@ impl Store {
     pub(super) fn commit(&mut self) {
         if let Some(undo) = self.undo.take() {
             self.garbage.collections.add_all(undo.collections);
-            let flushed = undo.stages.into_iter().filter_map(|stage| stage.flush?.contents);
-            flushed.for_each(|contents| self.garbage.add_contents(contents));
+            for Stage { before, flush } in undo.stages {
+                self.garbage.add_old_items(before);
+                flush
+                    .and_then(|it| it.contents)
+                    .into_iter()
+                    .for_each(|it| self.garbage.add_contents(it));
+            }
             self.others.0.iter_mut().for_each(Store::commit);
         }
     }
 
     /// Undoes all changes since `begin`.
     pub(super) fn roll_back(&mut self) {
-        self.history.take_back();
-        let Some(Undo { stages, revisions, collections, events }) = self.undo.take() else {
-            return;
-        };
-        self.others.0.iter_mut().filter(|other| other.undo.is_some()).for_each(Store::roll_back);
-        self.garbage.collections.add_all(std::mem::replace(&mut self.collections, collections));
-        self.events.take_back(events);
-        self.revisions = revisions;
-        for stage in stages.into_iter().rev() {
-            if let Some(flush) = stage.flush {
-                self.take_flush_back(flush);
-            }
-            for (key, before) in stage.before {
-                self.keep(&key);
-                self.count_work(key.len());
-                let replaced = match before {
-                    Some(item) => self.contents.insert(&key, item),
-                    None => self.contents.remove(&key).map(|item| item.value),
-                };
-                replaced.into_iter().for_each(|value| self.garbage.add_value(value));
-            }
+        self.roll_back_some(&mut { u64::MAX });
+    }
+
+    /// The same for about as much work as is `left`, which it reduces. Returns whether all is undone.
+    /// Until then nothing else may change the store.
+    pub(super) fn roll_back_some(&mut self, left: &mut u64) -> bool {
+        let mut others = self.others.0.iter_mut().filter(|other| other.undo.is_some());
+        if !others.all(|other| other.roll_back_some(left)) {
+            return false;
         }
+        while *left > 0 {
+            let work_before = self.meter.0;
+            if !self.undo_next() {
+                self.history.take_back();
+                if let Some(Undo { revisions, collections, events, .. }) = self.undo.take() {
+                    let undone = std::mem::replace(&mut self.collections, collections);
+                    self.garbage.collections.add_all(undone);
+                    self.events.take_back(events);
+                    self.revisions = revisions;
+                }
+                return true;
+            }
+            *left = left.saturating_sub(self.meter.0 - work_before);
+        }
+        false
+    }
+
+    /// Undoes one flush, one key, or one page of the history. Returns whether there was any.
+    fn undo_next(&mut self) -> bool {
+        let Some(Undo { stages, .. }) = &mut self.undo else { return false };
+        let Some(stage) = stages.last_mut() else {
+            let changes = self.history.take_back_page();
+            self.add_work(OP_WORK * changes.unwrap_or(0) as u64);
+            return changes.is_some();
+        };
+        if let Some(flush) = stage.flush.take() {
+            self.take_flush_back(flush);
+        } else if let Some((key, before)) = stage.before.pop_first() {
+            self.keep_for_readers(&key);
+            self.count_work(key.len());
+            let replaced = match before {
+                Some(item) => self.contents.insert(&key, item),
+                None => self.contents.remove(&key).map(|item| item.value),
+            };
+            replaced.into_iter().for_each(|value| self.garbage.add_value(value));
+        } else {
+            stages.pop();
+        }
+        true
     }
 
     /// Undoes the newest flush. Later changes are already undone.

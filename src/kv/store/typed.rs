@@ -106,7 +106,15 @@ impl Store {
     }
 
     /// Replaces whatever the key holds.
-    pub(in crate::kv) fn set_stored(
+    pub(in crate::kv) fn set_stored(&mut self, key: &[u8], stored: Stored, at: Index) {
+        if self.keeps_events() && self.stay_of(key).is_none() {
+            self.note_event(EventClass::New, "new", key);
+        }
+        self.place_stored(key, stored, at);
+    }
+
+    /// As [`Store::set_stored`], for callers that decide themselves about the event `new`.
+    pub(in crate::kv) fn place_stored(
         &mut self,
         key: &[u8],
         Stored { data, stay }: Stored,
@@ -116,7 +124,8 @@ impl Store {
             Data::String(value) => {
                 // A buffer belongs to its key. Another long value moves without a copy.
                 let shared = Some(&value).filter(|it| it.buffer().is_none());
-                return self.put_shared(key, (&value, shared), stay, at);
+                self.put_shared(key, (&value, shared), stay, at);
+                return;
             }
             Data::Collection(collection) => collection,
         };
@@ -126,7 +135,7 @@ impl Store {
         match self.collections.put(slot) {
             Some(old) => self.discard_collection(old),
             None if self.item(key).is_some() => drop(self.delete(key, at)),
-            None => self.note_event(EventClass::New, "new", key),
+            None => self.note_creation(key, at),
         }
         self.history.record_collection(CollectionEffect::Changed, key);
         self.note_event(EventClass::Unnamed, "changed", key);

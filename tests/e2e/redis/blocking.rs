@@ -118,15 +118,15 @@ fn idle_waiters_cost_no_log_entry_and_each_element_costs_one() {
     let mut writer = Resp::connect(&cluster, leader);
     writer
         .expect(&[("XGROUP CREATE s g $ MKSTREAM", "+OK"), ("XGROUP CREATECONSUMER s g c", ":1")]);
+    // Beginning to wait may take an entry, which notes that the consumer was seen.
+    let mut consumers =
+        [(); 3].map(|()| blocked(&cluster, follower, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >"));
     let before = entries();
     let mut waiters: Vec<Resp> =
         (0..WAITERS).map(|_| blocked(&cluster, follower, "BLPOP jobs 0")).collect();
     let mut readers = [(); 3].map(|()| blocked(&cluster, follower, "XREAD BLOCK 0 STREAMS s $"));
-    let mut consumers =
-        [(); 3].map(|()| blocked(&cluster, follower, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >"));
     for _ in 0..5 {
-        writer.expect(&[("BRPOP jobs 0.01", "(nil2)")]);
-        writer.expect(&[("XREADGROUP GROUP g c BLOCK 10 STREAMS s >", "(nil2)")]);
+        writer.expect(&[("BRPOP jobs 0.01", "(nil2)"), ("XREAD BLOCK 10 STREAMS s $", "(nil2)")]);
     }
     assert_eq!(entries(), before);
     assert_eq!(number(&cluster, follower, "total_blocking_keys"), 2);
@@ -351,4 +351,17 @@ fn an_element_that_comes_in_a_snapshot_wakes_its_waiter() {
     });
     cluster.resume(follower);
     assert_eq!(waiter.hear(), "[jobs a]");
+}
+
+#[test]
+fn a_consumer_that_polls_is_seen() {
+    let cluster = Cluster::start(3, &STEADY);
+    let mut client = Resp::connect(&cluster, (cluster.await_leader() + 1) % 3);
+    client
+        .expect(&[("XGROUP CREATE x g $ MKSTREAM", "+OK"), ("XGROUP CREATECONSUMER x g c", ":1")]);
+    let before = client.ask("XINFO STREAM x FULL");
+    await_condition("its seen-time changes", || {
+        client.expect(&[("XREADGROUP GROUP g c BLOCK 20 STREAMS x >", "(nil2)")]);
+        client.ask("XINFO STREAM x FULL") != before
+    });
 }

@@ -27,7 +27,7 @@ fn number(text: &[u8], what: &str, command: &str) -> Result<i64, String> {
 
 pub async fn xack(cx: &Context, mut args: Args<'_>) -> Done {
     let [key, group] = args.take()?;
-    let (mut stream, mut acknowledged) = (cx.edit(key, Type::Stream).await?, 0);
+    let (mut stream, mut acknowledged) = (cx.edit_groups(key).await?, 0);
     if stream.group(group).is_none() {
         return Ok(cx.count(0));
     }
@@ -92,7 +92,8 @@ pub async fn xpending(cx: &Context, mut args: Args<'_>) -> Done {
             cx.array(4);
             put_id(cx, id);
             cx.bulk(pending.consumer);
-            cx.integer(idle_ms(cx, &pending));
+            let is_unowned = pending.consumer.is_empty() && stream.is_unowned(group, id);
+            cx.integer(if is_unowned { -1 } else { idle_ms(cx, &pending) });
             cx.integer(pending.deliveries as i64);
             cx.add_work(pending.consumer.len() as u64);
             found += 1;
@@ -181,7 +182,7 @@ impl<'a> Claim<'a> {
 
 pub async fn xclaim(cx: &Context, mut args: Args<'_>) -> Done {
     let ([key, name, consumer, idle], rest) = (args.take()?, args.rest());
-    let mut stream = cx.edit(key, Type::Stream).await?;
+    let mut stream = cx.edit_groups(key).await?;
     let group = group_of(&stream, key, name)?;
     check_names(&[consumer])?;
     let mut claim = Claim::new(cx, (name, consumer), number(idle, "min-idle-time", "XCLAIM")?);
@@ -216,7 +217,7 @@ pub async fn xautoclaim(cx: &Context, mut args: Args<'_>) -> Done {
             _ => return Err(syntax_error()),
         }
     }
-    let mut stream = cx.edit(key, Type::Stream).await?;
+    let mut stream = cx.edit_groups(key).await?;
     group_of(&stream, key, group)?;
     check_names(&[consumer])?;
     see_consumer(cx, &mut stream, (group, consumer));

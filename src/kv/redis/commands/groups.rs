@@ -92,7 +92,7 @@ fn options(args: &mut Args<'_>, creates: bool) -> Result<(bool, Option<u64>), St
 }
 
 async fn with_group<'a>(cx: &'a Context, key: &'a [u8], group: &[u8]) -> Result<Edit<'a>, String> {
-    match cx.edit(key, Type::Stream).await? {
+    match cx.edit_groups(key).await? {
         stream if stream.is_empty() => Err(NEEDS_KEY.to_owned()),
         stream if stream.group(group).is_none() => Err(no_such_group(key, group)),
         stream => Ok(stream),
@@ -103,7 +103,7 @@ pub async fn create(cx: &Context, mut args: Args<'_>) -> Done {
     let [key, name, id] = args.take()?;
     check_names(&[name])?;
     let (makes_stream, entries_read) = options(&mut args, true)?;
-    let mut stream = cx.edit(key, Type::Stream).await?;
+    let mut stream = cx.edit_groups(key).await?;
     if stream.is_empty() && !makes_stream {
         return Err(NEEDS_KEY.to_owned());
     }
@@ -132,7 +132,7 @@ pub async fn set_id(cx: &Context, mut args: Args<'_>) -> Done {
 
 pub async fn destroy(cx: &Context, mut args: Args<'_>) -> Done {
     let [key, name] = args.take()?;
-    let mut stream = cx.edit(key, Type::Stream).await?;
+    let mut stream = cx.edit_groups(key).await?;
     if stream.is_empty() {
         return Err(NEEDS_KEY.to_owned());
     }

@@ -69,7 +69,7 @@ pub async fn rename(cx: &Context, mut args: Args<'_>, only_if_absent: bool) -> D
     let is_done = key != to && !(only_if_absent && cx.look(to).await.is_some());
     if is_done {
         cx.change_in(cx.db, key, Change::Delete);
-        cx.change_in(cx.db, to, Change::Set(stored));
+        cx.create_in(cx.db, to, stored);
         note(cx, cx.db, key, "rename_from");
         note(cx, cx.db, to, "rename_to");
     }
@@ -95,7 +95,7 @@ pub async fn copy(cx: &Context, mut args: Args<'_>) -> Done {
     }
     check_lease(stored.stay, db)?;
     cx.build(stored.data.bytes());
-    cx.change_in(db, to, Change::Set(stored));
+    cx.create_in(db, to, stored);
     note(cx, db, to, "copy_to");
     Ok(cx.flag(true))
 }

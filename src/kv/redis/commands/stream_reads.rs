@@ -6,6 +6,9 @@ use super::stream_ids::*;
 use crate::kv::collections::{Consumer, EntryId, Group, Pending, PendingList};
 use crate::kv::parse_integer;
 
+/// A consumer that polls with `BLOCK` and finds nothing takes at most one entry in this time.
+const SEEN_AGAIN_MS: u64 = 250;
+
 pub async fn xrange(cx: &Context, mut args: Args<'_>, is_reversed: bool) -> Done {
     let [key, from, to] = args.take()?;
     let (first, last) = if is_reversed { (to, from) } else { (from, to) };
@@ -155,9 +158,11 @@ pub async fn xreadgroup(cx: &Context, mut args: Args<'_>) -> Done {
     }
     let (count, mut served) = (count_or_all(options.count), 0);
     for (key, after) in wanted {
-        let mut stream = cx.edit(key, Type::Stream).await?;
-        // A waiting consumer asks by reads whether there is work. That it was seen is no work.
-        if !cx.is_read || stream.consumer(group, names.1).is_none() {
+        let mut stream = cx.edit_groups(key).await?;
+        // A waiting consumer asks by reads whether there is work. A read that would note that it was
+        // seen is repeated as an entry.
+        let is_recent = |it: Consumer| cx.now_ms.abs_diff(it.seen_ms) < SEEN_AGAIN_MS;
+        if !cx.is_read || !stream.consumer(group, names.1).is_some_and(is_recent) {
             see_consumer(cx, &mut stream, names);
         }
         // A read cannot come back to the store after a pause.

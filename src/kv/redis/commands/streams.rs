@@ -203,7 +203,7 @@ pub async fn xsetid(cx: &Context, mut args: Args<'_>) -> Done {
             _ => return Err(syntax_error()),
         }
     }
-    let mut stream = cx.edit(key, Type::Stream).await?;
+    let mut stream = cx.edit_groups(key).await?;
     let (top, entries) = (stream.top(), stream.entry_ranks());
     if stream.is_empty() {
         return Err("ERR no such key".to_owned());

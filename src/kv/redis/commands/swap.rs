@@ -37,7 +37,7 @@ pub async fn swapdb(cx: &Context, mut args: Args<'_>) -> Done {
                     bytes += value.len();
                 }
                 if writes {
-                    cx.change_in(db, &key, stored.map_or(Change::Delete, Change::Set));
+                    cx.change_in(db, &key, stored.map_or(Change::Delete, Change::Place));
                     cx.change_in(db, &key, Change::Event(EventClass::Unnamed, "changed"));
                 }
             }

@@ -112,3 +112,16 @@ fn a_long_read_sees_one_moment_while_writes_go_on() {
         assert_eq!(reply.map(Outcome::reply), Some(expected), "{read}");
     }
 }
+
+#[test]
+fn a_large_transaction_is_undone_in_slices() {
+    let mut machine = Machine::default();
+    (0..2000).for_each(|key| drop(apply(&mut machine, &single(0, &format!("SET k{key} v")))));
+    machine.limit_entry_work(20_000);
+    let (before, mut keys) = (contents(&machine), vec![2000]);
+    let command = transaction(&lines(0, &["swapdb 0 1", "CONFLICT"]), ANSWER_BYTES);
+    let outcome = apply_pausing(&mut machine, &command, |it| keys.push(it.store().len()));
+    assert_eq!((outcome, contents(&machine)), (Outcome::Transaction(None), before));
+    keys.push(2000);
+    assert!(keys.contains(&0) && keys.windows(2).all(|it| it[0].abs_diff(it[1]) <= 50), "{keys:?}");
+}

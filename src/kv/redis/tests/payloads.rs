@@ -205,3 +205,25 @@ fn the_name_of_a_restored_group_has_the_usual_limit() {
     assert_eq!(restore(store, &stream(4096)), "+OK\r\n");
     assert_eq!(restore(store, &stream(4097)), "-ERR Bad data format\r\n");
 }
+
+/// Redis 8.8 has dumped it after `XNACK` of the first of two pending entries.
+#[test]
+fn entries_that_were_given_back_are_restored_from_level_8_on() {
+    let payload = unhex(
+        "1b01100000000000000001000000000000000028280000000f000201000101018161020001020100010001816202\
+         04010201010100018162020401ff0202000100000002010167020002020000000000000001000000000000000000\
+         000000000000000100000000000000020000000000000000ea5fc8b3a201000001010163ea5fc8b3a2010000ea5f\
+         c8b3a201000001000000000000000200000000000000000100000000000000010000000000000000406440640000\
+         000e00f914e6468bee49e1",
+    );
+    let store = &mut Store::default();
+    assert_eq!(restore(store, &payload), "-ERR Bad data format\r\n");
+    store.has_level_8 = true;
+    assert_eq!(restore(store, &payload), "+OK\r\n");
+    let dumped = dump(store, b"k");
+    assert_eq!(restore(store, &dumped), "+OK\r\n");
+    assert_eq!(ask(store, "xpending k g"), ":2 1-0 2-0 c 1");
+    assert_eq!(ask(store, "xpending k g - + 1"), "1-0  :-1 :1");
+    assert_eq!(ask(store, "xautoclaim k g d 500 0 justid"), "0-0 1-0");
+    assert_eq!(ask(store, "xpending k g"), ":2 1-0 2-0 c 1 d 1");
+}

@@ -44,7 +44,8 @@ const ROWS: &[Row] = &[
         .doc("RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s|FREQ n]",
             "store what DUMP has returned")
         .differs("Also takes payloads of Redis and Valkey, up to `--value-bytes-max`. `IDLETIME` and \
-            `FREQ` change nothing."),
+            `FREQ` change nothing. Entries that `XNACK` has given back need feature level 8, and Redis \
+            8.8 to go back."),
     command("touch", at_least(1), Anywhere, "readonly @keyspace @read @fast", &[keys_from(0, Metadata)],
         exists)
         .doc("TOUCH key [key ...]", "how many of the keys exist")

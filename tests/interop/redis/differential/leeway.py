@@ -8,8 +8,8 @@
   shortest form.
 - XINFO STREAM: the values of the radix-tree fields, and the fields that only Redis 8 has.
 
-Three things are not sent. Streams are not watched, because here a change of a consumer group counts for
-WATCH. LSET gets no index beyond 32 bits, which Redis truncates. LCS is not queued after MULTI.
+Three things are not sent. LSET gets no index beyond 32 bits, which Redis truncates. LCS is not queued
+after MULTI. Scripts do not call XINFO STREAM, because Redis 8's further fields reorder Lua's table.
 
 Where a server chooses, a probe checks the choice against that server's own contents, and leaves the
 store in a state that does not depend on it:

@@ -102,7 +102,7 @@ class Generator:
     def transaction(self) -> list[Step]:
         steps = []
         if self.chance(0.4):
-            steps += [Step(command("WATCH", *self.random.sample(words.WATCHED, 5))), *self.steps()]
+            steps += [Step(command("WATCH", *self.random.sample(words.KEYS, 5))), *self.steps()]
             steps += [Step(command("UNWATCH"))] if self.chance(0.2) else []
         steps.append(Step(command("MULTI")))
         self.is_queued = True
@@ -129,7 +129,9 @@ class Generator:
         if template.mark is None and self.chance(0.12):
             steps[-1] = replace(steps[-1], words=self.damaged(steps[-1].words))
         if template.mark != "?" and template not in FILL and self.chance(0.12):
-            steps[-1] = replace(steps[-1], script=self.random.choice(SCRIPTS))
+            script = self.random.choice(SCRIPTS)
+            if [word.upper() for word in steps[-1].words[:2]] != [b"XINFO", b"STREAM"]:
+                steps[-1] = replace(steps[-1], script=script)
         return steps
 
     def damaged(self, whole: Command) -> Command:

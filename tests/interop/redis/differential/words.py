@@ -6,7 +6,6 @@ def pool(text: str, *more: bytes) -> list[bytes]:
 
 
 KEYS = pool("s1 s2 h1 h2 l1 l2 t1 t2 z1 z2 x1 x2")
-WATCHED = [key for key in KEYS if not key.startswith(b"x")]
 # The placeholders that mostly yield a key of their type, and sometimes any key.
 TYPED_KEYS = {
     "s": pool("s1 s1 s2"),

@@ -79,8 +79,7 @@ pub async fn dump(cx: &Context, mut args: Args<'_>) -> Done {
             9
         }
         Data::Collection(stream) if stream.key_type() == Type::Stream => {
-            streams::dump(cx, out.bytes(&[STREAM_3]), stream).await;
-            11
+            streams::dump(cx, &mut out, stream).await
         }
         Data::Collection(collection) => dump_members(cx, &mut out, collection).await,
     };
@@ -166,16 +165,13 @@ pub async fn restore(cx: &Context, mut args: Args<'_>) -> Done {
     let value = checked(payload).ok_or("ERR DUMP payload version or checksum are wrong")?;
     let data = read_value(cx, &mut Input::new(cx, value)).await?;
     let at_ms = if time == 0 || is_absolute { time } else { time.saturating_add(cx.now_ms) };
-    let (change, event) = match data {
-        Data::Collection(hash) if hash.is_empty() => (Change::Delete, "del"),
-        data if at_ms == 0 || at_ms > cx.now_ms => {
-            (Change::Set(Stored { data, stay: Stay::until(at_ms) }), "restore")
-        }
-        _ => (Change::Delete, "del"),
-    };
-    if exists || matches!(change, Change::Set(_)) {
-        cx.change_in(cx.db, key, change);
-        cx.change_in(cx.db, key, Change::Event(EventClass::Generic, event));
+    let is_empty = matches!(&data, Data::Collection(hash) if hash.is_empty());
+    if !is_empty && (at_ms == 0 || at_ms > cx.now_ms) {
+        cx.create_in(cx.db, key, Stored { data, stay: Stay::until(at_ms) });
+        cx.change_in(cx.db, key, Change::Event(EventClass::Generic, "restore"));
+    } else if exists {
+        cx.change_in(cx.db, key, Change::Delete);
+        cx.change_in(cx.db, key, Change::Event(EventClass::Generic, "del"));
     }
     Ok(cx.ok())
 }
@@ -296,9 +292,11 @@ impl Member {
     fn add_to(&self, cx: &Context, collection: &mut Collection) -> Parsed<()> {
         let Member { name, value, score, expires_at } = self;
         build(cx, name.len() + value.len())?;
-        if score.is_nan() || *expires_at > EXPIRES_AT_MAX {
+        if score.is_nan() || (*expires_at > EXPIRES_AT_MAX && !cx.has_level_8) {
             return Err(BAD_FORMAT);
         }
+        // Valkey allows later times than Redis, whose last one is in the year 4199.
+        let expires_at = expires_at.min(&EXPIRES_AT_MAX);
         match collection.key_type() {
             _ if (1..=cx.now_ms).contains(expires_at) => {}
             Type::List => collection.push(&[], name),

@@ -21,6 +21,8 @@ const SHARES_FIELDS: u64 = 2;
 const NODE_BYTES: usize = 4096;
 /// Stands for an unknown count, or for a time that has never been.
 const NONE: u64 = u64::MAX;
+/// The end of the newest type: Redis's two default limits for idempotent producers, and three counts.
+const NO_PRODUCERS: [u64; 5] = [100, 100, 0, 0, 0];
 
 /// The words of a stored entry, which is an array of RESP.
 fn words(entry: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
@@ -50,7 +52,10 @@ fn put_entry(node: &mut Listpack, (id, first): (EntryId, EntryId), entry: &[u8])
     node.number(4 + 2 * pairs as u64);
 }
 
-pub async fn dump(cx: &Context, out: &mut Output<'_>, stream: &Collection) {
+/// Returns the version of the format.
+pub async fn dump(cx: &Context, out: &mut Output<'_>, stream: &Collection) -> u16 {
+    let kind = if stream.has_unowned() { STREAM_5 } else { STREAM_3 };
+    out.bytes(&[kind]);
     let ranks = stream.entry_ranks();
     // The number of nodes comes before them, so a first pass finds their sizes.
     let (mut sizes, mut bytes) = (Vec::<u8>::new(), 0);
@@ -84,6 +89,29 @@ pub async fn dump(cx: &Context, out: &mut Output<'_>, stream: &Collection) {
     for (name, group) in groups {
         put_id(out.string(name), group.last_delivered);
         dump_group(cx, out.length(group.entries_read.unwrap_or(NONE)), stream, name).await;
+        if kind == STREAM_5 {
+            dump_unowned(cx, out, stream, name).await;
+        }
+    }
+    if kind == STREAM_3 {
+        return 11;
+    }
+    for number in NO_PRODUCERS {
+        out.length(number);
+    }
+    14
+}
+
+async fn dump_unowned(cx: &Context, out: &mut Output<'_>, stream: &Collection, group: &[u8]) {
+    let mut ids = Vec::new();
+    for (key, _) in stream.iter(stream.pending_ranks(&PendingList::of_group(group))) {
+        ids.extend(Some(EntryId::of_key(key)).filter(|id| stream.is_unowned(group, *id)));
+        cx.step(4 * key.len()).await;
+    }
+    out.length(ids.len() as u64);
+    for id in ids {
+        out.bytes(&id.0.to_be_bytes());
+        cx.step(0).await;
     }
 }
 
@@ -234,18 +262,35 @@ async fn read_group(
         build(cx, group.len() + name.len())?;
         stream.set_consumer(group, &name, Consumer { seen_ms, active_ms });
         for _ in 0..input.length()? {
-            let id: [u8; 16] = input.array()?;
-            let numbers = &mut Input::new(cx, unowned.get(&id).ok_or(BAD_FORMAT)?);
-            let (delivered_ms, deliveries) = (read_time(numbers)?, read_time(numbers)?);
-            unowned.delete(&id);
+            let (id, delivered_ms, deliveries) = take_listed(cx, input, unowned)?;
             build(cx, 2 * (group.len() + name.len()))?;
-            let pending = Pending { delivered_ms, deliveries, consumer: &name };
-            stream.set_pending(group, EntryId(u128::from_be_bytes(id)), pending);
+            stream.set_pending(group, id, Pending { delivered_ms, deliveries, consumer: &name });
             cx.search(0).await;
         }
         cx.step(0).await;
     }
-    // The newest type lists the entries that were given back with `XNACK`. Here each needs an owner.
-    let given_back = if kind == STREAM_5 { input.length()? } else { 0 };
-    if given_back == 0 && unowned.is_empty() { Ok(()) } else { Err(BAD_FORMAT) }
+    // The newest type lists the entries that were given back with `XNACK`, which have no owner.
+    for _ in 0..if kind == STREAM_5 { input.length()? } else { 0 } {
+        if !cx.has_level_8 {
+            return Err(BAD_FORMAT);
+        }
+        let (id, _, deliveries) = take_listed(cx, input, unowned)?;
+        build(cx, group.len())?;
+        stream.set_unowned(group, id, deliveries);
+        cx.search(0).await;
+    }
+    if unowned.is_empty() { Ok(()) } else { Err(BAD_FORMAT) }
+}
+
+/// Reads the id of a pending entry. Returns it with the time and the number of its deliveries.
+fn take_listed(
+    cx: &Context,
+    input: &mut Input<'_>,
+    unowned: &mut Collection,
+) -> Parsed<(EntryId, u64, u64)> {
+    let id: [u8; 16] = input.array()?;
+    let numbers = &mut Input::new(cx, unowned.get(&id).ok_or(BAD_FORMAT)?);
+    let (delivered_ms, deliveries) = (read_time(numbers)?, read_time(numbers)?);
+    unowned.delete(&id);
+    Ok((EntryId(u128::from_be_bytes(id)), delivered_ms, deliveries))
 }

@@ -318,8 +318,7 @@ impl ScriptRunner {
             let id = call.request.map(|_| attempt_id(node, ticket));
             let command = attempt.command(&call, id.unwrap_or_default(), is_unapplied, node);
             node.propose_for_script(ticket, command);
-            // What a flush has deleted is not among the written keys.
-            if node.raft().log().last() != last && !attempt.effects.has_flushed {
+            if node.raft().log().last() != last && attempt.effects.is_predictable {
                 let written = std::mem::take(&mut attempt.effects.written);
                 self.unapplied.add_written(last.index + 1, written);
             }
