@@ -74,7 +74,12 @@ impl Node {
         self.raft.membership().level >= COLLECTIONS_LEVEL || self.level() >= COLLECTIONS_LEVEL
     }
 
-    /// Whether a connected member is too old for them.
+    /// The highest level of the entries that this node has proposed and not applied.
+    pub(super) fn level_in_flight(&self) -> FeatureLevel {
+        highest_after(&self.newer.proposed, self.machine.applied())
+    }
+
+    /// Whether a connected member is too old for collections and databases.
     pub(crate) fn has_older_member(&self) -> bool {
         let mut older = self.peers.iter().filter(|peer| peer.version < COLLECTIONS_LEVEL);
         older.any(|peer| self.raft.membership().contains(peer.id))
@@ -149,7 +154,7 @@ impl Node {
     /// be on their way, the answer is no, and it is asked again.
     pub(super) fn can_apply_log(&self, applicant: NodeId) -> bool {
         let version = self.peers.get(applicant).map_or(FIRST_LEVEL, |peer| peer.version);
-        let in_flight = highest_after(&self.newer.proposed, self.machine.applied());
+        let in_flight = self.level_in_flight();
         version >= NEWEST_LEVEL || (self.knows_users() && version >= self.level().max(in_flight))
     }
 }

@@ -266,7 +266,7 @@ impl Scripts {
         let keys = &keys.iter().map(|key| &**key).collect::<Vec<_>>();
         let arguments = &arguments.iter().map(Vec::as_slice).collect::<Vec<_>>();
         let arguments = Arguments { db: 0, keys, arguments, may_write, version };
-        let (seed, support) = (self.uses << 20 ^ now_ms, Support::Possible);
+        let (seed, support) = (self.uses << 20 ^ now_ms, Support::Unused);
         let setting = Setting { limits, now_ms, seed, support, may_search: true };
         let store = &mut Store::scratch();
         let mut scratch = Scratch::new(setting, known, store);

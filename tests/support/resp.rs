@@ -11,6 +11,11 @@ pub struct Resp {
 /// A reply as text: `+OK`, `:1`, a bulk string as it is, `(nil)`, an aggregate in brackets.
 pub type Said = String;
 
+fn encoded(words: &[&str]) -> String {
+    let bulks = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len()));
+    format!("*{}\r\n{}", words.len(), bulks.collect::<String>())
+}
+
 impl Resp {
     pub fn connect(cluster: &Cluster, node: usize) -> Self {
         Resp::over(cluster.connect(node))
@@ -21,11 +26,7 @@ impl Resp {
     }
 
     pub fn send(&mut self, words: &[&str]) {
-        let mut bytes = format!("*{}\r\n", words.len());
-        for word in words {
-            bytes.push_str(&format!("${}\r\n{word}\r\n", word.len()));
-        }
-        self.stream.get_mut().write_all(bytes.as_bytes()).expect("the node reads");
+        self.stream.get_mut().write_all(encoded(words).as_bytes()).expect("the node reads");
     }
 
     pub fn hear(&mut self) -> Said {
@@ -63,6 +64,14 @@ impl Resp {
     /// Sends a line, as a person types it.
     pub fn send_line(&mut self, line: &str) {
         self.stream.get_mut().write_all(format!("{line}\n").as_bytes()).expect("the node reads");
+    }
+
+    /// Sends all commands with one write, and returns their replies.
+    pub fn pipeline(&mut self, lines: &[&str]) -> Vec<Said> {
+        let commands = lines.iter().map(|line| encoded(&Vec::from_iter(line.split(' '))));
+        let bytes: String = commands.collect();
+        self.stream.get_mut().write_all(bytes.as_bytes()).expect("the node reads");
+        lines.iter().map(|_| self.hear()).collect()
     }
 
     /// Closes the sending half.

@@ -11,6 +11,7 @@
 pub(crate) mod args;
 mod commands;
 mod context;
+mod lowering;
 mod numbers;
 mod read;
 mod run;
@@ -21,6 +22,7 @@ mod write;
 
 #[cfg(test)]
 pub(crate) use commands::is_known;
+pub(crate) use lowering::{MAY_BE_LOWERED, flush_all, lowered};
 pub(crate) use numbers::database;
 pub(crate) use read::Reading;
 pub use read::RedisRead;

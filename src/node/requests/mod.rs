@@ -6,6 +6,7 @@ pub(in crate::node) mod forwards;
 pub(in crate::node) mod held;
 mod in_order;
 pub(in crate::node) mod long_outcomes;
+mod lowering;
 pub(in crate::node) mod order;
 pub(in crate::node) mod own_reads;
 pub(in crate::node) mod pending_writes;
@@ -278,7 +279,7 @@ impl Node {
         if self.raft.is_leader() {
             self.capacity.check(&command, &self.machine, self.writes.growth_bytes())?;
         }
-        self.check_level(Command::level(bytes))?;
+        self.check_level(self.level_of_entry(bytes))?;
         if Command::needs_versions(bytes) {
             self.check_versions()?;
             self.check_complete()?;
@@ -350,6 +351,12 @@ impl Node {
             return self.answer_written(origin, executed);
         }
         let level = Command::level(&command);
+        if let Some(lowered) = self.lowered(&command, level) {
+            return match self.check_command(&lowered) {
+                Ok(checked) => self.propose(origin, lowered.into(), checked),
+                Err(failure) => self.answer(origin, Answer::Failed(failure)),
+            };
+        }
         if let Err(failure) = self.check_needs(needs) {
             return self.answer(origin, Answer::Failed(failure));
         }

@@ -6,7 +6,7 @@
 //! writes after it ([`Raft::read_index`](crate::raft::Raft::read_index)). So at a leader they need not
 //! wait for each other. At other nodes they do, and searches wait everywhere.
 
-use crate::kv::Request;
+use crate::kv::{Command, Request};
 use crate::node::{Node, Routing};
 use crate::raft::{Index, Term};
 
@@ -16,9 +16,9 @@ pub enum RequestKind {
     #[default]
     Write,
     Read,
-    /// Waits in the queue of all clients' searches, while other reads are answered.
+    /// A read that sees the state at some later time: a search, a backup, or a question about leases.
     Search,
-    /// Takes several log entries. Every later request waits for it, even another of this kind.
+    /// Waits for all earlier requests, and all later ones wait for it.
     Alone,
 }
 
@@ -26,9 +26,18 @@ impl RequestKind {
     pub fn of(request: &Request) -> RequestKind {
         match request {
             Request::Read(op) if op.is_search() => RequestKind::Search,
-            request if request.is_write() => RequestKind::Write,
-            _ => RequestKind::Read,
+            Request::Lease(_) | Request::Backup(_) => RequestKind::Search,
+            Request::Get { .. } | Request::Read(_) | Request::Digest => RequestKind::Read,
+            // Users and members decide whether later requests are accepted.
+            Request::Write { command } if Command::changes_users(command) => RequestKind::Alone,
+            Request::Member(_) => RequestKind::Alone,
+            Request::Write { .. } => RequestKind::Write,
         }
+    }
+
+    /// Whether a leader gives it an exact place in the order of its log.
+    fn is_placed(self) -> bool {
+        matches!(self, RequestKind::Write | RequestKind::Read)
     }
 }
 
@@ -49,11 +58,17 @@ impl Sequence {
     /// [`Node::term_in_charge`].
     #[inline]
     pub fn must_wait(&self, kind: RequestKind, led_term: Option<Term>) -> bool {
-        let is_short = |kind| matches!(kind, RequestKind::Write | RequestKind::Read);
         let are_ordered = led_term.is_some() && self.led_term == led_term;
-        let may_mix = are_ordered && is_short(kind) && self.kind.is_none_or(is_short);
+        let may_mix =
+            are_ordered && kind.is_placed() && self.kind.is_none_or(RequestKind::is_placed);
         let are_alike = self.kind == Some(kind) && kind != RequestKind::Alone;
         self.unanswered > 0 && !are_alike && !may_mix
+    }
+
+    /// Whether nothing may follow yet, whatever it is.
+    #[inline]
+    pub(crate) fn is_closed(&self) -> bool {
+        self.unanswered > 0 && self.kind == Some(RequestKind::Alone)
     }
 
     pub(crate) fn last_write(&self) -> Index {
@@ -71,7 +86,10 @@ impl Sequence {
         if self.unanswered == 0 {
             (self.kind, self.led_term) = (Some(kind), led_term);
         } else {
-            self.kind = self.kind.filter(|before| *before == kind);
+            if self.kind != Some(kind) {
+                let may_mix = kind.is_placed() && self.kind.is_none_or(RequestKind::is_placed);
+                self.kind = (!may_mix).then_some(RequestKind::Alone);
+            }
             self.led_term = self.led_term.filter(|_| self.led_term == led_term);
         }
         if kind == RequestKind::Write {
@@ -150,6 +168,14 @@ mod tests {
                 assert!(sequence.must_wait(kind, led_term), "some are with an earlier leader");
             }
         }
+    }
+
+    #[test]
+    fn nothing_follows_a_search_that_has_not_waited() {
+        let mut sequence = Sequence::default();
+        sequence.asked(Write, Some(2), 1);
+        sequence.asked(Search, Some(2), 1);
+        assert!(sequence.is_closed() && sequence.must_wait(Write, Some(2)));
     }
 
     #[test]

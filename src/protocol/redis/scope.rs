@@ -2,7 +2,9 @@
 //!
 //! Older nodes know only the strings of database 0. So a command that they know keeps its older form
 //! until the cluster has reached feature level 7, and an upgrade can be undone until something needs
-//! that level.
+//! that level. A client's node may not know yet that the level is reached. So it sends the newer form
+//! where the leader can lower it (`kv/redis/lowering.rs`), and the older form only where that notices a
+//! collection.
 
 use super::action::{Action, Parsed, ask, read, write};
 use super::args::Args;
@@ -30,6 +32,8 @@ pub(crate) enum Support {
     Older,
     /// This node has not seen the level yet. It may be behind.
     Possible,
+    /// A script runs at the leader, which knows that nothing in its log has needed the level.
+    Unused,
     InUse,
 }
 
@@ -40,7 +44,7 @@ impl Scope {
     }
 
     pub fn has_newer_reads(&self) -> bool {
-        self.has_newer_writes() || (self.support == Support::Possible && !self.is_queued)
+        self.db != 0 || self.support != Support::Older
     }
 
     /// A read that sees the keys of all types, or of one.
@@ -122,10 +126,21 @@ fn too_large(failure: crate::kv::Failure) -> String {
 
 /// For a command that has both forms: the newer one, or else what `older` makes of the arguments.
 pub(super) fn invoke_or(args: &mut Args<'_>, older: fn(&mut Args<'_>) -> Parsed) -> Parsed {
-    let is_newer = match args.call.row.has(Flag::Write) {
+    let scope = args.scope;
+    match args.call.row.has(Flag::Write) {
+        _ if scope.has_newer_writes() => invoke(args),
         // The older form takes several entries, which a transaction cannot have.
-        true => args.scope.has_newer_writes() || args.scope.is_queued,
-        false => args.scope.has_newer_reads(),
-    };
-    if is_newer { invoke(args) } else { older(args) }
+        true if scope.is_queued => invoke(args),
+        // The leader may lower the step, and the format of the older form fits both outcomes.
+        false if scope.has_newer_reads() && scope.is_queued => {
+            match (invoke(args)?, older(args)?) {
+                (Action::Store { request, .. }, Action::Store { format, .. }) => {
+                    ask(request, format)
+                }
+                _ => unreachable!("a read is one request in both forms"),
+            }
+        }
+        false if scope.has_newer_reads() => invoke(args),
+        true | false => older(args),
+    }
 }

@@ -36,6 +36,7 @@ impl Handlers {
                 return asked;
             }
             ReplyTo::Waiter(id) => {
+                self.text_client(asked.conn).into_iter().for_each(|it| it.note_written(&answer));
                 self.answer_waiter((id, asked.arrived), answer, node, net);
                 return asked;
             }
@@ -59,13 +60,13 @@ impl Handlers {
         match (asked.reply, self.all.get_mut(&asked.conn)) {
             (_, None) => return asked,
             (ReplyTo::Request(id), Some(Handler::Binary(client))) => {
-                client.owed.answers -= 1;
-                client.owed.bytes -= asked.bytes();
+                client.answered(asked.bytes());
                 let reply =
                     ReplyFrame { id, body: ReplyBody::Answer(client.as_understood(answer)) };
                 frame::put_frame(outbox, |out| reply.encode(out));
             }
             (ReplyTo::Slot(slot, _), Some(Handler::Text(client))) => {
+                client.note_written(&answer);
                 match client.editing.is_some() || client.running.is_some() {
                     true => {
                         self.answer_step(&asked, (slot, form), &answer, node, outbox);
@@ -73,7 +74,7 @@ impl Handlers {
                     false => {
                         client.answer(&asked, (slot, form), answer, outbox, &mut self.counts);
                         let published = client.collected.take_published();
-                        self.publish_all(published, admission);
+                        self.publish_all(published, node, admission);
                     }
                 }
             }
@@ -131,7 +132,16 @@ impl Handlers {
 
     /// Messages of a transaction that was carried out. If there is no room for them, they are lost:
     /// their replies have already been sent.
-    pub(super) fn publish_all(&mut self, published: Vec<Published>, admission: &mut Admission) {
+    pub(super) fn publish_all(
+        &mut self,
+        published: Vec<Published>,
+        node: &mut Node,
+        admission: &mut Admission,
+    ) {
+        // They follow the notifications of what was written before them.
+        if !published.is_empty() && node.machine().store().keeps_events() {
+            self.pass_on_key_events(node);
+        }
         for (channel, message) in published {
             let _ = self.announce(channel, message, admission);
         }

@@ -201,6 +201,7 @@ impl Handler {
     /// Whether the next command would overtake an earlier one.
     fn is_blocked(&self) -> bool {
         match self {
+            Handler::Binary(client) => client.is_blocked,
             Handler::Text(client) => client.is_blocked,
             Handler::Etcd(client) => client.is_blocked(),
             _ => false,

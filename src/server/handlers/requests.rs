@@ -9,7 +9,7 @@ use super::users::Login;
 use super::users::leases::DeferredRequest;
 use crate::kv::{Command, Request};
 use crate::net::ConnId;
-use crate::node::{self, Node, RequestKind, Routing, Ticket};
+use crate::node::{self, Node, RequestKind, Routing, Sequence, Ticket};
 use crate::protocol::redis;
 use crate::server::admission::memory::Total;
 use slab::Slab;
@@ -209,21 +209,37 @@ impl RedisHandler {
         kind: RequestKind,
         request: Request,
     ) {
-        let led_term = context.node.term_in_charge();
         let routing = self.sequence.routing(self.info.id);
-        let deferred = context.shared.requests.deferred.len();
-        self.awaited_bytes += context.submit(&mut self.info.login, reply, request, routing);
+        let (login, sequence) = (&mut self.info.login, &mut self.sequence);
+        self.awaited_bytes += context.submit_in(sequence, kind, login, reply, request, routing);
         context.shared.requests.name_newest(self.command);
-        let last_index = context.node.raft().log().last().index;
-        match context.shared.requests.deferred.len() > deferred {
-            // Later commands must not overtake it.
-            true => self.sequence.asked(RequestKind::Alone, None, last_index),
-            false => self.sequence.asked(kind, led_term, last_index),
-        }
     }
 }
 
 impl Context<'_> {
+    /// As [`Context::submit`], and notes the request in the sequence of its connection.
+    #[inline]
+    pub fn submit_in(
+        &mut self,
+        sequence: &mut Sequence,
+        kind: RequestKind,
+        login: &mut Login,
+        reply: ReplyTo,
+        request: Request,
+        routing: Routing,
+    ) -> usize {
+        let (led_term, deferred) =
+            (self.node.term_in_charge(), self.shared.requests.deferred.len());
+        let bytes = self.submit(login, reply, request, routing);
+        let last_index = self.node.raft().log().last().index;
+        match self.shared.requests.deferred.len() > deferred {
+            // Later requests must not overtake it.
+            true => sequence.asked(RequestKind::Alone, None, last_index),
+            false => sequence.asked(kind, led_term, last_index),
+        }
+        bytes
+    }
+
     /// Passes a request on to the node. Returns the bytes that it has under way.
     #[inline]
     pub fn submit(

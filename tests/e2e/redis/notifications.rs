@@ -217,3 +217,32 @@ fn changes_of_collections_before_a_snapshot_are_reported_as_forgotten() {
     let said = Resp::connect(&cluster, 0).ask(&format!("CHANGES FROM {from}"));
     assert!(said.starts_with("-COMPACTED"), "{said}");
 }
+
+/// The expected events are those of Redis 8.8.
+#[test]
+fn new_comes_before_the_event_of_the_command_that_makes_the_key() {
+    let cluster = started(1, &["--notify-keyspace-events", "KAn"]);
+    let (mut client, mut subscriber) = (Resp::connect(&cluster, 0), subscriber(&cluster, 0, "*"));
+    for (line, expected) in [
+        ("RPUSH l a b", "l new, l rpush"),
+        ("LMOVE l m LEFT LEFT", "m new, m lpush, l lpop"),
+        ("HSET h f v", "h new, h hset"),
+        ("SADD s a", "s new, s sadd"),
+        ("SMOVE s t a", "s srem, s del, t new, t sadd"),
+        ("ZADD z 1 a", "z new, z zadd"),
+        ("XGROUP CREATE x g $ MKSTREAM", "x new, x xgroup-create"),
+        ("SUNIONSTORE u t", "u new, u sunionstore"),
+        ("SUNIONSTORE z t", "z sunionstore"),
+        ("SET h v", "h set"),
+        ("RENAME l m", "m new, l rename_from, m rename_to"),
+        ("COPY h m REPLACE", "m new, m copy_to"),
+        ("SWAPDB 0 1", ""),
+    ] {
+        client.pipeline(&[line, "PUBLISH end now"]);
+        let messages = std::iter::repeat_with(|| subscriber.hear());
+        let events = messages.take_while(|it| it != "[pmessage * end now]");
+        let events =
+            events.map(|it| it.replace("[pmessage * __keyspace@0__:", "").replace(']', ""));
+        assert_eq!(Vec::from_iter(events).join(", "), expected, "{line}");
+    }
+}

@@ -2,8 +2,9 @@
 
 use super::prelude::*;
 use super::settings::{CONFIG, SLOWLOG};
-use crate::kv::redis::{RedisOp, Writing};
+use crate::kv::redis::flush_all;
 use crate::kv::{ReadOp, Request, WriteOp, parse_integer};
+use crate::protocol::redis::Support;
 
 /// `FLUSHALL`, `FLUSHDB` and `SWAPDB` are `@admin`, unlike in Redis, so that a user with `+@all -@admin`
 /// cannot delete everybody's data.
@@ -105,11 +106,10 @@ pub(super) fn accept_flush_mode(args: &mut Args<'_>) -> Result<(), String> {
 
 fn flush(args: &mut Args<'_>) -> Parsed {
     accept_flush_mode(args)?;
-    let is_all = args.name == "flushall" && args.scope.has_newer_writes();
-    write(
-        if is_all { RedisOp::to_write(0, Writing::FlushAll) } else { WriteOp::Flush },
-        Shape::Plain,
-    )
+    let may_have_databases =
+        args.scope.has_newer_writes() || args.scope.support == Support::Possible;
+    let is_all = args.name == "flushall" && may_have_databases;
+    write(if is_all { flush_all() } else { WriteOp::Flush }, Shape::Plain)
 }
 
 fn dbsize(args: &mut Args<'_>) -> Parsed {

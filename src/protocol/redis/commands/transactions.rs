@@ -4,6 +4,7 @@ use super::prelude::*;
 use crate::kv::{Command, Request, RequestId};
 use crate::protocol::redis::ScriptCall;
 use crate::protocol::redis::table::Call;
+use crate::protocol::redis::{Scope, Support};
 
 pub(super) const FAMILY: Family = Family { group: "transactions", reported_flags: &[], rows: ROWS };
 
@@ -27,8 +28,8 @@ const ROWS: &[Row] = &[
         .doc("DISCARD", "forget queued commands and watched keys"),
     command("watch", at_least(1), TopLevel, "@fast @transaction", &[keys_from(0, Metadata)], watch)
         .doc("WATCH key [key ...]", "let EXEC do nothing if one of the keys changes")
-        .differs("Up to 1024 keys. A key that did not exist, was made, and is gone again by `EXEC` \
-            counts as unchanged. If `WATCH` fails, so does the next `EXEC`."),
+        .differs("Up to 1024 keys. A missing key that others both create and remove while `EXEC` is \
+            already in flight counts as unchanged. If `WATCH` fails, so does the next `EXEC`."),
     command("unwatch", exactly(0), NoScript, "@fast @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Unwatch)))
         .doc("UNWATCH", "forget the watched keys"),
@@ -55,7 +56,13 @@ fn session(args: &mut Args<'_>) -> Parsed {
         number.ok_or_else(|| NOT_AN_INTEGER.to_owned())
     };
     let id = RequestId { session: positive(session)?, sequence: positive(sequence)? };
-    match Call::new(words)?.action_in(args.scope, args.limits) {
+    let call = Call::new(words)?;
+    let mut action = call.action_in(args.scope, args.limits);
+    // A session remembers one entry, so the command takes the form that it has in a transaction.
+    if matches!(action, Action::Edit(_)) && args.scope.support == Support::Possible {
+        action = call.action_in(Scope { is_queued: true, ..args.scope }, args.limits);
+    }
+    match action {
         Action::Store { request: Request::Write { command }, format } => {
             let Ok(Command::Write { request: None, op }) = Command::decode(&command) else {
                 return Err(NOT_IN_A_SESSION.to_owned());

@@ -1,4 +1,5 @@
-//! A client that speaks the binary protocol. Its requests are answered in any order, by their ids.
+//! A client that speaks the binary protocol. Its requests take effect in the order in which they came,
+//! and are answered in any order, by their ids.
 
 mod older_backup;
 
@@ -6,11 +7,9 @@ use super::change_streams::ChangeStream;
 use super::context::{Context, Question};
 use super::requests::ReplyTo;
 use super::users::{Login, NotAllowed, WRONG_PASSWORD};
-use crate::kv::redis::{RedisOp, Writing};
-use crate::kv::{
-    Answer, COLLECTIONS_LEVEL, Command, Failure, FailureCode, Opcode, Request, WriteOp,
-};
-use crate::node::Routing;
+use crate::kv::redis::flush_all;
+use crate::kv::{Answer, Command, Failure, FailureCode, Opcode, Request, WriteOp};
+use crate::node::{RequestKind, Routing, Sequence};
 use crate::protocol::acl::{self, Credentials};
 use crate::protocol::binary::client::{self, ReplyBody, ReplyFrame, RequestBody, RequestFrame};
 use crate::protocol::binary::client_frame_bytes_max;
@@ -19,8 +18,14 @@ use crate::server::admission::memory::{Charge, Total};
 use crate::server::admission::{Owed, Pause, Step};
 use older_backup::OlderBackup;
 
+/// Stands for all binary clients in a [`Routing`]. No Redis client has this number.
+const BINARY_CLIENT: u64 = u64::MAX - 1;
+
 #[derive(Debug)]
 pub struct BinaryClient {
+    sequence: Sequence,
+    /// The next request has to wait for the unanswered ones.
+    pub is_blocked: bool,
     /// Requests without an answer, and their bytes with those of the expected answers.
     pub owed: Owed,
     /// A connection has at most one change stream.
@@ -41,6 +46,8 @@ impl BinaryClient {
         let older_backup = OlderBackup::for_client(protocol, all_kept);
         let owed = Owed::default();
         BinaryClient {
+            sequence: Sequence::default(),
+            is_blocked: false,
             owed,
             stream: None,
             kept: Charge::new(all_kept),
@@ -59,6 +66,14 @@ impl BinaryClient {
             Some(backup) => backup.answer(answer),
             None => answer,
         }
+    }
+
+    /// The node has answered a request that had these bytes under way.
+    pub fn answered(&mut self, bytes: usize) {
+        self.owed.answers -= 1;
+        self.owed.bytes -= bytes;
+        self.sequence.answered();
+        self.is_blocked &= !self.sequence.is_empty();
     }
 
     pub fn owed(&self) -> Owed {
@@ -99,6 +114,14 @@ impl BinaryClient {
             }
             Err(error) => return Err(Pause::Close(error.to_string())),
         };
+        let kind = match &request {
+            Ok(RequestFrame { body: RequestBody::Ask(request), .. }) => RequestKind::of(request),
+            _ => RequestKind::Alone,
+        };
+        self.is_blocked = self.sequence.must_wait(kind, context.node.term_in_charge());
+        if self.is_blocked {
+            return Err(Pause::Stalled);
+        }
         context.consume(consumed);
         context.shared.counts.requests += 1;
         match request {
@@ -155,15 +178,12 @@ impl BinaryClient {
                         Err(answer) => return reply(context, id, ReplyBody::Answer(answer)),
                     }
                 }
-                widen_flush(context, &mut request);
+                widen_flush(&mut request);
                 let (address, now) = (context.remote.ip(), context.now);
                 if let Some(answer) = context.admission.refuse_session(&request, address, now) {
                     return reply(context, id, ReplyBody::Answer(answer));
                 }
-                self.owed.answers += 1;
-                let reply = ReplyTo::Request(id);
-                self.owed.bytes +=
-                    context.submit(&mut self.login, reply, request, Routing::Redirect);
+                self.submit(context, id, request);
                 Ok(())
             }
             RequestBody::Status => {
@@ -176,6 +196,19 @@ impl BinaryClient {
             }
             RequestBody::LogIn { .. } => unreachable!("it was just looked at"),
         }
+    }
+
+    fn submit(&mut self, context: &mut Context<'_>, id: u64, request: Request) {
+        let kind = RequestKind::of(&request);
+        // A leader in charge forwards nothing. The routing only names the write that the read follows.
+        let routing = match kind == RequestKind::Read && context.node.term_in_charge().is_some() {
+            true => self.sequence.routing(BINARY_CLIENT),
+            false => Routing::Redirect,
+        };
+        let BinaryClient { sequence, login, owed, .. } = self;
+        owed.answers += 1;
+        owed.bytes +=
+            context.submit_in(sequence, kind, login, ReplyTo::Request(id), request, routing);
     }
 
     fn log_in_binary(&mut self, context: &mut Context<'_>, id: u64, wanted: &Credentials) -> Step {
@@ -194,14 +227,12 @@ impl BinaryClient {
 }
 
 /// These clients know no databases, and their flush promises to remove all keys.
-fn widen_flush(context: &Context<'_>, request: &mut Request) {
+fn widen_flush(request: &mut Request) {
     if let Request::Write { command } = request
         && Opcode::of(command) == Some(Opcode::Flush)
-        && context.node.machine().level() >= COLLECTIONS_LEVEL
         && let Ok(Command::Write { request, op: WriteOp::Flush }) = Command::decode(command)
     {
-        let op = RedisOp::to_write(0, Writing::FlushAll);
-        *command = Command::Write { request, op }.to_bytes().into();
+        *command = Command::Write { request, op: flush_all() }.to_bytes().into();
     }
 }
 

@@ -5,7 +5,6 @@
 
 use super::RedisHandler;
 use super::clients::CommandName;
-use super::logged_reads::LOGGED_READS_MAX;
 use crate::kv::{Answer, Request};
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{self, TextLimits, TextStep, Version};
@@ -38,9 +37,9 @@ impl RedisHandler {
             return Err(Pause::NeedMore);
         }
         self.skip_rest(context)?;
-        if self.running.as_ref().is_some_and(|it| !it.takes_more()) || self.waiting.is_some() {
-            self.is_blocked = true;
-            return Err(Pause::Stalled);
+        // Not even the ACL rules are checked yet, because the request in flight may change them.
+        if self.running.as_ref().map_or(self.sequence.is_closed(), |it| !it.takes_more()) {
+            return Err(self.stall());
         }
         if context.is_full(self.owed()) {
             return Err(Pause::Stalled);
@@ -111,35 +110,13 @@ impl RedisHandler {
         {
             return self.refuse_command(context, words, error);
         }
-        // Commands that need no store wait too: a script may publish, and is remembered for `EVALSHA`.
-        if self.running.as_ref().is_some_and(|it| !it.may_be_followed_by(&action, context.node)) {
-            self.is_blocked = true;
-            return Err(Pause::Stalled);
-        }
+        let blocking = self.blocking_command(&call, &action);
+        let logged = self.keep_order(context, &call, &action, blocking.is_some())?;
         if !self.collected.is_queueing() && context.admission.is_late() && may_be_shed(&action) {
             self.consume_command(context, words, Some(call.command));
             context.shared.counts.commands.of(call.row).rejected += 1;
             let answer = context.admission.refuse_late();
             return self.answer_now(context, &answer, &Shape::Plain.into());
-        }
-        let blocking = self.blocking_command(&call, &action);
-        let alone = blocking.as_ref().map(|_| RequestKind::Alone);
-        let kind = alone.or_else(|| self.collected.kind(&action));
-        let mut logged = None;
-        if let Some(kind) = kind.filter(|_| self.running.is_none()) {
-            // With READONLY this node answers from its present state: after all earlier writes.
-            let led_term = if self.info.read_only { None } else { context.node.term_in_charge() };
-            let must_wait = self.sequence.must_wait(kind, led_term);
-            if must_wait && kind == RequestKind::Read {
-                logged = self.logged_read(context, &call, &action);
-            }
-            self.is_blocked = must_wait && logged.is_none();
-            if self.is_blocked {
-                return Err(Pause::Stalled);
-            }
-            if kind == RequestKind::Write {
-                self.loggable_reads = LOGGED_READS_MAX;
-            }
         }
         self.consume_command(context, words, Some(call.command));
         context.shared.counts.commands.of(call.row).calls += 1;
@@ -230,7 +207,7 @@ impl RedisHandler {
                     Err(error) => context.say_error(self, error),
                 }
             }
-            Action::Edit(edit) => self.begin_edit(context, edit),
+            Action::Edit(edit) => self.begin_edit(context, call, edit),
             Action::Script(script) => {
                 // The leader runs the script, so this node knows only the keys that it declares.
                 if self.info.is_tracked() {

@@ -2,10 +2,10 @@
 //! meanwhile ([`Edit`]). A connection has one of them at a time, and nothing else beside it.
 
 use super::RedisHandler;
-use crate::kv::{Answer, Limits, Outcome, Request};
-use crate::node::RequestKind;
+use crate::kv::{Answer, Found, Limits, Outcome, Request, StepOutcome};
+use crate::node::{RequestKind, request_bytes};
 use crate::protocol::redis::resp::error_reply;
-use crate::protocol::redis::{Edit, Edited, Reply, answer_to_resp};
+use crate::protocol::redis::{Action, Call, Edit, Edited, Reply, Scope, Support, answer_to_resp};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::requests::ReplyTo;
@@ -19,6 +19,8 @@ const CHANGED: &str =
 #[derive(Debug)]
 pub struct Editing {
     edit: Edit,
+    /// The same command in its form of feature level 7, in case its key holds a collection.
+    newer: Option<Request>,
     tries: u32,
     /// The reply, once the value was read, if the new value is written.
     reply: Option<Vec<u8>>,
@@ -26,7 +28,9 @@ pub struct Editing {
 
 impl Editing {
     pub fn bytes(&self) -> usize {
-        self.edit.bytes() + self.reply.as_ref().map_or(0, Vec::capacity)
+        self.edit.bytes()
+            + self.newer.as_ref().map_or(0, request_bytes)
+            + self.reply.as_ref().map_or(0, Vec::capacity)
     }
 }
 
@@ -37,7 +41,7 @@ enum EditStep {
 }
 
 impl Editing {
-    /// `None`: the answer says why it was not done.
+    /// `None`: the answer is the reply.
     fn go_on(&mut self, answer: &Answer, limits: &Limits) -> Option<EditStep> {
         let Answer::Written { outcome: Outcome::Transaction(steps), .. } = answer else {
             return None;
@@ -53,6 +57,11 @@ impl Editing {
         if let Some(reply) = self.reply.take() {
             return Some(EditStep::Reply(reply));
         }
+        if steps.iter().any(|step| matches!(step, StepOutcome::Found(Found::Etcd(_))))
+            && let Some(newer) = self.newer.take()
+        {
+            return Some(EditStep::Ask(newer));
+        }
         Some(match self.edit.go_on(steps, limits) {
             Ok(Edited::Reply(reply)) => EditStep::Reply(reply),
             Ok(Edited::Write { request, reply }) => {
@@ -65,9 +74,15 @@ impl Editing {
 }
 
 impl RedisHandler {
-    pub fn begin_edit(&mut self, context: &mut Context<'_>, edit: Edit) -> Step {
-        let request = edit.read(&context.node.cluster_limits().limits);
-        self.editing = Some(Box::new(Editing { edit, tries: 1, reply: None }));
+    pub fn begin_edit(&mut self, context: &mut Context<'_>, call: &Call<'_>, edit: Edit) -> Step {
+        let limits = &context.node.cluster_limits().limits;
+        let request = edit.read(limits);
+        let scope = Scope { support: Support::InUse, ..self.scope(context) };
+        let newer = match call.action_in(scope, limits) {
+            Action::Store { request, .. } => Some(request),
+            _ => None,
+        };
+        self.editing = Some(Box::new(Editing { edit, newer, tries: 1, reply: None }));
         let slot = self.next_slot();
         let reply = Reply { version: self.version(), ..Reply::default() };
         self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Alone, request);

@@ -10,6 +10,7 @@ pub mod edits;
 mod get_runs;
 mod key_events;
 mod logged_reads;
+mod order;
 mod replies;
 pub mod scan_cursors;
 pub mod scripts;
@@ -26,6 +27,7 @@ use super::change_streams::ChangeStream;
 use crate::node::Sequence;
 use crate::protocol::redis;
 use crate::protocol::redis::resp::{Arrived, SkipCommand, Version};
+use crate::raft::Index;
 use crate::server::admission::Owed;
 use crate::server::admission::memory::{Charge, Total};
 use clients::ClientInfo;
@@ -52,6 +54,8 @@ pub struct RedisHandler {
     pub sequence: Sequence,
     /// The next command has to wait for them.
     pub is_blocked: bool,
+    /// The log index of its newest answered write.
+    written: Index,
     /// How many more reads may follow its last write through the log.
     loggable_reads: u8,
     /// The requests of empty slots, with their expected answers, in bytes.
@@ -91,6 +95,7 @@ impl RedisHandler {
             first_slot: 0,
             sequence: Sequence::default(),
             is_blocked: false,
+            written: 0,
             loggable_reads: 0,
             awaited_bytes: 0,
             held: Charge::new(all_held),

@@ -1,10 +1,10 @@
 //! One run of a script on this node's state, and what has to happen before its reply counts.
 
 use super::transaction;
-use crate::kv::redis::{RedisOp, Writing};
+use crate::kv::redis::{MAY_BE_LOWERED, RedisOp, Writing};
 use crate::kv::{
-    Found, Held, Outcome, Request, SESSION_VALUE_BYTES_MAX, StepBuffer, StepOutcome, Store, Users,
-    WatchedBuffer,
+    Command, Found, Held, Outcome, Request, SESSION_VALUE_BYTES_MAX, StepBuffer, StepOutcome,
+    Store, Users, WatchedBuffer,
 };
 use crate::node::Node;
 use crate::protocol::acl::{self, Denial, LeaseUse};
@@ -128,7 +128,7 @@ impl Attempt {
         let Site { node, unapplied, scripts, pubsub, scratch, seed } = site;
         // The entry gets the same time, so keys expire there as they did here.
         let (limits, now_ms) = (node.cluster_limits().limits, node.now_ms());
-        let support = if node.has_collections_level() { Support::InUse } else { Support::Possible };
+        let support = if node.may_have_collections() { Support::InUse } else { Support::Unused };
         let setting = Setting { limits, now_ms, seed, support, may_search: unapplied.is_some() };
         let (users, login) = (node.machine().users(), Login::of_caller(&call.caller));
         let mut host = NodeHost { users, login, pubsub, denials: Vec::new(), node };
@@ -209,7 +209,11 @@ impl Attempt {
         let remembered = call.request.map(|request| (request, [&id, short].concat()));
         let once = remembered.as_ref().map(|(request, reply)| (*request, &reply[..]));
         match transaction_once(once, &watched, steps, &node.cluster_limits().limits) {
-            Request::Write { command } => command,
+            // Nobody looks at the outcomes of its steps.
+            Request::Write { mut command } => {
+                Command::stamp(&mut command, MAY_BE_LOWERED);
+                command
+            }
             _ => unreachable!("a transaction is a write"),
         }
     }

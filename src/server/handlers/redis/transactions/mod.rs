@@ -2,7 +2,8 @@
 //!
 //! The node that a client is connected to only collects. `EXEC` makes one entry of the log out of
 //! the commands and the watched keys, each with the index at which it last changed. So every node
-//! that applies the entry decides alike. A transaction with scripts goes to the leader's runner instead
+//! that applies the entry decides alike. Only whether an absent key has existed meanwhile is decided
+//! here, before the entry is made. A transaction with scripts goes to the leader's runner instead
 //! ([`scripted`]).
 
 #![warn(clippy::wildcard_enum_match_arm)]
@@ -10,7 +11,7 @@
 pub mod queue;
 mod scripted;
 
-use crate::kv::redis::{Db, RedisOp, Writing};
+use crate::kv::redis::{Db, MAY_BE_LOWERED, RedisOp, Writing};
 use crate::kv::{
     Command, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, TimedOp,
     Transaction, TransactionStep, WATCHED_KEYS_MAX, WatchedBuffer, WriteOp,
@@ -24,8 +25,9 @@ use crate::protocol::redis::{
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
+use crate::server::handlers::redis::order::is_independent;
 use crate::server::handlers::requests::ReplyTo;
-use queue::{Collected, HELD_TIMES, KEY_BYTES, Plan, Queue, Queued, command_bytes};
+use queue::{Collected, HELD_TIMES, KEY_BYTES, Plan, Queue, Queued, WATCH_BYTES, command_bytes};
 use scripted::{Ordered, OrderedPart};
 use std::rc::Rc;
 
@@ -84,15 +86,17 @@ impl RedisHandler {
             return context.say_error(self, &error);
         }
         // While they are looked up, and when they are watched.
-        let new: usize = keys.iter().map(|key| KEY_BYTES + key.len()).sum();
+        let new: usize = keys.iter().map(|key| WATCH_BYTES + key.len()).sum();
         if let Err(failure) = context.admission.may_keep((1 + HELD_TIMES) * new) {
             self.collected.watch_has_failed = true;
             return context.say_failed(self, failure);
         }
         let reply = Reply { shape: Shape::Plain, version: self.version() };
         let slot = self.next_slot();
-        let with_db = keys.iter().map(|key| [&[self.info.db], &**key].concat().into());
-        self.collected.insert_plan(slot, Plan::Watch(with_db.collect()));
+        let (db, store) = (self.info.db, context.node.machine().store());
+        let watch =
+            |key: &Rc<[u8]>| ([&[db], &**key].concat().into(), store.watch_creation(db, key));
+        self.collected.insert_plan(slot, Plan::Watch(keys.iter().map(watch).collect()));
         // Also of a connection that takes old values: what it would watch is the newest.
         let request = Request::Read(self.scope(context).read_here(ReadOp::Versions(keys)));
         self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Read, request);
@@ -116,13 +120,15 @@ impl RedisHandler {
             return context.say_error(self, &error);
         }
         let queue = self.collected.queue.as_mut().expect("MULTI came before");
+        queue.has_collections_level |= context.node.has_collections_level();
         queue.read_keys.extend(read_keys().map(Rc::from));
         queue.read_keys_bytes += read_keys_bytes;
         context.say(self, |out, _| put_simple(out, "QUEUED"))
     }
 
     fn exec(&mut self, context: &mut Context<'_>, request: Option<RequestId>) -> Step {
-        let Collected { queue, watched, watch_has_failed, .. } = &mut *self.collected;
+        let Collected { queue, watched, absent, watch_has_failed, .. } = &mut *self.collected;
+        *absent = Vec::new();
         let queue = queue.take().expect("it is being queued");
         let watched = std::mem::take(watched);
         if std::mem::take(watch_has_failed) || queue.has_failed {
@@ -161,12 +167,14 @@ impl RedisHandler {
             return Ok(());
         }
         let (watched, steps) = split_watched(&watched, queue.steps);
+        let stamp = if queue.has_collections_level { 0 } else { MAY_BE_LOWERED };
+        let published = ordered.into_published();
         self.submit_steps(
             context,
             request,
-            (&watched, &steps),
+            (&watched, &steps, stamp),
             (planned, held_bytes),
-            ordered.into_published(),
+            published,
         )
     }
 
@@ -175,7 +183,7 @@ impl RedisHandler {
         &mut self,
         context: &mut Context<'_>,
         request: Option<RequestId>,
-        (watched, steps): (&WatchedBuffer, &StepBuffer),
+        (watched, steps, stamp): (&WatchedBuffer, &StepBuffer, u64),
         (planned, held_bytes): (Vec<ExecPart>, usize),
         published: Vec<Published>,
     ) -> Step {
@@ -198,14 +206,16 @@ impl RedisHandler {
         let answer_bytes_max = limits.answer_bytes_max() as u32;
         let watched = watched.watched();
         let transaction = Transaction { watched, answer_bytes_max, steps, reply: None };
-        let op = WriteOp::Timed { stamp: 0, op: TimedOp::Transaction(transaction) };
+        let op = WriteOp::Timed { stamp, op: TimedOp::Transaction(transaction) };
         let command = Command::Write { request, op }.to_bytes().into();
         let reply = Reply { shape: Shape::Plain, version: self.version() };
         let slot = self.next_slot();
         self.hold_bytes(held_bytes);
+        // The notifications of later writes must not overtake its messages.
+        let kind = if published.is_empty() { RequestKind::Write } else { RequestKind::Alone };
         self.collected.insert_plan(slot, Plan::Exec { planned, held_bytes, published });
         let request = Request::Write { command };
-        self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Write, request);
+        self.submit(context, ReplyTo::Slot(slot, reply), kind, request);
         Ok(())
     }
 
@@ -309,6 +319,7 @@ fn push_queued(
         }
         Action::Local(local) => {
             check_size()?;
+            queue.has_dependent_commands |= !is_independent(&local);
             if let Local::Select(db) = local {
                 queue.db = Some(db);
             }

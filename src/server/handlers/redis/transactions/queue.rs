@@ -2,12 +2,13 @@
 //! after `MULTI`.
 
 use crate::kv::redis::Db;
-use crate::kv::{Answer, Found, Outcome, Request, StepBuffer, WatchedBuffer};
+use crate::kv::{
+    Answer, CreationWatch, Found, Machine, Outcome, Request, StepBuffer, WatchedBuffer,
+};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::put_simple;
 use crate::protocol::redis::{
-    self, Action, ExecPart, Format, Formatter, Greeting, Local, Published, Reply, ScriptCall,
-    TransactionCommand,
+    self, Action, ExecPart, Format, Formatter, Local, Published, Reply, ScriptCall,
 };
 use crate::raft::Index;
 use crate::server::handlers::redis::RedisHandler;
@@ -23,6 +24,8 @@ const WORD_BYTES: usize = 56;
 /// What a plan takes, and a key that is being looked up, besides its bytes.
 const PLAN_BYTES: usize = 64;
 pub(super) const KEY_BYTES: usize = 32;
+/// The same for a key that is watched for its creation.
+pub(super) const WATCH_BYTES: usize = 96;
 /// Lists that grow have capacity for twice what is in them.
 pub(super) const HELD_TIMES: usize = 2;
 
@@ -32,6 +35,12 @@ pub struct Collected {
     pub(super) queue: Option<Queue>,
     /// Each key here, and in [`Plan::Watch`], begins with the number of its database.
     pub(super) watched: WatchedBuffer,
+    /// The watched keys that did not exist, each with the log index at which that was seen. The entry
+    /// only compares versions, and a key that is created and removed again has version 0 as before.
+    pub(super) absent: Vec<(CreationWatch, Index)>,
+    /// This node has just learned that all acknowledged writes are in the log up to this index.
+    /// `Index::MAX`: it has asked in vain.
+    pub caught_up: Option<Index>,
     /// Somebody wanted to watch keys, and could not: what comes is not protected.
     pub(super) watch_has_failed: bool,
     /// What answers are still to become, by their slots.
@@ -47,7 +56,9 @@ pub struct Collected {
 #[derive(Debug)]
 pub(super) enum Plan {
     /// These keys are watched from then on, unless all are forgotten meanwhile.
-    Watch(Vec<Rc<[u8]>>),
+    Watch(Vec<(Rc<[u8]>, CreationWatch)>),
+    /// The read before a command that needs this node to be up to date.
+    CatchUp,
     Exec {
         planned: Vec<ExecPart>,
         held_bytes: usize,
@@ -64,8 +75,8 @@ impl Plan {
     pub(super) fn bytes(&self) -> usize {
         PLAN_BYTES
             + match self {
-                Plan::Watch(keys) => keys.iter().map(|key| KEY_BYTES + key.len()).sum(),
-                Plan::Format(_) | Plan::Gets(_) | Plan::LoggedRead(_) => 0,
+                Plan::Watch(keys) => keys.iter().map(|(key, _)| WATCH_BYTES + key.len()).sum(),
+                Plan::CatchUp | Plan::Format(_) | Plan::Gets(_) | Plan::LoggedRead(_) => 0,
                 // Answers that are known already count as waiting replies.
                 Plan::Exec { planned, published, .. } => {
                     let messages = published.iter().map(|(channel, message)| {
@@ -93,6 +104,10 @@ pub(super) struct Queue {
     pub(super) users: Index,
     /// The database after the newest queued `SELECT`.
     pub(super) db: Option<Db>,
+    /// See [`Collected::has_dependent_commands`].
+    pub(super) has_dependent_commands: bool,
+    /// A command was queued while this node knew of feature level 7, so its step has only one form.
+    pub(super) has_collections_level: bool,
     /// The leader has to run it.
     pub(super) has_scripts: bool,
     /// A queued command that needs the whole store, which scripts do not have.
@@ -143,7 +158,7 @@ impl Collected {
     /// As at the start of the connection. Keys that are still being looked up are not watched either.
     pub fn forget(&mut self) {
         self.queue = None;
-        self.watched = WatchedBuffer::default();
+        (self.watched, self.absent) = Default::default();
         self.watch_has_failed = false;
         for plan in self.plans.values_mut() {
             let bytes = plan.bytes();
@@ -154,40 +169,41 @@ impl Collected {
         }
     }
 
-    /// Whether `EXEC` goes to the log.
-    fn is_for_the_log(&self) -> bool {
-        let watches = self.watched.watched().count() > 0;
-        self.queue
-            .as_ref()
-            .is_some_and(|queue| !queue.has_failed && (watches || queue.steps.steps().count() > 0))
+    /// `EXEC` is an ordinary write, unless this node has a part in its result.
+    pub fn kind_of_exec(&self) -> RequestKind {
+        let is_alone = self.watches_asked > 0
+            || self.watches_absent_keys()
+            || self.has_dependent_commands()
+            || self.queue.as_ref().is_some_and(|queue| queue.has_scripts);
+        if is_alone { RequestKind::Alone } else { RequestKind::Write }
     }
 
-    /// What kind of request to the store the command is, if it is one: it may have to wait for earlier
-    /// ones.
-    #[inline]
-    pub fn kind(&self, action: &Action) -> Option<RequestKind> {
-        use TransactionCommand::{Discard, Exec, Multi, Unwatch, Watch};
-        match action {
-            // What it depends on is not known yet.
-            Action::Transaction(Exec(_)) if self.watches_asked > 0 => Some(RequestKind::Alone),
-            Action::Transaction(Exec(_))
-                if self.queue.as_ref().is_some_and(|it| it.has_scripts) =>
-            {
-                Some(RequestKind::Alone)
-            }
-            Action::Transaction(Exec(_)) => self.is_for_the_log().then_some(RequestKind::Write),
-            _ if self.is_queueing() => None,
-            Action::Store { request, .. } => Some(RequestKind::of(request)),
-            Action::Scan { .. } | Action::Transaction(Watch(_)) => Some(RequestKind::Read),
-            // Earlier commands may change what it depends on.
-            Action::Edit(_)
-            | Action::Script(_)
-            | Action::Local(Local::Acl(_) | Local::Auth(_))
-            | Action::Local(Local::Hello(Greeting { credentials: Some(_), .. })) => {
-                Some(RequestKind::Alone)
-            }
-            Action::Transaction(Multi | Discard | Unwatch) | Action::Local(_) => None,
+    /// Whether this node executes a queued command that has to follow the commands before `MULTI`.
+    pub fn has_dependent_commands(&self) -> bool {
+        self.queue.as_ref().is_some_and(|queue| queue.has_dependent_commands)
+    }
+
+    pub fn watches_absent_keys(&self) -> bool {
+        !self.absent.is_empty()
+    }
+
+    /// Makes the transaction conflict if a watched key that did not exist has been created since, or if
+    /// this node cannot tell, because it has not applied the entry at the index `needed`.
+    pub fn check_absent_keys(&mut self, machine: &Machine, needed: Index) {
+        let is_behind = machine.applied() < needed;
+        let was_created = |(watch, seen_at): &(CreationWatch, Index)| {
+            is_behind || watch.was_created_after(machine.revision_of(*seen_at), machine.store())
+        };
+        if self.absent.iter().any(was_created) {
+            // The empty key of database 0, with a version that no key has.
+            self.watched = WatchedBuffer::default();
+            self.watched.push(&[0], Index::MAX);
         }
+    }
+
+    /// The answer in this slot sets [`Collected::caught_up`].
+    pub fn catch_up_in(&mut self, slot: u64) {
+        self.insert_plan(slot, Plan::CatchUp);
     }
 
     /// The formatter writes the reply in this slot.
@@ -225,18 +241,20 @@ impl Collected {
     /// What all of it takes.
     pub fn kept_bytes(&self) -> usize {
         let read_keys_bytes = self.queue.as_ref().map_or(0, |queue| queue.read_keys_bytes);
-        HELD_TIMES * self.bytes() + self.plans_bytes + read_keys_bytes
+        let absent_bytes = self.absent.len() * WATCH_BYTES;
+        HELD_TIMES * self.bytes() + self.plans_bytes + read_keys_bytes + absent_bytes
     }
 
     pub(super) fn bytes(&self) -> usize {
         self.watched.bytes() + self.queue.as_ref().map_or(0, |queue| queue.bytes)
     }
 
-    fn watch(&mut self, keys: &[Rc<[u8]>], versions: &[u64]) {
-        for (key, version) in keys.iter().zip(versions) {
+    fn watch(&mut self, keys: Vec<(Rc<[u8]>, CreationWatch)>, versions: &[u64], seen_at: Index) {
+        for ((key, watch), version) in keys.into_iter().zip(versions) {
             // The first look counts.
-            if !self.watched.contains(key) {
-                self.watched.push(key, *version);
+            if !self.watched.contains(&key) {
+                self.watched.push(&key, *version);
+                self.absent.extend((*version == 0).then_some((watch, seen_at)));
             }
         }
     }
@@ -248,13 +266,18 @@ impl RedisHandler {
         let mut reply = Vec::new();
         match self.collected.remove_plan(slot)? {
             Plan::Watch(keys) => {
-                if let Answer::Found { found: Found::Versions(versions), .. } = answer {
-                    self.collected.watch(&keys, versions);
+                if let Answer::Found { found: Found::Versions(versions), index, .. } = answer {
+                    self.collected.watch(keys, versions, *index);
                     put_simple(&mut reply, "OK");
                 } else {
                     self.collected.watch_has_failed |= !keys.is_empty();
                     redis::answer_to_resp(answer, form, &mut reply);
                 }
+            }
+            Plan::CatchUp => {
+                let index =
+                    if let Answer::Found { index, .. } = answer { *index } else { Index::MAX };
+                self.collected.caught_up = Some(index);
             }
             Plan::Gets(run) => {
                 self.release(run.bytes());
