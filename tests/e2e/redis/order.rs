@@ -125,6 +125,8 @@ fn random_pipelines_do_what_their_commands_do_one_by_one() {
     let leader = cluster.await_leader();
     let hash = Resp::connect(&cluster, leader).ask("SCRIPT LOAD return(1)");
     for (role, node) in [("leader", leader), ("follower", (leader + 1) % 3)] {
+        // A follower's requests are refused until it has applied the last change of users.
+        cluster.await_same_applied();
         for seed in 0..seeds {
             let lines = any_pipeline(&mut fastrand::Rng::with_seed(seed), &hash);
             let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
