@@ -5,7 +5,7 @@ use super::command_line::backups::FileName;
 use super::command_line::users::NewPassword;
 use crate::kv::hex;
 use crate::protocol::acl::PASSWORD_CHARS_MIN;
-use crate::util::text_file::{is_comment, plain_string};
+use crate::util::text_file::{plain_string, secret_lines};
 use crate::util::watched_files::read_file;
 use ring::rand::{SecureRandom, SystemRandom};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
@@ -19,17 +19,17 @@ const PASSWORD_BYTES_MAX: u64 = 4 * 1024;
 /// that counts if there is nothing else. The error begins with the path.
 pub fn from_file(path: &Path) -> Result<String, String> {
     let bytes = read_file(path)?;
-    let password = password_in(&bytes).or_else(|| first_line(&bytes, |_| true));
+    let password = password_in(&bytes).or_else(|| first_line(&bytes));
     password.ok_or_else(|| format!("{}: it is empty", path.display()))
 }
 
 fn password_in(bytes: &[u8]) -> Option<String> {
-    first_line(bytes, |line| !is_comment(line))
+    secret_lines(&plain_string(bytes)).first().map(|line| (*line).to_owned())
 }
 
-fn first_line(bytes: &[u8], is_wanted: fn(&str) -> bool) -> Option<String> {
+fn first_line(bytes: &[u8]) -> Option<String> {
     let text = plain_string(bytes);
-    text.lines().map(str::trim).find(|line| !line.is_empty() && is_wanted(line)).map(str::to_owned)
+    text.lines().map(str::trim).find(|line| !line.is_empty()).map(str::to_owned)
 }
 
 /// 256 random bits, in hexadecimal.
@@ -63,15 +63,16 @@ pub fn new(source: &NewPassword, user: &str) -> Result<Option<String>, String> {
 const NONE_IN_STDIN: &str =
     "standard input has no password; see --new-password-file and --generate-password";
 
-/// Reads no further than the password's line, because the other end may stay open.
+/// Reads no further than the password's line, because the other end may stay open. Only what follows
+/// shows whether a word after `#` is the password.
 fn from_pipe(mut input: impl BufRead) -> Result<String, String> {
     let mut bytes = Vec::new();
     while read_line(&mut input, &mut bytes)? {
-        if let Some(password) = password_in(&bytes) {
+        if let Some(password) = password_in(&bytes).filter(|it| !it.starts_with('#')) {
             return Ok(password);
         }
     }
-    Err(NONE_IN_STDIN.to_owned())
+    password_in(&bytes).ok_or_else(|| NONE_IN_STDIN.to_owned())
 }
 
 /// Appends a line to `bytes`. Returns whether there was one.
@@ -102,7 +103,7 @@ fn from_terminal(user: &str) -> Result<String, String> {
         let _ = io::stderr().write_all(prompt.as_bytes());
         let mut line = Vec::new();
         read_line(&mut io::stdin().lock(), &mut line)?;
-        first_line(&line, |_| true).ok_or_else(|| NONE_IN_STDIN.to_owned())
+        first_line(&line).ok_or_else(|| NONE_IN_STDIN.to_owned())
     };
     let typed = ask(&format!("New password of {user}: "))
         .and_then(|first| Ok((first, ask("Type it again: ")?)));
@@ -118,8 +119,14 @@ mod tests {
     #[test]
     fn a_comment_never_becomes_a_password() {
         let comment = "# The password of the administrator";
-        for password in ["0123456789abcdef0123456789", "#1$generated-with-symbols!"] {
-            let text = format!("\u{feff}{comment}\r\n\r\n  {password}\r\nuser: admin\r\n");
+        let (plain, marked) = ("0123456789abcdef0123456789", "#1$generated-with-symbols!");
+        for (before, password, after) in [
+            ("", plain, "user: admin"),
+            ("#password-of-the-admin-user-in-prod", plain, ""),
+            ("------------------------------", plain, ""),
+            ("", marked, comment),
+        ] {
+            let text = format!("\u{feff}{comment}\r\n{before}\r\n  {password}\r\n{after}\r\n");
             let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
             for bytes in [text.as_bytes(), &utf16] {
                 assert_eq!(password_in(bytes).as_deref(), Some(password));

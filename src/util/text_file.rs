@@ -23,11 +23,22 @@ pub(crate) fn plain_string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&plain_text(bytes)).into_owned()
 }
 
-/// Whether a trimmed line of a file with a secret is clearly a comment: a comment sign, and then words
+/// The lines of a file with secrets or a password that count, without the space around them. A word
+/// after `#` is a comment, or a secret that was commented out, unless the file has no other secret.
+pub(crate) fn secret_lines(text: &str) -> Vec<&str> {
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !is_comment(line));
+    let (marked, unmarked): (Vec<_>, Vec<_>) = lines.partition(|line| line.starts_with('#'));
+    if unmarked.is_empty() { marked } else { unmarked }
+}
+
+/// Whether a line is clearly no secret: a ruler, a boundary as in PEM, or a comment sign and then words
 /// or a ruler. A generated secret may begin with such a sign too, but it has no spaces.
-pub(crate) fn is_comment(line: &str) -> bool {
+fn is_comment(line: &str) -> bool {
+    let is_ruler = line.chars().all(|it| "-=_*~+ ".contains(it));
+    let is_boundary = line.starts_with("---") && line.ends_with("---") && line.contains(' ');
     let has_sign = ["#", ";", "//"].iter().any(|sign| line.starts_with(sign));
-    has_sign && (line.contains(char::is_whitespace) || !line.contains(char::is_alphanumeric))
+    let is_text = line.contains(char::is_whitespace) || !line.contains(char::is_alphanumeric);
+    is_ruler || is_boundary || (has_sign && is_text)
 }
 
 /// PowerShell's `>` writes UTF-16 with a mark. Without one, ASCII in UTF-16 shows by its zero bytes.

@@ -14,7 +14,7 @@ use crate::protocol::binary::hello::{HELLO_BYTES_MAX, HelloReply, Refused, Refus
 use crate::protocol::binary::proof::{Greetings, NONCE_BYTES, Nonce, Proof, Secrets};
 use crate::raft::number;
 use crate::server::admission::Pause;
-use crate::util::text_file::{is_comment, plain_string};
+use crate::util::text_file::{plain_string, secret_lines};
 use crate::util::watched_files::WatchedFiles;
 use log::{info, warn};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -78,13 +78,6 @@ fn secrets_in(bytes: &[u8]) -> Result<Secrets, String> {
         true => secrets.with_alias(&String::from_utf8_lossy(bytes)),
         false => secrets,
     })
-}
-
-/// A word after `#` is a secret that was commented out, unless the file has no other secret.
-fn secret_lines(text: &str) -> Vec<&str> {
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !is_comment(line));
-    let (marked, unmarked): (Vec<_>, Vec<_>) = lines.partition(|line| line.starts_with('#'));
-    if unmarked.is_empty() { marked } else { unmarked }
 }
 
 /// A cluster of an earlier release may run on a file that has nothing but a comment. Its members must
@@ -223,6 +216,10 @@ mod tests {
         ];
         let others = [
             "#".repeat(40),
+            "-".repeat(40),
+            "=".repeat(40),
+            "-----BEGIN RAFTKV CLUSTER SECRET-----".to_owned(),
+            "-----END RAFTKV CLUSTER SECRET-----".to_owned(),
             format!("#{}", "5".repeat(40)),
             COMMENT.replace('#', ";"),
             COMMENT.replace('#', "//"),
@@ -248,6 +245,8 @@ mod tests {
             format!("\u{feff}{COMMENT}\n{ONE}\n"),
             format!("\u{feff}{ONE}\n"),
             format!("#{ONE}\n"),
+            format!("{}\n{ONE}\n", "-".repeat(40)),
+            format!("-----BEGIN RAFTKV CLUSTER SECRET-----\n{ONE}\n"),
             format!("{COMMENT}\n#{ONE}\n"),
             format!("//{ONE}\n"),
             format!("{ONE} # since May\n"),
