@@ -3,9 +3,10 @@
 //! The data are counted as the nodes count them, so that what fits is not refused. Any member may become
 //! the leader, and all store everything. So the lowest limit among the members counts.
 
+use super::super::complain;
 use super::super::members::Listed;
 use super::records::longest_record;
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, ErrorCause, is_denial};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::kv::collections::{Collection, SLOT_BYTES};
 use crate::kv::{ITEM_BYTES, LEASES_MAX, LeaseId, Limits};
@@ -18,6 +19,26 @@ const SAVED_ELEMENT_BYTES: usize = 2;
 const COPIES_ON_DISK: u64 = 2;
 /// How much of a key's name a message shows, in bytes.
 const SHOWN_KEY_BYTES: usize = 200;
+
+const UNKNOWN_CAPACITY: &str = "warning: this user may not run INFO, so only the lengths of keys and \
+    values are checked beforehand, and not whether the nodes have the memory and the disk space";
+
+/// The most that a store holds during a merge, as `--store-bytes-max` counts.
+#[derive(Default, Clone, Copy)]
+pub(super) struct MergePeaks {
+    /// While it takes the steps of a load.
+    pub loading_bytes: u64,
+    /// While it takes ordinary writes that make it larger.
+    pub writing_bytes: u64,
+}
+
+pub(super) fn stored_string_bytes(key: &[u8], value_bytes: usize) -> u64 {
+    (ITEM_BYTES + key.len() + value_bytes) as u64
+}
+
+pub(super) fn stored_collection_bytes(key: &[u8], collection: &Collection) -> u64 {
+    (SLOT_BYTES + key.len() + collection.memory_bytes()) as u64
+}
 
 /// What some keys and leases take.
 #[derive(Default, Clone)]
@@ -33,13 +54,13 @@ pub(in crate::cltraft) struct Footprint {
 impl Footprint {
     pub fn add_string(&mut self, key: &[u8], value: &[u8]) {
         let bytes = key.len() + value.len();
-        self.store_bytes += (ITEM_BYTES + bytes) as u64;
+        self.store_bytes += stored_string_bytes(key, value.len());
         self.snapshot_bytes += (SAVED_KEY_BYTES + bytes) as u64;
         self.largest_write = self.largest_write.max((ITEM_BYTES + bytes) as u64);
     }
 
     pub fn add_collection(&mut self, key: &[u8], collection: &Collection) {
-        self.store_bytes += (SLOT_BYTES + key.len() + collection.memory_bytes()) as u64;
+        self.store_bytes += stored_collection_bytes(key, collection);
         self.snapshot_bytes += (SAVED_KEY_BYTES + key.len()) as u64;
         for (name, value) in collection.iter(0..collection.len()) {
             let bytes = name.len() + value.len();
@@ -54,6 +75,18 @@ impl Footprint {
 struct MemberLimit {
     bytes: u64,
     member: String,
+}
+
+impl MemberLimit {
+    fn store_exceeded(&self, store_bytes: u64) -> String {
+        format!(
+            "the data do not fit: the store would have {}, and that of {} may have {} \
+             (--store-bytes-max, or --memory-limit)",
+            format_bytes(store_bytes),
+            self.member,
+            format_bytes(self.bytes)
+        )
+    }
 }
 
 /// The fields of a node's status.
@@ -78,14 +111,25 @@ pub(in crate::cltraft) struct Capacity {
     pub limits: Limits,
     leader: Status,
     store: Option<MemberLimit>,
+    /// Among the members older than 0.4.0, which do not let a load go beyond it.
+    strict_store: Option<MemberLimit>,
     disk: Option<MemberLimit>,
 }
 
 impl Capacity {
     /// A member that the client cannot reach is left out, except for its limits on keys and values,
-    /// which the leader knows.
+    /// which the leader knows. A user who may not ask for the status gets only the limits that the
+    /// leader announces to every client.
     pub fn of(client: &mut Client) -> Result<Self, ClientError> {
-        let leader = Status(client.leader_status()?);
+        let leader = match client.leader_status() {
+            Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. }) if is_denial(&why) => {
+                complain(UNKNOWN_CAPACITY);
+                // The limits come with a connection to the leader.
+                client.digest()?;
+                Status(Vec::new())
+            }
+            fields => Status(fields?),
+        };
         let announced = client.leader_limits();
         let limits = Limits {
             key_bytes_max: leader.number("key_bytes_max").unwrap_or(announced.key_bytes_max),
@@ -100,7 +144,11 @@ impl Capacity {
         let all = |name| others.iter().chain([&leader]).filter_map(move |it| it.limit(name));
         let store = all("store_bytes_max").filter(|limit| limit.bytes > 0).min();
         let disk = all("disk_capacity_bytes").min();
-        Ok(Capacity { limits, leader, store, disk })
+        let older =
+            others.iter().chain([&leader]).filter(|it| it.text("restore_unfinished").is_none());
+        let strict_store =
+            older.filter_map(|it| it.limit("store_bytes_max")).filter(|it| it.bytes > 0).min();
+        Ok(Capacity { limits, leader, store, strict_store, disk })
     }
 
     /// Whether the cluster may hold the rest of an interrupted load. An older leader does not say.
@@ -108,14 +156,27 @@ impl Capacity {
         self.leader.text("restore_unfinished") != Some("0")
     }
 
-    /// The data and all that the cluster has now, as if no key were in both.
-    pub fn with_present_keys(&self, data: &Footprint) -> Footprint {
-        let present = |name| self.leader.number::<u64>(name).unwrap_or(0);
-        Footprint {
-            store_bytes: data.store_bytes + present("store_bytes"),
-            snapshot_bytes: data.snapshot_bytes + present("store_bytes"),
-            ..data.clone()
-        }
+    /// Whether a merge fits whichever keys it overwrites. Into an empty cluster, it is a plain restore.
+    pub(super) fn fits_any_merge(&self, data: &Footprint) -> bool {
+        let present = self.leader.number::<u64>("store_bytes").unwrap_or(0);
+        let (store_bytes, snapshot_bytes) =
+            (data.store_bytes + present, data.snapshot_bytes + present);
+        let peaks = MergePeaks { loading_bytes: store_bytes, writing_bytes: store_bytes };
+        let both = Footprint { store_bytes, snapshot_bytes, ..data.clone() };
+        present == 0 || self.check(&both).and(self.check_merge(peaks)).is_ok()
+    }
+
+    pub(super) fn check_merge(&self, peaks: MergePeaks) -> Result<(), String> {
+        let beyond = self.limits.command_bytes_max() as u64;
+        self.check_load(peaks.loading_bytes, beyond)?;
+        self.check_load(peaks.writing_bytes, 0)
+    }
+
+    /// Members from 0.4.0 on accept a store that is `beyond` their limit by so many bytes.
+    fn check_load(&self, store_bytes: u64, beyond: u64) -> Result<(), String> {
+        let usual = self.store.iter().filter(|it| store_bytes.saturating_sub(beyond) >= it.bytes);
+        let strict = self.strict_store.iter().filter(|it| store_bytes >= it.bytes);
+        usual.chain(strict).next().map_or(Ok(()), |limit| Err(limit.store_exceeded(store_bytes)))
     }
 
     /// Adds the cluster's leases, which stay without `--replace`, if they can matter.
@@ -152,16 +213,7 @@ impl Capacity {
     pub fn check(&self, data: &Footprint) -> Result<(), String> {
         // The write that fills a store goes beyond its limit, and the backup of that store fits again.
         let beyond = data.largest_write.min(self.limits.command_bytes_max() as u64);
-        if let Some(MemberLimit { bytes, member }) = &self.store
-            && data.store_bytes - beyond.min(data.store_bytes) >= *bytes
-        {
-            return Err(format!(
-                "the data do not fit: the store would have {}, and that of {member} may have {} \
-                 (--store-bytes-max, or --memory-limit)",
-                format_bytes(data.store_bytes),
-                format_bytes(*bytes)
-            ));
-        }
+        self.check_load(data.store_bytes, beyond)?;
         let on_disk = COPIES_ON_DISK * data.snapshot_bytes;
         if let Some(MemberLimit { bytes, member }) =
             self.disk.as_ref().filter(|it| on_disk > it.bytes)
@@ -211,8 +263,13 @@ mod tests {
     #[test]
     fn the_disk_must_hold_the_data_twice_and_leases_have_a_limit() {
         let disk = Some(MemberLimit { bytes: 5000, member: "raft-2".to_owned() });
-        let cluster =
-            Capacity { limits: Limits::default(), leader: Status(Vec::new()), store: None, disk };
+        let cluster = Capacity {
+            limits: Limits::default(),
+            leader: Status(Vec::new()),
+            store: None,
+            strict_store: None,
+            disk,
+        };
         let mut data = Footprint::default();
         data.add_string(b"a", &[0; 2400]);
         data.leases.extend(1..=LEASES_MAX as LeaseId);
@@ -222,5 +279,19 @@ mod tests {
         data.add_string(b"b", &[0; 200]);
         let why = cluster.check(&data).unwrap_err();
         assert!(why.contains("disk space") && why.contains("raft-2"), "{why}");
+    }
+
+    #[test]
+    fn an_older_member_allows_no_write_beyond_its_limit() {
+        let limit = |member: &str| Some(MemberLimit { bytes: 3000, member: member.to_owned() });
+        let (limits, leader) = (Limits::default(), Status(Vec::new()));
+        let mut cluster =
+            Capacity { limits, leader, store: limit("raft-0"), strict_store: None, disk: None };
+        let mut data = Footprint::default();
+        data.add_string(b"a", &[0; 2000]);
+        data.add_string(b"b", &[0; 2000]);
+        assert_eq!(cluster.check(&data), Ok(()));
+        cluster.strict_store = limit("raft-1");
+        assert!(cluster.check(&data).unwrap_err().contains("raft-1"));
     }
 }

@@ -2,7 +2,9 @@
 //! and whether the user may restore all of it.
 
 use super::super::commands::{Trouble, nothing_done};
-use super::capacity::{Capacity, Footprint};
+use super::capacity::{
+    Capacity, Footprint, MergePeaks, stored_collection_bytes, stored_string_bytes,
+};
 use super::take;
 use crate::client::{Client, ClientError, ErrorCause};
 use crate::cltraft::command_line::backups::OldKeys;
@@ -25,7 +27,7 @@ pub(super) fn check_fit(
         capacity.add_present_leases(client, &mut data)?;
     }
     capacity.check(&data).map_err(nothing_done)?;
-    if old != OldKeys::Merge || capacity.check(&capacity.with_present_keys(&data)).is_ok() {
+    if old != OldKeys::Merge || capacity.fits_any_merge(&data) {
         return Ok(());
     }
     // It depends on which keys the backup overwrites, and a backup of the cluster shows that.
@@ -37,7 +39,52 @@ pub(super) fn check_fit(
     };
     let stays = |db, key: &[u8]| backup.database(db).is_none_or(|it| it.stay_of(key).is_none());
     count(&mut data, present.store(), stays);
-    capacity.check(&data).map_err(nothing_done)
+    capacity.check(&data).map_err(nothing_done)?;
+    capacity.check_merge(merge_peaks(present.store(), backup)).map_err(|why| {
+        nothing_done(format!(
+            "{why}. A merge holds a key until its replacement is whole: raise the limit, delete large \
+             keys that the backup overwrites, or use --replace"
+        ))
+    })
+}
+
+/// Follows a merge in its order: the records first, and then the strings of database 0.
+fn merge_peaks(present: &Store, backup: &Store) -> MergePeaks {
+    let old_bytes = |db, key: &[u8]| {
+        let Some(store) = present.database(db) else { return 0 };
+        let of_collection =
+            || Some(stored_collection_bytes(key, &store.collection(key)?.collection));
+        let of_string = store.value_bytes(key).map(|bytes| stored_string_bytes(key, bytes));
+        of_string.or_else(of_collection).unwrap_or(0)
+    };
+    let (mut bytes, mut peaks) = (present.stored_bytes() as u64, MergePeaks::default());
+    let expired = 1..=unix_ms();
+    let lasts = |store: &Store, key: &[u8]| {
+        store.stay_of(key).is_some_and(|stay| !expired.contains(&stay.expires_at()))
+    };
+    for (db, store) in backup.databases() {
+        let mut load = |key: &[u8], new_bytes: u64| {
+            peaks.loading_bytes = peaks.loading_bytes.max(bytes + new_bytes);
+            bytes += if lasts(store, key) { new_bytes } else { 0 };
+            bytes = bytes.saturating_sub(old_bytes(db, key));
+        };
+        for slot in store.collections().iter(0..usize::MAX) {
+            load(&slot.key, stored_collection_bytes(&slot.key, &slot.collection));
+        }
+        for (key, value) in store.range(b"", None).take_while(|_| db > 0) {
+            load(key, stored_string_bytes(key, value.len()));
+        }
+    }
+    // A full store refuses a write with a longer value even if its other values are shorter.
+    let after_records = bytes;
+    for (key, value) in backup.range(b"", None) {
+        bytes += if lasts(backup, key) { stored_string_bytes(key, value.len()) } else { 0 };
+        bytes = bytes.saturating_sub(old_bytes(0, key));
+        if present.value_bytes(key).is_none_or(|old| value.len() > old) {
+            peaks.writing_bytes = peaks.writing_bytes.max(bytes).max(after_records);
+        }
+    }
+    peaks
 }
 
 fn check_lengths(capacity: &Capacity, backup: &Store) -> Result<(), String> {

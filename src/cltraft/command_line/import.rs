@@ -31,7 +31,7 @@ pub(crate) struct RedisSource {
     pub endpoint: Endpoint,
     pub tls: Option<TlsFiles>,
     pub user: Option<CliUser>,
-    /// Leave out the keys that the cluster cannot take, instead of refusing the import.
+    /// Leave out the keys that the cluster cannot take, instead of refusing `--replace`.
     pub is_partial: bool,
 }
 
@@ -161,8 +161,14 @@ fn parse_redis_address(text: &str, has_ca: bool) -> Result<Endpoint, String> {
     Ok(Endpoint { host, port, has_tls })
 }
 
-/// Endpoints as `etcdctl` takes them. One without a scheme has TLS if there is a CA.
+/// Endpoints as `etcdctl` takes them. One without a scheme has TLS if there is a CA. An error never
+/// repeats a password in them.
 fn parse_endpoints(list: &str, has_ca: bool) -> Result<Vec<Endpoint>, String> {
+    if list.contains(['@', '?']) {
+        return Err(
+            "the user and the password belong in --etcd-user and ETCDCTL_PASSWORD".to_owned()
+        );
+    }
     let parse = |text: &str| {
         let (has_tls, address) = match text.split_once("://") {
             None => (has_ca, text),
@@ -203,5 +209,15 @@ mod tests {
         assert_eq!(shown, expected.map(|(address, has_tls)| (address.to_owned(), has_tls)));
         assert!(parse_endpoints("https://a", false).unwrap_err().contains("--etcd-cacert"));
         assert!(parse_endpoints("unix://a", false).is_err() && parse_endpoints("", false).is_err());
+    }
+
+    #[test]
+    fn no_error_repeats_a_password_in_an_endpoint() {
+        for wrong in ["https://root:hunter2@a", "a,root:hunter2,x@b:1", "ftp://a?password=hunter2"]
+        {
+            for has_ca in [false, true] {
+                assert!(!parse_endpoints(wrong, has_ca).unwrap_err().contains("hunter"), "{wrong}");
+            }
+        }
     }
 }

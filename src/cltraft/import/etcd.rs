@@ -179,6 +179,12 @@ impl<'a> Etcd<'a> {
         let has_tls = self.source.endpoints.iter().any(|endpoint| endpoint.has_tls);
         match error {
             CallError::Lost(reasons) if self.cluster_id != 0 => format!("etcd is lost: {reasons}"),
+            CallError::Lost(reasons) if reasons.contains("HandshakeFailure") => format!(
+                "cannot agree with etcd on TLS: {reasons}. Its key is probably on the curve P-521, as \
+                 with --auto-tls, which is not supported. Restart one member with --cert-file and \
+                 --key-file for an RSA or P-256 key, or add http://127.0.0.1:PORT to its \
+                 --listen-client-urls and import on its machine"
+            ),
             CallError::Lost(reasons) => {
                 let hint = match (has_tls, self.source.tls.as_ref().and_then(|tls| tls.own.as_ref())) {
                     (false, _) => " (if it speaks TLS, give https:// and --etcd-cacert)",
@@ -224,5 +230,19 @@ fn key_of(pair: &[u8]) -> LoadedKey<'_> {
             0 => Stay::FOREVER,
             lease => Stay::with_lease(lease),
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_handshake_names_the_curve_and_no_client_certificate() {
+        let endpoint = Endpoint { host: "a".to_owned(), port: 1, has_tls: true };
+        let source = EtcdSource { endpoints: vec![endpoint], tls: None, user: None };
+        let alert = rustls::Error::AlertReceived(rustls::AlertDescription::HandshakeFailure);
+        let said = Etcd::new(&source).unwrap().in_words(CallError::Lost(alert.to_string()));
+        assert!(said.contains("P-521") && !said.contains("--etcd-cert"), "{said}");
     }
 }

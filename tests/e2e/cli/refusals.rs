@@ -104,3 +104,40 @@ fn a_user_who_may_not_restore_everything_removes_nothing() {
         is_refused(&cluster, &["restore", "--replace", &file], "NOPERM");
     }
 }
+
+#[test]
+fn a_merge_counts_what_the_store_holds_on_the_way() {
+    let flags = [SMALL_STORE[0], SMALL_STORE[1], "--value-bytes-max", "100KiB"];
+    let mut lines = vec!["RPUSH a old"];
+    lines.extend(["RPUSH list @"; 8]);
+    let cluster = started(&flags, &lines);
+    let file = backup_of(&cluster);
+    Resp::connect(&cluster, 0).expect(&[("LSET a 0 new", "+OK")]);
+    is_refused(&cluster, &["restore", "--merge", &file], "until its replacement is whole");
+    Resp::connect(&cluster, 0).expect(&[("DEL list", ":1")]);
+    assert!(cltraft(&cluster, &["restore", "--merge", &file], 0).contains("the same"));
+
+    // The strings that shrink come last.
+    let source = started(&[], &["MSET a @ b @ c @ d @ e @ f @ u 1 v 1 w 1 x 1 y 1 z 1"]);
+    let file = backup_of(&source);
+    let cluster = started(&SMALL_STORE, &["MSET u @ v @ w @ x @ y @ z @"]);
+    is_refused(&cluster, &["restore", "--merge", &file], "--store-bytes-max");
+}
+
+#[test]
+fn a_user_who_may_not_run_info_restores_and_imports_within_the_announced_limits() {
+    let source = started(&[], &["SET a @"]);
+    let (file, from) = (backup_of(&source), source.address(0));
+    let lines = ["SET precious kept", "ACL SETUSER default -info"];
+    let (cluster, small) = (started(&[], &lines), started(&["--value-bytes-max", "8KiB"], &lines));
+    for words in [
+        &["restore", "--merge", &file][..],
+        &["restore", "--replace", &file],
+        &["import", "--replace", "--from-etcd", &from],
+    ] {
+        assert!(cltraft(&cluster, words, 0).contains("may not run INFO"));
+        assert!(cltraft(&small, words, 3).contains("--value-bytes-max"));
+    }
+    Resp::connect(&cluster, 0).expect(&[("KEYS *", "[a]")]);
+    Resp::connect(&small, 0).expect(&[("KEYS *", "[precious]")]);
+}

@@ -80,6 +80,9 @@ fn what_cannot_be_imported_is_named() {
     Resp::connect(&cluster, 0).expect(&[("KEYS *", "[precious]")]);
     let mut partial = import(&cluster, &source.address(), &["--replace", "--partial"]);
     expect(&mut partial, 1, &["1 keys imported from Redis; 4 refused"]);
+    Resp::connect(&cluster, 0).expect(&[("FLUSHALL", "+OK")]);
+    let mut plain = import(&cluster, &source.address(), &["--output", "json"]);
+    expect(&mut plain, 1, &[r#""keys":1,"refused":4"#]);
 
     let nodes = cluster.data_dir(0).with_extension("nodes");
     let (nodes, bus) = (nodes.to_str().expect("text"), free_ports(1)[0].to_string());
@@ -155,11 +158,7 @@ fn a_source_with_little_memory_to_spare_keeps_its_keys() {
         redis.send(&["EVAL", UNEVEN_KEYS, "0"]);
         redis.hear();
         let importing = || import(&cluster, &source.address(), &["--replace"]);
-        let limit = |redis: &mut Resp, spare: u64| {
-            let bytes = info_number(redis, "used_memory") + spare;
-            succeed(redis, &format!("CONFIG SET maxmemory {bytes} maxmemory-policy allkeys-lru"));
-        };
-        limit(&mut redis, 6 << 20);
+        leave_spare(&mut redis, 6 << 20);
         thread::scope(|scope| {
             let import = scope.spawn(|| expect(&mut importing(), 0, &["34 keys imported"]));
             // Redis evicts when any command finds it over its limit.
@@ -168,8 +167,8 @@ fn a_source_with_little_memory_to_spare_keeps_its_keys() {
         assert_eq!(info_number(&mut redis, "evicted_keys"), 0);
         Resp::connect(&cluster, 0)
             .expect(&[("LLEN list", ":2010"), ("STRLEN string1", ":1000000")]);
-        limit(&mut redis, 300 << 10);
-        expect(&mut importing(), 3, &["noeviction", "nothing was done"]);
+        leave_spare(&mut redis, 300 << 10);
+        expect(&mut importing(), 3, &["noeviction", "the cluster is unchanged"]);
         redis.send(&[
             "CONFIG",
             "SET",
@@ -212,4 +211,76 @@ fn only_an_import_from_an_unchanged_source_is_complete() {
             link.release();
         });
     }
+}
+
+fn leave_spare(redis: &mut Resp, spare: u64) {
+    let bytes = info_number(redis, "used_memory") + spare;
+    succeed(redis, &format!("CONFIG SET maxmemory {bytes} maxmemory-policy allkeys-lru"));
+}
+
+/// Lists of 40 MB that take about 1 MB. One has short elements at its ends.
+const COMPRESSED_LISTS: &str = "for i = 1, 128 do \
+        for j = 1, 8 do redis.call('rpush', 'even' .. j, ('x'):rep(20000)) end \
+        redis.call('rpush', 'uneven', ('x'):rep(150000)) \
+    end \
+    for i = 1, 200 do redis.call('lpush', 'uneven', i) redis.call('rpush', 'uneven', i) end";
+
+#[test]
+#[ignore = "needs redis-server and valkey-server"]
+fn neither_compressed_lists_nor_a_long_element_make_the_source_evict() {
+    let cluster = started(&[]);
+    for source in [Valkey::start(), Valkey::start_redis()] {
+        let mut redis = Resp::over(source.connect());
+        succeed(&mut redis, "CONFIG SET list-compress-depth 1");
+        redis.send(&["EVAL", COMPRESSED_LISTS, "0"]);
+        redis.hear();
+        succeed(&mut redis, "EVAL return(redis.call('sadd','long',('x'):rep(1e7))) 0");
+        succeed(&mut redis, "SCRIPT FLUSH SYNC");
+        leave_spare(&mut redis, 2 << 20);
+        let mut importing = import(&cluster, &source.address(), &["--replace", "--partial"]);
+        let said = ["9 keys imported", "\"long\" in database 0: an element has about"];
+        thread::scope(|scope| {
+            let import = scope.spawn(|| expect(&mut importing, 1, &said));
+            await_condition("the import", || redis.ask("PING") == "+PONG" && import.is_finished());
+        });
+        assert_eq!(info_number(&mut redis, "evicted_keys"), 0);
+        Resp::connect(&cluster, 0).expect(&[("LLEN uneven", ":528"), ("LLEN even8", ":128")]);
+    }
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_full_source_is_imported_if_it_has_no_key_to_evict() {
+    let (cluster, source) = (started(&[]), Valkey::start_program("redis-server", &[]));
+    let mut redis = Resp::over(source.connect());
+    succeed(&mut redis, "SET a 1");
+    succeed(&mut redis, "CONFIG SET maxmemory 1 maxmemory-policy volatile-lru");
+    expect(&mut import(&cluster, &source.address(), &[]), 0, &["1 keys imported"]);
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_replica_is_complete_only_while_it_follows_its_master() {
+    let cluster = started(&[]);
+    let directory = cluster.data_dir(0).with_extension("redis");
+    std::fs::create_dir(&directory).expect("a new directory");
+    let flags = ["--dir", directory.to_str().expect("text"), "--repl-diskless-sync-delay", "0"];
+    let [master, replica] = [(); 2].map(|()| Valkey::start_program("redis-server", &flags));
+    let [mut at_master, mut at_replica] = [&master, &replica].map(|it| Resp::over(it.connect()));
+    let importing = || import(&cluster, &replica.address(), &["--replace"]);
+    succeed(&mut at_master, "SET a 1");
+    succeed(&mut at_replica, &format!("REPLICAOF 127.0.0.1 {}", free_ports(1)[0]));
+    Resp::connect(&cluster, 0).expect(&[("SET precious kept", "+OK")]);
+    expect(&mut importing(), 3, &["never synchronised", "nothing was done"]);
+    Resp::connect(&cluster, 0).expect(&[("KEYS *", "[precious]")]);
+
+    succeed(&mut at_replica, &format!("REPLICAOF {}", master.address().replace(':', " ")));
+    await_condition("the link", || at_replica.ask("INFO").contains("master_link_status:up"));
+    // A replica ignores its limit.
+    succeed(&mut at_replica, "CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru");
+    expect(&mut importing(), 0, &["1 keys imported"]);
+
+    drop(master);
+    await_condition("the loss", || at_replica.ask("INFO").contains("master_link_status:down"));
+    expect(&mut importing(), 1, &["1 keys imported", "has lost its master"]);
 }

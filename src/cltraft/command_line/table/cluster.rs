@@ -251,7 +251,7 @@ pub(crate) const IMPORT: CommandRow = CommandRow {
         option("redis-key", "FILE", "its private key"),
         option("redis-user", "NAME", "a user of Redis who may read all keys, and run INFO"),
         option("redis-password-file", "FILE", "a file with the password (else from REDISCLI_AUTH)"),
-        option("partial", "", "leave out Redis's keys that the cluster cannot take"),
+        option("partial", "", "with --replace: leave out Redis's keys that cannot be copied"),
         option("replace", "", "remove all keys of the cluster first"),
     ],
     about: "\
@@ -267,8 +267,9 @@ copied. Neither are users, roles and older revisions. It keeps the copy in a tem
 Without --replace, a cluster with keys is refused. Until the end, the cluster is marked as
 incomplete, and refuses etcd's clients. After an interruption, run the command again.
 
-Exit status: 0 if the copy is complete; 1 if clients have changed the source meanwhile, or with
---partial keys were left out; 3 if nothing was changed; 4 if it failed half-way.
+Exit status: 0 if the copy is complete; 1 if clients have changed the source meanwhile, if keys
+were left out, or if a replica has lost its master; 3 if the cluster was not changed; 4 if it
+failed half-way.
 ",
     examples: &[
         "cltraft --servers 10.0.0.1:6000 import --from-etcd 10.0.1.1:2379",

@@ -84,7 +84,10 @@ impl RedisConnection {
         if let Some((name, password)) = user {
             let name = (name != DEFAULT_USER).then_some(name.as_bytes());
             let words = [Some(&b"AUTH"[..]), name, Some(password.as_bytes())];
-            redis.ask(&words.into_iter().flatten().collect::<Vec<_>>())?.bytes()?;
+            match redis.ask(&words.into_iter().flatten().collect::<Vec<_>>())? {
+                Reply::Error(error) => return Err(auth_error_in_words(&error)),
+                reply => _ = reply.bytes()?,
+            }
         }
         Ok(redis)
     }
@@ -106,6 +109,21 @@ impl RedisConnection {
         self.send(words);
         self.receive()
     }
+}
+
+/// An error may repeat the arguments of `AUTH`, whole or in part. So none of its text is passed on.
+fn auth_error_in_words(error: &str) -> String {
+    const KNOWN: [(&str, &str); 6] = [
+        ("WRONGPASS", "WRONGPASS, the user or the password is wrong, or the user is disabled"),
+        ("ERR unknown command", "it has no command AUTH"),
+        ("ERR AUTH <password> called without", "its default user needs no password"),
+        ("ERR wrong number of arguments", "it has no users, so leave out --redis-user"),
+        ("ERR max number of clients", "it has too many clients"),
+        ("DENIED", "it is in protected mode"),
+    ];
+    let known = KNOWN.iter().find(|(start, _)| error.starts_with(start));
+    let why = known.map_or("its error is not shown, because it may repeat the password", |it| it.1);
+    format!("Redis has refused the login: {why}")
 }
 
 /// Memory grows only with the bytes that arrive, whatever lengths they announce.
@@ -154,6 +172,13 @@ mod tests {
             ["HTTP/1.1 400\r\n", "$4000000000\r\n", "*4000000000\r\n", &"*1\r\n".repeat(99)]
         {
             assert_eq!(read(wrong.as_bytes()), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn no_error_to_a_login_repeats_the_password() {
+        for start in ["ERR unknown command 'AUTH', with args beginning with:", "WRONGPASS", ""] {
+            assert!(!auth_error_in_words(&format!("{start} 'hunter2'")).contains("hunter"));
         }
     }
 }

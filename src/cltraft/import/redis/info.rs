@@ -100,11 +100,28 @@ impl Info {
             Err("--from-redis names a Sentinel: name its master")
         } else if major.is_none_or(|major| major < 7) {
             Err("the source must be Redis 7.0 or later, or Valkey")
-        } else if self.get("loading") == "1" || self.get("master_sync_in_progress") == "1" {
+        } else if self.get("loading") == "1" {
             Err("Redis is still loading its keys")
+        } else if self.get("master_sync_in_progress") == "1" {
+            Err("this replica is still synchronising with its master: wait, or name the master")
+        } else if self.has_lost_master() && self.get("master_link_down_since_seconds") == "-1" {
+            Err("this replica has never synchronised with its master: wait, or name the master")
         } else {
             Ok(())
         }
+    }
+
+    pub fn is_replica(&self) -> bool {
+        self.get("role") == "slave"
+    }
+
+    pub fn has_lost_master(&self) -> bool {
+        self.is_replica() && self.get("master_link_status") != "up"
+    }
+
+    pub fn has_expiring_keys(&self) -> bool {
+        let has_none = |db| self.get(&format!("db{db}")).split(',').any(|it| it == "expires=0");
+        !self.databases().all(|(db, _)| has_none(db))
     }
 
     /// Each database that has keys, with their number.
@@ -140,7 +157,7 @@ impl Info {
         if differs("run_id") {
             return unknown("Redis has restarted");
         }
-        let is_replica = [self, before].iter().any(|info| info.get("role") == "slave");
+        let is_replica = self.is_replica() || before.is_replica();
         let link = ["role", "master_replid", "master_link_status", "master_sync_in_progress"];
         if is_replica && link.into_iter().any(differs) {
             return unknown("Redis has lost or changed its master");

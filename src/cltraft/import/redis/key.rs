@@ -146,7 +146,7 @@ impl KeyReader {
         }
         for question in &self.questions {
             let bytes =
-                self.reply_bytes(question).min(round.budget.round_bytes) + SHORT_REPLY_BYTES;
+                self.reply_bytes(question, round).min(round.budget.round_bytes) + SHORT_REPLY_BYTES;
             if *asked_bytes > 0 && *asked_bytes + bytes > round.budget.round_bytes {
                 return false;
             }
@@ -158,7 +158,7 @@ impl KeyReader {
     }
 
     /// A piece of a large key counts as the whole key, so that it has a round trip to itself.
-    fn reply_bytes(&self, question: &Question) -> usize {
+    fn reply_bytes(&self, question: &Question, round: &Round) -> usize {
         match question {
             Question::Type
             | Question::ExpiryTime
@@ -167,7 +167,10 @@ impl KeyReader {
             | Question::Cardinality(_) => 0,
             Question::String(bytes) | Question::StringPart(bytes) => *bytes,
             Question::FieldExpiry(fields) => fields.len() * SHORT_REPLY_BYTES,
-            _ => self.pace.reply_bytes(),
+            _ => match &self.contents {
+                Contents::Collection(it) => self.pace.reply_bytes(it.key_type(), &round.budget),
+                _ => 0,
+            },
         }
     }
 
@@ -196,7 +199,11 @@ impl KeyReader {
             (Question::Cardinality(_), ..) => self.pace.elements = reply.number().ok(),
             (Question::Memory, Contents::Collection(collection), _) => {
                 self.pace.memory_bytes = reply.number().ok();
-                self.questions.extend(first_questions(collection.key_type()));
+                let key_type = collection.key_type();
+                match self.pace.check(key_type, &round.budget, &round.limits) {
+                    Ok(()) => self.questions.extend(first_questions(key_type)),
+                    Err(why) => self.contents = Contents::Refused(why),
+                }
             }
             (_, _, Reply::Null) => self.contents = Contents::Gone,
             (_, _, Reply::Error(error)) if CHANGED.iter().any(|it| error.starts_with(it)) => {

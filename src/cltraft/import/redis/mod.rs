@@ -20,7 +20,7 @@ use crate::json::Object;
 use crate::kv::redis::{DATABASES, Db};
 use crate::kv::{Destination, ExistingKeys, Limits};
 use crate::util::stamp::unix_ms;
-use budget::Budget;
+use budget::{Budget, STOP_EVICTION};
 use connection::{RedisConnection, Reply, UNEXPECTED};
 use info::{Changes, Info};
 use key::{Contents, KeyReader, Round};
@@ -32,19 +32,22 @@ use xxhash_rust::xxh3::xxh3_128;
 /// How many keys one `SCAN` asks for at most, and the bytes that it allows for the name of each.
 const SCAN_KEYS_MAX: usize = 256;
 const SCANNED_KEY_BYTES: usize = 1024;
-/// How often the import checks that a Redis with an eviction policy has not begun to evict.
+/// How often the import checks that Redis has not begun to evict.
 const EVICTION_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 const BE_IDLE: &str =
     "Redis should be idle during the copy: what its clients write now may be lost";
 const NOT_COPIED: &str = "not copied: Redis's users, settings, scripts and functions";
 const IMPORT_AGAIN: &str = "Stop its clients, and import again with --replace";
+const LOST_MASTER: &str = "this replica has lost its master, so the copy may lack the master's later \
+    writes. If the master runs, import from it with --replace";
 
 struct Copying {
     redis: RedisConnection,
     /// From before the first key was read.
     info: Info,
     evictions_checked_at: Instant,
+    may_have_evicted: bool,
     round: Round,
     progress: ProgressLine,
     footprint: Footprint,
@@ -62,13 +65,16 @@ pub(super) fn import(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<Exit, Trouble> {
-    let mut copying = Copying::prepare(source).map_err(nothing_done)?;
+    let mut copying = Copying::prepare(source)?;
     let target = Target::inspect(client, existing)?;
     check_support(client, "Redis has collections and databases")?;
     complain(BE_IDLE);
-    let spool = copying.read_all(&target).map_err(nothing_done)?;
+    let spool = copying.read_all(&target).map_err(|why| match copying.may_have_evicted {
+        true => cluster_unchanged(why),
+        false => nothing_done(why),
+    })?;
     let refused = copying.refused;
-    if refused > 0 && !source.is_partial {
+    if refused > 0 && existing == ExistingKeys::Replace && !source.is_partial {
         return Err(Trouble::Input(format!(
             "the cluster cannot take the {refused} keys that are named above: nothing was done; \
              --partial copies the others"
@@ -82,8 +88,12 @@ pub(super) fn import(
     if refused > 0 {
         complain(&format!("the copy lacks the {refused} keys that are named above"));
     }
+    let is_stale = copying.info.has_lost_master();
+    if is_stale {
+        complain(LOST_MASTER);
+    }
     match changes {
-        Changes::Counted(0) if refused == 0 => return Ok(Exit::Done),
+        Changes::Counted(0) if refused == 0 && !is_stale => return Ok(Exit::Done),
         Changes::Counted(0) => {}
         Changes::Counted(changes) => complain(&format!(
             "Redis has counted {changes} changes during the copy, which may lack them. {IMPORT_AGAIN}"
@@ -95,23 +105,31 @@ pub(super) fn import(
     Ok(Exit::No)
 }
 
+/// Redis may have lost keys, so that "nothing was done" would be wrong.
+fn cluster_unchanged(why: String) -> Trouble {
+    Trouble::Input(format!("{why}; the import is not done, and the cluster is unchanged"))
+}
+
+/// Also fails if Redis refuses to be read, which an empty one would not show later.
+fn has_field_expiry(redis: &mut RedisConnection) -> Result<bool, String> {
+    redis.ask(&[b"SCAN", b"0", b"COUNT", b"1"])?.items()?;
+    let reply = redis.ask(&[b"HPEXPIRETIME"])?;
+    Ok(!matches!(reply, Reply::Error(error) if error.starts_with("ERR unknown command")))
+}
+
 impl Copying {
-    fn prepare(source: &RedisSource) -> Result<Self, String> {
-        let mut redis = RedisConnection::open(source)?;
-        let info = Info::of(&mut redis)?;
-        info.check()?;
-        let budget = Budget::of(&mut redis, &info)?;
-        // An empty Redis would not show that it refuses to be read.
-        redis.ask(&[b"SCAN", b"0", b"COUNT", b"1"])?.items()?;
-        let has_field_expiry = !matches!(
-            redis.ask(&[b"HPEXPIRETIME"])?,
-            Reply::Error(error) if error.starts_with("ERR unknown command")
-        );
+    fn prepare(source: &RedisSource) -> Result<Self, Trouble> {
+        let mut redis = RedisConnection::open(source).map_err(nothing_done)?;
+        let info = Info::of(&mut redis).map_err(nothing_done)?;
+        info.check().map_err(|why| nothing_done(why.to_owned()))?;
+        let budget = Budget::of(&mut redis, &info).map_err(cluster_unchanged)?;
+        let has_field_expiry = has_field_expiry(&mut redis).map_err(nothing_done)?;
         Ok(Copying {
             redis,
             total: info.databases().map(|(_, keys)| keys).fold(0, u64::saturating_add),
             info,
             evictions_checked_at: Instant::now(),
+            may_have_evicted: budget.evicts(),
             round: Round { limits: Limits::default(), budget, has_field_expiry, now_ms: 0 },
             progress: ProgressLine::on_stderr(),
             footprint: Footprint::default(),
@@ -137,12 +155,10 @@ impl Copying {
     fn check_evictions(&mut self) -> Result<(), String> {
         let evicted = Info::of(&mut self.redis)?.since(&self.info, "evicted_keys");
         self.evictions_checked_at = Instant::now();
+        self.may_have_evicted |= evicted > 0;
         match evicted {
             0 => Ok(()),
-            _ => Err(format!(
-                "Redis has evicted {evicted} keys during the copy. Raise its maxmemory, or run CONFIG \
-                 SET maxmemory-policy noeviction"
-            )),
+            _ => Err(format!("Redis has evicted {evicted} keys during the copy. {STOP_EVICTION}")),
         }
     }
 
@@ -193,8 +209,7 @@ impl Copying {
     fn round_trip(&mut self, keys: &mut [KeyReader]) -> Result<(), String> {
         let done = self.copied + self.refused + self.gone;
         self.progress.bar_or_log(done, self.total, |keys| format!("{keys} keys"));
-        if self.round.budget.evicts && self.evictions_checked_at.elapsed() > EVICTION_CHECK_INTERVAL
-        {
+        if self.evictions_checked_at.elapsed() > EVICTION_CHECK_INTERVAL {
             self.check_evictions()?;
         }
         let round = Round { now_ms: unix_ms(), ..self.round };
