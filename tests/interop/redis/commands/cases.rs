@@ -14,13 +14,13 @@ pub const DIFFERENT: &[(&str, &str)] = &[
     ("MULTI; WATCH a", "gets Redis's error, not Valkey's"),
     ("MULTI; EXEC x", "With arguments, it fails and does not end the transaction."),
     ("BITCOUNT a 1", "`first` needs `last`, as in Redis; Valkey does without."),
-    ("WATCH a; SET a 1; DEL a; MULTI; EXEC", "is gone again by `EXEC` counts as unchanged."),
 ];
 
 /// One case on each line.
 pub const SAME: &str = r#"
 GET; GET a b; SET a; get a; sEt a 1; GET a
 NOSUCH; NOSUCH a b
+WATCH a; SET a 1; DEL a; MULTI; EXEC
 PING; PING a; PING a b; ECHO ""; ECHO; SELECT 0; SELECT x
 SET "" ""; GET ""; STRLEN ""; EXISTS "" ""; APPEND b ""; EXISTS b
 
