@@ -126,8 +126,8 @@ pub const VERSIONS_LEVEL: FeatureLevel = 4;
 pub const LARGE_LEVEL: FeatureLevel = 6;
 /// From this version on, there are Redis's collections and databases.
 pub(crate) const COLLECTIONS_LEVEL: FeatureLevel = 7;
-/// Members that have agreed on this level apply some entries with corrected results. It adds no entry
-/// and no kind of data, so only [`crate::raft::Membership::level`] tells whether it is in force.
+/// Members that have agreed on this level apply some entries with corrected results, and the entry that
+/// removes due keys. Only [`crate::raft::Membership::level`] tells whether it is in force.
 pub(crate) const LEVEL_8: FeatureLevel = 8;
 /// This program knows them all.
 pub const NEWEST_LEVEL: FeatureLevel = LEVEL_8;

@@ -29,8 +29,8 @@ const FIRST_PIECE_ELEMENTS: usize = 128;
 const PIECE_GROWTH: usize = 4;
 /// What a reply has for each element besides its bytes.
 const FRAMING_BYTES: usize = 32;
-/// By what factor replies can exceed the memory. LZF shrinks the nodes of a list by 88 at most, and up to
-/// 100 entries of a stream share the names of their fields.
+/// By what factor replies can exceed the memory. LZF shrinks the nodes of a list by 88 at most, and
+/// up to 100 entries of a stream share the names of their fields.
 const EXPANSION_MAX: usize = 100;
 /// What a key with one element may have in Redis besides that element, in bytes.
 const KEY_OVERHEAD_BYTES_MAX: usize = 64 * 1024;
