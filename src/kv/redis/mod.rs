@@ -11,6 +11,7 @@
 pub(crate) mod args;
 mod commands;
 mod context;
+mod invocation;
 mod lowering;
 mod numbers;
 mod read;
@@ -22,13 +23,14 @@ mod write;
 
 #[cfg(test)]
 pub(crate) use commands::is_known;
+pub(crate) use invocation::Invocation;
 pub(crate) use lowering::{MAY_BE_LOWERED, flush_all, lowered};
 pub(crate) use numbers::database;
 pub(crate) use read::Reading;
 pub use read::RedisRead;
 pub(crate) use run::{Bounds, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable};
 pub use write::RedisOp;
-pub(crate) use write::{Invocation, Writing, read_db};
+pub(crate) use write::{Writing, read_db};
 
 use super::{Failure, FailureCode, Found, Outcome};
 use crate::util::resp::error_reply;
