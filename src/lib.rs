@@ -19,11 +19,12 @@
 //! The other modules are public for the programs and the tests, and hidden from this documentation.
 //! ARCHITECTURE.md is their map.
 
+#[doc(hidden)]
+pub mod address;
 pub mod client;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod cltraft;
-mod compat;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod config;
@@ -47,6 +48,8 @@ pub mod net;
 #[doc(hidden)]
 pub mod node;
 #[doc(hidden)]
+pub mod payload;
+#[doc(hidden)]
 pub mod protocol;
 #[doc(hidden)]
 pub mod raft;
@@ -63,9 +66,33 @@ pub mod script;
 #[doc(hidden)]
 pub mod server;
 #[doc(hidden)]
-pub mod util;
+pub mod version;
 #[doc(hidden)]
 pub mod wal;
 
+/// Small pieces that several subsystems share: encodings, units, and files that people edit. None of them
+/// has state of its own or uses another module. They are declared here, so that the released paths at the
+/// end do not make `src/util/` depend on the modules above it.
 #[doc(hidden)]
-pub use compat::root::*;
+pub mod util {
+    pub mod base64;
+    pub mod characters;
+    pub mod codec;
+    pub mod duration;
+    pub mod environment;
+    pub mod protobuf;
+    pub(crate) mod resp;
+    pub mod stamp;
+    pub mod suggest;
+    pub(crate) mod text_file;
+    pub mod watched_files;
+
+    // Paths of earlier releases.
+    pub use crate::{address, payload, version};
+}
+
+// Paths of earlier releases.
+#[doc(hidden)]
+pub use util::{
+    base64, characters, codec, duration, environment, protobuf, stamp, suggest, watched_files,
+};

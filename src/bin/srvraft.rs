@@ -14,7 +14,7 @@ use raftkv::replica::{Opened, Replica};
 use raftkv::server::{Server, ServerError, Syncs, TimedDisk, history_limits, limit_store};
 use raftkv::util::environment;
 use raftkv::util::stamp;
-use raftkv::util::version;
+use raftkv::version;
 use raftkv::wal::{FileDisk, Identity, WalConfig, WalError};
 use simple_logger::SimpleLogger;
 use std::io::{ErrorKind, Write};

@@ -6,6 +6,7 @@
 use super::ClientConfig;
 use super::login::UserPassword;
 use super::patience::Patience;
+use crate::address::parse_address;
 use crate::net::tls::{HANDSHAKE_FAILED, TlsCredentials};
 use crate::net::transport::{Transport, set_client_options};
 use crate::net::{ResolverConfig, resolve_unless};
@@ -15,7 +16,6 @@ use crate::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, Reques
 use crate::protocol::binary::frame::{FrameStep, MAGIC, SKIP_BYTES_MAX, next_frame, put_frame};
 use crate::protocol::binary::hello::{HELLO_BYTES_MAX, VERSION_MAX, VERSION_MIN};
 use crate::protocol::binary::hello::{Hello, HelloReply, RefusedCode, Speaker, Welcome};
-use crate::util::address::parse_address;
 use crate::util::codec::Malformed;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};

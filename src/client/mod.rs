@@ -45,8 +45,9 @@ mod session;
 mod status;
 mod users;
 
+#[doc(inline)]
+pub use crate::address::parse_address;
 #[doc(hidden)]
-pub use crate::compat::client::*;
 #[doc(inline)]
 pub use crate::kv::{
     Blobs, Change as KeyChange, EtcdError, EtcdResult, Expiry, FeatureLevel, Found, FoundLease,
@@ -61,8 +62,6 @@ pub use crate::net::tls::{Pem, TlsCredentials};
 pub use crate::node::Standing;
 #[doc(inline)]
 pub use crate::raft::{Index, NodeId, Term};
-#[doc(inline)]
-pub use crate::util::address::parse_address;
 pub use backup::BackupSource;
 pub use changes::{Place, StreamEvent};
 pub use error::{ClientError, ErrorCause, ServerReason, joined};
@@ -83,6 +82,9 @@ use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+
+// Names and paths of earlier releases.
+pub use self::{ErrorCause as Why, LeaderChange as Change};
 
 /// The most open connections that are kept. With more, an unused one is closed.
 const CONNECTIONS_MAX: usize = 16;

@@ -30,14 +30,13 @@ mod users;
 mod verify;
 mod why;
 
-pub use crate::compat::cltraft::*;
-
 use crate::client::{Client, ClientConfig, ClientError, LeaderChange, is_store_full, joined};
 use crate::kubernetes::Api;
 use crate::lines::{self, clean};
 use crate::net::tls::{Pem, TlsCredentials};
+use crate::util::environment;
 use crate::util::watched_files::read_file;
-use crate::util::{environment, version};
+use crate::version;
 use bench::Bench;
 use command_line::args::{Action, CliCommand, Options};
 use command_line::backups::{BackupTo, RestoreTo};
@@ -56,6 +55,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use verify::Verify;
+
+// Names and paths of earlier releases.
+pub use self::{
+    command_line::{args, help, servers, suggest, units},
+    demo_client::{self as main_job, lang, ledger},
+};
 
 /// How long a line of a long-running command waits for a slow reader. If the reader hangs, only one line
 /// waits. The next ones are dropped until the reader continues.

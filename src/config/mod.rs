@@ -14,7 +14,6 @@ mod single;
 mod tls;
 mod typed;
 
-pub use crate::compat::config::*;
 pub(crate) use flags::{FLAGS, Flag};
 pub(crate) use help::{CHAPTERS, INTRODUCTION, SUMMARY, USAGE, commands};
 pub use leave::LeaveRequest;
@@ -37,6 +36,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 use typed::Typed;
+
+// Names and paths of earlier releases.
+pub use self::InitialMember as Member;
 
 /// The prefix of all variables.
 const VARIABLE_PREFIX: &str = "RAFTKV_";

@@ -1,8 +1,8 @@
 //! Single values: turns a text into a number, time, size, address or path, or says what is wrong.
 
 use super::PORT;
+use crate::address::{parse_address, parse_socket_address};
 use crate::net::tls::TlsMode;
-use crate::util::address::{parse_address, parse_socket_address};
 use crate::util::duration;
 use std::net::SocketAddr;
 use std::path::PathBuf;

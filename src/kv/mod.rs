@@ -29,7 +29,6 @@ mod tree;
 mod users;
 mod work;
 
-pub use crate::compat::kv::*;
 pub use blobs::Blobs;
 pub(crate) use command::{COLLECTIONS_LEVEL, LEVEL_8, LEVELS};
 pub use command::{
@@ -82,3 +81,6 @@ pub use users::{
     Rule, USER_NAME_BYTES_MAX, User, UserError, UserRole, Users, UsersChange, hex, is_user_name,
 };
 pub use work::{ENTRY_COPIES_BYTES_MAX, ENTRY_WORK_MAX, Needs};
+
+// Names and paths of earlier releases.
+pub use self::{EntryChanges as Batch, EntryMoment as Moment, TransactionStep as Step};

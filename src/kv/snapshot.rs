@@ -49,9 +49,9 @@ use super::redis::DATABASES;
 use super::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::store::Revisions;
 use super::{FIRST_LEVEL, Item, LARGE_LEVEL, Leases, Machine, Stay, Store, Users};
+use crate::payload::{put_membership, read_membership};
 use crate::raft::{INDEX_MAX, Index, Membership, NodeId};
 use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u64};
-use crate::util::payload::{put_membership, read_membership};
 use std::rc::Rc;
 
 /// The format version of the state in snapshots and backups.

@@ -16,7 +16,6 @@
 mod config;
 mod packet;
 
-pub use crate::compat::dns::*;
 pub use config::{HOST_NAME_MAX, Hosts, NAMESERVERS_MAX, ResolvConf, SEARCH_DOMAINS_MAX};
 pub use config::{is_host_name, literal};
 
@@ -24,6 +23,9 @@ use packet::{AddressKind, DnsAnswer};
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
+
+// Names and paths of earlier releases.
+pub use self::LookupStep as Step;
 
 /// The most addresses kept for one name.
 pub const ADDRESSES_MAX: usize = 16;

@@ -28,7 +28,6 @@ mod start;
 mod turn;
 mod users;
 
-pub use crate::compat::node::*;
 pub use backups::{BackupBytes, BackupRead, BackupTicket};
 pub use divergence::Divergence;
 pub(crate) use expiry::DueKeys;
@@ -70,6 +69,9 @@ use requests::scripts::ScriptRouting;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
+
+// Names and paths of earlier releases.
+pub use self::NodeConfig as Config;
 
 /// How many requests may wait for an answer. At the limit, new ones are refused as not done.
 pub const REQUESTS_MAX: usize = 65_536;

@@ -47,7 +47,6 @@ mod replication;
 mod role;
 mod snapshot;
 
-pub use crate::compat::raft::*;
 pub use bytes::Bytes;
 pub use config::RaftConfig;
 pub use distrust::{Contradiction, Distrust, INDEX_JUMP_MAX, TERM_JUMP_MAX};
@@ -73,6 +72,9 @@ use read_lease::Promises;
 use replication::Append;
 use role::RoleState;
 use std::rc::Rc;
+
+// Names and paths of earlier releases.
+pub use self::{MembershipChange as Change, RaftConfig as Config};
 
 /// What a node's disk remembers.
 #[derive(Debug, Default)]

@@ -16,7 +16,6 @@
 
 pub mod while_running;
 
-pub use crate::compat::recover::*;
 use crate::config::RecoverRequest;
 use crate::kv::Machine;
 use crate::node::{REREAD_BYTES, SNAPSHOT_PIECE_BYTES};
@@ -34,6 +33,9 @@ use std::fmt;
 use std::rc::Rc;
 
 pub use crate::replica::INDEX_JUMP;
+
+// Names and paths of earlier releases.
+pub use self::RecoveryReport as Report;
 
 /// What was done.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -20,7 +20,6 @@ mod prefetch;
 mod signals;
 mod sockets;
 
-pub use crate::compat::server::*;
 use crate::config::Config;
 use crate::kv::Answer;
 use crate::net::clock::since_boot;
@@ -47,6 +46,9 @@ pub use admission::history::history_limits;
 pub use admission::memory::limit_store;
 pub use error::ServerError;
 pub use observe::timed_disk::{Syncs, TimedDisk};
+
+// Names and paths of earlier releases.
+pub use crate::protocol::http1::histogram::{Histogram, SECONDS};
 
 pub struct Server<D: Disk> {
     config: Config,

@@ -249,8 +249,7 @@ fn a_module_uses_only_what_the_map_allows_and_the_arrows_go_one_way() {
         let own = place_of(&map, &path).unwrap_or_else(|| panic!("{} has no place", source.path));
         for reference in references(source) {
             let Some(used) = place_of(&map, &reference) else { continue };
-            // A module re-exports its own old paths, which makes it depend on nothing new.
-            if used.name != own.name && used.name != "compat" && !own.may_use.contains(&used.name) {
+            if used.name != own.name && !own.may_use.contains(&used.name) {
                 found.insert(format!("{} uses {}", source.path, used.name));
             }
         }

@@ -18,8 +18,8 @@ use super::users::{self, UserCommand};
 use crate::client::Place;
 use crate::cltraft::demo_client::lang::Lang;
 use crate::kv::{Expiry, MemberRequest};
+use crate::payload::NAME_BYTES_MAX;
 use crate::util::duration::parse_duration;
-use crate::util::payload::NAME_BYTES_MAX;
 use std::ffi::OsString;
 use std::time::Duration;
 

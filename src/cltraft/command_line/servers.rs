@@ -1,8 +1,8 @@
 //! The addresses of the cluster, and the address of the demo client, from the command line or the
 //! environment. Pure.
 
+use crate::address::parse_socket_address;
 use crate::client::parse_address;
-use crate::util::address::parse_socket_address;
 use std::net::SocketAddr;
 
 /// Three nodes on this machine, as `./run.sh` starts them.

@@ -7,9 +7,11 @@ use super::colour;
 use super::members::Listed;
 use super::table::{MISSING, aligned, cell, line};
 use crate::cltraft::command_line::units::{format_bytes, format_seconds};
-pub use crate::compat::status::*;
 use crate::json::Object;
 use std::collections::{BTreeMap, BTreeSet};
+
+// Names and paths of earlier releases.
+pub use self::ServerReport as Report;
 
 /// One server's answer, or why it has none.
 pub struct ServerReport {

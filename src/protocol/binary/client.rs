@@ -9,12 +9,12 @@ use crate::kv::{
     Answer, BackupPart, BackupRequest, Command, Failure, FailureCode, Found, LeaderHint,
     LeaseRequest, MemberRequest, Outcome, ReadOp, Request, USER_NAME_BYTES_MAX, read_lease_id,
 };
+use crate::payload::{NAME_BYTES_MAX, read_text};
 use crate::raft::Index;
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u16, put_u32, put_u64,
     read_list,
 };
-use crate::util::payload::{NAME_BYTES_MAX, read_text};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestFrame {

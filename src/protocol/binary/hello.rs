@@ -7,18 +7,20 @@
 
 use super::MessageKind;
 use super::proof::{NONCE_BYTES, Nonce};
-pub use crate::compat::hello::*;
 use crate::kv::{FeatureLevel, Limits, USERS_LEVEL};
 use crate::node::Standing;
+use crate::payload::read_text;
+pub use crate::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
 use crate::raft::{Membership, NUMBER_MAX, node_id};
 use crate::util::characters::is_harmful;
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_option, put_u8, put_u16, put_u32, put_u64,
 };
-use crate::util::payload::read_text;
-pub use crate::util::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
 use std::collections::BTreeMap;
 use std::fmt;
+
+// Names and paths of earlier releases.
+pub use self::{Speaker as Role, WelcomingNode as Identity};
 
 /// The oldest version of the messages that this program speaks.
 pub const VERSION_MIN: u16 = 2;

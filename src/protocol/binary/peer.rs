@@ -11,14 +11,14 @@ use super::client::{
 use super::hello::{put_standing, read_standing};
 use crate::kv::Request;
 use crate::node::{Applicant, DiskSpace, NEWER_SCRIPT_CALL, PeerMessage, SCRIPT_CALL};
+use crate::payload::{
+    ADDRESS_BYTES_MAX, NAME_BYTES_MAX, put_membership, put_payload, read_membership, read_payload,
+    read_text,
+};
 use crate::protocol::redis::CHANNEL_BYTES_MAX;
 use crate::raft::{AppendOutcome, Bytes, Entry, INDEX_MAX, Index, Message, Term};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_sized, put_u8, put_u16, put_u32, put_u64,
-};
-use crate::util::payload::{
-    ADDRESS_BYTES_MAX, NAME_BYTES_MAX, put_membership, put_payload, read_membership, read_payload,
-    read_text,
 };
 use std::rc::Rc;
 use std::time::Duration;

@@ -3,8 +3,8 @@
 //! They concern only the connection, so they never reach the node.
 
 use crate::kv::FeatureLevel;
+use crate::payload::read_text;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8};
-use crate::util::payload::read_text;
 
 /// The first version of the peer protocol that has them.
 pub(crate) const PING_VERSION: FeatureLevel = 6;

@@ -12,10 +12,12 @@ pub mod histogram;
 pub(crate) use body::BodyReader;
 
 use super::acl::Credentials;
-pub use crate::compat::http::*;
 use crate::util::base64;
 use std::borrow::Cow;
 use std::fmt::Write;
+
+// Names and paths of earlier releases.
+pub use self::{AfterAnswer as Connection, HttpRequest as Request};
 
 /// The longest head of a request, from its first line to its empty one, in bytes.
 pub const HEAD_BYTES_MAX: usize = 8 * 1024;

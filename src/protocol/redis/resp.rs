@@ -4,12 +4,14 @@
 //! Rules and error texts are those of Redis. Redis buffers up to a gigabyte. Here, a command that is too
 //! long is skipped as it arrives, and gets an error. The connection stays open.
 
-pub use crate::compat::resp::*;
 use crate::kv::parse_integer;
 use crate::protocol::Limits;
 use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::binary::frame::{SKIP_BYTES_MAX, Skip};
 pub use crate::util::resp::*;
+
+// Names and paths of earlier releases.
+pub use crate::kv::parse_integer as parse_i64;
 
 /// The longest line that counts as a command, without its end, in bytes (as in Redis).
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;

@@ -1,4 +1,4 @@
-//! Every public path of a release keeps compiling. What has moved since is in `src/compat.rs`.
+//! Every public path of a release keeps compiling. What has moved since keeps an alias.
 
 #[path = "3d80abb.rs"]
 mod release_3d80abb;

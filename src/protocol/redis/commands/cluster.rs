@@ -3,7 +3,7 @@
 
 use super::prelude::*;
 use crate::kv::{FeatureLevel, MemberRequest, Request};
-use crate::util::payload::NAME_BYTES_MAX;
+use crate::payload::NAME_BYTES_MAX;
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
 
