@@ -79,6 +79,7 @@ impl Machine {
     ) -> Result<Progress, Malformed> {
         assert_eq!(entry.index, self.applied + 1, "entries are applied in order, each once");
         let revision = self.revision_of(entry.index);
+        self.store.note_events_of(entry.index);
         if !self.is_applying() {
             self.store.history_mut().begin(revision);
         }

@@ -102,6 +102,11 @@ impl Node {
         self.machine.limit_entry_work(work_per_turn);
     }
 
+    /// At the leader: followers learn the commit index in the next flush, and not only at the next tick.
+    pub(crate) fn spread_commit(&mut self) {
+        self.raft.tell_commit_to_all();
+    }
+
     /// See [`crate::kv::Machine::take_events`].
     pub(crate) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
         self.machine.take_events(keeps_listening)

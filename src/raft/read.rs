@@ -187,6 +187,13 @@ impl Raft {
         }
     }
 
+    /// As [`Raft::tell_commit`], for every follower.
+    pub(crate) fn tell_commit_to_all(&mut self) {
+        if let RoleState::Leader(leadership) = &mut self.role {
+            leadership.progress.values_mut().for_each(|peer| peer.owe_commit(self.commit_index));
+        }
+    }
+
     /// Begins a round for the waiting reads, if it is time. A leader must first have committed an entry
     /// of its term, as it does not know the newest commit index before (section 8).
     pub(super) fn begin_read_round(&mut self, waits: Waits) {

@@ -20,6 +20,7 @@ use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::binary::peer;
 use crate::protocol::binary::ping::Ping;
+use crate::protocol::binary::publication::Publication;
 use crate::protocol::binary::setting::SharedSetting;
 use crate::protocol::redis::resp;
 use crate::raft::NodeId;
@@ -212,11 +213,14 @@ impl<D: Disk> Server<D> {
     }
 
     fn hear_peer(&mut self, conn: ConnId, from: NodeId, now: Instant) -> Step {
-        let (unread, mut ping, mut setting) = (self.unread(conn), None, None);
+        let (unread, mut ping, mut setting, mut publication) =
+            (self.unread(conn), None, None, None);
         let message = take_frame(&mut self.net, conn, PEER_FRAME_BYTES_MAX, |payload| {
             ping = Ping::decode(payload)?;
             setting = SharedSetting::decode(payload)?;
-            (ping.is_none() && setting.is_none()).then(|| peer::decode(payload)).transpose()
+            publication = Publication::decode(payload)?;
+            let is_decoded = ping.is_some() || setting.is_some() || publication.is_some();
+            (!is_decoded).then(|| peer::decode(payload)).transpose()
         });
         let message = message.inspect_err(|pause| {
             self.peers.rejected += u64::from(matches!(pause, Pause::Close(_)));
@@ -227,6 +231,9 @@ impl<D: Disk> Server<D> {
         }
         if let Some(setting) = setting {
             self.handlers.redis.adopt_setting(setting);
+        }
+        if let Some(publication) = publication {
+            self.receive_publication(from, publication);
         }
         let Some(message) = message else { return Ok(()) };
         match message {
@@ -239,9 +246,8 @@ impl<D: Disk> Server<D> {
                 self.peers.send(&mut self.net, from, &reply, now);
             }
             PeerMessage::Published { channel, message } => {
-                if self.peers.is_member(from) {
-                    self.handlers.hear_published(channel, message, &self.admission);
-                }
+                let publication = Publication { after: 0, is_relayed: false, channel, message };
+                self.receive_publication(from, publication);
             }
             message => {
                 if let Err(distrust) = self.replica.inputs().peer_message(from, message) {
@@ -354,9 +360,7 @@ impl<D: Disk> Server<D> {
         if self.handlers.want_nothing() {
             return;
         }
-        for message in self.handlers.redis.take_published() {
-            self.peers.publish(&mut self.net, &message, now);
-        }
+        self.send_published(now);
         for (conn, reason) in self.handlers.take_unwanted() {
             self.close(conn, reason, now);
         }

@@ -17,6 +17,7 @@ mod observe;
 mod pacing;
 mod peers;
 mod prefetch;
+mod publishing;
 mod signals;
 mod sockets;
 
@@ -156,6 +157,7 @@ impl<D: Disk> Server<D> {
             self.tick(now);
             self.handlers.listen_for_key_events(self.replica.inputs());
             self.run_scripts();
+            self.send_published(now);
             let flushed = self.flush()?;
             self.look_for_stall(now, flushed);
             self.send_unasked(flushed);
@@ -287,6 +289,7 @@ impl<D: Disk> Server<D> {
     fn answer_all(&mut self, answers: Vec<(Ticket, Answer)>, now: Instant) {
         let mut has_scripts = false;
         for (ticket, answer) in answers {
+            self.handlers.redis.note_answer(&answer);
             if ScriptRunner::owns(ticket) {
                 let (node, admission) = (self.replica.inputs(), &mut self.admission);
                 self.handlers.answer_runner(ticket, answer, node, admission);
@@ -296,6 +299,7 @@ impl<D: Disk> Server<D> {
             }
         }
         if has_scripts {
+            self.send_published(now);
             let Outgoing { messages, answers } = self.replica.inputs().take_outgoing();
             for (to, message) in messages {
                 self.peers.send(&mut self.net, to, &message, now);
@@ -330,7 +334,7 @@ impl<D: Disk> Server<D> {
         handlers.pass_on_key_events(replica.inputs());
         handlers.counts.looked_up(replica.inputs().take_lookups());
         handlers.tell_old_keys(replica.node().machine(), net);
-        handlers.deliver_published(net);
+        handlers.deliver_published(replica.node().machine().applied(), net, now);
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.tell_health(now);
         self.serve_blocked(now);

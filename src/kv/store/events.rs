@@ -5,6 +5,7 @@ use super::creations::Creations;
 use super::{Key, Store};
 use crate::kv::collections::Type;
 use crate::kv::redis::Db;
+use crate::raft::Index;
 use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
@@ -27,6 +28,8 @@ pub(crate) enum EventClass {
 
 #[derive(Debug, Clone)]
 pub(crate) struct KeyEvent {
+    /// The entry that has caused it.
+    pub index: Index,
     pub db: Db,
     pub class: EventClass,
     pub name: &'static str,
@@ -50,6 +53,8 @@ pub(super) struct Events {
 
 #[derive(Default)]
 struct Kept {
+    /// The entry that is being applied.
+    index: Index,
     events: Vec<KeyEvent>,
     /// So many of them come before the newest transaction, and have to stay as they are.
     settled: usize,
@@ -102,7 +107,17 @@ impl Store {
     #[inline]
     pub(in crate::kv) fn note_event(&mut self, class: EventClass, name: &'static str, key: &[u8]) {
         if let Some(kept) = &self.events.kept {
-            kept.borrow_mut().add(KeyEvent { db: self.events.db, class, name, key: key.into() });
+            let mut kept = kept.borrow_mut();
+            let index = kept.index;
+            kept.add(KeyEvent { index, db: self.events.db, class, name, key: key.into() });
+        }
+    }
+
+    /// The events from now on belong to this entry.
+    #[inline]
+    pub(in crate::kv) fn note_events_of(&mut self, index: Index) {
+        if let Some(kept) = &self.events.kept {
+            kept.borrow_mut().index = index;
         }
     }
 

@@ -13,6 +13,7 @@ mod limits;
 pub mod peer;
 pub(crate) mod ping;
 pub mod proof;
+pub(crate) mod publication;
 pub(crate) mod scripts;
 pub(crate) mod setting;
 

@@ -74,7 +74,7 @@ impl Handlers {
                     false => {
                         client.answer(&asked, (slot, form), answer, outbox, &mut self.counts);
                         let published = client.collected.take_published();
-                        self.publish_all(published, node, admission);
+                        self.publish_all(published, admission);
                     }
                 }
             }
@@ -132,16 +132,7 @@ impl Handlers {
 
     /// Messages of a transaction that was carried out. If there is no room for them, they are lost:
     /// their replies have already been sent.
-    pub(super) fn publish_all(
-        &mut self,
-        published: Vec<Published>,
-        node: &mut Node,
-        admission: &mut Admission,
-    ) {
-        // They follow the notifications of what was written before them.
-        if !published.is_empty() && node.machine().store().keeps_events() {
-            self.pass_on_key_events(node);
-        }
+    fn publish_all(&mut self, published: Vec<Published>, admission: &mut Admission) {
         for (channel, message) in published {
             let _ = self.announce(channel, message, admission);
         }

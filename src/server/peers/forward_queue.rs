@@ -5,8 +5,7 @@
 //! more. A follower takes no more from its clients than `Config::under_way_bytes_max`, and a
 //! leader carries out no more for a follower than [`PEER_ANSWERS_BYTES_MAX`]. This bounds the queue.
 
-use crate::node::PeerMessage;
-use crate::protocol::binary::{frame, peer};
+use crate::protocol::binary::frame;
 use std::collections::VecDeque;
 use std::time::Instant;
 
@@ -54,17 +53,19 @@ impl ForwardQueue {
         self.bytes
     }
 
-    /// Returns the id of a request for which there is no room.
-    pub fn push(&mut self, message: &PeerMessage, now: Instant) -> Option<u64> {
-        let request = match message {
-            PeerMessage::Forward { id, .. } => Some(*id),
-            _ => None,
-        };
+    /// Queues the payload that `encode` writes. `request` is its id if it is a forwarded request, and is
+    /// returned if there is no room.
+    pub fn push(
+        &mut self,
+        request: Option<u64>,
+        encode: impl FnOnce(&mut Vec<u8>),
+        now: Instant,
+    ) -> Option<u64> {
         if self.bytes >= PEER_ANSWERS_BYTES_MAX + REFUSALS_BYTES_MAX {
             return request;
         }
         let mut frame = Vec::new();
-        frame::put_frame(&mut frame, |out| peer::encode(message, out));
+        frame::put_frame(&mut frame, encode);
         let waiting = Waiting { frame, request, since: now };
         self.bytes += waiting.bytes();
         self.waiting.push_back(waiting);
@@ -112,7 +113,14 @@ impl ForwardQueue {
 mod tests {
     use super::*;
     use crate::kv::{Answer, Request};
+    use crate::node::PeerMessage;
+    use crate::protocol::binary::peer;
+    use crate::server::peers::sending::request_id;
     use std::time::Duration;
+
+    fn push(queue: &mut ForwardQueue, message: &PeerMessage, now: Instant) -> Option<u64> {
+        queue.push(request_id(message), |out| peer::encode(message, out), now)
+    }
 
     fn request(id: u64, bytes: usize) -> PeerMessage {
         PeerMessage::Forward {
@@ -134,7 +142,7 @@ mod tests {
     fn little_of_it_is_in_the_outbox_at_a_time_and_its_order_stays() {
         let (mut queue, now) = (ForwardQueue::default(), Instant::now());
         let messages: Vec<_> = (0..20).map(|id| request(id, 50_000)).collect();
-        messages.iter().for_each(|message| assert_eq!(queue.push(message, now), None));
+        messages.iter().for_each(|message| assert_eq!(push(&mut queue, message, now), None));
         let mut sent = Vec::new();
         while !queue.is_empty() {
             let mut outbox = vec![0; 1000];
@@ -145,7 +153,7 @@ mod tests {
         }
         assert_eq!((sent, queue.bytes()), (encoded(&messages), 0));
         let mut outbox = Vec::new();
-        queue.push(&messages[0], now);
+        push(&mut queue, &messages[0], now);
         queue.fill(&mut outbox, IN_OUTBOX_BYTES);
         assert!(outbox.is_empty(), "others wait there");
     }
@@ -156,19 +164,19 @@ mod tests {
         let value: std::rc::Rc<[u8]> = vec![0; 1024 * 1024].into();
         let answer = Answer::Value { value: Some(value.into()), index: 1, leader: 0 };
         for id in 0..100 {
-            queue.push(&PeerMessage::ForwardReply { id, answer: answer.clone() }, now);
+            push(&mut queue, &PeerMessage::ForwardReply { id, answer: answer.clone() }, now);
         }
         assert!(queue.bytes() < PEER_ANSWERS_BYTES_MAX + REFUSALS_BYTES_MAX + 2 * 1024 * 1024);
-        assert_eq!(queue.push(&request(7, 1), now), Some(7), "it was not taken");
+        assert_eq!(push(&mut queue, &request(7, 1), now), Some(7), "it was not taken");
     }
 
     #[test]
     fn requests_that_were_not_sent_are_named_and_answers_are_not() {
         let (mut queue, now) = (ForwardQueue::default(), Instant::now());
         let answer = Answer::Digest { digest: 0, keys: 0, index: 1, leader: 0 };
-        queue.push(&request(1, 10), now);
-        queue.push(&PeerMessage::ForwardReply { id: 2, answer }, now);
-        queue.push(&request(3, 10), now + Duration::from_secs(1));
+        push(&mut queue, &request(1, 10), now);
+        push(&mut queue, &PeerMessage::ForwardReply { id: 2, answer }, now);
+        push(&mut queue, &request(3, 10), now + Duration::from_secs(1));
         let mut not_sent = Vec::new();
         queue.give_up(now + Duration::from_millis(1), &mut not_sent);
         assert_eq!(not_sent, [1]);

@@ -3,8 +3,10 @@
 use super::Peers;
 use super::forward_queue::{IN_OUTBOX_BYTES, PEER_ANSWERS_BYTES_MAX};
 use super::link::Link;
+use crate::kv::FeatureLevel;
 use crate::net::Net;
 use crate::node::{DiskSpace, PeerMessage};
+use crate::protocol::binary::publication::{PUBLICATION_VERSION, Publication};
 use crate::protocol::binary::{frame, peer};
 use crate::raft::{NodeId, number};
 use std::time::{Duration, Instant};
@@ -17,25 +19,46 @@ const PUBLISHED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How often nodes send their status.
 const STATUS_EVERY: Duration = Duration::from_millis(500);
 
+/// Whose message it is. Raft's never wait behind those of clients.
+#[derive(Clone, Copy)]
+enum Lane {
+    Raft,
+    /// It has the id of a forwarded request.
+    Clients(Option<u64>),
+}
+
 impl Peers {
     /// Encodes a message into the outbox of the peer. If the peer is not connected, or does not
     /// read, the message is lost, as on any network, and Raft sends again. A message for clients
     /// waits behind earlier ones.
     pub fn send(&mut self, net: &mut Net, to: NodeId, message: &PeerMessage, now: Instant) {
+        let is_for_clients =
+            matches!(message, PeerMessage::Forward { .. } | PeerMessage::ForwardReply { .. });
+        let lane = if is_for_clients { Lane::Clients(request_id(message)) } else { Lane::Raft };
+        self.send_frame(net, to, lane, &|out| peer::encode(message, out), now);
+    }
+
+    #[inline]
+    fn send_frame(
+        &mut self,
+        net: &mut Net,
+        to: NodeId,
+        lane: Lane,
+        encode: &impl Fn(&mut Vec<u8>),
+        now: Instant,
+    ) {
+        let (is_for_clients, request) = match lane {
+            Lane::Raft => (false, None),
+            Lane::Clients(request) => (true, request),
+        };
         let max = self.outbox_bytes_max(to);
         let Some(link) = self.peers.get_mut(&number(to)) else {
-            return self.not_sent.extend(request_id(message));
+            return self.not_sent.extend(request);
         };
         let Some(conn) = link.conn.filter(|_| link.id == Some(to)) else {
             link.traffic.send_failures += 1;
-            return self.not_sent.extend(request_id(message));
+            return self.not_sent.extend(request);
         };
-        let is_for_clients = matches!(
-            message,
-            PeerMessage::Forward { .. }
-                | PeerMessage::ForwardReply { .. }
-                | PeerMessage::Published { .. }
-        );
         let mut waiting = net.outbox_len(conn);
         if is_for_clients && waiting >= IN_OUTBOX_BYTES && link.forward_queue.is_empty() {
             // Mostly the socket takes it, and nothing has to wait.
@@ -44,13 +67,13 @@ impl Peers {
         }
         if is_for_clients && (waiting >= IN_OUTBOX_BYTES || !link.forward_queue.is_empty()) {
             self.has_queued = true;
-            return self.not_sent.extend(link.forward_queue.push(message, now));
+            return self.not_sent.extend(link.forward_queue.push(request, encode, now));
         }
         if waiting > max {
             link.traffic.send_failures += 1;
         } else if let Some(outbox) = net.outbox(conn) {
             let before = outbox.len();
-            frame::put_frame(outbox, |out| peer::encode(message, out));
+            frame::put_frame(outbox, encode);
             link.traffic.sent_bytes += (outbox.len() - before) as u64;
         }
     }
@@ -67,16 +90,43 @@ impl Peers {
 
     /// Sends what a client has published to all other members. A member misses it if it has taken
     /// too little, or if its version does not know such messages.
-    pub fn publish(&mut self, net: &mut Net, message: &PeerMessage, now: Instant) {
-        let is_told = |link: &&Link| {
-            link.takes_published
-                && link.conn.is_some()
-                && link.forward_queue.bytes() < PUBLISHED_BYTES_MAX
-                && link.id.is_some_and(|id| self.membership.contains(id))
+    pub(crate) fn publish(&mut self, net: &mut Net, publication: &Publication, now: Instant) {
+        let receivers: Vec<_> =
+            self.peers.values().filter_map(|link| self.receiver(link)).collect();
+        for (id, version) in receivers {
+            self.send_frame(
+                net,
+                id,
+                Lane::Clients(None),
+                &|it| publication.encode(version, it),
+                now,
+            );
+        }
+    }
+
+    /// Has a member publish a message. Returns false if that member cannot do so now.
+    pub(crate) fn relay(
+        &mut self,
+        net: &mut Net,
+        to: NodeId,
+        publication: &Publication,
+        now: Instant,
+    ) -> bool {
+        let receiver = self.peers.get(&number(to)).and_then(|link| self.receiver(link));
+        let Some((_, version)) = receiver.filter(|it| it.0 == to && it.1 >= PUBLICATION_VERSION)
+        else {
+            return false;
         };
-        let told: Vec<NodeId> =
-            self.peers.values().filter(is_told).filter_map(|link| link.id).collect();
-        told.into_iter().for_each(|id| self.send(net, id, message, now));
+        self.send_frame(net, to, Lane::Clients(None), &|out| publication.encode(version, out), now);
+        true
+    }
+
+    /// The id and the protocol version of a member that takes a published message now.
+    fn receiver(&self, link: &Link) -> Option<(NodeId, FeatureLevel)> {
+        let takes_it = link.takes_published
+            && link.conn.is_some()
+            && link.forward_queue.bytes() < PUBLISHED_BYTES_MAX;
+        link.id.filter(|id| takes_it && self.membership.contains(*id)).zip(link.traffic.protocol)
     }
 
     /// Sends what the sockets take, then more of what waits for clients.
@@ -142,7 +192,7 @@ impl Peers {
 }
 
 /// The id of a request that is forwarded.
-fn request_id(message: &PeerMessage) -> Option<u64> {
+pub(super) fn request_id(message: &PeerMessage) -> Option<u64> {
     match message {
         PeerMessage::Forward { id, .. } => Some(*id),
         _ => None,

@@ -137,3 +137,64 @@ fn random_pipelines_do_what_their_commands_do_one_by_one() {
         }
     }
 }
+
+/// A subscriber at each node, which also hears of every `SET`.
+fn subscribers(cluster: &Cluster) -> Vec<Resp> {
+    let subscribe = |node| {
+        let mut client = Resp::connect(cluster, node);
+        client.expect(&[("CONFIG SET notify-keyspace-events E$", "+OK")]);
+        client.expect(&[("SUBSCRIBE news", "[subscribe news :1]")]);
+        client.ask("SUBSCRIBE __keyevent@0__:set");
+        client
+    };
+    (0..3).map(subscribe).collect()
+}
+
+#[test]
+fn at_every_node_a_message_follows_the_writes_and_the_messages_before_it() {
+    let cluster = Cluster::start(3, &STEADY);
+    cluster.await_leader();
+    let mut subscribers = subscribers(&cluster);
+    for publisher in 0..3 {
+        let mut client = Resp::connect(&cluster, publisher);
+        for round in 0..40 {
+            let lines = [
+                format!("SET k{round} 1"),
+                format!("PUBLISH news a{round}"),
+                format!("EVAL redis.call('publish','news','b{round}') 0"),
+                format!("PUBLISH news c{round}"),
+                format!("EVAL redis.call('set','s',1)redis.call('publish','news','d{round}') 0"),
+                format!("PUBLISH news e{round}"),
+            ];
+            client.pipeline(&lines.each_ref().map(String::as_str));
+            for (node, subscriber) in subscribers.iter_mut().enumerate() {
+                let heard: Vec<Said> = (0..7).map(|_| subscriber.hear()).collect();
+                let at = |text: String| heard.iter().position(|it| *it == text).expect("heard");
+                let news = |name| at(format!("[message news {name}{round}]"));
+                let set = |key: &str| at(format!("[message __keyevent@0__:set {key}]"));
+                let what = format!("from {publisher} to {node}: {heard:?}");
+                assert!(["a", "b", "c", "d", "e"].map(news).is_sorted(), "{what}");
+                assert!(set(&format!("k{round}")) < news("a") && set("s") < news("d"), "{what}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_subscriber_at_any_node_reads_there_what_was_written_before_the_message() {
+    let cluster = Cluster::start(3, &STEADY);
+    cluster.await_leader();
+    for (publisher, node) in (0..9).map(|pair| (pair / 3, pair % 3)) {
+        let [mut client, mut subscriber, mut reader] =
+            [publisher, node, node].map(|node| Resp::connect(&cluster, node));
+        subscriber.expect(&[("SUBSCRIBE news", "[subscribe news :1]")]);
+        reader.expect(&[("READONLY", "+OK")]);
+        for round in 0..20 {
+            let value = format!("{publisher}{node}-{round}");
+            client.pipeline(&[&format!("SET k {value}"), &format!("PUBLISH news {value}")]);
+            // Messages of the pair before may still be on their way.
+            while subscriber.hear() != format!("[message news {value}]") {}
+            assert_eq!(reader.ask("GET k"), value);
+        }
+    }
+}

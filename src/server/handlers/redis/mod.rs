@@ -22,6 +22,7 @@ pub mod tracking;
 pub mod transactions;
 
 pub use state::RedisState;
+pub(crate) use subscriptions::pubsub::Outbound;
 
 use super::change_streams::ChangeStream;
 use crate::node::Sequence;

@@ -5,12 +5,11 @@ use super::scan_cursors::ScanCursors;
 use super::scripts::runner::ScriptRunner;
 use super::slow_log::SlowLog;
 use super::subscriptions::notifications::Replay;
-use super::subscriptions::pubsub::{self, PubSub};
+use super::subscriptions::pubsub::{self, Outbound, PubSub};
 use super::tracking::Tracking;
 use crate::config::Config;
 use crate::kv::Answer;
 use crate::net::ConnId;
-use crate::node::PeerMessage;
 use crate::protocol::binary::setting::SharedSetting;
 use crate::protocol::redis::Reply;
 use crate::script::Scripts;
@@ -29,8 +28,8 @@ pub struct RedisState {
     pub(super) script_runner: ScriptRunner,
     /// The most unread bytes of a client that gets messages without asking.
     pub(super) pushed_bytes_max: usize,
-    /// Messages for all other members.
-    pub(super) published: Vec<PeerMessage>,
+    /// Messages for other members.
+    pub(super) published: Vec<Outbound>,
 }
 
 impl RedisState {
@@ -39,7 +38,7 @@ impl RedisState {
         RedisState {
             cursors: ScanCursors::new(kept),
             blocking: Blocking::new(config),
-            pubsub: PubSub::new(kept),
+            pubsub: PubSub::new(kept, config.request_timeout),
             setting: SharedSetting { set_at_ms: 0, notifications: config.notify_keyspace_events },
             replay: Replay::default(),
             slow_log: SlowLog::default(),
@@ -85,8 +84,8 @@ impl RedisState {
         !self.published.is_empty()
     }
 
-    /// Messages for all other members since the last call.
-    pub fn take_published(&mut self) -> Vec<PeerMessage> {
+    /// Messages for other members since the last call.
+    pub(crate) fn take_published(&mut self) -> Vec<Outbound> {
         std::mem::take(&mut self.published)
     }
 

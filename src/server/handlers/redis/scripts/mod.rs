@@ -229,7 +229,7 @@ impl Handlers {
         let super::RedisState { script_runner, scripts, pubsub, .. } = &mut self.redis;
         let published =
             script_runner.run(&mut RunnerContext { node, scripts, pubsub, is_backlogged });
-        self.publish_all(published, node, admission);
+        self.publish_for_scripts(published, admission);
     }
 
     /// The node has answered a request of the runner.
@@ -241,7 +241,7 @@ impl Handlers {
         admission: &mut Admission,
     ) {
         let published = self.redis.script_runner.answer(ticket, answer, node);
-        self.publish_all(published, node, admission);
+        self.publish_for_scripts(published, admission);
     }
 
     /// Takes the answer to a client's script. Returns the reply, unless the call was sent again.

@@ -5,14 +5,18 @@
 
 pub mod notifications;
 pub mod pubsub;
+mod sequencer;
 
 use crate::kv::{KeyEvent, glob};
 use crate::net::ConnId;
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::{Notifications, PUBSUB_HELP, PubSubQuery, Subscribe};
+use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
+use sequencer::Sequencer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 /// The most channels and patterns of one connection.
 const SUBSCRIPTIONS_MAX: usize = 1024;
@@ -55,12 +59,13 @@ impl Subscriptions {
 }
 
 /// The subscriptions of this node's clients, and the messages that wait for them.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct PubSub {
     clients: BTreeMap<ConnId, Names>,
     channels: BTreeMap<Name, BTreeSet<ConnId>>,
     patterns: BTreeMap<Name, BTreeSet<ConnId>>,
     patterns_bytes: usize,
+    sequencer: Sequencer,
     waiting: VecDeque<Waiting>,
     prepaid_bytes: usize,
     kept: Charge,
@@ -114,8 +119,19 @@ impl Post {
 }
 
 impl PubSub {
-    pub fn new(all_kept: &Total) -> Self {
-        PubSub { kept: Charge::new(all_kept), ..PubSub::default() }
+    /// A message waits for earlier writes until this node has applied nothing for `stall_timeout`.
+    pub fn new(all_kept: &Total, stall_timeout: Duration) -> Self {
+        PubSub {
+            clients: BTreeMap::new(),
+            channels: BTreeMap::new(),
+            patterns: BTreeMap::new(),
+            patterns_bytes: 0,
+            sequencer: Sequencer::new(stall_timeout),
+            waiting: VecDeque::new(),
+            prepaid_bytes: 0,
+            kept: Charge::new(all_kept),
+            dropped: 0,
+        }
     }
 
     pub fn clients(&self) -> usize {
@@ -141,7 +157,7 @@ impl PubSub {
 
     /// Whether the next turn has something to deliver.
     pub fn has_work(&self) -> bool {
-        !self.waiting.is_empty()
+        !self.waiting.is_empty() || self.sequencer.has_ready()
     }
 
     pub fn forget(&mut self, conn: ConnId) {
@@ -290,6 +306,24 @@ impl PubSub {
         self.waiting.push_back(Waiting::Post(post));
     }
 
+    /// As [`PubSub::push`], but the message waits until this entry is applied.
+    pub fn push_after(&mut self, index: Index, post: Post) {
+        self.kept.add(post.bytes());
+        self.sequencer.push(index, post);
+    }
+
+    /// This node has applied so much, and has passed on its events.
+    pub fn release(&mut self, applied: Index, now: Instant) {
+        let index = self.sequencer.advance(applied, now);
+        self.release_upto(index);
+    }
+
+    fn release_upto(&mut self, index: Index) {
+        while let Some(post) = self.sequencer.pop_upto(index) {
+            self.waiting.push_back(Waiting::Post(post));
+        }
+    }
+
     /// The next step of delivering, if a message waits.
     pub fn next(&mut self) -> Option<Delivery> {
         let cost_bytes = match self.waiting.pop_front()? {
@@ -396,7 +430,7 @@ mod tests {
 
     #[test]
     fn subscriptions_are_bounded_and_one_too_many_changes_nothing() {
-        let mut pubsub = PubSub::default();
+        let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
         let names: Vec<Vec<u8>> =
             (0..=SUBSCRIPTIONS_MAX).map(|name| name.to_string().into_bytes()).collect();
         let names: Vec<&[u8]> = names.iter().map(Vec::as_slice).collect();
@@ -416,7 +450,7 @@ mod tests {
 
     #[test]
     fn patterns_of_all_clients_are_bounded_together_and_equal_ones_count_once() {
-        let mut pubsub = PubSub::default();
+        let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
         let pattern = |number: usize| format!("{number:0256}").into_bytes();
         let fit = PATTERNS_BYTES_MAX / 256;
         for number in 0..fit {
@@ -438,7 +472,7 @@ mod tests {
 
     #[test]
     fn a_message_is_for_the_channel_and_once_more_for_each_pattern_that_fits() {
-        let mut pubsub = PubSub::default();
+        let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
         subscribe(&mut pubsub, 1, false, true, &[b"news", b"other"]);
         subscribe(&mut pubsub, 2, true, true, &[b"n*", b"*s", b"x*"]);
         subscribe(&mut pubsub, 3, false, true, &[b"news"]);
@@ -454,7 +488,7 @@ mod tests {
     #[test]
     fn what_waits_is_counted_until_all_are_told() {
         let total = Total::default();
-        let mut pubsub = PubSub::new(&total);
+        let mut pubsub = PubSub::new(&total, Duration::ZERO);
         (0..5).for_each(|slot| drop(subscribe(&mut pubsub, slot, false, true, &[b"a"])));
         for message in [&b"one"[..], b"two"] {
             let post = Post { channel: b"a"[..].into(), message: message.into(), receivers: None };

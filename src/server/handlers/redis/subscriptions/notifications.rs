@@ -64,10 +64,14 @@ impl PubSub {
         }
         self.dropped += (events.len() - fitting) as u64;
         events.truncate(fitting);
-        if fitting > 0 {
-            events.shrink_to_fit();
-            self.prepaid_bytes = fitting.min(PREPAID_EVENTS_MAX) * EVENT_DELIVERY_BYTES;
-            self.waiting.push_back(Waiting::Events(VecDeque::from(events), wanted));
+        self.prepaid_bytes += fitting.min(PREPAID_EVENTS_MAX) * EVENT_DELIVERY_BYTES;
+        // A published message goes between the events of the entries before and after it.
+        let mut events = VecDeque::from(events);
+        while let Some(first) = events.front() {
+            self.release_upto(first.index.saturating_sub(1));
+            let upto = self.sequencer.next_after().unwrap_or(Index::MAX);
+            let count = events.partition_point(|event| event.index <= upto);
+            self.waiting.push_back(Waiting::Events(events.drain(..count).collect(), wanted));
         }
     }
 

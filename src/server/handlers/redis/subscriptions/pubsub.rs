@@ -4,16 +4,18 @@
 //! If a message finds no room, its publisher gets an error. If it comes from another node, it is lost.
 
 use super::{DELIVERY_BYTES, Delivery, NAME_BYTES, Name, Post, Receiver};
-use crate::kv::{Failure, FailureCode};
+use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::{ConnId, Net};
-use crate::node::PeerMessage;
+use crate::protocol::binary::publication::Publication;
 use crate::protocol::redis::resp::{self, Version};
-use crate::protocol::redis::{PubSubQuery, Subscribe};
+use crate::protocol::redis::{PubSubQuery, Published, Subscribe};
+use crate::raft::{Index, NodeId};
 use crate::server::admission::{Admission, Step};
 use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
+use crate::server::handlers::redis::{RedisHandler, RedisState};
 use std::rc::Rc;
+use std::time::Instant;
 
 pub use super::PubSub;
 
@@ -24,6 +26,28 @@ const DELIVERED_PER_TURN: usize = 2 * 1024 * 1024;
 pub const UNREAD_OUTBOXES: usize = 8;
 /// Work that a publisher pays for each receiver.
 const DELIVERY_WORK: u64 = 1024;
+
+/// A message that this node has to send to other members.
+#[derive(Debug)]
+pub(crate) enum Outbound {
+    ToAll(Publication),
+    /// That member has forwarded the script which published it.
+    Through(NodeId, Publication),
+}
+
+impl RedisState {
+    /// What a client publishes after this answer follows its write.
+    #[inline]
+    pub fn note_answer(&mut self, answer: &Answer) {
+        if let Answer::Written { index, .. } = answer {
+            self.pubsub.sequencer.note_answered(*index);
+        }
+    }
+
+    fn publication(&self, (channel, message): Published, is_relayed: bool) -> Publication {
+        Publication { after: self.pubsub.sequencer.newest_seen(), is_relayed, channel, message }
+    }
+}
 
 impl RedisHandler {
     pub fn subscribe(&mut self, context: &mut Context<'_>, command: Subscribe) -> Step {
@@ -77,14 +101,39 @@ impl Handlers {
         message: Rc<[u8]>,
         admission: &mut Admission,
     ) -> Result<usize, Failure> {
+        self.publish_to_all(self.redis.publication((channel, message), false), admission)
+    }
+
+    /// The messages of scripts that have ended, each with the member that has forwarded its script. If
+    /// there is no room for them, they are lost, because the scripts have taken effect.
+    pub(in crate::server::handlers) fn publish_for_scripts(
+        &mut self,
+        published: Vec<(Option<NodeId>, Published)>,
+        admission: &mut Admission,
+    ) {
+        for (origin, published) in published {
+            let publication = self.redis.publication(published, origin.is_some());
+            match origin {
+                Some(peer) => self.redis.published.push(Outbound::Through(peer, publication)),
+                None => drop(self.publish_to_all(publication, admission)),
+            }
+        }
+    }
+
+    /// As [`Handlers::announce`].
+    pub(crate) fn publish_to_all(
+        &mut self,
+        mut publication: Publication,
+        admission: &mut Admission,
+    ) -> Result<usize, Failure> {
+        // This node's later messages must not get ahead of a relayed one.
+        self.redis.pubsub.sequencer.note_answered(publication.after);
+        publication.is_relayed = false;
+        let Publication { after, channel, message, .. } = publication.clone();
         let receivers = self.redis.pubsub.receivers(&channel);
         let count = receivers.len();
         self.requests.work += self.redis.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
-        let post = Post {
-            channel: Rc::clone(&channel),
-            message: Rc::clone(&message),
-            receivers: Some(receivers),
-        };
+        let post = Post { channel, message, receivers: Some(receivers) };
         if count > 0 {
             admission.may_keep(post.bytes())?;
             if !self.redis.pubsub.has_room(post.bytes()) {
@@ -93,20 +142,28 @@ impl Handlers {
                 let (code, message) = (FailureCode::Overloaded, message.to_string());
                 return Err(Failure { code, message, leader: None });
             }
-            self.redis.pubsub.push(post);
+            self.redis.pubsub.push_after(after, post);
         }
-        self.redis.published.push(PeerMessage::Published { channel, message });
+        self.redis.published.push(Outbound::ToAll(publication));
         Ok(count)
     }
 
-    /// A client of another member has published this.
-    pub fn hear_published(&mut self, channel: Name, message: Rc<[u8]>, admission: &Admission) {
+    /// Another member has sent this. If there is no room for it, it is lost.
+    pub(crate) fn receive_publication(
+        &mut self,
+        publication: Publication,
+        admission: &mut Admission,
+    ) {
+        if publication.is_relayed {
+            return drop(self.publish_to_all(publication, admission));
+        }
         if self.redis.pubsub.clients() == 0 {
             return;
         }
+        let Publication { after, channel, message, .. } = publication;
         let post = Post { channel, message, receivers: None };
         match self.redis.pubsub.has_room(post.bytes()) && !admission.is_memory_refused() {
-            true => self.redis.pubsub.push(post),
+            true => self.redis.pubsub.push_after(after, post),
             false => self.redis.pubsub.drop_one(),
         }
     }
@@ -118,7 +175,8 @@ impl Handlers {
     }
 
     /// Once a turn: messages reach their subscribers, as far as a turn goes.
-    pub fn deliver_published(&mut self, net: &mut Net) {
+    pub fn deliver_published(&mut self, applied: Index, net: &mut Net, now: Instant) {
+        self.redis.pubsub.release(applied, now);
         let mut delivered = 0;
         let delivered_max = DELIVERED_PER_TURN + self.redis.pubsub.take_prepaid_bytes();
         while delivered < delivered_max

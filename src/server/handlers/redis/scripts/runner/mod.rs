@@ -41,6 +41,9 @@ const SCRIPT_RUNS_MAX: u32 = 16;
 /// The runner's tickets are above those of clients.
 const FIRST_TICKET: Ticket = 1 << 63;
 
+/// What scripts have published, each message with the member that has forwarded its script.
+type Messages = Vec<(Option<NodeId>, Published)>;
+
 /// What scripts use of the rest of the server.
 pub struct RunnerContext<'a> {
     pub node: &'a mut Node,
@@ -163,7 +166,7 @@ impl ScriptRunner {
     }
 
     /// Once per turn, before the flush. Returns the messages of scripts that have ended.
-    pub fn run(&mut self, context: &mut RunnerContext<'_>) -> Vec<Published> {
+    pub fn run(&mut self, context: &mut RunnerContext<'_>) -> Messages {
         let (began, mut published) = (Instant::now(), Vec::new());
         let new = |request| Job {
             request,
@@ -261,7 +264,7 @@ impl ScriptRunner {
         term: Term,
         until: Instant,
         context: &mut RunnerContext<'_>,
-        published: &mut Vec<Published>,
+        published: &mut Messages,
     ) {
         self.forget_applied(context.node);
         let oldest = self.in_flight.first_key_value().map_or(Ticket::MAX, |(ticket, _)| *ticket);
@@ -281,12 +284,7 @@ impl ScriptRunner {
         }
     }
 
-    fn run_at_leader(
-        &mut self,
-        job: Job,
-        term: Term,
-        context: &mut RunnerContext<'_>,
-    ) -> Vec<Published> {
+    fn run_at_leader(&mut self, job: Job, term: Term, context: &mut RunnerContext<'_>) -> Messages {
         let bytes = job.request.call.clone();
         let Some((mut job, call, mut attempt)) = self.begin(job, &bytes, context) else {
             return Vec::new();
@@ -369,7 +367,7 @@ impl ScriptRunner {
     }
 
     /// The node has answered a request of the runner. Returns the messages of a script that has ended.
-    pub fn answer(&mut self, ticket: Ticket, answer: Answer, node: &mut Node) -> Vec<Published> {
+    pub fn answer(&mut self, ticket: Ticket, answer: Answer, node: &mut Node) -> Messages {
         self.forget_applied(node);
         let Some(InFlight { job, end, form, awaits, .. }) = self.land(ticket) else {
             self.caught_up(ticket, answer, node);
@@ -467,9 +465,10 @@ fn must_see_applied_log(attempt: &Attempt, needs_entry: bool) -> bool {
 }
 
 /// Answers a script that has taken effect. Returns its messages.
-fn finish(node: &mut Node, job: Job, end: ScriptEnd) -> Vec<Published> {
+fn finish(node: &mut Node, job: Job, end: ScriptEnd) -> Messages {
+    let origin = job.request.peer();
     node.answer_script(job.request, written(node, to_outcome(end.reply, &end.denials)));
-    end.published
+    end.published.into_iter().map(|message| (origin, message)).collect()
 }
 
 fn refuse(node: &mut Node, job: Job, why: &str) {

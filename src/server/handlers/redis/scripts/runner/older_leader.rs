@@ -6,10 +6,11 @@
 //! has changed one of them, the script runs again in the next round. Of the scripts with a key in
 //! common, only the oldest takes part in a round, so they take turns.
 
-use super::{Awaited, InFlight, Job, ReplyForm, RunnerContext, ScriptRunner, attempt_id, finish};
+use super::{
+    Awaited, InFlight, Job, Messages, ReplyForm, RunnerContext, ScriptRunner, attempt_id, finish,
+};
 use crate::kv::{Answer, Key, ReadOp, Request};
 use crate::node::{Node, Routing, Ticket};
-use crate::protocol::redis::Published;
 use crate::raft::Index;
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -43,7 +44,7 @@ impl ScriptRunner {
         &mut self,
         until: Instant,
         context: &mut RunnerContext<'_>,
-        published: &mut Vec<Published>,
+        published: &mut Messages,
     ) {
         if !self.has_work_under_older_leader(context.node) {
             return;
@@ -74,7 +75,7 @@ impl ScriptRunner {
         job: Job,
         written: &mut BTreeSet<Key>,
         context: &mut RunnerContext<'_>,
-    ) -> Vec<Published> {
+    ) -> Messages {
         let bytes = job.request.call.clone();
         let Some((mut job, call, attempt)) = self.begin(job, &bytes, context) else {
             return Vec::new();

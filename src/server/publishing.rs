@@ -1,0 +1,39 @@
+//! Takes published messages from the handlers to the other members, and the other way.
+
+use super::Server;
+use super::handlers::redis::Outbound;
+use crate::protocol::binary::publication::Publication;
+use crate::raft::NodeId;
+use crate::wal::Disk;
+use std::time::Instant;
+
+impl<D: Disk> Server<D> {
+    /// Call this before requests and answers go to other members. A message must be ahead of the answer
+    /// to the script that has published it, and of the later writes of its client.
+    #[inline]
+    pub(super) fn send_published(&mut self, now: Instant) {
+        while self.handlers.redis.has_published() {
+            self.replica.inputs().spread_commit();
+            for outbound in self.handlers.redis.take_published() {
+                match outbound {
+                    Outbound::ToAll(publication) => {
+                        self.peers.publish(&mut self.net, &publication, now);
+                    }
+                    Outbound::Through(peer, publication) => {
+                        if !self.peers.relay(&mut self.net, peer, &publication, now) {
+                            // Its script has taken effect, so without room the message is lost.
+                            let _ = self.handlers.publish_to_all(publication, &mut self.admission);
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    pub(super) fn receive_publication(&mut self, from: NodeId, publication: Publication) {
+        if self.peers.is_member(from) {
+            self.replica.inputs().spread_commit();
+            self.handlers.receive_publication(publication, &mut self.admission);
+        }
+    }
+}
