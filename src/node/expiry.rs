@@ -53,16 +53,12 @@ impl DueKeys {
             UsedKey::Named(name) if self.names.len() < NAMED_REMOVALS_MAX => {
                 self.names.insert(name.into());
             }
-            UsedKey::Named(_) | UsedKey::Any => self.needs_sweep = true,
+            UsedKey::Named(_) | UsedKey::Values(..) | UsedKey::Any => self.needs_sweep = true,
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        !self.has_names() && !self.needs_sweep
-    }
-
-    pub fn has_names(&self) -> bool {
-        !self.names.is_empty()
+        self.names.is_empty() && !self.needs_sweep
     }
 
     /// A short read that meets the same keys. Once it is answered, they are gone if the leader's clock

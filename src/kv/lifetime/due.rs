@@ -48,6 +48,8 @@ impl<'a> RemoveDue<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum UsedKey<'a> {
     Named(&'a [u8]),
+    /// The request reads the values of the strings from the first key on, and before the second.
+    Values(&'a [u8], Option<&'a [u8]>),
     /// The request searches, so it may meet any key.
     Any,
 }
@@ -74,7 +76,11 @@ impl Request {
 }
 
 fn used_by(touch: Touch<'_>) -> UsedKey<'_> {
-    if touch.range_end.is_empty() { UsedKey::Named(touch.key) } else { UsedKey::Any }
+    match touch.range_end {
+        [] => UsedKey::Named(touch.key),
+        [0] => UsedKey::Values(touch.key, None),
+        end => UsedKey::Values(touch.key, Some(end)),
+    }
 }
 
 impl ReadOp {
@@ -84,6 +90,9 @@ impl ReadOp {
                 keys.iter().for_each(|key| visit(UsedKey::Named(key)));
             }
             ReadOp::Expiry(key) | ReadOp::Stat(key) => visit(UsedKey::Named(key)),
+            ReadOp::Range(range) if range.with_values => {
+                visit(UsedKey::Values(&range.start, range.end.as_deref()));
+            }
             ReadOp::Range(_) | ReadOp::RandomKey => visit(UsedKey::Any),
             ReadOp::Etcd(range) => touched_by_range(range).map(used_by).into_iter().for_each(visit),
             ReadOp::Redis(read) => {

@@ -2,7 +2,11 @@
 
 use super::{Data, EventClass, Held, Key, Store, Stored};
 use crate::kv::collections::Type;
+use crate::kv::redis::Db;
 use crate::kv::{EXPIRED_PER_ENTRY_MAX, EntryMoment};
+
+/// The most due keys or fields that one read looks at, to find out whether its answer depends on them.
+const EXAMINED_ITEMS_MAX: usize = 10_000;
 
 impl Held {
     /// Whether the key or one of its fields is due.
@@ -32,10 +36,34 @@ impl Store {
     pub(crate) fn is_due(&self, key: &[u8], now_ms: u64) -> bool {
         let has_any = |store: &&Store| store.next_own_expiry().is_some_and(|at| at <= now_ms);
         let mut databases = self.databases().map(|(_, store)| store).filter(has_any);
-        databases.any(|store| match store.item(key) {
+        databases.any(|store| store.is_due_here(key, now_ms))
+    }
+
+    /// Whether this database has such a key, and it or one of its fields is due.
+    pub(crate) fn is_due_here(&self, key: &[u8], now_ms: u64) -> bool {
+        match self.item(key) {
             Some(item) => item.stay.is_over(now_ms),
-            None => store.collection(key).is_some_and(|slot| slot.is_due(now_ms)),
-        })
+            None => self.collection(key).is_some_and(|slot| slot.is_due(now_ms)),
+        }
+    }
+
+    /// Whether a string of this database from `start` on, and before `end`, may be due.
+    pub(crate) fn may_have_due_in(&self, start: &[u8], end: Option<&[u8]>, now_ms: u64) -> bool {
+        let due = self.contents.expiring_keys().take_while(|(at, _)| *at <= now_ms);
+        let is_inside = |key: &[u8]| start <= key && end.is_none_or(|end| key < end);
+        due.enumerate().any(|(count, (_, key))| count >= EXAMINED_ITEMS_MAX || is_inside(key))
+    }
+
+    /// A scratch whose database `db` has these keys as they will be once nothing is due. `None`: that
+    /// takes too long to find out.
+    pub(crate) fn without_due(&self, db: Db, keys: &[Key], now_ms: u64) -> Option<Store> {
+        let mut scratch = Store::scratch();
+        let Some(source) = self.database(db) else { return Some(scratch) };
+        scratch.has_level_8 = self.has_level_8;
+        keys.iter().for_each(|key| scratch.database_mut(db).adopt_held(key, source.held(key)));
+        let at = EntryMoment { index: 1, now_ms };
+        let (_, has_more) = scratch.remove_due(None, EXAMINED_ITEMS_MAX as u32, at);
+        (!has_more).then_some(scratch)
     }
 
     /// How many keys and fields of all databases are due. It stops counting at `count_max`.
@@ -105,7 +133,7 @@ impl Store {
     /// The key of this database to remove from next. Strings come before collections.
     fn next_due(&self, name: Option<&[u8]>, now_ms: u64) -> Option<Key> {
         if let Some(name) = name {
-            return self.held(name).is_due(now_ms).then(|| name.into());
+            return self.is_due_here(name, now_ms).then(|| name.into());
         }
         let of_strings = self.contents.expiring_keys().next().filter(|(at, _)| *at <= now_ms);
         let of_collections = || self.collections.first_due().filter(|(at, _)| *at <= now_ms);

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 /// The work ([`crate::kv::Needs`]) that a command does at once: enough for about a hundred elements.
 const FIRST_WORK: u64 = 32 * 1024;
 /// The work of all longer commands per turn, and of one before the next one goes on.
-const COMMAND_WORK_PER_TURN: u64 = 2_000_000;
+pub(super) const COMMAND_WORK_PER_TURN: u64 = 2_000_000;
 const SLICE_WORK: u64 = 250_000;
 /// How many commands write long replies at the same time. That bounds their memory.
 const INTERLEAVED_COMMANDS: usize = 4;
@@ -60,23 +60,7 @@ impl Node {
         }
     }
 
-    /// Executes a command on this node's present state, which may be out of date. `None`: it needs more
-    /// than one turn, or this node cannot read now.
-    pub(crate) fn read_command_locally(&mut self, command: (Db, Invocation<'_>)) -> Option<Answer> {
-        if !self.has_state() || self.machine.is_applying() {
-            return None;
-        }
-        let moment = (self.now_ms(), self.next_id());
-        let keyspace = &mut ReadOnly(Some(self.machine.store()));
-        let mut run = Run::new((command.0, &command.1), moment, keyspace, Bounds::MAX);
-        let reply = run.resume(keyspace, COMMAND_WORK_PER_TURN);
-        self.reads.add_search_steps(run.work());
-        reply
-            .inspect(|_| self.count_lookups(&run))
-            .map(|reply| self.replied(reply, self.machine.applied()))
-    }
-
-    fn count_lookups(&self, run: &Run) {
+    pub(super) fn count_lookups(&self, run: &Run) {
         let (hits, misses) = self.reads.lookups.get();
         self.reads.lookups.set((hits + run.lookups.0, misses + run.lookups.1));
     }
@@ -86,7 +70,7 @@ impl Node {
         self.reads.lookups.take()
     }
 
-    fn replied(&self, reply: Vec<u8>, index: Index) -> Answer {
+    pub(super) fn replied(&self, reply: Vec<u8>, index: Index) -> Answer {
         Answer::Found { found: Found::reply(reply), index, leader: number(self.raft.id()) }
     }
 

@@ -5,6 +5,7 @@ mod commands;
 pub(in crate::node) mod forwards;
 pub(in crate::node) mod held;
 mod in_order;
+mod local_reads;
 pub(in crate::node) mod long_outcomes;
 mod lowering;
 pub(in crate::node) mod order;

@@ -5,7 +5,6 @@ use super::*;
 use crate::kv::RANGE_WORK_MAX;
 use crate::kv::etcd::Reply;
 use crate::kv::{AwaitedReply, EtcdError, LeaseId};
-use crate::node::DueKeys;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Steps that searches through keys may take per turn. Once they are used up, further searches wait for
@@ -291,13 +290,6 @@ impl Node {
             Wanted::Request(request) => return self.reads.add_search(id, origin, request),
         };
         self.answer(origin, answer);
-    }
-
-    /// The due keys that the leader has to remove before this node may answer a read from its own
-    /// state. Without a leader, a search goes ahead, so that the keys can still be listed.
-    pub(crate) fn due_keys_of_local_read(&self, request: &Request) -> Option<DueKeys> {
-        let has_leader = self.present_leader().is_some();
-        self.due_keys_of(request).filter(|due| has_leader || due.has_names())
     }
 
     /// Reads this node's present state. It may be out of date.

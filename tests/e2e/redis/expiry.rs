@@ -1,7 +1,7 @@
 //! A command that is sent after the expiry time of a key or a field does not meet it, in any protocol.
 
 use crate::support::processes::http::etcd_call;
-use crate::support::processes::{Cluster, STEADY};
+use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
 use crate::support::resp::Resp;
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -80,5 +80,29 @@ fn no_command_meets_a_key_or_a_field_after_its_time_at_the_leader_or_at_a_follow
         expire(&mut client, STRING);
         let answer = etcd_call(&cluster, node, "kv/put", r#"{"key":"aw==","prev_kv":true}"#);
         assert!(answer.contains("header") && !answer.contains("prev_kv"), "{answer}");
+    }
+}
+
+#[test]
+fn without_a_leader_only_the_reads_that_depend_on_something_due_fail() {
+    let mut cluster = Cluster::start(3, &QUICK);
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    let at = unix_ms() + 3000;
+    client.expect(&[("SET k stays", "+OK"), ("HSET h f 1 g 2", ":2"), ("HSET other h 3", ":1")]);
+    client.expect(&[(&format!("HPEXPIREAT h {at} FIELDS 1 f"), "[:1]")]);
+    client.expect(&[(&format!("SET z old PXAT {at}"), "+OK"), ("SELECT 1", "+OK")]);
+    client.expect(&[(&format!("SET k old PXAT {at}"), "+OK"), ("SELECT 0", "+OK")]);
+    cluster.await_same_applied();
+    cluster.kill(1);
+    cluster.kill(2);
+    await_condition("the time has come, and the majority is missed", || {
+        Resp::connect(&cluster, 0).ask("GET k").starts_with("-CLUSTERDOWN") && unix_ms() > at
+    });
+    client.expect(&[("READONLY", "+OK"), ("GET k", "stays"), ("HGET h g", "2")]);
+    client.expect(&[("HGET other h", "3"), ("RANGE a l", "[k stays]")]);
+    let failing = ["GET z", "HGET h f", "HLEN h", "HGETALL h", "RANGE a zz"];
+    for (command, reply) in failing.iter().zip(client.pipeline(&failing)) {
+        assert!(reply.starts_with("-CLUSTERDOWN"), "{command}: {reply}");
     }
 }

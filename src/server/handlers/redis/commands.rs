@@ -437,7 +437,7 @@ fn read_locally(context: &mut Context<'_>, request: &Request) -> Option<Answer> 
     if let Request::Read(op) = request
         && let Some(command) = op.command()
     {
-        return context.node.read_command_locally(command);
+        return context.node.read_command_locally(request, command);
     }
     let is_possible = !request.is_write() && !context.node.machine().is_applying();
     is_possible.then(|| context.node.read_locally(request))
