@@ -4,9 +4,11 @@
     RUSTC_BOOTSTRAP=1 cargo rustdoc --lib -- -Z unstable-options --output-format json --document-hidden-items
     tools/public_paths.py target/doc/raftkv.json >tests/repo/public_paths/COMMIT.rs
 
-The program imports each item and variant, and names each field and method. Rust cannot name the members of
-what has type parameters without inferring those, so these are left out. The types in the signatures of
-`raftkv::client` are frozen, so the program matches them exhaustively.
+The program imports each item, names each method, and matches each struct and enum exhaustively, in hidden modules
+too. So it stops compiling when a struct that can be written as a literal gains a field, or an enum gains a variant
+or a field. cargo-semver-checks cannot do this job, because it ignores everything below `#[doc(hidden)]`.
+
+Rust cannot name a method that depends on type parameters without inferring those, so such methods are left out.
 """
 
 import json
@@ -34,19 +36,20 @@ def kind_of(item: Item) -> tuple[str, Any]:
     return next(iter(inner.items()))
 
 
-def has_type_parameters(item: Item) -> bool:
+def type_parameters(item: Item) -> list[Item]:
     parameters = kind_of(item)[1].get("generics", {"params": []})["params"]
-    return any("lifetime" not in parameter["kind"] for parameter in parameters)
+    return [parameter for parameter in parameters if "lifetime" not in parameter["kind"]]
 
 
-def referenced(value: object) -> Iterator[int]:
-    if isinstance(value, dict):
-        if "resolved_path" in value:
-            yield value["resolved_path"]["id"]
-        value = list(value.values())
-    if isinstance(value, list):
-        for part in value:
-            yield from referenced(part)
+def is_open(item: Item) -> bool:
+    """Whether a program must allow for more fields or variants than it sees."""
+    kind, inner = kind_of(item)
+    if "non_exhaustive" in item["attrs"]:
+        return True
+    if kind == "enum" or not isinstance(inner["kind"], dict):
+        return False
+    fields = next(iter(inner["kind"].values()))
+    return bool(fields["has_stripped_fields"]) if isinstance(fields, dict) else None in fields
 
 
 class Crate:
@@ -81,45 +84,34 @@ class Crate:
         blocks = (self.index[key]["inner"]["impl"] for key in kind_of(item)[1].get("impls", []))
         return [self.index[key] for block in blocks if block["trait"] is None for key in block["items"]]
 
-    def frozen(self) -> set[int]:
-        """The types that a program meets in `raftkv::client`, and the types of their fields."""
-        waiting = [item for path, item in self.paths.items() if path.startswith("raftkv::client::")]
-        waiting += [method for item in waiting for method in self.methods(item)]
-        found: set[int] = set()
-        while waiting:
-            item = waiting.pop()
-            if item["id"] not in found:
-                found.add(item["id"])
-                waiting += self.parts(item)
-                waiting += [self.index[key] for key in referenced(item["inner"]) if key in self.index]
-        return found
+    def pattern(self, path: str, item: Item) -> str:
+        fields = [f"{part['name']}: _" for part in self.parts(item)] + ([".."] if is_open(item) else [])
+        return f"{path} {{ {', '.join(fields)} }}"
 
-    def pattern(self, path: str, item: Item, is_frozen: bool) -> str:
-        shape = kind_of(item)[1]["kind"]
-        fields = next(iter(shape.values())) if isinstance(shape, dict) else []
-        is_open = fields["has_stripped_fields"] if isinstance(fields, dict) else None in fields
-        rest = [] if is_frozen and not is_open else [".."]
-        return f"{path} {{ {', '.join([f'''{part['name']}: _''' for part in self.parts(item)] + rest)} }}"
-
-    def statement(self, path: str, item: Item, is_frozen: bool) -> str:
+    def statement(self, path: str, item: Item) -> str:
         kind = kind_of(item)[0]
-        if kind not in ("struct", "enum") or has_type_parameters(item):
+        if kind not in ("struct", "enum"):
+            return f"use {path} as _;"
+        parameters = type_parameters(item)
+        if parameters and is_open(item) and not self.parts(item):
             return f"use {path} as _;"
         if kind == "struct":
-            patterns = [self.pattern("T", item, is_frozen)]
+            patterns = [self.pattern("T", item)]
         else:
-            patterns = [self.pattern(f"T::{part['name']}", part, is_frozen) for part in self.parts(item)]
-            patterns += [] if is_frozen else ["_"]
-        names = "".join(f"T::{method['name']}, " for method in self.methods(item) if not has_type_parameters(method))
-        return f"{{ use {path} as T; match any::<T>() {{ {' | '.join(patterns)} => {{}} }} let _ = ({names}); }}"
+            patterns = [self.pattern(f"T::{part['name']}", part) for part in self.parts(item)]
+            patterns += ["_"] if is_open(item) else []
+        arguments = f"<{', '.join('()' for _ in parameters)}>" if parameters else ""
+        methods = [] if parameters else self.methods(item)
+        names = "".join(f"T::{method['name']}, " for method in methods if not type_parameters(method))
+        match = f"match any::<T{arguments}>() {{ {' | '.join(patterns)} => {{}} }}"
+        return f"{{ use {path} as T; {match} let _ = ({names}); }}"
 
 
 def main() -> None:
     crate = Crate(json.loads(Path(sys.argv[1]).read_text()))
-    frozen = crate.frozen()
     print(f"{HEAD}\n#[rustfmt::skip]\nfn all() {{")
     for path, item in sorted(crate.paths.items()):
-        statement = crate.statement(path, item, item["id"] in frozen and "non_exhaustive" not in item["attrs"])
+        statement = crate.statement(path, item)
         print(textwrap.fill(statement, 140, initial_indent=" " * 4, subsequent_indent=" " * 8, break_long_words=False))
     print("}")
 
