@@ -181,7 +181,7 @@ impl Connection {
 
     /// How long it may take for its first message, and how long it may take at its end to accept the
     /// last answers.
-    pub(super) fn patience(&self, silent_timeout: Duration) -> Duration {
+    pub(super) fn silent_timeout(&self, silent_timeout: Duration) -> Duration {
         if self.is_http_only { silent_timeout.min(HTTP_SILENT_TIMEOUT) } else { silent_timeout }
     }
 

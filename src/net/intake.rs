@@ -186,8 +186,8 @@ impl Net {
 
     /// Gives grants to waiting clients, as far as there is room.
     pub(super) fn admit(&mut self) {
-        let patience = self.config.silent_timeout;
-        self.end_turns(patience);
+        let timeout = self.config.silent_timeout;
+        self.end_turns(timeout);
         let is_scarce = self.intake.is_scarce();
         self.intake.told &= is_scarce;
         while !is_scarce || self.intake.turns.len() < self.intake.turns_max {
@@ -200,13 +200,13 @@ impl Net {
             if is_scarce && connection.wants_reading() {
                 connection.has_turn = true;
                 self.intake.turns.push((conn, now));
-                self.sweep_no_later_than(now + patience);
+                self.sweep_no_later_than(now + timeout);
             }
             self.list_readable(conn);
         }
     }
 
-    fn end_turns(&mut self, patience: Duration) {
+    fn end_turns(&mut self, timeout: Duration) {
         let mut turns = std::mem::take(&mut self.intake.turns);
         let others_wait = !self.intake.waiting.is_empty();
         let is_scarce = self.intake.is_scarce();
@@ -215,7 +215,7 @@ impl Net {
             let Some(connection) = self.get(*conn) else { return false };
             connection.has_turn &= is_scarce;
             let is_over = !connection.has_turn;
-            let is_stalled = others_wait && now >= *since + patience;
+            let is_stalled = others_wait && now >= *since + timeout;
             if !is_over && is_stalled {
                 self.close_stalled(*conn);
             }

@@ -420,15 +420,11 @@ impl Net {
     /// Closes the connection as soon as everything in its outbox is sent, at the latest after the silent
     /// timeout. Takes effect with the next [`Net::push`].
     pub fn close_after_flush(&mut self, conn: ConnId) {
-        let now = self.now;
-        let silent_timeout = self.config.silent_timeout;
+        self.start_silent_timeout(conn);
         let Some(connection) = self.open(conn) else { return };
-        let deadline = now + connection.patience(silent_timeout);
         connection.phase = Phase::Flushing;
-        connection.deadline = Some(deadline);
         connection.inbox.consume(connection.inbox.bytes().len());
         self.count_buffers(conn);
-        self.sweep_no_later_than(deadline);
         self.mark_dirty(conn);
         self.list_readable(conn);
     }

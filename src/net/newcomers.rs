@@ -22,10 +22,14 @@ impl Net {
 
     /// The connection must send a valid message within the silent timeout.
     pub fn await_words(&mut self, conn: ConnId) {
-        let now = self.now;
-        let silent_timeout = self.config.silent_timeout;
+        self.start_silent_timeout(conn);
+    }
+
+    /// The connection is closed after the silent timeout, unless its deadline is cleared before.
+    pub(super) fn start_silent_timeout(&mut self, conn: ConnId) {
+        let (now, configured) = (self.now, self.config.silent_timeout);
         let Some(connection) = self.open(conn) else { return };
-        let deadline = now + connection.patience(silent_timeout);
+        let deadline = now + connection.silent_timeout(configured);
         connection.deadline = Some(deadline);
         self.sweep_no_later_than(deadline);
     }
@@ -52,7 +56,7 @@ impl Net {
         }
         let has_begun = connection.is_handshaking() || !connection.inbox.bytes().is_empty();
         if has_begun && connection.deadline.is_none() {
-            self.await_words(conn);
+            self.start_silent_timeout(conn);
         }
     }
 

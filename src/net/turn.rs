@@ -493,8 +493,8 @@ impl Net {
         self.sweep_at = next.map(|next| next.max(soonest));
         for conn in overdue {
             let Some(connection) = self.get(conn) else { continue };
-            let patience = connection.patience(silent_timeout);
-            self.lose(conn, false, &format!("said nothing for {}", seconds(patience)));
+            let timeout = connection.silent_timeout(silent_timeout);
+            self.lose(conn, false, &format!("said nothing for {}", seconds(timeout)));
         }
     }
 }

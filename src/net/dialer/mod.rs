@@ -113,7 +113,7 @@ enum DialState {
         query: Box<Query>,
         until: Instant,
         /// When the look-up is interrupted to try the last address.
-        patience: Instant,
+        fallback_at: Instant,
     },
     /// Addresses to try, in order.
     Trying {

@@ -76,16 +76,16 @@ impl DialedPeer {
             DialState::Pausing { .. } if self.attached.is_some() => false,
             DialState::Pausing { until } if *until <= turn.now => self.begin_attempt(turn),
             DialState::Pausing { .. } => false,
-            DialState::Resolving { query, until, patience } => {
+            DialState::Resolving { query, until, fallback_at } => {
                 match query.drive(turn.registry, turn.now) {
                     ResolveState::Pending(_)
-                        if *patience <= turn.now && self.last_address.is_some() =>
+                        if *fallback_at <= turn.now && self.last_address.is_some() =>
                     {
                         self.interrupt_look_up()
                     }
                     ResolveState::Pending(next) => {
-                        let patience = self.last_address.map_or(next, |_| *patience);
-                        *until = next.min(patience);
+                        let fallback_at = self.last_address.map_or(next, |_| *fallback_at);
+                        *until = next.min(fallback_at);
                         false
                     }
                     ResolveState::Done(found) => self.try_addresses(found),
@@ -129,7 +129,8 @@ impl DialedPeer {
     }
 
     fn resolve(&mut self, query: Box<Query>, now: Instant) -> bool {
-        self.state = DialState::Resolving { query, until: now, patience: now + LAST_ADDRESS_AFTER };
+        self.state =
+            DialState::Resolving { query, until: now, fallback_at: now + LAST_ADDRESS_AFTER };
         true
     }
 
