@@ -5,7 +5,6 @@
 //! refuses those of an older version than its own. Thus a change holds for every request that comes
 //! after its answer, at any node.
 
-use super::requests::own_reads::question;
 use super::snapshot::entry_at;
 use super::{Node, Origin};
 use crate::kv::{Command, Request};
@@ -52,6 +51,6 @@ impl Node {
     /// node that is behind may always ask how far it is.
     pub(super) fn is_allowed_still(&self, origin: Origin, request: &Request) -> bool {
         let (Origin::Client { users, .. } | Origin::Peer { users, .. }) = origin;
-        users >= self.machine.users().version() || *request == question()
+        users >= self.machine.users().version() || *request == Request::barrier()
     }
 }

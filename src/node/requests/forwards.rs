@@ -2,7 +2,6 @@
 
 use super::long_outcomes::{LEFT_OUT, LongOutcomes};
 use crate::kv::{Answer, COLLECTIONS_LEVEL, Command, Executed, Failure, FailureCode, Request};
-use crate::node::requests::own_reads::question;
 use crate::node::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
 use crate::node::{HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
 use crate::raft::{Index, NodeId, Term, number};
@@ -114,7 +113,7 @@ impl Node {
         let to = forwarded.to;
         // A client may ask the same question, and its answer needs the same proof (`own_reads.rs`).
         if to.1 != self.raft.term()
-            && forwarded.request == question()
+            && forwarded.request == Request::barrier()
             && matches!(answer, Answer::Found { .. })
         {
             return self.fail_forward(id, "another leader may have been elected");

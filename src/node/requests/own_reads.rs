@@ -3,8 +3,8 @@
 //! The node reads its own state. First it asks the leader which entry it must have applied, for all
 //! reads that wait. Each question costs the leader as much as several reads. So the node asks one at a
 //! time, and under load it waits a moment for the clients that were just answered, unless the caller
-//! lets questions overlap because the leader is far away. The question is a read of no keys, whose
-//! answer names an index. So leaders of all versions understand it.
+//! lets questions overlap because the leader is far away. The question is a read of no keys
+//! (`Request::barrier`), whose answer names an index.
 //!
 //! The answer counts only if this node is still in the term in which it asked. So it has not voted for
 //! another leader meanwhile. If the leader and this node are a majority, that is the whole proof, and
@@ -16,7 +16,7 @@
 //! If a read meets a key that is due by this node's clock, the node asks once more, with a read of that
 //! key. The leader removes the key first if its own clock agrees (`node/expiry.rs`).
 
-use crate::kv::{Answer, Failure, FailureCode, Found, ReadOp, Request};
+use crate::kv::{Answer, Failure, FailureCode, Found, Request};
 use crate::node::requests::{failure, overloaded, users_have_changed};
 use crate::node::{DueKeys, HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
 use crate::raft::{Index, NodeId, READ_ROUNDS_MAX, ReadProgress, Term, number};
@@ -73,11 +73,6 @@ struct IndexQuestion {
 /// Whether a node that does not lead can answer such a request from its own state.
 pub(in crate::node) fn may_be_read_here(request: &Request) -> bool {
     matches!(request, Request::Get { .. } | Request::Read(_) | Request::Digest | Request::Backup(_))
-}
-
-/// What the leader is asked.
-pub(in crate::node) fn question() -> Request {
-    Request::Read(ReadOp::Versions(Vec::new()))
 }
 
 impl OwnReads {
@@ -177,7 +172,8 @@ impl Node {
         self.own_reads.asked_end = end;
         self.tally.forwards += 1;
         let unremoved = self.own_reads.checked().map(|read| &read.request);
-        let request = self.find_due_keys(unremoved).map_or_else(question, DueKeys::into_read);
+        let request =
+            self.find_due_keys(unremoved).map_or_else(Request::barrier, DueKeys::into_read);
         let users = self.machine.users().version();
         self.messages.push((leader, PeerMessage::Forward { id, request, users }));
     }
@@ -189,7 +185,7 @@ impl Node {
         request: &Request,
     ) -> Option<Answer> {
         let Origin::Peer { node, .. } = origin else { return None };
-        if *request != question() {
+        if *request != Request::barrier() {
             return None;
         }
         let index = self.raft.read_index_for(node)?;

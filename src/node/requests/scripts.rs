@@ -7,7 +7,6 @@
 //! A script must see the result of every entry before its own. So while a script waits at the leader,
 //! the leader defers new writes, and the entries that it has proposed get applied.
 
-use super::own_reads::question;
 use crate::kv::collections::Collection;
 use crate::kv::{Answer, COLLECTIONS_LEVEL, FeatureLevel, Request};
 use crate::node::{HeldRequest, Node, Origin, Outgoing, Routing, Ticket};
@@ -101,7 +100,7 @@ impl ScriptRouting {
     /// Whether a read has to wait with the writes. Reads keep their order, except those that see no key.
     #[inline]
     pub fn defers_read(&self, read: &Request, meets_due_key: bool) -> bool {
-        let sees_keys = || !matches!(read, Request::Lease(_)) && *read != question();
+        let sees_keys = || !matches!(read, Request::Lease(_)) && *read != Request::barrier();
         self.defers_writes && (meets_due_key || (self.has_deferred_read && sees_keys()))
     }
 

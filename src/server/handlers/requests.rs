@@ -158,7 +158,7 @@ impl Requests {
         let answer_bytes = node.expected_answer_bytes(&request);
         let users_version = node.machine().users().version();
         self.deferred.insert(ticket, DeferredRequest { request, routing, login, users_version });
-        node.request(ticket, DeferredRequest::barrier(), routing);
+        node.request(ticket, Request::barrier(), routing);
         answer_bytes
     }
 

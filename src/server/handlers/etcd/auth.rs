@@ -4,7 +4,7 @@
 
 use super::maintenance::put_members;
 use super::{CallId, DispatchResult, EtcdClient, responder};
-use crate::kv::{Answer, ReadOp, Request};
+use crate::kv::{Answer, Request};
 use crate::net::ConnId;
 use crate::node::Node;
 use crate::protocol::acl::{self, Credentials};
@@ -35,8 +35,7 @@ impl EtcdClient {
             let known = context.node.machine().users().version();
             call.later = Some((known, message.into()));
         }
-        // A read of no keys. Its answer names the entry that this node needs.
-        self.submit(context, id, 0, Request::Read(ReadOp::Versions(Vec::new())))
+        self.submit(context, id, 0, Request::barrier())
     }
 }
 

@@ -24,7 +24,6 @@ use crate::protocol::etcd::{Code, Method, RpcStatus, put_header, status_of, stat
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
 use crate::server::handlers::context::Context;
-use crate::server::handlers::users::leases::DeferredRequest;
 use crate::server::handlers::{Handler, Handlers};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -292,7 +291,7 @@ impl LongAnswer {
                 if self.after == 0 && turn.node.raft().leader().is_some() =>
             {
                 self.reply = None;
-                Ok(Next::Barrier(DeferredRequest::barrier()))
+                Ok(Next::Barrier(Request::barrier()))
             }
             Err(Halt::Refused(EtcdError::NoVersions)) => {
                 Err(status_of_failure(&versions_not_counted()))
@@ -389,7 +388,7 @@ impl EtcdClient {
         self.may(context, id, &request)?;
         self.expect_long(context, id, Wanted::Read(request));
         if !is_local {
-            return self.submit(context, id, 0, DeferredRequest::barrier());
+            return self.submit(context, id, 0, Request::barrier());
         }
         context.shared.etcd.long_answers.fresh.push_back((context.conn, id));
         Ok(Dispatched::Waits)

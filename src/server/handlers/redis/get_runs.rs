@@ -6,7 +6,7 @@
 
 use super::RedisHandler;
 use super::clients::CommandName;
-use crate::kv::{Answer, Failure, FailureCode, ReadOp, Request};
+use crate::kv::{Answer, Failure, FailureCode, Request};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::{leading_gets, put_bulk, put_null};
 use crate::protocol::redis::{self, Reply, Row};
@@ -112,7 +112,7 @@ impl RedisHandler {
         let (slot, reply) = (self.next_slot(), Reply { version, ..Reply::default() });
         self.hold_bytes(replies.capacity());
         self.collected.reply_with(slot, GetRun { replies, count, index });
-        let proof = Request::Read(ReadOp::Versions(Vec::new()));
+        let proof = Request::barrier();
         self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Read, proof);
         // `SLOWLOG` shows a slow run as its first command.
         self.time_command(context, &GET.call(&[b"GET", first]), slot);

@@ -8,7 +8,7 @@
 
 use super::RedisHandler;
 use super::logged_reads::LOGGED_READS_MAX;
-use crate::kv::{Answer, ReadOp, Request};
+use crate::kv::{Answer, Request};
 use crate::node::RequestKind;
 use crate::protocol::redis::{Action, Call, ClientCommand, Local, Reply, TransactionCommand};
 use crate::server::admission::Pause;
@@ -115,7 +115,7 @@ impl RedisHandler {
         self.written = 0;
         let slot = self.next_slot();
         self.collected.catch_up_in(slot);
-        let read = Request::Read(ReadOp::Versions(Vec::new()));
+        let read = Request::barrier();
         self.submit(context, ReplyTo::Slot(slot, Reply::default()), RequestKind::Alone, read);
     }
 

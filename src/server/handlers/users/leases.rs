@@ -6,7 +6,7 @@
 
 use super::Login;
 use super::denials::Asker;
-use crate::kv::{Answer, Failure, FailureCode, ReadOp, Request, USERS_HAVE_CHANGED};
+use crate::kv::{Answer, Failure, FailureCode, Request, USERS_HAVE_CHANGED};
 use crate::net::Net;
 use crate::node::{Node, Routing, Ticket};
 use crate::protocol::acl::{Denial, LeaseUse};
@@ -24,13 +24,6 @@ pub struct DeferredRequest {
     pub login: Login,
     /// The version of the users that allowed its command and its own keys.
     pub users_version: Index,
-}
-
-impl DeferredRequest {
-    /// What the node is asked first.
-    pub fn barrier() -> Request {
-        Request::Read(ReadOp::Versions(Vec::new()))
-    }
 }
 
 impl Login {

@@ -9,7 +9,7 @@
 use super::{
     Awaited, InFlight, Job, Messages, ReplyForm, RunnerContext, ScriptRunner, attempt_id, finish,
 };
-use crate::kv::{Answer, Key, ReadOp, Request};
+use crate::kv::{Answer, Key, Request};
 use crate::node::{Node, Routing, Ticket};
 use crate::raft::Index;
 use std::collections::BTreeSet;
@@ -50,7 +50,7 @@ impl ScriptRunner {
             return;
         }
         let Some(CatchUp { asked_at, .. }) = self.catch_up.take() else {
-            let (ticket, read) = (self.next_ticket(), Request::Read(ReadOp::Versions(Vec::new())));
+            let (ticket, read) = (self.next_ticket(), Request::barrier());
             self.catch_up = Some(CatchUp { ticket, asked_at: Instant::now(), index: None });
             context.node.request(ticket, read, Routing::Forward { client: RUNNER, after: 0 });
             return;
