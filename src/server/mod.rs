@@ -314,13 +314,13 @@ impl<D: Disk> Server<D> {
         let Some(answer) = self.handlers.resume_deferred(ticket, answer, node, net) else {
             return;
         };
-        let asked = self.handlers.answer(ticket, answer, node, net, admission);
-        let took = now.saturating_duration_since(asked.arrived);
-        self.handlers.time_answer(&asked, took);
+        let recipient = self.handlers.answer(ticket, answer, node, net, admission);
+        let took = now.saturating_duration_since(recipient.arrived);
+        self.handlers.time_answer(&recipient, took);
         self.records.meters.answered(took);
         self.records.samples.requests.observe(took);
-        self.admission.note(asked.conn);
-        self.close_if_done(asked.conn);
+        self.admission.note(recipient.conn);
+        self.close_if_done(recipient.conn);
     }
 
     /// Sends what clients get without asking: changes, messages, news of old keys.

@@ -1,10 +1,9 @@
 //! Requests of clients that the node has not answered yet.
 
-use super::Handlers;
 use super::context::Context;
 use super::etcd::CallId;
-use super::redis::RedisHandler;
 use super::redis::blocking::WaiterId;
+use super::redis::slots::SlotId;
 use super::users::Login;
 use super::users::leases::DeferredRequest;
 use crate::kv::{Command, Request};
@@ -21,18 +20,30 @@ const HEAVY_WORK: u64 = 64 * 1024;
 /// What an answer takes besides a value.
 const ANSWER_BYTES: usize = 64;
 
-/// A request, and who waits for its answer.
+/// Who waits for the answer to a request. A command that takes several requests has the same for each.
 #[derive(Debug, Clone, Copy)]
-pub struct Asked {
+pub struct Recipient {
     pub conn: ConnId,
     pub reply: ReplyTo,
-    pub is_write: bool,
+    /// When the command arrived.
+    pub arrived: Instant,
     /// The client wants no reply.
     pub is_silent: bool,
-    /// When it arrived.
-    pub arrived: Instant,
-    /// The Redis command that it belongs to, unless that is a blocking one.
+    /// The Redis command that the request belongs to, unless that is a blocking one.
     pub(crate) command: Option<&'static redis::Row>,
+}
+
+impl Recipient {
+    pub fn new(conn: ConnId, reply: ReplyTo, arrived: Instant) -> Self {
+        Recipient { conn, reply, arrived, is_silent: false, command: None }
+    }
+}
+
+/// A request that the node has not answered.
+#[derive(Debug, Clone, Copy)]
+pub struct Asked {
+    pub recipient: Recipient,
+    pub is_write: bool,
     answer_bytes: usize,
     request_bytes: usize,
 }
@@ -42,13 +53,13 @@ pub struct Asked {
 pub enum ReplyTo {
     /// The id of a binary request.
     Request(u64),
-    /// The slot of a text command, and the form of its reply.
-    Slot(u64, redis::Reply),
+    /// The slot of a Redis command, which says what becomes of the answer.
+    Slot(SlotId),
     /// The call of a client of etcd, and what its answer is about.
     Call(CallId, u64),
     /// Nobody: the node removes the key of a Lock or Campaign call that has ended.
     Withdrawal(usize),
-    /// A blocking command, which may need further requests.
+    /// A blocking command. Its answer matters to other waiters even if its connection has ended.
     Waiter(WaiterId),
 }
 
@@ -63,29 +74,20 @@ impl Asked {
 pub struct Requests {
     /// By ticket.
     asked: Slab<Asked>,
-    /// The ticket of the last [`Requests::submit`].
-    newest: usize,
     /// The requests among them that the node does not have yet.
     deferred: BTreeMap<Ticket, DeferredRequest>,
     /// Expected bytes of all answers.
     pub awaited_bytes: usize,
-    /// The same with the requests.
-    under_way: Total,
+    /// Bytes of all requests, with their expected answers.
+    in_flight: Total,
     /// Work of all commands that cost more than their bytes. It only grows.
     pub work: u64,
 }
 
 impl Requests {
-    pub fn new(under_way: &Total) -> Self {
+    pub fn new(in_flight: &Total) -> Self {
         let (asked, deferred) = (Slab::new(), BTreeMap::new());
-        Requests {
-            asked,
-            newest: 0,
-            deferred,
-            awaited_bytes: 0,
-            under_way: under_way.clone(),
-            work: 0,
-        }
+        Requests { asked, deferred, awaited_bytes: 0, in_flight: in_flight.clone(), work: 0 }
     }
 
     pub fn len(&self) -> usize {
@@ -102,33 +104,22 @@ impl Requests {
         self.asked.iter().map(|(ticket, asked)| (ticket as Ticket, asked.is_write)).collect()
     }
 
-    /// Passes a request on to the node. Returns the bytes that it has under way. Its command and its
+    /// Passes a request on to the node. Returns the bytes that it has in flight. Its command and its
     /// keys were checked before. The leases that it uses are checked here, for all protocols.
     #[inline]
     pub fn submit(
         &mut self,
         node: &mut Node,
         login: &mut Login,
-        (conn, reply): (ConnId, ReplyTo),
+        recipient: Recipient,
         request: Request,
         routing: Routing,
-        (arrived, is_silent): (Instant, bool),
     ) -> usize {
         let request_bytes = node::request_bytes(&request);
         self.work += heavy_work(&request, node);
         let is_write = request.is_write();
-        let asked = Asked {
-            conn,
-            reply,
-            is_write,
-            is_silent,
-            arrived,
-            command: None,
-            answer_bytes: 0,
-            request_bytes,
-        };
-        let ticket = self.asked.insert(asked);
-        self.newest = ticket;
+        let ticket =
+            self.asked.insert(Asked { recipient, is_write, answer_bytes: 0, request_bytes });
         let answer_bytes = ANSWER_BYTES
             + match login.must_defer(&request, node, &mut self.work) {
                 true => self.defer(node, ticket as Ticket, login.clone(), request, routing),
@@ -136,14 +127,8 @@ impl Requests {
             };
         self.asked[ticket].answer_bytes = answer_bytes;
         self.awaited_bytes += answer_bytes;
-        self.under_way.set(self.under_way.get() + request_bytes + answer_bytes);
+        self.in_flight.set(self.in_flight.get() + request_bytes + answer_bytes);
         request_bytes + answer_bytes
-    }
-
-    /// The request that was just submitted belongs to this command.
-    #[inline]
-    pub(crate) fn name_newest(&mut self, command: Option<&'static redis::Row>) {
-        self.asked[self.newest].command = command;
     }
 
     /// Returns the expected length of the answer, in bytes.
@@ -164,16 +149,16 @@ impl Requests {
 
     /// The request with this ticket, if it was deferred. It stays unanswered.
     #[inline]
-    pub fn take_deferred(&mut self, ticket: Ticket) -> Option<(Asked, DeferredRequest)> {
+    pub fn take_deferred(&mut self, ticket: Ticket) -> Option<(Recipient, DeferredRequest)> {
         let deferred = self.deferred.remove(&ticket)?;
-        Some((self.asked[ticket as usize], deferred))
+        Some((self.asked[ticket as usize].recipient, deferred))
     }
 
     /// The node has answered.
     pub fn take(&mut self, ticket: Ticket) -> Asked {
         let asked = self.asked.remove(usize::try_from(ticket).expect("tickets are slab keys"));
         self.awaited_bytes -= asked.answer_bytes;
-        self.under_way.set(self.under_way.get() - asked.bytes());
+        self.in_flight.set(self.in_flight.get() - asked.bytes());
         asked
     }
 }
@@ -190,66 +175,33 @@ fn heavy_work(request: &Request, node: &Node) -> u64 {
     if work > HEAVY_WORK { work } else { 0 }
 }
 
-impl Handlers {
-    /// Whether the connection, or the call, that sent this request still exists.
-    pub(super) fn is_awaited(&mut self, asked: &Asked) -> bool {
-        match asked.reply {
-            ReplyTo::Call(id, _) => self.has_call(asked.conn, id),
-            _ => self.all.get_mut(&asked.conn).is_some(),
-        }
-    }
-}
-
-impl RedisHandler {
-    /// Passes a request of a text client on to the node, after its earlier ones.
-    pub fn submit(
-        &mut self,
-        context: &mut Context<'_>,
-        reply: ReplyTo,
-        kind: RequestKind,
-        request: Request,
-    ) {
-        let routing = self.sequence.routing(self.info.id);
-        let (login, sequence) = (&mut self.info.login, &mut self.sequence);
-        self.awaited_bytes += context.submit_in(sequence, kind, login, reply, request, routing);
-        context.shared.requests.name_newest(self.command);
-    }
-}
-
 impl Context<'_> {
-    /// As [`Context::submit`], and notes the request in the sequence of its connection.
+    /// The present command of this connection, as the recipient of an answer.
+    #[inline]
+    pub fn recipient(&self, reply: ReplyTo) -> Recipient {
+        Recipient { is_silent: self.is_silent, ..Recipient::new(self.conn, reply, self.now) }
+    }
+
+    /// As [`Requests::submit`], and notes the request in the sequence of its connection.
     #[inline]
     pub fn submit_in(
         &mut self,
         sequence: &mut Sequence,
         kind: RequestKind,
         login: &mut Login,
-        reply: ReplyTo,
+        recipient: Recipient,
         request: Request,
         routing: Routing,
     ) -> usize {
-        let (led_term, deferred) =
-            (self.node.term_in_charge(), self.shared.requests.deferred.len());
-        let bytes = self.submit(login, reply, request, routing);
+        let requests = &mut self.shared.requests;
+        let (led_term, deferred) = (self.node.term_in_charge(), requests.deferred.len());
+        let bytes = requests.submit(self.node, login, recipient, request, routing);
         let last_index = self.node.raft().log().last().index;
-        match self.shared.requests.deferred.len() > deferred {
+        match requests.deferred.len() > deferred {
             // Later requests must not overtake it.
             true => sequence.asked(RequestKind::Alone, None, last_index),
             false => sequence.asked(kind, led_term, last_index),
         }
         bytes
-    }
-
-    /// Passes a request on to the node. Returns the bytes that it has under way.
-    #[inline]
-    pub fn submit(
-        &mut self,
-        login: &mut Login,
-        reply: ReplyTo,
-        request: Request,
-        routing: Routing,
-    ) -> usize {
-        let (place, origin) = ((self.conn, reply), (self.now, self.is_silent));
-        self.shared.requests.submit(self.node, login, place, request, routing, origin)
     }
 }

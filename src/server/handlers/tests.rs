@@ -1,6 +1,8 @@
 //! Handlers without a socket: bytes in, a node of one member, bytes out.
 
 use super::context::{About, Context, Moment, Question};
+use super::redis::pending::AnswerContext;
+use super::requests::ReplyTo;
 use super::users::Login;
 use super::*;
 use crate::config::Invocation;
@@ -79,6 +81,21 @@ impl Scene {
         answers
     }
 
+    /// Brings the node's answers to the Redis client. Returns its replies.
+    fn answer_all(&mut self) -> String {
+        let mut outbox = Vec::new();
+        for (ticket, answer) in self.turn() {
+            let Handlers { requests, redis, access, counts, .. } = &mut self.handlers;
+            let (asked, node, outbox) = (&requests.take(ticket), &mut self.node, &mut outbox);
+            let ReplyTo::Slot(slot) = asked.recipient.reply else { panic!("a Redis command") };
+            let Handler::Text(client) = &mut self.handler else { panic!("a text client") };
+            let mut context =
+                AnswerContext { asked, slot, outbox, node, requests, redis, access, counts };
+            client.answer(&mut context, answer);
+        }
+        String::from_utf8(outbox).expect("text")
+    }
+
     /// Takes in as much as the handler takes. Returns how many bytes that is, and what it says
     /// at once.
     fn hear(&mut self, bytes: &[u8]) -> (usize, String) {
@@ -130,13 +147,17 @@ fn a_reply_waits_for_the_answers_to_earlier_commands() {
     let text = b"SET a 1\r\nPING\r\n";
     assert_eq!(stage.hear(text), (text.len(), String::new()));
     assert_eq!(stage.handler.owed().answers, 2);
-    let [(ticket, answer)] = &stage.turn()[..] else { panic!("one answer") };
-    let asked = stage.handlers.requests.take(*ticket);
-    let requests::ReplyTo::Slot(slot, form) = asked.reply else { panic!("a text command") };
-    let Handler::Text(client) = &mut stage.handler else { panic!("a text client") };
-    let mut out = Vec::new();
-    client.answer(&asked, (slot, form), answer.clone(), &mut out, &mut Default::default());
-    assert_eq!(String::from_utf8(out).unwrap(), "+OK\r\n+PONG\r\n");
+    assert_eq!(stage.answer_all(), "+OK\r\n+PONG\r\n");
+}
+
+#[test]
+fn a_watch_that_is_answered_after_unwatch_watches_nothing() {
+    let mut stage = Scene::new();
+    let text = b"WATCH a b\r\nUNWATCH\r\nWATCH c\r\n";
+    assert_eq!(stage.hear(text), (text.len(), String::new()));
+    assert_eq!(stage.answer_all(), "+OK\r\n".repeat(3));
+    let Handler::Text(client) = &stage.handler else { panic!("a text client") };
+    assert_eq!(client.collected.watches(), 1);
 }
 
 #[test]

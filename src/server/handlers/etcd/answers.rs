@@ -28,7 +28,7 @@ impl Handlers {
         net: &mut Net,
         outbox_max: usize,
     ) {
-        let (conn, told) = (asked.conn, self.etcd.told_revision);
+        let (conn, told) = (asked.recipient.conn, self.etcd.told_revision);
         let Some(client) = self.etcd_client(conn) else { return };
         client.owed.answers -= 1;
         client.owed.bytes -= asked.bytes();
@@ -44,11 +44,12 @@ impl Handlers {
                     self.waiter_answered((conn, id), answer, node, (outbox, is_closed));
                 }
                 (.., Some((known, message))) => {
-                    let (place, request, now) = ((conn, id), (known, &*message), asked.arrived);
+                    let (place, request, now) =
+                        ((conn, id), (known, &*message), asked.recipient.arrived);
                     self.go_on_with(place, request, answer, node, outbox, now);
                 }
                 (method, ..) => {
-                    let (place, now) = ((conn, id), asked.arrived);
+                    let (place, now) = ((conn, id), asked.recipient.arrived);
                     let answer = self.answer_or_read_on((place, about), answer, node, now);
                     let (Some(answer), Some(client)) = (answer, self.etcd_client(conn)) else {
                         return;

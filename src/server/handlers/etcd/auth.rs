@@ -115,7 +115,7 @@ impl Handlers {
             auth::put_users(method, message, users, &mut answer)?;
             return Ok(AuthStep::Answer(answer));
         };
-        self.audit_allowed(asker, || acl::audited_request(&change));
+        self.access.audit_allowed(asker, || acl::audited_request(&change));
         Ok(AuthStep::Ask(change))
     }
 
@@ -136,7 +136,8 @@ impl Handlers {
         let wanted = Credentials::new(Some(user.as_bytes()), password.as_bytes());
         if let Err(error) = Login::of_password(users, &wanted) {
             if error == WRONG_PASSWORD {
-                self.note_wrong_password(conn, Asker { user, client: None, remote, at });
+                let asker = Asker { user, client: None, remote, at };
+                self.access.note_wrong_password(conn, asker, &mut self.counts);
             }
             return Err(RpcStatus::AUTH_FAILED);
         }

@@ -21,7 +21,7 @@ use crate::protocol::etcd::{
 };
 use crate::raft::Index;
 use crate::server::handlers::context::Context;
-use crate::server::handlers::requests::ReplyTo;
+use crate::server::handlers::requests::{Recipient, ReplyTo};
 use crate::server::handlers::{Handler, Handlers};
 use crate::util::protobuf::{put_bytes, put_number};
 use std::time::Instant;
@@ -372,10 +372,9 @@ impl Handlers {
         let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return };
         let Some(call) = client.calls.get_mut(&id) else { return };
         let routing = Routing::Forward { client: client.number, after: 0 };
-        let place = (conn, ReplyTo::Call(id, 0));
+        let recipient = Recipient::new(conn, ReplyTo::Call(id, 0), now);
         let login = call.login.as_mut().unwrap_or(&mut client.login);
-        client.owed.bytes +=
-            self.requests.submit(node, login, place, request, routing, (now, false));
+        client.owed.bytes += self.requests.submit(node, login, recipient, request, routing);
         client.owed.answers += 1;
         call.asked += 1;
     }

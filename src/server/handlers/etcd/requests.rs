@@ -244,7 +244,9 @@ impl EtcdClient {
         request: Request,
     ) -> DispatchResult {
         let routing = Routing::Forward { client: self.number, after: 0 };
-        let bytes = context.submit(self.login_of(id), ReplyTo::Call(id, about), request, routing);
+        let (login, recipient) = (self.login_of(id), context.recipient(ReplyTo::Call(id, about)));
+        let bytes =
+            context.shared.requests.submit(context.node, login, recipient, request, routing);
         self.owed.bytes += bytes;
         self.owed.answers += 1;
         if let Some(call) = self.calls.get_mut(&id) {
@@ -316,7 +318,7 @@ impl Handlers {
         match refused {
             NotAllowed::NotLoggedIn => RpcStatus::NO_USER,
             NotAllowed::Denied(denial) => {
-                self.note_denial(asker, &denial, "toplevel");
+                self.access.note_denial(asker, &denial, "toplevel", &mut self.counts);
                 RpcStatus::PERMISSION_DENIED
             }
         }

@@ -18,7 +18,7 @@ use crate::protocol::etcd::{number_in, txn_of_delete, txn_of_put};
 use crate::raft::{Index, Payload};
 use crate::server::admission::memory::{Charge, Total};
 use crate::server::handlers::Handlers;
-use crate::server::handlers::requests::ReplyTo;
+use crate::server::handlers::requests::{Recipient, ReplyTo};
 use crate::server::handlers::users::Login;
 use crate::util::protobuf::{put_bytes, put_message, put_number};
 use slab::Slab;
@@ -255,8 +255,8 @@ impl Handlers {
         let request = removal.as_deref().map_or_else(|| write(&queued.reads()), write);
         let (conn, client) = queued.origin;
         let routing = Routing::Forward { client, after: 0 };
-        let (login, place) = (&mut Login::of_operator(), (conn, ReplyTo::Withdrawal(id)));
-        self.requests.submit(node, login, place, request, routing, (now, false));
+        let recipient = Recipient::new(conn, ReplyTo::Withdrawal(id), now);
+        self.requests.submit(node, &mut Login::of_operator(), recipient, request, routing);
     }
 
     pub(in crate::server::handlers) fn withdrawal_answered(

@@ -5,6 +5,7 @@
 
 use super::RedisHandler;
 use super::clients::CommandName;
+use super::pending::Pending;
 use crate::kv::{Answer, Request};
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{self, TextLimits, TextStep, Version};
@@ -14,7 +15,6 @@ use crate::protocol::redis::{
 };
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::{Context, Question};
-use crate::server::handlers::requests::ReplyTo;
 use crate::util::stamp::unix_time;
 
 /// A command before it is parsed.
@@ -38,7 +38,7 @@ impl RedisHandler {
         }
         self.skip_rest(context)?;
         // Not even the ACL rules are checked yet, because the request in flight may change them.
-        if self.running.as_ref().map_or(self.sequence.is_closed(), |it| !it.takes_more()) {
+        if self.sequence.is_closed() && !self.scripts.takes_more() {
             return Err(self.stall());
         }
         if context.is_full(self.owed()) {
@@ -122,7 +122,7 @@ impl RedisHandler {
         context.shared.counts.commands.of(call.row).calls += 1;
         self.command = Some(call.row);
         let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
-        let slot = self.coming_slot();
+        let slot = self.slots.next_id();
         let step = match (blocking, logged) {
             (Some(command), _) => self.begin_blocking(context, command),
             (None, Some(read)) => self.submit_logged_read(context, action, read),
@@ -195,7 +195,7 @@ impl RedisHandler {
                 if self.info.is_tracked() && !request.is_write() {
                     context.shared.redis.tracking.track_read(context.conn, call.keys());
                 }
-                // `ask_store` counts what it keeps, so the most common path skips the recount.
+                // The slots count what they keep, so the most common path skips the recount.
                 return self.ask_store(context, request, format);
             }
             Action::Scan { cursor, range, only } => {
@@ -260,16 +260,11 @@ impl RedisHandler {
         {
             return self.answer_now(context, &answer, &format);
         }
-        let (slot, kind) = (self.next_slot(), RequestKind::of(&request));
-        let shape = match format {
-            Format::Shape(shape) => shape,
-            Format::Custom(formatter) => {
-                self.collected.format_with(slot, formatter);
-                self.recount();
-                Shape::Plain
-            }
+        let pending = match format {
+            Format::Shape(shape) => Pending::Shape(shape),
+            Format::Custom(formatter) => Pending::Format(formatter),
         };
-        self.submit(context, ReplyTo::Slot(slot, Reply { shape, version }), kind, request);
+        self.submit(context, pending, RequestKind::of(&request), request);
         Ok(())
     }
 

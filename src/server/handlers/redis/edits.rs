@@ -2,13 +2,13 @@
 //! meanwhile ([`Edit`]). A connection has one of them at a time, and nothing else beside it.
 
 use super::RedisHandler;
+use super::pending::{Pending, Progress};
 use crate::kv::{Answer, Found, Limits, Outcome, Request, StepOutcome};
 use crate::node::{RequestKind, request_bytes};
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Action, Call, Edit, Edited, Reply, Scope, Support, answer_to_resp};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
-use crate::server::handlers::requests::ReplyTo;
 
 /// Attempts before the command gives up.
 const TRIES_MAX: u32 = 16;
@@ -34,15 +34,18 @@ impl Editing {
     }
 }
 
-/// What comes next.
-enum EditStep {
-    Ask(Request),
-    Reply(Vec<u8>),
-}
-
 impl Editing {
+    /// Takes the answer to one of its requests.
+    pub fn resume(&mut self, answer: &Answer, form: Reply, limits: &Limits) -> Progress {
+        self.go_on(answer, limits).unwrap_or_else(|| {
+            let mut reply = Vec::new();
+            answer_to_resp(answer, form, &mut reply);
+            Progress::Reply(reply)
+        })
+    }
+
     /// `None`: the answer is the reply.
-    fn go_on(&mut self, answer: &Answer, limits: &Limits) -> Option<EditStep> {
+    fn go_on(&mut self, answer: &Answer, limits: &Limits) -> Option<Progress> {
         let Answer::Written { outcome: Outcome::Transaction(steps), .. } = answer else {
             return None;
         };
@@ -50,25 +53,25 @@ impl Editing {
             self.tries += 1;
             self.reply = None;
             return Some(match self.tries > TRIES_MAX {
-                true => EditStep::Reply(error_reply(CHANGED)),
-                false => EditStep::Ask(self.edit.read(limits)),
+                true => Progress::Reply(error_reply(CHANGED)),
+                false => Progress::Ask(self.edit.read(limits)),
             });
         };
         if let Some(reply) = self.reply.take() {
-            return Some(EditStep::Reply(reply));
+            return Some(Progress::Reply(reply));
         }
         if steps.iter().any(|step| matches!(step, StepOutcome::Found(Found::Etcd(_))))
             && let Some(newer) = self.newer.take()
         {
-            return Some(EditStep::Ask(newer));
+            return Some(Progress::Ask(newer));
         }
         Some(match self.edit.go_on(steps, limits) {
-            Ok(Edited::Reply(reply)) => EditStep::Reply(reply),
+            Ok(Edited::Reply(reply)) => Progress::Reply(reply),
             Ok(Edited::Write { request, reply }) => {
                 self.reply = Some(reply);
-                EditStep::Ask(request)
+                Progress::Ask(request)
             }
-            Err(error) => EditStep::Reply(error_reply(&error)),
+            Err(error) => Progress::Reply(error_reply(&error)),
         })
     }
 }
@@ -82,37 +85,8 @@ impl RedisHandler {
             Action::Store { request, .. } => Some(request),
             _ => None,
         };
-        self.editing = Some(Box::new(Editing { edit, newer, tries: 1, reply: None }));
-        let slot = self.next_slot();
-        let reply = Reply { version: self.version(), ..Reply::default() };
-        self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Alone, request);
+        let editing = Box::new(Editing { edit, newer, tries: 1, reply: None });
+        self.submit(context, Pending::Edit(editing), RequestKind::Alone, request);
         Ok(())
-    }
-}
-
-impl RedisHandler {
-    /// Takes the answer to one step of an edit. Returns the next request, or the reply.
-    pub fn go_on_with_edit(
-        &mut self,
-        answer: &Answer,
-        form: Reply,
-        limits: &Limits,
-    ) -> Result<Request, Vec<u8>> {
-        let mut editing = self.editing.take().expect("whoever calls this has looked");
-        let next = editing.go_on(answer, limits);
-        let result = match next {
-            Some(EditStep::Ask(request)) => {
-                self.editing = Some(editing);
-                Ok(request)
-            }
-            Some(EditStep::Reply(reply)) => Err(reply),
-            None => {
-                let mut reply = Vec::new();
-                answer_to_resp(answer, form, &mut reply);
-                Err(reply)
-            }
-        };
-        self.recount();
-        result
     }
 }

@@ -6,13 +6,13 @@
 
 use super::RedisHandler;
 use super::clients::CommandName;
+use super::pending::Pending;
 use crate::kv::{Answer, Failure, FailureCode, Request};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::{leading_gets, put_bulk, put_null};
 use crate::protocol::redis::{self, Reply, Row};
 use crate::raft::Index;
 use crate::server::handlers::context::Context;
-use crate::server::handlers::requests::ReplyTo;
 
 /// A run ends after so many commands, or bytes of replies, so that other connections get their share.
 const RUN_GETS_MAX: usize = 64;
@@ -24,7 +24,7 @@ const GET: &Row = redis::find(b"get").expect("the table has it");
 
 /// The replies of a run, until the leader has proved that it may send them.
 #[derive(Debug)]
-pub(super) struct GetRun {
+pub struct GetRun {
     replies: Vec<u8>,
     count: usize,
     /// They are those of the state after this entry.
@@ -109,11 +109,8 @@ impl RedisHandler {
         let first = leading_gets(context.unread).next().map_or(&[][..], |(key, _)| key);
         context.consume(context.unread.len() - unread.len());
         self.info.note_command(CommandName::new(Some(GET), &[]), context.now);
-        let (slot, reply) = (self.next_slot(), Reply { version, ..Reply::default() });
-        self.hold_bytes(replies.capacity());
-        self.collected.reply_with(slot, GetRun { replies, count, index });
-        let proof = Request::barrier();
-        self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Read, proof);
+        let (slot, run) = (self.slots.next_id(), GetRun { replies, count, index });
+        self.submit(context, Pending::Gets(run), RequestKind::Read, Request::barrier());
         // `SLOWLOG` shows a slow run as its first command.
         self.time_command(context, &GET.call(&[b"GET", first]), slot);
         true

@@ -5,14 +5,14 @@
 //! transaction of one step instead. It follows the writes to the leader, and the log keeps the order.
 
 use super::RedisHandler;
+use super::pending::Pending;
 use super::transactions::step_of;
 use crate::kv::{Answer, Failure, FailureCode, Outcome, Request, StepBuffer, Store, WatchedBuffer};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::Version;
-use crate::protocol::redis::{self, Action, Call, Format, Reply};
+use crate::protocol::redis::{self, Action, Call, Format};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
-use crate::server::handlers::requests::ReplyTo;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// After so many since its last write, a client waits once, and its reads need no entries again.
@@ -24,10 +24,10 @@ const LOGGED_AWAITED_BYTES_MAX: usize = 256 * 1024;
 
 /// A read in the log, until it has its answer.
 #[derive(Debug)]
-pub(super) struct LoggedRead {
+pub struct LoggedRead {
     format: Format,
     /// The hash of its arguments, if its reply is a value.
-    pub value: Option<u64>,
+    value: Option<u64>,
 }
 
 /// The length of the value that a command would read here. `None`: its reply may be long.
@@ -91,7 +91,9 @@ impl RedisHandler {
             _ => return None,
         };
         // The value may have grown without this node's knowledge. Then at least it is sent only once.
-        if value.is_some_and(|value| self.collected.awaits_value(value)) {
+        let reads_it =
+            |it: &Pending| matches!(it, Pending::LoggedRead(read) if read.value == value);
+        if value.is_some() && self.slots.pending().any(reads_it) {
             return None;
         }
         let mut steps = StepBuffer::default();
@@ -112,11 +114,8 @@ impl RedisHandler {
         };
         let format = format.for_step_of(&request);
         self.loggable_reads -= 1;
-        let (slot, reply) =
-            (self.next_slot(), Reply { version: self.version(), ..Reply::default() });
-        self.collected.unwrap_with(slot, LoggedRead { format, value });
-        self.recount();
-        self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Write, transaction);
+        let pending = Pending::LoggedRead(Box::new(LoggedRead { format, value }));
+        self.submit(context, pending, RequestKind::Write, transaction);
         Ok(())
     }
 }

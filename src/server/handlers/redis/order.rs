@@ -8,12 +8,13 @@
 
 use super::RedisHandler;
 use super::logged_reads::LOGGED_READS_MAX;
+use super::pending::Pending;
 use crate::kv::{Answer, Request};
 use crate::node::RequestKind;
-use crate::protocol::redis::{Action, Call, ClientCommand, Local, Reply, TransactionCommand};
+use crate::protocol::redis::{Action, Call, ClientCommand, Local, TransactionCommand};
+use crate::raft::Index;
 use crate::server::admission::Pause;
 use crate::server::handlers::context::Context;
-use crate::server::handlers::requests::ReplyTo;
 
 /// Whether no earlier request can change its reply, and it cannot change the result of one.
 pub(super) fn is_independent(local: &Local) -> bool {
@@ -56,9 +57,9 @@ impl RedisHandler {
         action: &Action,
         is_blocking: bool,
     ) -> Result<Option<(Request, Option<u64>)>, Pause> {
-        let caught_up = self.collected.caught_up.take();
-        if let Some(running) = &self.running {
-            let may_follow = running.may_be_followed_by(action, context.node);
+        let caught_up = self.caught_up.take();
+        if !self.scripts.is_empty() {
+            let may_follow = self.scripts.may_be_followed_by(action, context.node);
             return if may_follow { Ok(None) } else { Err(self.stall()) };
         }
         let kind = if is_blocking { Some(RequestKind::Alone) } else { self.kind_of(action) };
@@ -109,18 +110,21 @@ impl RedisHandler {
         }
     }
 
-    /// Sends a linearizable read of no keys, which has no reply. If it fails, the command goes on all
-    /// the same, so that a node without a leader still answers.
+    /// Sends a barrier, which has no reply. If it fails, the command goes on all the same, so that
+    /// a node without a leader still answers.
     fn catch_up(&mut self, context: &mut Context<'_>) {
         self.written = 0;
-        let slot = self.next_slot();
-        self.collected.catch_up_in(slot);
-        let read = Request::barrier();
-        self.submit(context, ReplyTo::Slot(slot, Reply::default()), RequestKind::Alone, read);
+        self.submit(context, Pending::CatchUp, RequestKind::Alone, Request::barrier());
+    }
+
+    /// Takes the answer to the barrier of [`RedisHandler::catch_up`].
+    pub(super) fn note_caught_up(&mut self, answer: &Answer) {
+        let index = if let Answer::Found { index, .. } = answer { *index } else { Index::MAX };
+        self.caught_up = Some(index);
     }
 
     #[inline]
-    pub(in crate::server::handlers) fn note_written(&mut self, answer: &Answer) {
+    pub(super) fn note_written(&mut self, answer: &Answer) {
         if let Answer::Written { index, .. } = answer {
             self.written = self.written.max(*index);
         }

@@ -24,8 +24,7 @@ impl Context<'_> {
         if self.is_silent && client.aside.is_none() {
             return Ok(());
         }
-        client.answer_at_once(reply);
-        client.write_ready(self.out);
+        client.reply_in_order(reply, self.out);
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use super::clients::ClientInfo;
 use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
 use crate::protocol::redis::{Call, Flag, Setting, SlowLogQuery};
 use crate::server::handlers::context::Context;
-use crate::server::handlers::requests::{Asked, ReplyTo};
+use crate::server::handlers::requests::{Recipient, ReplyTo};
 use crate::server::handlers::{Handler, Handlers};
 use crate::util::stamp::unix_time;
 use std::collections::VecDeque;
@@ -264,16 +264,6 @@ impl Unanswered {
 }
 
 impl RedisHandler {
-    /// The slot that the next reply gets.
-    pub(super) fn coming_slot(&self) -> u64 {
-        self.first_slot + self.slots.len() as u64
-    }
-
-    fn is_unanswered(&self, slot: u64) -> bool {
-        let place = slot.checked_sub(self.first_slot);
-        place.is_some_and(|place| matches!(self.slots.get(place as usize), Some(None)))
-    }
-
     /// This command was executed, or waits for its reply in this slot.
     #[inline]
     pub(super) fn time_command(&mut self, context: &mut Context<'_>, call: &Call<'_>, slot: u64) {
@@ -282,8 +272,8 @@ impl RedisHandler {
         if log.slower_than.is_none() || call.row.has(Flag::Blocking) {
             return;
         }
-        if self.is_unanswered(slot) {
-            self.unanswered.forget_before(self.first_slot, &mut log.spare);
+        if self.slots.is_pending(slot) {
+            self.unanswered.forget_before(self.slots.first_id(), &mut log.spare);
             return self.unanswered.push(slot, call, &mut log.spare);
         }
         // Queued commands are timed together, as their `EXEC`.
@@ -302,20 +292,20 @@ impl RedisHandler {
 impl Handlers {
     /// The node has answered this request, so long after its command was read.
     #[inline]
-    pub fn time_answer(&mut self, asked: &Asked, took: Duration) {
-        let ReplyTo::Slot(slot, _) = asked.reply else { return };
+    pub fn time_answer(&mut self, recipient: &Recipient, took: Duration) {
+        let ReplyTo::Slot(slot) = recipient.reply else { return };
         let Handlers { all, redis, counts, .. } = self;
-        asked.command.into_iter().for_each(|row| counts.commands.of(row).time += took);
-        let Some(Handler::Text(client)) = all.get_mut(&asked.conn) else {
+        recipient.command.into_iter().for_each(|row| counts.commands.of(row).time += took);
+        let Some(Handler::Text(client)) = all.get_mut(&recipient.conn) else {
             return;
         };
         // Some commands take several requests.
         if redis.slow_log.is_slow(took)
-            && !client.is_unanswered(slot)
+            && !client.slots.is_pending(slot)
             && let Some(words) = client.unanswered.words_of(slot)
         {
             redis.slow_log.add(words, took, &client.info);
         }
-        client.unanswered.forget_before(client.first_slot, &mut redis.slow_log.spare);
+        client.unanswered.forget_before(client.slots.first_id(), &mut redis.slow_log.spare);
     }
 }

@@ -8,10 +8,8 @@ use super::subscriptions::notifications::Replay;
 use super::subscriptions::pubsub::{self, Outbound, PubSub};
 use super::tracking::Tracking;
 use crate::config::Config;
-use crate::kv::Answer;
 use crate::net::ConnId;
 use crate::protocol::binary::setting::SharedSetting;
-use crate::protocol::redis::Reply;
 use crate::script::Scripts;
 use crate::server::admission::memory::Total;
 
@@ -73,11 +71,6 @@ impl RedisState {
 
     pub fn cached_scripts(&self) -> usize {
         self.scripts.count()
-    }
-
-    /// Gives the answer to a `SCAN` its cursor.
-    pub fn with_cursor(&mut self, form: Reply, answer: &Answer) -> Reply {
-        self.cursors.with_cursor(form, answer)
     }
 
     pub fn has_published(&self) -> bool {

@@ -4,11 +4,11 @@
 //! A line never waits. One that cannot be written at once is dropped, and the next one is preceded by
 //! the count ([`crate::lines`]).
 
+use super::Access;
 use crate::config::Config;
 use crate::json::Object;
 use crate::lines::{self, Lines, Stream};
 use crate::protocol::acl::Audited;
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::users::denials::Asker;
 use crate::util::stamp::unix_ms;
@@ -55,13 +55,13 @@ impl Context<'_> {
     /// Somebody does something, and may.
     pub fn audit(&mut self, user: &str, find: impl FnOnce() -> Option<Audited>) {
         let asker = Asker { user, client: None, remote: self.remote, at: self.now };
-        self.shared.audit_allowed(asker, find);
+        self.shared.access.audit_allowed(asker, find);
     }
 }
 
-impl Handlers {
+impl Access {
     pub fn audit_allowed(&mut self, asker: Asker<'_>, find: impl FnOnce() -> Option<Audited>) {
-        let Some(trail) = &self.access.audit else { return };
+        let Some(trail) = &self.audit else { return };
         let has_writes = trail.has_writes;
         if let Some(audited) = find().filter(|audited| audited.is_admin || has_writes) {
             let event = if audited.is_admin { "admin" } else { "write" };
@@ -71,7 +71,7 @@ impl Handlers {
     }
 
     /// `what`: the name of a command, or why it was refused.
-    pub fn audit_event(
+    pub(super) fn audit_event(
         &mut self,
         remote: SocketAddr,
         event: &str,
@@ -79,7 +79,7 @@ impl Handlers {
         what: &str,
         key: Option<&[u8]>,
     ) {
-        let Some(trail) = &mut self.access.audit else { return };
+        let Some(trail) = &mut self.audit else { return };
         let address = remote.to_string();
         let mut object = Object::default()
             .with("at_ms", unix_ms())

@@ -1,12 +1,13 @@
 //! `ACL LOG`: what this node has lately refused to users. Equal refusals count as one entry, so that
 //! nobody floods it.
 
+use super::Access;
 use crate::lines::clean;
 use crate::net::ConnId;
 use crate::protocol::acl::Denial;
 use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_integer, put_map};
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
+use crate::server::handlers::counts::ClientCounts;
 use log::warn;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -106,38 +107,49 @@ pub struct Asker<'a> {
     pub at: Instant,
 }
 
-impl Handlers {
+impl Access {
     /// Something was refused to a user.
-    pub fn note_denial(&mut self, asker: Asker<'_>, denial: &Denial, context: &'static str) {
-        self.counts.denied += 1;
+    pub fn note_denial(
+        &mut self,
+        asker: Asker<'_>,
+        denial: &Denial,
+        context: &'static str,
+        counts: &mut ClientCounts,
+    ) {
+        counts.denied += 1;
         let (reason, object) = (denial.reason(), denial.object());
         self.audit_event(asker.remote, "denied", asker.user, reason, Some(object.as_bytes()));
-        self.access.denials.note_entry(asker, reason, context, &object);
+        self.denials.note_entry(asker, reason, context, &object);
     }
 
-    /// The connection is not read for a while. The log hears of it once a minute at most, so that
+    /// The connection is not read for a while. It is logged once a minute at most, so that
     /// nobody fills it.
-    pub fn note_wrong_password(&mut self, conn: ConnId, asker: Asker<'_>) {
+    pub fn note_wrong_password(
+        &mut self,
+        conn: ConnId,
+        asker: Asker<'_>,
+        counts: &mut ClientCounts,
+    ) {
         let Asker { user, remote, at, .. } = asker;
-        self.counts.wrong_passwords += 1;
-        self.access.penalties.begin(conn, at);
-        let told_at = &mut self.access.denials.told_at;
+        counts.wrong_passwords += 1;
+        self.penalties.begin(conn, at);
+        let told_at = &mut self.denials.told_at;
         if told_at.is_none_or(|told| at.saturating_duration_since(told) >= SAME_WITHIN) {
             *told_at = Some(at);
             warn!(
                 "wrong password for user {} from {remote}, {} since the start; ACL LOG shows the last \
                  ones",
                 clean(user),
-                self.counts.wrong_passwords
+                counts.wrong_passwords
             );
         }
         self.audit_event(remote, "wrong password", user, "auth", None);
-        self.access.denials.note_entry(asker, "auth", "toplevel", "AUTH");
+        self.denials.note_entry(asker, "auth", "toplevel", "AUTH");
     }
 }
 
 impl Context<'_> {
-    /// The same for the client of this connection. `client`: its number, if it has one.
+    /// Notes a denial for the client of this connection. `client`: its number, if it has one.
     pub fn note_denial(
         &mut self,
         user: &str,
@@ -146,13 +158,13 @@ impl Context<'_> {
         context: &'static str,
     ) {
         let asker = Asker { user, client, remote: self.remote, at: self.now };
-        self.shared.note_denial(asker, denial, context);
+        self.shared.access.note_denial(asker, denial, context, &mut self.shared.counts);
     }
 
-    /// The same for a wrong password.
+    /// Notes a wrong password of the client of this connection.
     pub fn note_wrong_password(&mut self, user: &str, client: Option<u64>) {
         let asker = Asker { user, client, remote: self.remote, at: self.now };
-        self.shared.note_wrong_password(self.conn, asker);
+        self.shared.access.note_wrong_password(self.conn, asker, &mut self.shared.counts);
     }
 }
 

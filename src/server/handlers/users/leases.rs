@@ -12,6 +12,7 @@ use crate::node::{Node, Routing, Ticket};
 use crate::protocol::acl::{Denial, LeaseUse};
 use crate::raft::Index;
 use crate::server::handlers::Handlers;
+use crate::server::handlers::requests::ReplyTo;
 
 /// The work of comparing one key with a user's rules, in the unit of `kv/work.rs`.
 const KEY_CHECK_WORK: u64 = 128;
@@ -56,11 +57,15 @@ impl Handlers {
         node: &mut Node,
         net: &Net,
     ) -> Option<Answer> {
-        let Some((asked, deferred)) = self.requests.take_deferred(ticket) else {
+        let Some((recipient, deferred)) = self.requests.take_deferred(ticket) else {
             return Some(answer);
         };
         let DeferredRequest { request, routing, login, users_version } = deferred;
-        let remote = net.remote_addr(asked.conn).filter(|_| self.is_awaited(&asked));
+        let is_awaited = match recipient.reply {
+            ReplyTo::Call(id, _) => self.has_call(recipient.conn, id),
+            _ => self.all.get(&recipient.conn).is_some(),
+        };
+        let remote = net.remote_addr(recipient.conn).filter(|_| is_awaited);
         let failure = match (answer, remote) {
             (Answer::Failed(failure), _) => failure,
             // The key of a lock must not be written after its removal.
@@ -76,8 +81,9 @@ impl Handlers {
                     node.request(ticket, request, routing);
                     return None;
                 };
-                let asker = Asker { user: login.name(), client: None, remote, at: asked.arrived };
-                self.note_denial(asker, &denial, "toplevel");
+                let asker =
+                    Asker { user: login.name(), client: None, remote, at: recipient.arrived };
+                self.access.note_denial(asker, &denial, "toplevel", &mut self.counts);
                 let message = lease_error(&denial, asker.user);
                 Failure { code: FailureCode::NotPossible, message, leader: None }
             }

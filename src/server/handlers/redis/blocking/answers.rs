@@ -7,17 +7,22 @@ use crate::node::Node;
 use crate::protocol::redis::{Tried, Try};
 use crate::raft::Index;
 use crate::server::handlers::Handlers;
+use crate::server::handlers::requests::Recipient;
 use std::time::Instant;
 
 impl Handlers {
-    /// `sent`: when the request was sent.
     pub(in crate::server::handlers) fn answer_waiter(
         &mut self,
-        (id, sent): (WaiterId, Instant),
+        recipient: &Recipient,
+        id: WaiterId,
         answer: Answer,
         node: &Node,
         net: &mut Net,
     ) {
+        let sent = recipient.arrived;
+        if let Some(client) = self.text_client(recipient.conn) {
+            client.note_written(&answer);
+        }
         if let Some(reply) = self.redis.blocking.note_answer((id, sent), answer, node, net.woke()) {
             self.finish_waiter(id, &reply, net);
         }
@@ -28,12 +33,11 @@ impl Handlers {
         let command = self.text_client(waiter.conn).and_then(|client| client.command);
         self.counts.replied(reply, command);
         let Some(client) = self.text_client(waiter.conn) else { return };
-        client.waiting = None;
-        client.recount();
+        client.slots.take(waiter.slot);
         let reply = if waiter.is_silent { &[] } else { reply };
         let mut closed = Vec::new();
         let outbox = net.outbox(waiter.conn).unwrap_or(&mut closed);
-        client.answered(waiter.slot, 0, outbox, |out| out.extend_from_slice(reply));
+        client.complete(waiter.slot, outbox, |out| out.extend_from_slice(reply));
     }
 }
 

@@ -19,6 +19,8 @@ mod serving;
 mod turns;
 
 use super::RedisHandler;
+use super::pending::Pending;
+use super::slots::SlotId;
 use crate::config::Config;
 use crate::kv::KeyEvent;
 use crate::kv::redis::waiting::Supply;
@@ -29,7 +31,7 @@ use crate::raft::Index;
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
-use crate::server::handlers::requests::{ReplyTo, Requests};
+use crate::server::handlers::requests::{Recipient, ReplyTo, Requests};
 use lines::{Claim, Line, Lines};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -47,7 +49,7 @@ pub type WaiterId = u64;
 #[derive(Debug)]
 struct Waiter {
     conn: ConnId,
-    slot: u64,
+    slot: SlotId,
     is_silent: bool,
     command: BlockingCommand,
     deadline: Option<Instant>,
@@ -76,13 +78,6 @@ enum End {
     Timeout,
     /// `CLIENT UNBLOCK id ERROR`
     Error,
-}
-
-/// What the connection knows of its waiter.
-#[derive(Debug, Clone, Copy)]
-pub struct Waiting {
-    id: WaiterId,
-    pub bytes: usize,
 }
 
 #[derive(Debug)]
@@ -157,7 +152,7 @@ impl Blocking {
     }
 
     pub fn is_blocked(&self, client: &RedisHandler) -> bool {
-        client.waiting.and_then(|it| self.waiters.get(&it.id)).is_some_and(|it| it.is_blocked)
+        client.slots.waiter().and_then(|id| self.waiters.get(&id)).is_some_and(|it| it.is_blocked)
     }
 
     pub fn wants_events(&self) -> bool {
@@ -272,9 +267,10 @@ impl Blocking {
             self.turns.join(command);
         }
         let request = command.request(what, &node.cluster_limits().limits);
-        let (place, routing) =
-            ((*conn, ReplyTo::Waiter(id)), client.sequence.routing(client.info.id));
-        requests.submit(node, &mut client.info.login, place, request, routing, (now, *is_silent));
+        let recipient =
+            Recipient { is_silent: *is_silent, ..Recipient::new(*conn, ReplyTo::Waiter(id), now) };
+        let routing = client.sequence.routing(client.info.id);
+        requests.submit(node, &mut client.info.login, recipient, request, routing);
     }
 }
 
@@ -309,7 +305,7 @@ impl RedisHandler {
         let what = if spare.is_some() || command.is_in_session() { Try::Pop } else { Try::Read };
         let id = blocking.insert(Waiter {
             conn: context.conn,
-            slot: self.next_slot(),
+            slot: self.slots.next_id(),
             is_silent: context.is_silent,
             deadline: command.timeout.and_then(|timeout| context.now.checked_add(timeout)),
             command,
@@ -323,8 +319,7 @@ impl RedisHandler {
             blocking.claim(id, line, elements);
         }
         self.sequence.asked(RequestKind::Alone, None, 0);
-        self.waiting = Some(Waiting { id, bytes });
-        self.recount();
+        self.slots.push(Pending::Blocked { waiter: id, bytes });
         blocking.send((id, what), self, (context.node, &mut context.shared.requests), context.now);
         Ok(())
     }
@@ -332,7 +327,7 @@ impl RedisHandler {
     /// `CLIENT UNBLOCK`. A pop that is already in flight still delivers its element.
     pub fn unblock(&mut self, context: &mut Context<'_>, client: i64, is_error: bool) -> Step {
         let other = context.shared.text_clients().find(|(_, it)| it.info.id as i64 == client);
-        let id = other.and_then(|(_, other)| other.waiting).map(|waiting| waiting.id);
+        let id = other.and_then(|(_, other)| other.slots.waiter());
         let Blocking { waiters, due, .. } = &mut context.shared.redis.blocking;
         let waiter = id.and_then(|id| waiters.get_mut(&id));
         let Some(waiter) = waiter.filter(|it| it.is_blocked && it.end.is_none()) else {

@@ -217,13 +217,8 @@ impl Handlers {
     pub fn push_to(&mut self, conn: ConnId, message: Vec<u8>, net: &mut Net) {
         let pushed_max = self.redis.pushed_bytes_max;
         let Some(client) = self.text_client(conn) else { return };
-        let only_waits = client.waiting.is_some() && client.owed().answers == 1;
         if let Some(outbox) = net.outbox(conn) {
-            match only_waits {
-                true => outbox.extend_from_slice(&message),
-                false => client.answer_at_once(message),
-            }
-            client.write_ready(outbox);
+            client.push_message(message, outbox);
         }
         if net.outbox_len(conn) + client.held_bytes() > pushed_max {
             self.unwanted.push((conn, "it does not read what it is told"));

@@ -8,6 +8,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+pub mod pending;
 pub mod queue;
 mod scripted;
 
@@ -19,15 +20,14 @@ use crate::kv::{
 use crate::node::RequestKind;
 use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::redis::resp::{put_array, put_integer, put_simple};
-use crate::protocol::redis::{
-    Action, Call, ExecPart, Local, Published, Reply, Shape, TransactionCommand,
-};
+use crate::protocol::redis::{Action, Call, ExecPart, Local, TransactionCommand};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::order::is_independent;
-use crate::server::handlers::requests::ReplyTo;
-use queue::{Collected, HELD_TIMES, KEY_BYTES, Plan, Queue, Queued, WATCH_BYTES, command_bytes};
+use crate::server::handlers::redis::pending::Pending;
+use pending::{PendingExec, PendingWatch};
+use queue::{Collected, HELD_TIMES, KEY_BYTES, Queue, Queued, WATCH_BYTES, command_bytes};
 use scripted::{Ordered, OrderedPart};
 use std::rc::Rc;
 
@@ -69,13 +69,7 @@ impl RedisHandler {
     }
 
     fn watch_keys(&mut self, context: &mut Context<'_>, keys: Vec<Rc<[u8]>>) -> Step {
-        let being_watched: usize = self
-            .collected
-            .plans
-            .values()
-            .map(|plan| if let Plan::Watch(keys) = plan { keys.len() } else { 0 })
-            .sum();
-        let watched = self.collected.watched.watched().count() + being_watched + keys.len();
+        let watched = self.collected.watches() + self.collected.keys_asked + keys.len();
         let bytes = self.collected.bytes() + keys.iter().map(|key| key.len()).sum::<usize>();
         if watched > WATCHED_KEYS_MAX || bytes > transaction_bytes_max(context) {
             self.collected.watch_has_failed = true;
@@ -91,15 +85,13 @@ impl RedisHandler {
             self.collected.watch_has_failed = true;
             return context.say_failed(self, failure);
         }
-        let reply = Reply { shape: Shape::Plain, version: self.version() };
-        let slot = self.next_slot();
         let (db, store) = (self.info.db, context.node.machine().store());
         let watch =
             |key: &Rc<[u8]>| ([&[db], &**key].concat().into(), store.watch_creation(db, key));
-        self.collected.insert_plan(slot, Plan::Watch(keys.iter().map(watch).collect()));
+        let pending = PendingWatch::begin(keys.iter().map(watch).collect(), &mut self.collected);
         // Also of a connection that takes old values: what it would watch is the newest.
         let request = Request::Read(self.scope(context).read_here(ReadOp::Versions(keys)));
-        self.submit(context, ReplyTo::Slot(slot, reply), RequestKind::Read, request);
+        self.submit(context, Pending::Watch(Box::new(pending)), RequestKind::Read, request);
         Ok(())
     }
 
@@ -146,8 +138,7 @@ impl RedisHandler {
             return context.say_error(self, &error);
         }
         let mut ordered = Ordered::default();
-        let planned = self.plan(context, queue.commands, &mut ordered);
-        let Some((planned, held_bytes)) = planned else {
+        let Some(mut exec) = self.plan(context, queue.commands, &mut ordered) else {
             let error = "ERR the answers of the transaction would be too long; nothing was done";
             return context.say_error(self, error);
         };
@@ -156,26 +147,12 @@ impl RedisHandler {
             context.shared.redis.tracking.track_read(context.conn, keys);
         }
         if ordered.has_scripts() {
-            let slot =
-                match self.submit_ordered(context, request, &ordered, (&watched, &queue.steps)) {
-                    Ok(slot) => slot,
-                    Err(error) => return context.say_error(self, error),
-                };
-            self.hold_bytes(held_bytes);
-            self.collected
-                .insert_plan(slot, Plan::Exec { planned, held_bytes, published: Vec::new() });
-            return Ok(());
+            return self.submit_ordered(context, request, &ordered, (&watched, &queue.steps), exec);
         }
         let (watched, steps) = split_watched(&watched, queue.steps);
         let stamp = if queue.has_collections_level { 0 } else { MAY_BE_LOWERED };
-        let published = ordered.into_published();
-        self.submit_steps(
-            context,
-            request,
-            (&watched, &steps, stamp),
-            (planned, held_bytes),
-            published,
-        )
+        exec.published = ordered.into_published();
+        self.submit_steps(context, request, (&watched, &steps, stamp), exec)
     }
 
     /// A transaction without scripts becomes an entry as it is.
@@ -184,18 +161,17 @@ impl RedisHandler {
         context: &mut Context<'_>,
         request: Option<RequestId>,
         (watched, steps, stamp): (&WatchedBuffer, &StepBuffer, u64),
-        (planned, held_bytes): (Vec<ExecPart>, usize),
-        published: Vec<Published>,
+        exec: PendingExec,
     ) -> Step {
         let steps = steps.steps();
         if steps.count() == 0 && watched.watched().count() == 0 {
-            for (channel, message) in published {
+            for (channel, message) in exec.published {
                 // The replies say for how many it is, not how many are told.
                 let _ = context.shared.announce(channel, message, context.admission);
             }
             return context.say(self, |out, _| {
-                put_array(out, planned.len());
-                for part in &planned {
+                put_array(out, exec.parts.len());
+                for part in &exec.parts {
                     let ExecPart::Ready(reply) = part else { unreachable!("there are no steps") };
                     out.extend_from_slice(reply);
                 }
@@ -208,14 +184,10 @@ impl RedisHandler {
         let transaction = Transaction { watched, answer_bytes_max, steps, reply: None };
         let op = WriteOp::Timed { stamp, op: TimedOp::Transaction(transaction) };
         let command = Command::Write { request, op }.to_bytes().into();
-        let reply = Reply { shape: Shape::Plain, version: self.version() };
-        let slot = self.next_slot();
-        self.hold_bytes(held_bytes);
         // The notifications of later writes must not overtake its messages.
-        let kind = if published.is_empty() { RequestKind::Write } else { RequestKind::Alone };
-        self.collected.insert_plan(slot, Plan::Exec { planned, held_bytes, published });
+        let kind = if exec.published.is_empty() { RequestKind::Write } else { RequestKind::Alone };
         let request = Request::Write { command };
-        self.submit(context, ReplyTo::Slot(slot, reply), kind, request);
+        self.submit(context, Pending::Exec(Box::new(exec)), kind, request);
         Ok(())
     }
 
@@ -225,7 +197,7 @@ impl RedisHandler {
         context: &mut Context<'_>,
         commands: Vec<Queued>,
         ordered: &mut Ordered,
-    ) -> Option<(Vec<ExecPart>, usize)> {
+    ) -> Option<PendingExec> {
         let (mut planned, mut bytes) = (Vec::new(), 0);
         for command in commands {
             let command = match command {
@@ -257,7 +229,7 @@ impl RedisHandler {
             }
             planned.push(ExecPart::Ready(reply));
         }
-        Some((planned, bytes))
+        Some(PendingExec { parts: planned, ready_bytes: bytes, published: Vec::new() })
     }
 }
 

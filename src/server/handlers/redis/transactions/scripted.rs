@@ -1,11 +1,13 @@
 //! `EXEC` with scripts. The steps, scripts and messages go to the leader in their order, as one call.
 
+use super::pending::PendingExec;
 use crate::kv::redis::Db;
 use crate::kv::{RequestId, StepBuffer, WatchedBuffer};
 use crate::protocol::binary::scripts::{Body, Part};
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{ExecPart, Published, ScriptCall, Shape};
 use crate::script::Script;
+use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::scripts::{eval_of, resolve_script, take_name};
@@ -60,14 +62,14 @@ impl Ordered {
 }
 
 impl RedisHandler {
-    /// Returns the slot of the reply.
     pub(super) fn submit_ordered(
         &mut self,
         context: &mut Context<'_>,
         request: Option<RequestId>,
         ordered: &Ordered,
         (watched, steps): (&WatchedBuffer, &StepBuffer),
-    ) -> Result<u64, &'static str> {
+        exec: PendingExec,
+    ) -> Step {
         let (mut steps, mut taken) = (steps.steps().encodings().map(Part::Step), 0);
         let (mut parts, mut scripts) = (Vec::new(), Vec::new());
         for (before, part) in &ordered.parts {
@@ -83,6 +85,6 @@ impl RedisHandler {
         parts.extend(steps);
         let watched = watched.watched().iter().map(|(key, version)| (key[0], &key[1..], version));
         let body = Body::Transaction { watched: watched.collect(), parts };
-        self.begin_scripted_transaction(context, (request, body), scripts)
+        self.begin_scripted_transaction(context, (request, body), scripts, exec)
     }
 }

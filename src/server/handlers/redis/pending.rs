@@ -1,0 +1,227 @@
+//! What becomes of the node's answer to a Redis command.
+//!
+//! [`RedisHandler::submit`] puts a [`Pending`] into the command's slot and sends its request.
+//! [`RedisHandler::answer`] takes it out again, and either writes the reply, or puts it back and sends
+//! the command's next request. Nothing else remembers what a command in flight needs.
+//!
+//! A slot does not remember the version of RESP, because `HELLO` and `RESET` wait for all earlier answers.
+
+#![warn(clippy::wildcard_enum_match_arm)]
+
+use super::blocking::WaiterId;
+use super::edits::Editing;
+use super::get_runs::GetRun;
+use super::logged_reads::LoggedRead;
+use super::scripts::pipeline::PendingScript;
+use super::slots::{SlotId, append_reply};
+use super::transactions::pending::{PendingExec, PendingWatch};
+use super::{RedisHandler, RedisState};
+use crate::kv::{Answer, Found, Outcome, Request};
+use crate::node::{Node, RequestKind};
+use crate::protocol::redis::{Formatter, Published, Reply, Shape, answer_to_resp};
+use crate::server::handlers::context::Context;
+use crate::server::handlers::counts::ClientCounts;
+use crate::server::handlers::requests::{Asked, Recipient, ReplyTo, Requests};
+use crate::server::handlers::users::Access;
+
+/// What a variant other than [`Pending::Shape`] takes besides its contents.
+const PENDING_BYTES: usize = 64;
+
+/// A command that has no reply yet.
+#[derive(Debug)]
+pub enum Pending {
+    /// The answer is the reply, in one of the common forms.
+    Shape(Shape),
+    /// The answer is the reply, in a form of the command's own.
+    Format(Formatter),
+    /// The replies to several `GET`s are ready, and the answer proves that they may be sent.
+    Gets(GetRun),
+    /// A read that follows earlier writes through the log.
+    LoggedRead(Box<LoggedRead>),
+    /// The barrier before a command that needs this node to be up to date. It has no reply.
+    CatchUp,
+    Watch(Box<PendingWatch>),
+    Exec(Box<PendingExec>),
+    /// A script, or a transaction with scripts. It is sent again if the leader lacks a text.
+    Script(Box<PendingScript>),
+    /// A read and then a conditional write, repeated if the key has changed between them.
+    Edit(Box<Editing>),
+    /// A blocking command, which keeps so many bytes. Its state is with the waiters of all connections
+    /// ([`super::blocking`]), and its answers go there.
+    Blocked {
+        waiter: WaiterId,
+        bytes: usize,
+    },
+}
+
+/// What follows an answer to a command that may take several requests.
+pub enum Progress {
+    Ask(Request),
+    Reply(Vec<u8>),
+}
+
+/// What a connection may see and touch while it takes in one answer.
+pub struct AnswerContext<'a> {
+    pub asked: &'a Asked,
+    pub slot: SlotId,
+    pub outbox: &'a mut Vec<u8>,
+    pub node: &'a mut Node,
+    pub requests: &'a mut Requests,
+    pub redis: &'a mut RedisState,
+    pub access: &'a mut Access,
+    pub counts: &'a mut ClientCounts,
+}
+
+impl Pending {
+    /// The parts of its reply that are finished. They count as waiting replies.
+    pub(super) fn held_bytes(&self) -> usize {
+        match self {
+            Pending::Gets(run) => run.bytes(),
+            Pending::Exec(exec) => exec.held_bytes(),
+            Pending::Script(script) => script.exec().map_or(0, PendingExec::held_bytes),
+            Pending::Shape(_)
+            | Pending::Format(_)
+            | Pending::LoggedRead(_)
+            | Pending::CatchUp
+            | Pending::Watch(_)
+            | Pending::Edit(_)
+            | Pending::Blocked { .. } => 0,
+        }
+    }
+
+    /// The memory that it takes besides those parts and its request.
+    pub(super) fn kept_bytes(&self) -> usize {
+        let contents = match self {
+            Pending::Shape(_) => return 0,
+            Pending::Format(_) | Pending::Gets(_) | Pending::LoggedRead(_) | Pending::CatchUp => 0,
+            Pending::Watch(watch) => watch.bytes(),
+            Pending::Exec(exec) => exec.kept_bytes(),
+            Pending::Script(script) => script.exec().map_or(0, PendingExec::kept_bytes),
+            Pending::Edit(editing) => editing.bytes(),
+            Pending::Blocked { bytes, .. } => *bytes,
+        };
+        PENDING_BYTES + contents
+    }
+}
+
+impl RedisHandler {
+    /// Gives the present command its slot, and passes its request on to the node after the earlier ones.
+    #[inline]
+    pub(super) fn submit(
+        &mut self,
+        context: &mut Context<'_>,
+        pending: Pending,
+        kind: RequestKind,
+        request: Request,
+    ) {
+        let slot = ReplyTo::Slot(self.slots.push(pending));
+        let recipient = Recipient { command: self.command, ..context.recipient(slot) };
+        let routing = self.sequence.routing(self.info.id);
+        let (login, sequence) = (&mut self.info.login, &mut self.sequence);
+        self.awaited_bytes += context.submit_in(sequence, kind, login, recipient, request, routing);
+    }
+
+    /// Takes in the answer for a slot. Returns the messages of a transaction that has taken effect.
+    #[inline]
+    pub fn answer(&mut self, context: &mut AnswerContext<'_>, answer: Answer) -> Vec<Published> {
+        self.note_written(&answer);
+        self.awaited_bytes -= context.asked.bytes();
+        let (version, mut published) = (self.version(), Vec::new());
+        let form = Reply { shape: Shape::Plain, version };
+        match self.slots.take(context.slot) {
+            Pending::Shape(shape) => {
+                let form = context.redis.cursors.with_cursor(Reply { shape, version }, &answer);
+                self.write_reply(context, |out| put_answer(answer, form, out));
+            }
+            Pending::Format(formatter) => {
+                self.write_reply(context, |out| formatter.put_answer(&answer, version, out));
+            }
+            Pending::Gets(run) => self.send_reply(context, run.into_replies(&answer, form)),
+            Pending::LoggedRead(read) => {
+                self.write_reply(context, |out| read.put_reply(&answer, version, out));
+            }
+            Pending::CatchUp => {
+                self.note_caught_up(&answer);
+                self.send_reply(context, Vec::new());
+            }
+            Pending::Watch(watch) => {
+                let reply = watch.finish(&answer, form, &mut self.collected);
+                self.recount();
+                self.send_reply(context, reply);
+            }
+            Pending::Exec(mut exec) => {
+                published = exec.take_published(&answer);
+                self.send_reply(context, exec.reply(&answer, form));
+            }
+            Pending::Script(mut script) => {
+                let progress = self.resume_script(context, &mut script, &answer, form);
+                self.proceed(context, Pending::Script(script), progress);
+            }
+            Pending::Edit(mut editing) => {
+                let progress = editing.resume(&answer, form, &context.node.cluster_limits().limits);
+                self.proceed(context, Pending::Edit(editing), progress);
+            }
+            Pending::Blocked { .. } => {
+                unreachable!("a waiter's requests name the waiter, not its slot")
+            }
+        }
+        published
+    }
+
+    /// A further request of a command keeps the command's slot, and its place in the sequence.
+    fn proceed(&mut self, context: &mut AnswerContext<'_>, pending: Pending, progress: Progress) {
+        match progress {
+            Progress::Reply(reply) => self.send_reply(context, reply),
+            Progress::Ask(request) => {
+                self.slots.put_back(context.slot, pending);
+                let routing = self.sequence.routing(self.info.id);
+                let (login, recipient) = (&mut self.info.login, context.asked.recipient);
+                self.awaited_bytes +=
+                    context.requests.submit(context.node, login, recipient, request, routing);
+            }
+        }
+    }
+
+    fn send_reply(&mut self, context: &mut AnswerContext<'_>, reply: Vec<u8>) {
+        self.write_reply(context, |out| append_reply(out, reply));
+    }
+
+    /// The reply is written even if the client wants none, because its errors are counted.
+    #[inline]
+    fn write_reply(&mut self, context: &mut AnswerContext<'_>, write: impl FnOnce(&mut Vec<u8>)) {
+        let Recipient { command, is_silent, .. } = context.asked.recipient;
+        self.complete(context.slot, context.outbox, |out| {
+            let begin = out.len();
+            write(out);
+            context.counts.replied(&out[begin..], command);
+            if is_silent {
+                out.truncate(begin);
+            }
+        });
+    }
+
+    /// Ends the command whose slot was taken. The commands that have waited for it may go on.
+    #[inline]
+    pub(super) fn complete(
+        &mut self,
+        slot: SlotId,
+        outbox: &mut Vec<u8>,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
+        self.sequence.answered();
+        self.is_blocked &= !self.sequence.is_empty();
+        self.slots.complete(slot, outbox, write);
+    }
+}
+
+/// A command that the store has executed brings its reply as RESP, which need not be copied.
+#[inline]
+fn put_answer(answer: Answer, form: Reply, out: &mut Vec<u8>) {
+    if matches!(form.shape, Shape::Plain)
+        && let Answer::Found { found: Found::Etcd(Ok(reply)), .. }
+        | Answer::Written { outcome: Outcome::Etcd(Ok(reply)), .. } = answer
+    {
+        return append_reply(out, reply);
+    }
+    answer_to_resp(&answer, form, out);
+}

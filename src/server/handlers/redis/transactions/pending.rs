@@ -1,0 +1,85 @@
+//! `WATCH` and `EXEC` while they wait for the node's answer.
+
+use super::queue::{Collected, WATCH_BYTES};
+use crate::kv::{Answer, CreationWatch, Found, Outcome};
+use crate::protocol::redis::resp::put_simple;
+use crate::protocol::redis::{ExecPart, Published, Reply, answer_to_resp, exec_to_resp};
+use std::rc::Rc;
+
+/// A `WATCH` that waits for the versions of its keys.
+#[derive(Debug)]
+pub struct PendingWatch {
+    /// Each begins with the number of its database.
+    keys: Vec<(Rc<[u8]>, CreationWatch)>,
+    /// [`Collected::generation`] when the command came.
+    generation: u64,
+}
+
+impl PendingWatch {
+    pub(super) fn begin(keys: Vec<(Rc<[u8]>, CreationWatch)>, collected: &mut Collected) -> Self {
+        collected.keys_asked += keys.len();
+        PendingWatch { keys, generation: collected.generation }
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.keys.iter().map(|(key, _)| WATCH_BYTES + key.len()).sum()
+    }
+
+    /// Watches the keys from here on, unless all were forgotten meanwhile. Returns the reply.
+    pub fn finish(self, answer: &Answer, form: Reply, collected: &mut Collected) -> Vec<u8> {
+        let keys = if self.generation == collected.generation { self.keys } else { Vec::new() };
+        collected.keys_asked -= keys.len();
+        let mut reply = Vec::new();
+        let Answer::Found { found: Found::Versions(versions), index, .. } = answer else {
+            collected.watch_has_failed |= !keys.is_empty();
+            answer_to_resp(answer, form, &mut reply);
+            return reply;
+        };
+        for ((key, watch), version) in keys.into_iter().zip(versions) {
+            // The first look counts.
+            if !collected.watched.contains(&key) {
+                collected.watched.push(&key, *version);
+                collected.absent.extend((*version == 0).then_some((watch, *index)));
+            }
+        }
+        put_simple(&mut reply, "OK");
+        reply
+    }
+}
+
+/// An `EXEC` that waits for the outcomes of its steps.
+#[derive(Debug)]
+pub struct PendingExec {
+    /// One for each queued command.
+    pub(super) parts: Vec<ExecPart>,
+    /// The length of the replies of the commands that this node has executed by itself.
+    pub(super) ready_bytes: usize,
+    /// What goes to subscribers if the transaction takes effect.
+    pub(super) published: Vec<Published>,
+}
+
+impl PendingExec {
+    pub fn held_bytes(&self) -> usize {
+        self.ready_bytes
+    }
+
+    pub fn kept_bytes(&self) -> usize {
+        let bytes =
+            |(channel, message): &Published| size_of::<Published>() + channel.len() + message.len();
+        self.parts.capacity() * size_of::<ExecPart>()
+            + self.published.iter().map(bytes).sum::<usize>()
+    }
+
+    /// Its messages, if the answer says that it has taken effect.
+    pub fn take_published(&mut self, answer: &Answer) -> Vec<Published> {
+        let is_done =
+            matches!(answer, Answer::Written { outcome: Outcome::Transaction(Some(_)), .. });
+        if is_done { std::mem::take(&mut self.published) } else { Vec::new() }
+    }
+
+    pub fn reply(&self, answer: &Answer, form: Reply) -> Vec<u8> {
+        let mut reply = Vec::new();
+        exec_to_resp(answer, &self.parts, form, &mut reply);
+        reply
+    }
+}
