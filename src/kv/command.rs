@@ -5,6 +5,7 @@
 
 use super::lifetime::leases::is_negative;
 use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits};
+use super::redis::Invocation;
 use super::{
     Blobs, EtcdTxn, LeaseChange, Load, Outcome, RemoveDue, TimedOp, Transaction, UsersChange,
 };
@@ -126,8 +127,9 @@ pub const VERSIONS_LEVEL: FeatureLevel = 4;
 pub const LARGE_LEVEL: FeatureLevel = 6;
 /// From this version on, there are Redis's collections and databases.
 pub(crate) const COLLECTIONS_LEVEL: FeatureLevel = 7;
-/// Members that have agreed on this level apply some entries with corrected results, and the entry that
-/// removes due keys. Only [`crate::raft::Membership::level`] tells whether it is in force.
+/// Members that have agreed on this level apply some entries with corrected results, the entry that
+/// removes due keys, and the Redis commands whose rows name it.
+/// Only [`crate::raft::Membership::level`] tells whether it is in force.
 pub(crate) const LEVEL_8: FeatureLevel = 8;
 /// This program knows them all.
 pub const NEWEST_LEVEL: FeatureLevel = LEVEL_8;
@@ -348,6 +350,8 @@ impl<'a> WriteOp<'a> {
             | Opcode::Redis
             | Opcode::RedisTransaction
             | Opcode::RedisScript
+            | Opcode::LeveledTransaction
+            | Opcode::LeveledScript
             | Opcode::RemoveDue
             | Opcode::Load => return Err(Malformed("command kind")),
         })
@@ -533,10 +537,13 @@ impl<'a> Command<'a> {
             return Load::level(bytes);
         }
         let of_opcode = traits(bytes).map_or(NEWEST_LEVEL, |traits| traits.level);
+        if of_opcode >= COLLECTIONS_LEVEL {
+            return of_opcode.max(level_of_logged_commands(bytes));
+        }
         let of_flags = if first & NAMES_LEASE != 0 { USERS_LEVEL } else { FIRST_LEVEL };
         let may_name_lease = of_flags == USERS_LEVEL || *first == Opcode::GrantLease as u8;
         if may_name_lease && Command::decode(bytes).is_ok_and(|it| it.names_negative_lease()) {
-            return LARGE_LEVEL.max(of_opcode);
+            return LARGE_LEVEL;
         }
         of_opcode.max(of_flags)
     }
@@ -584,6 +591,24 @@ impl<'a> Command<'a> {
             bytes.make_mut()[at].copy_from_slice(&now_ms.to_be_bytes());
         }
     }
+}
+
+/// The highest level among the Redis commands in an entry, or 0 if its opcode tells that level.
+fn level_of_logged_commands(command: &[u8]) -> FeatureLevel {
+    let opcode = Opcode::of(command);
+    if opcode == Some(Opcode::Redis) {
+        // The database and the kind of the operation come first. Kind 0 is a command.
+        let fields = stamp_at(command).and_then(|stamp| command.get(stamp.end..));
+        if let Some([_, 0, invocation @ ..]) = fields {
+            return Invocation::level_of(invocation);
+        }
+    } else if matches!(opcode, Some(Opcode::LeveledTransaction | Opcode::LeveledScript))
+        && let Ok(Command::Write { op: WriteOp::Timed { op, .. }, .. }) = Command::decode(command)
+        && let TimedOp::Transaction(transaction) = op
+    {
+        return transaction.steps.redis_level();
+    }
+    0
 }
 
 #[inline]

@@ -170,7 +170,7 @@ impl Machine {
 
     fn set_membership(&mut self, revision: Index, membership: Rc<Membership>) {
         self.store.has_large_leases = membership.level >= LARGE_LEVEL;
-        self.store.has_level_8 = membership.level >= super::LEVEL_8;
+        self.store.agreed_level = membership.level;
         self.membership = membership;
         let counts = members_count_versions(&self.membership);
         if counts != self.counts_versions() {
@@ -364,7 +364,7 @@ impl Machine {
         let is_first = store.revisions.oldest == last && !loads.is_incomplete();
         store.history_mut().start_after(newest.saturating_sub(is_first.into()));
         store.has_large_leases = membership.level >= LARGE_LEVEL;
-        store.has_level_8 = membership.level >= super::LEVEL_8;
+        store.agreed_level = membership.level;
         let machine = Machine {
             store,
             sessions,

@@ -61,6 +61,10 @@ opcodes! {
         RedisScript = 25,
         /// Removes one key, or its fields, if they are due.
         RemoveDue = 26,
+        /// `RedisTransaction` and `RedisScript`, if a step has a higher level of its own. So only these
+        /// have to be decoded to learn their level.
+        LeveledTransaction = 27,
+        LeveledScript = 28,
         /// A step of a restore or an import.
         Load = 43,
     }
@@ -180,6 +184,8 @@ impl Opcode {
             Opcode::RedisTransaction => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
             Opcode::RedisScript => (Family::TimedWrite, COLLECTIONS_LEVEL, Other, ByState),
             Opcode::RemoveDue => (Family::RemoveDue, LEVEL_8, Other, ByLength),
+            Opcode::LeveledTransaction => (Family::TimedWrite, LEVEL_8, Other, ByState),
+            Opcode::LeveledScript => (Family::TimedWrite, LEVEL_8, Other, ByState),
             Opcode::Load => (Family::Load, LARGE_LEVEL, Other, ByLength),
         };
         Traits { family, level, keys, cost }

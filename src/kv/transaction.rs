@@ -6,7 +6,7 @@
 
 use super::opcode::{Family, Keys, Opcode};
 use super::redis::Writing;
-use super::{ReadOp, TimedOp, WriteOp};
+use super::{COLLECTIONS_LEVEL, FeatureLevel, ReadOp, TimedOp, WriteOp};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
 use std::fmt;
@@ -52,8 +52,8 @@ pub struct Steps<'a> {
     bytes: &'a [u8],
     /// One of them gives a lease to a key.
     names_lease: bool,
-    /// One of them needs [`super::COLLECTIONS_LEVEL`].
-    needs_collections: bool,
+    /// See [`Steps::redis_level`].
+    redis_level: FeatureLevel,
 }
 
 /// One operation of a transaction.
@@ -79,7 +79,7 @@ pub struct StepBuffer {
     count: u32,
     bytes: Vec<u8>,
     names_lease: bool,
-    needs_collections: bool,
+    redis_level: FeatureLevel,
 }
 
 /// The end of a [`StepBuffer`] at some time.
@@ -88,7 +88,7 @@ pub(crate) struct StepMark {
     count: u32,
     bytes: usize,
     names_lease: bool,
-    needs_collections: bool,
+    redis_level: FeatureLevel,
 }
 
 impl<'a> Transaction<'a> {
@@ -171,14 +171,14 @@ impl<'a> Steps<'a> {
     fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let count = reader.u32("number of steps")?;
         let whole = reader.rest();
-        let (mut names_lease, mut needs_collections) = (false, false);
+        let (mut names_lease, mut redis_level) = (false, 0);
         for _ in 0..count {
             let step = TransactionStep::read(reader)?;
             names_lease |= step.names_lease();
-            needs_collections |= step.needs_collections();
+            redis_level = redis_level.max(step.redis_level());
         }
         let bytes = &whole[..whole.len() - reader.rest().len()];
-        Ok(Steps { count, bytes, names_lease, needs_collections })
+        Ok(Steps { count, bytes, names_lease, redis_level })
     }
 
     pub(super) fn names_lease(&self) -> bool {
@@ -190,7 +190,12 @@ impl<'a> Steps<'a> {
     }
 
     pub(crate) fn needs_collections(&self) -> bool {
-        self.needs_collections
+        self.redis_level >= COLLECTIONS_LEVEL
+    }
+
+    /// The highest level of the steps that use collections or databases; 0 if there is no such step.
+    pub(crate) fn redis_level(&self) -> FeatureLevel {
+        self.redis_level
     }
 
     /// The step whose encoding begins at this byte, and where it ends.
@@ -247,11 +252,16 @@ impl<'a> TransactionStep<'a> {
         matches!(self, TransactionStep::Timed(op) if op.names_lease())
     }
 
-    fn needs_collections(&self) -> bool {
-        matches!(
-            self,
-            TransactionStep::Timed(TimedOp::Redis(_)) | TransactionStep::Read(ReadOp::Redis(_))
-        )
+    /// See [`Steps::redis_level`].
+    pub(crate) fn redis_level(&self) -> FeatureLevel {
+        match self {
+            TransactionStep::Timed(TimedOp::Redis(op)) => match op.what {
+                Writing::Command(invocation) => invocation.level,
+                Writing::Op(_) | Writing::Watch { .. } | Writing::FlushAll => COLLECTIONS_LEVEL,
+            },
+            TransactionStep::Read(op) => op.redis_level(),
+            TransactionStep::Write(_) | TransactionStep::Timed(_) => 0,
+        }
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -343,25 +353,25 @@ impl StepBuffer {
         }
         step.encode(&mut self.bytes);
         self.names_lease |= step.names_lease();
-        self.needs_collections |= step.needs_collections();
+        self.redis_level = self.redis_level.max(step.redis_level());
         self.count += 1;
     }
 
     pub(crate) fn mark(&self) -> StepMark {
-        let StepBuffer { count, ref bytes, names_lease, needs_collections } = *self;
-        StepMark { count, bytes: bytes.len(), names_lease, needs_collections }
+        let StepBuffer { count, ref bytes, names_lease, redis_level } = *self;
+        StepMark { count, bytes: bytes.len(), names_lease, redis_level }
     }
 
     /// Removes the steps after the mark.
     pub(crate) fn truncate(&mut self, mark: StepMark) {
         self.bytes.truncate(mark.bytes);
         (self.count, self.names_lease) = (mark.count, mark.names_lease);
-        self.needs_collections = mark.needs_collections;
+        self.redis_level = mark.redis_level;
     }
 
     pub fn steps(&self) -> Steps<'_> {
-        let StepBuffer { count, ref bytes, names_lease, needs_collections } = *self;
-        Steps { count, bytes, names_lease, needs_collections }
+        let StepBuffer { count, ref bytes, names_lease, redis_level } = *self;
+        Steps { count, bytes, names_lease, redis_level }
     }
 }
 

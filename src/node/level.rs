@@ -12,11 +12,13 @@
 //! The members can also agree on a level ([`Membership::level`]). From level 4 on they then count the
 //! versions of keys, which takes part in every write. A new cluster begins with the highest level that
 //! all its founders know. An operator raises the level of an older cluster, or lowers it to go back.
+//! Levels above 7 are in force only by such an agreement: no request raises the level that far.
 //!
 //! Messages need no level: both sides of a connection speak the newest version that both know.
 
 use super::Node;
 use super::requests::{failure, overloaded};
+use crate::kv::redis::level_not_agreed;
 use crate::kv::{
     COLLECTIONS_LEVEL, FIRST_LEVEL, Failure, FailureCode, FeatureLevel, LEVELS, NEWEST_LEVEL,
     versions_not_counted,
@@ -127,6 +129,21 @@ impl Node {
             return Err(failure(FailureCode::NotPossible, format!("{what}; nothing was done")));
         }
         Ok(())
+    }
+
+    /// Refuses a command above level 7 unless the members have agreed on its level. A follower's log may
+    /// lack the agreement, so it leaves the decision to the leader unless it sees an older node.
+    #[inline]
+    pub(crate) fn check_agreed_level(&self, level: FeatureLevel) -> Result<(), Failure> {
+        if level <= COLLECTIONS_LEVEL || level <= self.raft.membership().level {
+            return Ok(());
+        }
+        let takes_part = |id| self.raft.leader() == Some(id) || self.raft.membership().contains(id);
+        let sees_older = self.peers.iter().any(|peer| peer.version < level && takes_part(peer.id));
+        match self.raft.is_leader() || sees_older {
+            true => Err(failure(FailureCode::NotPossible, level_not_agreed(level))),
+            false => Ok(()),
+        }
     }
 
     /// Whether the members can agree on this level. Returns how the membership says it.

@@ -317,8 +317,8 @@ impl Keyspace for Keys<'_> {
         false
     }
 
-    fn has_level_8(&self) -> bool {
-        matches!(self.known, KnownKeys::All { store, .. } if store.has_level_8)
+    fn agreed_level(&self) -> crate::kv::FeatureLevel {
+        if let KnownKeys::All { store, .. } = self.known { store.agreed_level } else { 0 }
     }
 }
 

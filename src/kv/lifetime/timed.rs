@@ -7,12 +7,14 @@
 
 use super::leases::{is_negative, read_lease_id};
 use super::{LeaseId, Stay};
+use crate::kv::COLLECTIONS_LEVEL;
 use crate::kv::opcode::Opcode;
 use crate::kv::redis::RedisOp;
 use crate::kv::{Condition, Transaction, TransactionStep};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_u8, put_u32, put_u64,
 };
+use std::cmp::Ordering;
 
 /// The most expired keys that one entry removes. The next entry removes more.
 pub const EXPIRED_PER_ENTRY_MAX: u32 = 1024;
@@ -102,11 +104,13 @@ impl<'a> TimedOp<'a> {
             TimedOp::Expire { .. } => Opcode::Expire,
             TimedOp::RemoveExpired { .. } => Opcode::RemoveExpired,
             TimedOp::Transaction(Transaction { reply, steps, .. }) => {
-                match (reply.is_some(), steps.needs_collections()) {
-                    (false, false) => Opcode::Transaction,
-                    (true, false) => Opcode::Script,
-                    (false, true) => Opcode::RedisTransaction,
-                    (true, true) => Opcode::RedisScript,
+                match (reply.is_some(), steps.redis_level().cmp(&COLLECTIONS_LEVEL)) {
+                    (false, Ordering::Less) => Opcode::Transaction,
+                    (true, Ordering::Less) => Opcode::Script,
+                    (false, Ordering::Equal) => Opcode::RedisTransaction,
+                    (true, Ordering::Equal) => Opcode::RedisScript,
+                    (false, Ordering::Greater) => Opcode::LeveledTransaction,
+                    (true, Ordering::Greater) => Opcode::LeveledScript,
                 }
             }
             TimedOp::Redis(_) => Opcode::Redis,
@@ -152,10 +156,10 @@ impl<'a> TimedOp<'a> {
             Opcode::RemoveExpired => {
                 TimedOp::RemoveExpired { keys_max: reader.u32("most keys to remove")? }
             }
-            Opcode::Transaction | Opcode::RedisTransaction => {
+            Opcode::Transaction | Opcode::RedisTransaction | Opcode::LeveledTransaction => {
                 TimedOp::Transaction(Transaction::read(reader, false)?)
             }
-            Opcode::Script | Opcode::RedisScript => {
+            Opcode::Script | Opcode::RedisScript | Opcode::LeveledScript => {
                 TimedOp::Transaction(Transaction::read(reader, true)?)
             }
             Opcode::Redis => TimedOp::Redis(RedisOp::read(reader)?),

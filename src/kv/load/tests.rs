@@ -188,6 +188,7 @@ fn redis(machine: &mut Machine, line: &str) {
     let (name, args) = line.split_once(' ').expect("it has arguments");
     let args: Vec<_> = args.split(' ').map(str::as_bytes).collect();
     let invocation = Invocation {
+        level: COLLECTIONS_LEVEL,
         version: Version::Resp2,
         grows: true,
         is_slow: false,

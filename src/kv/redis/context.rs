@@ -8,7 +8,7 @@ use super::{Db, WRONG_TYPE};
 use crate::kv::collections::{Collection, Layout, Type};
 use crate::kv::store::{Data, EventClass, Stored};
 use crate::kv::work::BYTES_PER_WORK;
-use crate::kv::{Key, Stay};
+use crate::kv::{FeatureLevel, Key, LEVEL_8, Stay};
 use crate::util::resp::{self, Version};
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -42,8 +42,8 @@ pub(super) struct Context {
     pub is_read: bool,
     /// A script has called it.
     pub is_scripted: bool,
-    /// The members have agreed on feature level 8.
-    pub has_level_8: bool,
+    /// The feature level on which the members have agreed.
+    pub agreed_level: FeatureLevel,
     pub seed: Cell<u64>,
     pub reply: RefCell<Vec<u8>>,
     pub mailbox: RefCell<Mailbox>,
@@ -182,7 +182,7 @@ impl Context {
     /// Redis, that does not count for `WATCH`.
     pub async fn edit_groups<'a>(&'a self, key: &'a [u8]) -> Result<Edit<'a>, String> {
         let mut stream = self.edit(key, Type::Stream).await?;
-        stream.keeps_version = stream.existed && self.has_level_8;
+        stream.keeps_version = stream.existed && self.agreed_level >= LEVEL_8;
         Ok(stream)
     }
 

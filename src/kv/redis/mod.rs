@@ -23,7 +23,7 @@ mod write;
 
 #[cfg(test)]
 pub(crate) use commands::is_known;
-pub(crate) use invocation::Invocation;
+pub(crate) use invocation::{Invocation, level_not_agreed};
 pub(crate) use lowering::{MAY_BE_LOWERED, flush_all, lowered};
 pub(crate) use numbers::database;
 pub(crate) use read::Reading;

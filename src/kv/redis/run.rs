@@ -4,7 +4,7 @@ use super::context::{Change, Context, Done, ELEMENT_WORK, Mailbox, Wanted};
 use super::{BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, commands};
 use crate::kv::collections::Collection;
 use crate::kv::store::{Data, Stored};
-use crate::kv::{Key, Store};
+use crate::kv::{FeatureLevel, Key, Store};
 use crate::raft::Index;
 use crate::util::resp::error_reply;
 use std::cell::{Cell, RefCell};
@@ -31,8 +31,8 @@ pub(crate) trait Keyspace {
     /// Whether the command runs as a read, so that [`Keyspace::to_write`] always fails.
     fn is_read_only(&self) -> bool;
 
-    /// Whether the members have agreed on feature level 8.
-    fn has_level_8(&self) -> bool;
+    /// The feature level on which the members have agreed.
+    fn agreed_level(&self) -> FeatureLevel;
 
     /// Asked for each change that should leave the version of its key as it is.
     fn may_keep_version(&mut self) -> bool {
@@ -62,8 +62,8 @@ impl Keyspace for ReadOnly<'_> {
         true
     }
 
-    fn has_level_8(&self) -> bool {
-        self.0.is_some_and(|store| store.has_level_8)
+    fn agreed_level(&self) -> FeatureLevel {
+        self.0.map_or(0, |store| store.agreed_level)
     }
 }
 
@@ -87,8 +87,8 @@ impl Keyspace for Writable<'_> {
         false
     }
 
-    fn has_level_8(&self) -> bool {
-        self.0.has_level_8
+    fn agreed_level(&self) -> FeatureLevel {
+        self.0.agreed_level
     }
 }
 
@@ -160,7 +160,7 @@ impl Run {
             value_bytes_max: invocation.value_bytes_max as usize,
             is_read: keyspace.is_read_only(),
             is_scripted: invocation.moment.is_some(),
-            has_level_8: keyspace.has_level_8(),
+            agreed_level: keyspace.agreed_level(),
             seed: Cell::new(seed),
             reply: RefCell::default(),
             mailbox: RefCell::default(),

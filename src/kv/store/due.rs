@@ -59,7 +59,7 @@ impl Store {
     pub(crate) fn without_due(&self, db: Db, keys: &[Key], now_ms: u64) -> Option<Store> {
         let mut scratch = Store::scratch();
         let Some(source) = self.database(db) else { return Some(scratch) };
-        scratch.has_level_8 = self.has_level_8;
+        scratch.agreed_level = self.agreed_level;
         keys.iter().for_each(|key| scratch.database_mut(db).adopt_held(key, source.held(key)));
         let at = EntryMoment { index: 1, now_ms };
         let (_, has_more) = scratch.remove_due(None, EXAMINED_ITEMS_MAX as u32, at);

@@ -66,8 +66,8 @@ pub struct Store {
     pub(super) leases: Leases,
     /// The members have agreed on feature level 6, so a lease may have any number of keys.
     pub(super) has_large_leases: bool,
-    /// The members have agreed on feature level 8.
-    pub(crate) has_level_8: bool,
+    /// The feature level on which the members have agreed.
+    pub(crate) agreed_level: super::FeatureLevel,
     meter: Meter,
 }
 

@@ -248,6 +248,7 @@ impl Node {
             Request::Write { command } => self.check_command(command)?,
             read => {
                 match read {
+                    Request::Read(op) => self.check_agreed_level(op.redis_level())?,
                     Request::Lease(request) => self.check_level(request.level())?,
                     Request::Member(MemberRequest::Level { .. }) => {
                         self.check_level(USERS_LEVEL)?
@@ -280,7 +281,9 @@ impl Node {
         if self.raft.is_leader() {
             self.capacity.check(&command, &self.machine, self.writes.growth_bytes())?;
         }
-        self.check_level(self.level_of_entry(bytes))?;
+        let level = self.level_of_entry(bytes);
+        self.check_agreed_level(level)?;
+        self.check_level(level)?;
         if Command::needs_versions(bytes) {
             self.check_versions()?;
             self.check_complete()?;

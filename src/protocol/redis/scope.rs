@@ -107,6 +107,7 @@ pub(super) fn invoke_as(args: &Args<'_>, is_logged: bool, grows: bool) -> Parsed
         .check_value(call.args.iter().map(|arg| arg.len()).max().unwrap_or(0))
         .map_err(too_large)?;
     let invocation = Invocation {
+        level: crate::kv::COLLECTIONS_LEVEL,
         version: scope.version,
         grows,
         is_slow: !call.row.has(Flag::Fast),

@@ -34,6 +34,7 @@ use std::rc::Rc;
 
 /// What commands are written with.
 mod prelude {
+    pub(super) use crate::kv::LEVEL_8;
     pub(super) use crate::kv::collections::{Collection, Layout, Type};
     pub(super) use crate::kv::redis::args::*;
     pub(super) use crate::kv::redis::context::{Built, Context, Done, Edit, Replied};

@@ -80,6 +80,7 @@ fn with_words<T>(line: &str, then: impl FnOnce(Invocation<'_>) -> T) -> T {
     let (name, args) = line.split_once(' ').unwrap_or((line, ""));
     let args: Vec<&[u8]> = args.split_terminator(' ').map(str::as_bytes).collect();
     then(Invocation {
+        level: crate::kv::COLLECTIONS_LEVEL,
         version: Version::Resp2,
         grows: true,
         is_slow: true,

@@ -292,7 +292,7 @@ impl Member {
     fn add_to(&self, cx: &Context, collection: &mut Collection) -> Parsed<()> {
         let Member { name, value, score, expires_at } = self;
         build(cx, name.len() + value.len())?;
-        if score.is_nan() || (*expires_at > EXPIRES_AT_MAX && !cx.has_level_8) {
+        if score.is_nan() || (*expires_at > EXPIRES_AT_MAX && cx.agreed_level < LEVEL_8) {
             return Err(BAD_FORMAT);
         }
         // Valkey allows later times than Redis, whose last one is in the year 4199.

@@ -271,7 +271,7 @@ async fn read_group(
     }
     // The newest type lists the entries that were given back with `XNACK`, which have no owner.
     for _ in 0..if kind == STREAM_5 { input.length()? } else { 0 } {
-        if !cx.has_level_8 {
+        if cx.agreed_level < LEVEL_8 {
             return Err(BAD_FORMAT);
         }
         let (id, _, deliveries) = take_listed(cx, input, unowned)?;

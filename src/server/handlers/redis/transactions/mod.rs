@@ -282,6 +282,9 @@ fn push_queued(
             let limits = &context.config.limits;
             limits.check(&request).map_err(|failure| format!("ERR {}", failure.message))?;
             let step = step_of(&request).ok_or(NOT_ALLOWED)?;
+            // Steps beside scripts reach the leader in a call, which this node does not check again.
+            let agreed = context.node.check_agreed_level(step.redis_level());
+            agreed.map_err(|failure| format!("ERR {}", failure.message))?;
             check_size()?;
             queue.steps.push(&step);
             if let name @ ("digest" | "swapdb") = call.row.name {
