@@ -5,10 +5,9 @@ use super::Stay;
 use super::timed::Fate;
 use crate::kv::etcd::{Touch, touched, touched_by_range};
 use crate::kv::opcode::{Family, Opcode};
-use crate::kv::redis::{Invocation, RedisOp, Writing};
+use crate::kv::redis::{RedisOp, Writing};
 use crate::kv::{
-    Blobs, Command, Load, LoadStep, ReadOp, Record, Request, TimedOp, TransactionStep, WriteOp,
-    parse_integer,
+    Command, Load, LoadStep, ReadOp, Record, Request, TimedOp, TransactionStep, WriteOp,
 };
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
@@ -101,35 +100,6 @@ impl ReadOp {
             }
             ReadOp::Digest => {}
         }
-    }
-}
-
-impl Invocation<'_> {
-    /// Any argument may be a key. Removing a due key that the command does not use does no harm.
-    fn visit_keys(&self, visit: Visitor<'_>) {
-        let Ok(words) = Blobs::new(self.words) else { return };
-        let is_sort = matches!(words.iter().next(), Some(b"sort" | b"sort_ro"));
-        for word in words.iter().skip(1) {
-            let is_pattern = is_sort && word.contains(&b'*');
-            visit(if is_pattern { UsedKey::Any } else { UsedKey::Named(word) });
-        }
-    }
-
-    fn earliest_expiry(&self, times: Times) -> u64 {
-        let Ok(words) = Blobs::new(self.words) else { return NEVER_MS };
-        let mut words = words.iter();
-        let (base_ms, unit_ms) = match words.next().unwrap_or_default() {
-            b"hexpire" => (times.now_ms, 1000),
-            b"hpexpire" => (times.now_ms, 1),
-            b"hexpireat" => (0, 1000),
-            b"hpexpireat" => (0, 1),
-            b"rename" | b"renamenx" | b"copy" => return times.next_expiry_ms,
-            // The payload may have expiring fields.
-            b"restore" => return times.now_ms,
-            _ => return NEVER_MS,
-        };
-        let time = words.nth(1).and_then(parse_integer).and_then(|it| u64::try_from(it).ok());
-        time.map_or(NEVER_MS, |time| time.saturating_mul(unit_ms).saturating_add(base_ms))
     }
 }
 

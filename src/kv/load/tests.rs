@@ -3,7 +3,6 @@ use crate::kv::collections::Layout;
 use crate::kv::redis::{Invocation, RedisOp, Writing};
 use crate::kv::{Loader, Machine, TimedOp, VERSIONS_LEVEL};
 use crate::raft::{Entry, Membership, Payload};
-use crate::util::resp::Version;
 use std::rc::Rc;
 
 const NEGATIVE: LeaseId = -5_i64 as LeaseId;
@@ -187,15 +186,8 @@ fn expire(machine: &mut Machine) {
 fn redis(machine: &mut Machine, line: &str) {
     let (name, args) = line.split_once(' ').expect("it has arguments");
     let args: Vec<_> = args.split(' ').map(str::as_bytes).collect();
-    let invocation = Invocation {
-        level: COLLECTIONS_LEVEL,
-        version: Version::Resp2,
-        grows: true,
-        is_slow: false,
-        value_bytes_max: 1024,
-        moment: None,
-        words: &Invocation::encode_words(name, &args),
-    };
+    let words = &Invocation::encode_words(name, &args);
+    let invocation = Invocation::new(crate::kv::redis::row_named(name), words, 1024);
     write(machine, RedisOp::to_write(0, Writing::Command(invocation)));
 }
 

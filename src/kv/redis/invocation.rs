@@ -1,8 +1,14 @@
 //! A command as the log and the messages between nodes carry it.
+//!
+//! Decoding finds its row, and fails for a name or a level that this version does not know. So such a
+//! command never gets into this node's log, and one that a newer version has left there stops the node.
 
-use super::{BUILT_BYTES_MAX, Reading};
+use super::row::{Growth, NewExpiry, Undo};
+use super::signature::Flag;
+use super::{BUILT_BYTES_MAX, Reading, Row, commands};
 use crate::kv::{
-    Blobs, COLLECTIONS_LEVEL, FeatureLevel, ITEM_BYTES, NEWEST_LEVEL, ReadOp, Store, parse_integer,
+    Blobs, COLLECTIONS_LEVEL, FeatureLevel, ITEM_BYTES, NEVER_MS, NEWEST_LEVEL, ReadOp, Store,
+    Times, UsedKey,
 };
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
 use crate::util::resp::Version;
@@ -21,7 +27,9 @@ const HAS_LEVEL: u8 = 16;
 /// A command, with everything besides the state that its result depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Invocation<'a> {
-    /// The lowest feature level whose nodes execute it. It is 7 or more.
+    /// The row of the first word.
+    pub row: &'static Row,
+    /// The lowest feature level whose nodes execute it. It is at least that of the row.
     pub level: FeatureLevel,
     pub version: Version,
     /// It can make the state larger, so a full store refuses it.
@@ -38,6 +46,21 @@ pub(crate) struct Invocation<'a> {
 }
 
 impl<'a> Invocation<'a> {
+    /// In RESP2. `words` are those of [`Invocation::encode_words`] for the name of the row.
+    #[inline]
+    pub fn new(row: &'static Row, words: &'a [u8], value_bytes_max: u32) -> Self {
+        Invocation {
+            row,
+            level: row.signature.level,
+            version: Version::Resp2,
+            grows: row.signature.has(Flag::DenyOom),
+            is_slow: !row.signature.has(Flag::Fast),
+            value_bytes_max,
+            moment: None,
+            words,
+        }
+    }
+
     pub fn encode(&self, out: &mut Vec<u8>) {
         let flags = [
             (self.version == Version::Resp3, RESP3),
@@ -66,14 +89,23 @@ impl<'a> Invocation<'a> {
         let level = if flags & HAS_LEVEL != 0 { read_level(reader)? } else { COLLECTIONS_LEVEL };
         let value_bytes_max = reader.u32("longest value")?;
         let mut moment = || Ok((reader.u64("time of a command")?, reader.u64("seed")?));
+        let moment = (flags & HAS_MOMENT != 0).then(&mut moment).transpose()?;
+        let words = reader.blob("words of a command")?;
+        let name = Reader::new(words.get(size_of::<u32>()..).unwrap_or_default()).blob("name")?;
+        let row = commands::find(name)
+            .ok_or(Malformed("name of a command, which this version does not know"))?;
+        if level < row.signature.level {
+            return Err(Malformed("level of a command, which is too low for its name"));
+        }
         Ok(Invocation {
+            row,
             level,
             version: if flags & RESP3 != 0 { Version::Resp3 } else { Version::Resp2 },
             grows: flags & GROWS != 0,
             is_slow: flags & IS_SLOW != 0,
             value_bytes_max,
-            moment: (flags & HAS_MOMENT != 0).then(&mut moment).transpose()?,
-            words: reader.blob("words of a command")?,
+            moment,
+            words,
         })
     }
 
@@ -85,43 +117,65 @@ impl<'a> Invocation<'a> {
         }
     }
 
-    /// The first argument, which for most commands is the key, and how many arguments there are.
-    pub fn first_argument(&self) -> Option<(&'a [u8], usize)> {
-        let mut reader = Reader::new(self.words);
-        let count = reader.u32("number of words").ok()? as usize;
-        reader.blob("name").ok()?;
-        Some((reader.blob("argument").ok()?, count.saturating_sub(1)))
+    /// The words after the name.
+    pub fn arguments(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let mut reader = Reader::new(self.words.get(size_of::<u32>()..).unwrap_or_default());
+        std::iter::from_fn(move || reader.blob("word").ok()).skip(1)
     }
 
-    /// Whether its reply, or what it builds, may exceed the bounds after it has begun to change a key.
-    /// Then it needs a way back. The others write only what is in their request, or only at their end.
+    fn argument_count(&self) -> usize {
+        (Reader::new(self.words).u32("number of words").unwrap_or(0) as usize).saturating_sub(1)
+    }
+
+    /// The first argument, which for most commands is the key, and how many arguments there are.
+    pub fn first_argument(&self) -> Option<(&'a [u8], usize)> {
+        Some((self.arguments().next()?, self.argument_count()))
+    }
+
+    /// See [`Undo`].
     pub fn may_be_given_up(&self) -> bool {
-        let Ok(words) = Blobs::new(self.words) else { return false };
-        match words.iter().next().unwrap_or_default() {
-            b"lpop" | b"rpop" | b"spop" | b"zpopmin" | b"zpopmax" => words.count() > 2,
-            b"lmpop" | b"blmpop" | b"zmpop" | b"bzmpop" => true,
-            b"xreadgroup" | b"xclaim" | b"xautoclaim" => true,
-            _ => false,
+        match self.row.undo {
+            Undo::Never => false,
+            Undo::WithCount => self.argument_count() > 1,
+            Undo::Always => true,
         }
     }
 
     /// An estimate of what it adds to the store, in bytes.
-    pub(super) fn growth_bytes(&self, store: Option<&Store>) -> usize {
-        let Ok(blobs) = Blobs::new(self.words) else { return 0 };
-        let mut words = blobs.iter();
+    pub(in crate::kv) fn growth_bytes(&self, store: Option<&Store>) -> usize {
         let bytes_of =
             |key| store.and_then(|store| store.stored(key)).map_or(0, |it| it.data.bytes());
-        let offset =
-            |word: Option<&[u8]>| word.and_then(parse_integer).unwrap_or(0).max(0) as usize;
-        let made = match words.next().unwrap_or_default() {
-            b"setrange" => offset(words.nth(1)).min(self.value_bytes_max as usize),
-            b"setbit" => (offset(words.nth(1)) / 8).min(self.value_bytes_max as usize),
-            b"restore" => words.nth(2).map_or(0, super::commands::restored_bytes),
-            b"copy" | b"sort" => words.take(1).map(bytes_of).sum(),
-            name if name.ends_with(b"store") => words.skip(1).take(SOURCES_MAX).map(bytes_of).sum(),
-            _ => 0,
+        let made = match self.row.growth {
+            Growth::None | Growth::Request => 0,
+            Growth::FirstKey => self.arguments().take(1).map(bytes_of).sum(),
+            Growth::Sources => self.arguments().skip(1).take(SOURCES_MAX).map(bytes_of).sum(),
+            Growth::Estimate(bytes) => bytes(self),
         };
         ITEM_BYTES + self.words.len() + made.min(BUILT_BYTES_MAX)
+    }
+
+    /// Any argument may be a key. Removing a due key that the command does not use does no harm.
+    pub(in crate::kv) fn visit_keys(&self, visit: &mut dyn FnMut(UsedKey<'_>)) {
+        self.arguments().map(UsedKey::Named).for_each(&mut *visit);
+        if self.row.search_condition.is_some_and(|it| it(&self.arguments().collect::<Vec<_>>())) {
+            visit(UsedKey::Any);
+        }
+    }
+
+    /// No key or field that gets its expiry time from it is due before the result.
+    pub(in crate::kv) fn earliest_expiry(&self, times: Times) -> u64 {
+        match self.row.new_expiry {
+            NewExpiry::None => NEVER_MS,
+            NewExpiry::OfSource => times.next_expiry_ms,
+            NewExpiry::NotBefore(time) => time(self, times.now_ms).unwrap_or(NEVER_MS),
+        }
+    }
+
+    /// A key, and the other key that gets its lease.
+    pub fn passes_lease(&self) -> Option<(&'a [u8], &'a [u8])> {
+        let NewExpiry::OfSource = self.row.new_expiry else { return None };
+        let mut arguments = self.arguments();
+        arguments.next().zip(arguments.next())
     }
 
     pub fn encode_words<'b>(name: &'b str, args: &[&'b [u8]]) -> Vec<u8> {

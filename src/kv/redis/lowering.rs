@@ -6,9 +6,7 @@
 //! to see. That way an upgrade can still be undone.
 
 use super::{Reading, RedisOp, Writing};
-use crate::kv::{
-    Blobs, Command, ReadOp, StepBuffer, TimedOp, Transaction, TransactionStep, WriteOp,
-};
+use crate::kv::{Command, ReadOp, StepBuffer, TimedOp, Transaction, TransactionStep, WriteOp};
 use std::rc::Rc;
 
 /// In place of the timestamp, which the leader fills in: the sender can take the outcome of either form.
@@ -52,19 +50,13 @@ fn lowered_step(step: TransactionStep<'_>) -> Option<TransactionStep<'_>> {
     }
 }
 
-/// The commands are the reads whose rows use `invoke_or`, with the operations that those rows make.
 fn lowered_read(op: ReadOp) -> Option<ReadOp> {
     let ReadOp::Redis(read) = &op else { return Some(op) };
     match (read.db, &read.what) {
         (0, Reading::Keys(op, None)) => Some(op.clone()),
         (0, Reading::Command(_)) => {
-            let mut words = Blobs::new(op.command()?.1.words).ok()?.iter();
-            let make = match words.next()? {
-                b"exists" | b"touch" | b"type" => ReadOp::Lengths,
-                b"mget" | b"object|encoding" => ReadOp::Values,
-                _ => return None,
-            };
-            Some(make(words.map(Rc::from).collect()))
+            let (_, invocation) = op.command()?;
+            Some(invocation.row.typed_read?(invocation.arguments().map(Rc::from).collect()))
         }
         _ => None,
     }

@@ -11,23 +11,28 @@
 pub(crate) mod args;
 mod commands;
 mod context;
+mod index;
 mod invocation;
+pub(crate) mod key_specs;
 mod lowering;
 mod numbers;
 mod read;
+mod row;
 mod run;
+pub(crate) mod signature;
 #[cfg(test)]
 mod tests;
 pub(crate) mod waiting;
 mod write;
 
-#[cfg(test)]
-pub(crate) use commands::is_known;
+pub(crate) use commands::{FAMILIES, row_named};
+pub(crate) use index::NameIndex;
 pub(crate) use invocation::{Invocation, level_not_agreed};
 pub(crate) use lowering::{MAY_BE_LOWERED, flush_all, lowered};
 pub(crate) use numbers::database;
 pub(crate) use read::Reading;
 pub use read::RedisRead;
+pub(crate) use row::Row;
 pub(crate) use run::{Bounds, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable};
 pub use write::RedisOp;
 pub(crate) use write::{Writing, read_db};

@@ -15,7 +15,7 @@ const FLOAT_BYTES_MAX: usize = 5 * 1024 - 1;
 const DECIMALS: usize = 17;
 
 /// An integer of at least `min`. `error` is also the reply to what is no integer.
-pub(super) fn at_least(text: &[u8], min: i64, error: &str) -> Result<usize, String> {
+pub(super) fn integer_at_least(text: &[u8], min: i64, error: &str) -> Result<usize, String> {
     let number = parse_integer(text).filter(|number| *number >= min);
     number.map(|number| number as usize).ok_or_else(|| error.to_owned())
 }

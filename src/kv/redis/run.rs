@@ -169,7 +169,8 @@ impl Run {
             built_bytes: Cell::new(0),
             pause_at: Cell::new(0),
         });
-        let command = Box::pin(commands::execute(Rc::clone(&context), invocation.words.to_vec()));
+        let Invocation { row, level, words, .. } = *invocation;
+        let command = Box::pin(commands::execute(Rc::clone(&context), row, level, words.to_vec()));
         Run { context, command, bounds, has_written: false, lookups: (0, 0) }
     }
 

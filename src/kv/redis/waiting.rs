@@ -5,7 +5,7 @@ use super::args::{Args, Keyword};
 use super::numbers::parse_timeout;
 use super::{Db, Invocation, RedisOp, Writing};
 use crate::kv::collections::{Collection, EntryId, Type};
-use crate::kv::{Blobs, Outcome, Store, TimedOp, WriteOp, parse_integer};
+use crate::kv::{Outcome, Store, TimedOp, WriteOp, parse_integer};
 use crate::raft::Index;
 use std::rc::Rc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -78,34 +78,22 @@ pub(crate) struct Wait<'a> {
     pub timeout_ms: u64,
 }
 
-type Parser = for<'a, 'b> fn(Source, &'b [&'a [u8]]) -> Option<Wait<'a>>;
-
 impl<'a> Wait<'a> {
     /// `None`: the command never waits. Invalid arguments may pass here: executing it reports them.
     pub fn of(invocation: &Invocation<'a>) -> Option<Self> {
-        let name = invocation.words.get(size_of::<u32>()..)?;
-        let name = crate::util::codec::Reader::new(name).blob("name").ok()?;
-        let (source, parse): (Source, Parser) = match name {
-            b"blpop" | b"brpop" => (Source::List, one_of_keys),
-            b"bzpopmin" | b"bzpopmax" => (Source::SortedSet, one_of_keys),
-            b"blmove" | b"brpoplpush" => (Source::List, first_key),
-            b"blmpop" => (Source::List, counted_keys),
-            b"bzmpop" => (Source::SortedSet, counted_keys),
-            b"xread" | b"xreadgroup" => (Source::Stream, streams),
-            _ => return None,
-        };
-        let args: Vec<&[u8]> = Blobs::new(invocation.words).ok()?.iter().skip(1).collect();
-        parse(source, &args)
+        invocation.row.wait?(&invocation.arguments().collect::<Vec<_>>())
     }
 }
 
-fn one_of_keys<'a>(source: Source, args: &[&'a [u8]]) -> Option<Wait<'a>> {
+/// Keys, and then a timeout.
+pub(super) fn one_of_keys<'a>(source: Source, args: &[&'a [u8]]) -> Option<Wait<'a>> {
     let (timeout, keys) = args.split_last()?;
     let timeout_ms = parse_timeout(timeout, 0).ok()?;
     Some(Wait { source, keys: keys.to_vec(), count: 1, timeout_ms })
 }
 
-fn first_key<'a>(source: Source, args: &[&'a [u8]]) -> Option<Wait<'a>> {
+/// One key first, and a timeout last.
+pub(super) fn first_key<'a>(source: Source, args: &[&'a [u8]]) -> Option<Wait<'a>> {
     one_of_keys(source, &[args.first()?, args.last()?])
 }
 
@@ -113,7 +101,8 @@ fn positive(word: &[u8]) -> Option<usize> {
     usize::try_from(parse_integer(word)?).ok().filter(|number| *number > 0)
 }
 
-fn counted_keys<'a>(source: Source, args: &[&'a [u8]]) -> Option<Wait<'a>> {
+/// A timeout, the number of keys, the keys, an end, and an optional count.
+pub(super) fn counted_keys<'a>(source: Source, args: &[&'a [u8]]) -> Option<Wait<'a>> {
     let [timeout, key_count, rest @ ..] = args else { return None };
     let (keys, options) = rest.split_at_checked(positive(key_count)?)?;
     let count = options.get(2).map_or(Some(1), |count| positive(count))?;
@@ -121,7 +110,8 @@ fn counted_keys<'a>(source: Source, args: &[&'a [u8]]) -> Option<Wait<'a>> {
     Some(Wait { source, keys: keys.to_vec(), count, timeout_ms })
 }
 
-fn streams<'a>(mut source: Source, words: &[&'a [u8]]) -> Option<Wait<'a>> {
+/// The arguments of `XREAD` and `XREADGROUP`.
+pub(super) fn streams<'a>(mut source: Source, words: &[&'a [u8]]) -> Option<Wait<'a>> {
     let (mut args, mut count, mut timeout_ms) = (Args::new("", words), usize::MAX, None);
     loop {
         match &*Keyword::new(args.optional()?) {

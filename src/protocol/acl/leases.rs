@@ -15,8 +15,8 @@ use super::requests::{check_subcommand, name_of_timed};
 use crate::kv::etcd::leased_puts;
 use crate::kv::redis::{RedisOp, Writing};
 use crate::kv::{
-    Blobs, Command, Expiry, Key, KeyAccess, LeaseChange, LeaseId, LeaseRequest, Request, Store,
-    TimedOp, TransactionStep, User, WriteOp,
+    Command, Expiry, Key, KeyAccess, LeaseChange, LeaseId, LeaseRequest, Request, Store, TimedOp,
+    TransactionStep, User, WriteOp,
 };
 use std::collections::BTreeSet;
 
@@ -167,11 +167,8 @@ fn attached_by(op: TimedOp<'_>, visit: &mut dyn FnMut(&'static str, &[u8], Lease
             }
         }
         TimedOp::Redis(RedisOp { db: 0, what: Writing::Command(invocation) }) => {
-            let mut words = Blobs::new(invocation.words).into_iter().flat_map(|words| words.iter());
-            let name = words.next().unwrap_or_default();
-            let name = ["copy", "rename", "renamenx"].into_iter().find(|it| it.as_bytes() == name);
-            if let (Some(name), Some(source), Some(key)) = (name, words.next(), words.next()) {
-                visit(name, key, LeaseFrom::Key(source.into()));
+            if let Some((source, key)) = invocation.passes_lease() {
+                visit(invocation.row.signature.name, key, LeaseFrom::Key(source.into()));
             }
         }
         // The other databases have no leases.

@@ -124,7 +124,7 @@ pub(crate) fn admit_call(user: &User, call: &Call<'_>) -> Result<(), Denial> {
             return Err(Denial::Key(key.to_vec()));
         }
     }
-    call.row.guard.map_or(Ok(()), |guard| guard(user, call.args))?;
+    call.check_guard(user)?;
     // An invalid wrapped command is refused when it is parsed.
     call.wrapped().map_or(Ok(()), |wrapped| check_call(user, &wrapped))
 }

@@ -5,7 +5,7 @@ use super::resp::{Version, put_null};
 use super::{Call, Flag, Reply, answer_to_resp};
 use crate::kv::collections::EntryId;
 use crate::kv::redis::waiting::{Source, Wait, XREAD_OR_IDS, is_null};
-use crate::kv::redis::{Db, Invocation, WOULD_WRITE};
+use crate::kv::redis::{Db, Invocation, Row, WOULD_WRITE, row_named};
 use crate::kv::{
     Answer, Blobs, Command, Failure, FailureCode, Found, Limits, Outcome, ReadOp, Request,
     RequestId, StepBuffer, TimedOp, Transaction, WatchedBuffer, WriteOp,
@@ -115,11 +115,7 @@ impl BlockingCommand {
     pub fn request(&self, what: Try, limits: &Limits) -> Request {
         match what {
             Try::Read if self.source == Source::Stream => {
-                let words = &Invocation::encode_words(XREAD_OR_IDS, &self.words()[1..]);
-                Request::Read(ReadOp::of_command(
-                    self.db,
-                    &Invocation { words, ..self.invocation() },
-                ))
+                self.read_as(const { row_named(XREAD_OR_IDS) }, &self.words()[1..])
             }
             Try::Read => Request::Read(ReadOp::of_command(self.db, &self.invocation())),
             Try::Pop => self.request.clone(),
@@ -132,6 +128,12 @@ impl BlockingCommand {
                 write_request(&Command::Write { request: self.session, op })
             }
         }
+    }
+
+    /// A read like its own request, with this command and these arguments.
+    fn read_as(&self, row: &'static Row, args: &[&[u8]]) -> Request {
+        let words = &Invocation::encode_words(row.signature.name, args);
+        Request::Read(ReadOp::of_command(self.db, &Invocation { row, words, ..self.invocation() }))
     }
 
     pub fn judge(&mut self, what: Try, answer: Answer) -> Tried {
@@ -163,9 +165,7 @@ impl BlockingCommand {
         let mut words = self.words();
         let first_id = words.len() - self.keys.len();
         words[first_id..].iter_mut().zip(ids.clone()).for_each(|(word, id)| *word = id.as_bytes());
-        let words = &Invocation::encode_words("xread", &words[1..]);
-        self.request =
-            Request::Read(ReadOp::of_command(self.db, &Invocation { words, ..self.invocation() }));
+        self.request = self.read_as(self.invocation().row, &words[1..]);
         for ((_, after), id) in self.keys.iter_mut().zip(ids) {
             let (ms, sequence) = id.split_once('-').unwrap_or_default();
             *after = EntryId::new(ms.parse().unwrap_or(0), sequence.parse().unwrap_or(0));

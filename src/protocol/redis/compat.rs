@@ -6,7 +6,6 @@
 
 use super::action::{Action, FourLetterWord, Local, TransactionCommand};
 use super::args::unknown_command;
-use super::keys::reported_range;
 use super::reply::{ExecPart, Format, exec_to_resp};
 use super::resp::Version;
 use super::table::{AllowedCommands, Call, Flag, Row, find};
@@ -14,6 +13,8 @@ use super::{
     ClientCommand, CommandQuery, ConfigQuery, Edit, Greeting, PubSubQuery, RaftQuery, Reply,
     ScriptCall, ScriptQuery, SentinelQuery, Shape, Subscribe,
 };
+use crate::kv::redis::key_specs::reported_range;
+use crate::kv::redis::signature::Signature;
 use crate::kv::{Answer, Limits, Range, Request, RequestId, User};
 use crate::protocol::acl::{self, AclQuery, Audited, Credentials, Denial};
 use crate::raft::Index;
@@ -251,8 +252,9 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 
 const fn spec(verb: Verb, name: &'static str) -> Spec {
     let row = find(name.as_bytes()).expect("a released command stays in the table");
-    let (arguments, keys) = ((row.arity.min, row.arity.max), reported_range(row.keys));
-    Spec { verb, name, usage: row.usage, summary: row.summary, arguments, row, keys }
+    let Signature { arity, keys, usage, summary, .. } = row.signature;
+    let (arguments, keys) = ((arity.min, arity.max), reported_range(keys));
+    Spec { verb, name, usage, summary, arguments, row, keys }
 }
 
 impl Spec {

@@ -1,9 +1,8 @@
 //! The command table as text: for `HELP`, and for `COMMANDS.md`.
 
 use super::args::{Keyword, SHOWN_BYTES_MAX, start_of};
-use super::commands::FAMILIES;
-use super::table::{Row, find, rows};
-use crate::kv::FIRST_LEVEL;
+use super::table::{self, Row, find, rows, rows_of_group};
+use crate::kv::{COLLECTIONS_LEVEL, FIRST_LEVEL};
 
 /// The reply to `HELP` without arguments: one line for each command.
 pub fn help() -> String {
@@ -50,17 +49,13 @@ fn rows_of(topic: &[u8]) -> Vec<&'static Row> {
         Some(row) => row.subcommands.iter().collect(),
         None => {
             let group = Keyword::new(topic.strip_prefix(b"@").unwrap_or(topic));
-            let families = FAMILIES.iter().filter(|family| family.group.as_bytes() == &*group);
-            families.flat_map(|family| family.rows).collect()
+            rows_of_group(&String::from_utf8_lossy(&group)).collect()
         }
     }
 }
 
 fn groups() -> String {
-    let mut groups: Vec<String> =
-        FAMILIES.iter().map(|family| format!("@{}", family.group)).collect();
-    groups.dedup();
-    groups.join(" ")
+    format!("@{}", table::groups().join(" @"))
 }
 
 /// Usage and summary, in two columns.
@@ -79,7 +74,8 @@ pub fn markdown_table() -> String {
         if !row.differences.is_empty() {
             text.push_str(&format!(" {}", row.differences));
         }
-        if row.level > FIRST_LEVEL {
+        // The text around the table says once that collections need level 7.
+        if row.level > FIRST_LEVEL && row.level != COLLECTIONS_LEVEL {
             text.push_str(&format!(
                 " Needs [feature level](docs/operations.md#upgrades) {}.",
                 row.level

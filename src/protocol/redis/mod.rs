@@ -1,6 +1,7 @@
 //! Redis's commands: what their arguments mean, and their replies in RESP.
 //!
-//! Each command is a row in `commands/`, and `table.rs` says what a row contains. A request takes these
+//! Each command is one row: in `kv/redis/commands/` if the state machine executes its words, and
+//! otherwise in `commands/`. `table.rs` has both kinds. A request takes these
 //! steps: [`resp`] splits it into words, `Call::new` finds its row, the row's handler turns the
 //! arguments into an `Action`, the server executes that, and `reply.rs` formats the store's answer.
 //!
@@ -17,8 +18,8 @@ mod commands;
 pub(super) mod compat;
 mod edits;
 mod help;
-mod keys;
 mod lcs;
+mod logged;
 mod notifications;
 mod parts;
 mod reply;

@@ -7,12 +7,10 @@
 //! collection.
 
 use super::action::{Action, Parsed, ask, read, write};
-use super::args::Args;
 use super::reply::{Format, Shape};
 use super::resp::Version;
-use super::table::Flag;
 use crate::kv::collections::Type;
-use crate::kv::redis::{Db, Invocation, Reading, RedisOp, Writing};
+use crate::kv::redis::{Db, Reading, RedisOp, Writing};
 use crate::kv::{Command, ReadOp, Request, TimedOp, TransactionStep, WriteOp};
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -91,57 +89,5 @@ impl Scope {
             },
             request => ask(request, format),
         }
-    }
-}
-
-/// The handler of a command that the state machine executes from its words (`kv/redis/commands/`).
-pub(super) fn invoke(args: &mut Args<'_>) -> Parsed {
-    invoke_as(args, args.call.row.has(Flag::Write), args.call.row.has(Flag::DenyOom))
-}
-
-/// The same, if it depends on the arguments whether the command goes through the log, and can add data.
-pub(super) fn invoke_as(args: &Args<'_>, is_logged: bool, grows: bool) -> Parsed {
-    let Args { call, limits, scope, .. } = *args;
-    limits.check_key(call.keys().map(<[u8]>::len).max().unwrap_or(0)).map_err(too_large)?;
-    limits
-        .check_value(call.args.iter().map(|arg| arg.len()).max().unwrap_or(0))
-        .map_err(too_large)?;
-    let invocation = Invocation {
-        level: crate::kv::COLLECTIONS_LEVEL,
-        version: scope.version,
-        grows,
-        is_slow: !call.row.has(Flag::Fast),
-        value_bytes_max: limits.value_bytes_max,
-        moment: None,
-        words: &Invocation::encode_words(call.row.name, call.args),
-    };
-    match is_logged {
-        true => write(RedisOp::to_write(scope.db, Writing::Command(invocation)), Shape::Plain),
-        false => read(ReadOp::of_command(scope.db, &invocation), Shape::Plain),
-    }
-}
-
-fn too_large(failure: crate::kv::Failure) -> String {
-    format!("ERR {}", failure.message)
-}
-
-/// For a command that has both forms: the newer one, or else what `older` makes of the arguments.
-pub(super) fn invoke_or(args: &mut Args<'_>, older: fn(&mut Args<'_>) -> Parsed) -> Parsed {
-    let scope = args.scope;
-    match args.call.row.has(Flag::Write) {
-        _ if scope.has_newer_writes() => invoke(args),
-        // The older form takes several entries, which a transaction cannot have.
-        true if scope.is_queued => invoke(args),
-        // The leader may lower the step, and the format of the older form fits both outcomes.
-        false if scope.has_newer_reads() && scope.is_queued => {
-            match (invoke(args)?, older(args)?) {
-                (Action::Store { request, .. }, Action::Store { format, .. }) => {
-                    ask(request, format)
-                }
-                _ => unreachable!("a read is one request in both forms"),
-            }
-        }
-        false if scope.has_newer_reads() => invoke(args),
-        true | false => older(args),
     }
 }

@@ -1,4 +1,5 @@
-//! What a row of the command table says, and how a command is found. The rows are in `commands/`.
+//! What a row of the command table says, and how a command is found. The table has the rows in
+//! `commands/`, and those of the commands that the state machine executes (`logged.rs`).
 //!
 //! Everything that a node knows about a command before it executes it comes from its row: the arity
 //! check, ACL rules, client tracking, what `MULTI` and scripts accept, `COMMAND`, `HELP` and the table
@@ -8,11 +9,17 @@
 use super::action::{Action, Local, Parsed};
 use super::args::{Args, unknown_command, wrong_number};
 use super::commands::FAMILIES;
-use super::keys::KeySpec;
+use super::logged::LOGGED;
 use super::resp::ARGUMENTS_MAX;
 use super::scope::Scope;
-use crate::kv::{FIRST_LEVEL, FeatureLevel, KeyAccess, Limits, Opcode, Request, User};
-use crate::protocol::acl::Denial;
+use crate::kv::redis::key_specs::KeySpec;
+use crate::kv::redis::signature::{Arity, Nesting, Signature};
+pub(crate) use crate::kv::redis::signature::{CATEGORIES, Categories, Flag};
+use crate::kv::redis::{self, NameIndex};
+use crate::kv::{FeatureLevel, KeyAccess, Limits, Opcode, Request, User};
+use crate::protocol::acl::{Denial, guards};
+use std::ops::Deref;
+use std::sync::LazyLock;
 
 /// The commands of one file.
 #[derive(Debug)]
@@ -25,25 +32,24 @@ pub(crate) struct Family {
 }
 
 /// One command or subcommand. [`command`] builds it.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Row {
-    /// In lower case. A subcommand is named as in Redis: `client|list`.
-    pub name: &'static str,
-    pub arity: Arity,
-    nesting: Nesting,
-    flags: u32,
-    pub categories: Categories,
-    pub keys: &'static [KeySpec],
-    handler: Handler,
-    /// The feature level that the cluster needs for the command. An option may need a higher one.
-    pub level: FeatureLevel,
+    pub signature: Signature,
+    pub(super) handler: Handler,
+    /// Its row in the state machine, if that executes it.
+    pub(super) logged: Option<&'static redis::Row>,
     /// The ACL check of what the command uses besides its keys, such as channels.
-    pub guard: Option<Guard>,
+    pub(super) guard: Option<Guard>,
     pub subcommands: &'static [Row],
-    pub usage: &'static str,
-    pub summary: &'static str,
-    /// What differs from Redis, in Markdown.
-    pub differences: &'static str,
+}
+
+impl Deref for Row {
+    type Target = Signature;
+
+    #[inline]
+    fn deref(&self) -> &Signature {
+        &self.signature
+    }
 }
 
 /// Turns the arguments into what the node does. The arity is already checked. A command with
@@ -52,170 +58,6 @@ pub(crate) type Handler = fn(&mut Args<'_>) -> Parsed;
 
 /// Gets the arguments after the name.
 pub(crate) type Guard = fn(&User, &[&[u8]]) -> Result<(), Denial>;
-
-/// How many arguments follow the name, or the name of the subcommand.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Arity {
-    pub min: usize,
-    pub max: usize,
-}
-
-pub(crate) const fn exactly(count: usize) -> Arity {
-    between(count, count)
-}
-
-pub(crate) const fn at_least(min: usize) -> Arity {
-    between(min, usize::MAX)
-}
-
-pub(crate) const fn between(min: usize, max: usize) -> Arity {
-    Arity { min, max }
-}
-
-impl Arity {
-    pub fn allows(self, count: usize) -> bool {
-        (self.min..=self.max).contains(&count)
-    }
-}
-
-/// Whether `MULTI` may queue the command, and whether a script may call it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Nesting {
-    Anywhere,
-    NoScript,
-    NoMulti,
-    /// Neither.
-    TopLevel,
-}
-
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Flag {
-    Write,
-    ReadOnly,
-    DenyOom,
-    /// If there is nothing to return, its client may wait.
-    Blocking,
-    Fast,
-    /// A client may send it before it has authenticated.
-    NoAuth,
-    /// A RESP2 client may send it while it has subscriptions.
-    Subscribed,
-    /// A client may send it while it receives `CHANGES`.
-    Streaming,
-    /// It is not in `@write`, but the audit log treats it as a write.
-    MayWrite,
-    /// Another command follows its second argument. ACL rules and the audit log apply to that one too.
-    Wraps,
-    /// It deletes the keys of a lease, which it does not name.
-    EndsLease,
-}
-
-/// The flags that `COMMAND INFO` reports, under Redis's names.
-const REPORTED_FLAGS: [(&str, Flag); 5] = [
-    ("write", Flag::Write),
-    ("readonly", Flag::ReadOnly),
-    ("denyoom", Flag::DenyOom),
-    ("blocking", Flag::Blocking),
-    ("fast", Flag::Fast),
-];
-
-const INTERNAL_FLAGS: [(&str, Flag); 6] = [
-    ("no_auth", Flag::NoAuth),
-    ("subscribed", Flag::Subscribed),
-    ("streaming", Flag::Streaming),
-    ("may_write", Flag::MayWrite),
-    ("wraps", Flag::Wraps),
-    ("ends_lease", Flag::EndsLease),
-];
-
-/// All ACL categories of Redis 7, in its order. Some have no command here.
-pub(crate) const CATEGORIES: [&str; 21] = [
-    "keyspace",
-    "read",
-    "write",
-    "set",
-    "sortedset",
-    "list",
-    "hash",
-    "string",
-    "bitmap",
-    "hyperloglog",
-    "geo",
-    "stream",
-    "pubsub",
-    "admin",
-    "fast",
-    "slow",
-    "blocking",
-    "dangerous",
-    "connection",
-    "transaction",
-    "scripting",
-];
-
-/// A set of [`CATEGORIES`].
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Categories(u32);
-
-impl Categories {
-    /// The words of `text` that begin with `@`.
-    pub const fn of(text: &str) -> Self {
-        parse_flags(text).1
-    }
-
-    pub fn contains(self, category: &str) -> bool {
-        let mut bits = self.0;
-        while bits != 0 && CATEGORIES[bits.trailing_zeros() as usize] != category {
-            bits &= bits - 1;
-        }
-        bits != 0
-    }
-}
-
-/// Parses flags and categories with a space between two, such as `write denyoom @write @string @slow`.
-const fn parse_flags(text: &str) -> (u32, Categories) {
-    let (mut flags, mut categories) = (0, 0);
-    let mut rest = text.as_bytes();
-    while !rest.is_empty() {
-        let mut end = 0;
-        while end < rest.len() && rest[end] != b' ' {
-            end += 1;
-        }
-        let (word, after) = rest.split_at(end);
-        match word {
-            [b'@', name @ ..] => categories |= category_bit(name),
-            name => {
-                let bit = flag_bit(name, &REPORTED_FLAGS) | flag_bit(name, &INTERNAL_FLAGS);
-                assert!(bit != 0, "a row of the command table has an unknown flag");
-                flags |= bit;
-            }
-        }
-        rest = after.trim_ascii_start();
-    }
-    assert!(categories != 0, "a row of the command table has no ACL category");
-    (flags, Categories(categories))
-}
-
-const fn category_bit(name: &[u8]) -> u32 {
-    let mut at = 0;
-    while at < CATEGORIES.len() {
-        if name.eq_ignore_ascii_case(CATEGORIES[at].as_bytes()) {
-            return 1 << at;
-        }
-        at += 1;
-    }
-    panic!("a row of the command table has an unknown ACL category")
-}
-
-const fn flag_bit(name: &[u8], mut flags: &[(&str, Flag)]) -> u32 {
-    while let [(known, flag), rest @ ..] = flags {
-        if name.eq_ignore_ascii_case(known.as_bytes()) {
-            return 1 << *flag as u32;
-        }
-        flags = rest;
-    }
-    0
-}
 
 /// A row that still lacks its usage and summary.
 pub(crate) struct Undocumented(Row);
@@ -229,37 +71,29 @@ pub(crate) const fn command(
     keys: &'static [KeySpec],
     handler: Handler,
 ) -> Undocumented {
-    let (flags, categories) = parse_flags(flags);
-    Undocumented(Row {
-        name,
-        arity,
-        nesting,
-        flags,
-        categories,
-        keys,
-        handler,
-        level: FIRST_LEVEL,
-        guard: None,
-        subcommands: &[],
-        usage: "",
-        summary: "",
-        differences: "",
-    })
+    Undocumented(Row::new(Signature::new(name, arity, nesting, flags, keys), handler))
 }
 
 impl Undocumented {
-    pub const fn doc(self, usage: &'static str, summary: &'static str) -> Row {
-        Row { usage, summary, ..self.0 }
+    pub const fn doc(mut self, usage: &'static str, summary: &'static str) -> Row {
+        (self.0.signature.usage, self.0.signature.summary) = (usage, summary);
+        self.0
     }
 }
 
 impl Row {
-    pub const fn differs(self, differences: &'static str) -> Row {
-        Row { differences, ..self }
+    pub(super) const fn new(signature: Signature, handler: Handler) -> Row {
+        Row { signature, handler, logged: None, guard: None, subcommands: &[] }
     }
 
-    pub const fn needs_level(self, level: FeatureLevel) -> Row {
-        Row { level, ..self }
+    pub const fn differs(mut self, differences: &'static str) -> Row {
+        self.signature.differences = differences;
+        self
+    }
+
+    pub const fn needs_level(mut self, level: FeatureLevel) -> Row {
+        self.signature.level = level;
+        self
     }
 
     pub const fn guarded_by(self, guard: Guard) -> Row {
@@ -268,14 +102,6 @@ impl Row {
 
     pub const fn with_subcommands(self, subcommands: &'static [Row]) -> Row {
         Row { subcommands, ..self }
-    }
-
-    pub fn has(&self, flag: Flag) -> bool {
-        self.flags & (1 << flag as u32) != 0
-    }
-
-    pub fn reported_flags(&self) -> impl Iterator<Item = &'static str> {
-        REPORTED_FLAGS.into_iter().filter(|(_, flag)| self.has(*flag)).map(|(name, _)| name)
     }
 
     pub fn subcommand(&self, word: &[u8]) -> Option<&'static Row> {
@@ -348,12 +174,20 @@ impl<'a> Call<'a> {
         let Action::Store { request: request @ Request::Write { command }, .. } = action else {
             return true;
         };
-        // The scope decides that, whatever the row says.
+        // The scope decides that, or the row in the state machine.
         if request.needs_collections() {
             return true;
         }
         let level = Opcode::of(command).map(Opcode::level);
         self.row.has(Flag::Wraps) || level.is_some_and(|level| level <= self.row.level)
+    }
+
+    /// The ACL check of what it uses besides the keys that it names.
+    pub fn check_guard(&self, user: &User) -> Result<(), Denial> {
+        if self.row.logged.is_some_and(|row| row.searches_with(self.args)) {
+            guards::all_keys(user)?;
+        }
+        self.row.guard.map_or(Ok(()), |guard| guard(user, self.args))
     }
 
     /// Its keys, each with what ACL rules must allow for it. `None`: the rules do not apply to it.
@@ -401,63 +235,71 @@ impl<'a> Call<'a> {
     }
 }
 
-/// All commands without their subcommands, family by family.
-pub(crate) fn rows() -> impl Iterator<Item = &'static Row> {
-    FAMILIES.iter().flat_map(|family| family.rows)
+/// The groups of `COMMAND DOCS`. Those that have only logged commands follow the strings.
+pub(super) fn groups() -> Vec<&'static str> {
+    let mut groups: Vec<_> = FAMILIES.iter().map(|family| family.group).collect();
+    let logged = redis::FAMILIES.iter().map(|(group, _)| *group);
+    let only_logged: Vec<_> = logged.filter(|group| !groups.contains(group)).collect();
+    groups.splice(1..1, only_logged);
+    groups.dedup();
+    groups
 }
+
+/// The commands of a group without their subcommands.
+pub(super) fn rows_of_group(group: &str) -> impl Iterator<Item = &'static Row> {
+    let own = FAMILIES.iter().filter(move |it| it.group == group).flat_map(|family| family.rows);
+    let logged = LOGGED.iter().filter(move |(it, _)| *it == group).map(|(_, row)| row);
+    let is_indexed =
+        |row: &&Row| find(row.name.as_bytes()).is_some_and(|it| std::ptr::eq(it, *row));
+    own.chain(logged.filter(is_indexed))
+}
+
+/// All commands without their subcommands, group by group.
+pub(crate) fn rows() -> impl Iterator<Item = &'static Row> {
+    ROWS.iter().copied()
+}
+
+/// ACL rules and `COMMAND` go through all rows, so they are put in order only once.
+static ROWS: LazyLock<Vec<&Row>> =
+    LazyLock::new(|| groups().into_iter().flat_map(rows_of_group).collect());
 
 /// The names of all commands, in lower case.
 pub(crate) fn names() -> impl Iterator<Item = &'static str> {
     rows().map(|row| row.name)
 }
 
-/// A power of two, and at least twice the number of commands.
-const SLOTS: usize = 1024;
-
-/// A hash table with linear probing, so that a lookup costs the same however many commands there are.
-static INDEX: [Option<&Row>; SLOTS] = {
-    let mut index: [Option<&Row>; SLOTS] = [None; SLOTS];
-    let (mut families, mut count) = (FAMILIES, 0);
+static INDEX: NameIndex<Row> = {
+    let mut index = NameIndex::<Row>::EMPTY;
+    let mut families = FAMILIES;
     while let [family, other_families @ ..] = families {
         let mut rows = family.rows;
         while let [row, other_rows @ ..] = rows {
-            let slot = slot_of(&index, row.name.as_bytes());
-            assert!(index[slot].is_none(), "two rows of the command table have the same name");
-            index[slot] = Some(row);
-            count += 1;
-            assert!(2 * count <= SLOTS, "the command table needs more SLOTS");
+            index.insert(row.signature.name, row);
             rows = other_rows;
         }
         families = other_families;
     }
+    let mut logged = LOGGED.as_slice();
+    while let [(_, row), others @ ..] = logged {
+        let name = row.signature.name;
+        // A family has its own row for a command that also works below level 7.
+        let has_own = matches!(index.find(name.as_bytes()), Some(Row { logged: Some(_), .. }));
+        if !has_own && !is_subcommand(name.as_bytes()) {
+            index.insert(name, row);
+        }
+        logged = others;
+    }
     index
 };
 
-/// The slot of the command with this name in any case, or else a free slot.
-#[inline]
-const fn slot_of(index: &[Option<&Row>; SLOTS], name: &[u8]) -> usize {
-    // Only the length and three bytes count, so a long name costs nothing. 0x20 makes a letter small.
-    let [first, .., before_last, last] = *name else { return free_or_equal(index, name, 0) };
-    let letters = [first | 0x20, before_last | 0x20, last | 0x20, name.len() as u8];
-    let hash = u32::from_le_bytes(letters).wrapping_mul(0x9E37_79B1);
-    free_or_equal(index, name, (hash >> (u32::BITS - SLOTS.ilog2())) as usize)
-}
-
-#[inline]
-const fn free_or_equal(index: &[Option<&Row>; SLOTS], name: &[u8], mut slot: usize) -> usize {
-    while let Some(row) = index[slot % SLOTS] {
-        if name.eq_ignore_ascii_case(row.name.as_bytes()) {
-            break;
-        }
-        slot += 1;
-    }
-    slot % SLOTS
+const fn is_subcommand(name: &[u8]) -> bool {
+    matches!(name, [first, rest @ ..] if *first == b'|' || is_subcommand(rest))
 }
 
 /// The command with this name, in any case.
 #[inline]
 pub(crate) const fn find(name: &[u8]) -> Option<&'static Row> {
-    INDEX[slot_of(&INDEX, name)]
+    INDEX.find(name)
 }
 
 /// The few commands that a connection may send while it receives messages.
@@ -503,7 +345,18 @@ mod tests {
                 assert_eq!(found.usage, subcommand.usage);
             }
         }
+        assert!(find(b"xread|ids").is_none() && find(b"xinfo|groups").is_none());
         assert!(find(b"").is_none() && find(b"g").is_none() && find(b"s\x05t").is_none());
+    }
+
+    #[test]
+    fn every_logged_command_is_listed_once_unless_only_nodes_send_it() {
+        let listed: Vec<_> = rows().flat_map(|row| row.subcommands.iter().chain([row])).collect();
+        for (_, logged) in &LOGGED {
+            let count = listed.iter().filter(|row| row.logged == logged.logged).count();
+            let is_internal = logged.name == redis::waiting::XREAD_OR_IDS;
+            assert_eq!(count, usize::from(!is_internal), "{}", logged.name);
+        }
     }
 
     /// Handlers and key specs get any number of arguments that the arity allows.
@@ -521,7 +374,7 @@ mod tests {
                         continue;
                     }
                     Action::Store { request, .. } if request.needs_collections() => {
-                        assert!(crate::kv::redis::is_known(row.name), "{}", row.name);
+                        assert!(row.logged.is_some(), "{}", row.name);
                     }
                     Action::Edit(_) if call.is_allowed_in_scripts() => {
                         assert!(has_keys, "{} would run on a script's empty store", row.name);

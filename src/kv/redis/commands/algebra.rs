@@ -6,6 +6,75 @@ use super::sets::put_members;
 use crate::kv::collections::{Scored, scored};
 use crate::kv::redis::WRONG_TYPE;
 
+#[rustfmt::skip]
+pub const SET_ROWS: &[Row] = &[
+    command("sunion", at_least(1), "readonly @read @set @slow", &[keys_from(0, Read)],
+        run!(of_sets, Operation::Union, Output::Members))
+        .reads(LEVEL_7)
+        .doc("SUNION key [key ...]", "the members of any of the sets"),
+    command("sinter", at_least(1), "readonly @read @set @slow", &[keys_from(0, Read)],
+        run!(of_sets, Operation::Intersection, Output::Members))
+        .reads(LEVEL_7)
+        .doc("SINTER key [key ...]", "the members of all of the sets"),
+    command("sdiff", at_least(1), "readonly @read @set @slow", &[keys_from(0, Read)],
+        run!(of_sets, Operation::Difference, Output::Members))
+        .reads(LEVEL_7)
+        .doc("SDIFF key [key ...]", "the members of only the first set"),
+    command("sintercard", at_least(2), "readonly @read @set @slow", &[counted(0, Read)],
+        run!(of_sets, Operation::Intersection, Output::Count))
+        .reads(LEVEL_7)
+        .doc("SINTERCARD numkeys key [key ...] [LIMIT n]", "the size of the intersection"),
+    command("sunionstore", at_least(2), "write denyoom @write @set @slow",
+        &[key(0, Write), keys_from(1, Read)], run!(of_sets, Operation::Union, Output::Stored))
+        .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .doc("SUNIONSTORE destination key [key ...]", "store the union"),
+    command("sinterstore", at_least(2), "write denyoom @write @set @slow",
+        &[key(0, Write), keys_from(1, Read)], run!(of_sets, Operation::Intersection, Output::Stored))
+        .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .doc("SINTERSTORE destination key [key ...]", "store the intersection"),
+    command("sdiffstore", at_least(2), "write denyoom @write @set @slow",
+        &[key(0, Write), keys_from(1, Read)], run!(of_sets, Operation::Difference, Output::Stored))
+        .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .doc("SDIFFSTORE destination key [key ...]", "store the difference"),
+];
+
+#[rustfmt::skip]
+pub const SORTED_SET_ROWS: &[Row] = &[
+    command("zunion", at_least(2), "readonly @read @sortedset @slow", &[counted(0, Read)],
+        run!(of_sorted_sets, Operation::Union, Output::Members))
+        .reads(LEVEL_7)
+        .doc("ZUNION numkeys key [key ...] [WEIGHTS n ...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]",
+            "the members of any of the sets"),
+    command("zinter", at_least(2), "readonly @read @sortedset @slow", &[counted(0, Read)],
+        run!(of_sorted_sets, Operation::Intersection, Output::Members))
+        .reads(LEVEL_7)
+        .doc("ZINTER numkeys key [key ...] [WEIGHTS n ...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]",
+            "the members of all of the sets"),
+    command("zdiff", at_least(2), "readonly @read @sortedset @slow", &[counted(0, Read)],
+        run!(of_sorted_sets, Operation::Difference, Output::Members))
+        .reads(LEVEL_7)
+        .doc("ZDIFF numkeys key [key ...] [WITHSCORES]", "the members of only the first set"),
+    command("zintercard", at_least(2), "readonly @read @sortedset @slow", &[counted(0, Read)],
+        run!(of_sorted_sets, Operation::Intersection, Output::Count))
+        .reads(LEVEL_7)
+        .doc("ZINTERCARD numkeys key [key ...] [LIMIT n]", "the size of the intersection"),
+    command("zunionstore", at_least(3), "write denyoom @write @sortedset @slow",
+        &[key(0, Write), counted(1, Read)], run!(of_sorted_sets, Operation::Union, Output::Stored))
+        .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .doc("ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS n ...] [AGGREGATE SUM|MIN|MAX]",
+            "store the union"),
+    command("zinterstore", at_least(3), "write denyoom @write @sortedset @slow",
+        &[key(0, Write), counted(1, Read)],
+        run!(of_sorted_sets, Operation::Intersection, Output::Stored))
+        .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .doc("ZINTERSTORE destination numkeys key [key ...] [WEIGHTS n ...] [AGGREGATE SUM|MIN|MAX]",
+            "store the intersection"),
+    command("zdiffstore", at_least(3), "write denyoom @write @sortedset @slow",
+        &[key(0, Write), counted(1, Read)], run!(of_sorted_sets, Operation::Difference, Output::Stored))
+        .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .doc("ZDIFFSTORE destination numkeys key [key ...]", "store the difference"),
+];
+
 const NEGATIVE_LIMIT: &str = "ERR LIMIT can't be negative";
 
 #[derive(Clone, Copy, PartialEq)]
@@ -174,14 +243,14 @@ pub async fn of_sets(
     let destination = if output == Output::Stored { args.optional() } else { None };
     let keys = match output {
         Output::Count => {
-            let count = at_least(args.value()?, 1, "ERR numkeys should be greater than 0")?;
+            let count = integer_at_least(args.value()?, 1, "ERR numkeys should be greater than 0")?;
             args.several(count).ok_or("ERR Number of keys can't be greater than number of args")?
         }
         Output::Members | Output::Stored => args.rest(),
     };
     let mut limit = 0;
     while args.accept("limit") {
-        limit = at_least(args.value()?, 0, NEGATIVE_LIMIT)?;
+        limit = integer_at_least(args.value()?, 0, NEGATIVE_LIMIT)?;
     }
     args.end()?;
     let operands = operands(cx, keys, &[Type::Set]).await?;
@@ -227,7 +296,7 @@ pub async fn of_sorted_sets(
             }
             b"withscores" if output == Output::Members => with_scores = true,
             b"limit" if output == Output::Count => {
-                plan.limit = at_least(args.value()?, 0, NEGATIVE_LIMIT)?;
+                plan.limit = integer_at_least(args.value()?, 0, NEGATIVE_LIMIT)?;
             }
             _ => return Err(syntax_error()),
         }

@@ -6,6 +6,27 @@ use super::stream_ids::*;
 use crate::kv::collections::{Consumer, EntryId, Group, Pending, PendingList};
 use crate::kv::parse_integer;
 
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("xack", at_least(3), "write fast @write @stream @fast", &[key(0, Write)], run!(xack))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("XACK key group id [id ...]", "acknowledge entries: how many were pending"),
+    command("xpending", at_least(2), "readonly @read @stream @slow", &[key(0, Read)], run!(xpending))
+        .reads(LEVEL_7)
+        .doc("XPENDING key group [[IDLE ms] first last count [consumer]]",
+            "the entries that are not acknowledged"),
+    command("xclaim", at_least(5), "write fast @write @stream @fast", &[key(0, ReadWrite)], run!(xclaim))
+        .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
+        .doc("XCLAIM key group consumer idle-ms id [id ...] [IDLE ms] [TIME ms] [RETRYCOUNT n] \
+              [FORCE] [JUSTID] [LASTID id]",
+            "give pending entries to another consumer"),
+    command("xautoclaim", at_least(5), "write fast @write @stream @fast", &[key(0, ReadWrite)],
+        run!(xautoclaim))
+        .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
+        .doc("XAUTOCLAIM key group consumer idle-ms first [COUNT n] [JUSTID]",
+            "the same for all that are idle"),
+];
+
 /// By default `XAUTOCLAIM` claims this many entries. It looks at ten times as many at most.
 const AUTOCLAIM_COUNT: usize = 100;
 const AUTOCLAIM_ATTEMPTS: usize = 10;
@@ -209,7 +230,7 @@ pub async fn xautoclaim(cx: &Context, mut args: Args<'_>) -> Done {
     let (mut from, mut count) = (Some(first_id(first)?), AUTOCLAIM_COUNT);
     while let Some(option) = args.option() {
         match &*option {
-            b"count" => match at_least(args.value()?, 1, WRONG_COUNT)? {
+            b"count" => match integer_at_least(args.value()?, 1, WRONG_COUNT)? {
                 number if number > i64::MAX as usize / 16 => return Err(WRONG_COUNT.to_owned()),
                 number => count = number,
             },

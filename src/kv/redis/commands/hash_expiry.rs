@@ -2,6 +2,54 @@
 //! it.
 
 use super::prelude::*;
+use crate::kv::parse_integer;
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("hexpire", at_least(5), "write denyoom fast @write @hash @fast", &[key(0, Write)],
+        run!(expire, TimeForm::SECONDS))
+        .writes(LEVEL_7, Growth::Request, Undo::Never,
+            NewExpiry::NotBefore(|it, now_ms| TimeForm::SECONDS.of_second(it, now_ms)))
+        .doc("HEXPIRE key seconds [NX|XX|GT|LT] FIELDS n field [field ...]",
+            "let fields expire after some time"),
+    command("hpexpire", at_least(5), "write denyoom fast @write @hash @fast", &[key(0, Write)],
+        run!(expire, TimeForm::MILLISECONDS))
+        .writes(LEVEL_7, Growth::Request, Undo::Never,
+            NewExpiry::NotBefore(|it, now_ms| TimeForm::MILLISECONDS.of_second(it, now_ms)))
+        .doc("HPEXPIRE key milliseconds [NX|XX|GT|LT] FIELDS n field [field ...]",
+            "the same in milliseconds"),
+    command("hexpireat", at_least(5), "write denyoom fast @write @hash @fast", &[key(0, Write)],
+        run!(expire, TimeForm::UNIX_SECONDS))
+        .writes(LEVEL_7, Growth::Request, Undo::Never,
+            NewExpiry::NotBefore(|it, now_ms| TimeForm::UNIX_SECONDS.of_second(it, now_ms)))
+        .doc("HEXPIREAT key unix-seconds [NX|XX|GT|LT] FIELDS n field [field ...]",
+            "let fields expire at a time"),
+    command("hpexpireat", at_least(5), "write denyoom fast @write @hash @fast", &[key(0, Write)],
+        run!(expire, TimeForm::UNIX_MILLISECONDS))
+        .writes(LEVEL_7, Growth::Request, Undo::Never,
+            NewExpiry::NotBefore(|it, now_ms| TimeForm::UNIX_MILLISECONDS.of_second(it, now_ms)))
+        .doc("HPEXPIREAT key unix-milliseconds [NX|XX|GT|LT] FIELDS n field [field ...]",
+            "the same in milliseconds"),
+    command("hpersist", at_least(4), "write fast @write @hash @fast", &[key(0, Write)], run!(persist))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("HPERSIST key FIELDS n field [field ...]", "remove the expiry times of fields"),
+    command("httl", at_least(4), "readonly fast @read @hash @fast", &[key(0, Read)],
+        run!(ttl, TimeForm::SECONDS))
+        .reads(LEVEL_7)
+        .doc("HTTL key FIELDS n field [field ...]", "the seconds until fields expire"),
+    command("hpttl", at_least(4), "readonly fast @read @hash @fast", &[key(0, Read)],
+        run!(ttl, TimeForm::MILLISECONDS))
+        .reads(LEVEL_7)
+        .doc("HPTTL key FIELDS n field [field ...]", "the same in milliseconds"),
+    command("hexpiretime", at_least(4), "readonly fast @read @hash @fast", &[key(0, Read)],
+        run!(ttl, TimeForm::UNIX_SECONDS))
+        .reads(LEVEL_7)
+        .doc("HEXPIRETIME key FIELDS n field [field ...]", "the times at which fields expire"),
+    command("hpexpiretime", at_least(4), "readonly fast @read @hash @fast", &[key(0, Read)],
+        run!(ttl, TimeForm::UNIX_MILLISECONDS))
+        .reads(LEVEL_7)
+        .doc("HPEXPIRETIME key FIELDS n field [field ...]", "the same in milliseconds"),
+];
 
 /// The latest time that Redis accepts for a field, in milliseconds of Unix time.
 pub const EXPIRES_AT_MAX: u64 = (1 << 46) - 1;
@@ -26,7 +74,21 @@ impl TimeForm {
     pub const UNIX_MILLISECONDS: TimeForm = TimeForm { unit_ms: 1, is_absolute: true };
 
     fn base_ms(self, cx: &Context) -> u64 {
-        if self.is_absolute { 0 } else { cx.now_ms }
+        self.at_ms(0, cx.now_ms)
+    }
+
+    fn at_ms(self, time: u64, now_ms: u64) -> u64 {
+        time.saturating_mul(self.unit_ms).saturating_add(if self.is_absolute { 0 } else { now_ms })
+    }
+
+    /// The time in an argument, in milliseconds of Unix time. `None`: it is invalid.
+    fn of_word(self, word: &[u8], now_ms: u64) -> Option<u64> {
+        Some(self.at_ms(u64::try_from(parse_integer(word)?).ok()?, now_ms))
+    }
+
+    /// The time in the argument after the key.
+    fn of_second(self, invocation: &Invocation<'_>, now_ms: u64) -> Option<u64> {
+        self.of_word(invocation.arguments().nth(1)?, now_ms)
     }
 }
 
@@ -37,7 +99,7 @@ fn fields<'a>(args: &mut Args<'a>) -> Result<&'a [&'a [u8]], String> {
         return Err(error.to_owned());
     }
     let count = args.optional().unwrap_or_default();
-    let count = at_least(count, 1, "ERR Number of fields must be a positive integer")?;
+    let count = integer_at_least(count, 1, "ERR Number of fields must be a positive integer")?;
     let error = "ERR The `numfields` parameter must match the number of arguments";
     Some(args.rest()).filter(|fields| fields.len() == count).ok_or_else(|| error.to_owned())
 }
@@ -61,7 +123,8 @@ fn fields_and_condition<'a>(
             let count = args.optional().filter(|_| !args.is_empty());
             let count =
                 count.ok_or("ERR FIELDS requires at least numfields and one field argument")?;
-            let count = at_least(count, 1, "ERR Parameter `numFields` should be greater than 0")?;
+            let count =
+                integer_at_least(count, 1, "ERR Parameter `numFields` should be greater than 0")?;
             fields = Some(args.several(count).ok_or("ERR wrong number of arguments")?);
         }
     }

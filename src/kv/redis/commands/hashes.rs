@@ -1,8 +1,70 @@
 //! Commands on hashes. Two of them also serve sets, which are hashes without values.
 
 use super::prelude::*;
+use super::{keys, random, scan};
 use crate::kv::parse_integer;
 use rustc_apfloat::Float;
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("hset", at_least(3), "write denyoom fast @write @hash @fast", &[key(0, Write)], run!(hset))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("HSET key field value [field value ...]", "store fields: how many are new"),
+    command("hmset", at_least(3), "write denyoom fast @write @hash @fast", &[key(0, Write)], run!(hset))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("HMSET key field value [field value ...]", "the same, with the reply OK"),
+    command("hsetnx", exactly(3), "write denyoom fast @write @hash @fast", &[key(0, Write)],
+        run!(hsetnx))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("HSETNX key field value", "store a field if it does not exist: 1 if so, else 0"),
+    command("hget", exactly(2), "readonly fast one_value @read @hash @fast", &[key(0, Read)], run!(hget))
+        .reads(LEVEL_7)
+        .doc("HGET key field", "the value of a field, or nothing"),
+    command("hmget", at_least(2), "readonly fast @read @hash @fast", &[key(0, Read)], run!(hmget))
+        .reads(LEVEL_7)
+        .doc("HMGET key field [field ...]", "the values of several fields"),
+    command("hdel", at_least(2), "write fast @write @hash @fast", &[key(0, Write)],
+        run!(remove, Type::Hash))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("HDEL key field [field ...]", "remove fields: how many there were"),
+    command("hlen", exactly(1), "readonly fast short_reply @read @hash @fast", &[key(0, Metadata)],
+        run!(keys::cardinality, Type::Hash))
+        .reads(LEVEL_7)
+        .doc("HLEN key", "how many fields there are"),
+    command("hstrlen", exactly(2), "readonly fast @read @hash @fast", &[key(0, Metadata)], run!(hstrlen))
+        .reads(LEVEL_7)
+        .doc("HSTRLEN key field", "the length of a field's value"),
+    command("hexists", exactly(2), "readonly fast short_reply @read @hash @fast", &[key(0, Metadata)],
+        run!(exists, Type::Hash))
+        .reads(LEVEL_7)
+        .doc("HEXISTS key field", "1 if the field exists, else 0"),
+    command("hkeys", exactly(1), "readonly @read @hash @slow", &[key(0, Read)], run!(all, Parts::Fields))
+        .reads(LEVEL_7)
+        .doc("HKEYS key", "all fields"),
+    command("hvals", exactly(1), "readonly @read @hash @slow", &[key(0, Read)], run!(all, Parts::Values))
+        .reads(LEVEL_7)
+        .doc("HVALS key", "all values"),
+    command("hgetall", exactly(1), "readonly @read @hash @slow", &[key(0, Read)], run!(all, Parts::Both))
+        .reads(LEVEL_7)
+        .doc("HGETALL key", "all fields with their values"),
+    command("hincrby", exactly(3), "write denyoom fast @write @hash @fast", &[key(0, ReadWrite)],
+        run!(hincrby))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("HINCRBY key field n", "add n to a field, the result"),
+    command("hincrbyfloat", exactly(3), "write denyoom fast @write @hash @fast", &[key(0, ReadWrite)],
+        run!(hincrbyfloat))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("HINCRBYFLOAT key field n", "add a number with a fraction, the result"),
+    command("hrandfield", at_least(1), "readonly @read @hash @slow", &[key(0, Read)],
+        run!(random::members, Type::Hash))
+        .reads(LEVEL_7)
+        .doc("HRANDFIELD key [count [WITHVALUES]]", "fields at random"),
+    command("hscan", at_least(2), "readonly @read @hash @slow", &[key(0, Read)],
+        run!(scan::scan, Type::Hash))
+        .reads(LEVEL_7)
+        .doc("HSCAN key cursor [MATCH pattern] [COUNT n] [NOVALUES]", "fields in steps")
+        .differs("A cursor is valid at every node."),
+];
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Parts {

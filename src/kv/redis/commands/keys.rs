@@ -5,7 +5,48 @@ use crate::kv::collections::SMALL_FIELDS_MAX;
 use crate::kv::redis::Db;
 use crate::kv::redis::context::Change;
 use crate::kv::store::EventClass;
-use crate::kv::{Stay, parse_integer};
+use crate::kv::{ReadOp, Stay, parse_integer};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("exists", at_least(1), "readonly short_reply @keyspace @read @fast",
+        &[keys_from(0, Metadata)], run!(exists))
+        .reads(LEVEL_7)
+        .lowers_to(ReadOp::Lengths)
+        .doc("EXISTS key [key ...]", "how many of the keys exist"),
+    command("type", exactly(1), "readonly short_reply @keyspace @read @fast", &[key(0, Metadata)],
+        run!(key_type))
+        .reads(LEVEL_7)
+        .lowers_to(ReadOp::Lengths)
+        .doc("TYPE key", "string, list, hash, set, zset, stream, or none"),
+    command("rename", exactly(2), "write fast @keyspace @write @slow",
+        &[key(0, ReadWrite), key(1, Write)], run!(rename, false))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::OfSource)
+        .doc("RENAME key new", "give a key another name"),
+    command("renamenx", exactly(2), "write fast @keyspace @write @fast",
+        &[key(0, ReadWrite), key(1, Write)], run!(rename, true))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::OfSource)
+        .doc("RENAMENX key new", "the same, if the new key does not exist: 1 if so, else 0"),
+    command("copy", at_least(2), "write denyoom fast @keyspace @write @slow",
+        &[key(0, Read), key(1, Write)], run!(copy))
+        .writes(LEVEL_7, Growth::FirstKey, Undo::Never, NewExpiry::OfSource)
+        .doc("COPY key new [DB n] [REPLACE]", "store the value under another key, too: 1 if so, else 0"),
+    command("move", exactly(2), "write fast @keyspace @write @fast", &[key(0, ReadWrite)],
+        run!(move_key))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("MOVE key db", "move a key to another database: 1 if so, else 0"),
+    command("touch", at_least(1), "readonly @keyspace @read @fast", &[keys_from(0, Metadata)],
+        run!(exists))
+        .reads(LEVEL_7)
+        .lowers_to(ReadOp::Lengths)
+        .doc("TOUCH key [key ...]", "how many of the keys exist")
+        .differs("Nothing remembers when a key was read."),
+    command("object|encoding", exactly(1), "readonly @keyspace @read @slow", &[key(0, Metadata)],
+        run!(encoding))
+        .reads(LEVEL_7)
+        .lowers_to(ReadOp::Values)
+        .doc("OBJECT ENCODING key", "the name of the nearest encoding of Redis"),
+];
 
 const SAME_OBJECTS: &str = "ERR source and destination objects are the same";
 /// In Redis, longer strings have an allocation of their own.

@@ -1,7 +1,53 @@
 //! Commands on lists. `pops.rs` has those that take elements from an end.
 
+use super::keys;
 use super::pops::End;
 use super::prelude::*;
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("lpush", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
+        run!(push, End::Front, false))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("LPUSH key element [element ...]", "add at the head: the new length"),
+    command("rpush", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
+        run!(push, End::Back, false))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("RPUSH key element [element ...]", "add at the tail: the new length"),
+    command("lpushx", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
+        run!(push, End::Front, true))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("LPUSHX key element [element ...]", "add at the head if the list exists"),
+    command("rpushx", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
+        run!(push, End::Back, true))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("RPUSHX key element [element ...]", "add at the tail if the list exists"),
+    command("llen", exactly(1), "readonly fast short_reply @read @list @fast", &[key(0, Metadata)],
+        run!(keys::cardinality, Type::List))
+        .reads(LEVEL_7)
+        .doc("LLEN key", "the length of the list"),
+    command("lindex", exactly(2), "readonly @read @list @slow", &[key(0, Read)], run!(lindex))
+        .reads(LEVEL_7)
+        .doc("LINDEX key index", "one element"),
+    command("lrange", exactly(3), "readonly @read @list @slow", &[key(0, Read)], run!(lrange))
+        .reads(LEVEL_7)
+        .doc("LRANGE key first last", "the elements in a range"),
+    command("lpos", at_least(2), "readonly @read @list @slow", &[key(0, Read)], run!(lpos))
+        .reads(LEVEL_7)
+        .doc("LPOS key element [RANK n] [COUNT n] [MAXLEN n]", "where an element is"),
+    command("lset", exactly(3), "write denyoom @write @list @slow", &[key(0, Write)], run!(lset))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("LSET key index element", "replace one element"),
+    command("linsert", exactly(4), "write denyoom @write @list @slow", &[key(0, Write)], run!(linsert))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("LINSERT key BEFORE|AFTER pivot element", "add beside another element"),
+    command("lrem", exactly(3), "write @write @list @slow", &[key(0, Write)], run!(lrem))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("LREM key count element", "remove equal elements: how many"),
+    command("ltrim", exactly(3), "write @write @list @slow", &[key(0, Write)], run!(ltrim))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("LTRIM key first last", "keep only a range"),
+];
 
 /// The rank of an index, which counts from the end if it is negative.
 fn rank_of(index: i64, list: &Collection) -> Option<usize> {
@@ -129,8 +175,12 @@ pub async fn lpos(cx: &Context, mut args: Args<'_>) -> Done {
             b"rank" => {
                 rank = Some(negatable(args.value()?)?).filter(|it| *it != 0).ok_or(RANK_IS_ZERO)?
             }
-            b"count" => count = Some(at_least(args.value()?, 0, "ERR COUNT can't be negative")?),
-            b"maxlen" => compared_max = at_least(args.value()?, 0, "ERR MAXLEN can't be negative")?,
+            b"count" => {
+                count = Some(integer_at_least(args.value()?, 0, "ERR COUNT can't be negative")?)
+            }
+            b"maxlen" => {
+                compared_max = integer_at_least(args.value()?, 0, "ERR MAXLEN can't be negative")?
+            }
             _ => return Err(syntax_error()),
         }
     }

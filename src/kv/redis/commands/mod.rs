@@ -1,5 +1,5 @@
-//! The commands by their names in the log. `protocol/redis/commands/` has their rows, which check the
-//! number of arguments and say what ACL rules must allow.
+//! The commands that the state machine executes. Each file has its rows first (`../row.rs`), and then their
+//! functions. A function that serves several types has a row in the file of each type.
 //!
 //! Each command checks its arguments and its keys in Redis's order, so that it gives the same error. A
 //! blocking command does here what it does inside `MULTI`: if there is nothing, its reply is null.
@@ -28,199 +28,87 @@ mod swap;
 
 use super::args::Args;
 use super::context::{Context, Done};
-use crate::kv::Blobs;
-use std::pin::Pin;
+use super::{NameIndex, Row, level_not_agreed};
+use crate::kv::{Blobs, COLLECTIONS_LEVEL, FeatureLevel};
 use std::rc::Rc;
 
-/// What commands are written with.
+/// What rows and commands are written with.
 mod prelude {
-    pub(super) use crate::kv::LEVEL_8;
     pub(super) use crate::kv::collections::{Collection, Layout, Type};
+    pub(super) use crate::kv::redis::Invocation;
     pub(super) use crate::kv::redis::args::*;
     pub(super) use crate::kv::redis::context::{Built, Context, Done, Edit, Replied};
+    pub(super) use crate::kv::redis::key_specs::{Access::*, *};
     pub(super) use crate::kv::redis::numbers::*;
+    pub(super) use crate::kv::redis::row::{Growth, NewExpiry, Row, Undo, command, run};
+    pub(super) use crate::kv::redis::signature::{at_least, exactly};
     pub(super) use crate::kv::store::{Data, Stored};
+    pub(super) use crate::kv::{COLLECTIONS_LEVEL as LEVEL_7, LEVEL_8};
 }
 
-type Handler = for<'a> fn(&'a Context, Args<'a>) -> Pin<Box<dyn Future<Output = Done> + 'a>>;
+/// The rows of each file, after Redis's name for their group in `COMMAND DOCS`.
+pub(crate) const FAMILIES: &[(&str, &[Row])] = &[
+    ("string", strings::ROWS),
+    ("hash", hashes::ROWS),
+    ("hash", hash_expiry::ROWS),
+    ("list", lists::ROWS),
+    ("list", pops::LIST_ROWS),
+    ("set", sets::ROWS),
+    ("set", algebra::SET_ROWS),
+    ("sorted-set", sorted_sets::ROWS),
+    ("sorted-set", score_ranges::ROWS),
+    ("sorted-set", pops::SORTED_SET_ROWS),
+    ("sorted-set", algebra::SORTED_SET_ROWS),
+    ("stream", streams::ROWS),
+    ("stream", stream_reads::ROWS),
+    ("stream", claims::ROWS),
+    ("stream", groups::ROWS),
+    ("stream", stream_info::ROWS),
+    ("generic", keys::ROWS),
+    ("generic", dump::ROWS),
+    ("generic", sort::ROWS),
+    ("server", swap::ROWS),
+];
 
-/// Each line is a name, its function, and what that gets besides the context and the arguments.
-macro_rules! commands {
-    ($($name:literal => $module:ident::$function:ident($($more:expr),*),)*) => {
-        fn find(name: &str) -> Option<(&'static str, Handler)> {
-            Some(match name {
-                $($name => ($name, |context, args| {
-                    Box::pin($module::$function(context, args $(, $more)*))
-                }),)*
-                _ => return None,
-            })
+static INDEX: NameIndex<Row> = {
+    let (mut index, mut families) = (NameIndex::EMPTY, FAMILIES);
+    while let [(_, rows), other_families @ ..] = families {
+        let mut rows = *rows;
+        while let [row, other_rows @ ..] = rows {
+            index.insert(row.signature.name, row);
+            rows = other_rows;
         }
-    };
-}
-
-use crate::kv::collections::Type::{Hash, List, Set, SortedSet, Stream};
-use algebra::Operation::{Difference, Intersection, Union};
-use algebra::Output;
-use hash_expiry::TimeForm;
-use hashes::Parts;
-use pops::End::{Back, Front};
-use score_ranges::By;
-
-commands! {
-    "type" => keys::key_type(),
-    "exists" => keys::exists(),
-    "touch" => keys::exists(),
-    "object|encoding" => keys::encoding(),
-    "rename" => keys::rename(false),
-    "renamenx" => keys::rename(true),
-    "copy" => keys::copy(),
-    "move" => keys::move_key(),
-    "dump" => dump::dump(),
-    "restore" => dump::restore(),
-    "swapdb" => swap::swapdb(),
-    "sort" => sort::sort(true),
-    "sort_ro" => sort::sort(false),
-    "mget" => strings::mget(),
-    "msetnx" => strings::msetnx(),
-    "setrange" => strings::setrange(),
-    "setbit" => strings::setbit(),
-    "incrbyfloat" => strings::incrbyfloat(),
-    "hset" => hashes::hset(),
-    "hmset" => hashes::hset(),
-    "hsetnx" => hashes::hsetnx(),
-    "hget" => hashes::hget(),
-    "hmget" => hashes::hmget(),
-    "hdel" => hashes::remove(Hash),
-    "hlen" => keys::cardinality(Hash),
-    "hstrlen" => hashes::hstrlen(),
-    "hexists" => hashes::exists(Hash),
-    "hkeys" => hashes::all(Parts::Fields),
-    "hvals" => hashes::all(Parts::Values),
-    "hgetall" => hashes::all(Parts::Both),
-    "hincrby" => hashes::hincrby(),
-    "hincrbyfloat" => hashes::hincrbyfloat(),
-    "hrandfield" => random::members(Hash),
-    "hscan" => scan::scan(Hash),
-    "hexpire" => hash_expiry::expire(TimeForm::SECONDS),
-    "hpexpire" => hash_expiry::expire(TimeForm::MILLISECONDS),
-    "hexpireat" => hash_expiry::expire(TimeForm::UNIX_SECONDS),
-    "hpexpireat" => hash_expiry::expire(TimeForm::UNIX_MILLISECONDS),
-    "httl" => hash_expiry::ttl(TimeForm::SECONDS),
-    "hpttl" => hash_expiry::ttl(TimeForm::MILLISECONDS),
-    "hexpiretime" => hash_expiry::ttl(TimeForm::UNIX_SECONDS),
-    "hpexpiretime" => hash_expiry::ttl(TimeForm::UNIX_MILLISECONDS),
-    "hpersist" => hash_expiry::persist(),
-    "lpush" => lists::push(Front, false),
-    "rpush" => lists::push(Back, false),
-    "lpushx" => lists::push(Front, true),
-    "rpushx" => lists::push(Back, true),
-    "llen" => keys::cardinality(List),
-    "lindex" => lists::lindex(),
-    "lset" => lists::lset(),
-    "lrange" => lists::lrange(),
-    "ltrim" => lists::ltrim(),
-    "linsert" => lists::linsert(),
-    "lrem" => lists::lrem(),
-    "lpos" => lists::lpos(),
-    "lpop" => pops::lpop(Front),
-    "rpop" => pops::lpop(Back),
-    "blpop" => pops::blocking(List, Front),
-    "brpop" => pops::blocking(List, Back),
-    "lmpop" => pops::several(List, false),
-    "blmpop" => pops::several(List, true),
-    "lmove" => pops::lmove(None),
-    "blmove" => pops::lmove(None),
-    "rpoplpush" => pops::lmove(Some((Back, Front))),
-    "brpoplpush" => pops::lmove(Some((Back, Front))),
-    "sadd" => sets::sadd(),
-    "srem" => hashes::remove(Set),
-    "scard" => keys::cardinality(Set),
-    "sismember" => hashes::exists(Set),
-    "smismember" => sets::smismember(),
-    "smembers" => sets::smembers(),
-    "smove" => sets::smove(),
-    "spop" => random::spop(),
-    "srandmember" => random::members(Set),
-    "sscan" => scan::scan(Set),
-    "sunion" => algebra::of_sets(Union, Output::Members),
-    "sinter" => algebra::of_sets(Intersection, Output::Members),
-    "sdiff" => algebra::of_sets(Difference, Output::Members),
-    "sunionstore" => algebra::of_sets(Union, Output::Stored),
-    "sinterstore" => algebra::of_sets(Intersection, Output::Stored),
-    "sdiffstore" => algebra::of_sets(Difference, Output::Stored),
-    "sintercard" => algebra::of_sets(Intersection, Output::Count),
-    "zadd" => sorted_sets::zadd(false),
-    "zincrby" => sorted_sets::zadd(true),
-    "zrem" => sorted_sets::zrem(),
-    "zcard" => keys::cardinality(SortedSet),
-    "zscore" => sorted_sets::scores(false),
-    "zmscore" => sorted_sets::scores(true),
-    "zrank" => sorted_sets::rank(false),
-    "zrevrank" => sorted_sets::rank(true),
-    "zcount" => score_ranges::count(By::Score),
-    "zlexcount" => score_ranges::count(By::Member),
-    "zrange" => score_ranges::range(None, false),
-    "zrangestore" => score_ranges::range(None, true),
-    "zrevrange" => score_ranges::range(Some((By::Rank, true)), false),
-    "zrangebyscore" => score_ranges::range(Some((By::Score, false)), false),
-    "zrevrangebyscore" => score_ranges::range(Some((By::Score, true)), false),
-    "zrangebylex" => score_ranges::range(Some((By::Member, false)), false),
-    "zrevrangebylex" => score_ranges::range(Some((By::Member, true)), false),
-    "zremrangebyrank" => score_ranges::remove(By::Rank),
-    "zremrangebyscore" => score_ranges::remove(By::Score),
-    "zremrangebylex" => score_ranges::remove(By::Member),
-    "zpopmin" => pops::zpop(Front),
-    "zpopmax" => pops::zpop(Back),
-    "bzpopmin" => pops::blocking(SortedSet, Front),
-    "bzpopmax" => pops::blocking(SortedSet, Back),
-    "zmpop" => pops::several(SortedSet, false),
-    "bzmpop" => pops::several(SortedSet, true),
-    "zrandmember" => random::members(SortedSet),
-    "zscan" => scan::scan(SortedSet),
-    "zunion" => algebra::of_sorted_sets(Union, Output::Members),
-    "zinter" => algebra::of_sorted_sets(Intersection, Output::Members),
-    "zdiff" => algebra::of_sorted_sets(Difference, Output::Members),
-    "zunionstore" => algebra::of_sorted_sets(Union, Output::Stored),
-    "zinterstore" => algebra::of_sorted_sets(Intersection, Output::Stored),
-    "zdiffstore" => algebra::of_sorted_sets(Difference, Output::Stored),
-    "zintercard" => algebra::of_sorted_sets(Intersection, Output::Count),
-    "xadd" => streams::xadd(),
-    "xtrim" => streams::xtrim(),
-    "xdel" => streams::xdel(),
-    "xsetid" => streams::xsetid(),
-    "xlen" => keys::cardinality(Stream),
-    "xrange" => stream_reads::xrange(false),
-    "xrevrange" => stream_reads::xrange(true),
-    "xread" => stream_reads::xread(false),
-    "xread|ids" => stream_reads::xread(true),
-    "xreadgroup" => stream_reads::xreadgroup(),
-    "xgroup|create" => groups::create(),
-    "xgroup|setid" => groups::set_id(),
-    "xgroup|destroy" => groups::destroy(),
-    "xgroup|createconsumer" => groups::create_consumer(),
-    "xgroup|delconsumer" => groups::delete_consumer(),
-    "xack" => claims::xack(),
-    "xpending" => claims::xpending(),
-    "xclaim" => claims::xclaim(),
-    "xautoclaim" => claims::xautoclaim(),
-    "xinfo|stream" => stream_info::stream(),
-    "xinfo|groups" => stream_info::groups(),
-    "xinfo|consumers" => stream_info::consumers(),
-}
+        families = other_families;
+    }
+    index
+};
 
 #[cfg(test)]
-pub(super) use dump::crc64;
-pub(super) use dump::restored_bytes;
+pub(super) use dump::{crc64, restored_bytes};
 
-#[cfg(test)]
-pub(crate) fn is_known(name: &str) -> bool {
-    find(name).is_some()
+/// The row of a name in the log.
+#[inline]
+pub(super) fn find(name: &[u8]) -> Option<&'static Row> {
+    INDEX.find_exact(name)
 }
 
-/// `words` are those of an [`super::Invocation`].
-pub(super) async fn execute(context: Rc<Context>, words: Vec<u8>) -> Done {
+/// For a name in the source. In a constant, an unknown one does not compile.
+pub(crate) const fn row_named(name: &str) -> &'static Row {
+    INDEX.find(name.as_bytes()).expect("the state machine has no such command")
+}
+
+/// The other arguments are those of an [`super::Invocation`].
+pub(super) async fn execute(
+    context: Rc<Context>,
+    row: &'static Row,
+    level: FeatureLevel,
+    words: Vec<u8>,
+) -> Done {
+    // The leader checks the level of an entry before it proposes it. Reads and scripts run without one.
+    let may_be_unchecked = context.is_read || context.is_scripted;
+    if may_be_unchecked && level > COLLECTIONS_LEVEL.max(context.agreed_level) {
+        return Err(format!("ERR {}", level_not_agreed(level)));
+    }
     let words: Vec<&[u8]> = Blobs::new(&words).map_err(|it| format!("ERR {it}"))?.iter().collect();
-    let found = std::str::from_utf8(words[0]).ok().and_then(find);
-    let (name, handler) = found.ok_or("ERR unknown command; nothing was done")?;
-    handler(&context, Args::new(name, &words[1..])).await
+    (row.function)(&context, Args::new(row.signature.name, &words[1..])).await
 }

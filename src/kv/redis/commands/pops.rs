@@ -2,6 +2,87 @@
 
 use super::lists::push_to;
 use super::prelude::*;
+use crate::kv::redis::waiting::{self, Source};
+
+#[rustfmt::skip]
+pub const LIST_ROWS: &[Row] = &[
+    command("lpop", at_least(1), "write fast @write @list @fast", &[key(0, ReadWrite)],
+        run!(lpop, End::Front))
+        .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
+        .doc("LPOP key [count]", "take from the head"),
+    command("rpop", at_least(1), "write fast @write @list @fast", &[key(0, ReadWrite)],
+        run!(lpop, End::Back))
+        .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
+        .doc("RPOP key [count]", "take from the tail"),
+    command("lmpop", at_least(3), "write @write @list @slow", &[counted(0, ReadWrite)],
+        run!(several, Type::List, false))
+        .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
+        .doc("LMPOP numkeys key [key ...] LEFT|RIGHT [COUNT n]", "take from the first list that exists"),
+    command("lmove", exactly(4), "write denyoom @write @list @slow", &[key(0, ReadWrite), key(1, Write)],
+        run!(lmove, None))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("LMOVE source destination LEFT|RIGHT LEFT|RIGHT", "move an element between lists"),
+    command("rpoplpush", exactly(2), "write denyoom @write @list @slow",
+        &[key(0, ReadWrite), key(1, Write)], run!(lmove, Some((End::Back, End::Front))))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("RPOPLPUSH source destination", "the same from the tail to the head"),
+    command("blpop", at_least(2), "write blocking @write @list @slow @blocking",
+        &[keys_from(0, ReadWrite).except_last(1)], run!(blocking, Type::List, End::Front))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .waits(|args| waiting::one_of_keys(Source::List, args))
+        .doc("BLPOP key [key ...] timeout", "take from the head, or wait"),
+    command("brpop", at_least(2), "write blocking @write @list @slow @blocking",
+        &[keys_from(0, ReadWrite).except_last(1)], run!(blocking, Type::List, End::Back))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .waits(|args| waiting::one_of_keys(Source::List, args))
+        .doc("BRPOP key [key ...] timeout", "take from the tail, or wait"),
+    command("blmpop", at_least(4), "write blocking @write @list @slow @blocking",
+        &[counted(1, ReadWrite)], run!(several, Type::List, true))
+        .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
+        .waits(|args| waiting::counted_keys(Source::List, args))
+        .doc("BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT n]", "LMPOP, or wait"),
+    command("blmove", exactly(5), "write denyoom blocking @write @list @slow @blocking",
+        &[key(0, ReadWrite), key(1, Write)], run!(lmove, None))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .waits(|args| waiting::first_key(Source::List, args))
+        .doc("BLMOVE source destination LEFT|RIGHT LEFT|RIGHT timeout", "LMOVE, or wait"),
+    command("brpoplpush", exactly(3), "write denyoom blocking @write @list @slow @blocking",
+        &[key(0, ReadWrite), key(1, Write)], run!(lmove, Some((End::Back, End::Front))))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .waits(|args| waiting::first_key(Source::List, args))
+        .doc("BRPOPLPUSH source destination timeout", "RPOPLPUSH, or wait"),
+];
+
+#[rustfmt::skip]
+pub const SORTED_SET_ROWS: &[Row] = &[
+    command("zpopmin", at_least(1), "write fast @write @sortedset @fast", &[key(0, ReadWrite)],
+        run!(zpop, End::Front))
+        .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
+        .doc("ZPOPMIN key [count]", "take the members with the lowest scores"),
+    command("zpopmax", at_least(1), "write fast @write @sortedset @fast", &[key(0, ReadWrite)],
+        run!(zpop, End::Back))
+        .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
+        .doc("ZPOPMAX key [count]", "take the members with the highest scores"),
+    command("zmpop", at_least(3), "write @write @sortedset @slow", &[counted(0, ReadWrite)],
+        run!(several, Type::SortedSet, false))
+        .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
+        .doc("ZMPOP numkeys key [key ...] MIN|MAX [COUNT n]", "take from the first set that exists"),
+    command("bzpopmin", at_least(2), "write blocking fast @write @sortedset @fast @blocking",
+        &[keys_from(0, ReadWrite).except_last(1)], run!(blocking, Type::SortedSet, End::Front))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .waits(|args| waiting::one_of_keys(Source::SortedSet, args))
+        .doc("BZPOPMIN key [key ...] timeout", "ZPOPMIN, or wait"),
+    command("bzpopmax", at_least(2), "write blocking fast @write @sortedset @fast @blocking",
+        &[keys_from(0, ReadWrite).except_last(1)], run!(blocking, Type::SortedSet, End::Back))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .waits(|args| waiting::one_of_keys(Source::SortedSet, args))
+        .doc("BZPOPMAX key [key ...] timeout", "ZPOPMAX, or wait"),
+    command("bzmpop", at_least(4), "write blocking @write @sortedset @slow @blocking",
+        &[counted(1, ReadWrite)], run!(several, Type::SortedSet, true))
+        .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
+        .waits(|args| waiting::counted_keys(Source::SortedSet, args))
+        .doc("BZMPOP timeout numkeys key [key ...] MIN|MAX [COUNT n]", "ZMPOP, or wait"),
+];
 
 /// The front of a sorted set has the lowest scores.
 #[derive(Clone, Copy, PartialEq)]
@@ -62,7 +143,7 @@ async fn pop(cx: &Context, from: &mut Edit<'_>, end: End, count: usize, nests: b
 pub async fn lpop(cx: &Context, mut args: Args<'_>, end: End) -> Done {
     let (key, count) = match args.rest() {
         [key] => (key, None),
-        [key, count] => (key, Some(at_least(count, 0, MUST_BE_POSITIVE)?)),
+        [key, count] => (key, Some(integer_at_least(count, 0, MUST_BE_POSITIVE)?)),
         _ => return Err(wrong_number(args.name)),
     };
     let mut list = cx.edit(key, Type::List).await?;
@@ -77,7 +158,7 @@ pub async fn lpop(cx: &Context, mut args: Args<'_>, end: End) -> Done {
 pub async fn zpop(cx: &Context, mut args: Args<'_>, end: End) -> Done {
     let (key, wanted) = match args.rest() {
         [key] => (key, None),
-        [key, count] => (key, Some(at_least(count, 0, MUST_BE_POSITIVE)?)),
+        [key, count] => (key, Some(integer_at_least(count, 0, MUST_BE_POSITIVE)?)),
         _ => return Err(syntax_error()),
     };
     let mut set = cx.edit(key, Type::SortedSet).await?;
@@ -117,11 +198,11 @@ pub async fn blocking(cx: &Context, mut args: Args<'_>, key_type: Type, end: End
 /// `LMPOP`, `ZMPOP` and their blocking forms.
 pub async fn several(cx: &Context, mut args: Args<'_>, key_type: Type, blocks: bool) -> Done {
     let timeout = if blocks { args.value()? } else { b"0" };
-    let key_count = at_least(args.value()?, 1, "ERR numkeys should be greater than 0")?;
+    let key_count = integer_at_least(args.value()?, 1, "ERR numkeys should be greater than 0")?;
     let keys = args.several(key_count).ok_or_else(syntax_error)?;
     let end = End::parse(args.value()?, key_type)?;
     let count = match args.accept("count") {
-        true => at_least(args.value()?, 1, "ERR count should be greater than 0")?,
+        true => integer_at_least(args.value()?, 1, "ERR count should be greater than 0")?,
         false => 1,
     };
     args.end()?;

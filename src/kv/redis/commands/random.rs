@@ -76,7 +76,7 @@ pub async fn members(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
 pub async fn spop(cx: &Context, mut args: Args<'_>) -> Done {
     let (key, wanted) = match args.rest() {
         [key] => (key, None),
-        [key, count] => (key, Some(at_least(count, 0, MUST_BE_POSITIVE)?)),
+        [key, count] => (key, Some(integer_at_least(count, 0, MUST_BE_POSITIVE)?)),
         _ => return Err(syntax_error()),
     };
     let mut set = cx.edit(key, Type::Set).await?;

@@ -4,6 +4,61 @@ use super::prelude::*;
 use crate::kv::collections::scored;
 use std::ops::Range;
 
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("zcount", exactly(3), "readonly fast @read @sortedset @fast", &[key(0, Read)],
+        run!(count, By::Score))
+        .reads(LEVEL_7)
+        .doc("ZCOUNT key min max", "how many members have a score in a range"),
+    command("zlexcount", exactly(3), "readonly fast @read @sortedset @fast", &[key(0, Read)],
+        run!(count, By::Member))
+        .reads(LEVEL_7)
+        .doc("ZLEXCOUNT key min max", "how many members are in a range"),
+    command("zrange", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
+        run!(range, None, false))
+        .reads(LEVEL_7)
+        .doc("ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
+            "the members in a range"),
+    command("zrangestore", at_least(4), "write denyoom @write @sortedset @slow",
+        &[key(0, Write), key(1, Read)], run!(range, None, true))
+        .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .doc("ZRANGESTORE destination key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
+            "store them"),
+    command("zrevrange", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
+        run!(range, Some((By::Rank, true)), false))
+        .reads(LEVEL_7)
+        .doc("ZREVRANGE key start stop [WITHSCORES]", "ZRANGE with REV"),
+    command("zrangebyscore", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
+        run!(range, Some((By::Score, false)), false))
+        .reads(LEVEL_7)
+        .doc("ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]", "ZRANGE with BYSCORE"),
+    command("zrevrangebyscore", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
+        run!(range, Some((By::Score, true)), false))
+        .reads(LEVEL_7)
+        .doc("ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]",
+            "ZRANGE with BYSCORE and REV"),
+    command("zrangebylex", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
+        run!(range, Some((By::Member, false)), false))
+        .reads(LEVEL_7)
+        .doc("ZRANGEBYLEX key min max [LIMIT offset count]", "ZRANGE with BYLEX"),
+    command("zrevrangebylex", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
+        run!(range, Some((By::Member, true)), false))
+        .reads(LEVEL_7)
+        .doc("ZREVRANGEBYLEX key max min [LIMIT offset count]", "ZRANGE with BYLEX and REV"),
+    command("zremrangebyrank", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
+        run!(remove, By::Rank))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("ZREMRANGEBYRANK key start stop", "remove a range of places"),
+    command("zremrangebyscore", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
+        run!(remove, By::Score))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("ZREMRANGEBYSCORE key min max", "remove a range of scores"),
+    command("zremrangebylex", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
+        run!(remove, By::Member))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("ZREMRANGEBYLEX key min max", "remove a range of members"),
+];
+
 #[derive(Clone, Copy, PartialEq)]
 pub enum By {
     Rank,

@@ -1,7 +1,51 @@
 //! Commands on one set, or two.
 
 use super::prelude::*;
+use super::{hashes, keys, random, scan};
 use crate::kv::parse_integer;
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("sadd", at_least(2), "write denyoom fast @write @set @fast", &[key(0, Write)], run!(sadd))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("SADD key member [member ...]", "add members: how many are new"),
+    command("srem", at_least(2), "write fast @write @set @fast", &[key(0, Write)],
+        run!(hashes::remove, Type::Set))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("SREM key member [member ...]", "remove members: how many there were"),
+    command("scard", exactly(1), "readonly fast short_reply @read @set @fast", &[key(0, Metadata)],
+        run!(keys::cardinality, Type::Set))
+        .reads(LEVEL_7)
+        .doc("SCARD key", "how many members there are"),
+    command("sismember", exactly(2), "readonly fast short_reply @read @set @fast", &[key(0, Metadata)],
+        run!(hashes::exists, Type::Set))
+        .reads(LEVEL_7)
+        .doc("SISMEMBER key member", "1 if it is a member, else 0"),
+    command("smismember", at_least(2), "readonly fast @read @set @fast", &[key(0, Read)],
+        run!(smismember))
+        .reads(LEVEL_7)
+        .doc("SMISMEMBER key member [member ...]", "the same for several"),
+    command("smembers", exactly(1), "readonly @read @set @slow", &[key(0, Read)], run!(smembers))
+        .reads(LEVEL_7)
+        .doc("SMEMBERS key", "all members"),
+    command("smove", exactly(3), "write fast @write @set @fast", &[key(0, ReadWrite), key(1, Write)],
+        run!(smove))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("SMOVE source destination member", "move a member between sets"),
+    command("spop", at_least(1), "write fast @write @set @fast", &[key(0, ReadWrite)],
+        run!(random::spop))
+        .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
+        .doc("SPOP key [count]", "take members at random"),
+    command("srandmember", at_least(1), "readonly @read @set @slow", &[key(0, Read)],
+        run!(random::members, Type::Set))
+        .reads(LEVEL_7)
+        .doc("SRANDMEMBER key [count]", "members at random"),
+    command("sscan", at_least(2), "readonly @read @set @slow", &[key(0, Read)],
+        run!(scan::scan, Type::Set))
+        .reads(LEVEL_7)
+        .doc("SSCAN key cursor [MATCH pattern] [COUNT n]", "members in steps")
+        .differs("A cursor is valid at every node."),
+];
 
 /// The members of a small set in rising order, if all are integers. Redis returns such a set so.
 pub fn small_integers(set: &Collection) -> Option<Vec<i64>> {

@@ -6,6 +6,26 @@ use crate::kv::collections::{ordered, scored};
 use crate::kv::redis::WRONG_TYPE;
 use std::ops::Range;
 
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("sort", at_least(1), "write denyoom @write @set @sortedset @list @slow @dangerous",
+        &[key(0, Read), found_by(destination, Write)], run!(sort, true))
+        .writes(LEVEL_7, Growth::FirstKey, Undo::Never, NewExpiry::None)
+        .writes_only_if(|args| !destination(args).is_empty())
+        .searches_if(names_other_keys)
+        .doc("SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] \
+              [STORE key]",
+            "the members of a list, set or sorted set in order")
+        .differs("`ALPHA` compares bytes."),
+    command("sort_ro", at_least(1), "readonly @read @set @sortedset @list @slow @dangerous",
+        &[key(0, Read)], run!(sort, false))
+        .reads(LEVEL_7)
+        .searches_if(names_other_keys)
+        .doc("SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]",
+            "the same without STORE")
+        .differs("With a pattern that names other keys, it takes a log entry."),
+];
+
 #[derive(Default)]
 struct Options<'a> {
     is_descending: bool,
@@ -164,4 +184,34 @@ pub async fn sort(cx: &Context, mut args: Args<'_>, may_store: bool) -> Done {
         Some((destination, list)) => cx.store(destination, list.clone(), "sortstore").await,
         None => Replied,
     })
+}
+
+/// The options that have a value, each with the place of that value.
+fn valued_options<'a>(args: &'a [&'a [u8]]) -> impl Iterator<Item = (Keyword, usize)> {
+    let mut at = 1;
+    std::iter::from_fn(move || {
+        loop {
+            let option = Keyword::new(args.get(at)?);
+            let values = match &*option {
+                b"limit" => 2,
+                b"by" | b"get" | b"store" => 1,
+                _ => 0,
+            };
+            at += 1 + values;
+            if values == 1 && at <= args.len() {
+                return Some((option, at - 1));
+            }
+        }
+    })
+}
+
+fn destination(args: &[&[u8]]) -> Range<usize> {
+    valued_options(args)
+        .filter(|(option, _)| **option == *b"store")
+        .last()
+        .map_or(0..0, |(_, at)| at..at + 1)
+}
+
+fn names_other_keys(args: &[&[u8]]) -> bool {
+    valued_options(args).any(|(option, at)| *option != *b"store" && args[at].contains(&b'*'))
 }

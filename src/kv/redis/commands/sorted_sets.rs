@@ -1,6 +1,52 @@
 //! Commands on the members of a sorted set that they name.
 
 use super::prelude::*;
+use super::{keys, random, scan};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("zadd", at_least(3), "write denyoom fast @write @sortedset @fast", &[key(0, Write)],
+        run!(zadd, false))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
+            "add members, or change their scores"),
+    command("zincrby", exactly(3), "write denyoom fast @write @sortedset @fast", &[key(0, ReadWrite)],
+        run!(zadd, true))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("ZINCRBY key n member", "add n to a score, the result"),
+    command("zrem", at_least(2), "write fast @write @sortedset @fast", &[key(0, Write)], run!(zrem))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("ZREM key member [member ...]", "remove members: how many there were"),
+    command("zcard", exactly(1), "readonly fast short_reply @read @sortedset @fast", &[key(0, Metadata)],
+        run!(keys::cardinality, Type::SortedSet))
+        .reads(LEVEL_7)
+        .doc("ZCARD key", "how many members there are"),
+    command("zscore", exactly(2), "readonly fast short_reply @read @sortedset @fast", &[key(0, Read)],
+        run!(scores, false))
+        .reads(LEVEL_7)
+        .doc("ZSCORE key member", "the score of a member"),
+    command("zmscore", at_least(2), "readonly fast @read @sortedset @fast", &[key(0, Read)],
+        run!(scores, true))
+        .reads(LEVEL_7)
+        .doc("ZMSCORE key member [member ...]", "the scores of several members"),
+    command("zrank", at_least(2), "readonly fast short_reply @read @sortedset @fast", &[key(0, Read)],
+        run!(rank, false))
+        .reads(LEVEL_7)
+        .doc("ZRANK key member [WITHSCORE]", "the place of a member, from the lowest score"),
+    command("zrevrank", at_least(2), "readonly fast short_reply @read @sortedset @fast", &[key(0, Read)],
+        run!(rank, true))
+        .reads(LEVEL_7)
+        .doc("ZREVRANK key member [WITHSCORE]", "the same from the highest score"),
+    command("zrandmember", at_least(1), "readonly @read @sortedset @slow", &[key(0, Read)],
+        run!(random::members, Type::SortedSet))
+        .reads(LEVEL_7)
+        .doc("ZRANDMEMBER key [count [WITHSCORES]]", "members at random"),
+    command("zscan", at_least(2), "readonly @read @sortedset @slow", &[key(0, Read)],
+        run!(scan::scan, Type::SortedSet))
+        .reads(LEVEL_7)
+        .doc("ZSCAN key cursor [MATCH pattern] [COUNT n]", "members in steps")
+        .differs("A cursor is valid at every node."),
+];
 
 #[derive(Default)]
 struct AddOptions {

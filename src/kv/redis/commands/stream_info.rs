@@ -6,6 +6,20 @@ use super::stream_ids::{count_or_all, put_entries, put_entry, put_id};
 use super::streams::NODE_ENTRIES;
 use crate::kv::collections::{EntryId, Group, PendingList};
 
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("xinfo|stream", at_least(1), "readonly @read @stream @slow", &[key(0, Read)], run!(stream))
+        .reads(LEVEL_7)
+        .doc("XINFO STREAM key [FULL [COUNT n]]", "about a stream"),
+    command("xinfo|groups", exactly(1), "readonly @read @stream @slow", &[key(0, Read)], run!(groups))
+        .reads(LEVEL_7)
+        .doc("XINFO GROUPS key", "about its groups"),
+    command("xinfo|consumers", exactly(2), "readonly @read @stream @slow", &[key(0, Read)],
+        run!(consumers))
+        .reads(LEVEL_7)
+        .doc("XINFO CONSUMERS key group", "about the consumers of a group"),
+];
+
 /// How many entries `FULL` shows by default.
 const FULL_COUNT: i64 = 10;
 

@@ -5,6 +5,35 @@ use super::prelude::*;
 use super::stream_ids::*;
 use crate::kv::collections::{Consumer, EntryId, Group, Pending, PendingList};
 use crate::kv::parse_integer;
+use crate::kv::redis::waiting::{self, Source};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("xrange", at_least(3), "readonly @read @stream @slow", &[key(0, Read)], run!(xrange, false))
+        .reads(LEVEL_7)
+        .doc("XRANGE key first last [COUNT n]", "the entries in a range"),
+    command("xrevrange", at_least(3), "readonly @read @stream @slow", &[key(0, Read)],
+        run!(xrange, true))
+        .reads(LEVEL_7)
+        .doc("XREVRANGE key last first [COUNT n]", "the same, newest first"),
+    command("xread", at_least(3), "readonly blocking @read @stream @slow @blocking",
+        &[found_by(stream_keys, Read)], run!(xread, false))
+        .reads(LEVEL_7)
+        .waits(|args| waiting::streams(Source::Stream, args))
+        .doc("XREAD [COUNT n] [BLOCK ms] STREAMS key [key ...] id [id ...]",
+            "the entries after an id, or wait"),
+    command("xread|ids", at_least(3), "readonly @read @stream @slow", &[found_by(stream_keys, Read)],
+        run!(xread, true))
+        .reads(LEVEL_7)
+        .doc("", "what a node sends for a client that waits in XREAD"),
+    command("xreadgroup", at_least(6), "write blocking @write @stream @slow @blocking",
+        &[found_by(stream_keys, ReadWrite)], run!(xreadgroup))
+        .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
+        .waits(|args| waiting::streams(Source::Stream, args))
+        .doc("XREADGROUP GROUP group consumer [COUNT n] [BLOCK ms] [NOACK] STREAMS key [key ...] id \
+              [id ...]",
+            "deliver entries to a consumer, or wait"),
+];
 
 /// A consumer that polls with `BLOCK` and finds nothing takes at most one entry in this time.
 const SEEN_AGAIN_MS: u64 = 250;
@@ -252,4 +281,19 @@ async fn redeliver(
     }
     cx.insert_at(mark, &|| cx.array(found));
     true
+}
+
+/// Where the keys of `XREAD` and `XREADGROUP` are. It skips the values of options as the command does,
+/// because a group or a consumer may be named "streams", and ACL rules must see the real keys.
+fn stream_keys(args: &[&[u8]]) -> std::ops::Range<usize> {
+    let mut at = 0;
+    while let Some(option) = args.get(at) {
+        at += match &*Keyword::new(option) {
+            b"streams" => return at + 1..at + 1 + (args.len() - at - 1) / 2,
+            b"group" => 3,
+            b"count" | b"block" => 2,
+            _ => 1,
+        };
+    }
+    0..0
 }

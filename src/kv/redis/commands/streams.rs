@@ -1,9 +1,34 @@
 //! Commands that add and remove the entries of a stream.
 
+use super::keys;
 use super::prelude::*;
 use super::stream_ids::{put_id, split_id, strict_id};
 use crate::kv::collections::{EntryId, Top};
 use crate::util::resp::{put_array, put_bulk};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("xadd", at_least(4), "write denyoom fast @write @stream @fast", &[key(0, Write)], run!(xadd))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("XADD key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT n]] *|id field value [field \
+              value ...]",
+            "add an entry: its id"),
+    command("xtrim", at_least(3), "write @write @stream @slow", &[key(0, Write)], run!(xtrim))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT n]", "remove the oldest entries: how many")
+        .differs("`~` removes entries in blocks of 100."),
+    command("xdel", at_least(2), "write fast @write @stream @fast", &[key(0, Write)], run!(xdel))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .doc("XDEL key id [id ...]", "remove entries: how many there were"),
+    command("xsetid", at_least(2), "write denyoom fast @write @stream @fast", &[key(0, Write)],
+        run!(xsetid))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("XSETID key id [ENTRIESADDED n] [MAXDELETEDID id]", "set the last id of a stream"),
+    command("xlen", exactly(1), "readonly fast short_reply @read @stream @fast", &[key(0, Metadata)],
+        run!(keys::cardinality, Type::Stream))
+        .reads(LEVEL_7)
+        .doc("XLEN key", "how many entries there are"),
+];
 
 /// With `~`, Redis removes only whole nodes of this many entries, and by default a hundred of them.
 pub const NODE_ENTRIES: usize = 100;

@@ -1,12 +1,49 @@
-//! Commands on strings for which the log has no older operation.
+//! Commands on strings for which the log has no typed operation.
 
 use super::prelude::*;
 use crate::kv::redis::WRONG_TYPE;
-use crate::kv::{Stay, Value};
+use crate::kv::{ReadOp, Stay, Value, parse_integer};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("mget", at_least(1), "readonly @read @string @fast", &[keys_from(0, Read)], run!(mget))
+        .reads(LEVEL_7)
+        .lowers_to(ReadOp::Values)
+        .doc("MGET key [key ...]", "the values of several keys"),
+    command("msetnx", at_least(2), "write denyoom @write @string @slow", &[pairs(Write)], run!(msetnx))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("MSETNX key value [key value ...]",
+            "store several values if none of the keys exists: 1 if so, else 0"),
+    command("setrange", exactly(3), "write denyoom @write @string @slow", &[key(0, Write)],
+        run!(setrange))
+        .writes(LEVEL_7, Growth::Estimate(range_end), Undo::Never, NewExpiry::None)
+        .doc("SETRANGE key offset value", "overwrite a part of the value, its new length"),
+    command("setbit", exactly(3), "write denyoom @write @bitmap @slow", &[key(0, ReadWrite)],
+        run!(setbit))
+        .writes(LEVEL_7, Growth::Estimate(bit_end), Undo::Never, NewExpiry::None)
+        .doc("SETBIT key offset 0|1", "write one bit of the value, the old one"),
+    command("incrbyfloat", exactly(2), "write denyoom @write @string @fast", &[key(0, ReadWrite)],
+        run!(incrbyfloat))
+        .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .doc("INCRBYFLOAT key n", "add a number with a fraction, the result"),
+];
 
 const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 /// Reading and writing a number with a large exponent take this much work.
 pub const FLOAT_WORK: u64 = 50_000;
+
+/// The offset in the second argument, which tells how long the value becomes.
+fn offset_of(invocation: &Invocation<'_>) -> usize {
+    invocation.arguments().nth(1).and_then(parse_integer).unwrap_or(0).max(0) as usize
+}
+
+fn range_end(invocation: &Invocation<'_>) -> usize {
+    offset_of(invocation).min(invocation.value_bytes_max as usize)
+}
+
+fn bit_end(invocation: &Invocation<'_>) -> usize {
+    (offset_of(invocation) / 8).min(invocation.value_bytes_max as usize)
+}
 
 /// A key that does not exist has no value, and would stay for ever.
 async fn string(cx: &Context, key: &[u8]) -> Result<(Option<Value>, Stay), String> {
@@ -78,7 +115,8 @@ pub async fn setrange(cx: &Context, mut args: Args<'_>) -> Done {
 pub async fn setbit(cx: &Context, mut args: Args<'_>) -> Done {
     const NOT_AN_OFFSET: &str = "ERR bit offset is not an integer or out of range";
     let [key, offset, bit] = args.take()?;
-    let offset = u32::try_from(at_least(offset, 0, NOT_AN_OFFSET)?).map_err(|_| NOT_AN_OFFSET)?;
+    let offset =
+        u32::try_from(integer_at_least(offset, 0, NOT_AN_OFFSET)?).map_err(|_| NOT_AN_OFFSET)?;
     let (at, mask) = (offset as usize / 8, 0x80 >> (offset % 8));
     let bit = match bit {
         b"0" => 0,

@@ -5,8 +5,20 @@ use super::keys::check_lease;
 use super::prelude::*;
 use crate::kv::redis::Db;
 use crate::kv::redis::context::Change;
+use crate::kv::redis::signature::Nesting;
 use crate::kv::store::EventClass;
 use crate::kv::{Key, parse_integer};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("swapdb", exactly(2), "write whole_store @keyspace @write @admin @slow @dangerous", &[],
+        run!(swapdb))
+        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .nesting(Nesting::NoScript)
+        .doc("SWAPDB db db", "exchange the keys of two databases")
+        .differs("One [long write](#collections) that moves every key, and takes seconds for a \
+            million. Refused if a key has a lease, and in or with scripts."),
+];
 
 /// The lowest key of both databases after `passed`.
 async fn next_key(cx: &Context, dbs: [Db; 2], passed: Option<&Key>) -> Option<Key> {

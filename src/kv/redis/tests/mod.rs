@@ -7,13 +7,12 @@ mod pauses;
 mod payloads;
 mod snapshots;
 
-use super::{Db, Invocation, RedisOp, Writing};
+use super::{Db, Invocation, RedisOp, Writing, row_named};
 use crate::kv::{
     Command, Expiry, FreeBudget, Loader, Machine, Outcome, Progress, StepBuffer, TimeCondition,
     TimedOp, Transaction, TransactionStep, WatchedBuffer, WriteOp,
 };
 use crate::raft::{Entry, Index, Payload};
-use crate::util::resp::Version;
 
 /// The time that passes from one entry to the next.
 const ENTRY_MS: u64 = 10;
@@ -79,15 +78,8 @@ fn any_line(rng: &mut fastrand::Rng) -> Line {
 fn with_words<T>(line: &str, then: impl FnOnce(Invocation<'_>) -> T) -> T {
     let (name, args) = line.split_once(' ').unwrap_or((line, ""));
     let args: Vec<&[u8]> = args.split_terminator(' ').map(str::as_bytes).collect();
-    then(Invocation {
-        level: crate::kv::COLLECTIONS_LEVEL,
-        version: Version::Resp2,
-        grows: true,
-        is_slow: true,
-        value_bytes_max: 1024,
-        moment: None,
-        words: &Invocation::encode_words(name, &args),
-    })
+    let words = &Invocation::encode_words(name, &args);
+    then(Invocation { grows: true, is_slow: true, ..Invocation::new(row_named(name), words, 1024) })
 }
 
 fn with_op<T>((db, line): &Line, then: impl FnOnce(WriteOp<'_>) -> T) -> T {

@@ -3,6 +3,7 @@
 use super::FAMILIES;
 use super::prelude::*;
 use crate::kv::glob;
+use crate::protocol::redis::logged::LOGGED;
 use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_integer, put_map, put_null, put_simple,
 };
@@ -138,9 +139,14 @@ impl CommandQuery {
 }
 
 impl Row {
-    fn family(&self) -> &'static Family {
-        let has_it = |family: &&Family| family.rows.iter().any(|row| row.name == self.name);
-        FAMILIES.iter().find(has_it).expect("every command belongs to a family")
+    /// `None`: only the state machine declares it.
+    fn family(&self) -> Option<&'static Family> {
+        FAMILIES.iter().find(|family| family.rows.iter().any(|row| row.name == self.name))
+    }
+
+    fn group(&self) -> &'static str {
+        let logged = || Some(LOGGED.iter().find(|(_, row)| row.name == self.name)?.0);
+        self.family().map(|it| it.group).or_else(logged).expect("every command has a group")
     }
 
     /// Its entry in `COMMAND INFO`: name, arity, flags and key positions. The lists after them are
@@ -152,7 +158,7 @@ impl Row {
         let words_min = self.arity.min as i64 + 1;
         put_integer(out, if self.arity.min == self.arity.max { words_min } else { -words_min });
         let mut flags: Vec<&str> = self.reported_flags().collect();
-        flags.extend(self.family().reported_flags);
+        flags.extend(self.family().map_or(&[][..], |family| family.reported_flags));
         flags.extend(self.keys.iter().any(KeySpec::is_movable).then_some("movablekeys"));
         put_array(out, flags.len());
         flags.iter().for_each(|flag| put_simple(out, flag));
@@ -164,7 +170,7 @@ impl Row {
     /// Its entry in `COMMAND DOCS`.
     pub fn put_docs(&self, out: &mut Vec<u8>, version: Version) {
         put_map(out, version, 3);
-        let (since, group) = (env!("CARGO_PKG_VERSION"), self.family().group);
+        let (since, group) = (env!("CARGO_PKG_VERSION"), self.group());
         for (name, value) in [("summary", self.summary), ("since", since), ("group", group)] {
             put_bulk(out, name.as_bytes());
             put_bulk(out, value.as_bytes());

@@ -10,12 +10,8 @@ pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[]
 
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
-    command("exists", at_least(1), Anywhere, "readonly @keyspace @read @fast", &[keys_from(0, Metadata)],
-        exists)
-        .doc("EXISTS key [key ...]", "how many of the keys exist"),
-    command("type", exactly(1), Anywhere, "readonly @keyspace @read @fast", &[key(0, Metadata)],
-        |args| invoke_or(args, key_type))
-        .doc("TYPE key", "string, list, hash, set, zset, stream, or none"),
+    logged("exists").below_level_7(exists),
+    logged("type").below_level_7(|args| invoke_or(args, key_type)),
     command("del", at_least(1), Anywhere, "write @keyspace @write @slow", &[keys_from(0, Write)],
         del)
         .doc("DEL key [key ...]", "remove keys: how many there were")
@@ -23,33 +19,10 @@ const ROWS: &[Row] = &[
     command("unlink", at_least(1), Anywhere, "write @keyspace @write @fast",
         &[keys_from(0, Write)], del)
         .doc("UNLINK key [key ...]", "the same as DEL"),
-    command("rename", exactly(2), Anywhere, "write fast @keyspace @write @slow",
-        &[key(0, ReadWrite), key(1, Write)], |args| invoke_or(args, rename))
-        .doc("RENAME key new", "give a key another name"),
-    command("renamenx", exactly(2), Anywhere, "write fast @keyspace @write @fast",
-        &[key(0, ReadWrite), key(1, Write)], |args| invoke_or(args, renamenx))
-        .doc("RENAMENX key new", "the same, if the new key does not exist: 1 if so, else 0"),
-    command("copy", at_least(2), Anywhere, "write denyoom fast @keyspace @write @slow",
-        &[key(0, Read), key(1, Write)], |args| invoke_or(args, copy))
-        .doc("COPY key new [DB n] [REPLACE]", "store the value under another key, too: 1 if so, else 0"),
-    command("move", exactly(2), Anywhere, "write fast @keyspace @write @fast", &[key(0, ReadWrite)],
-        invoke)
-        .doc("MOVE key db", "move a key to another database: 1 if so, else 0"),
-    command("dump", exactly(1), Anywhere, "readonly @keyspace @read @slow", &[key(0, Read)], invoke)
-        .doc("DUMP key", "the value in Redis's serialization format")
-        .differs("Uncompressed. Streams need Redis 7.2 to be restored. Expiring fields need Redis 7.4, \
-            and not Valkey."),
-    command("restore", at_least(3), Anywhere, "write denyoom @keyspace @write @slow @dangerous",
-        &[key(0, Write)], invoke)
-        .doc("RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s|FREQ n]",
-            "store what DUMP has returned")
-        .differs("Also takes payloads of Redis and Valkey, up to `--value-bytes-max`. `IDLETIME` and \
-            `FREQ` change nothing. Entries that `XNACK` has given back need feature level 8, and Redis \
-            8.8 to go back."),
-    command("touch", at_least(1), Anywhere, "readonly @keyspace @read @fast", &[keys_from(0, Metadata)],
-        exists)
-        .doc("TOUCH key [key ...]", "how many of the keys exist")
-        .differs("Nothing remembers when a key was read."),
+    logged("rename").below_level_7(|args| invoke_or(args, rename)),
+    logged("renamenx").below_level_7(|args| invoke_or(args, renamenx)),
+    logged("copy").below_level_7(|args| invoke_or(args, copy)),
+    logged("touch").below_level_7(exists),
     command("object", between(1, 2), Anywhere, "readonly @slow", &[key(1, Metadata)], object)
         .doc("OBJECT ENCODING key", "what Redis would call the form of the value")
         .differs("No other subcommands.")
@@ -67,9 +40,7 @@ const ROWS: &[Row] = &[
 
 #[rustfmt::skip]
 const OBJECT: &[Row] = &[
-    command("object|encoding", exactly(1), Anywhere, "readonly @keyspace @read @slow",
-        &[key(0, Metadata)], |args| invoke_or(args, object_encoding))
-        .doc("OBJECT ENCODING key", "the name of the nearest encoding of Redis"),
+    logged("object|encoding").below_level_7(|args| invoke_or(args, object_encoding)),
 ];
 
 #[rustfmt::skip]

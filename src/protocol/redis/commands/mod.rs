@@ -1,4 +1,5 @@
 //! The command table, one file per family. Each file has its rows first, and then their handlers.
+//! The commands that the state machine executes from their words are in `kv/redis/commands/` instead.
 //! `ARCHITECTURE.md` shows how to add a command.
 //!
 //! ACL categories are those of Redis, and a command that Redis lacks gets those of its nearest relative.
@@ -10,19 +11,14 @@ pub(super) mod client;
 pub(super) mod cluster;
 pub(super) mod connection;
 pub(super) mod expiry;
-mod hashes;
 pub(super) mod introspection;
 mod keyspace;
 pub(super) mod leases;
-mod lists;
 pub(super) mod pubsub;
 mod ranges;
 pub(super) mod scripting;
 pub(super) mod server;
-mod sets;
 pub(super) mod settings;
-mod sorted_sets;
-mod sorting;
 mod streams;
 mod strings;
 mod transactions;
@@ -32,13 +28,8 @@ use super::table::Family;
 /// In the order of `HELP` and `COMMANDS.md`.
 pub(super) const FAMILIES: &[Family] = &[
     strings::FAMILY,
-    hashes::FAMILY,
-    lists::FAMILY,
-    sets::FAMILY,
-    sorted_sets::FAMILY,
     streams::FAMILY,
     keyspace::FAMILY,
-    sorting::FAMILY,
     ranges::FAMILY,
     expiry::FAMILY,
     leases::FAMILY,
@@ -55,13 +46,11 @@ pub(super) const FAMILIES: &[Family] = &[
 
 /// What rows and handlers are written with.
 mod prelude {
+    pub(super) use crate::kv::redis::key_specs::{Access::*, *};
+    pub(super) use crate::kv::redis::signature::{Nesting::*, at_least, between, exactly};
     pub(super) use crate::protocol::redis::Shape;
     pub(super) use crate::protocol::redis::action::*;
     pub(super) use crate::protocol::redis::args::*;
-    pub(super) use crate::protocol::redis::keys::{Access::*, *};
-    pub(super) use crate::protocol::redis::scope::{invoke, invoke_as, invoke_or};
-    pub(super) use crate::protocol::redis::table::Nesting::*;
-    pub(super) use crate::protocol::redis::table::{
-        Family, Row, at_least, between, command, exactly,
-    };
+    pub(super) use crate::protocol::redis::logged::{invoke, invoke_or, logged};
+    pub(super) use crate::protocol::redis::table::{Family, Row, command};
 }

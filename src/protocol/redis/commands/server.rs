@@ -17,11 +17,6 @@ const ROWS: &[Row] = &[
         .differs("One log entry. Memory is freed in the background, with either word."),
     command("flushdb", at_least(0), Anywhere, "@keyspace @write @admin @slow @dangerous", &[], flush)
         .doc("FLUSHDB [ASYNC|SYNC]", "remove the keys of this database"),
-    command("swapdb", exactly(2), NoScript, "write @keyspace @write @admin @slow @dangerous", &[],
-        invoke)
-        .doc("SWAPDB db db", "exchange the keys of two databases")
-        .differs("One [long write](#collections) that moves every key, and takes seconds for a \
-            million. Refused if a key has a lease, and in or with scripts."),
     command("function", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("FUNCTION FLUSH [ASYNC|SYNC]", "there are no functions here")
         .differs("No other subcommands.")
@@ -30,7 +25,7 @@ const ROWS: &[Row] = &[
         dbsize)
         .doc("DBSIZE", "how many keys this database has")
         .differs("Linearizable, like all reads."),
-    command("digest", exactly(0), NoScript, "@keyspace @read @slow", &[],
+    command("digest", exactly(0), NoScript, "whole_store @keyspace @read @slow", &[],
         |_| ask(Request::Digest, Shape::Plain))
         .doc("DIGEST", "a hash of everything stored")
         .differs("Differs from Redis's. The reply is a map of `digest`, `keys`, and `index`, the last \

@@ -33,19 +33,15 @@ const ROWS: &[Row] = &[
     command("getex", at_least(1), Anywhere, "write @write @string @fast", &[key(0, ReadWrite)],
         expiry::getex)
         .doc("GETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]", "the value, and change its expiry time"),
-    command("get", exactly(1), Anywhere, "readonly @read @string @fast", &[key(0, Read)], get)
+    command("get", exactly(1), Anywhere, "readonly one_value @read @string @fast", &[key(0, Read)], get)
         .doc("GET key", "the value, or nothing"),
-    command("mget", at_least(1), Anywhere, "readonly @read @string @fast", &[keys_from(0, Read)],
-        |args| invoke_or(args, mget))
-        .doc("MGET key [key ...]", "the values of several keys"),
+    logged("mget").below_level_7(|args| invoke_or(args, mget)),
     command("mset", at_least(2), Anywhere, "write denyoom @write @string @slow", &[pairs(Write)], mset)
         .doc("MSET key value [key value ...]", "store several values at once")
         .differs("One log entry: all or nothing."),
-    command("msetnx", at_least(2), Anywhere, "write denyoom @write @string @slow", &[pairs(Write)],
-        |args| invoke_or(args, msetnx))
-        .doc("MSETNX key value [key value ...]",
-            "store several values if none of the keys exists: 1 if so, else 0"),
-    command("strlen", exactly(1), Anywhere, "readonly @read @string @fast", &[key(0, Metadata)], strlen)
+    logged("msetnx").below_level_7(|args| invoke_or(args, msetnx)),
+    command("strlen", exactly(1), Anywhere, "readonly short_reply @read @string @fast",
+        &[key(0, Metadata)], strlen)
         .doc("STRLEN key", "the length of the value, 0 if there is none"),
     command("append", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, Write)],
         append)
@@ -55,14 +51,10 @@ const ROWS: &[Row] = &[
         .doc("GETRANGE key first last", "a part of the value, by its bytes"),
     command("substr", exactly(3), Anywhere, "readonly @read @string @slow", &[key(0, Read)], getrange)
         .doc("SUBSTR key first last", "the same as GETRANGE"),
-    command("setrange", exactly(3), Anywhere, "write denyoom @write @string @slow", &[key(0, Write)],
-        |args| invoke_or(args, setrange))
-        .doc("SETRANGE key offset value", "overwrite a part of the value, its new length"),
+    logged("setrange").below_level_7(|args| invoke_or(args, setrange)),
     command("getbit", exactly(2), Anywhere, "readonly @read @bitmap @fast", &[key(0, Read)], getbit)
         .doc("GETBIT key offset", "one bit of the value"),
-    command("setbit", exactly(3), Anywhere, "write denyoom @write @bitmap @slow", &[key(0, ReadWrite)],
-        |args| invoke_or(args, setbit))
-        .doc("SETBIT key offset 0|1", "write one bit of the value, the old one"),
+    logged("setbit").below_level_7(|args| invoke_or(args, setbit)),
     command("bitcount", at_least(1), Anywhere, "readonly @read @bitmap @slow", &[key(0, Read)], bitcount)
         .doc("BITCOUNT key [first last [BYTE|BIT]]", "how many bits are set")
         .differs("`first` needs `last`, as in Redis; Valkey does without."),
@@ -90,9 +82,7 @@ const ROWS: &[Row] = &[
     command("decrby", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
         decrby)
         .doc("DECRBY key n", "subtract n from a number, the result"),
-    command("incrbyfloat", exactly(2), Anywhere, "write denyoom @write @string @fast",
-        &[key(0, ReadWrite)], |args| invoke_or(args, incrbyfloat))
-        .doc("INCRBYFLOAT key n", "add a number with a fraction, the result"),
+    logged("incrbyfloat").below_level_7(|args| invoke_or(args, incrbyfloat)),
 ];
 
 fn set(args: &mut Args<'_>) -> Parsed {

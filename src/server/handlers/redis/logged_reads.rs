@@ -10,7 +10,7 @@ use super::transactions::step_of;
 use crate::kv::{Answer, Failure, FailureCode, Outcome, Request, StepBuffer, Store, WatchedBuffer};
 use crate::node::RequestKind;
 use crate::protocol::redis::resp::Version;
-use crate::protocol::redis::{self, Action, Call, Format};
+use crate::protocol::redis::{self, Action, Call, Flag, Format};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -33,33 +33,17 @@ pub struct LoggedRead {
 /// The length of the value that a command would read here. `None`: its reply may be long.
 fn value_bytes(store: Option<&Store>, call: &Call<'_>) -> Option<usize> {
     let field = |key, field| store?.collection(key)?.collection.field(field).map(<[u8]>::len);
-    match (call.row.name, call.args) {
-        ("get", [key]) => Some(store.and_then(|store| store.value_bytes(key)).unwrap_or(0)),
-        ("hget", [key, name]) => Some(field(key, name).unwrap_or(0)),
+    match call.args {
+        _ if !call.row.has(Flag::OneValue) => None,
+        [key] => Some(store.and_then(|store| store.value_bytes(key)).unwrap_or(0)),
+        [key, name] => Some(field(key, name).unwrap_or(0)),
         _ => None,
     }
 }
 
 /// Whether the reply is a number or a word, whatever the key holds.
 fn has_short_reply(call: &Call<'_>) -> bool {
-    const NAMES: [&str; 15] = [
-        "exists",
-        "type",
-        "ttl",
-        "pttl",
-        "strlen",
-        "hlen",
-        "hexists",
-        "llen",
-        "scard",
-        "sismember",
-        "zcard",
-        "zscore",
-        "zrank",
-        "zrevrank",
-        "xlen",
-    ];
-    NAMES.contains(&call.row.name) && call.keys().count() == 1
+    call.row.has(Flag::ShortReply) && call.keys().count() == 1
 }
 
 impl RedisHandler {

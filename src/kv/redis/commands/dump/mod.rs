@@ -16,6 +16,23 @@ use crate::kv::redis::context::Change;
 use crate::kv::store::EventClass;
 use input::{BAD_FORMAT, Input, Packed, Packing, Parsed};
 use output::Output;
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("dump", exactly(1), "readonly @keyspace @read @slow", &[key(0, Read)], run!(dump))
+        .reads(LEVEL_7)
+        .doc("DUMP key", "the value in Redis's serialization format")
+        .differs("Uncompressed. Streams need Redis 7.2 to be restored. Expiring fields need Redis 7.4, \
+            and not Valkey."),
+    command("restore", at_least(3), "write denyoom @keyspace @write @slow @dangerous", &[key(0, Write)],
+        run!(restore))
+        .writes(LEVEL_7, Growth::Estimate(growth), Undo::Never, NewExpiry::NotBefore(earliest))
+        .doc("RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s|FREQ n]",
+            "store what DUMP has returned")
+        .differs("Also takes payloads of Redis and Valkey, up to `--value-bytes-max`. `IDLETIME` and \
+            `FREQ` change nothing. Entries that `XNACK` has given back need feature level 8, and Redis \
+            8.8 to go back."),
+];
 pub(crate) use output::crc64;
 
 const STRING: u8 = 0;
@@ -53,6 +70,15 @@ const RESTORED_BYTES_MAX: usize = 64 * 1024 * 1024;
 const BUILT_PER_BYTE_MAX: u64 = 24;
 /// The fewest bytes of an entry of a stream, which may repeat the names of an earlier one's fields.
 const ENTRY_BYTES_MIN: u64 = 10;
+
+fn growth(invocation: &Invocation<'_>) -> usize {
+    invocation.arguments().nth(2).map_or(0, restored_bytes)
+}
+
+/// The payload may have fields that expire at any time.
+fn earliest(_: &Invocation<'_>, now_ms: u64) -> Option<u64> {
+    Some(now_ms)
+}
 
 /// An estimate of the memory of a restored value, in bytes.
 pub(in crate::kv::redis) fn restored_bytes(payload: &[u8]) -> usize {

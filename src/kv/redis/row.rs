@@ -1,0 +1,214 @@
+//! The row of a command that the state machine executes: its signature, its function, and all that a node
+//! must know about its effects before it runs.
+//!
+//! Nothing outside a row matches on the name of a command. A row cannot be finished without its feature
+//! level, and that of a write cannot be finished without its [`Growth`], [`Undo`] and [`NewExpiry`].
+//! Rows are built at compile time, so one whose flags contradict these does not compile.
+
+use super::Invocation;
+use super::args::Args;
+use super::context::{Context, Done};
+use super::key_specs::KeySpec;
+use super::signature::{Arity, Flag, Nesting, Signature};
+use super::waiting::Wait;
+use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, NEWEST_LEVEL, ReadOp};
+use std::fmt;
+use std::pin::Pin;
+use std::rc::Rc;
+
+/// [`run!`] makes it of an `async fn`.
+pub(super) type Function =
+    for<'a> fn(&'a Context, Args<'a>) -> Pin<Box<dyn Future<Output = Done> + 'a>>;
+
+/// A question about the arguments after the name. They may be invalid.
+type Predicate = fn(&[&[u8]]) -> bool;
+
+/// Gets the arguments after the name. `None`: with these, the command does not wait.
+type WaitParser = for<'a, 'b> fn(&'b [&'a [u8]]) -> Option<Wait<'a>>;
+
+/// Makes a typed read of these keys.
+type TypedRead = fn(Vec<Rc<[u8]>>) -> ReadOp;
+
+/// The [`Function`] that calls an `async fn` with the context, the arguments, and these further values.
+macro_rules! run {
+    ($function:path $(, $more:expr)*) => {
+        |context, args| Box::pin($function(context, args $(, $more)*))
+    };
+}
+pub(super) use run;
+
+/// What a write can add to the store. The leader refuses a write that would overfill it.
+#[derive(Clone, Copy)]
+pub(super) enum Growth {
+    /// A full store accepts it. These are the rows without the flag `denyoom`.
+    None,
+    /// About the bytes of its request.
+    Request,
+    /// Also a copy of the key that its first argument names.
+    FirstKey,
+    /// Also copies of the keys that its arguments after the first name.
+    Sources,
+    /// Also about this many bytes.
+    Estimate(fn(&Invocation<'_>) -> usize),
+}
+
+/// Whether its reply, or what it builds, may exceed the bounds after it has begun to change a key. Then it
+/// is given up, and needs a way back. This decides results, so it cannot change after a release.
+#[derive(Clone, Copy)]
+pub(super) enum Undo {
+    /// It writes only what is in its request, or only at its end.
+    Never,
+    /// Only if a count follows its key.
+    WithCount,
+    Always,
+}
+
+/// The expiry times that a write gives to keys or fields. The leader must know the earliest before the
+/// entry is applied, so that no later request meets what has expired.
+#[derive(Clone, Copy)]
+pub(super) enum NewExpiry {
+    None,
+    /// The key in its second argument gets the expiry time and the lease of the key in its first.
+    OfSource,
+    /// None is before this time. The function also gets the entry's time. Both are in milliseconds.
+    NotBefore(fn(&Invocation<'_>, u64) -> Option<u64>),
+}
+
+/// [`command`] begins it.
+#[derive(Clone, Copy)]
+pub(crate) struct Row {
+    pub signature: Signature,
+    pub(super) function: Function,
+    pub(super) growth: Growth,
+    pub(super) undo: Undo,
+    pub(super) new_expiry: NewExpiry,
+    pub(super) wait: Option<WaitParser>,
+    pub(super) typed_read: Option<TypedRead>,
+    write_condition: Option<Predicate>,
+    pub(super) search_condition: Option<Predicate>,
+}
+
+/// A row that still lacks its level and its effects.
+pub(super) struct Unleveled(Row);
+
+/// A row that still lacks its usage and summary.
+pub(super) struct Undocumented(Row);
+
+/// Begins a row. `flags` has the names of [`Flag`]s, and ACL categories with `@`.
+pub(super) const fn command(
+    name: &'static str,
+    arity: Arity,
+    flags: &str,
+    keys: &'static [KeySpec],
+    function: Function,
+) -> Unleveled {
+    Unleveled(Row {
+        signature: Signature::new(name, arity, Nesting::Anywhere, flags, keys),
+        function,
+        growth: Growth::None,
+        undo: Undo::Never,
+        new_expiry: NewExpiry::None,
+        wait: None,
+        typed_read: None,
+        write_condition: None,
+        search_condition: None,
+    })
+}
+
+impl Unleveled {
+    /// `level` is that of the first release with the command. A read needs one too, because a
+    /// transaction takes it into the log.
+    pub const fn reads(self, level: FeatureLevel) -> Undocumented {
+        assert!(!self.0.signature.has(Flag::Write), "a row with the flag `write` needs `writes`");
+        self.at_level(level)
+    }
+
+    /// `level` is that of the first release with the command.
+    pub const fn writes(
+        self,
+        level: FeatureLevel,
+        growth: Growth,
+        undo: Undo,
+        new_expiry: NewExpiry,
+    ) -> Undocumented {
+        assert!(self.0.signature.has(Flag::Write), "a row that writes needs the flag `write`");
+        let grows = !matches!(growth, Growth::None);
+        assert!(grows == self.0.signature.has(Flag::DenyOom), "`denyoom` contradicts the growth");
+        Unleveled(Row { growth, undo, new_expiry, ..self.0 }).at_level(level)
+    }
+
+    const fn at_level(mut self, level: FeatureLevel) -> Undocumented {
+        assert!(COLLECTIONS_LEVEL <= level && level <= NEWEST_LEVEL, "no such level has commands");
+        self.0.signature.level = level;
+        Undocumented(self.0)
+    }
+}
+
+impl Undocumented {
+    /// For a row with the flag `blocking`: what its client waits for.
+    pub const fn waits(self, wait: WaitParser) -> Self {
+        Undocumented(Row { wait: Some(wait), ..self.0 })
+    }
+
+    /// With other arguments it runs as a read, which needs no log entry.
+    pub const fn writes_only_if(self, condition: Predicate) -> Self {
+        Undocumented(Row { write_condition: Some(condition), ..self.0 })
+    }
+
+    /// With these arguments it reads keys that it does not name. That needs the permission to read all
+    /// keys, and a log entry, because only there the state stands still.
+    pub const fn searches_if(self, condition: Predicate) -> Self {
+        Undocumented(Row { search_condition: Some(condition), ..self.0 })
+    }
+
+    /// Below level 7, this read of its arguments replaces it in a transaction (`lowering.rs`).
+    pub const fn lowers_to(self, read: TypedRead) -> Self {
+        Undocumented(Row { typed_read: Some(read), ..self.0 })
+    }
+
+    pub const fn nesting(mut self, nesting: Nesting) -> Self {
+        self.0.signature.nesting = nesting;
+        self
+    }
+
+    pub const fn doc(mut self, usage: &'static str, summary: &'static str) -> Row {
+        let is_blocking = self.0.signature.has(Flag::Blocking);
+        assert!(is_blocking == self.0.wait.is_some(), "`blocking` and `waits` go together");
+        (self.0.signature.usage, self.0.signature.summary) = (usage, summary);
+        self.0
+    }
+}
+
+impl Row {
+    pub(super) const fn differs(mut self, differences: &'static str) -> Row {
+        self.signature.differences = differences;
+        self
+    }
+
+    /// Whether it may change keys with these arguments.
+    #[inline]
+    pub fn writes_with(&self, args: &[&[u8]]) -> bool {
+        self.signature.has(Flag::Write) && self.write_condition.is_none_or(|holds| holds(args))
+    }
+
+    /// Whether it reads keys that these arguments do not name.
+    #[inline]
+    pub fn searches_with(&self, args: &[&[u8]]) -> bool {
+        self.search_condition.is_some_and(|holds| holds(args))
+    }
+}
+
+/// No two rows have the same name.
+impl PartialEq for Row {
+    fn eq(&self, other: &Row) -> bool {
+        self.signature.name == other.signature.name
+    }
+}
+
+impl Eq for Row {}
+
+impl fmt::Debug for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.signature.name)
+    }
+}

@@ -1,0 +1,95 @@
+//! The rows of the commands that the state machine executes from their words. `kv/redis/commands/`
+//! declares them, and the table has each of them without a line in `commands/`.
+
+use super::action::{Action, Parsed, ask, read, write};
+use super::args::Args;
+use super::reply::Shape;
+use super::table::{Flag, Handler, Row};
+use crate::kv::redis::{self, FAMILIES, Invocation, RedisOp, Writing};
+use crate::kv::{FIRST_LEVEL, Failure, ReadOp};
+
+const COUNT: usize = {
+    let (mut families, mut count) = (FAMILIES, 0);
+    while let [(_, rows), others @ ..] = families {
+        (families, count) = (others, count + rows.len());
+    }
+    count
+};
+
+/// Each row with its group, in the order of their families. Subcommands are among them.
+pub(super) static LOGGED: [(&str, Row); COUNT] = {
+    let mut all = [("", row_of(&FAMILIES[0].1[0])); COUNT];
+    let (mut families, mut at) = (FAMILIES, 0);
+    while let [(group, rows), other_families @ ..] = families {
+        let mut rows = *rows;
+        while let [row, other_rows @ ..] = rows {
+            all[at] = (*group, row_of(row));
+            (rows, at) = (other_rows, at + 1);
+        }
+        families = other_families;
+    }
+    all
+};
+
+const fn row_of(row: &'static redis::Row) -> Row {
+    Row { logged: Some(row), ..Row::new(row.signature, invoke) }
+}
+
+/// For a list of subcommands, or for [`Row::below_level_7`].
+pub(super) const fn logged(name: &str) -> Row {
+    row_of(redis::row_named(name))
+}
+
+impl Row {
+    /// For a command that is older than level 7. Its handler calls [`invoke_or`].
+    pub const fn below_level_7(mut self, handler: Handler) -> Row {
+        (self.signature.level, self.handler) = (FIRST_LEVEL, handler);
+        self
+    }
+}
+
+/// The request that has the words of the command.
+pub(super) fn invoke(args: &mut Args<'_>) -> Parsed {
+    let Args { call, limits, scope, .. } = *args;
+    let row = call.row.logged.expect("only the row of a logged command has this handler");
+    limits.check_key(call.keys().map(<[u8]>::len).max().unwrap_or(0)).map_err(too_large)?;
+    limits
+        .check_value(call.args.iter().map(|arg| arg.len()).max().unwrap_or(0))
+        .map_err(too_large)?;
+    let words = &Invocation::encode_words(call.row.name, call.args);
+    let writes = row.writes_with(call.args);
+    let invocation = Invocation {
+        version: scope.version,
+        grows: writes && call.row.has(Flag::DenyOom),
+        ..Invocation::new(row, words, limits.value_bytes_max)
+    };
+    match writes || row.searches_with(call.args) {
+        true => write(RedisOp::to_write(scope.db, Writing::Command(invocation)), Shape::Plain),
+        false => read(ReadOp::of_command(scope.db, &invocation), Shape::Plain),
+    }
+}
+
+fn too_large(failure: Failure) -> String {
+    format!("ERR {}", failure.message)
+}
+
+/// For a command that has both forms: the logged command, or else what `typed` makes of the arguments.
+pub(super) fn invoke_or(args: &mut Args<'_>, typed: Handler) -> Parsed {
+    let scope = args.scope;
+    match args.call.row.has(Flag::Write) {
+        _ if scope.has_newer_writes() => invoke(args),
+        // The typed form takes several entries, which a transaction cannot have.
+        true if scope.is_queued => invoke(args),
+        // The leader may lower the step, and the format of the typed form fits both outcomes.
+        false if scope.has_newer_reads() && scope.is_queued => {
+            match (invoke(args)?, typed(args)?) {
+                (Action::Store { request, .. }, Action::Store { format, .. }) => {
+                    ask(request, format)
+                }
+                _ => unreachable!("a read is one request in both forms"),
+            }
+        }
+        false if scope.has_newer_reads() => invoke(args),
+        true | false => typed(args),
+    }
+}
