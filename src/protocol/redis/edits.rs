@@ -1,42 +1,31 @@
 //! `SETRANGE`, `SETBIT`, `INCRBYFLOAT`, `RENAME`, `RENAMENX` and `COPY` below feature level 7, where the
 //! log has no operation for them.
 //!
-//! The client's node reads the value and makes the new one. It writes that only if the keys have not
-//! changed meanwhile, as a client does with `WATCH`. Both steps are transactions, so nodes of every
-//! version understand them.
+//! The client's node reads the value, and runs the command's function on a scratch store. It writes the
+//! changed keys as typed operations, but only if nobody has changed them meanwhile, as a client does with
+//! `WATCH`. Both steps are transactions, so nodes of every version understand them.
 
-use super::action::write_request;
-use super::args::{SYNTAX_ERROR, integer};
-use super::parts;
+use super::action::{Action, Parsed, write_request};
+use super::args::Args;
+use crate::kv::redis::{Bounds, Invocation, Keyspace, ReadOnly, Row, Run, WOULD_WRITE, Writable};
 use crate::kv::{
-    Blobs, Command, Condition, Expiry, Found, Limits, ReadOp, Request, RequestId, Stay, StepBuffer,
-    StepOutcome, TimedOp, Transaction, TransactionStep, WatchedBuffer, WriteOp,
+    Blobs, Command, Condition, EntryMoment, Expiry, Found, Limits, ReadOp, Request, RequestId,
+    StepBuffer, StepOutcome, Store, TimedOp, Transaction, TransactionStep, WatchedBuffer, WriteOp,
 };
-use crate::protocol::redis::resp::{put_bulk, put_error, put_integer, put_simple};
 use crate::raft::Index;
 use std::rc::Rc;
 
-const OUT_OF_RANGE: &str = "ERR offset is out of range";
-const NOT_A_BIT: &str = "ERR bit is not an integer or out of range";
-const NOT_A_FLOAT: &str = "ERR value is not a valid float";
-const NOT_FINITE: &str = "ERR increment would produce NaN or Infinity";
-const NO_SUCH_KEY: &str = "ERR no such key";
-const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+/// The versions in the scratch store: of a key as it was read, and of one that the command has written.
+const READ: Index = 1;
+const WRITTEN: Index = 2;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Edit {
-    /// The key to read. Most commands also write it.
-    key: Rc<[u8]>,
-    what: What,
-}
-
-#[derive(Debug, Clone, PartialEq)]
-enum What {
-    SetRange { offset: usize, bytes: Vec<u8> },
-    SetBit { offset: u32, bit: bool },
-    Add(f64),
-    Rename { to: Rc<[u8]>, only_if_absent: bool },
-    Copy { to: Rc<[u8]>, replace: bool },
+    row: &'static Row,
+    /// Those of an [`Invocation`].
+    words: Vec<u8>,
+    /// The command may use the value of the first. Of a second one, it only asks whether it exists.
+    keys: Vec<Rc<[u8]>>,
 }
 
 /// The result after a key was read.
@@ -48,107 +37,40 @@ pub enum Edited {
     Write { request: Request, reply: Vec<u8> },
 }
 
-/// The key as it was read.
-struct KeySeen<'a> {
-    value: Option<&'a [u8]>,
-    stay: Stay,
-    /// Whether the other key exists.
-    is_other_there: bool,
-}
-
-/// What to write.
-enum Made {
-    Nothing,
-    /// The new value. The key keeps its expiry time.
-    Value(Vec<u8>),
-    /// The other key gets the value of this one.
-    Copy {
-        to: Rc<[u8]>,
-        and_delete: bool,
-    },
-}
-
-pub(super) fn set_range(key: &[u8], offset: &[u8], bytes: &[u8]) -> Result<Edit, String> {
-    let offset = usize::try_from(integer(offset)?).map_err(|_| OUT_OF_RANGE.to_owned())?;
-    Ok(Edit { key: key.into(), what: What::SetRange { offset, bytes: bytes.to_vec() } })
-}
-
-pub(super) fn set_bit(key: &[u8], offset: &[u8], bit: &[u8]) -> Result<Edit, String> {
-    let offset = parts::bit_offset(offset)?;
-    let bit = match bit {
-        b"0" => false,
-        b"1" => true,
-        _ => return Err(NOT_A_BIT.to_owned()),
+/// The handler of these commands. An error that comes before the first look at a key needs no read.
+pub(super) fn edit(args: &mut Args<'_>) -> Parsed {
+    let call = args.call;
+    let edit = Edit {
+        row: call.row.logged.expect("the state machine has its function"),
+        words: Invocation::encode_words(call.row.name, call.args),
+        keys: call.keys().map(Rc::from).collect(),
     };
-    Ok(Edit { key: key.into(), what: What::SetBit { offset, bit } })
-}
-
-pub(super) fn add(key: &[u8], delta: &[u8]) -> Result<Edit, String> {
-    Ok(Edit { key: key.into(), what: What::Add(float(delta).ok_or(NOT_A_FLOAT)?) })
-}
-
-pub(super) fn rename(key: &[u8], to: &[u8], only_if_absent: bool) -> Edit {
-    Edit { key: key.into(), what: What::Rename { to: to.into(), only_if_absent } }
-}
-
-pub(super) fn copy(key: &[u8], to: &[u8], mut options: &[&[u8]]) -> Result<Edit, String> {
-    let mut replace = false;
-    loop {
-        options = match options {
-            [] => break,
-            [word, rest @ ..] if word.eq_ignore_ascii_case(b"replace") => {
-                replace = true;
-                rest
-            }
-            [word, number, rest @ ..] if word.eq_ignore_ascii_case(b"db") => {
-                if integer(number)? != 0 {
-                    return Err("ERR DB index is out of range".to_owned());
-                }
-                rest
-            }
-            _ => return Err(SYNTAX_ERROR.to_owned()),
-        };
+    let reply = edit.run(&mut ReadOnly(None), args.limits);
+    match String::from_utf8_lossy(&reply).trim_end().strip_prefix('-') {
+        Some(error) if error != WOULD_WRITE => Err(error.to_owned()),
+        _ => Ok(Action::Edit(edit)),
     }
-    if key == to {
-        return Err("ERR source and destination objects are the same".to_owned());
-    }
-    Ok(Edit { key: key.into(), what: What::Copy { to: to.into(), replace } })
-}
-
-/// As in Redis, infinity is a valid number, and only the sum has to be finite.
-fn float(text: &[u8]) -> Option<f64> {
-    let text = std::str::from_utf8(text).ok()?;
-    text.parse().ok().filter(|number: &f64| !number.is_nan())
 }
 
 impl Edit {
     /// Bytes of memory that it keeps.
     pub fn bytes(&self) -> usize {
-        let more = match &self.what {
-            What::SetRange { bytes, .. } => bytes.len(),
-            What::Rename { to, .. } | What::Copy { to, .. } => to.len(),
-            What::SetBit { .. } | What::Add(_) => 0,
-        };
-        size_of::<Edit>() + self.key.len() + more
+        size_of::<Edit>() + self.words.len() + self.keys.iter().map(|key| key.len()).sum::<usize>()
     }
 
-    fn other(&self) -> Option<&Rc<[u8]>> {
-        match &self.what {
-            What::Rename { to, .. } | What::Copy { to, .. } => Some(to),
-            What::SetRange { .. } | What::SetBit { .. } | What::Add(_) => None,
-        }
-    }
-
-    fn keys(&self) -> Vec<Rc<[u8]>> {
-        [Some(&self.key), self.other()].into_iter().flatten().cloned().collect()
+    /// Returns the reply, which is the same in RESP2 and RESP3. None of the commands asks for the time.
+    fn run(&self, keyspace: &mut dyn Keyspace, limits: &Limits) -> Vec<u8> {
+        let invocation = Invocation::new(self.row, &self.words, limits.value_bytes_max);
+        let mut run = Run::new((0, &invocation), (0, 0), keyspace, Bounds::MAX);
+        run.resume(keyspace, u64::MAX).expect("it pauses only when it has used up its work")
     }
 
     /// The read before the write.
     pub fn read(&self, limits: &Limits) -> Request {
         let mut steps = StepBuffer::default();
-        steps.push(&TransactionStep::Read(ReadOp::Versions(self.keys())));
-        steps.push(&TransactionStep::Read(ReadOp::Values(vec![self.key.clone()])));
-        steps.push(&TransactionStep::Read(ReadOp::Expiry(self.key.clone())));
+        steps.push(&TransactionStep::Read(ReadOp::Versions(self.keys.clone())));
+        steps.push(&TransactionStep::Read(ReadOp::Values(vec![self.keys[0].clone()])));
+        steps.push(&TransactionStep::Read(ReadOp::Expiry(self.keys[0].clone())));
         transaction(&WatchedBuffer::default(), &steps, limits)
     }
 
@@ -167,121 +89,42 @@ impl Edit {
         else {
             return Err("ERR the leader has answered something else".to_owned());
         };
-        let seen = KeySeen {
-            value: values.first().and_then(|value| value.as_deref()),
-            stay: stay.unwrap_or_default(),
-            is_other_there: versions.get(1).is_some_and(|version| *version > 0),
-        };
-        let mut reply = Vec::new();
-        let made = self.make(&seen, limits, &mut reply).unwrap_or_else(|error| {
-            put_error(&mut reply, &error);
-            Made::Nothing
-        });
-        let mut steps = StepBuffer::default();
-        let (condition, get) = (Condition::Always, false);
-        match &made {
-            Made::Nothing => return Ok(Edited::Reply(reply)),
-            Made::Value(value) => {
-                let expiry = Expiry::Keep;
-                steps.push(&TransactionStep::Timed(TimedOp::Set {
-                    key: &self.key,
-                    value,
-                    condition,
-                    get,
-                    expiry,
-                }));
-            }
-            Made::Copy { to, and_delete } => {
-                let value = seen.value.unwrap_or_default();
-                let expiry = Expiry::from(seen.stay);
-                steps.push(&TransactionStep::Timed(TimedOp::Set {
-                    key: to,
-                    value,
-                    condition,
-                    get,
-                    expiry,
-                }));
-                if *and_delete {
-                    steps.push(&TransactionStep::Write(WriteOp::Delete { key: &self.key }));
-                }
+        let value = values.first().and_then(|value| value.as_deref());
+        let other = versions.get(1).filter(|version| **version > 0).map(|_| &b""[..]);
+        let mut scratch = Store::default();
+        // Both keys may be the same, so the value comes last.
+        for (key, value) in self.keys.iter().zip([value, other]).rev() {
+            if let Some(value) = value {
+                scratch.apply(WriteOp::Put { key, value }, EntryMoment { index: READ, now_ms: 0 });
             }
         }
+        let reply = self.run(&mut Writable(&mut scratch, WRITTEN), limits);
+        let mut steps = StepBuffer::default();
+        // The first key keeps its expiry time and its lease, and a second one gets them.
+        let expiries = [Expiry::Keep, Expiry::from(stay.unwrap_or_default())];
+        for (key, expiry) in self.keys.iter().zip(expiries) {
+            if let Some(value) = &scratch.get(key).filter(|_| scratch.modified(key) == WRITTEN) {
+                let (condition, get) = (Condition::Always, false);
+                steps.push(&TransactionStep::Timed(TimedOp::Set {
+                    key,
+                    value,
+                    condition,
+                    get,
+                    expiry,
+                }));
+            }
+        }
+        if value.is_some() && scratch.get(&self.keys[0]).is_none() {
+            steps.push(&TransactionStep::Write(WriteOp::Delete { key: &self.keys[0] }));
+        }
+        if steps.steps().count() == 0 {
+            return Ok(Edited::Reply(reply));
+        }
         let mut watched = WatchedBuffer::default();
-        for (key, version) in self.keys().iter().zip(versions) {
+        for (key, version) in self.keys.iter().zip(versions) {
             watched.push(key, *version);
         }
         Ok(Edited::Write { request: transaction(&watched, &steps, limits), reply })
-    }
-
-    fn make(
-        &self,
-        seen: &KeySeen<'_>,
-        limits: &Limits,
-        reply: &mut Vec<u8>,
-    ) -> Result<Made, String> {
-        let there = seen.value.unwrap_or_default();
-        let lengthened = |bytes: usize| {
-            if bytes > limits.value_bytes_max as usize {
-                return Err(TOO_LONG.to_owned());
-            }
-            let mut value = there.to_vec();
-            value.resize(there.len().max(bytes), 0);
-            Ok(value)
-        };
-        match &self.what {
-            What::SetRange { bytes, .. } if bytes.is_empty() => {
-                put_integer(reply, there.len() as i64);
-                Ok(Made::Nothing)
-            }
-            What::SetRange { offset, bytes } => {
-                let end = offset.saturating_add(bytes.len());
-                let mut value = lengthened(end)?;
-                value[*offset..end].copy_from_slice(bytes);
-                put_integer(reply, value.len() as i64);
-                Ok(Made::Value(value))
-            }
-            What::SetBit { offset, bit } => {
-                let (at, mask) = (parts::byte_of(*offset), parts::mask(*offset));
-                let mut value = lengthened(at + 1)?;
-                put_integer(reply, i64::from(parts::bit(there, *offset)));
-                value[at] = if *bit { value[at] | mask } else { value[at] & !mask };
-                // As in Redis, a bit that has this value already is no change for `WATCH`.
-                Ok(if value == there { Made::Nothing } else { Made::Value(value) })
-            }
-            What::Add(delta) => {
-                let current = if seen.value.is_some() { float(there) } else { Some(0.0) };
-                let sum = current.ok_or(NOT_A_FLOAT)? + delta;
-                if !sum.is_finite() {
-                    return Err(NOT_FINITE.to_owned());
-                }
-                let sum = (sum + 0.0).to_string().into_bytes(); // Adding zero turns -0 into 0.
-                put_bulk(reply, &sum);
-                Ok(Made::Value(sum))
-            }
-            What::Rename { .. } if seen.value.is_none() => Err(NO_SUCH_KEY.to_owned()),
-            What::Rename { to, only_if_absent: true } if seen.is_other_there || *to == self.key => {
-                put_integer(reply, 0);
-                Ok(Made::Nothing)
-            }
-            What::Rename { to, only_if_absent } => {
-                match only_if_absent {
-                    true => put_integer(reply, 1),
-                    false => put_simple(reply, "OK"),
-                }
-                if *to == self.key {
-                    return Ok(Made::Nothing);
-                }
-                Ok(Made::Copy { to: to.clone(), and_delete: true })
-            }
-            What::Copy { to, replace } => {
-                let is_done = seen.value.is_some() && (*replace || !seen.is_other_there);
-                put_integer(reply, i64::from(is_done));
-                if !is_done {
-                    return Ok(Made::Nothing);
-                }
-                Ok(Made::Copy { to: to.clone(), and_delete: false })
-            }
-        }
     }
 }
 

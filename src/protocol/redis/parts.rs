@@ -66,15 +66,15 @@ pub(super) fn bytes(value: &[u8], first: i64, last: i64) -> &[u8] {
 }
 
 /// The first bit of a byte is the highest one.
-pub(super) fn mask(offset: u32) -> u8 {
+fn mask(offset: u32) -> u8 {
     0x80 >> (i64::from(offset) % BITS_PER_BYTE)
 }
 
-pub(super) fn byte_of(offset: u32) -> usize {
+fn byte_of(offset: u32) -> usize {
     offset as usize / BITS_PER_BYTE as usize
 }
 
-pub(super) fn bit(value: &[u8], offset: u32) -> bool {
+fn bit(value: &[u8], offset: u32) -> bool {
     value.get(byte_of(offset)).is_some_and(|byte| byte & mask(offset) != 0)
 }
 

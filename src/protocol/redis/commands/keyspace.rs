@@ -19,8 +19,8 @@ const ROWS: &[Row] = &[
     command("unlink", at_least(1), Anywhere, "write @keyspace @write @fast",
         &[keys_from(0, Write)], del)
         .doc("UNLINK key [key ...]", "the same as DEL"),
-    logged("rename").below_level_7(|args| invoke_or(args, rename)),
-    logged("renamenx").below_level_7(|args| invoke_or(args, renamenx)),
+    logged("rename").below_level_7(|args| invoke_or(args, edits::edit)),
+    logged("renamenx").below_level_7(|args| invoke_or(args, edits::edit)),
     logged("copy").below_level_7(|args| invoke_or(args, copy)),
     logged("touch").below_level_7(exists),
     command("object", between(1, 2), Anywhere, "readonly @slow", &[key(1, Metadata)], object)
@@ -68,22 +68,12 @@ fn del(args: &mut Args<'_>) -> Parsed {
     write(WriteOp::DeleteMany { keys }, Shape::Plain)
 }
 
-fn rename(args: &mut Args<'_>) -> Parsed {
-    let [key, to] = args.take()?;
-    Ok(Action::Edit(edits::rename(key, to, false)))
-}
-
-fn renamenx(args: &mut Args<'_>) -> Parsed {
-    let [key, to] = args.take()?;
-    Ok(Action::Edit(edits::rename(key, to, true)))
-}
-
+/// No typed operation reaches another database.
 fn copy(args: &mut Args<'_>) -> Parsed {
-    let [key, to] = args.take()?;
     if args.call.args[2..].windows(2).any(|it| it[0].eq_ignore_ascii_case(b"db") && it[1] != b"0") {
         return invoke(args);
     }
-    edits::copy(key, to, args.rest()).map(Action::Edit)
+    edits::edit(args)
 }
 
 /// Explains two of Redis's subcommands that cannot exist here.

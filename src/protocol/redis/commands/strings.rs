@@ -51,10 +51,10 @@ const ROWS: &[Row] = &[
         .doc("GETRANGE key first last", "a part of the value, by its bytes"),
     command("substr", exactly(3), Anywhere, "readonly @read @string @slow", &[key(0, Read)], getrange)
         .doc("SUBSTR key first last", "the same as GETRANGE"),
-    logged("setrange").below_level_7(|args| invoke_or(args, setrange)),
+    logged("setrange").below_level_7(|args| invoke_or(args, edits::edit)),
     command("getbit", exactly(2), Anywhere, "readonly @read @bitmap @fast", &[key(0, Read)], getbit)
         .doc("GETBIT key offset", "one bit of the value"),
-    logged("setbit").below_level_7(|args| invoke_or(args, setbit)),
+    logged("setbit").below_level_7(|args| invoke_or(args, edits::edit)),
     command("bitcount", at_least(1), Anywhere, "readonly @read @bitmap @slow", &[key(0, Read)], bitcount)
         .doc("BITCOUNT key [first last [BYTE|BIT]]", "how many bits are set")
         .differs("`first` needs `last`, as in Redis; Valkey does without."),
@@ -82,7 +82,7 @@ const ROWS: &[Row] = &[
     command("decrby", exactly(2), Anywhere, "write denyoom @write @string @fast", &[key(0, ReadWrite)],
         decrby)
         .doc("DECRBY key n", "subtract n from a number, the result"),
-    logged("incrbyfloat").below_level_7(|args| invoke_or(args, incrbyfloat)),
+    logged("incrbyfloat").below_level_7(|args| invoke_or(args, edits::edit)),
 ];
 
 fn set(args: &mut Args<'_>) -> Parsed {
@@ -211,19 +211,9 @@ fn getrange(args: &mut Args<'_>) -> Parsed {
     read_part(key, Part::Bytes(integer(first)?, integer(last)?))
 }
 
-fn setrange(args: &mut Args<'_>) -> Parsed {
-    let [key, offset, value] = args.take()?;
-    edits::set_range(key, offset, value).map(Action::Edit)
-}
-
 fn getbit(args: &mut Args<'_>) -> Parsed {
     let [key, offset] = args.take()?;
     read_part(key, Part::Bit(parts::bit_offset(offset)?))
-}
-
-fn setbit(args: &mut Args<'_>) -> Parsed {
-    let [key, offset, bit] = args.take()?;
-    edits::set_bit(key, offset, bit).map(Action::Edit)
 }
 
 fn bitcount(args: &mut Args<'_>) -> Parsed {
@@ -269,9 +259,4 @@ fn decrby(args: &mut Args<'_>) -> Parsed {
     let [key, delta] = args.take()?;
     let delta = integer(delta)?.checked_neg().ok_or("ERR decrement would overflow")?;
     write(WriteOp::Increment { key, delta }, Shape::Plain)
-}
-
-fn incrbyfloat(args: &mut Args<'_>) -> Parsed {
-    let [key, delta] = args.take()?;
-    edits::add(key, delta).map(Action::Edit)
 }

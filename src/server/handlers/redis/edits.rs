@@ -19,8 +19,8 @@ const CHANGED: &str =
 #[derive(Debug)]
 pub struct Editing {
     edit: Edit,
-    /// The same command in its form of feature level 7, in case its key holds a collection.
-    newer: Option<Request>,
+    /// The logged command, in case its key holds a collection.
+    logged: Option<Request>,
     tries: u32,
     /// The reply, once the value was read, if the new value is written.
     reply: Option<Vec<u8>>,
@@ -29,7 +29,7 @@ pub struct Editing {
 impl Editing {
     pub fn bytes(&self) -> usize {
         self.edit.bytes()
-            + self.newer.as_ref().map_or(0, request_bytes)
+            + self.logged.as_ref().map_or(0, request_bytes)
             + self.reply.as_ref().map_or(0, Vec::capacity)
     }
 }
@@ -61,9 +61,9 @@ impl Editing {
             return Some(Progress::Reply(reply));
         }
         if steps.iter().any(|step| matches!(step, StepOutcome::Found(Found::Etcd(_))))
-            && let Some(newer) = self.newer.take()
+            && let Some(logged) = self.logged.take()
         {
-            return Some(Progress::Ask(newer));
+            return Some(Progress::Ask(logged));
         }
         Some(match self.edit.go_on(steps, limits) {
             Ok(Edited::Reply(reply)) => Progress::Reply(reply),
@@ -81,11 +81,11 @@ impl RedisHandler {
         let limits = &context.node.cluster_limits().limits;
         let request = edit.read(limits);
         let scope = Scope { support: Support::InUse, ..self.scope(context) };
-        let newer = match call.action_in(scope, limits) {
+        let logged = match call.action_in(scope, limits) {
             Action::Store { request, .. } => Some(request),
             _ => None,
         };
-        let editing = Box::new(Editing { edit, newer, tries: 1, reply: None });
+        let editing = Box::new(Editing { edit, logged, tries: 1, reply: None });
         self.submit(context, Pending::Edit(editing), RequestKind::Alone, request);
         Ok(())
     }

@@ -141,7 +141,7 @@ fn a_number_that_cannot_be_is_refused() {
 fn some_commands_have_errors_of_their_own() {
     for (line, expected) in [
         ("DECRBY n -9223372036854775808", "ERR decrement would overflow"),
-        ("INCRBYFLOAT n nan", "ERR value is not a valid float"),
+        ("SETRANGE k -1 x", "ERR offset is out of range"),
         ("EXPIRE a x SOON", "ERR Unsupported option SOON"),
         ("FUNCTION FLUSH x", "ERR FUNCTION FLUSH only supports SYNC|ASYNC option"),
         ("SELECT 1", "ERR DB index is out of range"),
