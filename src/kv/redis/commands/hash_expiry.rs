@@ -33,6 +33,10 @@ pub const ROWS: &[Row] = &[
     command("hpersist", at_least(4), "write fast @write @hash @fast", &[key(0, Write)], run!(persist))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .doc("HPERSIST key FIELDS n field [field ...]", "remove the expiry times of fields"),
+    command("hgetex", at_least(4), "write fast @write @hash @fast", &[key(0, ReadWrite)], run!(hgetex))
+        .writes(LEVEL_8, Growth::None, Undo::Always, NewExpiry::NotBefore(earliest_option))
+        .doc("HGETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST] FIELDS n field [field ...]",
+            "the values of fields, and change their expiry times"),
     command("httl", at_least(4), "readonly fast @read @hash @fast", &[key(0, Read)],
         run!(ttl, TimeForm::SECONDS))
         .reads(LEVEL_7)
@@ -84,6 +88,24 @@ impl TimeForm {
     /// The time in an argument, in milliseconds of Unix time. `None`: it is invalid.
     fn of_word(self, word: &[u8], now_ms: u64) -> Option<u64> {
         Some(self.at_ms(u64::try_from(parse_integer(word)?).ok()?, now_ms))
+    }
+
+    fn of_option(option: &[u8]) -> Option<TimeForm> {
+        match &*Keyword::new(option) {
+            b"ex" => Some(TimeForm::SECONDS),
+            b"px" => Some(TimeForm::MILLISECONDS),
+            b"exat" => Some(TimeForm::UNIX_SECONDS),
+            b"pxat" => Some(TimeForm::UNIX_MILLISECONDS),
+            _ => None,
+        }
+    }
+
+    /// The time that a command gives to fields, in milliseconds of Unix time.
+    fn parse(self, cx: &Context, word: &[u8], command: &str) -> Result<u64, String> {
+        let time =
+            u64::try_from(integer(word)?).map_err(|_| "ERR invalid expire time, must be >= 0")?;
+        let at_ms = Some(self.at_ms(time, cx.now_ms)).filter(|at_ms| *at_ms <= EXPIRES_AT_MAX);
+        at_ms.ok_or_else(|| format!("ERR invalid expire time in '{command}' command"))
     }
 
     /// The time in the argument after the key.
@@ -139,12 +161,7 @@ fn fields_and_condition<'a>(
 pub async fn expire(cx: &Context, mut args: Args<'_>, form: TimeForm) -> Done {
     let [key, time] = args.take()?;
     let mut hash = cx.edit(key, Type::Hash).await?;
-    let time =
-        u64::try_from(integer(time)?).map_err(|_| "ERR invalid expire time, must be >= 0")?;
-    let at_ms = time.saturating_mul(form.unit_ms).saturating_add(form.base_ms(cx));
-    if at_ms > EXPIRES_AT_MAX {
-        return Err(format!("ERR invalid expire time in '{}' command", args.name));
-    }
+    let at_ms = form.parse(cx, time, args.name)?;
     let (fields, condition) = fields_and_condition(&mut args)?;
     let mut event = None;
     cx.array(fields.len());
@@ -210,5 +227,82 @@ pub async fn persist(cx: &Context, mut args: Args<'_>) -> Done {
         cx.step(field.len()).await;
     }
     hash.note_if(is_changed, "hpersist");
+    Ok(Replied)
+}
+
+/// What `HGETEX` does to the expiry times of its fields.
+#[derive(Clone, Copy, PartialEq)]
+enum TimeChange {
+    Keep,
+    Persist,
+    At(u64),
+}
+
+/// The fields, and at most one option before or after them.
+fn fields_and_change<'a>(
+    cx: &Context,
+    args: &mut Args<'a>,
+) -> Result<(&'a [&'a [u8]], TimeChange), String> {
+    const NOT_A_COUNT: &str = "ERR invalid number of fields";
+    const SEVERAL: &str =
+        "ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified";
+    let (mut fields, mut change) = (None, TimeChange::Keep);
+    while let Some(word) = args.optional() {
+        match (&*Keyword::new(word), TimeForm::of_option(word)) {
+            (b"fields", _) if fields.is_some() => {
+                return Err("ERR FIELDS keyword specified multiple times".to_owned());
+            }
+            (b"fields", _) => {
+                let [count] = args.take()?;
+                let count = integer_at_least(count, 1, NOT_A_COUNT)?;
+                i32::try_from(count).map_err(|_| NOT_A_COUNT)?;
+                fields = Some(args.several(count).ok_or("ERR wrong number of arguments")?);
+            }
+            (b"persist", _) | (_, Some(_)) if change != TimeChange::Keep => {
+                return Err(SEVERAL.to_owned());
+            }
+            (b"persist", _) => change = TimeChange::Persist,
+            (_, Some(form)) => {
+                let time = args.optional().ok_or("ERR missing expire time")?;
+                change = TimeChange::At(form.parse(cx, time, args.name)?);
+            }
+            _ => return Err(format!("ERR unknown argument: {}", start_of(word, SHOWN_BYTES_MAX))),
+        }
+    }
+    Ok((fields.ok_or("ERR missing FIELDS argument")?, change))
+}
+
+/// The earliest time after an option such as `EX`. A field with such a name can only make it earlier.
+fn earliest_option(invocation: &Invocation<'_>, now_ms: u64) -> Option<u64> {
+    let pairs = invocation.arguments().zip(invocation.arguments().skip(1));
+    pairs.filter_map(|(option, time)| TimeForm::of_option(option)?.of_word(time, now_ms)).min()
+}
+
+async fn hgetex(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key] = args.take()?;
+    let mut hash = cx.edit(key, Type::Hash).await?;
+    let (fields, change) = fields_and_change(cx, &mut args)?;
+    let mut event = None;
+    cx.array(fields.len());
+    for field in fields {
+        let value = hash.field(field);
+        let exists = value.is_some();
+        cx.value(value).await;
+        let changed = match change {
+            TimeChange::Keep => None,
+            TimeChange::Persist => hash.persist_field(field).then_some("hpersist"),
+            TimeChange::At(_) if !exists => None,
+            TimeChange::At(at_ms) if at_ms <= cx.now_ms => {
+                hash.remove_field(field).then_some("hdel")
+            }
+            TimeChange::At(at_ms) => {
+                hash.expire_field(field, at_ms);
+                Some("hexpire")
+            }
+        };
+        event = event.or(changed);
+        cx.search(4 * field.len()).await;
+    }
+    event.into_iter().for_each(|event| hash.note(event));
     Ok(Replied)
 }

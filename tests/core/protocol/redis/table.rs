@@ -58,7 +58,7 @@ fn clients_ask_about_all_commands_or_about_some() {
     let both = |reply: &str| [reply.to_owned(), reply.to_owned()];
     assert_eq!(replies("COMMAND COUNT"), both(&format!(":{all}")));
     assert_eq!(replies("COMMAND INFO nothing"), ["*1 *-1", "*1 _"]);
-    assert_eq!(replies("COMMAND LIST FILTERBY PATTERN *GETE?"), both("*1 $5 getex"));
+    assert_eq!(replies("COMMAND LIST FILTERBY PATTERN *GETE?"), both("*2 $5 getex $6 hgetex"));
     for line in ["COMMAND", "COMMAND INFO", "COMMAND LIST"] {
         let [reply, _] = replies(line);
         assert!(reply.starts_with(&format!("*{all} ")), "{line}");
