@@ -32,14 +32,18 @@ pub fn run(input: &[u8]) {
 fn check_command(args: &[&[u8]]) {
     check_array(args);
     match redis::parse(args, &Limits::default()) {
-        TextCommand::Ask { request, .. } => {
-            let _ = Limits::default().check(&request);
-            if let Request::Write { command } = &request {
-                Command::decode(command).expect("a command that was just written");
-            }
-        }
+        TextCommand::Ask { request, .. } => check_request(&request),
         TextCommand::Error(error) => check_error(&error),
         _ => {}
+    }
+    // `parse` assumes a cluster with an older member.
+    redis::store_request(0, args).iter().for_each(check_request);
+}
+
+fn check_request(request: &Request) {
+    let _ = Limits::default().check(request);
+    if let Request::Write { command } = request {
+        Command::decode(command).expect("a command that was just written");
     }
 }
 
