@@ -6,6 +6,7 @@ mod etcd;
 mod growth;
 mod history;
 mod leases;
+mod levels;
 mod limits;
 mod machine;
 mod model;

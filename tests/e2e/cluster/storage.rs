@@ -193,6 +193,38 @@ fn with_a_majority_damaged_nobody_is_elected_and_the_nodes_say_why() {
     });
 }
 
+#[test]
+fn a_node_stops_at_a_command_that_a_newer_version_has_left_in_its_log() {
+    let mut cluster = Cluster::start(1, &[]);
+    cluster.await_leader();
+    assert_eq!(cluster.nc(0, "HSET h f 1\n"), ":1\r\n");
+    cluster.kill(0);
+    let disk = FileDisk::open(&cluster.data_dir(0)).expect("the node is down");
+    let config = WalConfig { segment_bytes: 16 << 10, salt_seed: 1 };
+    let (mut wal, recovered) = Wal::open(disk, config).expect("a sound folder");
+    let last = recovered.entries.last().expect("the log has the command");
+    let Payload::Command(known) = &last.payload else { panic!("{last:?}") };
+    let mut unknown = known.to_vec();
+    let name = unknown.windows(4).position(|it| it == b"hset").expect("it has its name");
+    unknown[name] = b'q';
+    let index = last.index + 1;
+    wal.append_entries(&[Entry {
+        term: last.term,
+        index,
+        payload: Payload::Command(unknown.into()),
+    }]);
+    wal.sync().expect("the disk works");
+    drop(wal);
+
+    cluster.start_node(0);
+    assert!(!cluster.await_exit(0).success());
+    let said = format!(
+        "log entry {index} is committed but cannot be applied: malformed name of a command, which \
+         this version does not know; was it written by a newer version?"
+    );
+    assert!(cluster.log(0).contains(&said), "{}", cluster.log(0));
+}
+
 /// Replaces a node's newest snapshot by one with a changed value. All checksums are right, as if the
 /// node's memory had failed.
 fn falsify_state(cluster: &Cluster, node: usize) {

@@ -335,3 +335,36 @@ fn pipelined_copies_do_not_pass_the_limit_of_the_store() {
     let copies = (0..100).filter(|_| client.hear() == ":1").count();
     assert!((1..=4).contains(&copies), "{copies}");
 }
+
+/// The replies are those of Redis 8.8.
+#[test]
+fn hgetex_returns_fields_and_changes_their_expiry_times() {
+    const SEVERAL: &str =
+        "-ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified";
+    const NOT_A_COUNT: &str = "-ERR invalid number of fields";
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    Resp::connect(&cluster, 0).expect(&[
+        ("HSET h a 1 b 2", ":2"),
+        ("HGETEX none EX 10 FIELDS 1 a", "[(nil2)]"),
+        ("HGETEX h EXAT 4102444800 FIELDS 2 a z", "[1 (nil2)]"),
+        ("HGETEX h FIELDS 2 a b", "[1 2]"),
+        ("HPEXPIRETIME h FIELDS 3 a b z", "[:4102444800000 :-1 :-2]"),
+        ("HGETEX h FIELDS 1 b PXAT 70368744177663", "[2]"),
+        ("HGETEX h PERSIST FIELDS 2 a a", "[1 1]"),
+        ("HPEXPIRETIME h FIELDS 2 a b", "[:-1 :70368744177663]"),
+        ("HGETEX h FIELDS 0 a", NOT_A_COUNT),
+        ("HGETEX h FIELDS 70368744177663 x", NOT_A_COUNT),
+        ("HGETEX h FIELDS 2147483647 x", "-ERR wrong number of arguments"),
+        ("HGETEX h FIELDS 1 a b", "-ERR unknown argument: b"),
+        ("HGETEX h FIELDS 1 a FIELDS 1 b", "-ERR FIELDS keyword specified multiple times"),
+        ("HGETEX h FIELDS 1 a EX", "-ERR missing expire time"),
+        ("HGETEX h EX 1 FIELDS", "-ERR wrong number of arguments for 'hgetex' command"),
+        ("HGETEX h EX 1 PERSIST FIELDS 1 a", SEVERAL),
+        ("HGETEX h EX -1 FIELDS 1 a", "-ERR invalid expire time, must be >= 0"),
+        ("HGETEX h PXAT 70368744177664 FIELDS 1 a", "-ERR invalid expire time in 'hgetex' command"),
+        ("HGETEX h EX 0 FIELDS 2 a a", "[1 (nil2)]"),
+        ("HGETEX h PXAT 1 FIELDS 1 b", "[2]"),
+        ("EXISTS h", ":0"),
+    ]);
+}

@@ -53,6 +53,7 @@ const CASES: &[Case] = &[
     (LIST, &[("BLPOP k 0.01", "(nil2)")]),
     (LIST, &[("MULTI", "+OK"), ("RPUSH k new", "+QUEUED"), ("EXEC", "[:1]")]),
     (FIELD, &[("HGETALL k", "[g 1]")]),
+    (&["HSET k f 41 g 1", "HGETEX k FIELDS 1 f PXAT AT!"], &[("HGETEX k FIELDS 1 f", "[(nil2)]")]),
     (FIELD, &[("HINCRBY k f 1", ":1"), ("HTTL k FIELDS 1 f", "[:-1]")]),
     (FIELD, &[("EVAL return(redis.call('hlen',KEYS[1])) 1 k", ":1")]),
 ];

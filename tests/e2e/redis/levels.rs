@@ -1,4 +1,4 @@
-//! Commands with two forms, in a cluster that has not reached feature level 7 when they are sent.
+//! Commands in a cluster below the newest feature level: those with two forms, and those that need level 8.
 
 use crate::support::processes::{Cluster, STEADY, await_condition};
 use crate::support::resp::Resp;
@@ -81,5 +81,43 @@ fn a_follower_that_is_behind_gives_them_their_full_effect() {
         assert_eq!((&*client.hear(), &*writer.ask(after)), (reply, expected), "{line}");
         writer.expect(&[("FLUSHALL", "+OK")]);
         await_level(&cluster, 4);
+    }
+}
+
+const HGETEX: &str = "HGETEX h PERSIST FIELDS 1 f";
+const HGETEX_IN_SCRIPT: &str = "EVAL return(redis.call('hgetex','h','persist','fields',1,'f')) 0";
+
+#[test]
+fn a_command_of_level_8_needs_the_agreement_and_then_only_a_majority() {
+    let mut cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_leader();
+    let nodes = [leader, (leader + 1) % 3];
+    let forms = [
+        (HGETEX.to_owned(), "[1]"),
+        (HGETEX_IN_SCRIPT.to_owned(), "[1]"),
+        (format!("MULTI; SET a 1; {HGETEX}; EXEC"), "[+OK [1]]"),
+        (format!("MULTI; SET a 1; EVAL return(1) 0; {HGETEX}; EXEC"), "[+OK :1 [1]]"),
+    ];
+    let mut admin = Resp::connect(&cluster, leader);
+    admin.expect(&[("HSET h f 1", ":1"), (HGETEX, "[1]"), ("RAFT LEVEL 7", "+OK")]);
+    await_level(&cluster, 7);
+    admin.expect(&[("HEXPIRE h 9999 FIELDS 1 f", "[:1]")]);
+    for (node, (lines, _)) in nodes.iter().flat_map(|node| forms.iter().map(move |it| (node, it))) {
+        let replies = Resp::connect(&cluster, *node).pipeline(&Vec::from_iter(lines.split("; ")));
+        let is_refusal = |it: &String| it.contains("`cltraft member level 8`; nothing was done");
+        assert!(replies.iter().any(is_refusal), "{lines}: {replies:?}");
+        assert_ne!(admin.ask("HTTL h FIELDS 1 f"), "[:-1]", "{lines}");
+        assert_eq!(admin.ask("EXISTS a"), ":0", "{lines}");
+    }
+    await_level(&cluster, 7);
+
+    admin.expect(&[("RAFT LEVEL 8", "+OK")]);
+    cluster.kill((leader + 2) % 3);
+    for (node, (lines, reply)) in
+        nodes.iter().flat_map(|node| forms.iter().map(move |it| (node, it)))
+    {
+        admin.expect(&[("HEXPIRE h 9999 FIELDS 1 f", "[:1]")]);
+        assert_eq!(last_of(&mut Resp::connect(&cluster, *node), lines), *reply, "{lines}");
+        admin.expect(&[("HTTL h FIELDS 1 f", "[:-1]")]);
     }
 }

@@ -372,6 +372,27 @@ fn use_collections(cluster: &Cluster, node: usize, prefix: &str) {
     lines.split("; ").for_each(|line| drop(succeed(&mut client, &line.replace('@', prefix))));
 }
 
+/// It removes the field. A node of 0.3.0 that skipped it would diverge.
+const HGETEX: &str = "HGETEX kept PXAT 1 FIELDS 1 f";
+
+fn refuses_hgetex(cluster: &Cluster, node: usize) {
+    let mut client = Resp::connect(cluster, node);
+    succeed(&mut client, "HSET kept f 1");
+    for lines in [
+        &[HGETEX][..],
+        &["EVAL return(redis.call('hgetex','kept','pxat',1,'fields',1,'f')) 0"],
+        &["MULTI", HGETEX, "EXEC"],
+        &["MULTI", "EVAL return(1) 0", HGETEX, "EXEC"],
+    ] {
+        let replies = client.pipeline(lines).join(" ");
+        // A leader of 0.3.0 runs the script itself.
+        let is_unknown = lines[0].starts_with("EVAL") && replies.contains("Unknown Redis command");
+        let is_refused = replies.contains("`cltraft member level 8`; nothing was done");
+        assert!(is_refused || is_unknown, "{lines:?}: {replies}");
+        client.expect(&[("HGET kept f", "1")]);
+    }
+}
+
 #[test]
 #[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
 fn collections_work_beside_release_0_3_0_and_level_8_waits_for_its_last_member() {
@@ -387,6 +408,7 @@ fn collections_work_beside_release_0_3_0_and_level_8_waits_for_its_last_member()
             .for_each(|node| use_collections(mixed.cluster, *node, &format!("{leader}{node}-")));
         let refused = Resp::connect(mixed.cluster, leader).ask("RAFT LEVEL 8");
         assert!(refused.contains(why) && refused.ends_with("nothing was done"), "{refused}");
+        [0, 1].into_iter().for_each(|node| refuses_hgetex(mixed.cluster, node));
         await_same_digest(mixed.cluster);
         // The node of the other version gets the leader's snapshot.
         mixed.cluster.kill(other);
@@ -399,7 +421,9 @@ fn collections_work_beside_release_0_3_0_and_level_8_waits_for_its_last_member()
     mixed.replace(2, Version::Current);
     ALL.iter().for_each(|node| await_field(mixed.cluster, *node, "feature_level_held_back_by", ""));
     ALL.iter().for_each(|node| await_field(mixed.cluster, *node, "feature_level", "7"));
+    ALL.iter().for_each(|node| refuses_hgetex(mixed.cluster, *node));
     agree(mixed.cluster, 8);
+    Resp::connect(mixed.cluster, 1).expect(&[(HGETEX, "[1]"), ("EXISTS kept", ":0")]);
     use_collections(mixed.cluster, 0, "at-8-");
     let expected = contents(&mut Resp::connect(mixed.cluster, 0), true);
 

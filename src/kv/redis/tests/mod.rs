@@ -27,6 +27,7 @@ const TEMPLATES: &str = "\
     lmpop 2 L L right count N; sort L alpha store L; sort S by * get # get *->m1 limit 1 N; \
     hset H ... M N; hdel H ... M; hincrby H M N; hincrbyfloat H M 0.5; hsetnx H M M; hgetall H; \
     hpexpire H N fields 2 M M; hpersist H fields 1 M; hpttl H fields 1 M; hrandfield H N withvalues; \
+    hgetex H px N fields 2 M M; hgetex H fields 1 M persist; \
     hscan H 0 count N; sadd S ... M; sadd S ... N; srem S ... M; spop S N; smove S S M; smembers S; \
     sunionstore S S S; sinterstore S S S; sdiffstore S S S; sintercard 2 S S; srandmember S -9; \
     sscan S N match m1*; zadd Z ... N M; zincrby Z N M; zrem Z ... M; zpopmax Z N; zrank Z M; \
