@@ -1,4 +1,4 @@
-//! Commands in a cluster below the newest feature level: those with two forms, and those that need level 8.
+//! Commands in a cluster below the newest feature level: those with two forms, and those of level 8.
 
 use crate::support::processes::{Cluster, STEADY, await_condition};
 use crate::support::resp::Resp;

@@ -1,7 +1,7 @@
 //! A client of a store. There is no node between them.
 //!
-//! `parse` gives the requests for a cluster with an older member. Each command also goes to a second store
-//! as a node of the newest level would send it, and must get the same reply there.
+//! `parse` gives the requests for a cluster with an older member. Each command also goes to a second
+//! store as a node of the newest level would send it, and must get the same reply there.
 
 use super::*;
 use raftkv::kv::{Budget, Machine, NEWEST_LEVEL};

@@ -183,7 +183,7 @@ fn a_session_names_writes_transactions_and_scripts() {
     for command in
         ["LEASE GRANT 30", "SESSION 7 2 INCR n", "SESSION OPEN", "SETRANGE a 0 x", "GET a", "MULTI"]
     {
-        let error = error(&format!("SESSION 7 1 {command}"));
+        let error = error_below_level_7(&format!("SESSION 7 1 {command}"));
         assert_eq!(error, "ERR SESSION takes a command that writes, EXEC or a script", "{command}");
     }
 }

@@ -37,12 +37,16 @@ fn parse(line: &str) -> TextCommand {
     redis::parse(&args, &Limits::default())
 }
 
-/// What is wrong with the command. If the newest level leaves that to the store, it must say the same.
-fn error(line: &str) -> String {
-    let error = match parse(line) {
+fn error_below_level_7(line: &str) -> String {
+    match parse(line) {
         TextCommand::Error(error) => error,
         other => panic!("{line}: {other:?}"),
-    };
+    }
+}
+
+/// What is wrong with the command. If the newest level leaves that to the store, it must say the same.
+fn error(line: &str) -> String {
+    let error = error_below_level_7(line);
     if let Some(reply) = Client::default().ask_newest(line, Shape::Plain) {
         assert_eq!(reply, format!("-{error}"), "{line} at the newest level");
     }
