@@ -128,8 +128,8 @@ pub const LARGE_LEVEL: FeatureLevel = 6;
 /// From this version on, there are Redis's collections and databases.
 pub(crate) const COLLECTIONS_LEVEL: FeatureLevel = 7;
 /// Members that have agreed on this level apply some entries with corrected results, the entry that
-/// removes due keys, and the Redis commands whose rows name it.
-/// Only [`crate::raft::Membership::level`] tells whether it is in force.
+/// removes due keys, and the Redis commands whose rows name it. Only
+/// [`crate::raft::Membership::level`] tells whether it is in force.
 pub(crate) const LEVEL_8: FeatureLevel = 8;
 /// This program knows them all.
 pub const NEWEST_LEVEL: FeatureLevel = LEVEL_8;

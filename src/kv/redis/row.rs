@@ -1,5 +1,5 @@
-//! The row of a command that the state machine executes: its signature, its function, and all that a node
-//! must know about its effects before it runs.
+//! The row of a command that the state machine executes: its signature, its function, and all that a
+//! node must know about its effects before it runs.
 //!
 //! Nothing outside a row matches on the name of a command. A row cannot be finished without its feature
 //! level, and that of a write cannot be finished without its [`Growth`], [`Undo`] and [`NewExpiry`].
@@ -52,8 +52,8 @@ pub(super) enum Growth {
     Estimate(fn(&Invocation<'_>) -> usize),
 }
 
-/// Whether its reply, or what it builds, may exceed the bounds after it has begun to change a key. Then it
-/// is given up, and needs a way back. This decides results, so it cannot change after a release.
+/// Whether its reply, or what it builds, may exceed the bounds after it has begun to change a key. Then
+/// it is given up, and needs a way back. This decides results, so it cannot change after a release.
 #[derive(Clone, Copy)]
 pub(super) enum Undo {
     /// It writes only what is in its request, or only at its end.

@@ -2,8 +2,8 @@
 //! log has no operation for them.
 //!
 //! The client's node reads the value, and runs the command's function on a scratch store. It writes the
-//! changed keys as typed operations, but only if nobody has changed them meanwhile, as a client does with
-//! `WATCH`. Both steps are transactions, so nodes of every version understand them.
+//! changed keys as typed operations, but only if nobody has changed them meanwhile, as a client does
+//! with `WATCH`. Both steps are transactions, so nodes of every version understand them.
 
 use super::action::{Action, Parsed, write_request};
 use super::args::Args;

@@ -1,9 +1,9 @@
 //! Redis's commands: what their arguments mean, and their replies in RESP.
 //!
 //! Each command is one row: in `kv/redis/commands/` if the state machine executes its words, and
-//! otherwise in `commands/`. `table.rs` has both kinds. A request takes these
-//! steps: [`resp`] splits it into words, `Call::new` finds its row, the row's handler turns the
-//! arguments into an `Action`, the server executes that, and `reply.rs` formats the store's answer.
+//! otherwise in `commands/`. `table.rs` has both kinds. A request takes these steps: [`resp`] splits it
+//! into words, `Call::new` finds its row, the row's handler turns the arguments into an `Action`, the
+//! server executes that, and `reply.rs` formats the store's answer.
 //!
 //! Names, arguments, replies and error texts are those of Redis, where Redis has the command.
 //! `COMMANDS.md` lists the differences. The codes of errors also say whether a command was executed.

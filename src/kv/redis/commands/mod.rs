@@ -1,5 +1,5 @@
-//! The commands that the state machine executes. Each file has its rows first (`../row.rs`), and then their
-//! functions. A function that serves several types has a row in the file of each type.
+//! The commands that the state machine executes. Each file has its rows first (`../row.rs`), and then
+//! their functions. A function that serves several types has a row in the file of each type.
 //!
 //! Each command checks its arguments and its keys in Redis's order, so that it gives the same error. A
 //! blocking command does here what it does inside `MULTI`: if there is nothing, its reply is null.
