@@ -162,6 +162,7 @@ impl<'a> Scratch<'a> {
         bytes: usize,
         has_time: HasTime<'_>,
     ) -> Result<StepOutcome, String> {
+        crate::kv::redis::Keyspace::check_level(&self.keys, step.redis_level())?;
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }

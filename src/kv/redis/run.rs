@@ -1,10 +1,12 @@
 //! Runs one command, a slice at a time, and does to the store what the command asks for.
 
 use super::context::{Change, Context, Done, ELEMENT_WORK, Mailbox, Wanted};
-use super::{BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, commands};
+use super::{
+    BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, commands, level_not_agreed,
+};
 use crate::kv::collections::Collection;
 use crate::kv::store::{Data, Stored};
-use crate::kv::{FeatureLevel, Key, Store};
+use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, Key, Store};
 use crate::raft::Index;
 use crate::util::resp::error_reply;
 use std::cell::{Cell, RefCell};
@@ -33,6 +35,12 @@ pub(crate) trait Keyspace {
 
     /// The feature level on which the members have agreed.
     fn agreed_level(&self) -> FeatureLevel;
+
+    /// Refuses a command above level 7 unless the members have agreed on its level.
+    fn check_level(&self, level: FeatureLevel) -> Result<(), String> {
+        let is_allowed = level <= COLLECTIONS_LEVEL || level <= self.agreed_level();
+        if is_allowed { Ok(()) } else { Err(format!("ERR {}", level_not_agreed(level))) }
+    }
 
     /// Asked for each change that should leave the version of its key as it is.
     fn may_keep_version(&mut self) -> bool {
@@ -170,7 +178,11 @@ impl Run {
             pause_at: Cell::new(0),
         });
         let Invocation { row, level, words, .. } = *invocation;
-        let command = Box::pin(commands::execute(Rc::clone(&context), row, level, words.to_vec()));
+        // The leader checks the level of an entry. A follower may answer a read without it.
+        let command: Pin<Box<dyn Future<Output = Done>>> = match keyspace.check_level(level) {
+            Err(error) if context.is_read => Box::pin(std::future::ready(Err(error))),
+            _ => Box::pin(commands::execute(Rc::clone(&context), row, words.to_vec())),
+        };
         Run { context, command, bounds, has_written: false, lookups: (0, 0) }
     }
 

@@ -28,8 +28,8 @@ mod swap;
 
 use super::args::Args;
 use super::context::{Context, Done};
-use super::{NameIndex, Row, level_not_agreed};
-use crate::kv::{Blobs, COLLECTIONS_LEVEL, FeatureLevel};
+use super::{NameIndex, Row};
+use crate::kv::Blobs;
 use std::rc::Rc;
 
 /// What rows and commands are written with.
@@ -97,18 +97,8 @@ pub(crate) const fn row_named(name: &str) -> &'static Row {
     INDEX.find(name.as_bytes()).expect("the state machine has no such command")
 }
 
-/// The other arguments are those of an [`super::Invocation`].
-pub(super) async fn execute(
-    context: Rc<Context>,
-    row: &'static Row,
-    level: FeatureLevel,
-    words: Vec<u8>,
-) -> Done {
-    // The leader checks the level of an entry before it proposes it. Reads and scripts run without one.
-    let may_be_unchecked = context.is_read || context.is_scripted;
-    if may_be_unchecked && level > COLLECTIONS_LEVEL.max(context.agreed_level) {
-        return Err(format!("ERR {}", level_not_agreed(level)));
-    }
+/// `words` are those of an [`super::Invocation`].
+pub(super) async fn execute(context: Rc<Context>, row: &'static Row, words: Vec<u8>) -> Done {
     let words: Vec<&[u8]> = Blobs::new(&words).map_err(|it| format!("ERR {it}"))?.iter().collect();
     (row.function)(&context, Args::new(row.signature.name, &words[1..])).await
 }
