@@ -84,3 +84,20 @@ impl fmt::Debug for Blobs<'_> {
         f.debug_list().entries(self.iter().map(|item| item.escape_ascii().to_string())).finish()
     }
 }
+
+/// No configuration allows a longer key or value.
+pub(super) const FIELD_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// A blob, and the bytes after it.
+pub(super) type Field<'a> = (&'a [u8], &'a [u8]);
+
+/// The first blob of a piece of a snapshot. `None`: it continues in the next piece.
+pub(super) fn next_field(bytes: &[u8]) -> Result<Option<Field<'_>>, Malformed> {
+    let mut reader = Reader::new(bytes);
+    let Ok(len) = reader.u32("length") else { return Ok(None) };
+    let len = len as usize;
+    if len > FIELD_BYTES_MAX {
+        return Err(Malformed("snapshot: length of a key or value"));
+    }
+    Ok(reader.rest().split_at_checked(len))
+}

@@ -3,6 +3,9 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+use super::level::{
+    COLLECTIONS_LEVEL, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, USERS_LEVEL,
+};
 use super::lifetime::leases::is_negative;
 use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits};
 use super::redis::Invocation;
@@ -114,28 +117,6 @@ pub enum Condition<'a> {
     /// The key has this value.
     Equals(&'a [u8]),
 }
-
-/// A version of the protocol between nodes. Its nodes can apply all commands up to this level.
-pub type FeatureLevel = u16;
-/// All releases know these commands.
-pub const FIRST_LEVEL: FeatureLevel = 2;
-/// From this version on, there are users and leases.
-pub const USERS_LEVEL: FeatureLevel = 4;
-/// Members that have agreed on this level count the versions of keys, and serve etcd's API.
-pub const VERSIONS_LEVEL: FeatureLevel = 4;
-/// From this version on, there are the larger requests and the negative lease ids that etcd accepts.
-pub const LARGE_LEVEL: FeatureLevel = 6;
-/// From this version on, there are Redis's collections and databases.
-pub(crate) const COLLECTIONS_LEVEL: FeatureLevel = 7;
-/// Members that have agreed on this level apply some entries with corrected results, the entry that
-/// removes due keys, and the Redis commands whose rows name it. Only
-/// [`crate::raft::Membership::level`] tells whether it is in force.
-pub(crate) const LEVEL_8: FeatureLevel = 8;
-/// This program knows them all.
-pub const NEWEST_LEVEL: FeatureLevel = LEVEL_8;
-/// The levels that members can agree on. Version 5 of the protocol only added messages.
-pub(crate) const LEVELS: [FeatureLevel; 6] =
-    [FIRST_LEVEL, 3, USERS_LEVEL, LARGE_LEVEL, COLLECTIONS_LEVEL, LEVEL_8];
 
 const ALWAYS: u8 = 0;
 const ABSENT: u8 = 1;

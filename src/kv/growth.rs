@@ -1,12 +1,8 @@
 //! The size of the store, and how much a command can add to it. `--store-bytes-max` limits this size.
 
-use super::execute::{INTEGER_BYTES_MAX, parse_integer};
+use super::integer::{INTEGER_BYTES_MAX, parse_integer};
+use super::units::ITEM_BYTES;
 use super::{Command, Store, TimedOp, TransactionStep, WriteOp};
-
-/// Memory of an item besides its key and value, in bytes. It is in the list, the order, the hints and
-/// perhaps among the expiring keys. It has an index and a hash, and the allocator adds something.
-/// Measured: 180 to 280.
-pub const ITEM_BYTES: usize = 256;
 
 impl Store {
     /// Memory of all keys and values with their overhead, in bytes. It does not include sessions, the

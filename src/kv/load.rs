@@ -19,7 +19,7 @@ pub(crate) use intake::{Destination, LOADED_RECORDS_MAX, Record};
 
 use super::lifetime::leases::{read_lease_id, read_ttl};
 use super::opcode::Opcode;
-use super::work::{BYTES_PER_WORK, OP_WORK};
+use super::units::{BYTES_PER_WORK, OP_WORK};
 use super::{
     COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, Item, LARGE_LEVEL, LEASES_MAX, Lease,
     LeaseId, Needs, Outcome, Refusal, Stay, Store, WriteOp,

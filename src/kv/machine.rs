@@ -3,6 +3,7 @@
 
 use super::etcd::Reply;
 use super::history::{HistoryLimits, HistorySaver};
+use super::level::{check_members, members_count_versions};
 use super::load::{Load, Loads};
 use super::redis::waiting::{Attempt, Attempts};
 use super::redis::{RedisOp, Run, Writing};
@@ -12,24 +13,12 @@ use super::steps::Execution;
 use super::store::{KeyEvent, Store};
 use super::{
     COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, FIRST_LEVEL, FeatureLevel, FreeBudget,
-    History, LARGE_LEVEL, LeaseChange, LeaseRequest, NEWEST_LEVEL, Outcome, ReadOp, Refusal,
-    RemoveDue, Request, RequestId, TimedOp, USERS_LEVEL, Users, VERSIONS_LEVEL, WriteOp, snapshot,
+    History, LARGE_LEVEL, LeaseChange, LeaseRequest, Outcome, ReadOp, Refusal, RemoveDue, Request,
+    RequestId, TimedOp, USERS_LEVEL, Users, WriteOp, snapshot,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
 use std::rc::Rc;
-
-/// Whether this program knows the level on which the members have agreed.
-pub fn check_members(membership: &Membership) -> Result<(), Malformed> {
-    let is_known = membership.level <= NEWEST_LEVEL;
-    if is_known { Ok(()) } else { Err(Malformed("level of the members, which is too new")) }
-}
-
-/// Whether all members count the versions of keys. Those of version 0.1.0 do not. Snapshots have the
-/// versions only then.
-pub(super) fn members_count_versions(membership: &Membership) -> bool {
-    membership.level >= VERSIONS_LEVEL
-}
 
 #[derive(Debug, Default)]
 pub struct Machine {

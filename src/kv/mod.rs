@@ -9,6 +9,9 @@ mod execute;
 pub mod glob;
 mod growth;
 mod history;
+mod integer;
+mod key;
+mod level;
 mod lifetime;
 mod limits;
 mod load;
@@ -26,37 +29,40 @@ mod steps;
 mod store;
 mod transaction;
 mod tree;
+mod units;
 mod users;
+mod value;
 mod work;
 
 pub use blobs::Blobs;
-pub(crate) use command::{COLLECTIONS_LEVEL, LEVEL_8, LEVELS};
-pub use command::{
-    Command, Condition, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, RequestId,
-    USERS_LEVEL, VERSIONS_LEVEL, WriteOp,
-};
+pub use command::{Command, Condition, RequestId, WriteOp};
 pub use etcd::{EtcdError, EtcdResult, EtcdTxn};
-pub use execute::{EntryMoment, parse_integer};
-pub use growth::ITEM_BYTES;
 pub use history::{
     Change, ChangeRef, Compacted, EntryChanges, HISTORY_BYTES_MAX, History, HistoryLimits,
 };
 pub(crate) use history::{ChangeId, Hold};
 pub(crate) use history::{CollectionChange, CollectionEffect};
-pub use lifetime::Stay;
+pub use integer::parse_integer;
+pub use key::Key;
+pub(crate) use level::{COLLECTIONS_LEVEL, LEVEL_8, LEVELS};
+pub use level::{
+    FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, USERS_LEVEL, VERSIONS_LEVEL,
+    check_members,
+};
 pub(crate) use lifetime::due::{NEVER_MS, RemoveDue, Times, UsedKey};
 pub use lifetime::leases::{
     EndedLeases, LEASE_ID_MAX, LEASE_KEYS_MAX, LEASE_TTL_MS_MAX, LEASES_MAX, Lease, LeaseChange,
     LeaseId, Leases, read_lease_id,
 };
 pub use lifetime::timed::{EXPIRED_PER_ENTRY_MAX, EXPIRES_AT_MAX, Expiry, TimeCondition, TimedOp};
+pub use lifetime::{EntryMoment, Stay};
 pub use limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
 pub(crate) use load::{
     Destination, ExistingKeys, LOADED_ITEMS_MAX, LOADED_RECORDS_MAX, Load, LoadStep, LoadedKey,
     LoadedLease, Record,
 };
+pub use machine::Machine;
 pub(crate) use machine::Progress;
-pub use machine::{Machine, check_members};
 pub(crate) use opcode::Opcode;
 pub use outcome::{Outcome, Refusal, StepOutcome};
 pub use read::{Budget, RANGE_WORK_MAX, versions_not_counted};
@@ -69,17 +75,19 @@ pub(crate) use resumed::{AwaitedReply, SHORT_ANSWER_BYTES_MAX};
 pub use session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Sessions};
 pub(crate) use snapshot::Downgrade;
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
-pub use store::{BUFFER_BYTES_MIN, FreeBudget, Item, Key, LOOK_AHEAD_KEYS, Store, Value};
 pub(crate) use store::{CreationWatch, Data, EventClass, Held, KeyEvent, Stored};
+pub use store::{Item, LOOK_AHEAD_KEYS, Store};
 pub(crate) use transaction::StepMark;
 pub use transaction::{
     STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, Steps, Transaction, TransactionStep,
     WATCHED_KEYS_MAX, Watched, WatchedBuffer,
 };
+pub use units::{FreeBudget, ITEM_BYTES};
 pub use users::{
     AuthAction, AuthChange, DEFAULT_USER, KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Permission,
     Rule, USER_NAME_BYTES_MAX, User, UserError, UserRole, Users, UsersChange, hex, is_user_name,
 };
+pub use value::{BUFFER_BYTES_MIN, Value};
 pub use work::{ENTRY_COPIES_BYTES_MAX, ENTRY_WORK_MAX, Needs};
 
 // Names and paths of earlier releases.

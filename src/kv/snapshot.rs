@@ -41,10 +41,11 @@ mod downgrade;
 
 pub(crate) use downgrade::Downgrade;
 
+use super::blobs::next_field;
 use super::collections::CollectionLoader;
 use super::history::{HistoryLimits, HistoryLoader};
+use super::level::{check_members, members_count_versions};
 use super::load::Loads;
-use super::machine::{check_members, members_count_versions};
 use super::redis::DATABASES;
 use super::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::store::Revisions;
@@ -64,8 +65,6 @@ const VERSION_OF_USERS: u8 = 4;
 const VERSION_OF_KEYS: u8 = 3;
 /// The most bytes before the keys, with as many sessions, users and leases as there may be.
 const HEAD_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// No configuration allows a longer key or value.
-pub(super) const FIELD_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
     let store = machine.store();
@@ -412,9 +411,6 @@ fn load_item(bytes: &mut &[u8], store: &mut Store, applied: Index) -> Result<boo
     Ok(true)
 }
 
-/// A key or value, and the bytes after it.
-type Field<'a> = (&'a [u8], &'a [u8]);
-
 /// A key, its item, and the bytes after them.
 type NextItem<'a> = (&'a [u8], Item, &'a [u8]);
 
@@ -435,14 +431,4 @@ fn next_item(bytes: &[u8], has_versions: bool) -> Result<Option<NextItem<'_>>, M
     let Some((value, rest)) = next_field(reader.rest())? else { return Ok(None) };
     let item = Item::new(key, value.into(), modified, stay);
     Ok(Some((key, item.counted(created, version), rest)))
-}
-
-pub(super) fn next_field(bytes: &[u8]) -> Result<Option<Field<'_>>, Malformed> {
-    let mut reader = Reader::new(bytes);
-    let Ok(len) = reader.u32("length") else { return Ok(None) };
-    let len = len as usize;
-    if len > FIELD_BYTES_MAX {
-        return Err(Malformed("snapshot: length of a key or value"));
-    }
-    Ok(reader.rest().split_at_checked(len))
 }

@@ -3,7 +3,7 @@
 use super::read::Budget;
 use super::redis::{Bounds, Db, Invocation, RedisOp, Run, Writable, Writing};
 use super::transaction::STEP_ANSWER_BYTES;
-use super::work::OP_WORK;
+use super::units::OP_WORK;
 use super::{
     EntryMoment, Found, Outcome, ReadOp, Refusal, StepOutcome, Store, TimedOp, Transaction,
     TransactionStep, WriteOp,

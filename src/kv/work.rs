@@ -6,17 +6,14 @@
 //! because it may have to undo the append. A search looks at keys that it does not name.
 
 use super::BUFFER_BYTES_MIN;
-use super::execute::INTEGER_BYTES_MAX;
+use super::integer::INTEGER_BYTES_MAX;
 use super::redis::RedisOp;
+use super::units::{BYTES_PER_WORK, OP_WORK};
 use super::{
     Command, RANGE_WORK_MAX, Range, ReadOp, Store, TimedOp, Transaction, TransactionStep, WriteOp,
 };
 use std::collections::BTreeSet;
 
-/// A unit of work is about a nanosecond. An operation costs this much besides its bytes.
-pub(super) const OP_WORK: u64 = 500;
-/// Bytes that are hashed and copied per unit.
-pub(super) const BYTES_PER_WORK: u64 = 4;
 /// A step of a search is one unit.
 const _: () = assert!(RANGE_WORK_MAX < u32::MAX as usize);
 

@@ -7,7 +7,7 @@
 //! ```
 
 use super::{Collection, Collections, Layout, Slot};
-use crate::kv::snapshot::next_field;
+use crate::kv::blobs::next_field;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! The form of a change in the history: the new state of a key, and the one that it replaced.
 
-use crate::kv::store::BufferId;
+use crate::kv::value::BufferId;
 use crate::kv::{BUFFER_BYTES_MIN, Item, KeyStat, Stay, Value};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_u8, put_u32, put_u64};

@@ -8,7 +8,7 @@ use super::page::{Address, ChangeId, HistoryPage, KeptAt};
 use super::record::{Effect, KeptChange, KeptValue, LONG_SHARED_BYTES_MIN, SHARED_BYTES_MIN};
 use super::retention::{HISTORY_BYTES_MAX, HistoryLimits, Hold, Retention};
 use crate::kv::Value;
-use crate::kv::store::BufferId;
+use crate::kv::value::BufferId;
 use crate::raft::Index;
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};

@@ -6,7 +6,7 @@
 //! renews.
 
 use crate::kv::opcode::Opcode;
-use crate::kv::work::OP_WORK;
+use crate::kv::units::OP_WORK;
 use crate::kv::{Outcome, Refusal, Store};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_u32, put_u64};

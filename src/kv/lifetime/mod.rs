@@ -4,9 +4,19 @@ pub(super) mod due;
 pub mod leases;
 pub mod timed;
 
+use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_u64};
 use leases::{LeaseId, is_negative};
 use timed::EXPIRES_AT_MAX;
+
+/// When an operation is executed, according to the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EntryMoment {
+    /// The index of its entry.
+    pub index: Index,
+    /// In milliseconds of Unix time.
+    pub now_ms: u64,
+}
 
 /// For ever, until a time, or as long as a lease. Snapshots and answers have it as one number, or as
 /// two if the lease has a negative id.

@@ -13,10 +13,10 @@
 //! record 4, end the collection: database 1, key, when it expires 8
 //! ```
 
+use crate::kv::blobs::FIELD_BYTES_MAX;
 use crate::kv::collections::{Collection, CollectionSaver, Collections, Layout, Slot};
 use crate::kv::redis::{DATABASES, Db};
-use crate::kv::snapshot::FIELD_BYTES_MAX;
-use crate::kv::work::{BYTES_PER_WORK, OP_WORK};
+use crate::kv::units::{BYTES_PER_WORK, OP_WORK};
 use crate::kv::{Data, EventClass, ITEM_BYTES, Stay, Store, Stored};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};

@@ -7,7 +7,7 @@ use super::numbers::format_double;
 use super::{Db, WRONG_TYPE};
 use crate::kv::collections::{Collection, Layout, Type};
 use crate::kv::store::{Data, EventClass, Stored};
-use crate::kv::work::BYTES_PER_WORK;
+use crate::kv::units::BYTES_PER_WORK;
 use crate::kv::{FeatureLevel, Key, LEVEL_8, Stay};
 use crate::util::resp::{self, Version};
 use std::cell::{Cell, RefCell};

@@ -11,7 +11,7 @@ use super::{
     Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION, VERSION_OF_KEYS, VERSION_OF_LOADS,
     VERSION_OF_USERS, read_head,
 };
-use crate::kv::machine::members_count_versions;
+use crate::kv::level::members_count_versions;
 use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, Sessions, USERS_LEVEL};
 use crate::raft::{Index, Membership};
 use crate::util::codec::Reader;

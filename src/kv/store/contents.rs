@@ -2,12 +2,11 @@
 //! which they expire, their total size, and a digest.
 
 use super::Value;
-use super::garbage::FreeBudget;
 use super::hints::{Hints, ItemPlace};
 use super::order::Order;
 use super::pages::Pages;
-use super::value::BufferId;
-use crate::kv::{KeyStat, LeaseId, Stay};
+use crate::kv::value::BufferId;
+use crate::kv::{FreeBudget, KeyStat, LeaseId, Stay};
 use crate::raft::Index;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,7 +15,7 @@ use std::mem;
 use std::ops::Bound;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-pub(super) use super::key::Key;
+pub(super) use crate::kv::Key;
 
 /// The most keys per [`crate::kv::Machine::look_ahead`]. What it reads must still be in the cache
 /// when the last of these keys is written.

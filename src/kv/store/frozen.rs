@@ -1,8 +1,7 @@
 //! The contents at one moment, written to a snapshot while the store keeps changing.
 
 use super::contents::{Contents, Item, Key};
-use super::garbage::FreeBudget;
-use crate::kv::Stay;
+use crate::kv::{FreeBudget, Stay};
 use crate::raft::Index;
 use crate::util::codec::{put_blob, put_u64};
 use std::collections::BTreeMap;

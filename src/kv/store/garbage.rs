@@ -4,6 +4,7 @@
 use super::contents::Contents;
 use super::frozen::Frozen;
 use super::{Item, Key, Value};
+use crate::kv::FreeBudget;
 use crate::kv::collections::CollectionRemains;
 use std::collections::BTreeMap;
 
@@ -12,37 +13,6 @@ const KEPT_BYTES_MIN: usize = 4 * 1024;
 
 /// The same for the old items of a transaction, if they are fewer than this.
 const KEPT_ITEMS_MIN: usize = 1024;
-
-/// How much may be freed at a time.
-#[derive(Debug, Clone, Copy)]
-pub struct FreeBudget {
-    items: usize,
-    /// Bytes of values.
-    bytes: usize,
-}
-
-impl FreeBudget {
-    /// At most `items`, and about `bytes`: the last item may exceed them.
-    pub fn of(items: usize, bytes: usize) -> Self {
-        FreeBudget { items, bytes }
-    }
-
-    pub(in crate::kv) fn has_some(&self) -> bool {
-        self.items > 0 && self.bytes > 0
-    }
-
-    /// An item with this many bytes is freed.
-    pub(super) fn take(&mut self, bytes: usize) {
-        self.items -= 1;
-        self.bytes = self.bytes.saturating_sub(bytes);
-    }
-
-    /// The same for a node of a tree with its items.
-    pub(in crate::kv) fn take_several(&mut self, items: usize, bytes: usize) {
-        self.items = self.items.saturating_sub(1 + items);
-        self.bytes = self.bytes.saturating_sub(bytes);
-    }
-}
 
 #[derive(Debug, Default)]
 pub(super) struct Garbage {

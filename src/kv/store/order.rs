@@ -4,7 +4,7 @@
 //! empty. Then it takes 60 bytes for a key, and this takes 37.
 
 use super::hints::ItemPlace;
-use super::key::Key;
+use crate::kv::Key;
 use crate::kv::tree::{Keyed, Tree};
 use std::ops::Bound;
 

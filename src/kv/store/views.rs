@@ -5,9 +5,8 @@
 //! So views do not depend on the history of changes, or on its limits.
 
 use super::contents::{Contents, Item, Key};
-use super::garbage::FreeBudget;
 use super::{Store, Value};
-use crate::kv::ITEM_BYTES;
+use crate::kv::{FreeBudget, ITEM_BYTES};
 use crate::raft::Index;
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};

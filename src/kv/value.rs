@@ -117,7 +117,7 @@ impl Value {
     }
 
     /// The name of the buffer, if the value is one.
-    pub(in crate::kv) fn buffer(&self) -> Option<BufferId> {
+    pub(super) fn buffer(&self) -> Option<BufferId> {
         match &self.0 {
             ValueBytes::Buffer(buffer) => Some(buffer.id),
             ValueBytes::Whole(_) => None,

@@ -1,0 +1,42 @@
+//! The units in which the state machine counts time and memory, and the budget for freeing memory.
+
+/// A unit of work is about a nanosecond. An operation costs this much besides its bytes.
+pub(super) const OP_WORK: u64 = 500;
+/// Bytes that are hashed and copied per unit.
+pub(super) const BYTES_PER_WORK: u64 = 4;
+
+/// Memory of an item besides its key and value, in bytes. It is in the list, the order, the hints and
+/// perhaps among the expiring keys. It has an index and a hash, and the allocator adds something.
+/// Measured: 180 to 280.
+pub const ITEM_BYTES: usize = 256;
+
+/// How much may be freed at a time.
+#[derive(Debug, Clone, Copy)]
+pub struct FreeBudget {
+    items: usize,
+    /// Bytes of values.
+    bytes: usize,
+}
+
+impl FreeBudget {
+    /// At most `items`, and about `bytes`: the last item may exceed them.
+    pub fn of(items: usize, bytes: usize) -> Self {
+        FreeBudget { items, bytes }
+    }
+
+    pub(super) fn has_some(&self) -> bool {
+        self.items > 0 && self.bytes > 0
+    }
+
+    /// An item with this many bytes is freed.
+    pub(super) fn take(&mut self, bytes: usize) {
+        self.items -= 1;
+        self.bytes = self.bytes.saturating_sub(bytes);
+    }
+
+    /// The same for a node of a tree with its items.
+    pub(super) fn take_several(&mut self, items: usize, bytes: usize) {
+        self.items = self.items.saturating_sub(1 + items);
+        self.bytes = self.bytes.saturating_sub(bytes);
+    }
+}
