@@ -7,6 +7,7 @@ use super::level::{
     COLLECTIONS_LEVEL, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, NEWEST_LEVEL, USERS_LEVEL,
 };
 use super::lifetime::leases::is_negative;
+use super::op::Ops;
 use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits};
 use super::redis::Invocation;
 use super::{
@@ -124,90 +125,13 @@ const PRESENT: u8 = 2;
 const EQUALS: u8 = 3;
 
 impl<'a> WriteOp<'a> {
-    /// The length of the longest key in the operation, in bytes.
-    pub fn key_bytes(&self) -> usize {
-        match *self {
-            WriteOp::PutMany { pairs } => longest(pairs.pairs().map(|(key, _)| key)),
-            WriteOp::DeleteMany { keys } => longest(keys.iter()),
-            WriteOp::Timed { op, .. } => op.key_bytes(),
-            WriteOp::Put { key, .. }
-            | WriteOp::Delete { key }
-            | WriteOp::CompareAndSet { key, .. }
-            | WriteOp::Increment { key, .. }
-            | WriteOp::Set { key, .. }
-            | WriteOp::Remove { key, .. }
-            | WriteOp::Append { key, .. } => key.len(),
-            WriteOp::Flush => 0,
-        }
-    }
-
-    /// The first key of an operation that names one. A transaction has steps instead.
-    pub fn first_key(&self) -> Option<&'a [u8]> {
-        match *self {
-            WriteOp::Put { key, .. }
-            | WriteOp::Delete { key }
-            | WriteOp::CompareAndSet { key, .. }
-            | WriteOp::Increment { key, .. }
-            | WriteOp::Set { key, .. }
-            | WriteOp::Remove { key, .. }
-            | WriteOp::Append { key, .. } => Some(key),
-            WriteOp::Timed {
-                op: TimedOp::Set { key, .. } | TimedOp::Expire { key, .. }, ..
-            } => Some(key),
-            WriteOp::PutMany { pairs } => pairs.pairs().next().map(|(key, _)| key),
-            WriteOp::DeleteMany { keys } => keys.iter().next(),
-            WriteOp::Timed { op: TimedOp::Redis(op), .. } => op.older()?.first_key(),
-            WriteOp::Timed {
-                op: TimedOp::RemoveExpired { .. } | TimedOp::Transaction(_), ..
-            }
-            | WriteOp::Flush => None,
-        }
-    }
-
-    /// The longest value in the operation, or that it may create, in bytes.
-    pub fn value_bytes(&self) -> usize {
-        match *self {
-            WriteOp::Put { value, .. } => value.len(),
-            WriteOp::CompareAndSet { expected, value, .. } => {
-                value.len().max(expected.map_or(0, <[u8]>::len))
-            }
-            WriteOp::Set { value, condition, .. } => value.len().max(condition.value_bytes()),
-            WriteOp::Remove { expected, .. } => expected.map_or(0, <[u8]>::len),
-            WriteOp::PutMany { pairs } => longest(pairs.pairs().map(|(_, value)| value)),
-            WriteOp::Append { value, bytes_max, .. } => value.len().max(bytes_max as usize),
-            WriteOp::Timed { op, .. } => op.value_bytes(),
-            WriteOp::Delete { .. }
-            | WriteOp::DeleteMany { .. }
-            | WriteOp::Increment { .. }
-            | WriteOp::Flush => 0,
-        }
-    }
-
     /// True if a script lost a `WATCH` conflict, or a blocking command found nothing. It runs again with
     /// the same sequence number, so the session must not cache this outcome.
     pub(super) fn is_tried_again(&self, outcome: &Outcome) -> bool {
-        let has_reply = matches!(
-            self,
-            WriteOp::Timed { op: TimedOp::Transaction(Transaction { reply: Some(_), .. }), .. }
-        );
-        (has_reply && *outcome == Outcome::Transaction(None)) || self.goes_on_waiting(outcome)
-    }
-
-    /// Whether it can make the state larger.
-    pub fn grows(&self) -> bool {
-        match self {
-            WriteOp::Delete { .. }
-            | WriteOp::DeleteMany { .. }
-            | WriteOp::Remove { .. }
-            | WriteOp::Flush => false,
-            WriteOp::Timed { op, .. } => op.grows(),
-            WriteOp::Put { .. }
-            | WriteOp::CompareAndSet { .. }
-            | WriteOp::Increment { .. }
-            | WriteOp::Set { .. }
-            | WriteOp::PutMany { .. }
-            | WriteOp::Append { .. } => true,
-        }
+        let has_reply =
+            || matches!(self.ops(), Ops::Transaction(Transaction { reply: Some(_), .. }));
+        (matches!(outcome, Outcome::Transaction(None)) && has_reply())
+            || self.goes_on_waiting(outcome)
     }
 
     fn names_lease(&self) -> bool {
@@ -339,8 +263,19 @@ impl<'a> WriteOp<'a> {
     }
 }
 
-fn longest<'a>(items: impl Iterator<Item = &'a [u8]>) -> usize {
-    items.map(<[u8]>::len).max().unwrap_or(0)
+impl Ops<'_> {
+    /// The oldest feature level whose nodes know the leases that it attaches keys to.
+    pub(super) fn level_of_leases(&self) -> FeatureLevel {
+        let mut level = FIRST_LEVEL;
+        self.for_each_step(|step| {
+            step.op.for_each_key(|used| match used.lease {
+                Some(id) if is_negative(id) => level = LARGE_LEVEL,
+                Some(_) => level = level.max(USERS_LEVEL),
+                None => {}
+            });
+        });
+        level
+    }
 }
 
 impl<'a> Condition<'a> {
@@ -423,9 +358,15 @@ impl<'a> Command<'a> {
     /// Older nodes cannot decode such a command. They can decode a transaction of etcd's and the end of
     /// a lease, and find no such lease.
     fn names_negative_lease(&self) -> bool {
-        matches!(self, Command::Lease(LeaseChange::Grant { id, .. }) if is_negative(*id))
-            || matches!(self, Command::Write { op: WriteOp::Timed { op, .. }, .. }
-                if op.names_negative_lease())
+        match self {
+            Command::Lease(LeaseChange::Grant { id, .. }) => is_negative(*id),
+            Command::Write { op, .. } => op.ops().level_of_leases() == LARGE_LEVEL,
+            Command::OpenSession
+            | Command::Users(_)
+            | Command::Lease(LeaseChange::End(_))
+            | Command::Txn(_)
+            | Command::Compact { .. } => false,
+        }
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {

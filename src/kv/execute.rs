@@ -1,125 +1,99 @@
-//! Executes operations on the store.
+//! Executes typed writes on the store. What they do is part of the log's format.
 
 use super::collections::Type;
 use super::integer::parse_integer;
 use super::lifetime::timed::Fate;
-use super::redis::{RedisOp, Writing};
-use super::steps::Execution;
+use super::op::{Op, Report, Step};
 use super::store::EventClass;
-use super::{
-    Condition, EntryMoment, Expiry, Outcome, Refusal, Stay, Store, TimeCondition, TimedOp, WriteOp,
-};
+use super::{Condition, EntryMoment, Expiry, Outcome, Refusal, Stay, Store, TimeCondition, Value};
 use crate::raft::Index;
 
 const OF_STRING: EventClass = EventClass::Of(Type::String);
 
-impl<'a> WriteOp<'a> {
+impl<'a> Op<'a> {
     /// The key that must not hold a collection, because the operation uses its value or gives it a
     /// lease.
+    #[inline]
     fn needs_string(&self) -> Option<&'a [u8]> {
         match *self {
-            WriteOp::CompareAndSet { key, .. }
-            | WriteOp::Increment { key, .. }
-            | WriteOp::Append { key, .. }
-            | WriteOp::Set { key, get: true, .. }
-            | WriteOp::Set { key, condition: Condition::Equals(_), .. }
-            | WriteOp::Remove { key, get: true, .. }
-            | WriteOp::Remove { key, expected: Some(_), .. }
-            | WriteOp::Timed {
-                op:
-                    TimedOp::Set { key, get: true, .. }
-                    | TimedOp::Set { key, condition: Condition::Equals(_), .. }
-                    | TimedOp::Expire { key, get: true, .. }
-                    | TimedOp::Expire { key, expiry: Expiry::Lease(_), .. },
-                ..
-            } => Some(key),
-            WriteOp::Put { .. }
-            | WriteOp::Delete { .. }
-            | WriteOp::Set { .. }
-            | WriteOp::Remove { .. }
-            | WriteOp::PutMany { .. }
-            | WriteOp::DeleteMany { .. }
-            | WriteOp::Flush
-            | WriteOp::Timed { .. } => None,
+            Op::Increment { key, .. }
+            | Op::Append { key, .. }
+            | Op::Expire { key, expiry: Expiry::Lease(_), .. } => Some(key),
+            Op::Set { key, .. } | Op::Remove { key, .. } | Op::Expire { key, .. } => {
+                self.sees_value().then_some(key)
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Report {
+    fn outcome(self, done: bool, old: Option<Value>) -> Outcome {
+        match self {
+            Report::Put => Outcome::Put,
+            Report::Deleted => Outcome::Deleted(done),
+            Report::Swapped => Outcome::Swapped(done),
+            Report::Changed | Report::OldValue => Outcome::Changed { done, old },
         }
     }
 }
 
 impl Store {
-    pub fn apply(&mut self, op: WriteOp<'_>, at: EntryMoment) -> Outcome {
-        if !self.collections().is_empty()
-            && op.needs_string().is_some_and(|key| self.is_collection(key))
+    /// Executes a typed write. Commands and reads have a budget, so `steps.rs` runs those.
+    pub(super) fn execute(&mut self, step: &Step<'_>, at: EntryMoment) -> Outcome {
+        // A watch must not create its database, and `FlushAll` begins at the first one.
+        let stays_here = step.db == 0 || matches!(step.op, Op::Watch { .. } | Op::FlushAll);
+        let store = if stays_here { self } else { self.database_mut(step.db) };
+        if !store.collections().is_empty()
+            && step.op.needs_string().is_some_and(|key| store.is_collection(key))
         {
             return Outcome::wrong_type();
         }
-        match op {
-            WriteOp::Put { key, value } => {
-                self.set_string(key, value, Stay::FOREVER, at);
+        match step.op {
+            // The most frequent write has nothing to decide.
+            Op::Set { key, value, report: Report::Put, .. } => {
+                store.set_string(key, value, Stay::FOREVER, at);
                 Outcome::Put
             }
-            WriteOp::Delete { key } => Outcome::Deleted(self.delete_key(key, at)),
-            WriteOp::Set { key, value, condition, get } => {
-                self.set(key, value, condition, get, Expiry::Never, at)
+            Op::Set { key, value, condition, expiry, report } => {
+                store.set(key, value, condition, expiry, report, at)
             }
-            WriteOp::Remove { key, expected, get } => {
+            Op::Remove { key, expected, report } => {
                 let matches =
-                    expected.is_none() || self.item(key).map(|item| &*item.value) == expected;
-                let old = if get { self.get(key) } else { None };
-                Outcome::Changed { done: matches && self.delete_key(key, at), old }
+                    expected.is_none() || store.item(key).map(|item| &*item.value) == expected;
+                let old = if report == Report::OldValue { store.get(key) } else { None };
+                report.outcome(matches && store.delete_key(key, at), old)
             }
-            WriteOp::PutMany { pairs } => {
+            Op::SetMany(pairs) => {
                 pairs
                     .pairs()
-                    .for_each(|(key, value)| self.set_string(key, value, Stay::FOREVER, at));
+                    .for_each(|(key, value)| store.set_string(key, value, Stay::FOREVER, at));
                 Outcome::Put
             }
-            WriteOp::DeleteMany { keys } => {
-                let removed = keys.iter().filter(|key| self.delete_key(key, at)).count();
-                Outcome::Counter(removed as i64)
+            Op::RemoveMany(keys) => {
+                Outcome::Counter(keys.iter().filter(|key| store.delete_key(key, at)).count() as i64)
             }
-            WriteOp::Append { key, value, bytes_max } => self.append(key, value, bytes_max, at),
-            WriteOp::CompareAndSet { key, expected, value } => {
-                let matches = self.item(key).map(|item| &*item.value) == expected;
-                if matches {
-                    self.set_string(key, value, Stay::FOREVER, at);
-                }
-                Outcome::Swapped(matches)
+            Op::Increment { key, delta } => store.increment(key, delta, at),
+            Op::Append { key, value, bytes_max } => store.append(key, value, bytes_max, at),
+            Op::Expire { key, expiry, condition, get } => {
+                store.expire(key, expiry, condition, get, at)
             }
-            WriteOp::Increment { key, delta } => self.increment(key, delta, at),
-            WriteOp::Flush => {
-                self.flush(at.index);
+            Op::RemoveExpired { keys_max } => {
+                Outcome::Counter(store.remove_due(None, keys_max, at).0)
+            }
+            Op::Flush => {
+                store.flush(at.index);
                 Outcome::Put
             }
-            WriteOp::Timed { op, .. } => self.apply_timed(op, at),
-        }
-    }
-
-    fn apply_timed(&mut self, op: TimedOp<'_>, at: EntryMoment) -> Outcome {
-        match op {
-            TimedOp::Set { key, value, condition, get, expiry } => {
-                self.set(key, value, condition, get, expiry, at)
-            }
-            TimedOp::Expire { key, expiry, condition, get } => {
-                self.expire(key, expiry, condition, get, at)
-            }
-            TimedOp::RemoveExpired { keys_max } => {
-                Outcome::Counter(self.remove_due(None, keys_max, at).0)
-            }
-            TimedOp::Transaction(_) | TimedOp::Redis(RedisOp { what: Writing::Command(_), .. }) => {
-                let outcome = Execution::default().resume(self, (op, at), u64::MAX);
-                outcome.expect("nothing pauses without a limit")
-            }
-            TimedOp::Redis(op @ RedisOp { db, what: Writing::Op(_) }) => {
-                self.database_mut(db).apply(op.older().expect("decoding has checked it"), at)
-            }
-            TimedOp::Redis(RedisOp { db, what: Writing::Watch { key, version } }) => {
-                Outcome::Swapped(
-                    self.database(db).map_or(0, |store| store.modified(key)) == version,
-                )
-            }
-            TimedOp::Redis(RedisOp { what: Writing::FlushAll, .. }) => {
-                self.flush_all(at.index);
+            Op::FlushAll => {
+                store.flush_all(at.index);
                 Outcome::Put
+            }
+            Op::Watch { key, version } => Outcome::Swapped(
+                store.database(step.db).map_or(0, |it| it.modified(key)) == version,
+            ),
+            Op::Command(_) | Op::ReadCommand(_) | Op::Read(..) => {
+                unreachable!("it is no typed write")
             }
         }
     }
@@ -167,8 +141,8 @@ impl Store {
         key: &[u8],
         value: &[u8],
         condition: Condition<'_>,
-        get: bool,
         expiry: Expiry,
+        report: Report,
         at: EntryMoment,
     ) -> Outcome {
         if let Expiry::Lease(id) = expiry
@@ -178,9 +152,10 @@ impl Store {
         }
         let current = self.item(key).map(|item| &*item.value);
         let done = condition.holds(current.or_else(|| self.collection(key).map(|_| &[][..])));
-        let old = if get { self.get(key) } else { None };
+        let old = if report == Report::OldValue { self.get(key) } else { None };
         if done {
-            match expiry.fate(self.stay(key), at.now_ms) {
+            let kept = if expiry == Expiry::Keep { self.stay(key) } else { Stay::FOREVER };
+            match expiry.fate(kept, at.now_ms) {
                 Fate::Stays(stay) => {
                     self.set_string(key, value, stay, at);
                     if matches!(expiry, Expiry::After(_) | Expiry::At(_)) {
@@ -193,7 +168,7 @@ impl Store {
                 }
             }
         }
-        Outcome::Changed { done, old }
+        report.outcome(done, old)
     }
 
     fn expire(

@@ -1,8 +1,9 @@
 //! The size of the store, and how much a command can add to it. `--store-bytes-max` limits this size.
 
 use super::integer::{INTEGER_BYTES_MAX, parse_integer};
+use super::op::{Op, Ops, Step};
 use super::units::ITEM_BYTES;
-use super::{Command, Store, TimedOp, TransactionStep, WriteOp};
+use super::{Command, Store, WriteOp};
 
 impl Store {
     /// Memory of all keys and values with their overhead, in bytes. It does not include sessions, the
@@ -19,68 +20,82 @@ impl Store {
             None => ITEM_BYTES + key.len() + value_bytes,
         }
     }
-
-    fn growth_by_number(&self, key: &[u8], delta: i64) -> usize {
-        let sum = match self.item(key) {
-            Some(item) => parse_integer(&item.value).and_then(|number| number.checked_add(delta)),
-            None => Some(delta),
-        };
-        // A value that is no number is refused later, when the command is executed.
-        let digits = sum.map_or(0, |sum| sum.to_string().len().min(INTEGER_BYTES_MAX));
-        self.growth_by(key, digits)
-    }
 }
 
 impl WriteOp<'_> {
+    /// Whether it can make the state larger.
+    pub fn grows(&self) -> bool {
+        let mut grows = false;
+        self.ops().for_each_step(|step| grows |= step.op.grows());
+        grows
+    }
+
     /// The most bytes that the operation adds to the present store, if its condition holds.
     pub fn growth_bytes(&self, store: &Store) -> usize {
-        match self {
-            WriteOp::Put { key, value }
-            | WriteOp::Set { key, value, .. }
-            | WriteOp::CompareAndSet { key, value, .. } => store.growth_by(key, value.len()),
-            WriteOp::PutMany { pairs } => {
-                pairs.pairs().map(|(key, value)| store.growth_by(key, value.len())).sum()
+        match self.ops() {
+            Ops::One(step) => step.growth_bytes(store, false),
+            // Bytes that one step frees do not count for another: the step may find nothing to free.
+            Ops::Transaction(transaction) => {
+                transaction.steps.iter().map(|it| it.step().growth_bytes(store, true)).sum()
             }
-            WriteOp::Append { key, value, .. } => {
-                let before = store.value_bytes(key).unwrap_or(0);
-                store.growth_by(key, before + value.len())
-            }
-            WriteOp::Increment { key, delta } => store.growth_by_number(key, *delta),
-            WriteOp::Timed { op, .. } => op.growth_bytes(store),
-            WriteOp::Delete { .. }
-            | WriteOp::DeleteMany { .. }
-            | WriteOp::Remove { .. }
-            | WriteOp::Flush => 0,
         }
     }
 }
 
-impl TimedOp<'_> {
-    fn growth_bytes(&self, store: &Store) -> usize {
+impl Op<'_> {
+    #[inline]
+    fn grows(&self) -> bool {
         match self {
-            TimedOp::Set { key, value, .. } => store.growth_by(key, value.len()),
-            TimedOp::Expire { .. } | TimedOp::RemoveExpired { .. } => 0,
-            TimedOp::Redis(op) => op.growth_bytes(store),
-            // Bytes that one step frees do not count for another: the step may find nothing to free.
-            TimedOp::Transaction(transaction) => transaction
-                .steps
-                .iter()
-                .map(|step| match step {
-                    // An earlier step may have changed the number.
-                    TransactionStep::Write(WriteOp::Increment { key, .. }) => {
-                        store.growth_by(key, INTEGER_BYTES_MAX)
-                    }
-                    TransactionStep::Write(op) => op.growth_bytes(store),
-                    TransactionStep::Timed(op) => op.growth_bytes(store),
-                    TransactionStep::Read(_) => 0,
-                })
-                .sum(),
+            Op::Set { .. } | Op::SetMany(_) | Op::Increment { .. } | Op::Append { .. } => true,
+            Op::Command(command) => command.grows,
+            Op::Remove { .. }
+            | Op::RemoveMany(_)
+            | Op::Expire { .. }
+            | Op::RemoveExpired { .. }
+            | Op::Flush
+            | Op::FlushAll
+            | Op::Watch { .. }
+            | Op::ReadCommand(_)
+            | Op::Read(..) => false,
+        }
+    }
+}
+
+impl Step<'_> {
+    /// For a command, this is only an estimate.
+    #[inline]
+    fn growth_bytes(&self, store: &Store, is_in_transaction: bool) -> usize {
+        let store = store.database(self.db);
+        let old = |key| store?.item(key).map(|item| &*item.value);
+        let growth = |key: &[u8], value_bytes| match store {
+            Some(store) => store.growth_by(key, value_bytes),
+            None => ITEM_BYTES + key.len() + value_bytes,
+        };
+        match self.op {
+            Op::Set { key, value, .. } => growth(key, value.len()),
+            Op::SetMany(pairs) => pairs.pairs().map(|(key, value)| growth(key, value.len())).sum(),
+            Op::Append { key, value, .. } => {
+                growth(key, old(key).map_or(0, <[u8]>::len) + value.len())
+            }
+            // An earlier step may have changed the number.
+            Op::Increment { key, .. } if is_in_transaction => growth(key, INTEGER_BYTES_MAX),
+            Op::Increment { key, delta } => {
+                let sum =
+                    old(key).map_or(Some(delta), |old| parse_integer(old)?.checked_add(delta));
+                // A value that is no number is refused later, when the command is executed.
+                growth(key, sum.map_or(0, |sum| sum.to_string().len()))
+            }
+            Op::Command(command) if command.grows => command.growth_bytes(store),
+            op => {
+                debug_assert!(!op.grows(), "what can grow has an estimate");
+                0
+            }
         }
     }
 }
 
 impl Command<'_> {
-    /// The same for a command.
+    /// The most bytes that the command adds to the present store.
     pub fn growth_bytes(&self, store: &Store) -> usize {
         match self {
             Command::Write { op, .. } => op.growth_bytes(store),

@@ -1,9 +1,10 @@
 //! The limits on keys, values and requests.
 
 use super::etcd::{ETCD_ANSWER_BYTES_MAX, EtcdError, check_range, check_txn};
+use super::op::{Op, Ops, Step};
 use super::{
-    Command, Failure, FailureCode, LeaseRequest, Load, Range, ReadOp, Request, STEPS_MAX, TimedOp,
-    Transaction, TransactionStep, WATCHED_KEYS_MAX, WriteOp,
+    Command, Failure, FailureCode, LeaseRequest, Load, Range, ReadOp, Request, STEPS_MAX,
+    Transaction, WATCHED_KEYS_MAX, WriteOp,
 };
 
 /// Default limit of a key, in bytes.
@@ -29,14 +30,14 @@ impl Default for Limits {
 /// The most keys of one read.
 pub const READ_KEYS_MAX: usize = 1024;
 
-/// The least room for an answer with several keys or values, in bytes, however low their limits are.
+/// The least capacity of an answer with several keys or values, in bytes, however low their limits are.
 const ANSWER_BYTES_MIN: usize = 32 * 1024;
 
-/// Room in a command, and the frame with it, for everything that is neither key nor value, in bytes.
+/// What a command and its frame may have besides keys and values, in bytes.
 const COMMAND_OVERHEAD_BYTES: usize = 1024;
 
-/// The least room for a command, in bytes, however low the limits are. A status, an error message, and a
-/// typed line with a length before each word must fit.
+/// The least capacity of a command, in bytes, however low the limits are. A status, an error message,
+/// and a typed line with a length before each word must fit.
 const COMMAND_BYTES_MIN: usize = 72 * 1024;
 
 /// Bytes of a key and its value in an answer besides their own.
@@ -66,7 +67,10 @@ impl Limits {
         command_bytes: usize,
     ) -> Result<(), Failure> {
         let (key_bytes, value_bytes) = match command {
-            Command::Write { op, .. } => (op.key_bytes(), op.value_bytes()),
+            Command::Write { op, .. } => {
+                let longest = op.ops().longest();
+                (longest.key_bytes, longest.value_bytes)
+            }
             Command::Txn(txn) => txn.longest(),
             Command::OpenSession
             | Command::Users(_)
@@ -90,7 +94,7 @@ impl Limits {
                 self.decode_load(command).map(drop)
             }
             Request::Write { command } => self.decode(command).map(|_| ()),
-            Request::Read(op) => self.check_read(op),
+            Request::Read(op) => self.check_read(&op.step()),
             Request::Digest | Request::Backup(_) | Request::Member(_) | Request::Lease(_) => Ok(()),
         }
     }
@@ -119,7 +123,7 @@ impl Limits {
         Ok(command)
     }
 
-    /// The same for a step of a load.
+    /// The step of a load that these bytes are, if it passes [`Limits::check`].
     pub(crate) fn decode_load<'a>(&self, command: &'a [u8]) -> Result<Load<'a>, Failure> {
         let load = Load::decode(command)
             .map_err(|malformed| refused(FailureCode::Malformed, malformed.to_string()))?;
@@ -137,30 +141,17 @@ impl Limits {
     }
 
     fn check_write(&self, op: &WriteOp<'_>) -> Result<(), Failure> {
-        within("key", op.key_bytes(), self.key_bytes_max)?;
-        within("value", op.value_bytes(), self.value_bytes_max)?;
-        match op {
-            WriteOp::Timed { op: TimedOp::RemoveExpired { .. }, .. } => {
+        let ops = op.ops();
+        let longest = ops.longest();
+        within("key", longest.key_bytes, self.key_bytes_max)?;
+        within("value", longest.value_bytes, self.value_bytes_max)?;
+        match ops {
+            Ops::One(Step { op: Op::RemoveExpired { .. }, .. }) => {
                 let what = "only a leader removes keys because their time has come".to_string();
                 Err(refused(FailureCode::Malformed, what))
             }
-            WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } => {
-                self.check_transaction(transaction)
-            }
-            WriteOp::Put { .. }
-            | WriteOp::Delete { .. }
-            | WriteOp::CompareAndSet { .. }
-            | WriteOp::Increment { .. }
-            | WriteOp::Set { .. }
-            | WriteOp::Remove { .. }
-            | WriteOp::PutMany { .. }
-            | WriteOp::DeleteMany { .. }
-            | WriteOp::Append { .. }
-            | WriteOp::Flush
-            | WriteOp::Timed {
-                op: TimedOp::Set { .. } | TimedOp::Expire { .. } | TimedOp::Redis(_),
-                ..
-            } => Ok(()),
+            Ops::One(_) => Ok(()),
+            Ops::Transaction(transaction) => self.check_transaction(&transaction),
         }
     }
 
@@ -170,16 +161,12 @@ impl Limits {
         few("steps of a transaction", steps.count(), STEPS_MAX)?;
         let answer_bytes = reply.map_or(0, <[u8]>::len).max(*answer_bytes_max as usize);
         few("bytes of answers", answer_bytes, self.answer_bytes_max())?;
-        steps.iter().try_for_each(|step| match step {
-            TransactionStep::Read(op) => self.check_read(&op),
-            TransactionStep::Write(_) | TransactionStep::Timed(_) => Ok(()),
-        })
+        transaction.try_for_each_step(|step| self.check_read(step))
     }
 
-    fn check_read(&self, op: &ReadOp) -> Result<(), Failure> {
-        if let ReadOp::Redis(read) = op {
-            return read.older().map_or(Ok(()), |op| self.check_read(op));
-        }
+    /// Passes any step that is not a typed read.
+    fn check_read(&self, step: &Step<'_>) -> Result<(), Failure> {
+        let Op::Read(op, _) = step.op else { return Ok(()) };
         if let ReadOp::Range(Range { partial: true, keys_max: 0, .. }) = op {
             let what = "range: a partial answer that looks at 0 keys never comes to an end";
             return Err(refused(FailureCode::Malformed, what.to_string()));
@@ -200,7 +187,7 @@ fn few(what: &str, number: usize, limit: usize) -> Result<(), Failure> {
     Err(refused(FailureCode::TooLarge, message))
 }
 
-/// Etcd's clients hear of these errors before.
+/// Clients of etcd's API have received these errors before the request gets here.
 fn refused_by_etcd(error: EtcdError) -> Failure {
     refused(FailureCode::Malformed, format!("request of etcd's: {error:?}"))
 }

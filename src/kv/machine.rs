@@ -5,8 +5,9 @@ use super::etcd::Reply;
 use super::history::{HistoryLimits, HistorySaver};
 use super::level::{check_members, members_count_versions};
 use super::load::{Load, Loads};
+use super::op::{Op, Ops, Step};
+use super::redis::Run;
 use super::redis::waiting::{Attempt, Attempts};
-use super::redis::{RedisOp, Run, Writing};
 use super::resumed::{AwaitedReply, Resumable, Resumer};
 use super::session::{Executed, Seen, Sessions};
 use super::steps::Execution;
@@ -14,7 +15,7 @@ use super::store::{KeyEvent, Store};
 use super::{
     COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, FIRST_LEVEL, FeatureLevel, FreeBudget,
     History, LARGE_LEVEL, LeaseChange, LeaseRequest, Outcome, ReadOp, Refusal, RemoveDue, Request,
-    RequestId, TimedOp, USERS_LEVEL, Users, WriteOp, snapshot,
+    RequestId, USERS_LEVEL, Users, WriteOp, snapshot,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
@@ -277,7 +278,7 @@ impl Machine {
         op: WriteOp<'_>,
     ) -> Option<Executed> {
         let Some(request) = request else {
-            return self.carry_out(index, op).map(|outcome| Executed { index, outcome });
+            return self.execute_write(index, &op).map(|outcome| Executed { index, outcome });
         };
         let refused = |refusal| Executed { index, outcome: Outcome::Refused(refusal) };
         Some(match self.sessions.seen(request) {
@@ -285,7 +286,7 @@ impl Machine {
             Seen::Stale => refused(Refusal::StaleSequence),
             Seen::UnknownSession => refused(Refusal::UnknownSession),
             Seen::New => {
-                let executed = Executed { index, outcome: self.carry_out(index, op)? };
+                let executed = Executed { index, outcome: self.execute_write(index, &op)? };
                 if !op.is_tried_again(&executed.outcome) {
                     self.sessions.executed(request, executed.clone());
                 }
@@ -294,28 +295,31 @@ impl Machine {
         })
     }
 
-    fn carry_out(&mut self, index: Index, op: WriteOp<'_>) -> Option<Outcome> {
-        match op {
-            // It empties only database 0.
-            WriteOp::Flush if self.store.total_keys() == self.store.key_count() => {
+    fn execute_write(&mut self, index: Index, op: &WriteOp<'_>) -> Option<Outcome> {
+        if let WriteOp::Timed { stamp, .. } = op {
+            self.clock_ms = self.clock_ms.max(*stamp);
+        }
+        let ops = op.ops();
+        match ops {
+            _ if Execution::may_pause(&ops) => {
+                let outcome = self.resume(index, Resumable::Redis(&ops, self.clock_ms), true)?;
+                self.attempts.note(index, op, &outcome);
+                return Some(outcome);
+            }
+            Ops::One(Step { op: Op::RemoveExpired { keys_max: u32::MAX }, .. }) => {
+                return self.resume(index, Resumable::RemoveDue(None, self.clock_ms), true);
+            }
+            // A flush ends an incomplete load if it leaves nothing of it.
+            Ops::One(Step { op: Op::Flush, names_db: false, .. })
+                if self.store.total_keys() == self.store.key_count() =>
+            {
                 self.loads.abandon(&mut self.store);
             }
-            whole @ WriteOp::Timed { stamp, op } => {
-                self.clock_ms = self.clock_ms.max(stamp);
-                if Execution::may_pause(&op) {
-                    let outcome = self.resume(index, Resumable::Redis(op, self.clock_ms), true)?;
-                    self.attempts.note(index, &whole, &outcome);
-                    return Some(outcome);
-                } else if matches!(op, TimedOp::RemoveExpired { keys_max: u32::MAX }) {
-                    return self.resume(index, Resumable::RemoveDue(None, self.clock_ms), true);
-                } else if matches!(op, TimedOp::Redis(RedisOp { what: Writing::FlushAll, .. })) {
-                    self.loads.abandon(&mut self.store);
-                }
-            }
-            _ => {}
+            Ops::One(Step { op: Op::FlushAll, .. }) => self.loads.abandon(&mut self.store),
+            Ops::One(_) | Ops::Transaction(_) => {}
         }
         let at = EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms };
-        Some(self.store.apply(op, at))
+        Some(self.store.apply_ops(&ops, at))
     }
 
     /// See [`Store::take_events`]. Those of an entry that is partly applied wait for its end.

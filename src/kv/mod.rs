@@ -16,6 +16,7 @@ mod lifetime;
 mod limits;
 mod load;
 mod machine;
+pub(crate) mod op;
 mod opcode;
 mod outcome;
 mod read;

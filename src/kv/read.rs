@@ -1,11 +1,12 @@
 //! Executes reads of more than one value on the present state.
 
 use super::etcd::{ETCD_ANSWER_BYTES_MAX, EtcdError, RangeRequest};
-use super::redis::{Bounds, Db, Invocation, ReadOnly, Run};
+use super::op::{Op, Ops, Step};
+use super::redis::{Bounds, Db, Invocation, ReadOnly, Reading, Run};
 use super::transaction::STEP_ANSWER_BYTES;
 use super::{
-    Failure, FailureCode, Found, Key, KeyStat, Limits, Range, ReadOp, Store, TimedOp, Transaction,
-    TransactionStep, VERSIONS_LEVEL, Value, WriteOp, glob,
+    Failure, FailureCode, Found, Key, KeyAccess, KeyStat, Limits, Range, ReadOp, Store,
+    Transaction, VERSIONS_LEVEL, Value, WriteOp, glob,
 };
 use std::rc::Rc;
 
@@ -58,12 +59,14 @@ impl ReadOp {
             {
                 Err(Failure::wrong_type())
             }
-            ReadOp::Redis(read) => match self.command() {
-                Some(command) => Ok(run_at_once(store, command, (now, number), budget)),
-                None => match store.database(read.db) {
-                    Some(store) => read.carry_out_older(store, budget, (number, now)),
-                    None => read.carry_out_older(&Store::scratch(), budget, (number, now)),
-                },
+            ReadOp::Redis(read) => match &read.what {
+                Reading::Typed(op, sees) => {
+                    op.execute_in(store, (read.db, *sees), budget, (number, now))
+                }
+                Reading::Command(encoded) => {
+                    let command = (read.db, Reading::invocation(encoded));
+                    Ok(run_at_once(store, command, (now, number), budget))
+                }
             },
             ReadOp::Values(keys) => {
                 let bytes = values_bytes(keys, store);
@@ -116,13 +119,7 @@ impl ReadOp {
             ReadOp::Expiry(_) | ReadOp::Digest => STEP_ANSWER_BYTES,
             ReadOp::Stat(_) => size_of::<KeyStat>(),
             ReadOp::Etcd(request) => store.range_answer_bytes(request),
-            ReadOp::Redis(read) => {
-                let store = store.database(read.db);
-                match (self.command(), read.older().zip(store)) {
-                    (Some((_, command)), _) => command.reply_bytes(store, limits),
-                    (None, older) => older.map_or(0, |(op, store)| op.answer_bytes(store, limits)),
-                }
-            }
+            ReadOp::Redis(_) => self.step().answer_bytes(store, limits),
         }
     }
 
@@ -156,7 +153,7 @@ impl ReadOp {
             ReadOp::Etcd(request) => {
                 RangeRequest::read(request).map_or(0, |range| range.keys.key_bytes())
             }
-            ReadOp::Redis(read) => read.older().map_or(0, ReadOp::key_bytes),
+            ReadOp::Redis(read) => read.typed().map_or(0, ReadOp::key_bytes),
             ReadOp::RandomKey | ReadOp::Digest => 0,
         }
     }
@@ -168,7 +165,7 @@ impl ReadOp {
         match self {
             ReadOp::Range(range) => range.pattern.as_ref().map_or(0, |pattern| pattern.len()),
             ReadOp::Etcd(_) => 0,
-            ReadOp::Redis(read) => read.older().map_or(0, ReadOp::limited_key_bytes),
+            ReadOp::Redis(read) => read.typed().map_or(0, ReadOp::limited_key_bytes),
             _ => self.key_bytes(),
         }
     }
@@ -177,7 +174,7 @@ impl ReadOp {
     pub fn is_search(&self) -> bool {
         match self {
             ReadOp::Range(_) => true,
-            ReadOp::Redis(read) => read.older().is_some_and(ReadOp::is_search),
+            ReadOp::Redis(read) => read.typed().is_some_and(ReadOp::is_search),
             ReadOp::Etcd(request) => {
                 RangeRequest::read(request).is_ok_and(|range| range.is_search())
             }
@@ -191,12 +188,26 @@ impl ReadOp {
         }
     }
 
+    /// The keys that a typed read names, and what a user needs for them. Ranges have bounds instead.
+    pub(super) fn named_keys(&self) -> (&[Rc<[u8]>], KeyAccess) {
+        match self {
+            ReadOp::Values(keys) => (keys, KeyAccess::READ),
+            ReadOp::Lengths(keys) | ReadOp::Versions(keys) => (keys, KeyAccess::NONE),
+            ReadOp::Expiry(key) | ReadOp::Stat(key) => (std::slice::from_ref(key), KeyAccess::READ),
+            ReadOp::Range(_)
+            | ReadOp::RandomKey
+            | ReadOp::Digest
+            | ReadOp::Etcd(_)
+            | ReadOp::Redis(_) => (&[], KeyAccess::NONE),
+        }
+    }
+
     /// How many keys it asks for by name.
     pub fn keys(&self) -> usize {
         match self {
             ReadOp::Values(keys) | ReadOp::Lengths(keys) | ReadOp::Versions(keys) => keys.len(),
             ReadOp::Expiry(_) | ReadOp::Stat(_) | ReadOp::Etcd(_) => 1,
-            ReadOp::Redis(read) => read.older().map_or(1, ReadOp::keys),
+            ReadOp::Redis(read) => read.typed().map_or(1, ReadOp::keys),
             ReadOp::Range(_) | ReadOp::RandomKey | ReadOp::Digest => 0,
         }
     }
@@ -205,44 +216,39 @@ impl ReadOp {
 impl WriteOp<'_> {
     /// The longest answer that this state can give, in bytes, without what every answer has.
     pub fn answer_bytes(&self, store: &Store, limits: &Limits) -> usize {
-        match self {
-            WriteOp::Set { key, get: true, .. }
-            | WriteOp::Remove { key, get: true, .. }
-            | WriteOp::Timed {
-                op: TimedOp::Set { key, get: true, .. } | TimedOp::Expire { key, get: true, .. },
-                ..
-            } => store.value_bytes(key).unwrap_or(0),
-            WriteOp::Timed {
-                op: TimedOp::Transaction(Transaction { reply: Some(reply), .. }),
-                ..
-            } => reply.len(),
-            WriteOp::Timed { op: TimedOp::Redis(op), .. } => op.answer_bytes(store, limits),
-            WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } => {
-                let bytes = |step| match step {
-                    TransactionStep::Write(op) => op.answer_bytes(store, limits),
-                    TransactionStep::Timed(op) => {
-                        WriteOp::Timed { stamp: 0, op }.answer_bytes(store, limits)
-                    }
-                    TransactionStep::Read(op) => op.answer_bytes(store, limits),
-                };
-                let sum: usize =
-                    transaction.steps.iter().map(|step| STEP_ANSWER_BYTES + bytes(step)).sum();
-                sum.min(transaction.answer_bytes_max as usize)
+        match self.ops() {
+            Ops::One(step) => step.answer_bytes(store, limits),
+            Ops::Transaction(transaction) => transaction.answer_bytes(store, limits),
+        }
+    }
+}
+
+impl Transaction<'_> {
+    fn answer_bytes(&self, store: &Store, limits: &Limits) -> usize {
+        if let Some(reply) = self.reply {
+            return reply.len();
+        }
+        let bytes = self.steps.iter().map(|it| it.step().answer_bytes(store, limits));
+        bytes
+            .map(|bytes| STEP_ANSWER_BYTES + bytes)
+            .sum::<usize>()
+            .min(self.answer_bytes_max as usize)
+    }
+}
+
+impl Step<'_> {
+    /// For a command, this is only an estimate.
+    #[inline(always)]
+    fn answer_bytes(&self, store: &Store, limits: &Limits) -> usize {
+        let store = store.database(self.db);
+        match self.op {
+            Op::Command(command) if command.grows && !command.is_slow => 0,
+            Op::Command(command) => {
+                Invocation { is_slow: false, ..command }.reply_bytes(store, limits)
             }
-            WriteOp::Put { .. }
-            | WriteOp::Delete { .. }
-            | WriteOp::CompareAndSet { .. }
-            | WriteOp::Increment { .. }
-            | WriteOp::Set { .. }
-            | WriteOp::Remove { .. }
-            | WriteOp::PutMany { .. }
-            | WriteOp::DeleteMany { .. }
-            | WriteOp::Append { .. }
-            | WriteOp::Flush
-            | WriteOp::Timed {
-                op: TimedOp::Set { .. } | TimedOp::Expire { .. } | TimedOp::RemoveExpired { .. },
-                ..
-            } => 0,
+            Op::ReadCommand(encoded) => Reading::invocation(encoded).reply_bytes(store, limits),
+            Op::Read(read, _) => store.map_or(0, |store| read.answer_bytes(store, limits)),
+            op => op.returned_key().and_then(|key| store?.value_bytes(key)).unwrap_or(0),
         }
     }
 }

@@ -6,10 +6,9 @@
 //! this is durable: after a crash, the entry is applied again from its beginning.
 
 use super::etcd::{DELETED_TOGETHER, Halt, Reply, Slice, TxnWriter, put_header};
+use super::op::Ops;
 use super::steps::Execution;
-use super::{
-    EndedLeases, EntryMoment, EtcdTxn, Key, Lease, LeaseChange, Outcome, Refusal, Store, TimedOp,
-};
+use super::{EndedLeases, EntryMoment, EtcdTxn, Key, Lease, LeaseChange, Outcome, Refusal, Store};
 use crate::raft::Index;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -56,7 +55,7 @@ pub(super) enum Resumable<'a> {
     Txn(EtcdTxn<'a>),
     EndLeases(EndedLeases<'a>),
     /// With the time of the log.
-    Redis(TimedOp<'a>, u64),
+    Redis(&'a Ops<'a>, u64),
     /// All that is due at this time, or only the keys of this name.
     RemoveDue(Option<&'a [u8]>, u64),
 }
@@ -139,9 +138,11 @@ impl Resumer {
             (Task::EndLeases { deleted }, Resumable::EndLeases(ended)) => {
                 end_leases(store, (ended, at), slice, deleted).ok()
             }
-            (Task::Redis(execution), Resumable::Redis(op, now_ms)) => {
-                execution.resume(store, (op, EntryMoment { index: at, now_ms }), self.work_per_turn)
-            }
+            (Task::Redis(execution), Resumable::Redis(ops, now_ms)) => execution.resume(
+                store,
+                (ops, EntryMoment { index: at, now_ms }),
+                self.work_per_turn,
+            ),
             (Task::RemoveDue { keys }, Resumable::RemoveDue(name, now_ms)) => {
                 let work_max = store.work().saturating_add(self.work_per_turn);
                 let at = EntryMoment { index: at, now_ms };

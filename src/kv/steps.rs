@@ -1,12 +1,12 @@
 //! Executes the steps of a transaction, and single commands of Redis, a slice at a time.
 
+use super::op::{Op, Ops, Step};
 use super::read::Budget;
-use super::redis::{Bounds, Db, Invocation, RedisOp, Run, Writable, Writing};
+use super::redis::{Bounds, Db, Invocation, Reading, Run, Sees, Writable};
 use super::transaction::STEP_ANSWER_BYTES;
 use super::units::OP_WORK;
 use super::{
-    EntryMoment, Found, Outcome, ReadOp, Refusal, StepOutcome, Store, TimedOp, Transaction,
-    TransactionStep, WriteOp,
+    EntryMoment, Found, Outcome, ReadOp, Refusal, StepOutcome, Steps, Store, Transaction, WriteOp,
 };
 use crate::raft::Index;
 use crate::util::resp::error_reply;
@@ -25,7 +25,7 @@ struct StepsDone {
     bytes: usize,
     count: u64,
     outcomes: Vec<StepOutcome>,
-    /// For the older operations.
+    /// For the typed operations.
     budget: Budget,
     /// What the finished commands have used.
     used: Bounds,
@@ -41,11 +41,11 @@ enum Stop {
 
 impl Execution {
     /// Whether the operation may need more than one slice.
-    pub fn may_pause(op: &TimedOp<'_>) -> bool {
-        match op {
-            TimedOp::Redis(RedisOp { what, .. }) => matches!(what, Writing::Command(_)),
-            TimedOp::Transaction(transaction) => transaction.steps.needs_collections(),
-            TimedOp::Set { .. } | TimedOp::Expire { .. } | TimedOp::RemoveExpired { .. } => false,
+    #[inline]
+    pub fn may_pause(ops: &Ops<'_>) -> bool {
+        match ops {
+            Ops::One(step) => matches!(step.op, Op::Command(_)),
+            Ops::Transaction(transaction) => transaction.steps.needs_collections(),
         }
     }
 
@@ -53,17 +53,17 @@ impl Execution {
     pub fn resume(
         &mut self,
         store: &mut Store,
-        (op, at): (TimedOp<'_>, EntryMoment),
+        (ops, at): (&Ops<'_>, EntryMoment),
         work: u64,
     ) -> Option<Outcome> {
         let until = store.work().saturating_add(work);
         if self.given_up.is_none() {
-            let ended = match op {
-                TimedOp::Redis(RedisOp { db, what: Writing::Command(invocation) }) => {
-                    self.execute(store, (db, &invocation), at, until).map(Outcome::reply)
+            let ended = match ops {
+                Ops::One(Step { db, op: Op::Command(invocation), .. }) => {
+                    self.execute(store, (*db, invocation), at, until).map(Outcome::reply)
                 }
-                TimedOp::Transaction(transaction) => self.transact(store, transaction, at, until),
-                op => Some(store.apply(WriteOp::Timed { stamp: 0, op }, at)),
+                Ops::One(step) => Some(store.execute(step, at)),
+                Ops::Transaction(transaction) => self.transact(store, *transaction, at, until),
             };
             if self.given_up.is_none() {
                 return ended;
@@ -161,11 +161,22 @@ fn run(
     (reply, used)
 }
 
+/// Whether there is only one step, which changes something and answers without a value. This decides
+/// whether a long answer refuses a transaction, so it is part of the log's format.
+fn is_one_change(steps: &Steps<'_>) -> bool {
+    let is_change = |step: Step<'_>| match step.op {
+        Op::Command(command) => !command.may_be_given_up(),
+        Op::Watch { .. } | Op::FlushAll => true,
+        op => !step.names_db && !op.is_read() && op.returned_key().is_none(),
+    };
+    steps.count() == 1 && steps.iter().all(|it| is_change(it.step()))
+}
+
 impl StepsDone {
     fn begin(store: &mut Store, transaction: &Transaction<'_>) -> Self {
         // A single change cannot fail half way, so it needs no way back.
         let answers_briefly = transaction.answer_bytes_max as usize >= STEP_ANSWER_BYTES;
-        let can_undo = !(answers_briefly && transaction.steps.is_one_change());
+        let can_undo = !(answers_briefly && is_one_change(&transaction.steps));
         if can_undo {
             store.begin();
         }
@@ -182,19 +193,19 @@ impl StepsDone {
         until: u64,
     ) -> Result<(), Stop> {
         while let Some((step, end)) = transaction.steps.at(self.bytes) {
-            let invocation = match &step {
-                TransactionStep::Timed(TimedOp::Redis(RedisOp {
-                    db,
-                    what: Writing::Command(it),
-                })) => Some((*db, *it)),
-                TransactionStep::Read(op) => op.command(),
-                TransactionStep::Write(_) | TransactionStep::Timed(_) => None,
-            };
-            match invocation {
-                Some((db, invocation)) => {
-                    self.command(command, store, (db, &invocation), at, until)?
+            let step = step.step();
+            match &step.op {
+                Op::Command(invocation) => {
+                    self.command(command, store, (step.db, invocation), at, until)?
                 }
-                None => self.operation(store, step, at)?,
+                Op::ReadCommand(encoded) => self.command(
+                    command,
+                    store,
+                    (step.db, &Reading::invocation(encoded)),
+                    at,
+                    until,
+                )?,
+                _ => self.operation(store, &step, at)?,
             }
             (self.bytes, self.count) = (end, self.count + 1);
             if store.work() >= until {
@@ -227,26 +238,16 @@ impl StepsDone {
     fn operation(
         &mut self,
         store: &mut Store,
-        step: TransactionStep<'_>,
+        step: &Step<'_>,
         at: EntryMoment,
     ) -> Result<(), Stop> {
-        let written = |outcome| match outcome {
-            Outcome::Etcd(reply) => StepOutcome::Found(Found::Etcd(reply)),
-            outcome => StepOutcome::Written(outcome),
-        };
-        let outcome = match step {
-            TransactionStep::Timed(
-                op @ TimedOp::Redis(RedisOp { what: Writing::Watch { .. }, .. }),
-            ) => {
-                let is_unchanged =
-                    store.apply(WriteOp::Timed { stamp: 0, op }, at) == Outcome::Swapped(true);
+        let outcome = match step.op {
+            Op::Watch { .. } => {
+                let is_unchanged = store.execute(step, at) == Outcome::Swapped(true);
                 return if is_unchanged { Ok(()) } else { Err(Stop::Conflict) };
             }
-            TransactionStep::Write(op) => written(store.apply(op, at)),
-            TransactionStep::Timed(op) => written(store.apply(WriteOp::Timed { stamp: 0, op }, at)),
-            TransactionStep::Read(op) => self
-                .read(store, &op, at)?
-                .map_or_else(|| written(Outcome::wrong_type()), StepOutcome::Found),
+            Op::Read(op, sees) => self.read(store, op, (step.db, sees), at)?,
+            _ => store.execute(step, at).into_step(),
         };
         // A change that cannot be undone is done, whatever the length of its error.
         match self.budget.answer_bytes.checked_sub(outcome.bytes()) {
@@ -257,27 +258,43 @@ impl StepsDone {
         Ok(())
     }
 
-    /// `None`: it names a collection.
     fn read(
         &mut self,
         store: &mut Store,
         op: &ReadOp,
+        place: (Db, Sees),
         at: EntryMoment,
-    ) -> Result<Option<Found>, Stop> {
+    ) -> Result<StepOutcome, Stop> {
         let worked = self.budget.worked();
-        let found =
-            op.carry_out(store, &mut self.budget, at.index.wrapping_add(self.count), at.now_ms);
+        let moment = (at.index.wrapping_add(self.count), at.now_ms);
+        let found = op.execute_in(store, place, &mut self.budget, moment);
         let searched = (self.budget.worked() - worked) as u64;
         store.add_work(OP_WORK * (1 + op.keys() as u64) + searched);
         match found {
-            Ok(found) => Ok(Some(found)),
-            Err(failure) if failure.is_wrong_type() => Ok(None),
+            Ok(found) => Ok(StepOutcome::Found(found)),
+            Err(failure) if failure.is_wrong_type() => Ok(Outcome::wrong_type().into_step()),
             Err(_) => Err(Stop::TooLarge),
         }
     }
 }
 
 impl Store {
+    /// Executes the whole operation, however long that takes.
+    pub fn apply(&mut self, op: WriteOp<'_>, at: EntryMoment) -> Outcome {
+        self.apply_ops(&op.ops(), at)
+    }
+
+    #[inline]
+    pub(crate) fn apply_ops(&mut self, ops: &Ops<'_>, at: EntryMoment) -> Outcome {
+        match ops {
+            Ops::One(step) if !Execution::may_pause(ops) => self.execute(step, at),
+            ops => {
+                let outcome = Execution::default().resume(self, (ops, at), u64::MAX);
+                outcome.expect("nothing pauses without a limit")
+            }
+        }
+    }
+
     /// Ends a command, and frees what it has held over the next turns.
     pub(crate) fn discard_run(&mut self, run: Run) {
         run.finish().into_iter().for_each(|collection| self.discard_collection(collection));

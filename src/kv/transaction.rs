@@ -5,7 +5,7 @@
 //! retries it.
 
 use super::opcode::{Family, Keys, Opcode};
-use super::redis::Writing;
+use super::redis::{RedisOp, Writing};
 use super::{COLLECTIONS_LEVEL, FeatureLevel, ReadOp, TimedOp, WriteOp};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
@@ -111,35 +111,6 @@ impl<'a> Transaction<'a> {
             reply: has_reply.then(|| reader.blob("reply")).transpose()?,
         })
     }
-
-    /// The length of the longest key in it, in bytes.
-    pub(super) fn key_bytes(&self) -> usize {
-        let watched = self.watched.iter().map(|(key, _)| key.len());
-        let used = self.steps.iter().map(|step| match step {
-            TransactionStep::Write(op) => op.key_bytes(),
-            TransactionStep::Timed(op) => op.key_bytes(),
-            TransactionStep::Read(op) => op.limited_key_bytes(),
-        });
-        watched.chain(used).max().unwrap_or(0)
-    }
-
-    /// The length of the longest value in it, or that a step may create, in bytes.
-    pub(super) fn value_bytes(&self) -> usize {
-        let values = self.steps.iter().map(|step| match step {
-            TransactionStep::Write(op) => op.value_bytes(),
-            TransactionStep::Timed(op) => op.value_bytes(),
-            TransactionStep::Read(_) => 0,
-        });
-        values.max().unwrap_or(0)
-    }
-
-    pub(super) fn grows(&self) -> bool {
-        self.steps.iter().any(|step| match step {
-            TransactionStep::Write(op) => op.grows(),
-            TransactionStep::Timed(op) => op.grows(),
-            TransactionStep::Read(_) => false,
-        })
-    }
 }
 
 impl<'a> Watched<'a> {
@@ -215,23 +186,6 @@ impl<'a> Steps<'a> {
         })
     }
 
-    /// Whether there is only one, which changes something and answers without a value.
-    pub(super) fn is_one_change(&self) -> bool {
-        self.count == 1 && self.iter().all(|step| match step {
-            TransactionStep::Write(WriteOp::Set { get, .. } | WriteOp::Remove { get, .. })
-            | TransactionStep::Timed(TimedOp::Set { get, .. } | TimedOp::Expire { get, .. }) => {
-                !get
-            }
-            TransactionStep::Timed(TimedOp::Redis(op)) => match op.what {
-                Writing::Command(invocation) => !invocation.may_be_given_up(),
-                Writing::Op(_) => false,
-                Writing::Watch { .. } | Writing::FlushAll => true,
-            },
-            TransactionStep::Write(_) | TransactionStep::Timed(_) => true,
-            TransactionStep::Read(_) => false,
-        })
-    }
-
     pub fn iter(&self) -> impl Iterator<Item = TransactionStep<'a>> + use<'a> {
         let mut reader = Reader::new(self.bytes);
         std::iter::from_fn(move || TransactionStep::read(&mut reader).ok())
@@ -262,6 +216,16 @@ impl<'a> TransactionStep<'a> {
             TransactionStep::Read(op) => op.redis_level(),
             TransactionStep::Write(_) | TransactionStep::Timed(_) => 0,
         }
+    }
+
+    fn without_old_value(mut self) -> Self {
+        if let TransactionStep::Write(WriteOp::Set { get, .. } | WriteOp::Remove { get, .. })
+        | TransactionStep::Timed(TimedOp::Set { get, .. } | TimedOp::Expire { get, .. }) =
+            &mut self
+        {
+            *get = false;
+        }
+        self
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -355,6 +319,24 @@ impl StepBuffer {
         self.names_lease |= step.names_lease();
         self.redis_level = self.redis_level.max(step.redis_level());
         self.count += 1;
+    }
+
+    /// Adds what a script has to log for a step that it has executed: no reads, and no wish for the old
+    /// value, which would only count towards the limit of the entry's answer.
+    pub(crate) fn push_writes_of(&mut self, step: TransactionStep<'_>) {
+        match step {
+            TransactionStep::Timed(TimedOp::Transaction(transaction)) => {
+                let writes = transaction.steps.iter().filter(|it| !it.step().op.is_read());
+                writes.for_each(|step| self.push(&step));
+            }
+            TransactionStep::Timed(TimedOp::Redis(RedisOp { db, what: Writing::Op(encoded) })) => {
+                let typed = RedisOp::read_typed(encoded).expect("decoding has checked it");
+                let mut encoded = Vec::with_capacity(encoded.len());
+                TransactionStep::from(typed).without_old_value().encode(&mut encoded);
+                self.push(&RedisOp::to_write(db, Writing::Op(&encoded)).into());
+            }
+            step => self.push(&step.without_old_value()),
+        }
     }
 
     pub(crate) fn mark(&self) -> StepMark {

@@ -5,13 +5,11 @@
 //! estimates are never too low. An append copies a long value if somebody shares it; a transaction does,
 //! because it may have to undo the append. A search looks at keys that it does not name.
 
-use super::BUFFER_BYTES_MIN;
 use super::integer::INTEGER_BYTES_MAX;
-use super::redis::RedisOp;
+use super::op::{Longest, Op, Ops, Step};
 use super::units::{BYTES_PER_WORK, OP_WORK};
-use super::{
-    Command, RANGE_WORK_MAX, Range, ReadOp, Store, TimedOp, Transaction, TransactionStep, WriteOp,
-};
+use super::{BUFFER_BYTES_MIN, Key};
+use super::{Command, RANGE_WORK_MAX, Range, ReadOp, Store, Transaction};
 use std::collections::BTreeSet;
 
 /// A step of a search is one unit.
@@ -65,69 +63,47 @@ impl Command<'_> {
             Command::Lease(change) => Needs { work: change.work(store), copies: 0 },
             Command::Txn(txn) => Needs { work: txn.work(store), copies: 0 },
             Command::Compact { .. } => Needs::op(0),
-            Command::Write { op, .. } => op.needs(store),
+            Command::Write { op, .. } => match op.ops() {
+                Ops::One(step) => step.needs(store),
+                Ops::Transaction(transaction) => transaction.needs(store),
+            },
         }
     }
 }
 
-impl WriteOp<'_> {
+impl Step<'_> {
+    #[inline(always)]
     fn needs(&self, store: &Store) -> Needs {
-        match self {
-            WriteOp::Append { key, .. } => {
-                let mut needs = self.own_needs();
-                needs.add(Needs::copy(store.append_copies(key)));
-                needs
-            }
-            WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } => {
-                transaction.needs(store)
-            }
-            WriteOp::Timed { op: TimedOp::Redis(op), .. } => {
-                let older = op.older().zip(store.database(op.db));
-                older.map_or_else(|| self.own_needs(), |(op, store)| op.needs(store))
-            }
-            WriteOp::Put { .. }
-            | WriteOp::Delete { .. }
-            | WriteOp::CompareAndSet { .. }
-            | WriteOp::Increment { .. }
-            | WriteOp::Set { .. }
-            | WriteOp::Remove { .. }
-            | WriteOp::PutMany { .. }
-            | WriteOp::DeleteMany { .. }
-            | WriteOp::Flush
-            | WriteOp::Timed {
-                op: TimedOp::Set { .. } | TimedOp::Expire { .. } | TimedOp::RemoveExpired { .. },
-                ..
-            } => self.own_needs(),
+        let mut needs = self.op.own_needs();
+        if let Op::Append { key, .. } = self.op
+            && let Some(store) = store.database(self.db)
+        {
+            needs.add(Needs::copy(store.append_copies(key)));
         }
+        needs
     }
+}
 
+impl Op<'_> {
     /// What the operation needs whatever the state is.
+    #[inline(always)]
     fn own_needs(&self) -> Needs {
         match self {
-            WriteOp::PutMany { pairs } => Needs::ops(pairs.count() / 2, pairs.bytes()),
-            WriteOp::DeleteMany { keys } => Needs::ops(keys.count(), keys.bytes()),
-            WriteOp::Timed { op: TimedOp::RemoveExpired { keys_max }, .. } => {
-                Needs::ops(*keys_max as usize, 0)
+            Op::Set { .. } | Op::Remove { .. } | Op::Expire { .. } => {
+                let Longest { key_bytes, value_bytes } = self.longest();
+                Needs::op(key_bytes + value_bytes)
             }
-            // A command pauses by itself, so its cost keeps nobody waiting.
-            WriteOp::Timed { op: TimedOp::Redis(op), .. } => {
-                op.older().map_or(Needs::op(0), |op| op.own_needs())
-            }
-            WriteOp::Increment { key, .. } => Needs::op(key.len() + INTEGER_BYTES_MAX),
+            Op::SetMany(pairs) => Needs::ops(pairs.count() / 2, pairs.bytes()),
+            Op::RemoveMany(keys) => Needs::ops(keys.count(), keys.bytes()),
+            Op::Increment { key, .. } => Needs::op(key.len() + INTEGER_BYTES_MAX),
             // A short value is copied as a whole.
-            WriteOp::Append { key, value, .. } => {
-                Needs::op(key.len() + value.len() + BUFFER_BYTES_MIN)
-            }
-            WriteOp::Put { .. }
-            | WriteOp::Delete { .. }
-            | WriteOp::CompareAndSet { .. }
-            | WriteOp::Set { .. }
-            | WriteOp::Remove { .. }
-            | WriteOp::Flush
-            | WriteOp::Timed {
-                op: TimedOp::Set { .. } | TimedOp::Expire { .. } | TimedOp::Transaction(_),
-                ..
-            } => Needs::op(self.key_bytes() + self.value_bytes()),
+            Op::Append { key, value, .. } => Needs::op(key.len() + value.len() + BUFFER_BYTES_MIN),
+            Op::RemoveExpired { keys_max } => Needs::ops(*keys_max as usize, 0),
+            Op::Flush | Op::FlushAll | Op::Watch { .. } => Needs::op(0),
+            // A command pauses by itself, so its cost keeps nobody waiting.
+            Op::Command(_) => Needs::op(0),
+            Op::ReadCommand(_) => Needs::ops(2, 0),
+            Op::Read(read, _) => Needs::ops(1 + read.keys(), 0),
         }
     }
 }
@@ -139,25 +115,17 @@ impl Transaction<'_> {
         // The first append to each long value copies it, because the old value is kept until the end.
         let mut appended = BTreeSet::new();
         for step in self.steps.iter() {
-            let (db, op) = match step {
-                TransactionStep::Write(op) => (0, op),
-                TransactionStep::Timed(TimedOp::Redis(op)) => {
-                    (op.db, op.older().unwrap_or(RedisOp::to_write(op.db, op.what)))
-                }
-                TransactionStep::Timed(op) => (0, WriteOp::Timed { stamp: 0, op }),
-                TransactionStep::Read(op) => {
-                    needs.add(Needs::ops(1 + op.keys(), 0));
-                    searched += op.search_work(store);
-                    continue;
-                }
-            };
+            let Step { db, op, .. } = step.step();
             needs.add(op.own_needs());
-            if let WriteOp::Append { key, .. } = op
-                && let Some(bytes) = store.database(db).and_then(|store| store.value_bytes(key))
-                && bytes >= BUFFER_BYTES_MIN
-                && appended.insert((db, key))
-            {
-                needs.add(Needs::copy(bytes));
+            match (op, store.database(db)) {
+                (Op::Read(read, _), Some(store)) => searched += read.search_work(store),
+                (Op::Append { key, .. }, Some(store)) => {
+                    let bytes = store.value_bytes(key).unwrap_or(0);
+                    if bytes >= BUFFER_BYTES_MIN && appended.insert((db, Key::from(key))) {
+                        needs.add(Needs::copy(bytes));
+                    }
+                }
+                _ => {}
             }
         }
         // All searches of a transaction share this.
@@ -172,7 +140,7 @@ impl ReadOp {
         match self {
             ReadOp::Range(range) => range.search_work(store),
             ReadOp::Redis(read) => {
-                read.older().zip(store.database(read.db)).map_or(0, |(op, it)| op.search_work(it))
+                read.typed().zip(store.database(read.db)).map_or(0, |(op, it)| op.search_work(it))
             }
             ReadOp::Values(_)
             | ReadOp::Lengths(_)

@@ -2,9 +2,7 @@
 
 use super::scratch::{HasTime, NOT_ALLOWED, Scratch};
 use crate::kv::redis::Db;
-use crate::kv::{
-    Command, Found, Outcome, Range, ReadOp, Request, StepOutcome, TransactionStep, WriteOp,
-};
+use crate::kv::{Command, Outcome, Range, ReadOp, Request, StepOutcome, TransactionStep, WriteOp};
 use crate::protocol::redis::resp::{
     Version, error_reply, put_array, put_bulk, put_integer, put_simple,
 };
@@ -126,11 +124,13 @@ impl Commands<'_, '_> {
             Action::Local(local) => return self.answer_locally(local),
             Action::Script(_) | Action::Transaction(_) => return Err(NOT_ALLOWED.to_owned()),
         };
-        if matches!(format, Format::Shape(Shape::Plain))
-            && let StepOutcome::Found(Found::Etcd(Ok(reply))) = outcome
-        {
-            return Ok(reply);
-        }
+        let outcome = match format {
+            Format::Shape(Shape::Plain) => match outcome.into_reply() {
+                Ok(reply) => return Ok(reply),
+                Err(outcome) => outcome,
+            },
+            _ => outcome,
+        };
         let mut reply = Vec::with_capacity(REPLY_CAPACITY_BYTES);
         format.put_step(&outcome, version, &mut reply);
         Ok(reply)
@@ -159,7 +159,8 @@ impl Commands<'_, '_> {
         let Request::Write { command } = edit.read(limits) else {
             unreachable!("it reads in a transaction")
         };
-        let Outcome::Transaction(Some(read)) = self.scratch.apply(operation(&command)?) else {
+        let Outcome::Transaction(Some(read)) = self.scratch.apply(&operation(&command)?.ops())
+        else {
             unreachable!("it watches no key")
         };
         match edit.go_on(&read, limits)? {

@@ -4,7 +4,7 @@
 
 use super::Unapplied;
 use crate::kv::collections::Type;
-use crate::kv::redis::{Db, Keyspace, Reading, WOULD_WRITE};
+use crate::kv::redis::{Db, Keyspace, Sees, WOULD_WRITE};
 use crate::kv::{Budget, Failure, Found, Held, Item, Key, Range, ReadOp, Store, Value};
 use crate::raft::Index;
 use std::collections::BTreeMap;
@@ -343,11 +343,12 @@ impl Search<'_> {
         (op, only): (ReadOp, Option<Type>),
         budget: &mut Budget,
     ) -> Result<Vec<Value>, Failure> {
-        let op = ReadOp::in_database(self.db, Reading::Keys(op, only));
-        Ok(match op.carry_out(store, budget, self.keys.index, 0)? {
-            Found::Keys { items, .. } => items,
-            _ => Vec::new(),
-        })
+        Ok(
+            match op.execute_in(store, (self.db, Sees::Keys(only)), budget, (self.keys.index, 0))? {
+                Found::Keys { items, .. } => items,
+                _ => Vec::new(),
+            },
+        )
     }
 
     /// The whole range, in one answer.
@@ -374,12 +375,12 @@ impl Search<'_> {
     }
 
     pub fn random_key(&self, seed: u64, budget: &mut Budget) -> Result<Option<Value>, Failure> {
-        let op = ReadOp::in_database(self.db, Reading::Keys(ReadOp::RandomKey, None));
+        let (op, place) = (ReadOp::RandomKey, (self.db, Sees::Keys(None)));
         let is_deleted = |key: &Value| {
             self.keys.place(self.db, key).is_some_and(|place| self.keys.seen[place].latest == 0)
         };
         for store in self.applied.into_iter().chain([&*self.keys.store]) {
-            if let Found::Values(mut keys) = op.carry_out(store, budget, seed, 0)?
+            if let Found::Values(mut keys) = op.execute_in(store, place, budget, (seed, 0))?
                 && let Some(key) = keys.pop().flatten().filter(|key| !is_deleted(key))
             {
                 return Ok(Some(key));

@@ -5,10 +5,11 @@
 use super::keys::{Keys, KnownKeys, SCRATCH_INDEX, Seen, Written};
 use super::meter::TOO_LONG;
 use super::{SCRIPT_MEMORY_MAX, SCRIPT_PUBLISHED_BYTES_MAX};
-use crate::kv::redis::{Bounds, DATABASES, Db, Invocation, Reading, RedisOp, Run, Writing};
+use crate::kv::op::{Op, Ops, Step};
+use crate::kv::redis::{Bounds, DATABASES, Db, Invocation, Reading, RedisOp, Run, Sees, Writing};
 use crate::kv::{
     Budget, ENTRY_COPIES_BYTES_MAX, EntryMoment, Failure, Found, Limits, Outcome, ReadOp, Refusal,
-    STEPS_MAX, StepBuffer, StepMark, StepOutcome, Store, TimedOp, TransactionStep, WriteOp,
+    STEPS_MAX, StepBuffer, StepMark, StepOutcome, Store, TransactionStep,
 };
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Published, Support};
@@ -131,7 +132,7 @@ impl<'a> Scratch<'a> {
         self.used = mark.used;
     }
 
-    /// Once the entry needs feature level 7, older forms have no advantage.
+    /// Once the entry needs feature level 7, typed operations have no advantage.
     pub(super) fn support(&self) -> Support {
         if self.steps.steps().needs_collections() { Support::InUse } else { self.setting.support }
     }
@@ -168,26 +169,27 @@ impl<'a> Scratch<'a> {
         }
         self.keys.index += 1;
         let replied = |reply| StepOutcome::Found(Found::reply(reply));
-        let op = match *step {
-            TransactionStep::Read(ref op) => {
-                return match op.command() {
-                    Some((db, invocation)) => {
-                        let invocation = Invocation { moment: Some(self.moment()), ..invocation };
-                        self.run((db, invocation), true, has_time).map(replied)
-                    }
-                    None => self.read(op).map(StepOutcome::Found),
-                };
+        match step.ops() {
+            Ops::One(Step { db, op: Op::Read(op, sees), .. }) => {
+                self.read(op, db, sees).map(StepOutcome::Found)
             }
-            TransactionStep::Write(op) => op,
-            TransactionStep::Timed(TimedOp::Redis(RedisOp { db, what: Writing::Command(it) })) => {
-                return self.write_command(db, it, bytes + MOMENT_BYTES, has_time).map(replied);
+            Ops::One(Step { db, op: Op::ReadCommand(encoded), .. }) => {
+                let invocation =
+                    Invocation { moment: Some(self.moment()), ..Reading::invocation(encoded) };
+                self.run((db, invocation), true, has_time).map(replied)
             }
-            TransactionStep::Timed(op) => WriteOp::Timed { stamp: 0, op },
-        };
-        Ok(match self.write(op, bytes)? {
-            Outcome::Etcd(Ok(reply)) => replied(reply),
-            outcome => StepOutcome::Written(outcome),
-        })
+            Ops::One(Step { db, op: Op::Command(invocation), .. }) => {
+                self.write_command(db, invocation, bytes + MOMENT_BYTES, has_time).map(replied)
+            }
+            ops => {
+                let (outcome, is_changed) = self.write(&ops, bytes)?;
+                if is_changed {
+                    self.used.written += bytes;
+                    self.steps.push_writes_of(step.clone());
+                }
+                Ok(outcome.into_step())
+            }
+        }
     }
 
     fn moment(&self) -> (u64, u64) {
@@ -248,27 +250,17 @@ impl<'a> Scratch<'a> {
         Ok(reply)
     }
 
-    fn read(&mut self, op: &ReadOp) -> Result<Found, String> {
-        let (db, older, only) = match op {
-            ReadOp::Redis(read) => match &read.what {
-                Reading::Keys(op, only) => (read.db, op, *only),
-                Reading::Strings(op) => (read.db, op, None),
-                Reading::Command(_) => return Err(NOT_ALLOWED.to_owned()),
-            },
-            op => (0, op, None),
-        };
+    fn read(&mut self, op: &ReadOp, db: Db, sees: Sees) -> Result<Found, String> {
         let Setting { limits, may_search, .. } = self.setting;
         let (budget, (now_ms, seed)) = (&mut Budget::of(limits.answer_bytes_max()), self.moment());
-        let found = match older {
-            ReadOp::Values(keys) | ReadOp::Lengths(keys) | ReadOp::Versions(keys) => {
-                keys.iter().try_for_each(|key| self.keys.see(db, key).map(drop))?;
-                op.carry_out(self.keys.store, budget, seed, now_ms)
-            }
-            ReadOp::Expiry(key) => {
-                self.keys.see(db, key)?;
-                op.carry_out(self.keys.store, budget, seed, now_ms)
+        let found = match op {
+            ReadOp::Values(_) | ReadOp::Lengths(_) | ReadOp::Versions(_) | ReadOp::Expiry(_) => {
+                Op::Read(op, sees)
+                    .try_for_each_key(|used| self.keys.see(db, used.key).map(drop))?;
+                op.execute_in(self.keys.store, (db, sees), budget, (seed, now_ms))
             }
             ReadOp::Range(range) => {
+                let only = if let Sees::Keys(only) = sees { only } else { None };
                 let items = self.keys.begin_search(db, may_search)?.range(range, only, budget);
                 items.map(|items| Found::Keys { items, next: None })
             }
@@ -291,89 +283,39 @@ impl<'a> Scratch<'a> {
         })
     }
 
-    /// An operation that is older than feature level 7, in any database, or `FLUSHALL`.
-    fn write(&mut self, op: WriteOp<'_>, bytes: usize) -> Result<Outcome, String> {
+    /// Executes a typed write, or a transaction of those. Also returns whether it has changed anything.
+    fn write(&mut self, ops: &Ops<'_>, bytes: usize) -> Result<(Outcome, bool), String> {
         self.check_write(bytes)?;
-        let (db, older) = if let WriteOp::Timed { op: TimedOp::Redis(redis), .. } = op {
-            (redis.db, redis.older().unwrap_or(op))
-        } else {
-            (0, op)
-        };
-        let is_flush = self.touch_keys(db, older)?;
-        if let WriteOp::Append { key, .. } = older {
+        match ops {
+            Ops::One(step) => self.touch_keys(step)?,
+            Ops::Transaction(all) => all.try_for_each_step(|step| self.touch_keys(step))?,
+        }
+        if let Ops::One(Step { db, op: Op::Append { key, .. }, .. }) = *ops {
             let item = self.keys.store.database_mut(db).item(key);
             let shared = item.filter(|item| item.modified < SCRATCH_INDEX);
             let bytes = shared.map_or(0, |item| item.value.len());
             self.count_copy(bytes)?;
         }
-        let outcome = self.apply(op);
+        let outcome = self.apply(ops);
         // Only the leases of its keys are known here.
         if outcome == Outcome::Refused(Refusal::UnknownLease) {
             return Err(NO_LEASE.to_owned());
         }
-        if !self.keys.settle().0 && !is_flush {
-            return Ok(outcome);
-        }
-        self.used.written += bytes;
-        if let WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } = op {
-            let writes = |step: &TransactionStep<'_>| !matches!(step, TransactionStep::Read(_));
-            transaction.steps.iter().filter(writes).for_each(|step| self.steps.push(&step));
-        } else if db == 0 || is_flush {
-            self.steps.push(&without_old_value(op.into()));
-        } else {
-            let mut step = Vec::with_capacity(bytes);
-            without_old_value(older.into()).encode(&mut step);
-            self.steps.push(&RedisOp::to_write(db, Writing::Op(&step)).into());
-        }
-        Ok(outcome)
+        let is_flush = matches!(ops, Ops::One(Step { op: Op::Flush | Op::FlushAll, .. }));
+        Ok((outcome, self.keys.settle().0 || is_flush))
     }
 
-    /// Returns whether the operation empties a database.
-    fn touch_keys(&mut self, db: Db, op: WriteOp<'_>) -> Result<bool, String> {
-        match op {
-            WriteOp::Put { key, .. }
-            | WriteOp::Delete { key }
-            | WriteOp::CompareAndSet { key, .. }
-            | WriteOp::Increment { key, .. }
-            | WriteOp::Set { key, .. }
-            | WriteOp::Remove { key, .. }
-            | WriteOp::Append { key, .. }
-            | WriteOp::Timed {
-                op: TimedOp::Set { key, .. } | TimedOp::Expire { key, .. }, ..
-            } => self.keys.touch(db, key)?,
-            WriteOp::PutMany { pairs } => {
-                pairs.pairs().try_for_each(|(key, _)| self.keys.touch(db, key))?;
-            }
-            WriteOp::DeleteMany { keys } => {
-                keys.iter().try_for_each(|key| self.keys.touch(db, key))?;
-            }
-            WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } => {
-                transaction.watched.iter().try_for_each(|(key, _)| self.keys.touch(db, key))?;
-                for step in transaction.steps.iter() {
-                    match step {
-                        TransactionStep::Write(op) => self.touch_keys(db, op)?,
-                        TransactionStep::Timed(op) => {
-                            self.touch_keys(db, WriteOp::Timed { stamp: 0, op })?
-                        }
-                        TransactionStep::Read(_) => false,
-                    };
-                }
-            }
-            WriteOp::Flush => {
-                self.keys.touch_all(db);
-                return Ok(true);
-            }
-            WriteOp::Timed {
-                op: TimedOp::Redis(RedisOp { what: Writing::FlushAll, .. }), ..
-            } => {
-                (0..DATABASES as Db).for_each(|db| self.keys.touch_all(db));
-                return Ok(true);
-            }
-            WriteOp::Timed { op: TimedOp::Redis(_) | TimedOp::RemoveExpired { .. }, .. } => {
-                return Err(NOT_ALLOWED.to_owned());
-            }
+    /// Loads the keys that the step may change.
+    fn touch_keys(&mut self, step: &Step<'_>) -> Result<(), String> {
+        match step.op {
+            Op::Flush => self.keys.touch_all(step.db),
+            Op::FlushAll => (0..DATABASES as Db).for_each(|db| self.keys.touch_all(db)),
+            Op::Command(_) | Op::RemoveExpired { .. } => return Err(NOT_ALLOWED.to_owned()),
+            Op::Watch { .. } if step.names_db => return Err(NOT_ALLOWED.to_owned()),
+            Op::Read(..) => {}
+            op => op.try_for_each_key(|used| self.keys.touch(step.db, used.key))?,
         }
-        Ok(false)
+        Ok(())
     }
 
     /// Refuses a write that the entry could not hold, before it takes memory.
@@ -398,19 +340,8 @@ impl<'a> Scratch<'a> {
     }
 
     /// The keys of the operation must have been seen.
-    pub(super) fn apply(&mut self, op: WriteOp<'_>) -> Outcome {
+    pub(super) fn apply(&mut self, ops: &Ops<'_>) -> Outcome {
         let at = EntryMoment { index: self.keys.index, now_ms: self.setting.now_ms };
-        self.keys.store.apply(op, at)
+        self.keys.store.apply_ops(ops, at)
     }
-}
-
-/// The script has the old value already. In the outcome of its entry, it would only count towards the
-/// limit of an answer.
-fn without_old_value(mut step: TransactionStep<'_>) -> TransactionStep<'_> {
-    if let TransactionStep::Write(WriteOp::Set { get, .. } | WriteOp::Remove { get, .. })
-    | TransactionStep::Timed(TimedOp::Set { get, .. } | TimedOp::Expire { get, .. }) = &mut step
-    {
-        *get = false;
-    }
-    step
 }

@@ -4,11 +4,10 @@
 use super::Stay;
 use super::timed::Fate;
 use crate::kv::etcd::{Touch, touched, touched_by_range};
+use crate::kv::op::Op;
 use crate::kv::opcode::{Family, Opcode};
-use crate::kv::redis::{RedisOp, Writing};
-use crate::kv::{
-    Command, Load, LoadStep, ReadOp, Record, Request, TimedOp, TransactionStep, WriteOp,
-};
+use crate::kv::redis::Reading;
+use crate::kv::{Command, Load, LoadStep, ReadOp, Record, Request, WriteOp};
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
 /// Later than every expiry time.
@@ -60,10 +59,12 @@ impl Request {
     pub(crate) fn visit_keys(&self, visit: Visitor<'_>) {
         match self {
             Request::Get { key } => visit(UsedKey::Named(key)),
-            Request::Read(op) => op.visit_keys(visit),
+            Request::Read(op) => op.step().op.visit_keys(visit),
             Request::Write { command } if Load::is_one(command) => visit(UsedKey::Any),
             Request::Write { command } => match Command::decode(command) {
-                Ok(Command::Write { op, .. }) => op.visit_keys(visit),
+                Ok(Command::Write { op, .. }) => {
+                    op.ops().for_each_step(|it| it.op.visit_keys(visit))
+                }
                 Ok(Command::Txn(txn)) => touched(txn.request, &mut |it| visit(used_by(it))),
                 Ok(Command::OpenSession | Command::Users(_) | Command::Lease(_))
                 | Ok(Command::Compact { .. })
@@ -82,23 +83,33 @@ fn used_by(touch: Touch<'_>) -> UsedKey<'_> {
     }
 }
 
-impl ReadOp {
+impl Op<'_> {
     fn visit_keys(&self, visit: Visitor<'_>) {
         match self {
-            ReadOp::Values(keys) | ReadOp::Lengths(keys) | ReadOp::Versions(keys) => {
-                keys.iter().for_each(|key| visit(UsedKey::Named(key)));
-            }
-            ReadOp::Expiry(key) | ReadOp::Stat(key) => visit(UsedKey::Named(key)),
-            ReadOp::Range(range) if range.with_values => {
+            Op::Command(command) => command.visit_keys(visit),
+            Op::ReadCommand(encoded) => Reading::invocation(encoded).visit_keys(visit),
+            Op::Read(ReadOp::Range(range), _) if range.with_values => {
                 visit(UsedKey::Values(&range.start, range.end.as_deref()));
             }
-            ReadOp::Range(_) | ReadOp::RandomKey => visit(UsedKey::Any),
-            ReadOp::Etcd(range) => touched_by_range(range).map(used_by).into_iter().for_each(visit),
-            ReadOp::Redis(read) => {
-                read.older().into_iter().for_each(|op| op.visit_keys(visit));
-                self.command().into_iter().for_each(|(_, command)| command.visit_keys(visit));
+            Op::Read(ReadOp::Range(_) | ReadOp::RandomKey, _) => visit(UsedKey::Any),
+            Op::Read(ReadOp::Etcd(range), _) => {
+                touched_by_range(range).map(used_by).into_iter().for_each(visit)
             }
-            ReadOp::Digest => {}
+            op => op.for_each_key(|used| visit(UsedKey::Named(used.key))),
+        }
+    }
+
+    #[inline]
+    fn earliest_expiry(&self, times: Times) -> u64 {
+        match self {
+            Op::Set { expiry, .. } | Op::Expire { expiry, .. } => {
+                match expiry.fate(Stay::FOREVER, times.now_ms) {
+                    Fate::Stays(stay) => or_never(stay.expires_at()),
+                    Fate::Gone => NEVER_MS,
+                }
+            }
+            Op::Command(command) => command.earliest_expiry(times),
+            _ => NEVER_MS,
         }
     }
 }
@@ -113,68 +124,13 @@ pub(crate) struct Times {
 }
 
 impl WriteOp<'_> {
-    fn visit_keys(&self, visit: Visitor<'_>) {
-        match *self {
-            WriteOp::PutMany { pairs } => {
-                pairs.pairs().for_each(|(key, _)| visit(UsedKey::Named(key)));
-            }
-            WriteOp::DeleteMany { keys } => keys.iter().map(UsedKey::Named).for_each(visit),
-            WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } => {
-                transaction.watched.iter().for_each(|(key, _)| visit(UsedKey::Named(key)));
-                for step in transaction.steps.iter() {
-                    match step {
-                        TransactionStep::Write(op) => op.visit_keys(visit),
-                        TransactionStep::Timed(op) => {
-                            WriteOp::Timed { stamp: 0, op }.visit_keys(visit)
-                        }
-                        TransactionStep::Read(op) => op.visit_keys(visit),
-                    }
-                }
-            }
-            WriteOp::Timed { op: TimedOp::Redis(op @ RedisOp { what, .. }), .. } => match what {
-                Writing::Command(invocation) => invocation.visit_keys(visit),
-                Writing::Watch { key, .. } => visit(UsedKey::Named(key)),
-                Writing::Op(_) | Writing::FlushAll => {
-                    op.older().into_iter().for_each(|op| op.visit_keys(visit));
-                }
-            },
-            op => op.first_key().map(UsedKey::Named).into_iter().for_each(visit),
-        }
-    }
-
     /// No key or field that gets its expiry time from this operation is due before the result.
     #[inline]
     pub(crate) fn earliest_expiry(&self, times: Times) -> u64 {
-        match self {
-            // A time that has come removes its key at once.
-            WriteOp::Timed { op, .. } => {
-                op.earliest_expiry(times).max(times.now_ms.saturating_add(1))
-            }
-            _ => NEVER_MS,
-        }
-    }
-}
-
-impl TimedOp<'_> {
-    fn earliest_expiry(&self, times: Times) -> u64 {
-        match self {
-            TimedOp::Set { expiry, .. } | TimedOp::Expire { expiry, .. } => {
-                match expiry.fate(Stay::FOREVER, times.now_ms) {
-                    Fate::Stays(stay) => or_never(stay.expires_at()),
-                    Fate::Gone => NEVER_MS,
-                }
-            }
-            TimedOp::RemoveExpired { .. } => NEVER_MS,
-            TimedOp::Transaction(transaction) => {
-                let of_steps = transaction.steps.iter().map(|step| match step {
-                    TransactionStep::Timed(op) => op.earliest_expiry(times),
-                    TransactionStep::Write(_) | TransactionStep::Read(_) => NEVER_MS,
-                });
-                of_steps.min().unwrap_or(NEVER_MS)
-            }
-            TimedOp::Redis(RedisOp { what: Writing::Command(it), .. }) => it.earliest_expiry(times),
-            TimedOp::Redis(op) => op.older().map_or(NEVER_MS, |op| op.earliest_expiry(times)),
-        }
+        let mut earliest = NEVER_MS;
+        self.ops().for_each_step(|step| earliest = earliest.min(step.op.earliest_expiry(times)));
+        // A time that has come removes its key at once.
+        earliest.max(times.now_ms.saturating_add(1))
     }
 }
 

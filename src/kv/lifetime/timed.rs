@@ -5,12 +5,12 @@
 //! makes sure that time never goes back. A key exists until an entry of the log removes it, whatever
 //! any clock says. `node/expiry.rs` puts that entry before every request that would meet the key.
 
-use super::leases::{is_negative, read_lease_id};
+use super::leases::read_lease_id;
 use super::{LeaseId, Stay};
 use crate::kv::COLLECTIONS_LEVEL;
 use crate::kv::opcode::Opcode;
 use crate::kv::redis::RedisOp;
-use crate::kv::{Condition, Transaction, TransactionStep};
+use crate::kv::{Condition, Transaction};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_u8, put_u32, put_u64,
 };
@@ -186,56 +186,14 @@ impl<'a> TimedOp<'a> {
         })
     }
 
-    /// The length of the longest key in the operation, in bytes.
-    pub(in crate::kv) fn key_bytes(&self) -> usize {
-        match self {
-            TimedOp::Set { key, .. } | TimedOp::Expire { key, .. } => key.len(),
-            TimedOp::RemoveExpired { .. } => 0,
-            TimedOp::Transaction(transaction) => transaction.key_bytes(),
-            TimedOp::Redis(op) => op.key_bytes(),
-        }
-    }
-
-    /// The longest value in the operation, or that it may create, in bytes.
-    pub(in crate::kv) fn value_bytes(&self) -> usize {
-        match self {
-            TimedOp::Set { value, condition, .. } => value.len().max(condition.value_bytes()),
-            TimedOp::Expire { .. } | TimedOp::RemoveExpired { .. } => 0,
-            TimedOp::Transaction(transaction) => transaction.value_bytes(),
-            TimedOp::Redis(op) => op.value_bytes(),
-        }
-    }
-
     /// Whether it gives a lease to a key.
     pub(in crate::kv) fn names_lease(&self) -> bool {
         match self {
             TimedOp::Set { expiry, .. } | TimedOp::Expire { expiry, .. } => {
-                matches!(expiry, Expiry::Lease(_))
+                expiry.lease().is_some()
             }
             TimedOp::RemoveExpired { .. } | TimedOp::Redis(_) => false,
             TimedOp::Transaction(transaction) => transaction.steps.names_lease(),
-        }
-    }
-
-    pub(in crate::kv) fn names_negative_lease(&self) -> bool {
-        match self {
-            TimedOp::Set { expiry, .. } | TimedOp::Expire { expiry, .. } => {
-                matches!(expiry, Expiry::Lease(id) if is_negative(*id))
-            }
-            TimedOp::RemoveExpired { .. } | TimedOp::Redis(_) => false,
-            TimedOp::Transaction(transaction) => transaction.steps.iter().any(
-                |step| matches!(step, TransactionStep::Timed(op) if op.names_negative_lease()),
-            ),
-        }
-    }
-
-    /// Whether it can make the state larger.
-    pub(in crate::kv) fn grows(&self) -> bool {
-        match self {
-            TimedOp::Set { .. } => true,
-            TimedOp::Expire { .. } | TimedOp::RemoveExpired { .. } => false,
-            TimedOp::Transaction(transaction) => transaction.grows(),
-            TimedOp::Redis(op) => op.grows(),
         }
     }
 }
@@ -259,6 +217,11 @@ pub(in crate::kv) enum Fate {
 }
 
 impl Expiry {
+    #[inline]
+    pub(in crate::kv) fn lease(self) -> Option<LeaseId> {
+        if let Expiry::Lease(id) = self { Some(id) } else { None }
+    }
+
     /// The fate of a key at the time `now`. `current` is how long it would stay otherwise.
     pub(in crate::kv) fn fate(self, current: Stay, now: u64) -> Fate {
         let at = match self {

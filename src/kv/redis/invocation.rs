@@ -207,7 +207,7 @@ impl ReadOp {
         let ReadOp::Redis(read) = self else { return 0 };
         match &read.what {
             Reading::Command(encoded) => Invocation::level_of(encoded),
-            Reading::Strings(_) | Reading::Keys(..) => COLLECTIONS_LEVEL,
+            Reading::Typed(..) => COLLECTIONS_LEVEL,
         }
     }
 }

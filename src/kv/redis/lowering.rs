@@ -5,7 +5,7 @@
 //! client's node always sends the form of level 7, and the leader lowers it while there is nothing else
 //! to see. That way an upgrade can still be undone.
 
-use super::{Reading, RedisOp, Writing};
+use super::{Reading, RedisOp, Sees, Writing};
 use crate::kv::{Command, ReadOp, StepBuffer, TimedOp, Transaction, TransactionStep, WriteOp};
 use std::rc::Rc;
 
@@ -53,7 +53,7 @@ fn lowered_step(step: TransactionStep<'_>) -> Option<TransactionStep<'_>> {
 fn lowered_read(op: ReadOp) -> Option<ReadOp> {
     let ReadOp::Redis(read) = &op else { return Some(op) };
     match (read.db, &read.what) {
-        (0, Reading::Keys(op, None)) => Some(op.clone()),
+        (0, Reading::Typed(op, Sees::Keys(None))) => Some(op.clone()),
         (0, Reading::Command(_)) => {
             let (_, invocation) = op.command()?;
             Some(invocation.row.typed_read?(invocation.arguments().map(Rc::from).collect()))

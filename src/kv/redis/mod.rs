@@ -30,14 +30,14 @@ pub(crate) use index::NameIndex;
 pub(crate) use invocation::{Invocation, level_not_agreed};
 pub(crate) use lowering::{MAY_BE_LOWERED, flush_all, lowered};
 pub(crate) use numbers::database;
-pub(crate) use read::Reading;
 pub use read::RedisRead;
+pub(crate) use read::{Reading, Sees};
 pub(crate) use row::Row;
 pub(crate) use run::{Bounds, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable};
 pub use write::RedisOp;
 pub(crate) use write::{Writing, read_db};
 
-use super::{Failure, FailureCode, Found, Outcome};
+use super::{Failure, FailureCode, Found, Outcome, StepOutcome};
 use crate::util::resp::error_reply;
 
 /// The number of a database.
@@ -64,6 +64,21 @@ impl Outcome {
         Outcome::Etcd(Ok(resp))
     }
 
+    /// The reply of a Redis command. For a request of etcd's API, this is its answer instead.
+    #[inline]
+    pub(crate) fn as_reply(&self) -> Option<&[u8]> {
+        if let Outcome::Etcd(Ok(resp)) = self { Some(resp) } else { None }
+    }
+
+    /// As the outcome of a step of a transaction, where a reply counts as found.
+    #[inline]
+    pub(crate) fn into_step(self) -> StepOutcome {
+        match self {
+            Outcome::Etcd(reply) => StepOutcome::Found(Found::Etcd(reply)),
+            outcome => StepOutcome::Written(outcome),
+        }
+    }
+
     /// Of an operation on a string that has met a collection.
     pub(crate) fn wrong_type() -> Outcome {
         Outcome::reply(error_reply(WRONG_TYPE))
@@ -71,13 +86,27 @@ impl Outcome {
 
     /// No answer of etcd's begins as an error of RESP does.
     pub(crate) fn is_wrong_type(&self) -> bool {
-        matches!(self, Outcome::Etcd(Ok(reply)) if reply.starts_with(b"-WRONGTYPE "))
+        self.as_reply().is_some_and(|reply| reply.starts_with(b"-WRONGTYPE "))
     }
 }
 
 impl Found {
     pub(crate) fn reply(resp: Vec<u8>) -> Found {
         Found::Etcd(Ok(resp))
+    }
+
+    /// The reply of a Redis command, or the error of a typed read that has met a collection.
+    #[inline]
+    pub(crate) fn as_reply(&self) -> Option<&[u8]> {
+        if let Found::Etcd(Ok(resp)) = self { Some(resp) } else { None }
+    }
+}
+
+impl StepOutcome {
+    /// The reply of a Redis command. Any other outcome comes back as the error.
+    #[inline]
+    pub(crate) fn into_reply(self) -> Result<Vec<u8>, StepOutcome> {
+        if let StepOutcome::Found(Found::Etcd(Ok(resp))) = self { Ok(resp) } else { Err(self) }
     }
 }
 

@@ -25,13 +25,27 @@ pub struct RedisRead {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Reading {
-    /// An older read. It fails if it names a collection.
-    Strings(ReadOp),
-    /// An older read that sees the keys of all types. The length of a collection is its
-    /// memory. A range finds only keys of this type, if there is one.
-    Keys(ReadOp, Option<Type>),
+    /// A typed read, which is not a [`ReadOp::Redis`] again.
+    Typed(ReadOp, Sees),
     /// An encoded [`Invocation`]. If the command would write, its reply is [`super::WOULD_WRITE`].
     Command(Vec<u8>),
+}
+
+/// Which keys a typed read sees.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sees {
+    /// The read fails if it names a collection.
+    Strings,
+    /// The keys of all types. The length of a collection is its memory. A range finds only keys of this
+    /// type, if there is one.
+    Keys(Option<Type>),
+}
+
+impl Reading {
+    /// Decodes the bytes of a [`Reading::Command`].
+    pub fn invocation(encoded: &[u8]) -> Invocation<'_> {
+        Invocation::read(&mut Reader::new(encoded)).expect("it was encoded here, or checked")
+    }
 }
 
 impl ReadOp {
@@ -49,11 +63,11 @@ impl ReadOp {
     pub(crate) fn command(&self) -> Option<(Db, Invocation<'_>)> {
         let ReadOp::Redis(read) = self else { return None };
         let Reading::Command(bytes) = &read.what else { return None };
-        Some((read.db, Invocation::read(&mut Reader::new(bytes)).ok()?))
+        Some((read.db, Reading::invocation(bytes)))
     }
 }
 
-fn read_older(reader: &mut Reader<'_>) -> Result<ReadOp, Malformed> {
+fn read_typed(reader: &mut Reader<'_>) -> Result<ReadOp, Malformed> {
     // This check comes first, so that decoding never recurses further.
     if reader.rest().first() == Some(&(ReadOpcode::Redis as u8)) {
         return Err(Malformed("what to read in a database"));
@@ -62,9 +76,9 @@ fn read_older(reader: &mut Reader<'_>) -> Result<ReadOp, Malformed> {
 }
 
 impl RedisRead {
-    pub(crate) fn older(&self) -> Option<&ReadOp> {
+    pub(in crate::kv) fn typed(&self) -> Option<&ReadOp> {
         match &self.what {
-            Reading::Strings(op) | Reading::Keys(op, _) => Some(op),
+            Reading::Typed(op, _) => Some(op),
             Reading::Command(_) => None,
         }
     }
@@ -72,7 +86,7 @@ impl RedisRead {
     /// Its approximate memory, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match &self.what {
-            Reading::Strings(op) | Reading::Keys(op, _) => op.keys().max(3) * op.key_bytes(),
+            Reading::Typed(op, _) => op.keys().max(3) * op.key_bytes(),
             Reading::Command(bytes) => bytes.len(),
         }
     }
@@ -80,11 +94,11 @@ impl RedisRead {
     pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
         put_u8(out, self.db);
         match &self.what {
-            Reading::Strings(op) => {
+            Reading::Typed(op, Sees::Strings) => {
                 put_u8(out, STRINGS);
                 op.encode(out);
             }
-            Reading::Keys(op, only) => {
+            Reading::Typed(op, Sees::Keys(only)) => {
                 put_u8(out, KEYS);
                 put_option(out, *only, |out, only| put_u8(out, only as u8));
                 op.encode(out);
@@ -99,12 +113,12 @@ impl RedisRead {
     pub(in crate::kv) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let db = read_db(reader)?;
         let what = match reader.u8("what to read in a database")? {
-            STRINGS => Reading::Strings(read_older(reader)?),
+            STRINGS => Reading::Typed(read_typed(reader)?, Sees::Strings),
             KEYS => {
                 let only = reader.option("type", |reader| {
                     Type::ALL.get(usize::from(reader.u8("type")?)).copied().ok_or(Malformed("type"))
                 })?;
-                Reading::Keys(read_older(reader)?, only)
+                Reading::Typed(read_typed(reader)?, Sees::Keys(only))
             }
             COMMAND => {
                 let whole = reader.rest();
@@ -115,37 +129,44 @@ impl RedisRead {
         };
         Ok(RedisRead { db, what })
     }
+}
 
-    /// Executes an older read. `store` has the database.
-    pub(in crate::kv) fn carry_out_older(
+impl ReadOp {
+    /// Executes a typed read in one of the databases. The other arguments are those of
+    /// [`ReadOp::carry_out`].
+    pub(crate) fn execute_in(
         &self,
         store: &Store,
+        (db, sees): (Db, Sees),
         budget: &mut Budget,
         (number, now): (u64, u64),
     ) -> Result<Found, Failure> {
+        let Some(store) = store.database(db) else {
+            return self.execute_in(&Store::scratch(), (0, sees), budget, (number, now));
+        };
+        let Sees::Keys(only) = sees else { return self.carry_out(store, budget, number, now) };
         let length = |bytes: usize| u32::try_from(bytes).unwrap_or(u32::MAX);
-        match &self.what {
-            Reading::Keys(ReadOp::Lengths(keys), _) => {
+        match self {
+            ReadOp::Lengths(keys) => {
                 let of_collection =
                     |key| store.collection(key).map(|it| it.collection.loaded_bytes());
                 let lengths =
                     keys.iter().map(|key| store.value_bytes(key).or_else(|| of_collection(key)));
                 Ok(Found::Lengths(lengths.map(|bytes| bytes.map(length)).collect()))
             }
-            Reading::Keys(ReadOp::Range(range), only) if !range.with_values && !range.reverse => {
+            ReadOp::Range(range) if !range.with_values && !range.reverse => {
                 let keys = store.keys_of_all_types(&range.start, range.end.as_deref());
                 let is_wanted = |key_type| only.is_none_or(|only| only == key_type);
                 range.collect(keys.map(|(key, key_type)| (key, is_wanted(key_type), None)), budget)
             }
-            Reading::Keys(ReadOp::RandomKey, _) => {
+            ReadOp::RandomKey => {
                 let rank = xxh3_64(&(!number).to_be_bytes()) as usize % store.key_count().max(1);
                 let of_collection = store.collections().iter(rank..rank + 1).next();
                 let of_string = || store.key_at(rank - store.collections().len());
                 let key = of_collection.map(|slot| &slot.key).or_else(of_string);
                 Ok(Found::Values(vec![key.map(|key| Value::from(key.share()))]))
             }
-            Reading::Strings(op) | Reading::Keys(op, _) => op.carry_out(store, budget, number, now),
-            Reading::Command(_) => unreachable!("a command has a run of its own"),
+            op => op.carry_out(store, budget, number, now),
         }
     }
 }

@@ -3,9 +3,10 @@
 
 use super::args::{Args, Keyword};
 use super::numbers::parse_timeout;
-use super::{Db, Invocation, RedisOp, Writing};
+use super::{Db, Invocation};
 use crate::kv::collections::{Collection, EntryId, Type};
-use crate::kv::{Outcome, Store, TimedOp, WriteOp, parse_integer};
+use crate::kv::op::{Op, Ops, Step};
+use crate::kv::{Outcome, Store, WriteOp, parse_integer};
 use crate::raft::Index;
 use std::rc::Rc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -137,10 +138,10 @@ pub(crate) fn is_null(reply: &[u8]) -> bool {
 impl<'a> WriteOp<'a> {
     /// The Redis command that it is, with its database.
     pub(crate) fn command(&self) -> Option<(Db, Invocation<'a>)> {
-        let WriteOp::Timed { op: TimedOp::Redis(RedisOp { db, what }), .. } = *self else {
+        let Ops::One(Step { db, op: Op::Command(invocation), .. }) = self.ops() else {
             return None;
         };
-        if let Writing::Command(invocation) = what { Some((db, invocation)) } else { None }
+        Some((db, invocation))
     }
 
     /// Whether it is a blocking command that has found nothing, so that its client goes on waiting.

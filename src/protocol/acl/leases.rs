@@ -11,12 +11,11 @@
 //! protocols.
 
 use super::permissions::Denial;
-use super::requests::{check_subcommand, name_of_timed};
+use super::requests::{check_subcommand, name_of};
 use crate::kv::etcd::leased_puts;
-use crate::kv::redis::{RedisOp, Writing};
+use crate::kv::op::{Op, Step};
 use crate::kv::{
-    Command, Expiry, Key, KeyAccess, LeaseChange, LeaseId, LeaseRequest, Request, Store, TimedOp,
-    TransactionStep, User, WriteOp,
+    Command, Key, KeyAccess, LeaseChange, LeaseId, LeaseRequest, Request, Store, User,
 };
 use std::collections::BTreeSet;
 
@@ -74,22 +73,8 @@ impl LeaseUse {
             Command::Txn(txn) => {
                 leased_puts(txn.request, &mut |key, id| attach("set", key, LeaseFrom::Id(id)))
             }
-            Command::Write { op: WriteOp::Timed { op, .. }, .. } => attached_by(op, &mut attach),
-            Command::Write {
-                op:
-                    WriteOp::Put { .. }
-                    | WriteOp::Delete { .. }
-                    | WriteOp::CompareAndSet { .. }
-                    | WriteOp::Increment { .. }
-                    | WriteOp::Set { .. }
-                    | WriteOp::Remove { .. }
-                    | WriteOp::PutMany { .. }
-                    | WriteOp::DeleteMany { .. }
-                    | WriteOp::Append { .. }
-                    | WriteOp::Flush,
-                ..
-            }
-            | Command::OpenSession
+            Command::Write { op, .. } => op.ops().for_each_step(|it| attached_by(it, &mut attach)),
+            Command::OpenSession
             | Command::Users(_)
             | Command::Lease(_)
             | Command::Compact { .. } => {}
@@ -150,28 +135,19 @@ enum LeaseFrom {
 }
 
 /// Visits each key that gets a lease, after the name of the command that does the same.
-fn attached_by(op: TimedOp<'_>, visit: &mut dyn FnMut(&'static str, &[u8], LeaseFrom)) {
-    match op {
-        TimedOp::Set { key, expiry, .. } | TimedOp::Expire { key, expiry, .. } => {
-            if let Expiry::Lease(id) = expiry {
-                visit(name_of_timed(&op), key, LeaseFrom::Id(id));
-            }
-        }
-        TimedOp::Transaction(transaction) => {
-            for step in transaction.steps.iter() {
-                if let TransactionStep::Timed(op)
-                | TransactionStep::Write(WriteOp::Timed { op, .. }) = step
-                {
-                    attached_by(op, visit);
-                }
-            }
-        }
-        TimedOp::Redis(RedisOp { db: 0, what: Writing::Command(invocation) }) => {
+fn attached_by(step: &Step<'_>, visit: &mut impl FnMut(&'static str, &[u8], LeaseFrom)) {
+    match step.op {
+        // The other databases have no leases.
+        _ if step.db != 0 => {}
+        Op::Command(invocation) => {
             if let Some((source, key)) = invocation.passes_lease() {
                 visit(invocation.row.signature.name, key, LeaseFrom::Key(source.into()));
             }
         }
-        // The other databases have no leases.
-        TimedOp::RemoveExpired { .. } | TimedOp::Redis(_) => {}
+        op => op.for_each_key(|used| {
+            if let Some(id) = used.lease {
+                visit(name_of(&op), used.key, LeaseFrom::Id(id));
+            }
+        }),
     }
 }

@@ -1,12 +1,12 @@
-//! Whether a user may send a binary request. It has the same rules as the text command that does the
+//! Whether a user may send a binary request. It has the same rules as the Redis command that does the
 //! same.
 
 use super::permissions::{Audited, BACKUP, Denial, Subject, check_all_keys};
 use crate::kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_range};
+use crate::kv::op::{Op, Ops, Report, Step};
 use crate::kv::{
-    BackupRequest, Command, Condition, Key, KeyAccess, LeaseChange, LeaseRequest, Load, LoadStep,
-    MemberRequest, Range, ReadOp, Request, TimedOp, Transaction, TransactionStep, User,
-    UsersChange, WriteOp,
+    BackupRequest, Command, Key, KeyAccess, LeaseChange, LeaseRequest, Load, LoadStep,
+    MemberRequest, Range, ReadOp, Request, User, UsersChange,
 };
 use crate::protocol::redis::find;
 
@@ -24,9 +24,8 @@ pub(crate) fn admit_request(user: &User, request: &Request) -> Result<(), Denial
             command => command.map_or(Ok(()), |command| check_write(user, command)),
         },
         // Whoever may read the values of a range may read its keys, without `SCAN`.
-        Request::Read(op @ ReadOp::Range(range)) => {
-            check_read(user, op).or_else(|denial| check_range(user, range).map_err(|_| denial))
-        }
+        Request::Read(op @ ReadOp::Range(range)) => check_step(user, &op.step())
+            .or_else(|denial| check_range(user, range).map_err(|_| denial)),
         Request::Get { .. }
         | Request::Read(_)
         | Request::Digest
@@ -68,7 +67,7 @@ pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
             Command::decode(command).map_or(Ok(()), |command| check_write(user, command))
         }
         Request::Digest => check_name(user, "digest"),
-        Request::Read(op) => check_read(user, op),
+        Request::Read(op) => check_step(user, &op.step()),
         // A backup has all values, and the hashes of all passwords.
         Request::Backup(_) => BACKUP.check(user).and(check_prefix(user, b"")),
         Request::Member(request) => check_subcommand(user, "raft", member_subcommand(request)),
@@ -90,7 +89,7 @@ fn member_subcommand(request: &MemberRequest) -> &'static str {
     }
 }
 
-/// The same for an audit: `None` if the request neither administrates nor writes.
+/// What the audit log says of a request: `None` if it neither administrates nor writes.
 pub fn audited_request(request: &Request) -> Option<Audited> {
     let (name, subcommand, key) = match request {
         Request::Member(request) => ("raft", member_subcommand(request), None),
@@ -115,10 +114,7 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
             Command::Lease(LeaseChange::End(_)) => ("lease", "revoke", None),
             Command::Txn(txn) => return audited_txn(txn.request),
             Command::Compact { .. } => return None,
-            Command::Write { op, .. } => {
-                let (name, key) = audited_op(&op)?;
-                (name, "", key)
-            }
+            Command::Write { op, .. } => return audited_write(&op.ops()),
         },
         Request::Get { .. }
         | Request::Read(_)
@@ -130,15 +126,15 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
 }
 
 /// A transaction counts as its first write.
-fn audited_op<'a>(op: &WriteOp<'a>) -> Option<(&'static str, Option<&'a [u8]>)> {
-    let WriteOp::Timed { op: TimedOp::Transaction(transaction), .. } = op else {
-        return Some((name_of(op), op.first_key()));
-    };
-    transaction.steps.iter().find_map(|step| match step {
-        TransactionStep::Write(op) => audited_op(&op),
-        TransactionStep::Timed(op) => audited_op(&WriteOp::Timed { stamp: 0, op }),
-        TransactionStep::Read(_) => None,
-    })
+fn audited_write(ops: &Ops<'_>) -> Option<Audited> {
+    let mut first = None;
+    ops.for_each_step(|Step { names_db, op, .. }| {
+        if first.is_none() && !op.is_read() && !matches!(op, Op::Watch { .. }) {
+            let name = if *names_db { "exec" } else { name_of(op) };
+            first = Some(subject(name, "").audited(op.first_key()));
+        }
+    });
+    first.flatten()
 }
 
 fn audited_txn(txn: &[u8]) -> Option<Audited> {
@@ -177,7 +173,7 @@ pub fn check_changes(user: &User, prefix: &[u8]) -> Result<(), Denial> {
     check_prefix(user, prefix)
 }
 
-/// The same for keys from `start` on and before `end`.
+/// Whether the user may watch the keys from `start` on and before `end`.
 pub fn check_watch(user: &User, start: &[u8], end: Option<&[u8]>) -> Result<(), Denial> {
     check_name(user, "changes")?;
     let may_read = user.may_use_range(start, end, KeyAccess::READ);
@@ -244,7 +240,13 @@ fn check_write(user: &User, command: Command<'_>) -> Result<(), Denial> {
         }
         // It takes old values from all readers.
         Command::Compact { .. } => check_all_keys(user),
-        Command::Write { op, .. } => check_op(user, op),
+        Command::Write { op, .. } => match op.ops() {
+            Ops::One(step) => check_step(user, &step),
+            Ops::Transaction(transaction) => {
+                check_name(user, "exec")?;
+                transaction.try_for_each_step(|step| check_step(user, step))
+            }
+        },
     }
 }
 
@@ -287,113 +289,48 @@ fn name_of_touch(touch: Touch<'_>) -> &'static str {
     }
 }
 
-/// The text command that does the same.
-fn name_of(op: &WriteOp<'_>) -> &'static str {
+/// The Redis command that does the same.
+pub(super) fn name_of(op: &Op<'_>) -> &'static str {
     match op {
-        WriteOp::Put { .. } | WriteOp::Set { .. } => "set",
-        WriteOp::Delete { .. } | WriteOp::DeleteMany { .. } => "del",
-        WriteOp::CompareAndSet { .. } => "cas",
-        WriteOp::Increment { .. } => "incrby",
-        WriteOp::Remove { get: true, .. } => "getdel",
-        WriteOp::Remove { .. } => "delifeq",
-        WriteOp::PutMany { .. } => "mset",
-        WriteOp::Append { .. } => "append",
-        WriteOp::Flush => "flushall",
-        WriteOp::Timed { op, .. } => name_of_timed(op),
+        Op::Set { report: Report::Swapped, .. } => "cas",
+        Op::Set { .. } => "set",
+        Op::Remove { report: Report::OldValue, .. } => "getdel",
+        Op::Remove { report: Report::Changed, .. } => "delifeq",
+        Op::Remove { .. } | Op::RemoveMany(_) | Op::RemoveExpired { .. } => "del",
+        Op::SetMany(_) => "mset",
+        Op::Increment { .. } => "incrby",
+        Op::Append { .. } => "append",
+        Op::Expire { get: true, .. } => "getex",
+        Op::Expire { .. } => "expire",
+        Op::Flush | Op::FlushAll => "flushall",
+        Op::Watch { .. } | Op::Read(ReadOp::Versions(_), _) => "watch",
+        Op::Read(ReadOp::Values(_), _) => "mget",
+        Op::Read(ReadOp::Lengths(_), _) => "exists",
+        Op::Read(ReadOp::Expiry(_), _) => "ttl",
+        Op::Read(ReadOp::Stat(_), _) => "stat",
+        Op::Read(ReadOp::RandomKey, _) => "randomkey",
+        Op::Read(ReadOp::Digest, _) => "digest",
+        Op::Read(ReadOp::Range(Range { with_values: false, .. }), _) => "scan",
+        Op::Read(ReadOp::Range(_) | ReadOp::Etcd(_), _) => "range",
+        Op::Command(_) | Op::ReadCommand(_) | Op::Read(ReadOp::Redis(_), _) => "exec",
     }
 }
 
-pub(super) fn name_of_timed(op: &TimedOp<'_>) -> &'static str {
-    match op {
-        TimedOp::Set { .. } => "set",
-        TimedOp::Expire { get: true, .. } => "getex",
-        TimedOp::Expire { .. } => "expire",
-        TimedOp::RemoveExpired { .. } => "del",
-        TimedOp::Transaction(_) | TimedOp::Redis(_) => "exec",
-    }
-}
-
-fn check_op(user: &User, op: WriteOp<'_>) -> Result<(), Denial> {
-    use KeyAccess as Access;
-    let name = name_of(&op);
-    match op {
-        WriteOp::Put { key, .. } | WriteOp::Delete { key } | WriteOp::Append { key, .. } => {
-            check(user, name, [key], Access::WRITE)
-        }
-        WriteOp::CompareAndSet { key, .. }
-        | WriteOp::Increment { key, .. }
-        | WriteOp::Remove { key, .. } => check(user, name, [key], Access::BOTH),
-        WriteOp::Set { key, condition, get, .. } => {
-            check(user, name, [key], set_access(condition, get))
-        }
-        WriteOp::PutMany { pairs } => {
-            check(user, name, pairs.pairs().map(|(key, _)| key), Access::WRITE)
-        }
-        WriteOp::DeleteMany { keys } => check(user, name, keys.iter(), Access::WRITE),
-        WriteOp::Flush => check_name(user, name),
-        WriteOp::Timed { op, .. } => check_timed(user, op),
-    }
-}
-
-/// With the old value, or a condition on it, the answer says something about it.
-fn set_access(condition: Condition<'_>, get: bool) -> KeyAccess {
-    let tells = get || matches!(condition, Condition::Equals(_));
-    if tells { KeyAccess::BOTH } else { KeyAccess::WRITE }
-}
-
-fn check_timed(user: &User, op: TimedOp<'_>) -> Result<(), Denial> {
-    let name = name_of_timed(&op);
-    match op {
-        TimedOp::Set { key, condition, get, .. } => {
-            check(user, name, [key], set_access(condition, get))
-        }
-        TimedOp::Expire { key, get: true, .. } => check(user, name, [key], KeyAccess::BOTH),
-        TimedOp::Expire { key, .. } => check(user, name, [key], KeyAccess::WRITE),
+fn check_step(user: &User, step: &Step<'_>) -> Result<(), Denial> {
+    match step.op {
+        // Only Redis commands become such a step, and their rows say what they need.
+        _ if step.names_db => check_all_keys(user),
         // Only leaders send it, and a client is refused for that.
-        TimedOp::RemoveExpired { .. } => Ok(()),
-        // Only text commands become such a write, and their rows say what they need.
-        TimedOp::Redis(_) => check_all_keys(user),
-        TimedOp::Transaction(transaction) => check_transaction(user, transaction),
-    }
-}
-
-fn check_transaction(user: &User, transaction: Transaction<'_>) -> Result<(), Denial> {
-    check_name(user, "exec")?;
-    if transaction.watched.count() > 0 {
-        let watched = transaction.watched.iter().map(|(key, _)| key);
-        check(user, "watch", watched, KeyAccess::NONE)?;
-    }
-    for step in transaction.steps.iter() {
-        match step {
-            TransactionStep::Write(op) => check_op(user, op)?,
-            TransactionStep::Timed(op) => check_timed(user, op)?,
-            TransactionStep::Read(op) => check_read(user, &op)?,
-        }
-    }
-    Ok(())
-}
-
-fn check_read(user: &User, op: &ReadOp) -> Result<(), Denial> {
-    match op {
-        ReadOp::Values(keys) => check(user, "mget", keys.iter().map(|key| &**key), KeyAccess::READ),
-        ReadOp::Lengths(keys) => {
-            check(user, "exists", keys.iter().map(|key| &**key), KeyAccess::NONE)
-        }
-        ReadOp::Versions(keys) => {
-            check(user, "watch", keys.iter().map(|key| &**key), KeyAccess::NONE)
-        }
-        ReadOp::Expiry(key) => check(user, "ttl", [&**key], KeyAccess::READ),
-        ReadOp::Stat(key) => check(user, "stat", [&**key], KeyAccess::READ),
+        Op::RemoveExpired { .. } => Ok(()),
         // What cannot be read is refused for that.
-        ReadOp::Etcd(request) => {
+        Op::Read(ReadOp::Etcd(request), _) => {
             touched_by_range(request).map_or(Ok(()), |touch| check_touch(user, touch))
         }
-        // Only text commands become such a read, and their rows say what they need.
-        ReadOp::Redis(_) => check_all_keys(user),
-        ReadOp::RandomKey => check_name(user, "randomkey"),
-        ReadOp::Digest => check_name(user, "digest"),
-        ReadOp::Range(Range { with_values: false, .. }) => check_name(user, "scan"),
-        ReadOp::Range(range) => check_range(user, range),
+        Op::Read(ReadOp::Range(range), _) if range.with_values => check_range(user, range),
+        op => {
+            check_name(user, name_of(&op))?;
+            op.try_for_each_key(|used| check_keys(user, [used.key], used.access))
+        }
     }
 }
 

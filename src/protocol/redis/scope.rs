@@ -10,7 +10,7 @@ use super::action::{Action, Parsed, ask, read, write};
 use super::reply::{Format, Shape};
 use super::resp::Version;
 use crate::kv::collections::Type;
-use crate::kv::redis::{Db, Reading, RedisOp, Writing};
+use crate::kv::redis::{Db, Reading, RedisOp, Sees, Writing};
 use crate::kv::{Command, ReadOp, Request, TimedOp, TransactionStep, WriteOp};
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -48,7 +48,7 @@ impl Scope {
     /// A read that sees the keys of all types, or of one.
     pub fn read_keys(&self, op: ReadOp, only: Option<Type>) -> ReadOp {
         if self.has_newer_reads() {
-            ReadOp::in_database(self.db, Reading::Keys(op, only))
+            ReadOp::in_database(self.db, Reading::Typed(op, Sees::Keys(only)))
         } else {
             op
         }
@@ -56,7 +56,11 @@ impl Scope {
 
     /// The same operation in the database of the connection.
     pub fn read_here(&self, op: ReadOp) -> ReadOp {
-        if self.db == 0 { op } else { ReadOp::in_database(self.db, Reading::Strings(op)) }
+        if self.db == 0 {
+            op
+        } else {
+            ReadOp::in_database(self.db, Reading::Typed(op, Sees::Strings))
+        }
     }
 
     /// Moves an older request into the database of the connection.

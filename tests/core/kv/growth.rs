@@ -2,6 +2,7 @@
 
 use super::*;
 use raftkv::kv::ITEM_BYTES;
+use raftkv::protocol::redis::store_request;
 
 proptest! {
     #[test]
@@ -60,4 +61,17 @@ fn a_command_that_depends_on_the_time_grows_if_it_writes_a_value() {
     ] {
         assert_eq!(op.as_write().grows(), grows, "{op:?}");
     }
+}
+
+#[test]
+fn the_estimate_holds_in_a_database_that_was_never_used() {
+    let words: [&[u8]; 7] = [b"mset", b"a", b"1", b"b", b"2", b"c", b"3"];
+    let Some(raftkv::kv::Request::Write { command }) = store_request(5, &words) else {
+        panic!("it is a write")
+    };
+    let Ok(Command::Write { op, .. }) = Command::decode(&command) else { panic!("it is valid") };
+    let mut store = Store::default();
+    let growth = op.growth_bytes(&store);
+    store.apply(op, EntryMoment { index: 1, now_ms: 0 });
+    assert_eq!((growth, store.stored_bytes()), (3 * (2 + ITEM_BYTES), growth));
 }

@@ -1,7 +1,7 @@
 //! Snapshots of collections and databases.
 
 use super::*;
-use crate::kv::redis::Reading;
+use crate::kv::redis::{Reading, Sees};
 use crate::kv::{ReadOp, RequestId};
 use crate::raft::Membership;
 
@@ -47,7 +47,7 @@ fn the_memory_usage_in_a_transaction_is_the_same_for_a_tree_and_its_packed_copy(
     let machines =
         running_and_restarted(&[Command::OpenSession.to_bytes(), long, single(0, "rpop l")]);
     let (watched, mut steps) = (WatchedBuffer::default(), StepBuffer::default());
-    let usage = Reading::Keys(ReadOp::Lengths(vec![b"l"[..].into()]), None);
+    let usage = Reading::Typed(ReadOp::Lengths(vec![b"l"[..].into()]), Sees::Keys(None));
     steps.push(&TransactionStep::Read(ReadOp::in_database(0, usage)));
     let (watched, steps) = (watched.watched(), steps.steps());
     let transaction = Transaction { watched, answer_bytes_max: ANSWER_BYTES, steps, reply: None };
