@@ -1,5 +1,42 @@
 //! The state machine, which executes the log's commands. It is pure and deterministic: no clock, no
-//! randomness, and no collection whose order depends on anything but its contents.
+//! randomness, and no collection whose order depends on anything but its contents. So the same entries
+//! give the same state and the same outcomes on every node, and in every later release.
+//!
+//! # The state in short
+//!
+//! A [`Machine`] has a [`Store`], the [`Sessions`] that make a retried write happen once, and the
+//! [`Users`]. The store has Redis's 16 databases, each with strings (`store/`) and with lists, hashes,
+//! sets, sorted sets and streams (`collections/`). Database 0 also has what etcd's API needs: leases,
+//! revisions, and a [`History`] of changes. The leader writes the time into an entry, and a key exists
+//! until an entry removes it (`lifetime/`).
+//!
+//! # The way of a write
+//!
+//! 1. A client's node encodes a [`Command`]. The request, the log and the followers all use these bytes.
+//! 2. The leader decodes them and decides whether to propose them. `limits.rs` checks lengths, `work.rs`
+//!    estimates time and memory, `growth.rs` what the store gains, and `level.rs` has the feature
+//!    levels. These checks may differ between nodes and releases, because they come before the log.
+//! 3. Every node gives the committed entry to [`Machine::apply`], which returns an [`Outcome`]. From
+//!    here on, any change of a result needs a new feature level.
+//!
+//! A *typed operation*, such as that of `SET`, has an opcode of its own, and `execute.rs` executes it. A
+//! *logged command*, such as `LPUSH`, carries its words, and its function is in `redis/commands/`.
+//! `steps.rs` runs those, and transactions of both. etcd's transactions carry their protobuf (`etcd/`).
+//! An entry that is too much work for one turn pauses, and continues in the next (`resumed.rs`).
+//!
+//! A [`ReadOp`] needs no entry. `read.rs` executes it, once the node knows that its state is new enough.
+//!
+//! # Two forms of an operation
+//!
+//! [`WriteOp`], [`TimedOp`] and [`TransactionStep`] are released, both as bytes and as Rust types, so
+//! they cannot change. Use them to build, encode and decode an operation. To look at one, use the flat
+//! form of `op.rs`.
+//!
+//! # What is deliberately missing
+//!
+//! - I/O: `snapshot.rs` only produces and consumes bytes, a bounded piece at a time.
+//! - Waiting: a blocking command that finds nothing replies null, and its client's node asks again.
+//! - Lua: the log has only the writes of a script.
 
 mod blobs;
 pub(crate) mod collections;

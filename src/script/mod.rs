@@ -1,11 +1,33 @@
 //! Redis's scripts: Lua 5.1 that reads and writes keys.
 //!
-//! A script runs without changing anything. What it wants to write becomes one transaction, which the
-//! leader proposes.
+//! # Effects, not scripts, are replicated
 //!
-//! So the log has only results. Applying it needs no interpreter, and a script may take a different time
-//! on each machine. If every node ran the script instead, all nodes of all versions would need exactly
-//! the same Lua, and a slow script would hold up all of them.
+//! A script runs without changing anything. What it wants to write becomes one transaction, which the
+//! leader proposes. So applying the log needs no interpreter, and a script may take a different time on
+//! each machine. If every node ran the script instead, all nodes of all versions would need exactly the
+//! same Lua, and a slow script would hold up all of them.
+//!
+//! # The way of a script
+//!
+//! 1. [`Scripts`] compiles it once, and remembers it for `EVALSHA`. All scripts of a node share one Lua
+//!    state (`interpreter.rs`), in which `prelude.lua` keeps them apart.
+//! 2. `redis.call` parses its words as those of any client (`commands.rs`).
+//! 3. The operation is executed on a *scratch*: a small store that adopts each key on its first use
+//!    (`scratch.rs`, `keys.rs`). It runs the state machine's own code, so a command does in a script
+//!    what it does elsewhere.
+//! 4. The scratch collects the operations that have changed something, and the versions of the keys that
+//!    the script has seen. The caller makes them the steps and the watched keys of the transaction.
+//! 5. Until that entry is applied, [`Unapplied`] has what it writes. So the next script on the same keys
+//!    need not wait for a commit.
+//!
+//! A script that fails writes and publishes nothing. `server/handlers/redis/scripts/` decides on which
+//! node a script runs, and when.
+//!
+//! # Limits
+//!
+//! A script runs inside one turn of the event loop, so its time and its memory are limited (`meter.rs`).
+//! Lua can interrupt its own instructions, but not a function in C. That is why patterns,
+//! `string.format`, `cjson`, `cmsgpack` and `struct` are written here, and report their work as they go.
 
 mod commands;
 mod format;
