@@ -105,7 +105,7 @@ impl Commands<'_, '_> {
         if !self.may_write && call.row.has(Flag::Write) {
             return Err(READ_ONLY.to_owned());
         }
-        let (outcome, format) = match action {
+        let (mut outcome, format) = match action {
             Action::Store { request, format } => {
                 let format = format.for_step_of(&request);
                 (self.ask(request, has_time)?, format)
@@ -124,13 +124,11 @@ impl Commands<'_, '_> {
             Action::Local(local) => return self.answer_locally(local),
             Action::Script(_) | Action::Transaction(_) => return Err(NOT_ALLOWED.to_owned()),
         };
-        let outcome = match format {
-            Format::Shape(Shape::Plain) => match outcome.into_reply() {
-                Ok(reply) => return Ok(reply),
-                Err(outcome) => outcome,
-            },
-            _ => outcome,
-        };
+        if matches!(format, Format::Shape(Shape::Plain))
+            && let Some(reply) = outcome.take_reply()
+        {
+            return Ok(reply);
+        }
         let mut reply = Vec::with_capacity(REPLY_CAPACITY_BYTES);
         format.put_step(&outcome, version, &mut reply);
         Ok(reply)

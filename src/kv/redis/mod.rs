@@ -37,8 +37,10 @@ pub(crate) use run::{Bounds, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable};
 pub use write::RedisOp;
 pub(crate) use write::{Writing, read_db};
 
-use super::{Failure, FailureCode, Found, Outcome, StepOutcome};
+use super::{Answer, Failure, FailureCode, Found, Outcome, StepOutcome};
+use crate::raft::Index;
 use crate::util::resp::error_reply;
+use std::mem::take;
 
 /// The number of a database.
 pub(crate) type Db = u8;
@@ -57,7 +59,7 @@ pub(crate) const WRONG_TYPE: &str =
     "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 // Programs match `Outcome` and `Found` exhaustively, so these enums cannot grow. A reply in RESP uses
-// the variant for answers that are already encoded for their client.
+// the variant for answers that are already encoded for their client. Only these accessors know that.
 
 impl Outcome {
     pub(crate) fn reply(resp: Vec<u8>) -> Outcome {
@@ -103,10 +105,33 @@ impl Found {
 }
 
 impl StepOutcome {
-    /// The reply of a Redis command. Any other outcome comes back as the error.
     #[inline]
-    pub(crate) fn into_reply(self) -> Result<Vec<u8>, StepOutcome> {
-        if let StepOutcome::Found(Found::Etcd(Ok(resp))) = self { Ok(resp) } else { Err(self) }
+    pub(crate) fn as_reply(&self) -> Option<&[u8]> {
+        match self {
+            StepOutcome::Written(outcome) => outcome.as_reply(),
+            StepOutcome::Found(found) => found.as_reply(),
+        }
+    }
+
+    /// Moves the reply of a Redis command out, and leaves any other outcome as it is.
+    #[inline]
+    pub(crate) fn take_reply(&mut self) -> Option<Vec<u8>> {
+        if let StepOutcome::Found(Found::Etcd(Ok(resp))) = self { Some(take(resp)) } else { None }
+    }
+}
+
+impl Answer {
+    /// Moves the reply of a Redis command out, with the index of the answer. Leaves any other answer as
+    /// it is.
+    #[inline]
+    pub(crate) fn take_reply(&mut self) -> Option<(Vec<u8>, Index)> {
+        match self {
+            Answer::Found { found: Found::Etcd(Ok(resp)), index, .. }
+            | Answer::Written { outcome: Outcome::Etcd(Ok(resp)), index, .. } => {
+                Some((take(resp), *index))
+            }
+            _ => None,
+        }
     }
 }
 

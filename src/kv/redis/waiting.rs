@@ -146,7 +146,7 @@ impl<'a> WriteOp<'a> {
 
     /// Whether it is a blocking command that has found nothing, so that its client goes on waiting.
     pub(in crate::kv) fn goes_on_waiting(&self, outcome: &Outcome) -> bool {
-        matches!(outcome, Outcome::Etcd(Ok(reply)) if is_null(reply))
+        outcome.as_reply().is_some_and(is_null)
             && self.command().is_some_and(|(_, invocation)| Wait::of(&invocation).is_some())
     }
 }
@@ -167,7 +167,7 @@ pub(in crate::kv) struct Attempts(Option<Vec<Attempt>>);
 impl Attempts {
     #[inline]
     pub fn note(&mut self, index: Index, op: &WriteOp<'_>, outcome: &Outcome) {
-        let (Some(kept), Outcome::Etcd(Ok(reply))) = (&mut self.0, outcome) else { return };
+        let (Some(kept), Some(reply)) = (&mut self.0, outcome.as_reply()) else { return };
         let Some((db, invocation)) = op.command() else { return };
         let Some(Wait { source, keys, .. }) = Wait::of(&invocation) else { return };
         kept.extend(keys.iter().take(NOTED_KEYS_MAX).map(|key| Attempt {

@@ -7,8 +7,8 @@ use crate::kv::collections::EntryId;
 use crate::kv::redis::waiting::{Source, Wait, XREAD_OR_IDS, is_null};
 use crate::kv::redis::{Db, Invocation, Row, WOULD_WRITE, row_named};
 use crate::kv::{
-    Answer, Blobs, Command, Failure, FailureCode, Found, Limits, Outcome, ReadOp, Request,
-    RequestId, StepBuffer, TimedOp, Transaction, WatchedBuffer, WriteOp,
+    Answer, Blobs, Command, Failure, FailureCode, Limits, Outcome, ReadOp, Request, RequestId,
+    StepBuffer, TimedOp, Transaction, WatchedBuffer, WriteOp,
 };
 use crate::raft::Index;
 use std::rc::Rc;
@@ -136,10 +136,9 @@ impl BlockingCommand {
         Request::Read(ReadOp::of_command(self.db, &Invocation { row, words, ..self.invocation() }))
     }
 
-    pub fn judge(&mut self, what: Try, answer: Answer) -> Tried {
-        match answer {
-            Answer::Found { found: Found::Etcd(Ok(reply)), index, .. }
-            | Answer::Written { outcome: Outcome::Etcd(Ok(reply)), index, .. } => match &*reply {
+    pub fn judge(&mut self, what: Try, mut answer: Answer) -> Tried {
+        if let Some((reply, index)) = answer.take_reply() {
+            return match &*reply {
                 _ if is_null(&reply) && what != Try::Close => Tried::Nothing(index),
                 [b'+', ids @ ..] if self.source == Source::Stream => {
                     self.resolve_ids(&String::from_utf8_lossy(ids));
@@ -149,7 +148,9 @@ impl BlockingCommand {
                     Tried::WouldWrite
                 }
                 _ => Tried::Reply(reply),
-            },
+            };
+        }
+        match answer {
             // The outcome of `Try::Close`, also for a client that repeats its command.
             Answer::Written { outcome: Outcome::Transaction(_), .. } => {
                 Tried::Reply(self.timeout_reply())

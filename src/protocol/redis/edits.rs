@@ -76,7 +76,7 @@ impl Edit {
 
     /// What follows from the read. Fails if another node has answered something else.
     pub fn go_on(&self, read: &[StepOutcome], limits: &Limits) -> Result<Edited, String> {
-        if matches!(read.get(1), Some(StepOutcome::Found(Found::Etcd(_)))) {
+        if read.get(1).and_then(StepOutcome::as_reply).is_some() {
             return Err(
                 "TRYAGAIN the key holds the cluster's first collection; nothing was done".into()
             );

@@ -92,13 +92,10 @@ impl Formatter {
     }
 
     fn put_step(&self, step: &StepOutcome, version: Version, out: &mut Vec<u8>) {
-        match step {
-            StepOutcome::Written(Outcome::Refused(_) | Outcome::Etcd(_))
-            | StepOutcome::Found(Found::Etcd(_)) => {
-                put_step(out, Reply { shape: Shape::Plain, version }, step);
-            }
-            StepOutcome::Written(_) | StepOutcome::Found(_) => self.0(step, version, out),
+        if step.as_reply().is_some() || matches!(step, StepOutcome::Written(Outcome::Refused(_))) {
+            return put_step(out, Reply { shape: Shape::Plain, version }, step);
         }
+        self.0(step, version, out);
     }
 }
 
@@ -260,9 +257,12 @@ fn put_value(out: &mut Vec<u8>, reply: Reply, value: &Option<Value>) {
 }
 
 fn put_found(out: &mut Vec<u8>, reply: Reply, found: &Found) {
+    match (found.as_reply(), reply.shape) {
+        (Some(_), Shape::Lcs(_)) => return put_error(out, LCS_NEEDS_STRINGS),
+        (Some(resp), _) => return out.extend_from_slice(resp),
+        (None, _) => {}
+    }
     match (found, reply.shape) {
-        (Found::Etcd(_), Shape::Lcs(_)) => put_error(out, LCS_NEEDS_STRINGS),
-        (Found::Etcd(Ok(resp)), _) => out.extend_from_slice(resp),
         (Found::Values(values), Shape::First) => {
             put_value(out, reply, values.first().unwrap_or(&None))
         }
@@ -318,7 +318,7 @@ fn put_found(out: &mut Vec<u8>, reply: Reply, found: &Found) {
         (Found::Leases(ids), _) => put_leases(out, ids),
         (Found::Renewed(ttls_ms), _) => put_renewed(out, ttls_ms),
         (Found::Stat(Some(stat)), _) => put_stat(out, reply.version, stat),
-        // No text command asks for the second.
+        // No Redis command asks for an answer of etcd's API.
         (Found::Stat(None) | Found::Etcd(_), _) => put_null(out, reply.version),
         (Found::Lengths(lengths), _) => {
             put_integer(out, lengths.iter().flatten().count() as i64);
@@ -344,6 +344,9 @@ fn put_stat(out: &mut Vec<u8>, version: Version, stat: &KeyStat) {
 }
 
 fn put_outcome(out: &mut Vec<u8>, reply: Reply, outcome: &Outcome) {
+    if let Some(resp) = outcome.as_reply() {
+        return out.extend_from_slice(resp);
+    }
     match outcome {
         Outcome::Put => put_simple(out, "OK"),
         Outcome::Deleted(done) | Outcome::Swapped(done) => put_integer(out, i64::from(*done)),
@@ -367,9 +370,8 @@ fn put_outcome(out: &mut Vec<u8>, reply: Reply, outcome: &Outcome) {
                 steps.iter().for_each(|step| put_step(out, reply, step));
             }
         },
-        Outcome::Etcd(Ok(resp)) => out.extend_from_slice(resp),
-        // No text command leads to it.
-        Outcome::Etcd(Err(_)) => put_null(out, reply.version),
+        // No Redis command leads to an answer of etcd's API.
+        Outcome::Etcd(_) => put_null(out, reply.version),
         Outcome::SessionOpened { session } => put_bulk(out, session.to_string().as_bytes()),
         Outcome::Refused(refusal) => put_error(
             out,

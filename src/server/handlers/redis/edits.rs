@@ -3,7 +3,7 @@
 
 use super::RedisHandler;
 use super::pending::{Pending, Progress};
-use crate::kv::{Answer, Found, Limits, Outcome, Request, StepOutcome};
+use crate::kv::{Answer, Limits, Outcome, Request};
 use crate::node::{RequestKind, request_bytes};
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Action, Call, Edit, Edited, Reply, Scope, Support, answer_to_resp};
@@ -60,7 +60,7 @@ impl Editing {
         if let Some(reply) = self.reply.take() {
             return Some(Progress::Reply(reply));
         }
-        if steps.iter().any(|step| matches!(step, StepOutcome::Found(Found::Etcd(_))))
+        if steps.iter().any(|step| step.as_reply().is_some())
             && let Some(logged) = self.logged.take()
         {
             return Some(Progress::Ask(logged));

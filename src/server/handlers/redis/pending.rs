@@ -16,7 +16,7 @@ use super::scripts::pipeline::PendingScript;
 use super::slots::{SlotId, append_reply};
 use super::transactions::pending::{PendingExec, PendingWatch};
 use super::{RedisHandler, RedisState};
-use crate::kv::{Answer, Found, Outcome, Request};
+use crate::kv::{Answer, Request};
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::{Formatter, Published, Reply, Shape, answer_to_resp};
 use crate::server::handlers::context::Context;
@@ -216,10 +216,9 @@ impl RedisHandler {
 
 /// A command that the store has executed brings its reply as RESP, which need not be copied.
 #[inline]
-fn put_answer(answer: Answer, form: Reply, out: &mut Vec<u8>) {
+fn put_answer(mut answer: Answer, form: Reply, out: &mut Vec<u8>) {
     if matches!(form.shape, Shape::Plain)
-        && let Answer::Found { found: Found::Etcd(Ok(reply)), .. }
-        | Answer::Written { outcome: Outcome::Etcd(Ok(reply)), .. } = answer
+        && let Some((reply, _)) = answer.take_reply()
     {
         return append_reply(out, reply);
     }
