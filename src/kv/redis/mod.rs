@@ -28,7 +28,7 @@ mod write;
 pub(crate) use commands::{FAMILIES, row_named};
 pub(crate) use index::NameIndex;
 pub(crate) use invocation::{Invocation, level_not_agreed};
-pub(crate) use lowering::{MAY_BE_LOWERED, flush_all, lowered};
+pub(crate) use lowering::{MAY_BE_LOWERED, flush_all, lowered, lowered_level};
 pub(crate) use numbers::database;
 pub use read::RedisRead;
 pub(crate) use read::{Reading, Sees};

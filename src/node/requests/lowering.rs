@@ -25,14 +25,18 @@ impl Node {
     /// What is proposed in place of this command, whose level is `level`.
     #[inline]
     pub(super) fn lowered(&self, command: &[u8], level: FeatureLevel) -> Option<Vec<u8>> {
-        let is_possible = level == COLLECTIONS_LEVEL && !self.may_have_collections();
-        is_possible.then(|| redis::lowered(command)).flatten()
+        self.may_lower(level).then(|| redis::lowered(command)).flatten()
+    }
+
+    #[inline]
+    fn may_lower(&self, level: FeatureLevel) -> bool {
+        level == COLLECTIONS_LEVEL && !self.may_have_collections()
     }
 
     /// The level of the entry that this command would become.
     #[inline]
     pub(super) fn level_of_entry(&self, command: &[u8]) -> FeatureLevel {
         let level = Command::level(command);
-        self.lowered(command, level).map_or(level, |lowered| Command::level(&lowered))
+        self.may_lower(level).then(|| redis::lowered_level(command)).flatten().unwrap_or(level)
     }
 }
