@@ -344,7 +344,8 @@ impl Loads {
         store.add_work(OP_WORK);
         // Each step leaves both revisions equal, and any other write of a key raises the newest.
         // While records arrive, `note_command` knows better: a key that expires is no write.
-        let was_written = store.revisions.newest != store.revisions.oldest && store.intake.id == 0;
+        let was_written =
+            store.revisions().newest != store.revisions().oldest && store.intake.id == 0;
         let has_other_writes = self.has_other_writes || was_written || !store.counts_versions();
         match &load.step {
             LoadStep::Raise { above } => {

@@ -159,8 +159,7 @@ impl Machine {
     }
 
     fn set_membership(&mut self, revision: Index, membership: Rc<Membership>) {
-        self.store.has_large_leases = membership.level >= LARGE_LEVEL;
-        self.store.agreed_level = membership.level;
+        self.store.set_agreed_level(membership.level);
         self.membership = membership;
         let counts = members_count_versions(&self.membership);
         if counts != self.counts_versions() {
@@ -221,7 +220,7 @@ impl Machine {
                 self.store.history_mut().note_etcd_write();
                 Resumable::Txn(txn)
             }
-            Command::Lease(LeaseChange::End(ended)) if self.store.has_large_leases => {
+            Command::Lease(LeaseChange::End(ended)) if self.store.has_large_leases() => {
                 Resumable::EndLeases(ended)
             }
             Command::Write { request, op } => return self.execute_once(index, request, op),
@@ -354,10 +353,9 @@ impl Machine {
         let last = applied + loads.revision_offset;
         let newest = if store.counts_versions() { store.revision().min(last) } else { last };
         // An entry that begins the revisions has no events to forget, unless it has loaded keys.
-        let is_first = store.revisions.oldest == last && !loads.is_incomplete();
+        let is_first = store.revisions().oldest == last && !loads.is_incomplete();
         store.history_mut().start_after(newest.saturating_sub(is_first.into()));
-        store.has_large_leases = membership.level >= LARGE_LEVEL;
-        store.agreed_level = membership.level;
+        store.set_agreed_level(membership.level);
         let machine = Machine {
             store,
             sessions,
@@ -375,7 +373,8 @@ impl Machine {
     /// No snapshot says which collections have changed before it.
     fn without_changes_of_collections(mut self) -> Self {
         if self.level() >= COLLECTIONS_LEVEL {
-            self.store.history.lack_collections_upto(self.applied_revision());
+            let applied = self.applied_revision();
+            self.store.history_mut().lack_collections_upto(applied);
         }
         self
     }
@@ -428,7 +427,7 @@ impl Machine {
 
     /// The state is that of a snapshot, which has brought this history.
     pub(super) fn with_history(mut self, history: History) -> Self {
-        self.store.history = history;
+        *self.store.history_mut() = history;
         self.without_changes_of_collections()
     }
 

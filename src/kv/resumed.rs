@@ -8,6 +8,7 @@
 use super::etcd::{DELETED_TOGETHER, Halt, Reply, Slice, TxnWriter, put_header};
 use super::op::Ops;
 use super::steps::Execution;
+use super::store::Revisions;
 use super::{EndedLeases, EntryMoment, EtcdTxn, Key, Lease, LeaseChange, Outcome, Refusal, Store};
 use crate::raft::Index;
 use std::cell::Cell;
@@ -111,7 +112,7 @@ impl Resumer {
         let (revision_before, next_expiry_before) = (store.revision(), self.next_expiry(store));
         let mut task = match (self.unfinished.take(), command) {
             (Some(Unfinished { task, revision, .. }), _) => {
-                store.revisions.newest = revision;
+                store.set_revisions(Revisions { newest: revision, ..store.revisions() });
                 task
             }
             (None, Resumable::Txn(txn)) => {
@@ -123,7 +124,7 @@ impl Resumer {
             (None, Resumable::RemoveDue(..)) => Task::RemoveDue { keys: 0 },
         };
         let slice = &mut Slice::of(self.work_per_turn);
-        store.history.set_unfinished(true);
+        store.history_mut().set_unfinished(true);
         let outcome = match (&mut task, command) {
             (Task::Txn(writer), Resumable::Txn(txn)) => {
                 match writer.resume(store, (txn, at), slice) {
@@ -150,9 +151,10 @@ impl Resumer {
             }
             _ => unreachable!("an entry is resumed with its own command"),
         };
-        store.history.set_unfinished(outcome.is_none());
+        store.history_mut().set_unfinished(outcome.is_none());
         if outcome.is_none() {
-            let revision = std::mem::replace(&mut store.revisions.newest, revision_before);
+            let revision = store.revision();
+            store.set_revisions(Revisions { newest: revision_before, ..store.revisions() });
             self.unfinished =
                 Some(Unfinished { task, revision, digest_before, next_expiry_before });
         }

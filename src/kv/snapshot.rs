@@ -79,7 +79,7 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
         clock_ms: machine.clock_ms(),
         keys: store.len() as u64,
         digest: store.digest(),
-        revisions: store.revisions,
+        revisions: store.revisions(),
         key_and_value_bytes: store.bytes() as u64,
         loads: machine.loads,
     };
@@ -246,7 +246,7 @@ impl Loader {
                     self.store.leases = std::mem::take(&mut head.leases);
                     let has_versions = members_count_versions(&head.membership);
                     self.store.count_versions_since(has_versions.then_some(0));
-                    self.store.revisions = head.figures.revisions;
+                    self.store.set_revisions(head.figures.revisions);
                     (self.store.intake.id, self.store.intake.sequence) = head.intake;
                     self.head = Some(head);
                 }

@@ -318,7 +318,7 @@ impl Keyspace for Keys<'_> {
     }
 
     fn agreed_level(&self) -> crate::kv::FeatureLevel {
-        if let KnownKeys::All { store, .. } = self.known { store.agreed_level } else { 0 }
+        if let KnownKeys::All { store, .. } = self.known { store.agreed_level() } else { 0 }
     }
 }
 

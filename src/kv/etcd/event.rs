@@ -101,7 +101,7 @@ impl Store {
     /// For a watch that begins now at this revision, the first one whose events may show what they have
     /// replaced; 0 if all may. As in etcd, that is not so for the compacted revision.
     pub(crate) fn old_values_from(&self, start: Index) -> Index {
-        if start == self.revisions.oldest { start + 1 } else { 0 }
+        if start == self.revisions().oldest { start + 1 } else { 0 }
     }
 
     /// The events from this one on, with their ids. It also has those that clients have given up, as
@@ -110,19 +110,19 @@ impl Store {
         &self,
         from: ChangeId,
     ) -> Result<impl Iterator<Item = (ChangeId, Event<'_>)>, Compacted> {
-        if from.index < self.history.first_named() {
+        if from.index < self.history().first_named() {
             return Err(Compacted { first: self.compact_revision() });
         }
-        let unfinished = self.history.unfinished();
+        let unfinished = self.history().unfinished();
         let finished =
-            self.history.changes_at(from).take_while(move |it| Some(it.index) != unfinished);
+            self.history().changes_at(from).take_while(move |it| Some(it.index) != unfinished);
         Ok(finished.filter_map(|kept| Some((kept.id(), self.event(kept)?))))
     }
 
     fn event<'a>(&'a self, kept: KeptAt<'a>) -> Option<Event<'a>> {
         let KeptAt { index, change, .. } = kept;
         let before = self.key_before(&change);
-        let shown = before.filter(|_| self.history.without_old_values != Some(index));
+        let shown = before.filter(|_| self.history().without_old_values != Some(index));
         let (stay, value) = match change.effect {
             Effect::Set { stay, value } => (stay, self.kept_bytes(change.key, value)),
             Effect::Rescheduled { stay } => (stay, before.map_or(&b""[..], |before| before.value)),

@@ -38,6 +38,7 @@ pub use transaction::{EtcdTxn, NAMED_DELETES_MAX, TXN_OPS_MAX, TXN_PARTS_MAX};
 pub(super) use writing::{DELETED_TOGETHER, TxnWriter};
 
 use crate::kv::Store;
+use crate::kv::store::Revisions;
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8};
 use crate::util::protobuf::{put_message, put_number};
@@ -102,7 +103,7 @@ impl From<Malformed> for EtcdError {
 impl Store {
     /// The newest entry that has changed a key. 0 until the members agree to count versions.
     pub fn revision(&self) -> Index {
-        self.revisions.newest
+        self.revisions().newest
     }
 
     /// Events are complete from this revision on, and it and later ones can be read. The present
@@ -111,7 +112,7 @@ impl Store {
     /// While versions are counted, `compact_revision() <= revision() + 1` and `revision() <= applied`.
     /// So a watch of what comes next can always begin, whatever entries have changed no key.
     pub fn compact_revision(&self) -> Index {
-        self.revisions.oldest.max(self.history.first_named())
+        self.revisions().oldest.max(self.history().first_named())
     }
 
     /// Gives up the revisions before this one.
@@ -119,15 +120,15 @@ impl Store {
         if !self.counts_versions() {
             return Err(EtcdError::NoVersions);
         }
-        if revision <= self.revisions.oldest {
+        if revision <= self.revisions().oldest {
             return Err(EtcdError::Compacted);
         }
-        if revision > self.revisions.newest {
+        if revision > self.revisions().newest {
             return Err(EtcdError::FutureRevision);
         }
-        self.revisions.oldest = revision;
+        self.set_revisions(Revisions { oldest: revision, ..self.revisions() });
         let mut answer = Vec::new();
-        put_header(&mut answer, self.revisions.newest);
+        put_header(&mut answer, self.revisions().newest);
         Ok(answer)
     }
 }

@@ -68,7 +68,7 @@ impl<'a> EtcdTxn<'a> {
         put_number(
             &mut whole,
             OLDEST_READABLE,
-            store.history.first_named().saturating_sub(1).max(1),
+            store.history().first_named().saturating_sub(1).max(1),
         );
         whole.extend_from_slice(request);
         whole

@@ -50,7 +50,7 @@ impl TxnWriter {
         store.add_work(OP_WORK + slice.spent());
         let steps = steps?;
         if self.checked_at.is_none() {
-            check(store, &steps, txn.oldest_readable().max(store.revisions.oldest))?;
+            check(store, &steps, txn.oldest_readable().max(store.revisions().oldest))?;
             self.checked_at = Some(store.revision());
             let names_revision =
                 |step: &Step<'_>| matches!(step, Step::Range(it) if it.revision > 0);

@@ -62,13 +62,13 @@ impl Store {
         &self,
         from: Index,
     ) -> Result<impl Iterator<Item = EntryChanges<'_>>, Compacted> {
-        let first = self.history.first();
+        let first = self.history().first();
         if from < first {
             return Err(Compacted { first });
         }
-        let unfinished = self.history.unfinished();
+        let unfinished = self.history().unfinished();
         let streamed_since = move |from: Index| {
-            let all = self.history.since(from);
+            let all = self.history().since(from);
             all.take_while(move |it| Some(it.index) != unfinished)
                 .filter(|it| it.change.is_streamed())
         };
@@ -100,11 +100,11 @@ impl<'a> EntryChanges<'a> {
         let (index, store) = (self.index, self.store);
         let mut start = (self.begin, ChangeId { index, nth: self.nth });
         if from > STEPPED_CHANGES
-            && let Some(found) = store.history.changes_at(ChangeId { index, nth: from }).next()
+            && let Some(found) = store.history().changes_at(ChangeId { index, nth: from }).next()
         {
             start = (found.address, found.id());
         }
-        let all = store.history.changes_from(start.0, start.1);
+        let all = store.history().changes_from(start.0, start.1);
         let all = all.take_while(move |it| it.index == index).skip_while(move |it| it.nth < from);
         all.filter_map(move |KeptAt { nth, change: KeptChange { key, effect, .. }, .. }| {
             let change = match effect {

@@ -29,19 +29,20 @@ impl Store {
         if revision > self.revision() {
             return Err(EtcdError::FutureRevision);
         }
-        let is_gone = revision < self.revisions.oldest || revision + 1 < self.history.first_named();
+        let is_gone =
+            revision < self.revisions().oldest || revision + 1 < self.history().first_named();
         if is_gone && revision != self.revision() { Err(EtcdError::Compacted) } else { Ok(()) }
     }
 
     /// Protects the changes after `revision`, and so the keys as they were then.
     pub(crate) fn hold(&self, revision: Index) -> Hold {
-        self.history.hold(revision + 1)
+        self.history().hold(revision + 1)
     }
 
     /// No key within `bounds` has changed from `from` on before the result. `None`: the index cannot
     /// tell that quickly.
     pub(crate) fn next_change(&self, from: Index, bounds: KeyBounds<'_>) -> Option<Index> {
-        let history = &self.history;
+        let history = self.history();
         let mut next = self.revision() + 1;
         let Some(from) = history.since(from).next().map(|kept| kept.address) else {
             return Some(next);
@@ -61,7 +62,7 @@ impl Store {
     /// The work that [`Store::keys_at`] spends on changes that the index lacks. `None`: they are too
     /// many for a turn, so the reader has to wait. The index grows at the end of each turn.
     pub(crate) fn search_work(&self, revision: Index) -> Option<u64> {
-        let history = &self.history;
+        let history = self.history();
         let Some(first) = history.since(revision + 1).next() else { return Some(0) };
         let unindexed =
             history.changes_from(first.address.max(history.indexed), ChangeId::default());
@@ -81,7 +82,7 @@ impl Store {
         bounds: KeyBounds<'_>,
         is_descending: bool,
     ) -> Result<impl Iterator<Item = (&'a [u8], Option<KeyValue<'a>>)> + use<'a>, Compacted> {
-        if revision + 1 < self.history.first_named() {
+        if revision + 1 < self.history().first_named() {
             return Err(Compacted { first: self.compact_revision() });
         }
         // A map panics at a range that ends before its start.
@@ -94,7 +95,7 @@ impl Store {
         let since = self.counted_since();
         Ok(merge(present, changed, is_descending).map(move |(key, item, change)| {
             match change.flatten() {
-                Some(address) => (key, self.key_before(&self.history.change_at(address).1)),
+                Some(address) => (key, self.key_before(&self.history().change_at(address).1)),
                 None => (key, item.map(|item| KeyValue::of(key, item, since))),
             }
         }))
@@ -107,7 +108,7 @@ impl Store {
         bounds: KeyBounds<'_>,
         is_descending: bool,
     ) -> Sorted<'a, Option<Address>> {
-        let history = &self.history;
+        let history = self.history();
         let Some(from) = history.since(from).next().map(|kept| kept.address) else {
             return Box::new(std::iter::empty());
         };

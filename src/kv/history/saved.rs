@@ -66,12 +66,12 @@ impl HistorySaver {
     /// `None` if the history is short. `level` is that of the members.
     pub fn new(store: &Store, level: FeatureLevel, bytes_max: usize) -> Option<Self> {
         Some(HistorySaver {
-            etcd_write: Some(store.history.retention.etcd_write?),
+            etcd_write: Some(store.history().retention.etcd_write?),
             first: store.compact_revision(),
             newest: store.revision(),
-            compacted: store.revisions.oldest,
+            compacted: store.revisions().oldest,
             may_omit_values: level >= LEVEL_8,
-            page: store.history.end().page,
+            page: store.history().end().page,
             room: bytes_max,
         })
     }
@@ -92,8 +92,9 @@ impl HistorySaver {
             put_u8(out, VERSION);
             put_u64(out, etcd_write);
         }
-        let mut known_from = self.first.max(store.history.first()).min(self.newest + 1);
-        while let Some(page) = store.history.page(self.page).filter(|page| page.last >= known_from)
+        let mut known_from = self.first.max(store.history().first()).min(self.newest + 1);
+        while let Some(page) =
+            store.history().page(self.page).filter(|page| page.last >= known_from)
         {
             let saved = known_from..=self.newest;
             let mut changes: Vec<_> =
@@ -268,7 +269,7 @@ impl HistoryLoader {
         changes.iter().rev().for_each(|change| change.put(&mut page));
         page.bytes.shrink_to_fit();
         self.oldest = Some(first);
-        if first.index == store.revisions.oldest {
+        if first.index == store.revisions().oldest {
             self.history.without_old_values = Some(first.index);
         }
         self.history.load_page(page);

@@ -187,7 +187,7 @@ impl<'a> LeaseChange<'a> {
             LeaseChange::Grant { .. } => OP_WORK,
             LeaseChange::End(ended) => {
                 // The keys of large leases are metered while they are deleted.
-                let keys_of = |id| if store.has_large_leases { 0 } else { store.leased_keys(id) };
+                let keys_of = |id| if store.has_large_leases() { 0 } else { store.leased_keys(id) };
                 let keys = |(id, _)| 1 + keys_of(id) as u64;
                 ended.iter().map(keys).sum::<u64>() * OP_WORK
             }
@@ -261,7 +261,7 @@ impl Store {
             return Err(Refusal::UnknownLease);
         }
         let has_it = self.item(key).is_some_and(|item| item.stay.lease() == Some(id));
-        if !has_it && !self.has_large_leases && self.leased_keys(id) >= LEASE_KEYS_MAX {
+        if !has_it && !self.has_large_leases() && self.leased_keys(id) >= LEASE_KEYS_MAX {
             return Err(Refusal::LeaseIsFull);
         }
         Ok(())

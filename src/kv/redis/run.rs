@@ -71,7 +71,7 @@ impl Keyspace for ReadOnly<'_> {
     }
 
     fn agreed_level(&self) -> FeatureLevel {
-        self.0.map_or(0, |store| store.agreed_level)
+        self.0.map_or(0, Store::agreed_level)
     }
 }
 
@@ -96,7 +96,7 @@ impl Keyspace for Writable<'_> {
     }
 
     fn agreed_level(&self) -> FeatureLevel {
-        self.0.agreed_level
+        self.0.agreed_level()
     }
 }
 

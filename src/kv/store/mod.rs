@@ -29,7 +29,9 @@ use super::history::{CollectionEffect, Effect, KeptChange, KeptItem, KeptValue};
 use super::load::Intake;
 use super::tree::head_of;
 use super::units::{BYTES_PER_WORK, OP_WORK};
-use super::{FreeBudget, History, Key, KeyStat, LeaseId, Leases, Stay, Value};
+use super::{
+    FeatureLevel, FreeBudget, History, Key, KeyStat, LARGE_LEVEL, LeaseId, Leases, Stay, Value,
+};
 use crate::raft::Index;
 use crate::util::codec::Malformed;
 use contents::Contents;
@@ -56,13 +58,10 @@ pub struct Store {
     garbage: Garbage,
     undo: Option<Undo>,
     /// Of etcd's clients. They are kept while the versions of keys are counted.
-    pub(super) revisions: Revisions,
-    pub(super) history: History,
+    revisions: Revisions,
+    history: History,
     pub(super) leases: Leases,
-    /// The members have agreed on feature level 6, so a lease may have any number of keys.
-    pub(super) has_large_leases: bool,
-    /// The feature level on which the members have agreed.
-    pub(crate) agreed_level: super::FeatureLevel,
+    agreed_level: FeatureLevel,
     meter: Meter,
 }
 
@@ -251,12 +250,38 @@ impl Store {
         &value.expect("a buffer is kept as long as the history names it")[..length]
     }
 
+    #[inline]
     pub(super) fn history_mut(&mut self) -> &mut History {
         &mut self.history
     }
 
-    /// From this entry on, the versions of keys are counted. `None`: no longer. Nodes may know different
-    /// revisions from before, so they all begin here.
+    /// The feature level on which the members have agreed.
+    #[inline]
+    pub(crate) fn agreed_level(&self) -> FeatureLevel {
+        self.agreed_level
+    }
+
+    pub(super) fn set_agreed_level(&mut self, level: FeatureLevel) {
+        self.agreed_level = level;
+    }
+
+    /// Whether a lease may have any number of keys.
+    pub(super) fn has_large_leases(&self) -> bool {
+        self.agreed_level >= LARGE_LEVEL
+    }
+
+    #[inline]
+    pub(super) fn revisions(&self) -> Revisions {
+        self.revisions
+    }
+
+    /// For a snapshot that is loaded, a compaction, and an entry that hides its revision between turns.
+    pub(super) fn set_revisions(&mut self, revisions: Revisions) {
+        self.revisions = revisions;
+    }
+
+    /// From this entry on, the versions of keys are counted, unless it is `None`. Nodes may know
+    /// different revisions from before, so they all begin here.
     pub(super) fn count_versions_since(&mut self, index: Option<Index>) {
         self.contents.counted_since = index;
         let first = index.unwrap_or(0);

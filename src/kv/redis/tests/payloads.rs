@@ -218,7 +218,7 @@ fn entries_that_were_given_back_are_restored_from_level_8_on() {
     );
     let store = &mut Store::default();
     assert_eq!(restore(store, &payload), "-ERR Bad data format\r\n");
-    store.agreed_level = crate::kv::LEVEL_8;
+    store.set_agreed_level(crate::kv::LEVEL_8);
     assert_eq!(restore(store, &payload), "+OK\r\n");
     let dumped = dump(store, b"k");
     assert_eq!(restore(store, &dumped), "+OK\r\n");
