@@ -1,4 +1,4 @@
-//! Several keys, or keys and values in turn, in the bytes of a command.
+//! Several keys, or alternating keys and values, in the bytes of a command.
 
 use crate::util::codec::{Malformed, Reader, put_blob, put_u32};
 use std::fmt;
@@ -24,7 +24,7 @@ impl<'a> Blobs<'a> {
         Self::to_bytes_within(0, items)
     }
 
-    /// The same, if the length of the result is known.
+    /// [`Blobs::to_bytes`] for a result whose length is known.
     pub(crate) fn to_bytes_within<'b>(
         bytes: usize,
         items: impl IntoIterator<Item = &'b [u8]>,

@@ -40,7 +40,7 @@ pub enum Command<'a> {
     },
     /// Changes users. Only proposed while all members know how.
     Users(UsersChange<'a>),
-    /// The same for leases. Repeating it does no harm, so it needs no session.
+    /// Grants or ends leases. Repeating it does no harm, so it needs no session.
     Lease(LeaseChange<'a>),
     /// A transaction of etcd's. Its client repeats it at its own risk, so it has no session.
     Txn(EtcdTxn<'a>),
@@ -83,7 +83,7 @@ pub enum WriteOp<'a> {
         /// Whether the outcome has the old value.
         get: bool,
     },
-    /// Keys and their values in turn. If a key is there twice, its last value counts.
+    /// Keys and their values alternate. If a key is there twice, its last value counts.
     PutMany {
         pairs: Blobs<'a>,
     },
@@ -355,8 +355,8 @@ impl<'a> Command<'a> {
         op.encode(out);
     }
 
-    /// Older nodes cannot decode such a command. They can decode a transaction of etcd's and the end of
-    /// a lease, and find no such lease.
+    /// Nodes below level 6 cannot decode such a command. They can decode a transaction of etcd's and the
+    /// end of a lease, and find no such lease.
     fn names_negative_lease(&self) -> bool {
         match self {
             Command::Lease(LeaseChange::Grant { id, .. }) => is_negative(*id),

@@ -2,7 +2,7 @@
 
 use super::collections::Type;
 use super::integer::parse_integer;
-use super::lifetime::timed::Fate;
+use super::lifetime::timed::ResolvedExpiry;
 use super::op::{Op, Report, Step};
 use super::store::EventClass;
 use super::{Condition, EntryMoment, Expiry, Outcome, Refusal, Stay, Store, TimeCondition, Value};
@@ -132,7 +132,7 @@ impl Store {
         existed
     }
 
-    fn stay(&self, key: &[u8]) -> Stay {
+    fn lifetime(&self, key: &[u8]) -> Stay {
         self.stay_of(key).unwrap_or(Stay::FOREVER)
     }
 
@@ -154,16 +154,16 @@ impl Store {
         let done = condition.holds(current.or_else(|| self.collection(key).map(|_| &[][..])));
         let old = if report == Report::OldValue { self.get(key) } else { None };
         if done {
-            let kept = if expiry == Expiry::Keep { self.stay(key) } else { Stay::FOREVER };
-            match expiry.fate(kept, at.now_ms) {
-                Fate::Stays(stay) => {
+            let kept = if expiry == Expiry::Keep { self.lifetime(key) } else { Stay::FOREVER };
+            match expiry.resolve(kept, at.now_ms) {
+                ResolvedExpiry::Lives(stay) => {
                     self.set_string(key, value, stay, at);
                     if matches!(expiry, Expiry::After(_) | Expiry::At(_)) {
                         self.note_event(EventClass::Generic, "expire", key);
                     }
                 }
                 // As if the value had been written and had expired at once.
-                Fate::Gone => {
+                ResolvedExpiry::Expired => {
                     self.delete_key(key, at);
                 }
             }
@@ -188,18 +188,18 @@ impl Store {
             return Outcome::Refused(refusal);
         }
         let old = if get { self.get(key) } else { None };
-        let fate = expiry.fate(current, at.now_ms);
-        // Nothing changes if the key has stayed for ever before, too.
-        let forever = (Stay::FOREVER, Fate::Stays(Stay::FOREVER));
-        let done = condition.holds(current, fate) && (current, fate) != forever;
+        let resolved = expiry.resolve(current, at.now_ms);
+        // Nothing changes if the key had no expiry before either.
+        let forever = (Stay::FOREVER, ResolvedExpiry::Lives(Stay::FOREVER));
+        let done = condition.holds(current, resolved) && (current, resolved) != forever;
         if done {
-            match fate {
-                Fate::Stays(stay) => {
+            match resolved {
+                ResolvedExpiry::Lives(stay) => {
                     self.set_stay(key, stay, at.index);
                     let name = if stay == Stay::FOREVER { "persist" } else { "expire" };
                     self.note_event(EventClass::Generic, name, key);
                 }
-                Fate::Gone => {
+                ResolvedExpiry::Expired => {
                     self.delete_key(key, at);
                 }
             }
@@ -230,7 +230,7 @@ impl Store {
         let Some(sum) = current.checked_add(delta) else {
             return Outcome::Refused(Refusal::Overflow);
         };
-        self.put(key, sum.to_string().as_bytes(), self.stay(key), at.index);
+        self.put(key, sum.to_string().as_bytes(), self.lifetime(key), at.index);
         self.note_event(OF_STRING, "incrby", key);
         Outcome::Counter(sum)
     }

@@ -60,7 +60,7 @@ impl Machine {
         }
     }
 
-    /// The same, but only as much of a large entry as fits into a turn. Unless `is_answered`, nobody
+    /// Applies only as much of the next entry as fits into a turn. Unless `is_answered`, nobody
     /// looks at the outcome, so it may lack its answer.
     pub(crate) fn apply_some(
         &mut self,
@@ -177,7 +177,7 @@ impl Machine {
         self.set_history_limits(HistoryLimits::fixed(bytes_max));
     }
 
-    /// The same, with another limit while etcd's API is in use.
+    /// Sets that limit, and another one for the time while etcd's API is in use.
     pub fn set_history_limits(&mut self, limits: HistoryLimits) {
         self.store.history_mut().limit(limits);
     }
@@ -396,7 +396,7 @@ impl Machine {
         self.begin_snapshot_within(usize::MAX);
     }
 
-    /// The same, with about `history_bytes_max` of the long history at most.
+    /// Begins a snapshot with about `history_bytes_max` of the long history at most.
     pub(crate) fn begin_snapshot_within(&mut self, history_bytes_max: usize) {
         assert!(!self.is_applying(), "no snapshot has a part of an entry");
         self.snapshot_history =
@@ -420,7 +420,7 @@ impl Machine {
         (piece, is_last)
     }
 
-    /// Whether a snapshot would have the history. Older nodes could not read it.
+    /// Whether a snapshot would have the history. Nodes below level 6 could not read it.
     pub(crate) fn saves_history(&self) -> bool {
         self.history().is_long() && self.membership.level >= super::LARGE_LEVEL
     }
@@ -513,7 +513,7 @@ impl Machine {
         index + self.loads.revision_offset
     }
 
-    /// The same for the newest entry that was applied, whether it has changed a key or not.
+    /// The revision of the newest entry that was applied, whether it has changed a key or not.
     #[inline]
     pub(crate) fn applied_revision(&self) -> Index {
         self.revision_of(self.applied)

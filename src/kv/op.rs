@@ -79,7 +79,7 @@ pub(crate) enum Op<'a> {
     },
     /// A Redis command that may write.
     Command(Invocation<'a>),
-    /// A Redis command that only reads. Few callers need more than that, so it stays encoded until
+    /// A Redis command that only reads. Few callers need more than that, so it is encoded until
     /// [`Reading::invocation`] looks its row up.
     ReadCommand(&'a [u8]),
     /// A typed read, which is never a [`ReadOp::Redis`].

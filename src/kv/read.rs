@@ -85,7 +85,7 @@ impl ReadOp {
                     keys.iter().map(|key| store.value_bytes(key).map(length)).collect(),
                 ))
             }
-            ReadOp::Range(range) => range.carry_out(store, budget),
+            ReadOp::Range(range) => range.execute(store, budget),
             ReadOp::RandomKey => {
                 Ok(Found::Values(vec![store.random_key(number).map(|key| key.share().into())]))
             }
@@ -277,14 +277,14 @@ impl Range {
     pub(super) const KEY_STEPS: usize = 32;
 
     /// Charges its steps to the budget. The caller charges the length of the answer.
-    fn carry_out(&self, store: &Store, budget: &mut Budget) -> Result<Found, Failure> {
+    fn execute(&self, store: &Store, budget: &mut Budget) -> Result<Found, Failure> {
         let mut pairs = store.range(&self.start, self.end.as_deref());
         let in_order =
             std::iter::from_fn(|| if self.reverse { pairs.next_back() } else { pairs.next() });
         self.collect(in_order.map(|(key, value)| (key, true, Some(value))), budget)
     }
 
-    /// The same for these keys, each with whether it has a wanted type, and its value.
+    /// Answers from these keys, each with whether it has a wanted type, and its value.
     pub(super) fn collect<'a>(
         &self,
         mut pairs: impl Iterator<Item = (&'a Key, bool, Option<&'a Value>)>,

@@ -57,11 +57,11 @@ use std::rc::Rc;
 
 /// The format version of the state in snapshots and backups.
 pub const VERSION: u8 = 6;
-/// The same without collections and further databases.
+/// The format without collections and further databases.
 const VERSION_OF_LOADS: u8 = 5;
-/// The same without loads and negative lease ids.
+/// The format that also has no loads and negative lease ids.
 const VERSION_OF_USERS: u8 = 4;
-/// The same without users and leases.
+/// The format that also has no users and leases.
 const VERSION_OF_KEYS: u8 = 3;
 /// The most bytes before the keys, with as many sessions, users and leases as there may be.
 const HEAD_BYTES_MAX: usize = 16 * 1024 * 1024;

@@ -35,7 +35,7 @@ pub struct Transaction<'a> {
     pub answer_bytes_max: u32,
     pub steps: Steps<'a>,
     /// A script has one. It is the answer, in place of the outcomes of the steps. So a session remembers
-    /// what the script has said. Not all releases know it.
+    /// what the script has replied. Not all releases know it.
     pub reply: Option<&'a [u8]>,
 }
 

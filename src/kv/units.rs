@@ -34,7 +34,7 @@ impl FreeBudget {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
-    /// The same for a node of a tree with its items.
+    /// A node of a tree is freed with its items.
     pub(super) fn take_several(&mut self, items: usize, bytes: usize) {
         self.items = self.items.saturating_sub(1 + items);
         self.bytes = self.bytes.saturating_sub(bytes);

@@ -1,6 +1,6 @@
 //! Values in the store. They are shared with the answers that carry them, and cheap to append to.
 //!
-//! A long value that a client appends to becomes a *buffer*: it has spare room at its end and a running
+//! A long value that a client appends to becomes a *buffer*: it has spare capacity and a running
 //! hash, so an append costs what it adds. If an outgoing answer or a snapshot shares the buffer, an
 //! append copies it first.
 
@@ -10,7 +10,7 @@ use std::rc::Rc;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 /// An appended value of at least this many bytes becomes a buffer. A shorter one is copied, which takes
-/// less than a microsecond and needs no spare room.
+/// less than a microsecond and needs no spare capacity.
 pub const BUFFER_BYTES_MIN: usize = 4 * 1024;
 
 /// A full buffer grows by one part in this many of its length.

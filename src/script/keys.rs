@@ -41,7 +41,7 @@ pub(crate) struct Seen {
     pub is_unapplied: bool,
     /// It or one of its fields had reached its expiry time, so this run does not count.
     pub is_due: bool,
-    /// The same as `version`, after the newest command.
+    /// Its version after the newest command.
     latest: Index,
     /// The length of the string that the script has put there, in bytes.
     own_bytes: usize,
@@ -205,7 +205,7 @@ impl<'a> Keys<'a> {
         self.store.database_mut(seen.db).adopt_held(&seen.key, held);
     }
 
-    /// The same as [`Keys::see`] for a key that the present command may change.
+    /// [`Keys::see`] for a key that the present command may change.
     pub fn touch(&mut self, db: Db, key: &[u8]) -> Result<(), String> {
         self.see(db, key).map(|place| self.touch_at(place))
     }

@@ -73,7 +73,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Scripts that a node remembers for `EVALSHA`, and the bytes of all of them. The one that was not used
-/// for the longest time makes room.
+/// for the longest time is evicted.
 pub const SCRIPTS_MAX: usize = 500;
 pub const SCRIPTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The memory that a script may allocate in the interpreter, in bytes. If it needs more, it fails.
@@ -233,7 +233,7 @@ impl Scripts {
         }
         let interpreter = self.interpreter.as_ref().expect("it was just made");
         let function = Rc::new(interpreter.compile(code)?);
-        self.make_room(script.text.len());
+        self.evict_for(script.text.len());
         self.bytes += script.text.len();
         let known = KnownScript {
             script: Rc::clone(script),
@@ -254,7 +254,7 @@ impl Scripts {
         }
     }
 
-    fn make_room(&mut self, bytes: usize) {
+    fn evict_for(&mut self, bytes: usize) {
         while self.known.len() >= SCRIPTS_MAX || self.bytes + bytes > SCRIPTS_BYTES_MAX {
             let oldest = self.known.iter().min_by_key(|(_, known)| known.used);
             let Some(hash) = oldest.map(|(hash, _)| hash.clone()) else { return };

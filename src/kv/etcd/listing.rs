@@ -58,7 +58,7 @@ pub(super) struct Listing {
     /// The length of the listed keys, and how many of them the present pass has yet to reach.
     bytes: u64,
     left: usize,
-    /// A value that had no room, how much of it is written, and the lease that follows it.
+    /// A value that did not fit, how much of it is written, and the lease that follows it.
     cut: Option<(Value, usize, LeaseId)>,
 }
 

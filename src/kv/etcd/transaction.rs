@@ -112,7 +112,7 @@ impl fmt::Debug for EtcdTxn<'_> {
     }
 }
 
-/// A transaction that is being carried out.
+/// A transaction that is being executed.
 struct Run {
     at: Index,
     budget: Budget,

@@ -35,7 +35,7 @@ pub(in crate::kv) enum Effect<'a> {
     Deleted,
     /// All keys were removed.
     Flushed,
-    /// Only how long the key stays has changed. Streams of changes do not show it.
+    /// Only the key's lifetime has changed. Streams of changes do not show it.
     Rescheduled {
         stay: Stay,
     },

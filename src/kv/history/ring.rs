@@ -125,7 +125,7 @@ impl History {
         self.first
     }
 
-    /// The same for those who also want the changes of collections.
+    /// The first index that is complete, with the changes of collections.
     pub(crate) fn first_with_collections(&self) -> Index {
         self.first.max(self.collections.first)
     }
@@ -355,7 +355,7 @@ impl History {
         self.buffers.by_age.push_back((self.current.index, id));
     }
 
-    /// Makes sure that the last page has room for `bytes` more, and for long values of this length.
+    /// Makes sure that the last page has space for `bytes` more, and for long values of this length.
     fn make_room(&mut self, bytes: usize, shared_bytes: usize) {
         let has_room = |page: &HistoryPage| page.bytes.capacity() - page.bytes.len() >= bytes;
         let has_long_values = self.page_value_bytes + shared_bytes > PAGE_VALUE_BYTES;
@@ -471,7 +471,7 @@ impl History {
         self.bytes() > bytes_max && !is_alone
     }
 
-    /// Makes room for what was just recorded.
+    /// Frees memory for what was just recorded.
     pub(in crate::kv) fn forget_oldest(&mut self) {
         if self.bytes() <= self.ceiling {
             return;
@@ -494,7 +494,7 @@ impl History {
         self.forget_some(0);
     }
 
-    /// The changes of this index and earlier ones stay only as far as the short history has room.
+    /// The changes of this index and earlier ones stay only as far as the short history has space.
     pub(in crate::kv) fn shorten_upto(&mut self, index: Index) {
         self.retention.aged = index;
     }

@@ -2,7 +2,7 @@
 //! expiry times an entry may set. This also has the entry that removes one due key.
 
 use super::Stay;
-use super::timed::Fate;
+use super::timed::ResolvedExpiry;
 use crate::kv::etcd::{Touch, touched, touched_by_range};
 use crate::kv::op::Op;
 use crate::kv::opcode::{Family, Opcode};
@@ -103,9 +103,9 @@ impl Op<'_> {
     fn earliest_expiry(&self, times: Times) -> u64 {
         match self {
             Op::Set { expiry, .. } | Op::Expire { expiry, .. } => {
-                match expiry.fate(Stay::FOREVER, times.now_ms) {
-                    Fate::Stays(stay) => or_never(stay.expires_at()),
-                    Fate::Gone => NEVER_MS,
+                match expiry.resolve(Stay::FOREVER, times.now_ms) {
+                    ResolvedExpiry::Lives(stay) => or_never(stay.expires_at()),
+                    ResolvedExpiry::Expired => NEVER_MS,
                 }
             }
             Op::Command(command) => command.earliest_expiry(times),

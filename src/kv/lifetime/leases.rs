@@ -27,7 +27,7 @@ pub const LEASE_TTL_MS_MAX: u64 = 100 * 366 * 24 * 3600 * 1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lease {
-    /// How long it stays after each renewal, in milliseconds.
+    /// Its lifetime after each renewal, in milliseconds.
     pub ttl_ms: u64,
     /// The index of the entry that has made it.
     pub granted_at: Index,

@@ -1,4 +1,4 @@
-//! How long keys stay: for ever, until a time, or with a lease.
+//! The lifetime of keys: for ever, until a time, or with a lease.
 
 pub(super) mod due;
 pub mod leases;

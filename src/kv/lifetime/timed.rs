@@ -210,10 +210,10 @@ impl From<Stay> for Expiry {
 
 /// What an [`Expiry`] means at a given time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::kv) enum Fate {
-    Stays(Stay),
+pub(in crate::kv) enum ResolvedExpiry {
+    Lives(Stay),
     /// The key expires at once.
-    Gone,
+    Expired,
 }
 
 impl Expiry {
@@ -222,19 +222,19 @@ impl Expiry {
         if let Expiry::Lease(id) = self { Some(id) } else { None }
     }
 
-    /// The fate of a key at the time `now`. `current` is how long it would stay otherwise.
-    pub(in crate::kv) fn fate(self, current: Stay, now: u64) -> Fate {
+    /// What it means at the time `now` for a key whose lifetime is `current`.
+    pub(in crate::kv) fn resolve(self, current: Stay, now: u64) -> ResolvedExpiry {
         let at = match self {
-            Expiry::Never => return Fate::Stays(Stay::FOREVER),
-            Expiry::Keep => return Fate::Stays(current),
-            Expiry::Lease(id) => return Fate::Stays(Stay::with_lease(id)),
+            Expiry::Never => return ResolvedExpiry::Lives(Stay::FOREVER),
+            Expiry::Keep => return ResolvedExpiry::Lives(current),
+            Expiry::Lease(id) => return ResolvedExpiry::Lives(Stay::with_lease(id)),
             Expiry::After(after) => i128::from(now) + i128::from(after),
             Expiry::At(at) => i128::from(at),
         };
         if at <= i128::from(now) || at <= 0 {
-            return Fate::Gone;
+            return ResolvedExpiry::Expired;
         }
-        Fate::Stays(Stay::until(u64::try_from(at).unwrap_or(u64::MAX)))
+        ResolvedExpiry::Lives(Stay::until(u64::try_from(at).unwrap_or(u64::MAX)))
     }
 
     fn encode(self, out: &mut Vec<u8>) {
@@ -269,13 +269,13 @@ impl Expiry {
 }
 
 impl TimeCondition {
-    /// Whether the condition holds for a key that has stayed so far as `current` says, if `wanted` is
-    /// its new fate. With a lease, it has no time.
-    pub(in crate::kv) fn holds(self, current: Stay, wanted: Fate) -> bool {
+    /// Whether the condition holds for a key whose lifetime would change from `current` to `wanted`. A
+    /// key with a lease has no time.
+    pub(in crate::kv) fn holds(self, current: Stay, wanted: ResolvedExpiry) -> bool {
         let current = current.expires_at();
         let wanted = match wanted {
-            Fate::Gone => 0,
-            Fate::Stays(stay) => match stay.expires_at() {
+            ResolvedExpiry::Expired => 0,
+            ResolvedExpiry::Lives(stay) => match stay.expires_at() {
                 0 => u64::MAX,
                 at => at,
             },

@@ -1,4 +1,4 @@
-//! Redis's commands as the state machine executes them: those on collections, and those that the older
+//! Redis's commands as the state machine executes them: those on collections, and those that the typed
 //! operations of the log cannot express.
 //!
 //! The log carries the words of such a command, and the result is its reply in RESP. So what a command

@@ -28,7 +28,7 @@ const LOOK_AHEAD_LINES: usize = 8;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Item {
     pub value: Value,
-    /// The last entry that changed the value, or how long the key stays.
+    /// The last entry that changed the value, or the key's lifetime.
     pub modified: Index,
     /// The entry that made the key.
     created: Index,
@@ -228,7 +228,7 @@ impl Contents {
         Some(replaced)
     }
 
-    /// Changes only how long the key stays. The key must exist.
+    /// Changes only the key's lifetime. The key must exist.
     pub fn set_stay(&mut self, key: &[u8], stay: Stay, modified: Index) {
         let place = self.place(key, hash_of(key)).expect("the key exists");
         let item = &mut self.slots[place as usize].item;

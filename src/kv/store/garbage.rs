@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// A value shorter than this many bytes is freed at once, which costs no more than writing it did.
 const KEPT_BYTES_MIN: usize = 4 * 1024;
 
-/// The same for the old items of a transaction, if they are fewer than this.
+/// The old items of a transaction are freed at once if they are fewer than this.
 const KEPT_ITEMS_MIN: usize = 1024;
 
 #[derive(Debug, Default)]

@@ -116,7 +116,7 @@ impl Store {
         self.contents.get(key).map(|item| item.value.clone())
     }
 
-    /// The value of a key, its last change and how long it stays.
+    /// The value of a key, its last change and its lifetime.
     pub fn item(&self, key: &[u8]) -> Option<&Item> {
         self.contents.get(key)
     }
@@ -132,7 +132,7 @@ impl Store {
         self.contents.get(key).map_or_else(of_collection, |item| item.modified)
     }
 
-    /// When a key was made and changed, how long it stays, and how long its value is.
+    /// When a key was made and changed, its lifetime, and the length of its value.
     pub fn stat(&self, key: &[u8]) -> Option<KeyStat> {
         self.contents.get(key).map(|item| item.stat(self.contents.counted_since))
     }
@@ -492,7 +492,7 @@ impl Store {
         if self.frozen.is_some() { item.value.len() } else { item.value.append_copies() }
     }
 
-    /// Changes only how long an existing key stays.
+    /// Changes only the lifetime of an existing key.
     pub(super) fn reschedule(&mut self, key: &[u8], stay: Stay, at: Index) {
         self.keep(key);
         self.note_change(at);

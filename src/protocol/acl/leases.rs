@@ -5,7 +5,7 @@
 //! | renew it, revoke it, attach another key to it | write access |
 //! | list its keys | read access |
 //! | list all leases | read access, for every lease |
-//! | grant one, ask how long one stays | nothing |
+//! | grant one, ask for its time to live | nothing |
 //!
 //! These rules look at a [`Request`], which every protocol produces, so they cannot differ between
 //! protocols.
