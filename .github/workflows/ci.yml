@@ -21,7 +21,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test, interop, upgrade, install]
+        # The last two stages share a job, because they need the same release build.
+        stage: [lint, test, interop, upgrade, install instructions]
     container:
       image: rust:1.95-bookworm
       # The tests make namespaces, use IPv6 on loopback, and need a process 1 that reaps orphans.

@@ -1,0 +1,18 @@
+#!/usr/bin/env bash
+# The instructions per request of the static release build, against the figures in tools/instructions.json.
+
+# shellcheck source=.ci/tools.sh
+source .ci/tools.sh
+ROOT=$PWD
+# shellcheck source=scripts/common.sh
+source scripts/common.sh
+
+step "tools"
+need_debian python3 valgrind
+
+# After the stage `docker` or `install`, this build is already there.
+step "the release build"
+programs=$(build_static)
+
+step "tools/instructions.py"
+tools/instructions.py "$programs/srvraft"
