@@ -2,6 +2,7 @@
 
 use super::locks::part;
 use super::maintenance::Schemes;
+use super::pending::PendingCall;
 use super::{CallId, EtcdClient, maintenance, responder};
 use crate::kv::{Answer, Failure, Found, FoundLease, Outcome, Refusal};
 use crate::net::Net;
@@ -36,29 +37,29 @@ impl Handlers {
         let Some(outbox) = net.outbox(conn) else { return };
         if let Some(call) = client.calls.get_mut(&id) {
             call.asked -= 1;
-            match (call.method, call.waiter.is_some(), call.later.take()) {
-                (Method::Snapshot, ..) => {
-                    self.snapshot_answered((conn, id), answer, node, outbox);
+            let (place, method, now) = ((conn, id), call.method, asked.recipient.arrived);
+            let answer = match std::mem::take(&mut call.pending) {
+                PendingCall::Answer => self.list_keys_of_lease(place, about, answer, node, now),
+                PendingCall::Long(long) => self.long_answered(place, long, answer, node),
+                PendingCall::Deferred(request) => {
+                    self.execute_deferred(place, &request, answer, node, outbox, now);
+                    None
                 }
-                (_, true, _) => {
-                    self.waiter_answered((conn, id), answer, node, (outbox, is_closed));
+                waiter @ PendingCall::Waiter(_) => {
+                    call.pending = waiter;
+                    self.waiter_answered(place, answer, node, (outbox, is_closed));
+                    None
                 }
-                (.., Some((known, message))) => {
-                    let (place, request, now) =
-                        ((conn, id), (known, &*message), asked.recipient.arrived);
-                    self.go_on_with(place, request, answer, node, outbox, now);
+                PendingCall::Snapshot(snapshot) => {
+                    client.snapshot_answered(id, snapshot, answer, node, outbox);
+                    None
                 }
-                (method, ..) => {
-                    let (place, now) = ((conn, id), asked.recipient.arrived);
-                    let answer = self.answer_or_read_on((place, about), answer, node, now);
-                    let (Some(answer), Some(client)) = (answer, self.etcd_client(conn)) else {
-                        return;
-                    };
-                    let revision = client.answered((id, about, told), answer, node, outbox);
-                    self.etcd.told_revision = self.etcd.told_revision.max(revision);
-                    if method == Method::Compact && revision > 0 {
-                        self.etcd.watches.compacted = self.etcd.watches.compacted.max(about);
-                    }
+            };
+            if let (Some(answer), Some(client)) = (answer, self.etcd_client(conn)) {
+                let revision = client.answered((id, about, told), answer, node, outbox);
+                self.etcd.told_revision = self.etcd.told_revision.max(revision);
+                if method == Method::Compact && revision > 0 {
+                    self.etcd.watches.compacted = self.etcd.watches.compacted.max(about);
                 }
             }
         }

@@ -3,13 +3,13 @@
 //! `MemberList` waits in the same way.
 
 use super::maintenance::put_members;
+use super::pending::{DeferredRequest, PendingCall};
 use super::{CallId, DispatchResult, EtcdClient, responder};
 use crate::kv::{Answer, Request};
 use crate::net::ConnId;
 use crate::node::Node;
 use crate::protocol::acl::{self, Credentials};
 use crate::protocol::etcd::{self, Method, RpcStatus, answers, auth, requests, status_of_failure};
-use crate::raft::Index;
 use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::users::denials::Asker;
@@ -32,8 +32,9 @@ impl EtcdClient {
         message: &[u8],
     ) -> DispatchResult {
         if let Some(call) = self.calls.get_mut(&id) {
-            let known = context.node.machine().users().version();
-            call.later = Some((known, message.into()));
+            let users_version = context.node.machine().users().version();
+            call.pending =
+                PendingCall::Deferred(DeferredRequest { users_version, message: message.into() });
         }
         self.submit(context, id, 0, Request::barrier())
     }
@@ -41,10 +42,10 @@ impl EtcdClient {
 
 impl Handlers {
     /// The leader has told which entry this node needs for this call.
-    pub(super) fn go_on_with(
+    pub(super) fn execute_deferred(
         &mut self,
         (conn, id): (ConnId, CallId),
-        (known, message): (Index, &[u8]),
+        request: &DeferredRequest,
         answer: Answer,
         node: &mut Node,
         out: &mut Vec<u8>,
@@ -54,9 +55,9 @@ impl Handlers {
         let lists_members = call.is_some_and(|call| call.method == Method::MemberList);
         let next = match answer {
             Answer::Found { index, .. } if index <= node.machine().applied() => {
-                let next = self.carry_out_auth((conn, id), message, node, now);
+                let next = self.execute_auth((conn, id), &request.message, node, now);
                 // Its token may belong to a user that was new to this node.
-                let is_late = known != node.machine().users().version();
+                let is_late = request.users_version != node.machine().users().version();
                 next.map_err(|status| match status == RpcStatus::NO_USER && is_late {
                     true => RpcStatus::NOT_DONE,
                     false => status,
@@ -75,7 +76,7 @@ impl Handlers {
         }
     }
 
-    fn carry_out_auth(
+    fn execute_auth(
         &mut self,
         (conn, id): (ConnId, CallId),
         message: &[u8],

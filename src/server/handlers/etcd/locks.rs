@@ -4,6 +4,7 @@
 //! while the cluster has no leader. If it ends in any other way than with the lock, its key is removed
 //! ([`super::withdrawals`]).
 
+use super::pending::PendingCall;
 use super::maintenance::Schemes;
 use super::watches::{Watch, WatchedKeys};
 use super::withdrawals::{
@@ -293,7 +294,7 @@ impl EtcdClient {
             _ => self.submit(context, id, 0, request),
         };
         match self.calls.get_mut(&id) {
-            Some(call) if heard.is_ok() => call.waiter = Some(Box::new(waiter)),
+            Some(call) if heard.is_ok() => call.pending = PendingCall::Waiter(Box::new(waiter)),
             _ => waiter.queued = None,
         }
         heard
@@ -311,11 +312,11 @@ impl Handlers {
         (out, is_closed): (&mut Vec<u8>, bool),
     ) {
         let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return };
-        let name = client.calls.get(&id).and_then(|call| Some(&call.waiter.as_ref()?.name));
-        let may_hear = name
-            .is_some_and(|name| client.may_still(id, &read_leader(name), node.machine().users()));
+        let waiter = client.calls.get_mut(&id).and_then(|call| call.pending.waiter());
+        let read = waiter.map(|waiter| read_leader(&waiter.name));
+        let may_hear = read.is_some_and(|read| client.may_still(id, &read, node.machine().users()));
         let Some(call) = client.calls.get_mut(&id) else { return };
-        let Some(waiter) = &mut call.waiter else { return };
+        let Some(waiter) = call.pending.waiter() else { return };
         let now = Instant::now();
         let ended = |code, message: &'static str| Err(RpcStatus { code, message: message.into() });
         let step = match waiter.go_on(answer, call.method, node) {
@@ -355,7 +356,7 @@ impl Handlers {
         let Some(client) = self.etcd_client(conn) else { return };
         let origin = (conn, client.number);
         let call = client.calls.get_mut(&id).filter(|call| call.asked == 0);
-        if let Some(request) = call.and_then(|call| Some(call.waiter.as_mut()?.request(origin))) {
+        if let Some(request) = call.and_then(|call| Some(call.pending.waiter()?.request(origin))) {
             self.etcd.watches.end_call((conn, id));
             self.submit_for_call((conn, id), request, node, now);
         }
@@ -382,7 +383,7 @@ impl Handlers {
     /// A key that the call waits for has changed at this revision. 0: at one that is forgotten.
     pub(super) fn wake_claim(&mut self, (conn, id): (ConnId, CallId), revision: Index) {
         let call = self.etcd_client(conn).and_then(|client| client.calls.get_mut(&id));
-        let waiter = call.and_then(|call| call.waiter.as_mut());
+        let waiter = call.and_then(|call| call.pending.waiter());
         if let Some(observer) = waiter.filter(|it| it.stage == ClaimStage::Observing) {
             observer.observed_at = revision;
         }

@@ -11,6 +11,7 @@
 //! of a call is in its [`super::EtcdCall`], so its work stops when it is cancelled.
 
 use super::answers::answer_of;
+use super::pending::PendingCall;
 use super::wire::CallWire;
 use super::{CallId, DispatchResult, Dispatched, EtcdClient, filled_to, responder};
 use crate::kv::etcd::{Halt, Reply, Slice};
@@ -396,36 +397,46 @@ impl EtcdClient {
 
     pub(super) fn expect_long(&mut self, context: &mut Context<'_>, id: CallId, wanted: Wanted) {
         if let Some(call) = self.calls.get_mut(&id) {
-            call.long =
-                Some(context.shared.etcd.long_answers.begin(&self.long_bytes, wanted, context.now));
+            let long = context.shared.etcd.long_answers.begin(&self.long_bytes, wanted, context.now);
+            call.pending = PendingCall::Long(long);
         }
     }
 }
 
 impl Handlers {
-    /// The node has answered a call. Returns the answer, unless a long one follows.
-    pub(super) fn answer_or_read_on(
+    /// Returns the answer, unless it says that a lease has too many keys for one answer of the leader.
+    /// Then the leader only says how long the lease lasts, and this node lists the keys.
+    pub(super) fn list_keys_of_lease(
         &mut self,
-        (place @ (conn, id), about): (Place, u64),
+        place @ (conn, id): Place,
+        lease: u64,
         answer: Answer,
         node: &mut Node,
         now: Instant,
     ) -> Option<Answer> {
+        if !matches!(answer, Answer::Failed(Failure { code: FailureCode::TooLarge, .. })) {
+            return Some(answer);
+        }
+        let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return Some(answer) };
+        let call = client.calls.get_mut(&id).filter(|it| it.method == Method::LeaseTimeToLive);
+        let Some(call) = call else { return Some(answer) };
+        let find = |with_keys| Request::Lease(LeaseRequest::Find { id: lease, with_keys });
+        let long = self.etcd.long_answers.begin(&client.long_bytes, Wanted::Read(find(true)), now);
+        call.pending = PendingCall::Long(long);
+        self.submit_for_call(place, find(false), node, now);
+        None
+    }
+
+    /// The node has answered a call whose answer may be long. Returns the answer if it is complete.
+    pub(super) fn long_answered(
+        &mut self,
+        place @ (conn, id): Place,
+        mut long: Box<LongAnswer>,
+        answer: Answer,
+        node: &Node,
+    ) -> Option<Answer> {
         let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return Some(answer) };
         let Some(call) = client.calls.get_mut(&id) else { return Some(answer) };
-        let Some(mut long) = call.long.take() else {
-            let is_too_long =
-                matches!(answer, Answer::Failed(Failure { code: FailureCode::TooLarge, .. }));
-            if call.method != Method::LeaseTimeToLive || !is_too_long {
-                return Some(answer);
-            }
-            // The leader only has to say how long the lease stays. Its keys are here, too.
-            let find = |with_keys| Request::Lease(LeaseRequest::Find { id: about, with_keys });
-            let wanted = Wanted::Read(find(true));
-            call.long = Some(self.etcd.long_answers.begin(&client.long_bytes, wanted, now));
-            self.submit_for_call(place, find(false), node, now);
-            return None;
-        };
         long.after = match (&long.wanted, &answer) {
             (
                 Wanted::Read(Request::Lease(LeaseRequest::Find { id, .. })),
@@ -449,7 +460,7 @@ impl Handlers {
             _ => return Some(answer),
         };
         self.etcd.long_answers.behind.insert((long.after, place));
-        call.long = Some(long);
+        call.pending = PendingCall::Long(long);
         None
     }
 
@@ -508,7 +519,8 @@ impl Handlers {
                 if answers.may_sort() {
                     return;
                 }
-                if let Some(long) = client.calls.get_mut(id).and_then(|call| call.long.as_mut()) {
+                let pending = client.calls.get_mut(id).map(|call| &mut call.pending);
+                if let Some(PendingCall::Long(long)) = pending {
                     long.drop_batches();
                 }
             }
@@ -519,8 +531,12 @@ impl Handlers {
 impl EtcdClient {
     fn resume_long_answer(&mut self, id: CallId, turn: &mut Turn<'_>) -> Next {
         let Some(call) = self.calls.get_mut(&id) else { return Next::Nothing };
-        let (Some(mut long), method) = (call.long.take(), call.method) else {
-            return Next::Nothing;
+        let (mut long, method) = match std::mem::take(&mut call.pending) {
+            PendingCall::Long(long) => (long, call.method),
+            other => {
+                call.pending = other;
+                return Next::Nothing;
+            }
         };
         let next = long.resume(self, (id, method), turn).unwrap_or_else(|status| {
             self.end(id, &status, turn.outbox);
@@ -528,7 +544,7 @@ impl EtcdClient {
         });
         if let Some(call) = self.calls.get_mut(&id) {
             long.recount();
-            call.long = Some(long);
+            call.pending = PendingCall::Long(long);
         }
         next
     }

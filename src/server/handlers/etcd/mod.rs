@@ -17,6 +17,7 @@ mod leaderless;
 mod locks;
 mod long_answers;
 mod maintenance;
+mod pending;
 mod pieces;
 mod pings;
 mod requests;
@@ -45,14 +46,13 @@ use crate::node::{Node, request_bytes};
 use crate::protocol::acl::{self, Credentials};
 use crate::protocol::etcd::{Method, Responder, RpcStatus, timeout};
 use crate::protocol::http2::StreamId;
-use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
 use crate::server::admission::{Owed, Pause, Step};
 use call_metrics::CallMeter;
 use gateway::OpenBody;
 use health::HealthCalls;
-use locks::Waiter;
 use maintenance::Schemes;
+use pending::PendingCall;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
@@ -145,15 +145,9 @@ struct EtcdCall {
     has_begun: bool,
     /// The id of its next watch.
     next_watch: i64,
-    /// What it waits for, if that is a lock or an election.
-    waiter: Option<Box<Waiter>>,
-    /// Its answer, if that may be long.
-    long: Option<Box<long_answers::LongAnswer>>,
+    pending: PendingCall,
     /// The message that is being sent in pieces, if it is sent as JSON.
     json_pieces: Option<Box<pieces::JsonPieces>>,
-    /// Its request, if that waits until this node knows enough. Before it, the version of the users when
-    /// the call came.
-    later: Option<(Index, Box<[u8]>)>,
 }
 
 /// What the headers of a call say, in either protocol.
@@ -440,10 +434,8 @@ impl EtcdClient {
             is_said: false,
             has_begun: false,
             next_watch: 0,
-            waiter: None,
-            long: None,
+            pending: PendingCall::Answer,
             json_pieces: None,
-            later: None,
         };
         self.calls.insert(id, Box::new(call));
         Ok(())

@@ -3,7 +3,8 @@
 //! A backup takes several steps (`node/backups.rs`). The node takes them here for its client, from its
 //! own disk, and the next one only when the client has read what came before.
 
-use super::{CallId, RpcStatus};
+use super::pending::PendingCall;
+use super::{CallId, EtcdClient, RpcStatus};
 use crate::kv::{Answer, BackupPart, BackupRequest, Failure, FailureCode, Request};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
@@ -11,8 +12,8 @@ use crate::protocol::binary::backup::{BackupFile, BackupHeader, SEALED, sealed_b
 use crate::protocol::etcd::answers::put_snapshot;
 use crate::protocol::etcd::{Code, status_of_failure};
 use crate::raft::{Index, Term};
+use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
-use crate::server::handlers::{Handler, Handlers};
 use std::time::{Duration, Instant};
 
 /// Clients of etcd that fetch a snapshot at the same time.
@@ -106,7 +107,7 @@ impl SnapshotCall {
     }
 }
 
-impl super::EtcdClient {
+impl EtcdClient {
     pub(super) fn begin_snapshot(
         &mut self,
         context: &mut Context<'_>,
@@ -117,37 +118,68 @@ impl super::EtcdClient {
         }
         let next = BackupRequest::Begin;
         let heard = self.ask_node(context, id, 0, Request::Backup(next))?;
-        let call = SnapshotCall { next, next_at: context.now, asked_at: context.now, file: None };
-        context.shared.etcd.snapshots.insert((context.conn, id), call);
+        if let Some(call) = self.calls.get_mut(&id) {
+            let now = context.now;
+            let snapshot = SnapshotCall { next, next_at: now, asked_at: now, file: None };
+            call.pending = PendingCall::Snapshot(Box::new(snapshot));
+            context.shared.etcd.snapshots.insert((context.conn, id));
+        }
         Ok(heard)
     }
-}
 
-impl Handlers {
     pub(super) fn snapshot_answered(
         &mut self,
-        place @ (conn, id): (ConnId, CallId),
+        id: CallId,
+        mut snapshot: Box<SnapshotCall>,
         answer: Answer,
         node: &Node,
         outbox: &mut Vec<u8>,
     ) {
-        let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return };
-        let Some(call) = self.etcd.snapshots.get_mut(&place) else { return };
-        let end = match call.hear(answer, node) {
-            Ok(message) => {
-                if let Some(message) = message {
-                    client.say(id, message, outbox);
-                }
-                call.file.as_ref().is_some_and(SentFile::is_complete).then_some(RpcStatus::OK)
-            }
-            Err(status) => Some(status),
-        };
-        if let Some(status) = end {
-            client.end(id, &status, outbox);
-            self.etcd.snapshots.remove(&place);
+        match snapshot.hear(answer, node) {
+            Ok(Some(message)) => self.say(id, message, outbox),
+            Ok(None) => {}
+            Err(status) => return self.end(id, &status, outbox),
+        }
+        if snapshot.file.as_ref().is_some_and(SentFile::is_complete) {
+            self.end(id, &RpcStatus::OK, outbox);
+        } else if let Some(call) = self.calls.get_mut(&id) {
+            call.pending = PendingCall::Snapshot(snapshot);
         }
     }
 
+    /// What a call that fetches a snapshot asks the node now, if anything.
+    fn next_snapshot_step(
+        &mut self,
+        conn: ConnId,
+        id: CallId,
+        node: &Node,
+        net: &mut Net,
+        now: Instant,
+    ) -> Result<Option<BackupRequest>, RpcStatus> {
+        let is_read = self.wire.unsent() + net.outbox_len(conn) <= SNAPSHOT_UNREAD_BYTES_MAX;
+        let call = self.calls.get_mut(&id).filter(|call| call.asked == 0);
+        let snapshot = call.and_then(|call| call.pending.snapshot());
+        let Some(snapshot) = snapshot.filter(|it| it.next_at <= now) else { return Ok(None) };
+        let (next, applied) = (snapshot.next, node.machine().applied());
+        let is_behind = matches!(next, BackupRequest::Find { index } if index > applied);
+        if is_read && !is_behind {
+            snapshot.asked_at = now;
+            // It may have lost the permission meanwhile.
+            return match self.may_still(id, &Request::Backup(next), node.machine().users()) {
+                true => Ok(Some(next)),
+                false => Err(RpcStatus::PERMISSION_DENIED),
+            };
+        }
+        if now > snapshot.asked_at + SNAPSHOT_SILENT_TIMEOUT {
+            let message = "nothing has moved for a minute: this is no whole snapshot".into();
+            return Err(RpcStatus { code: Code::Aborted, message });
+        }
+        net.tell_when_drained(conn);
+        Ok(None)
+    }
+}
+
+impl Handlers {
     /// Once a turn: takes the next step for each client that has read what came before.
     pub fn go_on_with_snapshots(
         &mut self,
@@ -156,20 +188,16 @@ impl Handlers {
         outbox_max: usize,
         now: Instant,
     ) {
-        let (all, snapshots) = (&self.all, &mut self.etcd.snapshots);
-        let is_there = |(conn, id): &(ConnId, CallId)| match all.get(conn) {
-            Some(Handler::Etcd(client)) => client.calls.contains_key(id),
-            _ => false,
-        };
-        snapshots.retain(|place, _| is_there(place));
-        let places: Vec<(ConnId, CallId)> = snapshots.keys().copied().collect();
-        for place @ (conn, id) in places {
-            match self.next_step(place, node, net, now) {
+        for place @ (conn, id) in self.etcd.snapshots.clone() {
+            let client = self.etcd_client(conn).filter(|client| client.calls.contains_key(&id));
+            let Some(client) = client else {
+                self.etcd.snapshots.remove(&place);
+                continue;
+            };
+            match client.next_snapshot_step(conn, id, node, net, now) {
                 Ok(None) => {}
                 Ok(Some(step)) => self.submit_for_call(place, Request::Backup(step), node, now),
                 Err(status) => {
-                    self.etcd.snapshots.remove(&place);
-                    let Some(client) = self.etcd_client(conn) else { continue };
                     if let Some(outbox) = net.outbox(conn) {
                         client.end(id, &status, outbox);
                     }
@@ -177,37 +205,5 @@ impl Handlers {
                 }
             }
         }
-    }
-
-    /// `None`: not yet.
-    fn next_step(
-        &mut self,
-        place @ (conn, id): (ConnId, CallId),
-        node: &Node,
-        net: &mut Net,
-        now: Instant,
-    ) -> Result<Option<BackupRequest>, RpcStatus> {
-        let Some(Handler::Etcd(client)) = self.all.get(&conn) else { return Ok(None) };
-        let Some(call) = self.etcd.snapshots.get_mut(&place) else { return Ok(None) };
-        if client.calls.get(&id).is_none_or(|call| call.asked > 0) || now < call.next_at {
-            return Ok(None);
-        }
-        let is_read = client.wire.unsent() + net.outbox_len(conn) <= SNAPSHOT_UNREAD_BYTES_MAX;
-        let applied = node.machine().applied();
-        let is_behind = matches!(call.next, BackupRequest::Find { index } if index > applied);
-        if is_read && !is_behind {
-            call.asked_at = now;
-            // It may have lost the permission meanwhile.
-            return match client.may_still(id, &Request::Backup(call.next), node.machine().users()) {
-                true => Ok(Some(call.next)),
-                false => Err(RpcStatus::PERMISSION_DENIED),
-            };
-        }
-        if now > call.asked_at + SNAPSHOT_SILENT_TIMEOUT {
-            let message = "nothing has moved for a minute: this is no whole snapshot".into();
-            return Err(RpcStatus { code: Code::Aborted, message });
-        }
-        net.tell_when_drained(conn);
-        Ok(None)
     }
 }

@@ -2,7 +2,6 @@
 
 use super::hashes::Hashes;
 use super::health::HealthWatchers;
-use super::snapshots::SnapshotCall;
 use super::watches::Watches;
 use super::{CallId, CallTimers, Leaderless, LongAnswers, Pings, Withdrawals};
 use crate::net::{ConnId, Net};
@@ -10,7 +9,7 @@ use crate::node::Node;
 use crate::raft::Index;
 use crate::server::admission::Admission;
 use crate::server::handlers::Handlers;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// Except for watches, what a connection leaves here finds nobody in its next turn, and goes then.
@@ -25,7 +24,7 @@ pub struct EtcdState {
     /// Clients with requests that wait until they have read.
     pub(super) readers: BTreeSet<ConnId>,
     /// Calls that fetch a snapshot.
-    pub(super) snapshots: BTreeMap<(ConnId, CallId), SnapshotCall>,
+    pub(super) snapshots: BTreeSet<(ConnId, CallId)>,
     pub(super) hashes: Hashes,
     pub health_watchers: HealthWatchers,
     pub(super) leaderless: Leaderless,
@@ -44,7 +43,7 @@ impl EtcdState {
             withdrawals: Withdrawals::new(&admission.memory.kept),
             long_answers: LongAnswers::new(&admission.memory.calls),
             readers: BTreeSet::new(),
-            snapshots: BTreeMap::new(),
+            snapshots: BTreeSet::new(),
             hashes: Hashes::default(),
             health_watchers: HealthWatchers::default(),
             leaderless: Leaderless::default(),
