@@ -70,9 +70,9 @@ pub mod version;
 #[doc(hidden)]
 pub mod wal;
 
-/// Small pieces that several subsystems share: encodings, units, and files that people edit. None of them
-/// has state of its own or uses another module. They are declared here, so that the released paths at the
-/// end do not make `src/util/` depend on the modules above it.
+/// Small pieces that several subsystems share: encodings, units, and files that people edit. None of
+/// them has state of its own or uses another module. They are declared here, so that the released paths
+/// at the end do not make `src/util/` depend on the modules above it.
 #[doc(hidden)]
 pub mod util {
     pub mod base64;

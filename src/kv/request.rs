@@ -204,8 +204,9 @@ impl LeaseRequest {
 }
 
 impl Request {
-    /// A linearizable read of no keys. Its answer proves that the leader still leads, and names the entry
-    /// that a node must have applied to know every acknowledged write. Leaders of all releases know it.
+    /// A linearizable read of no keys. Its answer proves that the leader still leads, and names the
+    /// entry that a node must have applied to know every acknowledged write. Leaders of all releases
+    /// know it.
     pub(crate) fn barrier() -> Request {
         Request::Read(ReadOp::Versions(Vec::new()))
     }

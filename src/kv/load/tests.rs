@@ -251,17 +251,17 @@ fn records_in_a_wrong_order_end_their_sequence() {
 #[test]
 fn no_command_crashes_on_wrong_elements() {
     const COMMANDS: &str = "hset k a 1 b 2 c 3;hpexpireat k 500 fields 2 a b;sadd k a b c;\
-        zadd k 1 a 2 b 3 c;xadd k 1-1 f v;xadd k 2-1 f v;xgroup create k g 0;\
+        zadd k 1 a 2 b 3 c;xadd k 1-1 f v;xadd k 2-1 f v;xgroup|create k g 0;\
         xreadgroup group g c streams k >;hgetall k;hscan k 0 count 1;hrandfield k -3;hdel k a;\
         hpttl k fields 1 a;smembers k;spop k;srandmember k 2;sinterstore d k k;\
         zrange k 0 -1 withscores;\
         zrank k a;zrevrank k b;zrangebyscore k -inf +inf;zrevrangebyscore k +inf -inf;zcount k 0 9;\
         zrangebylex k - +;zpopmax k 2;zpopmin k 9;zincrby k 1 a;zremrangebyscore k -inf +inf;\
         zremrangebyrank k 0 -1;zunionstore d 1 k;zrandmember k -3;zscan k 0;sort k alpha;xrange k - +;\
-        xrevrange k + -;xinfo stream k full;xinfo stream k;xinfo groups k;xinfo consumers k g;\
+        xrevrange k + -;xinfo|stream k full;xinfo|stream k;xinfo|groups k;xinfo|consumers k g;\
         xpending k g;\
         xpending k g - + 9 c;xautoclaim k g d 0 0;xclaim k g d 0 1-1;xack k g 1-1;xtrim k maxlen 0;\
-        xreadgroup group g c streams k 0;xgroup delconsumer k g c;xgroup destroy k g;xdel k 1-1";
+        xreadgroup group g c streams k 0;xgroup|delconsumer k g c;xgroup|destroy k g;xdel k 1-1";
     let commands: Vec<&str> = COMMANDS.split(';').collect();
     let mut random = fastrand::Rng::with_seed(1);
     for round in 0..400 {

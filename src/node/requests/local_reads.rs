@@ -1,8 +1,9 @@
-//! Reads of this node's own state, after `READONLY` or as etcd's serializable reads, and keys that are due.
+//! Reads of this node's own state, after `READONLY` or as etcd's serializable reads, and keys that are
+//! due.
 //!
 //! Only the leader removes a due key, and no read returns one. With a leader, a read that may meet one
-//! asks for its removal. Without a leader that would fail, so the node first finds out whether the answer
-//! really depends on what is due.
+//! asks for its removal. Without a leader that would fail, so the node first finds out whether the
+//! answer really depends on what is due.
 
 use super::commands::COMMAND_WORK_PER_TURN;
 use crate::kv::redis::{Bounds, Db, Invocation, ReadOnly, Run};

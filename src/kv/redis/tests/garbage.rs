@@ -10,7 +10,9 @@ const ODD_WORDS: &str = "0 -1 - + * $ > ( [ (1 nan inf -inf 1e400 92233720368547
     count limit fields streams rev byscore bylex withscores store get by nx ~ l h s z x";
 
 fn odd_line(rng: &mut fastrand::Rng) -> Line {
-    let (db, line) = any_line(rng);
+    // A typed operation has no words in the log.
+    let mut lines = std::iter::repeat_with(|| any_line(rng));
+    let (db, line) = lines.find(|it| it.1.starts_with(char::is_lowercase)).expect("they go on");
     let mut words: Vec<&str> = line.split(' ').collect();
     for _ in 0..rng.u32(1..4) {
         let odd = rng.choice(ODD_WORDS.split(' ').collect::<Vec<_>>()).expect("there are some");

@@ -4,8 +4,8 @@
 //! while the cluster has no leader. If it ends in any other way than with the lock, its key is removed
 //! ([`super::withdrawals`]).
 
-use super::pending::PendingCall;
 use super::maintenance::Schemes;
+use super::pending::PendingCall;
 use super::watches::{Watch, WatchedKeys};
 use super::withdrawals::{
     AbandonedKeys, CREATED, QueuedKey, compare, is_transient, own_and_holder,

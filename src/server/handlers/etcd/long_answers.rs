@@ -397,7 +397,8 @@ impl EtcdClient {
 
     pub(super) fn expect_long(&mut self, context: &mut Context<'_>, id: CallId, wanted: Wanted) {
         if let Some(call) = self.calls.get_mut(&id) {
-            let long = context.shared.etcd.long_answers.begin(&self.long_bytes, wanted, context.now);
+            let long =
+                context.shared.etcd.long_answers.begin(&self.long_bytes, wanted, context.now);
             call.pending = PendingCall::Long(long);
         }
     }

@@ -2,8 +2,8 @@
 //! them in the order in which they came.
 //!
 //! [`commands`] reads and dispatches a command, and [`order`] says when it may begin. Each command gets
-//! one of the connection's [`slots`] for its reply. While it waits for the node, that slot holds all that
-//! is needed to turn the answer into the reply ([`pending`]).
+//! one of the connection's [`slots`] for its reply. While it waits for the node, that slot holds all
+//! that is needed to turn the answer into the reply ([`pending`]).
 
 pub mod blocking;
 pub mod clients;

@@ -4,7 +4,8 @@
 //! [`RedisHandler::answer`] takes it out again, and either writes the reply, or puts it back and sends
 //! the command's next request. Nothing else remembers what a command in flight needs.
 //!
-//! A slot does not remember the version of RESP, because `HELLO` and `RESET` wait for all earlier answers.
+//! A slot does not remember the version of RESP, because `HELLO` and `RESET` wait for all earlier
+//! answers.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 

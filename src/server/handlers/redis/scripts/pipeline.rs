@@ -1,8 +1,8 @@
 //! The scripts of one connection between their submission and their replies.
 //!
 //! Scripts may follow each other without waiting while they go to one leader, which runs them in order.
-//! `EVALSHA` sends only the hash, because the leader mostly knows the script. If it does not, the call is
-//! sent again with its text, but only if that cannot change the order of the connection's scripts.
+//! `EVALSHA` sends only the hash, because the leader mostly knows the script. If it does not, the call
+//! is sent again with its text, but only if that cannot change the order of the connection's scripts.
 
 use super::NO_SCRIPT;
 use crate::kv::{Answer, Failure, FailureCode, Outcome, Request};
@@ -92,7 +92,8 @@ impl PendingScript {
 }
 
 impl RedisHandler {
-    /// Passes an encoded call on to the node. `term`: another script may follow it to this term's leader.
+    /// Passes an encoded call on to the node. `term`: another script may follow it to this term's
+    /// leader.
     pub(super) fn submit_script(
         &mut self,
         context: &mut Context<'_>,
