@@ -9,6 +9,8 @@ mod der;
 mod expiry;
 mod names;
 mod other_stores;
+#[cfg(feature = "server")]
+mod p521;
 mod pem_files;
 
 pub use credentials::{Pem, TlsCredentials};

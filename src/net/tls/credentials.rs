@@ -91,6 +91,8 @@ impl TlsCredentials {
         let credentials = Self::new(&Pem { own: None, ..*pem })?;
         let provider = Arc::new(CryptoProvider {
             cipher_suites: ring::ALL_CIPHER_SUITES.to_vec(),
+            #[cfg(feature = "server")]
+            signature_verification_algorithms: *super::p521::ALGORITHMS,
             ..provider()
         });
         let own = match pem.own {
@@ -99,7 +101,11 @@ impl TlsCredentials {
             }
             None => None,
         };
-        let (usual, cas) = (credentials.nodes.clone(), credentials.cas.clone());
+        let cas = credentials.cas.clone();
+        let usual =
+            WebPkiServerVerifier::builder_with_provider(roots(&cas)?.into(), provider.clone())
+                .build()
+                .map_err(|error| format!("the CA: {error}"))?;
         let mut client = StoreVerifier { usual, cas, provider }
             .into_config(own)
             .map_err(|error| format!("certificate and key do not fit: {}", in_words(error)))?;

@@ -26,8 +26,16 @@ fn cltraft(directory: &Path, words: &str) -> Command {
 }
 
 impl Etcd {
-    /// Its files are removed with those of the cluster.
     fn start(cluster: &Cluster) -> Self {
+        let tls = "--client-cert-auth --cert-file etcd.pem --key-file etcd-key.pem \
+            --trusted-ca-file ca.pem";
+        let etcd = Etcd::spawn(cluster, tls);
+        await_condition("etcd to serve", || run(&mut etcd.etcdctl("get any")).0 == Some(0));
+        etcd
+    }
+
+    /// Its files are removed with those of the cluster.
+    fn spawn(cluster: &Cluster, tls: &str) -> Self {
         let directory = cluster.data_dir(0).with_extension("etcd");
         std::fs::create_dir(&directory).expect("a new directory");
         let certs = "certs . --nodes etcd --hosts 127.0.0.1 --clients client";
@@ -36,16 +44,13 @@ impl Etcd {
         let endpoint = format!("https://127.0.0.1:{}", ports[0]);
         let peer = format!("http://127.0.0.1:{}", ports[1]);
         let flags = format!(
-            "--listen-client-urls {endpoint} --advertise-client-urls {endpoint} --client-cert-auth \
+            "--listen-client-urls {endpoint} --advertise-client-urls {endpoint} \
              --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} \
-             --initial-cluster default={peer} \
-             --cert-file etcd.pem --key-file etcd-key.pem --trusted-ca-file ca.pem --bcrypt-cost 4"
+             --initial-cluster default={peer} --bcrypt-cost 4 {tls}"
         );
         let mut command = Command::new("etcd");
         command.current_dir(&directory).args(flags.split(' ')).stderr(Stdio::null());
-        let etcd = Etcd { process: command.spawn().expect("etcd starts"), endpoint, directory };
-        await_condition("etcd to serve", || run(&mut etcd.etcdctl("get any")).0 == Some(0));
-        etcd
+        Etcd { process: command.spawn().expect("etcd starts"), endpoint, directory }
     }
 
     fn etcdctl(&self, words: &str) -> Command {
@@ -112,4 +117,20 @@ fn an_import_has_what_etcd_has() {
     assert!(keys_in(&here("get --from-key \u{1} -w json")) == keys_in(&expected));
     let found = here(&format!("lease timetolive {lease} --keys"));
     assert!(found.contains("TTL(600s), remaining(5") && found.contains("[leased]"), "{found}");
+}
+
+#[test]
+#[ignore = "needs etcd and etcdctl"]
+fn the_certificate_that_etcd_makes_for_itself_is_accepted() {
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    let etcd = Etcd::spawn(&cluster, "--auto-tls");
+    let own = etcd.directory.join("default.etcd/fixtures/client/cert.pem");
+    await_condition("etcd to serve", || {
+        std::fs::copy(&own, etcd.directory.join("ca.pem")).is_ok()
+            && run(&mut etcd.etcdctl("put a 1")).0 == Some(0)
+    });
+    let (status, output, errors) = run(&mut etcd.import(&cluster, ""));
+    assert_eq!(status, Some(0), "{output}{errors}");
+    assert_eq!(cluster.client().get(b"a").expect("it answers").value.as_deref(), Some(&b"1"[..]));
 }
