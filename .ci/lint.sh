@@ -33,7 +33,7 @@ step "actionlint"
 actionlint
 
 step "cargo clippy"
-cargo clippy --all-targets -- -D warnings
+cargo clippy --all-targets --test e2e -- -D warnings
 cargo clippy --lib --no-default-features -- -D warnings
 cargo clippy --examples --manifest-path bench/Cargo.toml --target-dir target -- -D warnings
 cargo clippy --examples --manifest-path tools/mutants/Cargo.toml --target-dir target -- -D warnings

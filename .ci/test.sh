@@ -5,7 +5,7 @@
 source .ci/tools.sh
 
 step "tools"
-need_debian git iproute2 procps util-linux
+need_debian git
 cargo --version
 
 # The simulator gets fixed seeds here, so that a failure is the fault of the change under test.
