@@ -7,7 +7,14 @@
 //! A read is answered when it is confirmed and the state has caught up. If the leader steps down first,
 //! the answer is "not done".
 //!
-//! The inputs are here. `turn.rs` is the flush, and `requests.rs` handles the requests.
+//! Where to read:
+//!
+//! - The inputs are in this file, and `turn.rs` is the flush: it applies entries and answers.
+//! - `requests/` checks a request, and proposes it, reads, or forwards it to the leader.
+//! - `members/` bootstraps a cluster, changes its members and transfers leadership.
+//! - `expiry.rs` and `leases.rs` propose the entries that remove keys when their time has come.
+//! - `level.rs`, `limits.rs` and `growth.rs` refuse what some member could not apply or store.
+//! - `audit.rs` and `divergence.rs` notice and repair a state that differs from the others'.
 
 mod aging;
 mod audit;

@@ -7,9 +7,9 @@
 //! pieces that a leader has sent. Each is synced before much is unsynced, so that no single sync is
 //! large.
 //!
-//! The turn is here. `taking.rs` writes this node's own snapshots and watches the room on the disk.
+//! The turn is here. `taking.rs` writes this node's own snapshots and watches the free disk space.
 //! `receiving.rs` accepts a leader's snapshot. `reading.rs` reads from the disk for followers and
-//! clients. `new_cluster.rs` writes the state with which a cluster begins that is not founded.
+//! clients. `new_cluster.rs` writes the state of a cluster that begins from a backup or a recovery.
 
 mod leaving;
 mod new_cluster;

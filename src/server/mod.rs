@@ -4,8 +4,16 @@
 //! (persist, then speak), and sends. Time passes by one tick at most, and after the input, so that
 //! a slow disk does not look like a dead leader.
 //!
-//! The rooms do the work, and none of them knows this file: `handler` talks to clients,
-//! `peers` to other nodes, `admission` decides who is read from, `observe` shows what happens.
+//! The modules below do the work, and none of them uses this file:
+//!
+//! - `handlers` turns the bytes of a client into requests, and answers into bytes.
+//! - `peers` keeps the connections to other nodes.
+//! - `admission` decides who is read from, and bounds the memory of connections.
+//! - `pacing` decides when entries are sent and synced (group commit).
+//! - `observe` shows what happens: `INFO`, metrics, log lines and the page.
+//!
+//! `connections.rs` joins a socket with its handler, and `housekeeping.rs` has what is done after a
+//! turn.
 
 mod admission;
 mod connections;

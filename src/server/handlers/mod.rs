@@ -121,7 +121,7 @@ impl Handler {
             Handler::AwaitingHello
             | Handler::AwaitingWelcome { .. }
             | Handler::AwaitingProof { .. }
-            | Handler::Peer { .. } => unreachable!("nodes talk to the room `peers`"),
+            | Handler::Peer { .. } => unreachable!("nodes talk to the module `peers`"),
         }
     }
 
