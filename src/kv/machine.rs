@@ -336,6 +336,10 @@ impl Machine {
         self.store.discard_run(run);
     }
 
+    pub(crate) fn discard_listing(&mut self, listing: super::redis::Listing) {
+        self.store.discard_names(listing.names);
+    }
+
     /// Frees a collection over the next turns, unless somebody shares it.
     pub(crate) fn discard_collection(&mut self, collection: super::collections::Collection) {
         self.store.discard_collection(collection);

@@ -120,6 +120,7 @@ pub use transaction::{
     STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, Steps, Transaction, TransactionStep,
     WATCHED_KEYS_MAX, Watched, WatchedBuffer,
 };
+pub(crate) use tree::merged;
 pub use units::{FreeBudget, ITEM_BYTES};
 pub use users::{
     AuthAction, AuthChange, DEFAULT_USER, KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Permission,

@@ -23,7 +23,7 @@ pub struct Budget {
     /// Bytes of keys and values in the answer.
     pub answer_bytes: usize,
     /// Steps; see [`RANGE_WORK_MAX`].
-    work: usize,
+    pub(super) work: usize,
 }
 
 impl Budget {

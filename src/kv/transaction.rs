@@ -281,8 +281,8 @@ impl ReadOp {
             | ReadOp::RandomKey
             | ReadOp::Expiry(_)
             | ReadOp::Versions(_)
-            | ReadOp::Digest
-            | ReadOp::Redis(_) => true,
+            | ReadOp::Digest => true,
+            ReadOp::Redis(_) => !self.is_page(),
             ReadOp::Stat(_) | ReadOp::Etcd(_) => false,
         }
     }

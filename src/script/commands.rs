@@ -2,7 +2,7 @@
 
 use super::scratch::{HasTime, NOT_ALLOWED, Scratch};
 use crate::kv::redis::Db;
-use crate::kv::{Command, Outcome, Range, ReadOp, Request, StepOutcome, TransactionStep, WriteOp};
+use crate::kv::{Command, Outcome, ReadOp, Request, StepOutcome, TransactionStep, WriteOp};
 use crate::protocol::redis::resp::{
     Version, error_reply, put_array, put_bulk, put_integer, put_simple,
 };
@@ -110,13 +110,10 @@ impl Commands<'_, '_> {
                 let format = format.for_step_of(&request);
                 (self.ask(request, has_time)?, format)
             }
-            // A cursor would have to outlive the script, so the first page has all keys.
-            Action::Scan { cursor: 0, range, only } => {
-                let op =
-                    scope.read_keys(ReadOp::Range(Range { keys_max: u32::MAX, ..range }), only);
-                (self.ask(Request::Read(op), has_time)?, Shape::Page(0).into())
-            }
-            Action::Scan { .. } => return Err("ERR invalid cursor".to_owned()),
+            Action::Scan { cursor, range, only } => (
+                self.ask(Request::Read(ReadOp::page(self.db, cursor, range, only)), has_time)?,
+                Shape::Plain.into(),
+            ),
             Action::Edit(edit) => {
                 call.keys().try_for_each(|key| self.scratch.keys.see(0, key).map(drop))?;
                 return self.edit(&edit, has_time);

@@ -3,9 +3,11 @@
 //! shared until somebody changes them.
 
 use super::Unapplied;
+use super::meter::TOO_LONG;
+use super::scratch::HasTime;
 use crate::kv::collections::Type;
 use crate::kv::redis::{Db, Keyspace, Sees, WOULD_WRITE};
-use crate::kv::{Budget, Failure, Found, Held, Item, Key, Range, ReadOp, Store, Value};
+use crate::kv::{Budget, Failure, Found, Held, Item, Key, Range, ReadOp, Store, Value, merged};
 use crate::raft::Index;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,6 +18,9 @@ pub(super) const SCRATCH_INDEX: Index = 1 << 62;
 const SCRIPT_KEYS_MAX: usize = 16 * 1024;
 /// So many keys are found faster in a list than in a map.
 const FEW_KEYS: usize = 16;
+
+/// The steps of a search between two looks at the clock.
+const STEPS_PER_LOOK: usize = 64 * 1024;
 
 const NOT_READ: &str = "ERR the key was not read yet; the script runs again";
 const NO_SEARCH: &str = "ERR a script cannot search for keys under this leader; nothing was done";
@@ -351,6 +356,44 @@ impl Search<'_> {
         )
     }
 
+    fn is_hidden(&self, key: &[u8]) -> bool {
+        self.keys.place(self.db, key).is_some()
+    }
+
+    /// The keys of the script, and those of the applied state.
+    fn stores(&self) -> (Option<&Store>, Option<&Store>) {
+        (self.keys.store.database(self.db), self.applied.and_then(|it| it.database(self.db)))
+    }
+
+    /// As [`Store::scan`].
+    pub fn scan(&self, cursor: u64, range: &Range) -> impl Iterator<Item = (u32, &Key, Type)> {
+        let (own, applied) = self.stores();
+        let [own, applied] = [own, applied].map(|it| it.map(|it| it.scan(cursor, range)));
+        let others = applied.into_iter().flatten().filter(|(_, key, _)| !self.is_hidden(key));
+        merged(own.into_iter().flatten(), others, |one, other| one.0 < other.0)
+    }
+
+    /// The result of `KEYS`.
+    pub fn names(&self, range: &Range, has_time: HasTime<'_>) -> Result<Vec<Value>, String> {
+        let (own, applied) = self.stores();
+        let [own, applied] = [own, applied].map(|store| {
+            let keys = store.map(|it| it.keys_of_all_types(&range.start, range.end.as_deref()));
+            keys.into_iter().flatten().map(|(key, _)| key)
+        });
+        let (mut found, mut steps) = (Vec::new(), 0);
+        for key in merged(own, applied.filter(|key| !self.is_hidden(key)), |one, other| one < other)
+        {
+            steps += 1 + key.len();
+            if range.matches(key, &mut steps).map_err(|it| format!("ERR {}", it.message))? {
+                found.push(key.share().into());
+            }
+            if steps >= STEPS_PER_LOOK {
+                steps = has_time().then_some(0).ok_or_else(|| format!("ERR {TOO_LONG}"))?;
+            }
+        }
+        Ok(found)
+    }
+
     /// The whole range, in one answer.
     pub fn range(
         &self,
@@ -365,7 +408,7 @@ impl Search<'_> {
         let applied = self.applied.map(|store| self.read(store, op(), budget));
         let applied = applied.transpose()?.unwrap_or_default();
         let width = 1 + usize::from(range.with_values);
-        let others = applied.chunks(width).filter(|it| self.keys.place(self.db, &it[0]).is_none());
+        let others = applied.chunks(width).filter(|it| !self.is_hidden(&it[0]));
         let mut all: Vec<&[Value]> = others.chain(own.chunks(width)).collect();
         all.sort_by(|one, other| one[0][..].cmp(&other[0]));
         if range.reverse {

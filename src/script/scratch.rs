@@ -171,7 +171,7 @@ impl<'a> Scratch<'a> {
         let replied = |reply| StepOutcome::Found(Found::reply(reply));
         match step.ops() {
             Ops::One(Step { db, op: Op::Read(op, sees), .. }) => {
-                self.read(op, db, sees).map(StepOutcome::Found)
+                self.read(op, (db, sees), has_time).map(StepOutcome::Found)
             }
             Ops::One(Step { db, op: Op::ReadCommand(encoded), .. }) => {
                 let invocation =
@@ -250,7 +250,12 @@ impl<'a> Scratch<'a> {
         Ok(reply)
     }
 
-    fn read(&mut self, op: &ReadOp, db: Db, sees: Sees) -> Result<Found, String> {
+    fn read(
+        &mut self,
+        op: &ReadOp,
+        (db, sees): (Db, Sees),
+        has_time: HasTime<'_>,
+    ) -> Result<Found, String> {
         let Setting { limits, may_search, .. } = self.setting;
         let (budget, (now_ms, seed)) = (&mut Budget::of(limits.answer_bytes_max()), self.moment());
         let found = match op {
@@ -260,8 +265,16 @@ impl<'a> Scratch<'a> {
                 op.execute_in(self.keys.store, (db, sees), budget, (seed, now_ms))
             }
             ReadOp::Range(range) => {
-                let only = if let Sees::Keys(only) = sees { only } else { None };
-                let items = self.keys.begin_search(db, may_search)?.range(range, only, budget);
+                let search = self.keys.begin_search(db, may_search)?;
+                let items = match sees {
+                    Sees::Page(cursor, only) => {
+                        let page = range.page(search.scan(cursor, range), only, budget);
+                        return page.map(Found::reply).map_err(|it| format!("ERR {}", it.message));
+                    }
+                    _ if range.lists_all() => Ok(search.names(range, has_time)?),
+                    Sees::Keys(only) => search.range(range, only, budget),
+                    Sees::Strings => search.range(range, None, budget),
+                };
                 items.map(|items| Found::Keys { items, next: None })
             }
             ReadOp::RandomKey => {

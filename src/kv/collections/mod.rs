@@ -23,6 +23,7 @@ pub(crate) use sorted_set::{Scored, ordered, scored};
 pub(crate) use stream::{Consumer, EntryId, Group, Pending, PendingList, Top};
 
 use super::Key;
+use super::store::{ScanHash, Scanned, scan_hash};
 use super::tree::{Keyed, Tree};
 use crate::raft::Index;
 use element::Element;
@@ -78,6 +79,8 @@ pub(crate) struct Collections {
     slots: Tree<Slot>,
     /// For each key with [`Slot::due_at`], that time and the key.
     due: Tree<Element>,
+    /// The order of `SCAN`: each key after its hash.
+    by_hash: Tree<Element>,
     digest: u64,
     memory_bytes: usize,
     /// How many keys expire, and the sum of their times.
@@ -125,6 +128,16 @@ impl Collections {
         self.slots.iter(ranks)
     }
 
+    /// The keys from this hash on.
+    pub fn by_hash(&self, from: ScanHash) -> impl Iterator<Item = Scanned<'_>> {
+        let ranks = self.by_hash.rank(&from.to_be_bytes())..self.by_hash.len();
+        self.by_hash.iter(ranks).filter_map(|element| {
+            let (hash, key) = element.key().split_first_chunk()?;
+            let slot = self.get(key)?;
+            Some((ScanHash::from_be_bytes(*hash), &slot.key, slot.collection.key_type()))
+        })
+    }
+
     /// The key that expires next, or that has the field that does, and when.
     #[inline]
     pub fn first_due(&self) -> Option<(u64, &[u8])> {
@@ -147,6 +160,8 @@ impl Collections {
             Ok((rank, _)) => Some(std::mem::replace(self.slots.get_mut(rank), slot)),
             Err(rank) => {
                 self.slots.insert(rank, slot);
+                let hashed = after_hash(&key);
+                self.by_hash.insert(self.by_hash.rank(&hashed), Element::new(&hashed, &[]));
                 None
             }
         };
@@ -158,6 +173,7 @@ impl Collections {
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<Collection> {
         let (rank, _) = self.slots.search(key).ok()?;
         let old = self.slots.remove(rank);
+        self.by_hash.remove(self.by_hash.rank(&after_hash(key)));
         self.count(&old, false);
         self.reschedule(key, old.due_at(), None);
         Some(old.collection)
@@ -196,6 +212,10 @@ impl fmt::Debug for Collections {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.iter(0..self.len())).finish()
     }
+}
+
+fn after_hash(key: &[u8]) -> Vec<u8> {
+    [&scan_hash(key).to_be_bytes(), key].concat()
 }
 
 /// The big-endian number at this place; 0 if the bytes end before it does.

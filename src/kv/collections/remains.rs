@@ -20,6 +20,7 @@ impl CollectionRemains {
     pub fn add_all(&mut self, collections: Collections) {
         self.slots.add(collections.slots);
         self.elements.add(collections.due);
+        self.elements.add(collections.by_hash);
     }
 
     pub fn append(&mut self, other: CollectionRemains) {

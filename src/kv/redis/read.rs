@@ -5,13 +5,14 @@ use super::{Db, Invocation};
 use crate::kv::collections::Type;
 use crate::kv::opcode::ReadOpcode;
 use crate::kv::{Budget, Failure, Found, Limits, ReadOp, Store, Value};
-use crate::util::codec::{Malformed, Reader, put_option, put_u8};
+use crate::util::codec::{Malformed, Reader, put_option, put_u8, put_u64};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
 
 const STRINGS: u8 = 0;
 const KEYS: u8 = 1;
 const COMMAND: u8 = 2;
+const PAGE: u8 = 3;
 
 /// What a reply takes for each element besides its bytes, roughly.
 const ELEMENT_REPLY_BYTES: usize = 16;
@@ -39,6 +40,9 @@ pub(crate) enum Sees {
     /// The keys of all types. The length of a collection is its memory. A range finds only keys of this
     /// type, if there is one.
     Keys(Option<Type>),
+    /// The same for a range, whose result is the reply to `SCAN` with this cursor. Only nodes of version
+    /// 8 know it, and the log never has it.
+    Page(u64, Option<Type>),
 }
 
 impl Reading {
@@ -75,6 +79,12 @@ fn read_typed(reader: &mut Reader<'_>) -> Result<ReadOp, Malformed> {
     Some(ReadOp::read(reader)?).filter(ReadOp::may_be_step).ok_or(Malformed("what to read"))
 }
 
+fn read_type(reader: &mut Reader<'_>) -> Result<Option<Type>, Malformed> {
+    reader.option("type", |reader| {
+        Type::ALL.get(usize::from(reader.u8("type")?)).copied().ok_or(Malformed("type"))
+    })
+}
+
 impl RedisRead {
     pub(in crate::kv) fn typed(&self) -> Option<&ReadOp> {
         match &self.what {
@@ -103,6 +113,12 @@ impl RedisRead {
                 put_option(out, *only, |out, only| put_u8(out, only as u8));
                 op.encode(out);
             }
+            Reading::Typed(op, Sees::Page(cursor, only)) => {
+                put_u8(out, PAGE);
+                put_u64(out, *cursor);
+                put_option(out, *only, |out, only| put_u8(out, only as u8));
+                op.encode(out);
+            }
             Reading::Command(bytes) => {
                 put_u8(out, COMMAND);
                 out.extend_from_slice(bytes);
@@ -115,10 +131,13 @@ impl RedisRead {
         let what = match reader.u8("what to read in a database")? {
             STRINGS => Reading::Typed(read_typed(reader)?, Sees::Strings),
             KEYS => {
-                let only = reader.option("type", |reader| {
-                    Type::ALL.get(usize::from(reader.u8("type")?)).copied().ok_or(Malformed("type"))
-                })?;
+                let only = read_type(reader)?;
                 Reading::Typed(read_typed(reader)?, Sees::Keys(only))
+            }
+            PAGE => {
+                let sees = Sees::Page(reader.u64("cursor")?, read_type(reader)?);
+                let range = Some(read_typed(reader)?).filter(|op| matches!(op, ReadOp::Range(_)));
+                Reading::Typed(range.ok_or(Malformed("what to scan"))?, sees)
             }
             COMMAND => {
                 let whole = reader.rest();
@@ -144,6 +163,9 @@ impl ReadOp {
         let Some(store) = store.database(db) else {
             return self.execute_in(&Store::scratch(), (0, sees), budget, (number, now));
         };
+        if let (ReadOp::Range(range), Sees::Page(cursor, only)) = (self, sees) {
+            return range.page(store.scan(cursor, range), only, budget).map(Found::reply);
+        }
         let Sees::Keys(only) = sees else { return self.carry_out(store, budget, number, now) };
         let length = |bytes: usize| u32::try_from(bytes).unwrap_or(u32::MAX);
         match self {

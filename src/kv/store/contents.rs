@@ -3,6 +3,7 @@
 
 use super::Value;
 use super::hints::{Hints, ItemPlace};
+use super::names::{ScanHash, scan_hash};
 use super::order::Order;
 use super::pages::Pages;
 use crate::kv::value::BufferId;
@@ -110,6 +111,8 @@ pub(super) struct Contents {
     slots: Pages<Slot>,
     order: Order,
     hints: Hints,
+    /// The order of `SCAN`.
+    by_hash: BTreeSet<(ScanHash, ItemPlace)>,
     /// Keys that expire, earliest first.
     expiring: BTreeSet<(u64, Key)>,
     /// The sum of their times.
@@ -289,6 +292,7 @@ impl Contents {
         self.bytes += key.len() + item.value.len();
         let slot = Slot { key: key.into(), item };
         self.order.add(slot.key.clone(), self.slots.len() as ItemPlace);
+        self.by_hash.insert((scan_hash(key), self.slots.len() as ItemPlace));
         self.slots.push(slot);
         self.reschedule(key, Stay::FOREVER, stay);
     }
@@ -331,12 +335,16 @@ impl Contents {
         let place = self.order.remove(key)?;
         let Slot { item, .. } = self.slots.swap_remove(place as usize);
         self.hints.remove(hash_of(key), place);
+        self.by_hash.remove(&(scan_hash(key), place));
         // The last one has taken its place.
         if let Some(moved) = self.slots.get(place as usize) {
             let (hash, last) = (hash_of(&moved.key), self.slots.len() as ItemPlace);
             self.order.move_to(&moved.key, place);
             self.hints.remove(hash, last);
             self.hints.add(hash, place);
+            let hash = scan_hash(&moved.key);
+            self.by_hash.remove(&(hash, last));
+            self.by_hash.insert((hash, place));
         }
         self.fit_hints();
         self.digest = self.digest.wrapping_sub(item.digest());
@@ -362,6 +370,17 @@ impl Contents {
         let places = many.into_iter().flatten();
         let slots = one.into_iter().chain(places).map(|place| &self.slots[place as usize]);
         slots.map(|slot| (&slot.key, &slot.item))
+    }
+
+    pub fn order(&self) -> &Order {
+        &self.order
+    }
+
+    /// The keys from this hash on.
+    pub fn by_hash(&self, from: ScanHash) -> impl Iterator<Item = (ScanHash, &Key)> {
+        self.by_hash
+            .range((from, 0)..)
+            .map(|(hash, place)| (*hash, &self.slots[*place as usize].key))
     }
 
     pub fn key_at(&self, rank: usize) -> Option<&Key> {
@@ -406,6 +425,7 @@ impl Contents {
             && let Some(slot) = self.slots.pop()
         {
             self.order.drop_last();
+            self.by_hash.pop_last();
             self.buffers.pop_first();
             budget.take(slot.item.value.len());
         }

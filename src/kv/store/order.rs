@@ -6,7 +6,7 @@
 use super::hints::ItemPlace;
 use crate::kv::Key;
 use crate::kv::tree::{Keyed, Tree};
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 #[derive(Clone)]
 struct Placed {
@@ -20,7 +20,7 @@ impl Keyed for Placed {
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Order(Tree<Placed>);
 
 impl Order {
@@ -58,6 +58,15 @@ impl Order {
 
     pub fn last(&self) -> Option<&Key> {
         self.at(self.0.len().checked_sub(1)?)
+    }
+
+    /// The ranks of the keys from `start` on and before `end`.
+    pub fn ranks(&self, start: &[u8], end: Option<&[u8]>) -> Range<usize> {
+        self.0.rank(start)..end.map_or(self.0.len(), |end| self.0.rank(end))
+    }
+
+    pub fn keys(&self, ranks: Range<usize>) -> impl Iterator<Item = &Key> {
+        self.0.iter(ranks).map(|placed| &placed.key)
     }
 
     pub fn range<'a>(

@@ -4,6 +4,7 @@ use super::{EventClass, Key, Store, Value};
 use crate::kv::Stay;
 use crate::kv::collections::{Collection, Collections, Slot, Type};
 use crate::kv::history::CollectionEffect;
+use crate::kv::tree::merged;
 use crate::raft::Index;
 
 /// What a key holds. A clone costs nothing.
@@ -73,15 +74,10 @@ impl Store {
         start: &[u8],
         end: Option<&[u8]>,
     ) -> impl Iterator<Item = (&'a Key, Type)> {
-        let mut strings = self.range(start, end).peekable();
-        let mut slots = self.collections.iter(self.collections.ranks(start, end)).peekable();
-        std::iter::from_fn(move || {
-            let is_first = |slot: &&Slot| strings.peek().is_none_or(|(key, _)| slot.key < **key);
-            match slots.next_if(is_first) {
-                Some(slot) => Some((&slot.key, slot.collection.key_type())),
-                None => strings.next().map(|(key, _)| (key, Type::String)),
-            }
-        })
+        let strings = self.range(start, end).map(|(key, _)| (key, Type::String));
+        let slots = self.collections.iter(self.collections.ranks(start, end));
+        let others = slots.map(|slot| (&slot.key, slot.collection.key_type()));
+        merged(strings, others, |one, other| one.0 < other.0)
     }
 
     /// As [`Store::stored`], but a large collection of this type leaves the store, so that nobody shares

@@ -1,7 +1,10 @@
 //! Client requests that this node has forwarded to the leader, until they are answered.
 
 use super::long_outcomes::{LEFT_OUT, LongOutcomes};
-use crate::kv::{Answer, COLLECTIONS_LEVEL, Command, Executed, Failure, FailureCode, Request};
+use super::scripts::is_newer_call;
+use crate::kv::{
+    Answer, COLLECTIONS_LEVEL, Command, Executed, Failure, FailureCode, LEVEL_8, Request,
+};
 use crate::node::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
 use crate::node::{HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
 use crate::raft::{Index, NodeId, Term, number};
@@ -79,9 +82,12 @@ impl Node {
             let failure = failure(FailureCode::NoLeader, what);
             return self.answers.push((ticket, Answer::Failed(failure)));
         }
-        if (request.needs_collections() || super::scripts::is_newer_call(&request))
-            && self.peers.get(leader).is_some_and(|it| it.version < COLLECTIONS_LEVEL)
-        {
+        let version = match &request {
+            Request::Read(op) if op.is_page() => LEVEL_8,
+            _ if request.needs_collections() || is_newer_call(&request) => COLLECTIONS_LEVEL,
+            _ => 0,
+        };
+        if self.peers.get(leader).is_some_and(|it| it.version < version) {
             let what = "the leader has an older version, which cannot do this; nothing was done";
             let failure = failure(FailureCode::NoLeader, what.to_owned());
             return self.answers.push((ticket, Answer::Failed(failure)));

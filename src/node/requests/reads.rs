@@ -4,12 +4,19 @@ use super::commands::{LongCommands, Unfinished};
 use super::*;
 use crate::kv::RANGE_WORK_MAX;
 use crate::kv::etcd::Reply;
+use crate::kv::redis::Listing;
 use crate::kv::{AwaitedReply, EtcdError, LeaseId};
 use std::collections::{BTreeSet, VecDeque};
 
 /// Steps that searches through keys may take per turn. Once they are used up, further searches wait for
 /// the next turn. The last search may exceed the limit by its own cost.
 const SEARCH_STEPS_PER_TURN: u64 = RANGE_WORK_MAX as u64 / 4;
+
+/// The steps that a `KEYS` takes at once, so that a short one does not wait behind long ones.
+const FIRST_STEPS: usize = 256 * 1024;
+
+/// A `KEYS`, with the index of the state that it lists.
+type Listed = (Origin, Index, Listing);
 
 /// The reads that wait for a proof of leadership, for an entry, or for their turn.
 #[derive(Debug, Default)]
@@ -19,6 +26,8 @@ pub(in crate::node) struct Reads {
     early: BTreeSet<(Index, ReadId)>,
     /// Confirmed reads that look at many keys. They wait here, so that short reads can overtake them.
     searches: VecDeque<Search>,
+    /// Those that need further turns.
+    listings: VecDeque<Listed>,
     /// At the leader: the newest removal of due keys that a read waits for. Later reads wait for it too,
     /// because they may be the same client's, and must not see an older state.
     pub floor: Index,
@@ -57,11 +66,11 @@ struct Search {
 
 impl Reads {
     pub fn len(&self) -> usize {
-        self.pending.len() + self.searches.len() + self.commands.len()
+        self.pending.len() + self.searches.len() + self.listings.len() + self.commands.len()
     }
 
     pub fn has_searches(&self) -> bool {
-        !self.searches.is_empty() || !self.commands.is_empty()
+        !self.searches.is_empty() || !self.listings.is_empty() || !self.commands.is_empty()
     }
 
     pub fn search_steps(&self) -> u64 {
@@ -88,6 +97,7 @@ impl Reads {
     /// Everybody who waits for an answer.
     pub fn into_origins(self) -> impl Iterator<Item = Origin> {
         let searches = self.searches.into_iter().map(|search| search.origin);
+        let searches = searches.chain(self.listings.into_iter().map(|(origin, ..)| origin));
         let commands = self.commands.into_iter().map(|(origin, _)| origin);
         self.pending.into_values().map(|read| read.origin).chain(searches).chain(commands)
     }
@@ -268,10 +278,39 @@ impl Node {
                 Origin::Peer { .. } => self.config.limits.answer_bytes_max(),
                 Origin::Client { .. } => usize::MAX,
             };
+            if let Request::Read(op) = &request
+                && let Some(range) = op.listed_range()
+            {
+                let bytes_max = bytes_max.min(self.capacity.reply_bytes_max());
+                let listing = Listing::new(self.machine.store(), range, bytes_max);
+                let unfinished = self.list((origin, self.machine.applied(), listing), FIRST_STEPS);
+                self.reads.listings.extend(unfinished);
+                continue;
+            }
             let (answer, steps) = self.read_answer(&request, id, bytes_max);
             self.reads.search_steps += steps;
             self.answer(origin, answer);
         }
+        // Only the oldest goes on, so that the others take little memory meanwhile.
+        if let Some(oldest) = self.reads.listings.pop_front()
+            && let Some(unfinished) = self.list(oldest, SEARCH_STEPS_PER_TURN as usize)
+        {
+            self.reads.listings.push_front(unfinished);
+        }
+    }
+
+    /// Goes on with a `KEYS` for about so many steps. Returns it unless it is answered.
+    fn list(&mut self, (origin, index, mut listing): Listed, steps_max: usize) -> Option<Listed> {
+        let mut steps = 0;
+        let resumed = listing.resume(&mut steps, steps_max);
+        self.reads.search_steps += steps as u64;
+        match resumed {
+            Ok(None) => return Some((origin, index, listing)),
+            Ok(Some(reply)) => self.answer(origin, self.replied(reply, index)),
+            Err(failure) => self.answer(origin, Answer::Failed(failure)),
+        }
+        self.machine.discard_listing(listing);
+        None
     }
 
     /// Answers a confirmed read. A search joins the queue instead.

@@ -26,7 +26,7 @@ pub(crate) enum Action {
     /// A read, and then a write that depends on it.
     Edit(Edit),
     Script(ScriptCall),
-    /// A page of keys. The server knows where the cursor points.
+    /// A page of keys.
     Scan {
         cursor: u64,
         range: Range,

@@ -132,7 +132,7 @@ pub enum Shape {
     Type,
     /// The only value.
     First,
-    /// A page of keys. The server still has to find a cursor for the next page.
+    /// A page of keys without its cursor.
     Scan,
     /// A page of keys with this cursor. 0: it is the last page.
     Page(u64),

@@ -84,7 +84,7 @@ pub struct OnlyStrangers(pub bool);
 
 #[derive(Debug)]
 pub struct Memory {
-    /// What clients have this node keep: transactions, watched keys, subscriptions, names, cursors.
+    /// What clients have this node keep: transactions, watched keys, subscriptions, names.
     pub kept: Total,
     /// The state of etcd's connections: calls, streams, header tables, and incomplete messages.
     pub calls: Total,

@@ -1,6 +1,6 @@
 //! Text commands against real processes, as Redis's libraries send them.
 
-use crate::support::processes::{Cluster, QUICK, await_condition};
+use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
 use crate::support::resp::Resp;
 use std::collections::BTreeSet;
 
@@ -65,14 +65,14 @@ fn resp3_begins_with_its_greeting_and_ends_with_reset() {
 fn a_scan_finds_what_stays_while_keys_come_and_go() {
     let cluster = Cluster::start(3, &QUICK);
     cluster.await_leader();
-    let mut client = Resp::connect(&cluster, 0);
+    let mut clients = [0, 1, 2].map(|node| Resp::connect(&cluster, node));
     let mut writer = Resp::connect(&cluster, 1);
     for number in 0..60 {
-        client.ask(&format!("SET stays:{number:02} {number}"));
+        writer.ask(&format!("SET stays:{number:02} {number}"));
     }
-    let (mut cursor, mut found, mut pages) = ("0".to_owned(), BTreeSet::new(), 0);
+    let (mut cursor, mut found, mut pages) = ("0".to_owned(), BTreeSet::new(), 0_i32);
     loop {
-        let page = client.ask(&format!("SCAN {cursor} COUNT 7 MATCH stays:*"));
+        let page = clients[pages as usize % 3].ask(&format!("SCAN {cursor} COUNT 7 MATCH stays:*"));
         let (next, keys) = page[1..page.len() - 1].split_once(" [").expect("a cursor and keys");
         for key in keys.trim_end_matches(']').split(' ').filter(|key| !key.is_empty()) {
             assert!(found.insert(key.to_owned()), "{key} came twice");
@@ -90,8 +90,71 @@ fn a_scan_finds_what_stays_while_keys_come_and_go() {
     for number in 0..60 {
         assert!(found.contains(&format!("stays:{number:02}")), "{number} is missing");
     }
-    assert!(client.ask("SCAN 1").starts_with("-ERR invalid cursor"));
-    assert_eq!(client.ask("SCAN 0 TYPE list COUNT 100000"), "[0 []]");
+    writer.expect(&[
+        ("SCAN 18446744073709551615", "[0 []]"),
+        ("SCAN 0 TYPE list COUNT 999", "[0 []]"),
+    ]);
+}
+
+/// The cursor and the keys of a reply to `SCAN`.
+fn page_of(said: &str) -> (String, Vec<String>) {
+    let (next, keys) = said[1..said.len() - 2].split_once(" [").expect("a cursor and keys");
+    (next.to_owned(), keys.split_whitespace().map(str::to_owned).collect())
+}
+
+#[test]
+fn a_scan_goes_from_node_to_node_and_through_scripts_while_its_keys_are_deleted() {
+    let cluster = Cluster::start(3, &STEADY);
+    cluster.await_leader();
+    let mut clients = [0, 1, 2].map(|node| Resp::connect(&cluster, node));
+    let mut left: BTreeSet<String> = (0..900).map(|it| format!("a:long:prefix:{it:020}")).collect();
+    let kinds = ["SET", "SADD"].iter().cycle();
+    let lines = left.iter().zip(kinds).map(|(key, kind)| format!("{kind} {key} 1"));
+    let lines: Vec<String> = lines.chain((0..99).map(|it| format!("SET other{it} 1"))).collect();
+    clients[0].pipeline(&lines.iter().map(String::as_str).collect::<Vec<_>>());
+    // The key that the script creates is in none of the pages, and hides none of their keys.
+    let script = "redis.call('set','own',1)return(redis.call('scan',unpack(ARGV)))";
+    let mut cursor = "0".to_owned();
+    for turn in 0.. {
+        let client = &mut clients[turn % 3];
+        let name = if turn % 2 == 0 { "SCAN".to_owned() } else { format!("EVAL {script} 0") };
+        let (next, keys) = page_of(&client.ask(&format!("{name} {cursor} MATCH a:* COUNT 50")));
+        assert!(keys.len() == 50 || next == "0", "{} keys", keys.len());
+        assert!(keys.iter().all(|key| left.remove(key)), "{keys:?}");
+        client.ask(&format!("DEL none {}", keys.join(" ")));
+        cursor = next;
+        if cursor == "0" {
+            break;
+        }
+    }
+    assert_eq!(left, BTreeSet::new());
+}
+
+#[test]
+fn keys_lists_one_moment_of_more_keys_than_one_turn_can_look_at() {
+    const KEYS: usize = 6000;
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_leader();
+    let mut writer = Resp::connect(&cluster, leader);
+    let name = |number: usize| format!("k{number:0200}");
+    for first in (0..KEYS).step_by(1000) {
+        let pairs: String = (first..first + 1000).map(|it| format!(" {} 1", name(it))).collect();
+        writer.expect(&[(&format!("MSET{pairs}"), "+OK")]);
+    }
+    writer.expect(&[(&format!("SADD a{:020} 1", 0), ":1")]);
+    let pattern = format!("*{}", "0".repeat(15));
+    let expected = format!("[a{:020} {}]", 0, name(0));
+    for (node, mode) in
+        [(leader, "READWRITE"), ((leader + 1) % 3, "READWRITE"), (leader, "READONLY")]
+    {
+        Resp::connect(&cluster, node)
+            .expect(&[(mode, "+OK"), (&format!("KEYS {pattern}"), &expected)]);
+    }
+    // A key moves between both ends of the listing, and is always found once.
+    let mut client = Resp::connect(&cluster, leader);
+    client.send_line(&format!("KEYS {pattern}"));
+    writer.expect(&[(&format!("RENAME a{0:020} z{0:020}", 0), "+OK")]);
+    assert_eq!(client.hear().split(' ').count(), 2);
 }
 
 #[test]

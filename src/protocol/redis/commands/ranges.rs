@@ -12,13 +12,13 @@ pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[]
 const ROWS: &[Row] = &[
     command("keys", exactly(1), Anywhere, "readonly @keyspace @read @slow @dangerous", &[], keys)
         .doc("KEYS pattern", "the keys that match")
-        .differs("In order. If there are more than 1.5 MiB of keys, or very many to look at: an \
-            error. Use `SCAN`."),
+        .differs("In order. In a `MULTI` without scripts, [very many keys](docs/limits.md) are an \
+            error."),
     command("scan", at_least(1), NoMulti, "readonly @keyspace @read @slow", &[], scan)
         .doc("SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]",
             "keys in steps, from cursor 0 to cursor 0")
-        .differs("In order, each key once. A key that is there all the time is always found. A cursor \
-            is only valid at the node that gave it, which remembers 4096."),
+        .differs("Each key comes once. A cursor is valid at every node, and never expires. `COUNT` \
+            counts the keys that begin as the pattern does."),
     command("randomkey", exactly(0), Anywhere, "readonly @keyspace @read @slow", &[],
         |args| read(args.scope.read_keys(ReadOp::RandomKey, None), Shape::First))
         .doc("RANDOMKEY", "any key"),

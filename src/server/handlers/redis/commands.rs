@@ -6,12 +6,12 @@
 use super::RedisHandler;
 use super::clients::CommandName;
 use super::pending::Pending;
-use crate::kv::{Answer, Request};
+use crate::kv::{Answer, FailureCode, ReadOp, Request};
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{self, TextLimits, TextStep, Version};
 use crate::protocol::redis::{
-    self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Reply, Row, Scope,
-    Shape, Support,
+    self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Row, Scope, Shape,
+    Support,
 };
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::{Context, Question};
@@ -199,13 +199,8 @@ impl RedisHandler {
                 return self.ask_store(context, request, format);
             }
             Action::Scan { cursor, range, only } => {
-                match context.shared.redis.cursors.resume_scan(cursor, range) {
-                    Ok(op) => {
-                        let request = Request::Read(self.scope(context).read_keys(op, only));
-                        self.ask_store(context, request, Shape::Scan.into())
-                    }
-                    Err(error) => context.say_error(self, error),
-                }
+                let request = Request::Read(ReadOp::page(self.info.db, cursor, range, only));
+                self.ask_store(context, request, Shape::Plain.into())
             }
             Action::Edit(edit) => self.begin_edit(context, call, edit),
             Action::Script(script) => {
@@ -232,27 +227,13 @@ impl RedisHandler {
         step
     }
 
-    fn ask_store(
-        &mut self,
-        context: &mut Context<'_>,
-        request: Request,
-        mut format: Format,
-    ) -> Step {
-        let version = self.version();
+    fn ask_store(&mut self, context: &mut Context<'_>, request: Request, format: Format) -> Step {
         context.shared.requests.work += format.work() as u64;
         if self.info.read_only
             && let Some(answer) = read_locally(context, &request)
         {
             context.shared.counts.read(&answer);
             context.shared.counts.local_reads += 1;
-            if let Format::Shape(shape) = &mut format {
-                *shape = context
-                    .shared
-                    .redis
-                    .cursors
-                    .with_cursor(Reply { shape: *shape, version }, &answer)
-                    .shape;
-            }
             return self.answer_now(context, &answer, &format);
         }
         if let Some(answer) =
@@ -435,7 +416,11 @@ fn read_locally(context: &mut Context<'_>, request: &Request) -> Option<Answer> 
         return context.node.read_command_locally(request, command);
     }
     let is_possible = !request.is_write() && !context.node.machine().is_applying();
-    is_possible.then(|| context.node.read_locally(request))
+    // A `KEYS` that is too long for one turn goes the usual way, which takes several.
+    let is_listing = matches!(request, Request::Read(op) if op.listed_range().is_some());
+    is_possible.then(|| context.node.read_locally(request)).filter(|answer| {
+        !(is_listing && matches!(answer, Answer::Failed(it) if it.code == FailureCode::TooLarge))
+    })
 }
 
 /// How many other nodes have everything that is committed: the rest of a majority.

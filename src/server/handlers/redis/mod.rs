@@ -15,7 +15,6 @@ mod logged_reads;
 mod order;
 pub mod pending;
 mod replies;
-pub mod scan_cursors;
 pub mod scripts;
 mod settings;
 pub mod slots;

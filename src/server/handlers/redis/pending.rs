@@ -131,8 +131,7 @@ impl RedisHandler {
         let form = Reply { shape: Shape::Plain, version };
         match self.slots.take(context.slot) {
             Pending::Shape(shape) => {
-                let form = context.redis.cursors.with_cursor(Reply { shape, version }, &answer);
-                self.write_reply(context, |out| put_answer(answer, form, out));
+                self.write_reply(context, |out| put_answer(answer, Reply { shape, version }, out));
             }
             Pending::Format(formatter) => {
                 self.write_reply(context, |out| formatter.put_answer(&answer, version, out));

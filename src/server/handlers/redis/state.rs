@@ -1,7 +1,6 @@
 //! What all Redis clients share.
 
 use super::blocking::Blocking;
-use super::scan_cursors::ScanCursors;
 use super::scripts::runner::ScriptRunner;
 use super::slow_log::SlowLog;
 use super::subscriptions::notifications::Replay;
@@ -14,8 +13,6 @@ use crate::script::Scripts;
 use crate::server::admission::memory::Total;
 
 pub struct RedisState {
-    /// They are valid on any connection.
-    pub(super) cursors: ScanCursors,
     pub blocking: Blocking,
     pub(super) pubsub: PubSub,
     pub(super) setting: SharedSetting,
@@ -34,7 +31,6 @@ impl RedisState {
     /// `kept`: the memory that is kept for all clients.
     pub fn new(config: &Config, kept: &Total) -> Self {
         RedisState {
-            cursors: ScanCursors::new(kept),
             blocking: Blocking::new(config),
             pubsub: PubSub::new(kept, config.request_timeout),
             setting: SharedSetting { set_at_ms: 0, notifications: config.notify_keyspace_events },

@@ -1,0 +1,149 @@
+//! `SCAN` and `KEYS`. Their replies are the same in both versions of RESP.
+
+use super::{Db, Reading, Sees};
+use crate::kv::collections::Type;
+use crate::kv::store::{Names, Scanned};
+use crate::kv::{Budget, Failure, FailureCode, Key, RANGE_WORK_MAX, Range, ReadOp, Store, glob};
+use crate::util::resp::{put_array, put_bulk};
+
+/// The steps ([`RANGE_WORK_MAX`]) of finding a key by its hash, which leads all over the memory.
+const HASHED_KEY_STEPS: usize = 256;
+/// What a key takes in a reply besides its bytes, at most.
+const BULK_BYTES: usize = 16;
+
+fn too_large(what: &str) -> Failure {
+    let message = format!("{what}; nothing was read");
+    Failure { code: FailureCode::TooLarge, message, leader: None }
+}
+
+impl Range {
+    fn contains(&self, key: &[u8]) -> bool {
+        *self.start <= *key && self.end.as_deref().is_none_or(|end| key < end)
+    }
+
+    /// Whether the key fits the pattern. Adds the most steps that this may take.
+    pub(crate) fn matches(&self, key: &[u8], steps: &mut usize) -> Result<bool, Failure> {
+        let Some(pattern) = &self.pattern else { return Ok(true) };
+        let most = pattern.len().saturating_mul(key.len());
+        if most > RANGE_WORK_MAX {
+            return Err(too_large("the pattern and a key are too long to be compared"));
+        }
+        *steps += most;
+        Ok(glob::matches(pattern, key))
+    }
+
+    /// The reply to `SCAN`, from keys in the order of their hashes. A page ends only between two hashes,
+    /// so each key is in one page at most, and each cursor is greater than the one before.
+    pub(crate) fn page<'a>(
+        &self,
+        keys: impl Iterator<Item = Scanned<'a>>,
+        only: Option<Type>,
+        budget: &mut Budget,
+    ) -> Result<Vec<u8>, Failure> {
+        let (mut found, mut counted, mut steps, mut bytes) = (Vec::new(), 0, 0, 0);
+        let (mut last, mut next) = (None, 0);
+        for (hash, key, key_type) in keys {
+            let is_full = counted >= self.keys_max
+                || steps >= budget.work
+                || bytes + BULK_BYTES + key.len() > budget.answer_bytes;
+            if last.replace(hash).is_some_and(|last| is_full && last != hash) {
+                next = hash;
+                break;
+            }
+            steps += HASHED_KEY_STEPS;
+            if self.contains(key) {
+                counted += 1;
+                if only.is_none_or(|only| only == key_type) && self.matches(key, &mut steps)? {
+                    bytes += BULK_BYTES + key.len();
+                    found.push(key);
+                }
+            }
+        }
+        budget.work = budget.work.saturating_sub(steps);
+        found.sort_unstable();
+        let mut reply = Vec::with_capacity(bytes + 2 * BULK_BYTES);
+        put_array(&mut reply, 2);
+        put_bulk(&mut reply, next.to_string().as_bytes());
+        put_array(&mut reply, found.len());
+        found.iter().for_each(|key| put_bulk(&mut reply, key));
+        Ok(reply)
+    }
+}
+
+impl ReadOp {
+    /// The page of `SCAN` that begins at this cursor.
+    pub(crate) fn page(db: Db, cursor: u64, range: Range, only: Option<Type>) -> ReadOp {
+        ReadOp::in_database(db, Reading::Typed(ReadOp::Range(range), Sees::Page(cursor, only)))
+    }
+
+    pub(crate) fn is_page(&self) -> bool {
+        matches!(self, ReadOp::Redis(read) if matches!(read.what, Reading::Typed(_, Sees::Page(..))))
+    }
+
+    /// The database and the range, if it is the read of `KEYS`.
+    pub(crate) fn listed_range(&self) -> Option<(Db, &Range)> {
+        let ReadOp::Redis(read) = self else { return None };
+        let Reading::Typed(ReadOp::Range(range), Sees::Keys(None)) = &read.what else {
+            return None;
+        };
+        range.lists_all().then_some((read.db, range))
+    }
+}
+
+impl Range {
+    /// Whether it asks for all keys that match, and for nothing else.
+    pub(crate) fn lists_all(&self) -> bool {
+        self.keys_max == u32::MAX && !self.partial && !self.with_values && !self.reverse
+    }
+}
+
+/// A `KEYS` that has begun. It lists the keys of that moment, over as many turns as that takes.
+#[derive(Debug)]
+pub(crate) struct Listing {
+    pub(in crate::kv) names: Names,
+    /// Its start moves on.
+    range: Range,
+    reply: Vec<u8>,
+    count: usize,
+    bytes_max: usize,
+}
+
+impl Listing {
+    pub fn new(store: &Store, (db, range): (Db, &Range), bytes_max: usize) -> Self {
+        let names = store.database(db).map(Store::names).unwrap_or_default();
+        Listing { names, range: range.clone(), reply: Vec::new(), count: 0, bytes_max }
+    }
+
+    /// Goes on until `steps` has risen to `steps_max`. Returns the reply once it is complete.
+    pub fn resume(
+        &mut self,
+        steps: &mut usize,
+        steps_max: usize,
+    ) -> Result<Option<Vec<u8>>, Failure> {
+        let mut next: Option<Key> = None;
+        for key in self.names.range(&self.range.start, self.range.end.as_deref()) {
+            if *steps >= steps_max {
+                next = Some(key.clone());
+                break;
+            }
+            *steps += Range::KEY_STEPS + key.len();
+            if self.range.matches(key, steps)? {
+                put_bulk(&mut self.reply, key);
+                self.count += 1;
+            }
+        }
+        if self.reply.len() > self.bytes_max {
+            let what =
+                format!("the answer would be longer than {} bytes: use SCAN", self.bytes_max);
+            return Err(too_large(&what));
+        }
+        if let Some(next) = next {
+            self.range.start = next.share();
+            return Ok(None);
+        }
+        let mut head = Vec::new();
+        put_array(&mut head, self.count);
+        self.reply.splice(..0, head);
+        Ok(Some(std::mem::take(&mut self.reply)))
+    }
+}
