@@ -9,8 +9,8 @@
 //!
 //! # The way of a script
 //!
-//! 1. [`Scripts`] compiles it once, and remembers it for `EVALSHA`. All scripts of a node share one Lua
-//!    state (`interpreter.rs`), in which `prelude.lua` keeps them apart.
+//! 1. [`Scripts`] compiles it once, and remembers it for `EVALSHA` (`loaded.rs`). All scripts of a node
+//!    share one Lua state (`interpreter.rs`), in which `prelude.lua` keeps them apart.
 //! 2. `redis.call` parses its words as those of any client (`commands.rs`).
 //! 3. The operation is executed on a *scratch*: a small store that adopts each key on its first use
 //!    (`scratch.rs`, `keys.rs`). It runs the state machine's own code, so a command does in a script
@@ -36,6 +36,7 @@ mod json;
 mod json_options;
 mod keys;
 mod library;
+mod loaded;
 mod meter;
 mod msgpack;
 mod native;
@@ -65,6 +66,7 @@ use crate::protocol::redis::{Published, Support};
 use crate::raft::{Index, Term};
 use commands::Commands;
 use interpreter::Interpreter;
+use loaded::Loaded;
 use mlua::RegistryKey;
 use shebang::Declared;
 use std::collections::BTreeMap;
@@ -72,8 +74,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Scripts that a node remembers for `EVALSHA`, and the bytes of all of them. The one that was not used
-/// for the longest time is evicted.
+/// Scripts that a node keeps compiled, and the bytes of their texts. The one that was not used for the
+/// longest time is evicted. Then `EVALSHA` finds it only if it came with `SCRIPT LOAD`.
 pub const SCRIPTS_MAX: usize = 500;
 pub const SCRIPTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The memory that a script may allocate in the interpreter, in bytes. If it needs more, it fails.
@@ -168,6 +170,7 @@ pub struct Scripts {
     by_text: BTreeMap<Arc<[u8]>, Rc<Script>>,
     bytes: usize,
     uses: u64,
+    loaded: Loaded,
 }
 
 struct KnownScript {
@@ -182,8 +185,11 @@ struct KnownScript {
 impl Scripts {
     /// By its hash, in any case.
     pub fn find(&self, hash: &str) -> Option<Rc<Script>> {
-        let known = self.known.get(hash).or_else(|| self.known.get(&hash.to_ascii_lowercase()));
-        known.map(|known| Rc::clone(&known.script))
+        let find = |hash: &str| {
+            let compiled = self.known.get(hash).map(|known| &known.script);
+            compiled.or_else(|| self.loaded.by_hash.get(hash))
+        };
+        find(hash).or_else(|| find(&hash.to_ascii_lowercase())).cloned()
     }
 
     /// The script with this text. Finding a known one costs much less than hashing it.
@@ -207,12 +213,13 @@ impl Scripts {
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.known.len()
+        let loaded = &self.loaded.by_hash;
+        loaded.len() + self.known.keys().filter(|hash| !loaded.contains_key(*hash)).count()
     }
 
     /// Bytes that are kept for all scripts.
     pub fn bytes(&self) -> usize {
-        self.interpreter.as_ref().map_or(0, Interpreter::bytes) + self.bytes
+        self.interpreter.as_ref().map_or(0, Interpreter::bytes) + self.bytes + self.loaded.bytes
     }
 
     /// Compiles a script, unless it is known, and remembers it.
@@ -247,10 +254,10 @@ impl Scripts {
         Ok((function, declared))
     }
 
-    /// Forgets all scripts if they take too much memory when compiled.
+    /// Forgets all compiled scripts if they take too much memory.
     fn tidy(&mut self) {
         if self.interpreter.as_ref().is_some_and(|interpreter| !interpreter.tidy()) {
-            self.flush();
+            *self = Scripts { loaded: std::mem::take(&mut self.loaded), ..Scripts::default() };
         }
     }
 

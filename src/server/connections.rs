@@ -18,6 +18,7 @@ use crate::net::{ConnId, Net};
 use crate::node::{self, Node, PeerMessage};
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
+use crate::protocol::binary::loaded_script::LoadedScript;
 use crate::protocol::binary::peer;
 use crate::protocol::binary::ping::Ping;
 use crate::protocol::binary::publication::Publication;
@@ -216,6 +217,10 @@ impl<D: Disk> Server<D> {
         let (unread, mut ping, mut setting, mut publication) =
             (self.unread(conn), None, None, None);
         let message = take_frame(&mut self.net, conn, PEER_FRAME_BYTES_MAX, |payload| {
+            if let Some(script) = LoadedScript::decode(payload)? {
+                self.handlers.redis.scripts.adopt(script);
+                return Ok(None);
+            }
             ping = Ping::decode(payload)?;
             setting = SharedSetting::decode(payload)?;
             publication = Publication::decode(payload)?;

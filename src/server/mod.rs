@@ -164,6 +164,7 @@ impl<D: Disk> Server<D> {
             }
             self.tick(now);
             self.handlers.listen_for_key_events(self.replica.inputs());
+            self.share_scripts(now);
             self.run_scripts();
             self.send_published(now);
             let flushed = self.flush()?;

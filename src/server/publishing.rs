@@ -1,4 +1,5 @@
-//! Takes published messages from the handlers to the other members, and the other way.
+//! Takes published messages and loaded scripts from the handlers to the other members, and the other
+//! way.
 
 use super::Server;
 use super::handlers::redis::Outbound;
@@ -27,6 +28,15 @@ impl<D: Disk> Server<D> {
                     }
                 }
             }
+        }
+    }
+
+    /// Call this, too, before requests and answers go to other members.
+    #[inline]
+    pub(super) fn share_scripts(&mut self, now: Instant) {
+        let scripts = &self.handlers.redis.scripts;
+        if scripts.news_after((0, 0)).is_some() {
+            self.peers.share_scripts(&mut self.net, |told| scripts.news_after(told), now);
         }
     }
 

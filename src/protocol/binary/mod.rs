@@ -10,6 +10,7 @@ pub mod client;
 pub mod frame;
 pub mod hello;
 mod limits;
+pub(crate) mod loaded_script;
 pub mod peer;
 pub(crate) mod ping;
 pub mod proof;

@@ -6,6 +6,7 @@ use super::link::Link;
 use crate::kv::FeatureLevel;
 use crate::net::Net;
 use crate::node::{DiskSpace, PeerMessage};
+use crate::protocol::binary::loaded_script::{LOADED_SCRIPT_VERSION, LoadedScript};
 use crate::protocol::binary::publication::{PUBLICATION_VERSION, Publication};
 use crate::protocol::binary::{frame, peer};
 use crate::raft::{NodeId, number};
@@ -119,6 +120,30 @@ impl Peers {
         };
         self.send_frame(net, to, Lane::Clients(None), &|out| publication.encode(version, out), now);
         true
+    }
+
+    /// Sends the members the loaded scripts that they lack, ahead of later requests and answers. One
+    /// that does not read gets them later.
+    pub(crate) fn share_scripts<'a>(
+        &mut self,
+        net: &mut Net,
+        news_after: impl Fn((u64, usize)) -> Option<LoadedScript<'a>>,
+        now: Instant,
+    ) {
+        let next = |link: &Link| {
+            let news = news_after(link.traffic.scripts)?;
+            Some((news, link.id.filter(|_| link.traffic.protocol >= Some(LOADED_SCRIPT_VERSION))?))
+        };
+        while let Some((news, id)) = self
+            .peers
+            .values()
+            .find_map(|link| next(link).filter(|_| self.receiver(link).is_some()))
+        {
+            self.send_frame(net, id, Lane::Clients(None), &|out| news.encode(out), now);
+            let Some(link) = self.peers.get_mut(&number(id)) else { return };
+            let count = news.text.map_or(0, |_| link.traffic.scripts.1 + 1);
+            link.traffic.scripts = (news.flushed_at_ms, count);
+        }
     }
 
     /// The id and the protocol version of a member that takes a published message now.

@@ -33,6 +33,8 @@ pub struct Traffic {
     next_ping: Instant,
     /// What was sent last on the present connection.
     setting: SharedSetting,
+    /// The flush of scripts that was sent last on it, and how many scripts have followed.
+    pub(super) scripts: (u64, usize),
 }
 
 impl Traffic {
@@ -47,6 +49,7 @@ impl Traffic {
             pinged_at: None,
             next_ping: now,
             setting: SharedSetting::default(),
+            scripts: (0, 0),
         }
     }
 
@@ -54,7 +57,7 @@ impl Traffic {
     pub(super) fn attach(&mut self, protocol: FeatureLevel, now: Instant) {
         (self.protocol, self.release) = (Some(protocol), None);
         (self.pinged_at, self.next_ping) = (None, now);
-        self.setting = SharedSetting::default();
+        (self.setting, self.scripts) = Default::default();
     }
 
     fn is_ping_due(&self, now: Instant) -> bool {

@@ -146,8 +146,12 @@ fn pipelined_scripts_build_on_each_other_before_any_is_committed() {
 #[test]
 fn a_followers_pipeline_keeps_its_order_although_the_leader_lacks_scripts() {
     let (_cluster, _, mut client) = start();
-    let load = |name| format!("SCRIPT LOAD return(redis.call('rpush','list','{name}'))");
-    let hashes = ["a", "b", "c"].map(|name| client.ask(&load(name)));
+    // The transactions conflict before the leader compiles these, so only the follower knows them.
+    let hashes = ["a", "b", "c"].map(|name| {
+        let text = format!("return(redis.call('rpush','list','{name}'))");
+        client.pipeline(&["WATCH w", "SET w 1", "MULTI", &format!("EVAL {text} 0"), "EXEC"]);
+        raftkv::script::Script::new(text.into()).hash
+    });
     hashes.iter().cycle().take(60).for_each(|hash| client.send(&["EVALSHA", hash, "0"]));
     (1..=60).for_each(|length| assert_eq!(client.hear(), format!(":{length}")));
 }

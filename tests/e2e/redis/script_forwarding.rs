@@ -4,6 +4,7 @@
 use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
 use crate::support::resp::Resp;
 use raftkv::kv::MemberRequest;
+use raftkv::script::SCRIPTS_MAX;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -106,6 +107,37 @@ fn a_script_ends_before_it_writes_more_than_an_entry_holds() {
     client.expect(&[("DBSIZE", ":0")]);
 }
 
+fn evict_compiled_scripts(client: &mut Resp) {
+    let lines: Vec<String> = (0..SCRIPTS_MAX).map(|it| format!("EVAL return({it}) 0")).collect();
+    client.pipeline(&lines.iter().map(String::as_str).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_loaded_script_is_known_at_every_node_until_a_flush_at_any() {
+    let mut cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_leader();
+    let mut clients = [0, 1, 2].map(|node| Resp::connect(&cluster, (leader + node) % 3));
+    for number in 0..30 {
+        let hash = clients[number % 3].ask(&format!("SCRIPT LOAD return({number})"));
+        let (run, exists) = (format!("EVALSHA {hash} 0"), format!("SCRIPT EXISTS {hash}"));
+        clients[(number + 1) % 3].expect(&[(&run, &format!(":{number}"))]);
+        clients[(number + 2) % 3].expect(&[(&exists, "[:1]"), ("SCRIPT FLUSH", "+OK")]);
+        clients[number % 3].expect(&[(&exists, "[:0]")]);
+    }
+    let (late, hash) = ((leader + 2) % 3, clients[1].ask("SCRIPT LOAD return('kept')"));
+    let run = format!("EVALSHA {hash} 0");
+    evict_compiled_scripts(&mut clients[1]);
+    clients[1].expect(&[(&run, "kept")]);
+    cluster.kill(late);
+    cluster.start_node(late);
+    cluster.await_leader();
+    Resp::connect(&cluster, late).expect(&[
+        ("MULTI", "+OK"),
+        (&run, "+QUEUED"),
+        ("EXEC", "[kept]"),
+    ]);
+}
+
 #[test]
 fn a_follower_keeps_its_own_scripts_and_sends_the_text_when_the_leader_lacks_it() {
     let cluster = Cluster::start(3, &STEADY);
@@ -115,10 +147,11 @@ fn a_follower_keeps_its_own_scripts_and_sends_the_text_when_the_leader_lacks_it(
     let hash = ask(&mut client, &["SCRIPT", "LOAD", ADD]);
     let run = format!("EVALSHA {hash} 1 a");
     client.expect(&[(&run, ":1"), (&run, ":2")]);
-    at_leader.expect(&[("SCRIPT FLUSH", "+OK")]);
+    evict_compiled_scripts(&mut at_leader);
     client.expect(&[(&run, ":3"), ("SCRIPT FLUSH", "+OK")]);
     assert!(client.ask(&run).starts_with("-NOSCRIPT "));
     assert_eq!(ask(&mut client, &["EVAL", ADD, "1", "a"]), ":4");
+    evict_compiled_scripts(&mut at_leader);
     client.expect(&[(&run, ":5"), ("READONLY", "+OK"), (&run, ":6")]);
     client.expect(&[("EVAL_RO return(redis.call('get','a')) 0", "6")]);
     for refused in [&format!("EVALSHA_RO {hash} 1 a"), "EVAL_RO redis.call('publish','a','b') 0"] {

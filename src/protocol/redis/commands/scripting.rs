@@ -18,19 +18,19 @@ const ROWS: &[Row] = &[
     command("evalsha", at_least(2), NoScript, "may_write @slow @scripting", &[counted(1, Declared)],
         |args| eval(args, by_hash, true))
         .doc("EVALSHA hash keys [key ...] [argument ...]",
-            "the same with a script that this node knows")
-        .differs("Each node knows the scripts that it has run or loaded. Others answer `NOSCRIPT`, \
-            and libraries then send the text."),
+            "the same with a known script")
+        .differs("Every node knows a script of `SCRIPT LOAD`, until `SCRIPT FLUSH` or until all nodes \
+            are down at once. Only its own node knows one of `EVAL`."),
     command("eval_ro", at_least(2), NoScript, "@slow @scripting", &[counted(1, Declared)],
         |args| eval(args, by_text, false))
         .doc("EVAL_RO script keys [key ...] [argument ...]", "run a script that writes nothing"),
     command("evalsha_ro", at_least(2), NoScript, "@slow @scripting", &[counted(1, Declared)],
         |args| eval(args, by_hash, false))
         .doc("EVALSHA_RO hash keys [key ...] [argument ...]",
-            "the same with a script that this node knows"),
+            "the same with a known script"),
     command("script", at_least(1), NoScript, "@slow @scripting", &[], unknown_subcommand)
         .doc("SCRIPT LOAD script|EXISTS hash [hash ...]|FLUSH [ASYNC|SYNC]|KILL",
-            "the scripts that this node knows")
+            "the known scripts")
         .differs("`KILL` finds nothing to do: scripts have [a time limit](#scripts), and nobody can \
             ask meanwhile.")
         .with_subcommands(SCRIPT),
@@ -43,7 +43,7 @@ const SCRIPT: &[Row] = &[
     command("script|exists", at_least(1), NoScript, "@slow @scripting", &[], exists)
         .doc("SCRIPT EXISTS hash [hash ...]", "which of the scripts this node has cached"),
     command("script|flush", at_least(0), NoScript, "@slow @scripting", &[], flush)
-        .doc("SCRIPT FLUSH [ASYNC|SYNC]", "empty this node's cache of scripts"),
+        .doc("SCRIPT FLUSH [ASYNC|SYNC]", "forget all scripts, at every node"),
     command("script|kill", exactly(0), NoScript, "@slow @scripting", &[],
         |_| local(Local::Scripts(ScriptQuery::Kill)))
         .doc("SCRIPT KILL", "always an error, because no script runs for long"),

@@ -59,7 +59,8 @@ impl RedisHandler {
     ) -> Result<Option<(Request, Option<u64>)>, Pause> {
         let caught_up = self.caught_up.take();
         if !self.scripts.is_empty() {
-            let may_follow = self.scripts.may_be_followed_by(action, context.node);
+            let may_follow = self.scripts.may_be_followed_by(action, context.node)
+                && !self.may_lack_script(context, action);
             return if may_follow { Ok(None) } else { Err(self.stall()) };
         }
         let kind = if is_blocking { Some(RequestKind::Alone) } else { self.kind_of(action) };
@@ -75,7 +76,9 @@ impl RedisHandler {
             self.loggable_reads = LOGGED_READS_MAX;
             return Ok(None);
         }
-        if caught_up.is_none() && self.must_catch_up(context, action) {
+        if caught_up.is_none()
+            && (self.must_catch_up(context, action) || self.may_lack_script(context, action))
+        {
             self.catch_up(context);
             return Err(self.stall());
         }

@@ -41,6 +41,8 @@ pub enum Pending {
     LoggedRead(Box<LoggedRead>),
     /// The barrier before a command that needs this node to be up to date. It has no reply.
     CatchUp,
+    /// The barrier after `SCRIPT LOAD` or `SCRIPT FLUSH`. The reply is the same even if it fails.
+    Shared(Vec<u8>),
     Watch(Box<PendingWatch>),
     Exec(Box<PendingExec>),
     /// A script, or a transaction with scripts. It is sent again if the leader lacks a text.
@@ -78,6 +80,7 @@ impl Pending {
     pub(super) fn held_bytes(&self) -> usize {
         match self {
             Pending::Gets(run) => run.bytes(),
+            Pending::Shared(reply) => reply.len(),
             Pending::Exec(exec) => exec.held_bytes(),
             Pending::Script(script) => script.exec().map_or(0, PendingExec::held_bytes),
             Pending::Shape(_)
@@ -94,7 +97,11 @@ impl Pending {
     pub(super) fn kept_bytes(&self) -> usize {
         let contents = match self {
             Pending::Shape(_) => return 0,
-            Pending::Format(_) | Pending::Gets(_) | Pending::LoggedRead(_) | Pending::CatchUp => 0,
+            Pending::Format(_)
+            | Pending::Gets(_)
+            | Pending::LoggedRead(_)
+            | Pending::CatchUp
+            | Pending::Shared(_) => 0,
             Pending::Watch(watch) => watch.bytes(),
             Pending::Exec(exec) => exec.kept_bytes(),
             Pending::Script(script) => script.exec().map_or(0, PendingExec::kept_bytes),
@@ -144,6 +151,7 @@ impl RedisHandler {
                 self.note_caught_up(&answer);
                 self.send_reply(context, Vec::new());
             }
+            Pending::Shared(reply) => self.send_reply(context, reply),
             Pending::Watch(watch) => {
                 let reply = watch.finish(&answer, form, &mut self.collected);
                 self.recount();

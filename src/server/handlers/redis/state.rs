@@ -19,7 +19,7 @@ pub struct RedisState {
     pub(super) replay: Replay,
     pub(super) slow_log: SlowLog,
     pub(super) tracking: Tracking,
-    pub(super) scripts: Scripts,
+    pub scripts: Scripts,
     pub(super) script_runner: ScriptRunner,
     /// The most unread bytes of a client that gets messages without asking.
     pub(super) pushed_bytes_max: usize,

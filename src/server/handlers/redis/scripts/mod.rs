@@ -1,5 +1,9 @@
 //! `EVAL` and `SCRIPT` at the client's node. It finds or compiles the script, and passes the call to the
 //! node like a write ([`pipeline`]). The leader runs it ([`runner`]).
+//!
+//! Members send each other the scripts of `SCRIPT LOAD`. A follower answers that command after a round
+//! trip to the leader, and makes one before it says that it lacks a script. Scripts and requests share a
+//! connection, so by then the leader has passed the script on.
 
 mod attempt;
 pub mod pipeline;
@@ -7,19 +11,23 @@ pub mod runner;
 mod transaction;
 
 use super::RedisHandler;
+use super::pending::Pending;
 use super::transactions::pending::PendingExec;
 use crate::kv::redis::Db;
-use crate::kv::{Answer, RequestId};
-use crate::node::{Node, Ticket};
+use crate::kv::{Answer, Request, RequestId};
+use crate::node::{Node, RequestKind, Ticket};
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::scripts::{Body, Call, Eval};
-use crate::protocol::redis::resp::{put_array, put_bulk, put_integer};
-use crate::protocol::redis::{ScriptCall, ScriptName, ScriptQuery};
+use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
+use crate::protocol::redis::{
+    Action, Local, ScriptCall, ScriptName, ScriptQuery, TransactionCommand,
+};
 use crate::raft::{Bytes, NodeId, Term};
 use crate::script::Script;
 use crate::server::admission::{Admission, Step};
 use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
+use crate::util::stamp::unix_ms;
 use pipeline::PendingScript;
 use runner::RunnerContext;
 use std::rc::Rc;
@@ -124,13 +132,44 @@ impl RedisHandler {
             .into()
     }
 
+    /// Whether the command depends on a `SCRIPT LOAD` or `SCRIPT FLUSH` that may be on its way here.
+    #[inline]
+    pub(super) fn may_lack_script(&self, context: &Context<'_>, action: &Action) -> bool {
+        let is_unknown = |call: &ScriptCall| {
+            matches!(&call.script, ScriptName::Hash(hash)
+                if context.shared.redis.scripts.find(hash).is_none())
+        };
+        match action {
+            Action::Local(Local::Scripts(_)) => follows_leader(context.node),
+            Action::Script(call) => follows_leader(context.node) && is_unknown(call),
+            Action::Transaction(TransactionCommand::Exec(_)) => {
+                follows_leader(context.node) && self.collected.scripts().any(is_unknown)
+            }
+            _ => false,
+        }
+    }
+
+    /// Replies once the leader knows of the change. A transaction cannot wait for that.
+    fn say_when_shared(&mut self, context: &mut Context<'_>, put: impl Fn(&mut Vec<u8>)) -> Step {
+        let mut reply = Vec::new();
+        put(&mut reply);
+        if self.aside.is_some() || !follows_leader(context.node) {
+            return context.said(self, reply);
+        }
+        self.submit(context, Pending::Shared(reply), RequestKind::Alone, Request::barrier());
+        Ok(())
+    }
+
     pub fn answer_about_scripts(&mut self, context: &mut Context<'_>, query: ScriptQuery) -> Step {
         let scripts = &mut context.shared.redis.scripts;
         match query {
             ScriptQuery::Load(text) => {
                 let script = Rc::new(Script::new(text));
                 match load_script(context, &script) {
-                    Ok(()) => context.say(self, |out, _| put_bulk(out, script.hash.as_bytes())),
+                    Ok(()) => {
+                        context.shared.redis.scripts.keep(&script);
+                        self.say_when_shared(context, |out| put_bulk(out, script.hash.as_bytes()))
+                    }
                     Err(error) => context.say_error(self, &error),
                 }
             }
@@ -143,8 +182,8 @@ impl RedisHandler {
                 })
             }
             ScriptQuery::Flush => {
-                scripts.flush();
-                context.say_ok(self)
+                scripts.flush_everywhere(unix_ms());
+                self.say_when_shared(context, |out| put_simple(out, "OK"))
             }
             // Nobody can ask while one runs.
             ScriptQuery::Kill => {
@@ -152,6 +191,10 @@ impl RedisHandler {
             }
         }
     }
+}
+
+fn follows_leader(node: &Node) -> bool {
+    node.raft().leader().is_some_and(|leader| leader != node.raft().id())
 }
 
 /// The client pays for the time of compiling.

@@ -121,6 +121,14 @@ impl Collected {
         self.queue.as_ref().is_some_and(|queue| queue.has_dependent_commands)
     }
 
+    pub fn scripts(&self) -> impl Iterator<Item = &ScriptCall> {
+        let queue = self.queue.iter().filter(|queue| queue.has_scripts);
+        queue.flat_map(|queue| &queue.commands).filter_map(|command| match command {
+            Queued::Script(_, call) => Some(&**call),
+            Queued::Step(_) | Queued::Local(_) => None,
+        })
+    }
+
     pub fn watches_absent_keys(&self) -> bool {
         !self.absent.is_empty()
     }

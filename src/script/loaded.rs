@@ -1,0 +1,86 @@
+//! The scripts of `SCRIPT LOAD`, which stay until `SCRIPT FLUSH`. All members have the same.
+//!
+//! A flush is named by its time, and each script belongs to the flush before it. A node keeps the newest
+//! flush that it has heard of, with all its scripts. So the order of the news does not matter, and a
+//! node that has missed a flush cannot bring old scripts back.
+
+use super::{Script, Scripts};
+use crate::protocol::binary::loaded_script::LoadedScript;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// What a loaded script takes besides its text, roughly.
+const SCRIPT_BYTES: usize = 256;
+
+/// Only texts. They are compiled when they are used, and that form may be forgotten again.
+#[derive(Default)]
+pub(super) struct Loaded {
+    /// In milliseconds of Unix time; 0: there was no flush.
+    flushed_at_ms: u64,
+    pub by_hash: BTreeMap<String, Rc<Script>>,
+    in_order: Vec<Rc<Script>>,
+    pub bytes: usize,
+}
+
+impl Scripts {
+    /// Keeps a script until the next flush.
+    pub(crate) fn keep(&mut self, script: &Rc<Script>) {
+        let Loaded { by_hash, in_order, bytes, .. } = &mut self.loaded;
+        by_hash.entry(script.hash.clone()).or_insert_with(|| {
+            *bytes += SCRIPT_BYTES + script.text.len();
+            in_order.push(Rc::clone(script));
+            Rc::clone(script)
+        });
+    }
+
+    /// Forgets all scripts, also those that came from a node whose clock is ahead.
+    pub(crate) fn flush_everywhere(&mut self, now_ms: u64) {
+        let flushed_at_ms = now_ms.max(self.loaded.flushed_at_ms.saturating_add(1));
+        self.flush();
+        self.loaded.flushed_at_ms = flushed_at_ms;
+    }
+
+    /// Takes in what another node knows.
+    pub(crate) fn adopt(&mut self, LoadedScript { flushed_at_ms, text }: LoadedScript<'_>) {
+        if flushed_at_ms > self.loaded.flushed_at_ms {
+            self.flush_everywhere(flushed_at_ms);
+        }
+        if let Some(text) = text.filter(|_| flushed_at_ms == self.loaded.flushed_at_ms) {
+            self.keep(&self.with_text(text.to_vec()));
+        }
+    }
+
+    /// What to tell a node next that knows this flush, and so many of its scripts.
+    pub(crate) fn news_after(&self, (flush, count): (u64, usize)) -> Option<LoadedScript<'_>> {
+        let Loaded { flushed_at_ms, ref in_order, .. } = self.loaded;
+        let text = match flush == flushed_at_ms {
+            true => Some(in_order.get(count)?.text()),
+            false => None,
+        };
+        Some(LoadedScript { flushed_at_ms, text })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_scripts_of_the_newest_flush_stay_whatever_the_order_of_the_news() {
+        let news = [(0, "a"), (7, "b"), (5, "c"), (7, "d"), (7, "b")];
+        for first in 0..news.len() {
+            let mut scripts = Scripts::default();
+            for (flushed_at_ms, text) in news.into_iter().cycle().skip(first).take(news.len()) {
+                scripts.adopt(LoadedScript { flushed_at_ms, text: Some(text.as_bytes()) });
+            }
+            let is_known = |text: &str| scripts.find(&Script::new(text.into()).hash).is_some();
+            assert_eq!(["a", "b", "c", "d"].map(is_known), [false, true, false, true]);
+            assert_eq!(scripts.news_after((7, 2)), None);
+            scripts.flush_everywhere(3);
+            assert_eq!(
+                scripts.news_after((7, 2)),
+                Some(LoadedScript { flushed_at_ms: 8, text: None })
+            );
+        }
+    }
+}
