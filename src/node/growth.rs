@@ -85,6 +85,10 @@ impl Capacity {
         self.is_disk_low = is_low;
     }
 
+    pub fn store_bytes_max(&self) -> Option<usize> {
+        self.store_bytes_max
+    }
+
     pub fn limit_store(&mut self, bytes_max: Option<usize>) {
         self.store_bytes_max = bytes_max;
     }

@@ -1,6 +1,6 @@
 //! The commands of one script: from their words to operations on the scratch, and to their replies.
 
-use super::scratch::{HasTime, NOT_ALLOWED, Scratch};
+use super::scratch::{HasTime, NOT_ALLOWED, OOM, Scratch};
 use crate::kv::redis::Db;
 use crate::kv::{Command, Outcome, ReadOp, Request, StepOutcome, TransactionStep, WriteOp};
 use crate::protocol::redis::resp::{
@@ -61,6 +61,9 @@ pub(super) struct Commands<'a, 'b> {
     /// `SELECT` changes it until the script ends.
     pub db: Db,
     pub may_write: bool,
+    /// Commands that need space are accepted. As in Redis, they are from the script's first write on,
+    /// so that a script which takes a job out of a full store can also note that.
+    pub may_grow: bool,
 }
 
 impl Commands<'_, '_> {
@@ -105,6 +108,10 @@ impl Commands<'_, '_> {
         if !self.may_write && call.row.has(Flag::Write) {
             return Err(READ_ONLY.to_owned());
         }
+        if !self.may_grow && call.row.has(Flag::DenyOom) {
+            return Err(format!("{OOM}; the command was not done, delete keys"));
+        }
+        self.may_grow |= call.row.has(Flag::Write);
         let (mut outcome, format) = match action {
             Action::Store { request, format } => {
                 let format = format.for_step_of(&request);

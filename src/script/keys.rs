@@ -7,7 +7,9 @@ use super::meter::TOO_LONG;
 use super::scratch::HasTime;
 use crate::kv::collections::Type;
 use crate::kv::redis::{Db, Keyspace, Sees, WOULD_WRITE};
-use crate::kv::{Budget, Failure, Found, Held, Item, Key, Range, ReadOp, Store, Value, merged};
+use crate::kv::{
+    Budget, Failure, Found, Held, ITEM_BYTES, Item, Key, Range, ReadOp, Store, Value, merged,
+};
 use crate::raft::Index;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -46,6 +48,8 @@ pub(crate) struct Seen {
     pub is_unapplied: bool,
     /// It or one of its fields had reached its expiry time, so this run does not count.
     pub is_due: bool,
+    /// What it took in the store before the script, in bytes.
+    stored_bytes: usize,
     /// Its version after the newest command.
     latest: Index,
     /// The length of the string that the script has put there, in bytes.
@@ -123,16 +127,18 @@ impl<'a> Keys<'a> {
     }
 
     /// What is dropped here was either made by the script, within its time, or has other owners.
-    pub fn finish(self) -> (Vec<Seen>, Vec<Written>) {
-        let mut written = Vec::new();
-        for Seen { db, key, version, latest, .. } in &self.seen {
+    /// Also returns by how many bytes the store would grow.
+    pub fn finish(self) -> (Vec<Seen>, Vec<Written>, usize) {
+        let (mut written, mut added, mut freed) = (Vec::new(), 0, 0);
+        for Seen { db, key, version, latest, stored_bytes, .. } in &self.seen {
             let held = self.store.database_mut(*db).take_held(key);
             if latest != version {
+                (added, freed) = (added + bytes_of(key, &held), freed + stored_bytes);
                 written.push((*db, key.clone(), held));
             }
         }
         self.store.tidy_scratch(self.seen.len());
-        (self.seen, written)
+        (self.seen, written, added.saturating_sub(freed))
     }
 
     pub fn has_flushed(&self) -> bool {
@@ -188,6 +194,7 @@ impl<'a> Keys<'a> {
         }
         let (latest, own_bytes, is_saved) = (0, 0, false);
         self.seen.push(Seen {
+            stored_bytes: bytes_of(&key, &held),
             db,
             key,
             version,
@@ -295,6 +302,16 @@ impl<'a> Keys<'a> {
         self.has_searched = true;
         let applied = Some(store).filter(|_| !self.is_flushed(db));
         Ok(Search { keys: self, applied, db })
+    }
+}
+
+/// What a key with this content takes in the store.
+fn bytes_of(key: &[u8], held: &Held) -> usize {
+    match held {
+        Held::Item(item) => {
+            item.as_ref().map_or(0, |item| ITEM_BYTES + key.len() + item.value.len())
+        }
+        Held::Slot(slot) => slot.memory_bytes(),
     }
 }
 

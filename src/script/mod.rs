@@ -68,6 +68,7 @@ use commands::Commands;
 use interpreter::Interpreter;
 use loaded::Loaded;
 use mlua::RegistryKey;
+use scratch::OOM;
 use shebang::Declared;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -296,7 +297,7 @@ impl Scripts {
         let arguments = &arguments.iter().map(Vec::as_slice).collect::<Vec<_>>();
         let arguments = Arguments { db: 0, keys, arguments, may_write, version };
         let (seed, support) = (self.uses << 20 ^ now_ms, Support::Unused);
-        let setting = Setting { limits, now_ms, seed, support, may_search: true };
+        let setting = Setting { limits, now_ms, seed, support, may_search: true, is_full: false };
         let store = &mut Store::scratch();
         let mut scratch = Scratch::new(setting, known, store);
         let reply = self.execute(script, &arguments, &mut scratch, &mut host)?;
@@ -322,15 +323,21 @@ impl Scripts {
         host: &mut dyn CallHost,
     ) -> Result<Vec<u8>, String> {
         let (function, declared) = self.function(script)?;
-        if declared == Declared::Writes && !arguments.may_write {
+        if matches!(declared, Declared::Writes | Declared::AllowsOom) && !arguments.may_write {
             return Err(
                 "ERR Can not execute a script with write flag using *_ro command.".to_owned()
             );
         }
+        let may_grow = !scratch.setting.is_full || declared == Declared::AllowsOom;
+        if declared == Declared::Writes && !may_grow {
+            return Err(format!(
+                "{OOM}, and the script lacks the flag allow-oom; nothing was done"
+            ));
+        }
         let may_write = arguments.may_write && declared != Declared::NoWrites;
         let interpreter = self.interpreter.as_ref().expect("it has compiled the script");
         let (mark, mut reply) = (scratch.begin_script(), Vec::new());
-        let commands = Commands { scratch, host, db: arguments.db, may_write };
+        let commands = Commands { scratch, host, db: arguments.db, may_write, may_grow };
         let has_failed = interpreter.run((script, &function), arguments, commands, &mut reply);
         let failure = scratch.take_failure();
         if has_failed || failure.is_some() {

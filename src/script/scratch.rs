@@ -9,7 +9,7 @@ use crate::kv::op::{Op, Ops, Step};
 use crate::kv::redis::{Bounds, DATABASES, Db, Invocation, Reading, RedisOp, Run, Sees, Writing};
 use crate::kv::{
     Budget, ENTRY_COPIES_BYTES_MAX, EntryMoment, Failure, Found, Limits, Outcome, ReadOp, Refusal,
-    STEPS_MAX, StepBuffer, StepMark, StepOutcome, Store, TransactionStep,
+    STEPS_MAX, StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
 };
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Published, Support};
@@ -24,6 +24,9 @@ const WORK_PER_BYTE: u64 = 8;
 const MOMENT_BYTES: usize = 16;
 
 pub(super) const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
+/// Libraries know the first sentence from Redis.
+pub(super) const OOM: &str =
+    "OOM command not allowed when used memory > 'maxmemory'. the store is full";
 const NO_LEASE: &str = "ERR a script cannot give another lease to a key";
 
 /// Whether there is time for more work.
@@ -40,6 +43,8 @@ pub(crate) struct Setting {
     pub support: Support,
     /// No write can come between the scripts and their entry.
     pub may_search: bool,
+    /// The store has reached its limit.
+    pub is_full: bool,
 }
 
 /// What scripts want to do, and what that depends on.
@@ -51,6 +56,8 @@ pub(crate) struct Effects {
     pub published: Vec<Published>,
     /// About what their commands have allocated in collections, in bytes.
     pub built_bytes: usize,
+    /// By how much their entry makes the store larger; 0 if it frees as much as it adds.
+    pub growth_bytes: usize,
     /// `written` has every changed key, and the entry gives each a new version. That is not so after a
     /// flush, or after a change of a stream's consumer groups.
     pub is_predictable: bool,
@@ -101,13 +108,14 @@ impl<'a> Scratch<'a> {
         let missing = std::mem::take(&mut self.keys.missing);
         let Keys { has_searched, needs_applied_log, .. } = self.keys;
         let is_predictable = !self.keys.has_flushed() && !self.keys.has_amended;
-        let (seen, written) = self.keys.finish();
+        let (seen, written, growth_bytes) = self.keys.finish();
         Effects {
             seen,
             written,
             steps: self.steps,
             published: self.published,
             built_bytes: self.used.built,
+            growth_bytes,
             is_predictable,
             has_searched,
             needs_applied_log,
@@ -154,6 +162,16 @@ impl<'a> Scratch<'a> {
             true => Err(format!("ERR a script may publish {SCRIPT_PUBLISHED_BYTES_MAX} bytes")),
             false => Ok(()),
         }
+    }
+
+    /// As in Redis, a full store refuses a transaction with a command that needs space.
+    pub fn check_space(&self, step: &TransactionStep<'_>) -> Result<(), String> {
+        let grows = || match *step {
+            TransactionStep::Write(op) => op.grows(),
+            TransactionStep::Timed(op) => WriteOp::Timed { stamp: 0, op }.grows(),
+            TransactionStep::Read(_) => false,
+        };
+        if self.setting.is_full && grows() { Err(OOM.to_owned()) } else { Ok(()) }
     }
 
     /// Executes a step whose encoding has about these `bytes`. The error is that of a limit.

@@ -2,7 +2,7 @@
 //! <https://redis.io/docs/latest/develop/programmability/lua-api/#script_flags>
 
 /// These lift restrictions that do not exist here.
-const IDLE_FLAGS: [&str; 4] = ["allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
+const IDLE_FLAGS: [&str; 3] = ["allow-stale", "no-cluster", "allow-cross-slot-keys"];
 /// No valid line is longer, and errors quote parts of it.
 const LINE_BYTES_MAX: usize = 1024;
 
@@ -11,6 +11,8 @@ const LINE_BYTES_MAX: usize = 1024;
 pub enum Declared {
     Nothing,
     Writes,
+    /// It may write, even to a full store.
+    AllowsOom,
     NoWrites,
 }
 
@@ -34,6 +36,8 @@ pub fn split(text: &[u8]) -> Result<(Declared, &[u8]), String> {
         for flag in flags.split(',').filter(|_| !flags.is_empty()) {
             match flag {
                 "no-writes" => declared = Declared::NoWrites,
+                "allow-oom" if declared == Declared::NoWrites => {}
+                "allow-oom" => declared = Declared::AllowsOom,
                 _ if IDLE_FLAGS.contains(&flag) => {}
                 _ => return Err(format!("ERR Unexpected flag in script shebang: {flag}")),
             }

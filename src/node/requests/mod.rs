@@ -278,7 +278,7 @@ impl Node {
         let command = limits.decode(bytes)?;
         self.limits.smallest().check(&command, bytes.len(), limits)?;
         // Other nodes leave it to their leader whether there is space.
-        if self.raft.is_leader() {
+        if self.raft.is_leader() && !self.scripts.is_exempt {
             self.capacity.check(&command, &self.machine, self.writes.growth_bytes())?;
         }
         let level = self.level_of_entry(bytes);

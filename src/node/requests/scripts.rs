@@ -7,6 +7,7 @@
 //! A script must see the result of every entry before its own. So while a script waits at the leader,
 //! the leader defers new writes, and the entries that it has proposed get applied.
 
+use super::Checked;
 use crate::kv::collections::Collection;
 use crate::kv::{Answer, COLLECTIONS_LEVEL, FeatureLevel, Request};
 use crate::node::{HeldRequest, Node, Origin, Outgoing, Routing, Ticket};
@@ -20,6 +21,11 @@ pub(crate) const NEWER_SCRIPT_CALL: u8 = 0x3e;
 /// From this version of the protocol on, a leader runs the scripts of its followers.
 const SCRIPTS_VERSION: FeatureLevel = 5;
 
+/// Scripts may take the store beyond its limit by this part of it, or by so many bytes if that is more.
+/// Past that, only those go on that leave it no larger.
+const BEYOND_LIMIT_PART: usize = 16;
+const BEYOND_LIMIT_BYTES_MIN: usize = 1024 * 1024;
+
 #[derive(Debug, Default)]
 pub(in crate::node) struct ScriptRouting {
     /// The caller takes scripts. Otherwise their calls are malformed commands.
@@ -30,6 +36,8 @@ pub(in crate::node) struct ScriptRouting {
     /// Writes, and reads from the first one on that needs an entry to remove due keys.
     deferred: Vec<HeldRequest>,
     has_deferred_read: bool,
+    /// The entry that is being proposed is a script's, and a full store accepts it.
+    pub is_exempt: bool,
 }
 
 /// A call of a script. Its owner must give it back to [`Node::answer_script`] or
@@ -173,14 +181,34 @@ impl Node {
         script.peer().is_some_and(|peer| !self.peers.is_connected_since(peer, script.id))
     }
 
+    /// Whether the store has reached its limit, with the writes that are proposed.
+    pub(crate) fn is_store_full(&self) -> bool {
+        self.store_reaches(|limit| limit)
+    }
+
+    fn store_reaches(&self, bound: impl FnOnce(usize) -> usize) -> bool {
+        let bytes = || self.machine.store().stored_bytes() + self.writes.growth_bytes();
+        self.capacity.store_bytes_max().is_some_and(|limit| bytes() >= bound(limit))
+    }
+
     /// At the leader: proposes the effects of a script, ahead of the deferred writes. The script has met
-    /// no due key.
-    pub(crate) fn propose_for_script(&mut self, ticket: Ticket, command: Bytes) {
+    /// no due key, has kept Redis's rules for a full store, and makes the store larger by these bytes.
+    pub(crate) fn propose_for_script(
+        &mut self,
+        ticket: Ticket,
+        command: Bytes,
+        growth_bytes: usize,
+    ) {
         let origin = self.client_origin(ticket);
+        let beyond =
+            |it: usize| it.saturating_add((it / BEYOND_LIMIT_PART).max(BEYOND_LIMIT_BYTES_MIN));
+        let has_space = growth_bytes == 0 || !self.store_reaches(beyond);
+        self.scripts.is_exempt = has_space && !self.capacity.is_disk_low();
         match self.check_command(&command) {
-            Ok(checked) => self.propose(origin, command, checked),
+            Ok(checked) => self.propose(origin, command, Checked { growth_bytes, ..checked }),
             Err(failure) => self.answer(origin, Answer::Failed(failure)),
         }
+        self.scripts.is_exempt = false;
     }
 
     /// At the leader: a read that sees the state after the entry `after`, or after a later committed

@@ -339,3 +339,36 @@ fn a_script_may_do_what_its_user_may_do() {
         assert!(log.contains(refused), "{log}");
     }
 }
+
+#[test]
+fn a_full_store_runs_the_scripts_that_redis_would_run_and_stays_near_its_limit() {
+    let cluster = Cluster::start(3, &[&STEADY[..], &["--store-bytes-max", "256KiB"]].concat());
+    let mut client = Resp::connect(&cluster, (cluster.await_leader() + 1) % 3);
+    let job = "x".repeat(100_000);
+    while !client.ask(&format!("RPUSH queue {job}")).starts_with("-OOM ") {}
+    let (pop, note) = ("redis.call('lpop', 'none')", "return redis.call('incr', 'taken')");
+    for (script, expected) in [
+        (note.to_owned(), "-OOM command not allowed when used memory > 'maxmemory'."),
+        (format!("redis.pcall('set', 'a', 1) {note}"), "-OOM "),
+        (format!("{pop} {note}"), ":1"),
+        (format!("#!lua\n{pop}"), "-OOM "),
+        (format!("#!lua flags=allow-oom\n{note}"), ":2"),
+        ("#!lua flags=no-writes\nreturn redis.call('llen', 'queue')".to_owned(), ":3"),
+    ] {
+        let said = eval(&mut client, &script, &["0"]);
+        assert!(said.starts_with(expected), "{script}: {said}");
+    }
+    let script = "EVAL redis.call('del','none')return(redis.call('incr','taken')) 0";
+    for (command, expected) in [("INCR taken", "-OOM "), ("DEL none", "[:3 :0]")] {
+        let said = client.pipeline(&["MULTI", script, command, "EXEC"]);
+        assert!(said[3].starts_with(expected), "{command}: {said:?}");
+    }
+    let push = "#!lua flags=allow-oom\nreturn redis.call('rpush', 'queue', ARGV[1])";
+    let pushed =
+        (0..50).take_while(|_| eval(&mut client, push, &["0", &job]).starts_with(':')).count();
+    assert!((9..=11).contains(&pushed), "{pushed}");
+    let take = format!("redis.call('lpop', 'queue') {note}");
+    (0..pushed + 3)
+        .for_each(|it| assert_eq!(eval(&mut client, &take, &["0"]), format!(":{}", it + 4)));
+    client.expect(&[("KEYS *", "[taken]")]);
+}

@@ -129,7 +129,10 @@ impl Attempt {
         // The entry gets the same time, so keys expire there as they did here.
         let (limits, now_ms) = (node.cluster_limits().limits, node.now_ms());
         let support = if node.may_have_collections() { Support::InUse } else { Support::Unused };
-        let setting = Setting { limits, now_ms, seed, support, may_search: unapplied.is_some() };
+        // An older leader decides itself whether it has space.
+        let (may_search, is_full) =
+            (unapplied.is_some(), unapplied.is_some() && node.is_store_full());
+        let setting = Setting { limits, now_ms, seed, support, may_search, is_full };
         let (users, login) = (node.machine().users(), Login::of_caller(&call.caller));
         let mut host = NodeHost { users, login, pubsub, denials: Vec::new(), node };
         let known = KnownKeys::All { store: node.machine().store(), unapplied };

@@ -73,7 +73,9 @@ impl Run<'_> {
                 Part::Step(bytes) => {
                     let step = TransactionStep::read(&mut Reader::new(bytes));
                     let step = step.map_err(|malformed| format!("ERR {malformed}"))?;
-                    let outcome = scratch.execute(&step, bytes.len(), &has_time);
+                    let outcome = scratch
+                        .check_space(&step)
+                        .and_then(|()| scratch.execute(&step, bytes.len(), &has_time));
                     outcome.map_err(|error| format!("{error}; the transaction was not done"))?
                 }
                 Part::Publish { channel, message } => {

@@ -315,7 +315,7 @@ impl ScriptRunner {
         let awaits = if needs_entry {
             let id = call.request.map(|_| attempt_id(node, ticket));
             let command = attempt.command(&call, id.unwrap_or_default(), is_unapplied, node);
-            node.propose_for_script(ticket, command);
+            node.propose_for_script(ticket, command, attempt.effects.growth_bytes);
             if node.raft().log().last() != last && attempt.effects.is_predictable {
                 let written = std::mem::take(&mut attempt.effects.written);
                 self.unapplied.add_written(last.index + 1, written);
