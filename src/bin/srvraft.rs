@@ -11,7 +11,9 @@ use raftkv::node;
 use raftkv::raft::node_id;
 use raftkv::recover::{self, RecoverError, while_running};
 use raftkv::replica::{Opened, Replica};
-use raftkv::server::{Server, ServerError, Syncs, TimedDisk, history_limits, limit_store};
+use raftkv::server::{
+    Server, ServerError, Syncs, TimedDisk, available_memory_bytes, history_limits, limit_store,
+};
 use raftkv::util::environment;
 use raftkv::util::stamp;
 use raftkv::version;
@@ -21,6 +23,9 @@ use std::io::{ErrorKind, Write};
 use std::mem::ManuallyDrop;
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The usual status for a wrong command line.
 const EXIT_USAGE: u8 = 2;
@@ -37,7 +42,7 @@ fn main() -> ExitCode {
     let args = std::env::args_os().skip(1);
     let invocation = environment::check(std::env::vars_os())
         .map_err(UsageError)
-        .and_then(|()| Config::from_args(args, |name| std::env::var(name).ok()));
+        .and_then(|()| Config::from_args(args, variable));
     match invocation {
         Ok(Invocation::Help) => print(&Config::help()),
         Ok(Invocation::Version) => print(&version::of("srvraft")),
@@ -74,6 +79,15 @@ fn main() -> ExitCode {
             ExitCode::from(EXIT_USAGE)
         }
     }
+}
+
+/// Without a flag or a variable, the memory limit is that of the container or the machine.
+fn variable(name: &str) -> Option<String> {
+    let given = std::env::var(name).ok();
+    if name != "RAFTKV_MEMORY_LIMIT" || given.as_ref().is_some_and(|it| !it.is_empty()) {
+        return given;
+    }
+    available_memory_bytes().map(|bytes| bytes.to_string())
 }
 
 /// Prints to standard output. A reader that exits early (`srvraft --help | head`) is no failure.

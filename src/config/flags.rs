@@ -312,15 +312,16 @@ pub const FLAGS: &[Flag] = &[
     Flag {
         name: "key-bytes-max",
         value: "SIZE",
-        default: "4KiB",
+        default: "64KiB",
         help: "longest key; the smallest limit among all nodes counts",
         set: set!(key_bytes_max, parse_size_u32),
     },
     Flag {
         name: "value-bytes-max",
         value: "SIZE",
-        default: "1536KiB",
-        help: "longest value; the smallest limit among all nodes counts",
+        default: "128MiB",
+        help: "longest value, by default at most an eighth of the memory; the smallest limit among all \
+            nodes counts",
         set: set!(value_bytes_max, parse_size_u32),
     },
     Flag {
@@ -355,7 +356,7 @@ pub const FLAGS: &[Flag] = &[
         name: "memory-limit",
         value: "SIZE",
         default: "",
-        help: "all memory that the node may use, from 128MiB; sizes the buffers and the store",
+        help: "all memory that the node may use, from 128MiB; by default that of its container or machine",
         set: set!(memory_limit, |text| parse_size(text).map(Some)),
     },
     Flag {
@@ -411,7 +412,7 @@ pub const FLAGS: &[Flag] = &[
         name: "buffers-bytes-max",
         value: "SIZE",
         default: "256MiB",
-        help: "memory for all connections together",
+        help: "memory for all connections together; by default they may also borrow free memory",
         set: set!(buffers_bytes_max, parse_size),
     },
     Flag {

@@ -69,13 +69,9 @@ cannot be written (INFO: log_lines_dropped), and logs the count as soon as it ca
     (
         "Memory",
         "\
-Beside its data, a node needs at most --buffers-bytes-max, --uncommitted-bytes-max,
---history-bytes and 144 MiB, and an eighth of the sum for the allocator. INFO shows it as
-memory_needed_max_bytes: 558 MiB with the defaults, and 1116 MiB more while the history is long
-for etcd's clients. The data need keyspace_bytes and about 150
-bytes for each key. While a snapshot is taken, values that change need their memory twice. With
---memory-limit, the store is full before a node with all of that would need more. A limit below
-1GiB also shrinks all of these parts that no flag sets.
+A node stays within --memory-limit, which defaults to the memory of its container or machine.
+The store may have about three quarters of it, and counts 256 bytes for each key. Large requests,
+replies and snapshots borrow what is free. A full store refuses growth, and evicts nothing.
 ",
     ),
     (

@@ -1,17 +1,23 @@
-//! `--memory-limit` shrinks the parts of a node's memory that no flag has set.
+//! What follows from `--memory-limit` for the settings that no flag has set.
 //!
-//! Each part has its default from [`FULL_SIZE_BYTES`] on, and its smallest size at
-//! [`SMALLEST_SIZE_BYTES`]. In between it grows linearly. The smallest sizes still hold a few of the
-//! longest requests. `server::admission::memory` sums the parts, and gives the rest to the store.
+//! Each queue has its default size from [`FULL_SIZE_BYTES`] on, and its smallest at
+//! [`SMALLEST_SIZE_BYTES`]. In between it grows linearly. `node/memory.rs` has the budget itself.
 
 use super::Config;
-use crate::kv::ENTRY_COPIES_BYTES_MAX;
+use crate::kv::{ENTRY_COPIES_BYTES_MAX, Limits};
 use crate::protocol::binary::peer_frame_bytes_max;
 use std::collections::BTreeSet;
 
 const MIB: usize = 1024 * 1024;
 const FULL_SIZE_BYTES: usize = 1024 * 1024 * 1024;
 const SMALLEST_SIZE_BYTES: usize = 128 * 1024 * 1024;
+
+/// The defaults of `--key-bytes-max`, `--value-bytes-max` and `--buffers-bytes-max`.
+const DEFAULT_KEY_BYTES: u32 = 64 * 1024;
+const DEFAULT_VALUE_BYTES: usize = 128 * MIB;
+const DEFAULT_BUFFERS_BYTES: usize = 256 * MIB;
+/// The longest value that nodes below feature level 8 can receive and load.
+const LEVEL_7_VALUE_BYTES: u32 = 31 * 1024 * 1024;
 
 /// Bytes of the requests that all clients of this node may have in flight, with their expected
 /// answers. Beyond it requests wait unread. It bounds what one turn copies, and what one node asks
@@ -35,9 +41,8 @@ impl Config {
             true => value,
             false => self.scaled(smallest, value),
         };
-        let frame = peer_frame_bytes_max(&self.limits);
-        let buffers_min = (24 * MIB).max(self.under_way_bytes_max() + 4 * frame);
-        let buffers = fit("buffers-bytes-max", buffers_min, self.buffers_bytes_max);
+        let frame = peer_frame_bytes_max(&self.limits.ordinary());
+        let buffers = fit("buffers-bytes-max", 24 * MIB, self.buffers_bytes_max);
         let part = |flag: &str, value: usize| match given.contains(flag) {
             true => value.min(buffers / 2),
             false => buffers / 4,
@@ -54,7 +59,35 @@ impl Config {
         self.uncommitted_bytes_max = uncommitted;
         self.history_bytes_max = history;
         self.client_outbox_bytes_max = outbox;
+        if !given.contains("value-bytes-max") {
+            self.limits.value_bytes_max = self.default_value_bytes();
+        }
         self
+    }
+
+    fn default_value_bytes(&self) -> u32 {
+        (self.memory_limit.unwrap_or(usize::MAX) / 8).min(DEFAULT_VALUE_BYTES) as u32
+    }
+
+    /// The limits of etcd's API, and of all requests below feature level 8: those of etcd, unless a
+    /// flag has set others.
+    pub(crate) fn modest_limits(&self) -> Limits {
+        let (Limits { key_bytes_max: key, value_bytes_max: value }, usual) =
+            (self.limits, Limits::default());
+        Limits {
+            key_bytes_max: if key == DEFAULT_KEY_BYTES { usual.key_bytes_max } else { key },
+            value_bytes_max: match value == self.default_value_bytes() {
+                true => usual.value_bytes_max,
+                false => value.min(LEVEL_7_VALUE_BYTES),
+            },
+        }
+    }
+
+    /// Whether connections may use all free memory, because no flag caps what they hold.
+    pub(crate) fn buffers_borrow_memory(&self) -> bool {
+        let buffers = self.scaled(24 * MIB, DEFAULT_BUFFERS_BYTES);
+        (self.buffers_bytes_max, self.unread_bytes_max, self.unserved_bytes_max)
+            == (buffers, buffers / 4, buffers / 4)
     }
 
     /// What all clients may have in flight, with the expected answers.

@@ -230,7 +230,7 @@ impl Raw {
         let limits =
             Limits { key_bytes_max: self.key_bytes_max, value_bytes_max: self.value_bytes_max };
         limits.validate().map_err(UsageError)?;
-        let buffers_min = buffers_bytes_min(&limits);
+        let buffers_min = buffers_bytes_min(&limits.ordinary());
         if self.buffers_bytes_max < buffers_min {
             return Err(UsageError(format!(
                 "--buffers-bytes-max is {}, but keys and values of these lengths need {buffers_min}",
@@ -327,7 +327,7 @@ fn name_of(
     name.ok_or_else(|| UsageError(format!("NAME is missing: {what}")))
 }
 
-/// The least memory for connections: the limit for requests under way, and a few of the longest
+/// The least memory for connections: the limit for requests under way, and a few long
 /// messages.
 fn buffers_bytes_min(limits: &Limits) -> usize {
     const UNDER_WAY: usize = 16 * 1024 * 1024;

@@ -86,7 +86,7 @@ impl fmt::Debug for Blobs<'_> {
 }
 
 /// No configuration allows a longer key or value.
-pub(super) const FIELD_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(super) const FIELD_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// A blob, and the bytes after it.
 pub(super) type Field<'a> = (&'a [u8], &'a [u8]);

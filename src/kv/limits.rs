@@ -7,9 +7,9 @@ use super::{
     Transaction, WATCHED_KEYS_MAX, WriteOp,
 };
 
-/// Default limit of a key, in bytes.
+/// The limit of a key in etcd's API and below feature level 8, in bytes, unless a flag sets one.
 pub const KEY_BYTES_MAX: usize = 4 * 1024;
-/// Default limit of a value, in bytes. etcd accepts requests of this size.
+/// The same for a value. etcd accepts requests of this size.
 pub const VALUE_BYTES_MAX: usize = 1536 * 1024;
 
 /// Largest key and value that a node accepts. All nodes of a cluster should have the same.
@@ -43,7 +43,31 @@ const COMMAND_BYTES_MIN: usize = 72 * 1024;
 /// Bytes of a key and its value in an answer besides their own.
 const PAIR_BYTES: usize = 16;
 
+/// Whether a request may have any number of steps and keys. Nodes below feature level 8 apply such a
+/// request in one turn, or take quadratic time for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Counts {
+    Limited,
+    Unlimited,
+}
+
+impl Counts {
+    fn check(self, what: &str, number: usize, limit: usize) -> Result<(), Failure> {
+        if self == Counts::Unlimited { Ok(()) } else { few(what, number, limit) }
+    }
+}
+
 impl Limits {
+    /// These limits as far as nearly all requests need them. Buffers, pages and estimates are sized by
+    /// these, and larger requests borrow free memory.
+    #[inline]
+    pub(crate) fn ordinary(&self) -> Limits {
+        Limits {
+            key_bytes_max: self.key_bytes_max.min(KEY_BYTES_MAX as u32),
+            value_bytes_max: self.value_bytes_max.min(VALUE_BYTES_MAX as u32),
+        }
+    }
+
     /// Keys and values that one answer may have in all, in bytes: it has to fit into a frame between
     /// nodes.
     pub fn answer_bytes_max(&self) -> usize {
@@ -85,6 +109,10 @@ impl Limits {
 
     /// Refuses a request whose key or value is too long, or whose command cannot be read.
     pub fn check(&self, request: &Request) -> Result<(), Failure> {
+        self.check_with(request, Counts::Limited)
+    }
+
+    pub(crate) fn check_with(&self, request: &Request, counts: Counts) -> Result<(), Failure> {
         match request {
             Request::Lease(LeaseRequest::KeepAlive { ids }) => {
                 few("leases", ids.len(), READ_KEYS_MAX)
@@ -93,14 +121,22 @@ impl Limits {
             Request::Write { command } if Load::is_one(command) => {
                 self.decode_load(command).map(drop)
             }
-            Request::Write { command } => self.decode(command).map(|_| ()),
-            Request::Read(op) => self.check_read(&op.step()),
+            Request::Write { command } => self.decode_with(command, counts).map(|_| ()),
+            Request::Read(op) => self.check_read(&op.step(), counts),
             Request::Digest | Request::Backup(_) | Request::Member(_) | Request::Lease(_) => Ok(()),
         }
     }
 
     /// The command that these bytes are, if it passes [`Limits::check`].
     pub fn decode<'a>(&self, command: &'a [u8]) -> Result<Command<'a>, Failure> {
+        self.decode_with(command, Counts::Limited)
+    }
+
+    pub(crate) fn decode_with<'a>(
+        &self,
+        command: &'a [u8],
+        counts: Counts,
+    ) -> Result<Command<'a>, Failure> {
         let command = Command::decode(command)
             .map_err(|malformed| refused(FailureCode::Malformed, malformed.to_string()))?;
         if let Command::Write { request, op } = &command {
@@ -109,7 +145,7 @@ impl Limits {
                 let what = "sequence: 0 is none, the first one is 1".to_string();
                 return Err(refused(FailureCode::Malformed, what));
             }
-            self.check_write(op)?;
+            self.check_write(op, counts)?;
         }
         if let Command::Txn(txn) = &command {
             let (key_bytes, value_bytes) = txn.longest();
@@ -140,7 +176,7 @@ impl Limits {
         within("value", bytes, self.value_bytes_max.max(self.key_bytes_max))
     }
 
-    fn check_write(&self, op: &WriteOp<'_>) -> Result<(), Failure> {
+    fn check_write(&self, op: &WriteOp<'_>, counts: Counts) -> Result<(), Failure> {
         let ops = op.ops();
         let longest = ops.longest();
         within("key", longest.key_bytes, self.key_bytes_max)?;
@@ -151,21 +187,25 @@ impl Limits {
                 Err(refused(FailureCode::Malformed, what))
             }
             Ops::One(_) => Ok(()),
-            Ops::Transaction(transaction) => self.check_transaction(&transaction),
+            Ops::Transaction(transaction) => self.check_transaction(&transaction, counts),
         }
     }
 
-    fn check_transaction(&self, transaction: &Transaction<'_>) -> Result<(), Failure> {
+    fn check_transaction(
+        &self,
+        transaction: &Transaction<'_>,
+        counts: Counts,
+    ) -> Result<(), Failure> {
         let Transaction { watched, answer_bytes_max, steps, reply } = transaction;
-        few("watched keys", watched.count(), WATCHED_KEYS_MAX)?;
-        few("steps of a transaction", steps.count(), STEPS_MAX)?;
+        counts.check("watched keys", watched.count(), WATCHED_KEYS_MAX)?;
+        counts.check("steps of a transaction", steps.count(), STEPS_MAX)?;
         let answer_bytes = reply.map_or(0, <[u8]>::len).max(*answer_bytes_max as usize);
         few("bytes of answers", answer_bytes, self.answer_bytes_max())?;
-        transaction.try_for_each_step(|step| self.check_read(step))
+        transaction.try_for_each_step(|step| self.check_read(step, counts))
     }
 
     /// Passes any step that is not a typed read.
-    fn check_read(&self, step: &Step<'_>) -> Result<(), Failure> {
+    fn check_read(&self, step: &Step<'_>, counts: Counts) -> Result<(), Failure> {
         let Op::Read(op, _) = step.op else { return Ok(()) };
         if let ReadOp::Range(Range { partial: true, keys_max: 0, .. }) = op {
             let what = "range: a partial answer that looks at 0 keys never comes to an end";
@@ -174,7 +214,7 @@ impl Limits {
         if let ReadOp::Etcd(request) = op {
             check_range(request).map_err(refused_by_etcd)?;
         }
-        few("keys", op.keys(), READ_KEYS_MAX)?;
+        counts.check("keys", op.keys(), READ_KEYS_MAX)?;
         within("key", op.limited_key_bytes(), self.key_bytes_max)
     }
 }
@@ -201,7 +241,9 @@ fn within(what: &str, bytes: usize, limit: u32) -> Result<(), Failure> {
     if bytes <= limit as usize {
         return Ok(());
     }
-    let message =
-        format!("{what} of {bytes} bytes, the limit is {limit} bytes: send a shorter {what}");
+    let flag = if what == "key" { "--key-bytes-max" } else { "--value-bytes-max" };
+    let message = format!(
+        "{what} of {bytes} bytes, the limit is {limit} bytes: send a shorter {what}, or raise {flag}"
+    );
     Err(refused(FailureCode::TooLarge, message))
 }

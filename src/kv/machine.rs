@@ -12,10 +12,11 @@ use super::resumed::{AwaitedReply, Resumable, Resumer};
 use super::session::{Executed, Seen, Sessions};
 use super::steps::Execution;
 use super::store::{KeyEvent, Store};
+use super::transaction::Outline;
 use super::{
     COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, FIRST_LEVEL, FeatureLevel, FreeBudget,
     History, LARGE_LEVEL, LeaseChange, LeaseRequest, Outcome, ReadOp, Refusal, RemoveDue, Request,
-    RequestId, USERS_LEVEL, Users, WriteOp, snapshot,
+    RequestId, Stamp, USERS_LEVEL, Users, WriteOp, snapshot,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
@@ -39,6 +40,8 @@ pub struct Machine {
     /// What follows the keys of that snapshot.
     snapshot_history: Option<HistorySaver>,
     resumer: Resumer,
+    /// Of the transaction that is partly applied.
+    outline: Option<Box<Outline>>,
     attempts: Attempts,
 }
 
@@ -94,8 +97,16 @@ impl Machine {
                 Some(Executed { index: entry.index, outcome })
             }
             Payload::Command(bytes) => {
-                match self.execute(entry.index, Command::decode(bytes)?, is_answered) {
-                    None => return Ok(Progress::Partly),
+                let outline = self.outline.take();
+                let command = match &outline {
+                    Some(outline) => outline.command(bytes),
+                    None => Command::decode(bytes)?,
+                };
+                match self.execute(entry.index, command, is_answered) {
+                    None => {
+                        self.outline = outline.or_else(|| Outline::of(&command, bytes));
+                        return Ok(Progress::Partly);
+                    }
                     executed if self.loads.is_incomplete() => {
                         self.loads.note_command(bytes, &self.store);
                         executed
@@ -295,13 +306,14 @@ impl Machine {
     }
 
     fn execute_write(&mut self, index: Index, op: &WriteOp<'_>) -> Option<Outcome> {
-        if let WriteOp::Timed { stamp, .. } = op {
-            self.clock_ms = self.clock_ms.max(*stamp);
-        }
+        let stamp = if let WriteOp::Timed { stamp, .. } = op { *stamp } else { 0 };
+        let stamp = Stamp::decode(stamp, self.store.agreed_level());
+        self.clock_ms = self.clock_ms.max(stamp.now_ms);
         let ops = op.ops();
         match ops {
             _ if Execution::may_pause(&ops) => {
-                let outcome = self.resume(index, Resumable::Redis(&ops, self.clock_ms), true)?;
+                let stamp = Stamp { now_ms: self.clock_ms, ..stamp };
+                let outcome = self.resume(index, Resumable::Redis(&ops, stamp), true)?;
                 self.attempts.note(index, op, &outcome);
                 return Some(outcome);
             }
@@ -438,6 +450,10 @@ impl Machine {
     /// The approximate size of a snapshot of the present state, in bytes, without the history.
     pub fn snapshot_bytes(&self) -> usize {
         snapshot::size(self)
+    }
+
+    pub(crate) fn is_taking_snapshot(&self) -> bool {
+        self.store.is_frozen()
     }
 
     pub fn abandon_snapshot(&mut self) {

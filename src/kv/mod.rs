@@ -63,6 +63,7 @@ mod request;
 mod resumed;
 mod session;
 mod snapshot;
+mod stamp;
 mod steps;
 mod store;
 mod transaction;
@@ -94,6 +95,7 @@ pub use lifetime::leases::{
 };
 pub use lifetime::timed::{EXPIRED_PER_ENTRY_MAX, EXPIRES_AT_MAX, Expiry, TimeCondition, TimedOp};
 pub use lifetime::{EntryMoment, Stay};
+pub(crate) use limits::Counts;
 pub use limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
 pub(crate) use load::{
     Destination, ExistingKeys, LOADED_ITEMS_MAX, LOADED_RECORDS_MAX, Load, LoadStep, LoadedKey,
@@ -113,6 +115,7 @@ pub(crate) use resumed::{AwaitedReply, SHORT_ANSWER_BYTES_MAX};
 pub use session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Sessions};
 pub(crate) use snapshot::Downgrade;
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
+pub(crate) use stamp::Stamp;
 pub(crate) use store::{CreationWatch, Data, EventClass, Held, KeyEvent, Stored};
 pub use store::{Item, LOOK_AHEAD_KEYS, Store};
 pub(crate) use transaction::StepMark;

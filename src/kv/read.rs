@@ -170,6 +170,15 @@ impl ReadOp {
         }
     }
 
+    /// Whether its answer may end early, and say where to go on.
+    pub(crate) fn is_paged(&self) -> bool {
+        match self {
+            ReadOp::Range(range) => range.partial,
+            ReadOp::Redis(read) => read.typed().is_some_and(ReadOp::is_paged),
+            _ => false,
+        }
+    }
+
     /// Whether it looks at keys that it does not name.
     pub fn is_search(&self) -> bool {
         match self {

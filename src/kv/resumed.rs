@@ -9,7 +9,9 @@ use super::etcd::{DELETED_TOGETHER, Halt, Reply, Slice, TxnWriter, put_header};
 use super::op::Ops;
 use super::steps::Execution;
 use super::store::Revisions;
-use super::{EndedLeases, EntryMoment, EtcdTxn, Key, Lease, LeaseChange, Outcome, Refusal, Store};
+use super::{
+    EndedLeases, EntryMoment, EtcdTxn, Key, Lease, LeaseChange, Outcome, Refusal, Stamp, Store,
+};
 use crate::raft::Index;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -56,7 +58,7 @@ pub(super) enum Resumable<'a> {
     Txn(EtcdTxn<'a>),
     EndLeases(EndedLeases<'a>),
     /// With the time of the log.
-    Redis(&'a Ops<'a>, u64),
+    Redis(&'a Ops<'a>, Stamp),
     /// All that is due at this time, or only the keys of this name.
     RemoveDue(Option<&'a [u8]>, u64),
 }
@@ -120,7 +122,7 @@ impl Resumer {
                 Task::Txn(Box::new(TxnWriter::new(is_answered || is_awaited)))
             }
             (None, Resumable::EndLeases(_)) => Task::EndLeases { deleted: 0 },
-            (None, Resumable::Redis(..)) => Task::Redis(Execution::default()),
+            (None, Resumable::Redis(_, stamp)) => Task::Redis(Execution::within(stamp.bounds())),
             (None, Resumable::RemoveDue(..)) => Task::RemoveDue { keys: 0 },
         };
         let slice = &mut Slice::of(self.work_per_turn);
@@ -139,11 +141,8 @@ impl Resumer {
             (Task::EndLeases { deleted }, Resumable::EndLeases(ended)) => {
                 end_leases(store, (ended, at), slice, deleted).ok()
             }
-            (Task::Redis(execution), Resumable::Redis(ops, now_ms)) => execution.resume(
-                store,
-                (ops, EntryMoment { index: at, now_ms }),
-                self.work_per_turn,
-            ),
+            (Task::Redis(execution), Resumable::Redis(ops, Stamp { now_ms, .. })) => execution
+                .resume(store, (ops, EntryMoment { index: at, now_ms }), self.work_per_turn),
             (Task::RemoveDue { keys }, Resumable::RemoveDue(name, now_ms)) => {
                 let work_max = store.work().saturating_add(self.work_per_turn);
                 let at = EntryMoment { index: at, now_ms };

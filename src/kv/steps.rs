@@ -6,14 +6,15 @@ use super::redis::{Bounds, Db, Invocation, Reading, Run, Sees, Writable};
 use super::transaction::STEP_ANSWER_BYTES;
 use super::units::OP_WORK;
 use super::{
-    EntryMoment, Found, Outcome, ReadOp, Refusal, StepOutcome, Steps, Store, Transaction, WriteOp,
+    EntryMoment, Found, Outcome, ReadOp, Refusal, STEPS_MAX, StepOutcome, Steps, Store,
+    Transaction, WriteOp,
 };
 use crate::raft::Index;
 use crate::util::resp::error_reply;
 
 /// What an operation that may take several turns has done so far.
-#[derive(Default)]
 pub(super) struct Execution {
+    bounds: Bounds,
     command: Option<Run>,
     steps: Option<Box<StepsDone>>,
     /// It was given up, and has this outcome once its changes are undone.
@@ -29,6 +30,7 @@ struct StepsDone {
     budget: Budget,
     /// What the finished commands have used.
     used: Bounds,
+    bounds: Bounds,
     can_undo: bool,
 }
 
@@ -40,12 +42,18 @@ enum Stop {
 }
 
 impl Execution {
+    pub fn within(bounds: Bounds) -> Self {
+        Execution { bounds, command: None, steps: None, given_up: None }
+    }
+
     /// Whether the operation may need more than one slice.
     #[inline]
     pub fn may_pause(ops: &Ops<'_>) -> bool {
         match ops {
             Ops::One(step) => matches!(step.op, Op::Command(_)),
-            Ops::Transaction(transaction) => transaction.steps.needs_collections(),
+            Ops::Transaction(Transaction { steps, .. }) => {
+                steps.needs_collections() || steps.count() > STEPS_MAX
+            }
         }
     }
 
@@ -82,13 +90,13 @@ impl Execution {
         until: u64,
     ) -> Option<Vec<u8>> {
         if !command.1.may_be_given_up() {
-            return run(&mut self.command, store, command, (at, 0), Bounds::MAX, until).0;
+            return run(&mut self.command, store, command, (at, 0), self.bounds, until).0;
         }
         if self.command.is_none() {
             store.begin();
         }
-        let (reply, used) = run(&mut self.command, store, command, (at, 0), Bounds::NONE, until);
-        let Some(error) = Bounds::MAX.exceeded_by(used) else {
+        let (reply, used, _) = run(&mut self.command, store, command, (at, 0), Bounds::NONE, until);
+        let Some(error) = self.bounds.exceeded_by(used) else {
             return reply.inspect(|_| store.commit());
         };
         self.give_up(store, Outcome::reply(error_reply(&error)));
@@ -115,8 +123,8 @@ impl Execution {
                 return Some(Outcome::Transaction(None));
             }
         }
-        let done =
-            self.steps.get_or_insert_with(|| Box::new(StepsDone::begin(store, &transaction)));
+        let begin = || Box::new(StepsDone::begin(store, &transaction, self.bounds));
+        let done = self.steps.get_or_insert_with(begin);
         let outcome = match done.resume(&mut self.command, store, (&transaction, at), until) {
             Ok(()) => {
                 store.commit();
@@ -136,7 +144,8 @@ impl Execution {
     }
 }
 
-/// Begins or continues a command. Returns its reply once it has ended, and what it has used so far.
+/// Begins or continues a command. Returns its reply once it has ended, what it has used so far, and
+/// its [`Run::rewritten_bytes`].
 fn run(
     command: &mut Option<Run>,
     store: &mut Store,
@@ -144,7 +153,7 @@ fn run(
     (at, step): (EntryMoment, u64),
     bounds: Bounds,
     until: u64,
-) -> (Option<Vec<u8>>, Bounds) {
+) -> (Option<Vec<u8>>, Bounds, usize) {
     let slice = until.saturating_sub(store.work());
     let mut keyspace = Writable(store, at.index);
     let moment = (at.now_ms, at.index ^ step.rotate_right(16));
@@ -155,10 +164,11 @@ fn run(
     let reply_bytes = run.used().reply_bytes.max(reply.as_ref().map_or(0, Vec::len));
     let used = Bounds { reply_bytes, ..run.used() };
     store.add_work(run.work() - work_before);
+    let rewritten_bytes = run.rewritten_bytes;
     if reply.is_some() {
         command.take().into_iter().for_each(|command| store.discard_run(command));
     }
-    (reply, used)
+    (reply, used, rewritten_bytes)
 }
 
 /// Whether there is only one step, which changes something and answers without a value. This decides
@@ -173,7 +183,7 @@ fn is_one_change(steps: &Steps<'_>) -> bool {
 }
 
 impl StepsDone {
-    fn begin(store: &mut Store, transaction: &Transaction<'_>) -> Self {
+    fn begin(store: &mut Store, transaction: &Transaction<'_>, bounds: Bounds) -> Self {
         // A single change cannot fail half way, so it needs no way back.
         let answers_briefly = transaction.answer_bytes_max as usize >= STEP_ANSWER_BYTES;
         let can_undo = !(answers_briefly && is_one_change(&transaction.steps));
@@ -182,7 +192,7 @@ impl StepsDone {
         }
         let budget = Budget::of(transaction.answer_bytes_max as usize);
         let used = Bounds::default();
-        StepsDone { bytes: 0, count: 0, outcomes: Vec::new(), budget, used, can_undo }
+        StepsDone { bytes: 0, count: 0, outcomes: Vec::new(), budget, used, bounds, can_undo }
     }
 
     fn resume(
@@ -224,14 +234,18 @@ impl StepsDone {
         until: u64,
     ) -> Result<(), Stop> {
         // What can be undone is judged here, for all commands together.
-        let bounds = if self.can_undo { Bounds::NONE } else { Bounds::MAX };
-        let (reply, used) = run(command, store, invocation, (at, self.count), bounds, until);
+        let bounds = if self.can_undo { Bounds::NONE } else { self.bounds };
+        let (reply, used, rewritten_bytes) =
+            run(command, store, invocation, (at, self.count), bounds, until);
         let used = self.used.plus(used);
-        if self.can_undo && Bounds::MAX.exceeded_by(used).is_some() {
+        if self.can_undo && self.bounds.exceeded_by(used).is_some() {
             return Err(Stop::TooLarge);
         }
         self.outcomes.push(StepOutcome::Found(Found::reply(reply.ok_or(Stop::Paused)?)));
         self.used = used;
+        if self.bounds.is_allowance {
+            self.used.built_bytes = used.built_bytes.saturating_sub(rewritten_bytes);
+        }
         Ok(())
     }
 
@@ -289,7 +303,7 @@ impl Store {
         match ops {
             Ops::One(step) if !Execution::may_pause(ops) => self.execute(step, at),
             ops => {
-                let outcome = Execution::default().resume(self, (ops, at), u64::MAX);
+                let outcome = Execution::within(Bounds::MAX).resume(self, (ops, at), u64::MAX);
                 outcome.expect("nothing pauses without a limit")
             }
         }

@@ -6,14 +6,15 @@
 
 use super::opcode::{Family, Keys, Opcode};
 use super::redis::{RedisOp, Writing};
-use super::{COLLECTIONS_LEVEL, FeatureLevel, ReadOp, TimedOp, WriteOp};
+use super::{COLLECTIONS_LEVEL, Command, FeatureLevel, ReadOp, RequestId, TimedOp, WriteOp};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
 use std::fmt;
+use std::ops::Range;
 
-/// The most operations in one transaction.
+/// The most operations in one transaction below feature level 8.
 pub const STEPS_MAX: usize = 16 * 1024;
-/// The most keys that one client may watch.
+/// The most keys that one client may watch below feature level 8.
 pub const WATCHED_KEYS_MAX: usize = 1024;
 
 /// The least bytes of each step in the answer.
@@ -89,6 +90,53 @@ pub(crate) struct StepMark {
     bytes: usize,
     names_lease: bool,
     redis_level: FeatureLevel,
+}
+
+/// A decoded transaction without its bytes. Decoding checks every step, so an entry that takes many
+/// turns would take quadratic time if each turn decoded it again.
+#[derive(Debug)]
+pub(super) struct Outline {
+    request: Option<RequestId>,
+    stamp: u64,
+    /// All its bytes are empty. The ranges say where they are in the entry.
+    transaction: Transaction<'static>,
+    watched: Range<usize>,
+    steps: Range<usize>,
+    reply: Option<Range<usize>>,
+}
+
+impl Outline {
+    /// `None` unless the command, which was decoded from `entry`, is a transaction.
+    pub fn of(command: &Command<'_>, entry: &[u8]) -> Option<Box<Self>> {
+        let Command::Write { request, op: WriteOp::Timed { stamp, op: TimedOp::Transaction(it) } } =
+            *command
+        else {
+            return None;
+        };
+        let range = |part: &[u8]| {
+            let start = part.as_ptr().addr() - entry.as_ptr().addr();
+            start..start + part.len()
+        };
+        let Steps { count, names_lease, redis_level, .. } = it.steps;
+        let transaction = Transaction {
+            watched: Watched { count: it.watched.count, bytes: &[] },
+            answer_bytes_max: it.answer_bytes_max,
+            steps: Steps { count, bytes: &[], names_lease, redis_level },
+            reply: None,
+        };
+        let (watched, steps) = (range(it.watched.bytes), range(it.steps.bytes));
+        let reply = it.reply.map(range);
+        Some(Box::new(Outline { request, stamp, transaction, watched, steps, reply }))
+    }
+
+    pub fn command<'a>(&self, entry: &'a [u8]) -> Command<'a> {
+        let mut transaction: Transaction<'a> = self.transaction;
+        transaction.watched.bytes = &entry[self.watched.clone()];
+        transaction.steps.bytes = &entry[self.steps.clone()];
+        transaction.reply = self.reply.clone().map(|range| &entry[range]);
+        let op = WriteOp::Timed { stamp: self.stamp, op: TimedOp::Transaction(transaction) };
+        Command::Write { request: self.request, op }
+    }
 }
 
 impl<'a> Transaction<'a> {

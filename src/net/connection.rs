@@ -98,6 +98,8 @@ pub(super) struct Connection {
     /// The poll has reported the end, so reading must go on until it finds that.
     pub(super) may_end: bool,
     pub(super) paused: bool,
+    /// It is read from although it is paused.
+    pub(super) is_read_ahead: bool,
     pub(super) half_closed: bool,
     /// The server must hear of this connection even if no byte arrives, because it stopped in the
     /// middle.
@@ -158,6 +160,7 @@ impl Connection {
             may_read: false,
             may_end: false,
             paused: false,
+            is_read_ahead: false,
             half_closed: false,
             announce: false,
             listed: false,
@@ -256,7 +259,9 @@ impl Connection {
     pub(super) fn wants_reading(&self) -> bool {
         let wanted = match self.phase {
             Phase::Connecting => false,
-            Phase::Open => !self.paused && !self.withheld && self.inbox.room() > 0,
+            Phase::Open => {
+                (!self.paused || self.is_read_ahead) && !self.withheld && self.inbox.room() > 0
+            }
             Phase::Flushing | Phase::Lingering => true,
         };
         wanted && self.may_read && !self.half_closed && !self.is_closed()

@@ -28,12 +28,14 @@ const FREE_PART: usize = 2;
 /// The rest of the limit is for the few bytes of every client, and for bytes that arrive in the turn in
 /// which the queue begins.
 const TURNS_PART: usize = 4;
+/// A client whose socket has taken nothing for this long does not read its replies.
+const STUCK_TIME: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 pub(super) struct Intake {
     max: usize,
-    /// The most grants at the same time.
-    turns_max: usize,
+    /// The most bytes of one client.
+    inbox_max: usize,
     pub(super) bytes: usize,
     /// Clients that have more to send.
     waiting: VecDeque<ConnId>,
@@ -51,7 +53,7 @@ impl Intake {
     pub(super) fn new(max: usize, inbox_max: usize) -> Intake {
         Intake {
             max,
-            turns_max: (max / TURNS_PART / inbox_max.max(1)).max(1),
+            inbox_max,
             bytes: 0,
             waiting: VecDeque::new(),
             turns: Vec::new(),
@@ -59,6 +61,11 @@ impl Intake {
             is_short: false,
             told: false,
         }
+    }
+
+    /// The most grants at the same time.
+    fn turns_max(&self) -> usize {
+        (self.max / TURNS_PART / self.inbox_max.max(1)).max(1)
     }
 
     /// Bytes that a client with a grant is read at a time.
@@ -103,6 +110,26 @@ impl Net {
         self.connections.iter().map(|(_, known)| (known.id, known.counted_held))
     }
 
+    /// Changes what all clients together may have sent that is not consumed.
+    pub(crate) fn limit_unserved(&mut self, bytes_max: usize) {
+        self.intake.max = bytes_max;
+    }
+
+    /// Reads from a paused client that does not read its replies, as long as there is memory to spare.
+    pub(crate) fn read_ahead_if_stuck(&mut self, conn: ConnId) {
+        let is_stuck = !self.intake.is_scarce() && self.idle_time(conn) >= STUCK_TIME;
+        if let Some(connection) = self.open(conn).filter(|it| is_stuck && !it.outbox.is_empty()) {
+            connection.is_read_ahead = true;
+            self.list_readable(conn);
+        }
+    }
+
+    /// For how long nothing has come or gone.
+    pub(crate) fn idle_time(&self, conn: ConnId) -> Duration {
+        self.known(conn)
+            .map_or(Duration::ZERO, |it| self.now.saturating_duration_since(it.active_at))
+    }
+
     /// Memory is short: long messages take turns, even below the limit.
     pub fn be_short_of_memory(&mut self, is_short: bool) {
         self.intake.is_short = is_short;
@@ -138,6 +165,9 @@ impl Net {
         let Some(connection) = self.get(conn) else { return 0 };
         if !is_scarce || connection.peer.is_some() || connection.phase != Phase::Open {
             return budget;
+        }
+        if std::mem::take(&mut connection.is_read_ahead) {
+            return 0;
         }
         if connection.is_provided_for && connection.inbox.bytes().len() < GRANTED_BYTES {
             return budget.min(GRANTED_BYTES);
@@ -190,7 +220,7 @@ impl Net {
         self.end_turns(timeout);
         let is_scarce = self.intake.is_scarce();
         self.intake.told &= is_scarce;
-        while !is_scarce || self.intake.turns.len() < self.intake.turns_max {
+        while !is_scarce || self.intake.turns.len() < self.intake.turns_max() {
             let Some(conn) = self.intake.waiting.pop_front() else { break };
             let now = self.now;
             let Some(connection) = self.get(conn) else { continue };

@@ -405,6 +405,7 @@ impl Net {
         let now = self.now;
         let Some(connection) = self.open(conn) else { return };
         connection.has_turn &= !paused;
+        connection.is_read_ahead = false;
         if std::mem::replace(&mut connection.paused, paused) && !paused {
             connection.active_at = now;
             connection.announce = true;

@@ -2,8 +2,8 @@
 //! store has reached its limit. A leader decides that before it proposes anything. Reads, deletes and
 //! the removal of expired keys go on. Writes are accepted again as soon as there is space.
 
+use super::memory::Memory;
 use super::requests::failure;
-use crate::kv::redis::REPLY_BYTES_MAX;
 use crate::kv::{
     Command, ENTRY_COPIES_BYTES_MAX, Failure, FailureCode, LeaseChange, Machine, STORE_IS_FULL,
     Seen, Store,
@@ -58,8 +58,8 @@ impl NoGrowth {
         match self {
             NoGrowth::Disk => "its disk is nearly full: writes that need room are refused",
             NoGrowth::Store => {
-                "its store is full (--store-bytes-max): writes that would make it larger are \
-                 refused; delete keys, or raise the limit on every node"
+                "its store is full (--store-bytes-max, --memory-limit): writes that would make it larger \
+                 are refused; delete keys, or raise the limit on every node"
             }
         }
     }
@@ -73,7 +73,8 @@ pub(super) struct Capacity {
     /// Lower limits than the usual ones, for a node with little memory.
     log_in_memory_bytes: Option<usize>,
     entry_copies_bytes_max: Option<usize>,
-    reply_bytes_max: Option<usize>,
+    /// `None`: nobody measures it, as in a simulation.
+    pub memory: Option<Memory>,
 }
 
 impl Capacity {
@@ -85,10 +86,6 @@ impl Capacity {
         self.is_disk_low = is_low;
     }
 
-    pub fn store_bytes_max(&self) -> Option<usize> {
-        self.store_bytes_max
-    }
-
     pub fn limit_store(&mut self, bytes_max: Option<usize>) {
         self.store_bytes_max = bytes_max;
     }
@@ -98,12 +95,21 @@ impl Capacity {
         self.entry_copies_bytes_max = Some(entry_copies_bytes);
     }
 
-    pub fn limit_replies(&mut self, bytes_max: usize) {
-        self.reply_bytes_max = Some(bytes_max);
+    /// The size that the store may have now: its configured limit, or less if memory is short.
+    #[inline]
+    pub fn store_bytes_max(&self) -> Option<usize> {
+        match (self.store_bytes_max, self.memory.as_ref().and_then(Memory::store_bytes_max)) {
+            (Some(configured), Some(measured)) => Some(configured.min(measured)),
+            (configured, measured) => configured.or(measured),
+        }
     }
 
-    pub fn reply_bytes_max(&self) -> usize {
-        self.reply_bytes_max.unwrap_or(REPLY_BYTES_MAX)
+    /// The flag that has set this limit of the store.
+    fn flag_of(&self, bytes_max: usize) -> &'static str {
+        match self.memory.as_ref().is_some_and(|memory| memory.gives(bytes_max)) {
+            true => "--memory-limit, which defaults to the memory of the container or machine",
+            false => "--store-bytes-max",
+        }
     }
 
     pub fn log_in_memory_bytes(&self, usual: usize) -> usize {
@@ -116,7 +122,7 @@ impl Capacity {
 
     /// The same limits, for a node that has emptied its disk.
     pub fn with_empty_disk(&self) -> Self {
-        Capacity { is_disk_low: false, ..*self }
+        Capacity { is_disk_low: false, memory: self.memory.clone(), ..*self }
     }
 
     pub fn no_growth(&self, store: &Store) -> Option<NoGrowth> {
@@ -124,7 +130,7 @@ impl Capacity {
             return Some(NoGrowth::Disk);
         }
         let is_full = |max: usize| store.stored_bytes() >= max;
-        self.store_bytes_max.is_some_and(is_full).then_some(NoGrowth::Store)
+        self.store_bytes_max().is_some_and(is_full).then_some(NoGrowth::Store)
     }
 
     /// Refuses a command that makes the state larger if there is no space for it. The writes that are
@@ -148,15 +154,16 @@ impl Capacity {
     ) -> Result<(), Failure> {
         let store = machine.store();
         let bytes = store.stored_bytes() + pending_bytes;
-        let what = match self.store_bytes_max {
+        let what = match self.store_bytes_max() {
             _ if self.is_disk_low && grows(command) => {
                 "the disk is full: nothing was done; delete keys or make space".to_string()
             }
             Some(max)
                 if bytes >= max.saturating_add(beyond_bytes) && command.growth_bytes(store) > 0 =>
             {
+                let flag = self.flag_of(max);
                 format!(
-                    "{STORE_IS_FULL}: it has {bytes} bytes, the limit is {max} (--store-bytes-max); \
+                    "{STORE_IS_FULL}: it has {bytes} bytes, the limit is {max} ({flag}); \
                  nothing was done, delete keys"
                 )
             }
@@ -171,11 +178,6 @@ impl Capacity {
             }
             _ => Err(failure(FailureCode::Overloaded, what)),
         }
-    }
-
-    /// Bytes that a command will add to the store. 0 without a limit, as nobody needs the number then.
-    pub fn growth_of(&self, command: &Command<'_>, store: &Store) -> usize {
-        self.store_bytes_max.map_or(0, |_| command.growth_bytes(store))
     }
 }
 

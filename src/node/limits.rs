@@ -2,14 +2,17 @@
 //! but differ while an operator changes them node by node. Every node has to store what one node
 //! accepts, so the smallest limit counts.
 
-use super::Peer;
 use super::peers::Peers;
-use crate::kv::{Command, Failure, Limits};
+use super::{Node, Peer};
+use crate::kv::{Command, Counts, Failure, LEVEL_8, Limits};
 use crate::raft::{Membership, NodeId};
 use std::collections::BTreeMap;
 
 /// The default limit of a value in version 0.1.0, in bytes.
 const FIRST_VALUE_BYTES_MAX: u32 = 1024 * 1024;
+
+/// Limits of values from this length on follow from the memory of their nodes, so they may differ.
+const DERIVED_VALUE_BYTES_MIN: u32 = 12 * 1024 * 1024;
 
 /// What all members of the cluster accept, as far as this node knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,8 +57,9 @@ impl ClusterLimits {
         // rolling upgrade waits for a cluster without problems after each node.
         let are_defaults = values == FIRST_VALUE_BYTES_MAX
             && own.value_bytes_max == Limits::default().value_bytes_max;
+        let is_derived = values >= DERIVED_VALUE_BYTES_MIN;
         let values = line("values", &self.of_values, values, own.value_bytes_max);
-        let values = values.filter(|_| !are_defaults);
+        let values = values.filter(|_| !are_defaults && !is_derived);
         let both: Vec<String> = keys.into_iter().chain(values).collect();
         (!both.is_empty()).then(|| {
             format!(
@@ -92,13 +96,16 @@ impl ClusterLimits {
 #[derive(Debug)]
 pub(super) struct AnnouncedLimits {
     own: Limits,
+    /// This node's limits below feature level 8 and from there on, if they depend on the level.
+    by_level: Option<[Limits; 2]>,
     others: BTreeMap<NodeId, Limits>,
     smallest: ClusterLimits,
 }
 
 impl AnnouncedLimits {
     pub fn new(own: Limits) -> Self {
-        AnnouncedLimits { own, others: BTreeMap::new(), smallest: ClusterLimits::alone(own) }
+        let smallest = ClusterLimits::alone(own);
+        AnnouncedLimits { own, by_level: None, others: BTreeMap::new(), smallest }
     }
 
     /// What all members accept.
@@ -113,8 +120,8 @@ impl AnnouncedLimits {
         match peer.limits {
             Some(limits) => drop(self.others.insert(peer.id, limits)),
             // Version 0.1.0 announces none. If this node has its defaults, so has that one.
-            None if self.own == Limits::default() => {
-                let limits = Limits { value_bytes_max: FIRST_VALUE_BYTES_MAX, ..self.own };
+            None if self.by_level.map_or(self.own, |[lower, _]| lower) == Limits::default() => {
+                let limits = Limits { value_bytes_max: FIRST_VALUE_BYTES_MAX, ..Limits::default() };
                 self.others.insert(peer.id, limits);
             }
             None => drop(self.others.remove(&peer.id)),
@@ -128,5 +135,34 @@ impl AnnouncedLimits {
         if !are_alike || self.smallest.limits != self.own {
             self.smallest = ClusterLimits::of(self.own, &self.others, membership);
         }
+    }
+}
+
+impl Node {
+    /// Sets the limits that hold until the members agree on feature level 8. Older nodes could not
+    /// receive or load what the configured ones allow.
+    pub(crate) fn limit_below_level_8(&mut self, limits: Limits) {
+        self.limits.by_level = Some([limits, self.config.limits]);
+        self.update_limits();
+    }
+
+    /// The members or their level may have changed.
+    pub(super) fn update_limits(&mut self) {
+        if let Some(by_level) = self.limits.by_level {
+            self.limits.own = by_level[usize::from(self.allows_large_requests())];
+            self.config.limits = self.limits.own;
+        }
+        self.limits.update(self.raft.membership());
+    }
+
+    /// Whether a request may have any number of steps and keys, and any amount of work.
+    #[inline]
+    pub(crate) fn allows_large_requests(&self) -> bool {
+        self.raft.membership().level >= LEVEL_8
+    }
+
+    #[inline]
+    pub(crate) fn counts(&self) -> Counts {
+        if self.allows_large_requests() { Counts::Unlimited } else { Counts::Limited }
     }
 }

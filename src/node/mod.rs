@@ -26,7 +26,9 @@ mod leases;
 mod level;
 mod limits;
 mod log_growth;
+mod long_turns;
 mod members;
+mod memory;
 mod peers;
 mod read_lease;
 mod requests;
@@ -41,6 +43,7 @@ pub(crate) use expiry::DueKeys;
 pub use growth::{DiskSpace, NoGrowth};
 pub use limits::ClusterLimits;
 pub use members::{Applicant, Standing};
+pub(crate) use memory::store_share;
 pub use peers::{Peer, STANDING_VERSION};
 pub(crate) use requests::incomplete;
 pub use requests::request_bytes;
@@ -230,6 +233,7 @@ pub struct Node {
     /// Why this node must discard its log and state.
     divergence: Option<Divergence>,
     log_growth: LogGrowth,
+    large_entries: long_turns::LargeEntries,
     /// Entries that were left on disk at the start, and have been read to be applied.
     reread: Vec<Entry>,
     newer: NewerEntries,
@@ -316,6 +320,7 @@ impl Node {
             capacity: Capacity::default(),
             divergence: None,
             log_growth,
+            large_entries: long_turns::LargeEntries::default(),
             reread: Vec::new(),
             newer: NewerEntries::default(),
             users_known_at: 0,
@@ -423,7 +428,7 @@ impl Node {
         self.expire_own_reads();
         self.notice_lost_leadership();
         self.tick_members();
-        self.limits.update(self.raft.membership());
+        self.update_limits();
         self.release_held();
         self.transfer_if_disk_is_low();
         self.forget_old_changes();
@@ -445,6 +450,7 @@ impl Node {
             PeerMessage::Raft(message) => {
                 self.check_sender(from)?;
                 self.check_entries(&message)?;
+                self.note_entries(&message);
                 self.raft.step(from, message)?;
                 self.notice_lost_leadership();
                 self.release_held();

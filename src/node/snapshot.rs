@@ -5,7 +5,7 @@ use super::backups::PINNED_LOG_TIMES;
 use super::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::turn::APPLY_ENTRIES_PER_TURN;
 use super::{Node, NodeConfig, PeerMessage};
-use crate::kv::{Answer, FailureCode, Machine};
+use crate::kv::{Answer, FailureCode, FreeBudget, Machine};
 use crate::raft::{Entry, Index, LogRead, NodeId, Position, Raft, SnapshotChunk};
 use std::ops::RangeInclusive;
 use std::rc::Rc;
@@ -106,7 +106,9 @@ impl Node {
     /// Drops entries from memory that are applied and on disk, but keeps the newest part.
     pub(super) fn evict_log(&mut self) {
         let kept = self.capacity.log_in_memory_bytes(log_in_memory_bytes(&self.config));
-        self.raft.evict(self.machine.applied(), kept, EVICTED_PER_TURN);
+        // While apply waits for a snapshot, committed entries wait on disk.
+        let upto = if self.hurries_snapshot() { Index::MAX } else { self.machine.applied() };
+        self.raft.evict(upto, kept, EVICTED_PER_TURN);
     }
 
     /// The committed entries that this node must apply next, if they are only on disk.
@@ -145,6 +147,14 @@ impl Node {
 
     pub fn snapshot_received(&mut self, chunk: &SnapshotChunk, next: u64) {
         self.raft.snapshot_received(chunk, next);
+    }
+
+    /// Frees the state at once, to make space for that of a leader's snapshot.
+    /// [`Node::install_snapshot`] must follow before any other input.
+    pub(crate) fn free_state(&mut self) {
+        let old = std::mem::take(&mut self.machine);
+        self.machine.free_slowly(old);
+        self.machine.free_some(FreeBudget::of(usize::MAX, usize::MAX));
     }
 
     /// A leader's snapshot is on disk, and `machine` is its state. Returns whether the log is void.

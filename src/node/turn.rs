@@ -16,6 +16,9 @@ use crate::util::codec::Malformed;
 
 /// Log bytes applied per turn, so that catching up does not delay heartbeats.
 const APPLY_BYTES_PER_TURN: usize = 4 * 1024 * 1024;
+/// The same while a snapshot keeps old values and memory is short. The snapshot then advances far faster
+/// than writes can make it keep more.
+const THROTTLED_BYTES_PER_TURN: usize = 16 * 1024;
 /// The same in entries. The machine's history keeps far more than both limits. So a change stream that
 /// was up to date does not miss what one turn applies.
 pub(super) const APPLY_ENTRIES_PER_TURN: Index = 16_384;
@@ -140,13 +143,14 @@ impl Node {
     }
 
     fn apply_committed(&mut self) -> Result<(), Unreadable> {
-        let (mut bytes, mut looked_ahead) = (0, 0);
+        let (mut bytes, mut looked_ahead, mut has_members) = (0, 0, false);
+        let bytes_max = self.apply_bytes_max();
         let upto = self.raft.commit_index().min(self.machine.applied() + APPLY_ENTRIES_PER_TURN);
         let work_max = self.machine.store().work() + APPLY_WORK_PER_TURN;
         // A turn that completes a large entry begins no other. So readers and snapshots get their turn.
         let upto = if self.machine.is_applying() { self.machine.applied() + 1 } else { upto };
         while self.machine.applied() < upto
-            && bytes < APPLY_BYTES_PER_TURN
+            && bytes < bytes_max
             && self.machine.store().work() < work_max
         {
             let index = self.machine.applied() + 1;
@@ -177,6 +181,7 @@ impl Node {
             if let Payload::Members(members) = &entry.payload {
                 // What came before the end of a level may also need it.
                 self.newer.applied(index, level.max(members.level));
+                has_members = true;
             }
             let (mut changes_leases, mut long_command) = (None, None);
             if let Payload::Command(command) = &entry.payload {
@@ -197,10 +202,23 @@ impl Node {
             self.answer_entry((index, term), executed, long_command);
             self.carry_out_reads(index);
         }
+        self.finish_applying(has_members);
+        Ok(())
+    }
+
+    #[inline]
+    fn finish_applying(&mut self, has_members: bool) {
+        if has_members {
+            self.update_limits();
+        }
         self.forget_applied_expiries();
         self.release_early_answers();
         self.drop_applied_reread();
-        Ok(())
+    }
+
+    #[inline]
+    fn apply_bytes_max(&self) -> usize {
+        if self.hurries_snapshot() { THROTTLED_BYTES_PER_TURN } else { APPLY_BYTES_PER_TURN }
     }
 
     /// `long_command`: the command of the entry, if its outcome is too long to be sent to another node.

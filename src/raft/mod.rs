@@ -63,6 +63,7 @@ pub use read::{ConfirmedRead, ReadId};
 pub(crate) use read::{READ_ROUNDS_MAX, ReadProgress};
 pub use read_lease::{CLOCK_DRIFT_PERCENT_MAX, PROMISE_MAX};
 pub use ready::{Ready, Waits};
+pub(crate) use replication::QUEUED_BYTES_MAX;
 pub use replication::{LogRead, ProposeError};
 pub use role::Role;
 pub use snapshot::{SnapshotChunk, SnapshotRead};
@@ -71,6 +72,7 @@ use membership::Memberships;
 use read_lease::Promises;
 use replication::Append;
 use role::RoleState;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 // Names and paths of earlier releases.
@@ -116,6 +118,8 @@ pub struct Raft {
     election_timeout_ticks: u32,
     /// More than 0: the leader's process is known to have ended, and timeouts are short.
     hurried_attempts: u32,
+    /// For how many more ticks the silence of these peers does not count.
+    excused: BTreeMap<NodeId, u64>,
     promises: Promises,
     /// The newest snapshot on disk.
     snapshot: Option<Position>,
@@ -176,6 +180,7 @@ impl Raft {
             election_elapsed_ticks: 0,
             election_timeout_ticks: 0,
             hurried_attempts: 0,
+            excused: BTreeMap::new(),
             promises: Promises::default(),
             snapshot,
             lost_in_term,
@@ -200,8 +205,26 @@ impl Raft {
     pub fn tick(&mut self) {
         match self.role {
             RoleState::Leader(_) => self.tick_leader(),
+            _ if self.is_leader_excused() => {}
             _ => self.tick_election(),
         }
+        self.excused.retain(|_, ticks| {
+            *ticks -= 1;
+            *ticks > 0
+        });
+    }
+
+    /// A member is alive, but may be silent for so many ticks. Meanwhile its followers begin no
+    /// election, and its leader counts it towards its quorum.
+    pub(crate) fn excuse_silence(&mut self, peer: NodeId, ticks: u64) {
+        if ticks > 0 && self.membership().contains(peer) {
+            let excused = self.excused.entry(peer).or_default();
+            *excused = ticks.max(*excused);
+        }
+    }
+
+    pub(crate) fn is_leader_excused(&self) -> bool {
+        self.leader().is_some_and(|leader| self.excused.contains_key(&leader))
     }
 
     /// A message has arrived. An error changes nothing.

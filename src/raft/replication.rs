@@ -9,6 +9,10 @@ use super::quorum::majority_index;
 use super::role::{Leadership, RoleState};
 use super::{AppendOutcome, Entry, Index, Message, NodeId, Payload, Raft, Round, Term};
 
+/// A longer entry or message counts as this many bytes towards the limit of a queue, so that it does not
+/// make the queue refuse the small ones behind it. Its node has checked that there is memory for it.
+pub(crate) const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;
+
 /// Why a proposal was not taken. Nothing was appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProposeError {
@@ -55,7 +59,7 @@ impl Raft {
         if leadership.uncommitted_bytes >= self.config.uncommitted_bytes_max {
             return Err(ProposeError::Overloaded);
         }
-        leadership.uncommitted_bytes += entry.cost_bytes();
+        leadership.uncommitted_bytes += entry.cost_bytes().min(QUEUED_BYTES_MAX);
         self.append_entry(entry);
         Ok(position)
     }
@@ -89,7 +93,7 @@ impl Raft {
         let RoleState::Leader(leadership) = &mut self.role else { return };
         let mut active = vec![self.config.id];
         for (id, progress) in &mut leadership.progress {
-            if std::mem::take(&mut progress.is_active) {
+            if std::mem::take(&mut progress.is_active) || self.excused.contains_key(id) {
                 active.push(*id);
             }
         }
@@ -368,6 +372,7 @@ impl Raft {
     /// The connection to this peer is gone, or a message to it was dropped. It is sent only heartbeats
     /// until it answers one, or is connected.
     pub fn peer_unreachable(&mut self, peer: NodeId) {
+        self.excused.remove(&peer);
         if let RoleState::Leader(leadership) = &mut self.role
             && let Some(progress) = leadership.progress.get_mut(&peer)
         {
@@ -414,7 +419,7 @@ impl Raft {
             let bytes: usize = committed
                 .take_while(|entry| entry.index <= index)
                 .filter(|entry| entry.term == term)
-                .map(Entry::cost_bytes)
+                .map(|entry| entry.cost_bytes().min(QUEUED_BYTES_MAX))
                 .sum();
             leadership.uncommitted_bytes -= bytes;
         }

@@ -42,6 +42,8 @@ pub struct Replica<D: Disk> {
     wal: Wal<D>,
     /// The snapshot of this node's state that is being written.
     taking: Option<Position>,
+    /// What is left to write of its newest piece.
+    piece: taking::Piece,
     /// The tick of the last turn that worked on snapshots.
     seen_ticks: u64,
     /// The tick at which the last entry was written.
@@ -176,6 +178,7 @@ impl<D: Disk> Replica<D> {
             node,
             wal,
             taking: None,
+            piece: taking::Piece::default(),
             seen_ticks: 0,
             written_at_ticks: 0,
             tidying: None,
@@ -216,7 +219,7 @@ impl<D: Disk> Replica<D> {
         // Room is freed once per tick. A snapshot also waits for the ticks while there are entries to
         // write.
         let may_tidy = self.tidying.is_some() && !self.wal.is_freeing();
-        let may_take = self.taking.is_some() && self.is_idle();
+        let may_take = self.taking.is_some() && (self.is_idle() || self.node.hurries_snapshot());
         let goes_on = (may_take || may_tidy) && !self.waits.own_disk;
         self.held.is_none() && (self.node.has_work(self.waits) || goes_on)
     }

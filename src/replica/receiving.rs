@@ -1,17 +1,21 @@
 //! Receives a leader's snapshot, which replaces this node's state. Each piece is written and decoded as
 //! it arrives. The last one installs the snapshot, exactly as it was at the leader or not at all.
+//!
+//! If both states do not fit into memory, the pieces are only written. The node then frees its old
+//! state, and reads the new one from the disk as a start does.
 
-use super::Replica;
 use super::taking::RETRY_TICKS;
-use crate::kv::Loader;
+use super::{Replica, load};
+use crate::kv::{Loader, Machine};
 use crate::raft::{Distrust, Position, SnapshotChunk, Term};
-use crate::wal::{Disk, SnapshotKind, WalError};
+use crate::wal::{Disk, SnapshotFile, SnapshotKind, WalError};
 
 /// A snapshot that a leader sends.
 pub(super) struct Receiving {
     term: Term,
     position: Position,
-    loader: Loader,
+    /// `None`: memory has become short.
+    loader: Option<Loader>,
 }
 
 impl<D: Disk> Replica<D> {
@@ -51,7 +55,7 @@ impl<D: Disk> Replica<D> {
             }
             self.wal.begin_snapshot(SnapshotKind::Incoming, chunk.position)?;
             let SnapshotChunk { term, position, .. } = chunk;
-            let loader = Loader::with_history(self.node.machine().history().limits());
+            let loader = Some(Loader::with_history(self.node.machine().history().limits()));
             self.receiving = Some(Receiving { term, position, loader });
         }
         let progress = self.wal.snapshot_progress(SnapshotKind::Incoming);
@@ -61,7 +65,10 @@ impl<D: Disk> Replica<D> {
             return Ok(());
         }
         let receiving = self.receiving.as_mut().expect("it was just begun");
-        if let Err(malformed) = receiving.loader.feed(&chunk.data) {
+        if self.node.is_short_of_memory() {
+            receiving.loader = None;
+        }
+        if let Some(Err(malformed)) = receiving.loader.as_mut().map(|it| it.feed(&chunk.data)) {
             return self.refuse_snapshot(&chunk, malformed.0);
         }
         self.unlooked_bytes += chunk.data.len() as u64;
@@ -75,18 +82,18 @@ impl<D: Disk> Replica<D> {
 
     fn install(&mut self, chunk: &SnapshotChunk) -> Result<(), WalError> {
         let receiving = self.receiving.take().expect("its last piece was just written");
-        let machine = match receiving.loader.finish() {
-            Ok(machine) if machine.applied() != chunk.position.index => {
-                return self.refuse_snapshot(chunk, "it is the state at another index");
-            }
-            Ok(machine) if !self.node.raft().can_become(machine.membership()) => {
-                return self
-                    .refuse_snapshot(chunk, "it names members that this cluster cannot have");
-            }
-            Ok(machine) => machine,
-            Err(malformed) => return self.refuse_snapshot(chunk, malformed.0),
+        let loaded = receiving.loader.map(|loader| {
+            loader.finish().map_err(|malformed| malformed.0).and_then(|it| self.checked(it, chunk))
+        });
+        let loaded = match loaded.transpose() {
+            Ok(loaded) => loaded,
+            Err(cause) => return self.refuse_snapshot(chunk, cause),
         };
         let file = self.wal.finish_snapshot(SnapshotKind::Incoming)?;
+        let machine = match loaded {
+            Some(machine) => machine,
+            None => self.load_in_place(&file, chunk)?,
+        };
         self.node.snapshot_is_there(file.position, file.payload_bytes);
         self.tidying = None;
         self.told_no_space = false;
@@ -97,6 +104,31 @@ impl<D: Disk> Replica<D> {
             self.wal.reset(chunk.position);
         }
         Ok(())
+    }
+
+    fn checked(&self, machine: Machine, chunk: &SnapshotChunk) -> Result<Machine, &'static str> {
+        if machine.applied() != chunk.position.index {
+            return Err("it is the state at another index");
+        }
+        if !self.node.raft().can_become(machine.membership()) {
+            return Err("it names members that this cluster cannot have");
+        }
+        Ok(machine)
+    }
+
+    /// The old state is gone by the time that an error shows, so an error ends the process.
+    fn load_in_place(
+        &mut self,
+        file: &SnapshotFile,
+        chunk: &SnapshotChunk,
+    ) -> Result<Machine, WalError> {
+        log::info!(
+            "memory is short: this node frees its state before it loads the leader's snapshot"
+        );
+        let loader = Loader::with_history(self.node.machine().history().limits());
+        self.node.free_state();
+        let machine = load(&mut self.wal, file, self.node.config().snapshot_piece_bytes, loader)?;
+        self.checked(machine, chunk).map_err(|cause| self.wal.bad_snapshot(file, cause))
     }
 
     /// The snapshot cannot be read, so it is discarded. After a while the node accepts the leader's next

@@ -33,6 +33,14 @@ const PIECES_PER_TICK: usize = 2;
 /// Ticks without entries after which a snapshot need not be slow: no client waits.
 const IDLE_TICKS: u64 = 100;
 
+/// A piece of this node's snapshot. One with a large value is written over several turns.
+#[derive(Default)]
+pub(super) struct Piece {
+    bytes: Vec<u8>,
+    written_bytes: usize,
+    is_last: bool,
+}
+
 impl<D: Disk> Replica<D> {
     /// Ticks since the last turn that worked on snapshots.
     pub(super) fn ticks_passed(&mut self) -> u64 {
@@ -48,6 +56,9 @@ impl<D: Disk> Replica<D> {
     /// How many bytes of the present snapshot are due, `ticks` after the last piece.
     fn due_bytes(&self, ticks: u64) -> usize {
         let piece_bytes = self.node.config().snapshot_piece_bytes;
+        if self.node.hurries_snapshot() {
+            return PIECE_BYTES_MAX;
+        }
         if self.is_idle() {
             return piece_bytes;
         }
@@ -64,7 +75,7 @@ impl<D: Disk> Replica<D> {
                 && !self.node.machine().is_applying();
             if is_possible && (self.node.wants_snapshot() || self.needs_snapshot_for_space()) {
                 let position = self.node.begin_snapshot();
-                self.taking = Some(position);
+                (self.taking, self.piece) = (Some(position), Piece::default());
                 let begun = self.wal.begin_snapshot(SnapshotKind::Own, position);
                 return self.abandon_if_full(begun);
             }
@@ -74,9 +85,7 @@ impl<D: Disk> Replica<D> {
         if due_bytes == 0 {
             return Ok(());
         }
-        let (piece, is_last) = self.node.snapshot_piece(due_bytes);
-        self.unlooked_bytes += piece.len() as u64;
-        let mut written = self.wal.append_snapshot(SnapshotKind::Own, &piece);
+        let (mut written, is_last) = self.write_piece(due_bytes);
         if is_last && written.is_ok() {
             let finished = self.wal.finish_snapshot(SnapshotKind::Own);
             written =
@@ -93,6 +102,24 @@ impl<D: Disk> Replica<D> {
             }
         }
         self.abandon_if_full(written)
+    }
+
+    /// Writes about `due_bytes` more of the snapshot. Also returns whether that was its end.
+    fn write_piece(&mut self, due_bytes: usize) -> (Result<(), WalError>, bool) {
+        let mut piece = std::mem::take(&mut self.piece);
+        if piece.bytes.is_empty() {
+            (piece.bytes, piece.is_last) = self.node.snapshot_piece(due_bytes);
+        }
+        let rest = &piece.bytes[piece.written_bytes..];
+        let part = &rest[..rest.len().min(4 * PIECE_BYTES_MAX)];
+        self.unlooked_bytes += part.len() as u64;
+        let written = self.wal.append_snapshot(SnapshotKind::Own, part);
+        piece.written_bytes += part.len();
+        if piece.written_bytes == piece.bytes.len() || written.is_err() {
+            return (written, piece.is_last);
+        }
+        self.piece = piece;
+        (written, false)
     }
 
     /// A new snapshot is on disk. The node removes the log that the *older* one of two covers, a part in

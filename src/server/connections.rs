@@ -12,6 +12,7 @@ use super::handlers::users::Login;
 use super::observe::Surroundings;
 use super::peers::forward_queue::PEER_ANSWERS_BYTES_MAX;
 use super::peers::handshake::{Met, take_frame, take_magic};
+use super::peers::long_turns::long_turn_for;
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::tls::HANDSHAKE_FAILED;
 use crate::net::{ConnId, Net};
@@ -19,6 +20,7 @@ use crate::node::{self, Node, PeerMessage};
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::binary::loaded_script::LoadedScript;
+use crate::protocol::binary::long_turn::LongTurn;
 use crate::protocol::binary::peer;
 use crate::protocol::binary::ping::Ping;
 use crate::protocol::binary::publication::Publication;
@@ -27,7 +29,7 @@ use crate::protocol::redis::resp;
 use crate::raft::NodeId;
 use crate::wal::Disk;
 use log::debug;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 impl<D: Disk> Server<D> {
     /// Bytes have come, or the end of them.
@@ -61,6 +63,10 @@ impl<D: Disk> Server<D> {
         if let Handler::Etcd(client) = &handler {
             self.net.set_provided_for(conn, client.has_grants());
         }
+        if matches!(pause, Pause::NeedMore | Pause::TurnIsOver) {
+            let incomplete = if matches!(pause, Pause::NeedMore) { self.unread(conn) } else { 0 };
+            self.expect_large_message(&handler, incomplete, now);
+        }
         self.handlers.all.insert(conn, handler);
         match pause {
             Pause::NeedMore => self.close_if_done(conn),
@@ -84,6 +90,24 @@ impl<D: Disk> Server<D> {
             Pause::CloseAfterFlush => self.let_go(conn),
         }
         self.do_what_clients_want(now);
+    }
+
+    /// The turn that completes a large request or frame may be long. A peer that is in the middle of
+    /// one is alive, although its heartbeats wait behind it.
+    #[inline]
+    fn expect_large_message(&mut self, handler: &Handler, incomplete_bytes: usize, now: Instant) {
+        let Some(duration) = long_turn_for(incomplete_bytes + handler.queued_bytes()) else {
+            return;
+        };
+        self.peers.announce_long_turn(&mut self.net, duration, now);
+        if let Handler::Peer { peer } = handler {
+            self.excuse_silence(*peer, duration, now);
+        }
+    }
+
+    fn excuse_silence(&mut self, peer: NodeId, duration: Duration, now: Instant) {
+        self.peers.excuse_silence(peer, now + duration);
+        self.replica.inputs().excuse_silence(peer, self.config.ticks(duration));
     }
 
     #[inline]
@@ -216,9 +240,14 @@ impl<D: Disk> Server<D> {
     fn hear_peer(&mut self, conn: ConnId, from: NodeId, now: Instant) -> Step {
         let (unread, mut ping, mut setting, mut publication) =
             (self.unread(conn), None, None, None);
+        let mut long_turn = None;
         let message = take_frame(&mut self.net, conn, PEER_FRAME_BYTES_MAX, |payload| {
             if let Some(script) = LoadedScript::decode(payload)? {
                 self.handlers.redis.scripts.adopt(script);
+                return Ok(None);
+            }
+            long_turn = LongTurn::decode(payload)?;
+            if long_turn.is_some() {
                 return Ok(None);
             }
             ping = Ping::decode(payload)?;
@@ -230,7 +259,10 @@ impl<D: Disk> Server<D> {
         let message = message.inspect_err(|pause| {
             self.peers.rejected += u64::from(matches!(pause, Pause::Close(_)));
         })?;
-        self.peers.heard(from, unread - self.unread(conn), now);
+        let bytes = unread - self.unread(conn);
+        if let Some(LongTurn(duration)) = long_turn {
+            self.excuse_silence(from, duration, now);
+        }
         if let Some(ping) = ping {
             self.peers.receive_ping(&mut self.net, from, ping, now);
         }
@@ -240,7 +272,15 @@ impl<D: Disk> Server<D> {
         if let Some(publication) = publication {
             self.receive_publication(from, publication);
         }
-        let Some(message) = message else { return Ok(()) };
+        if let Some(message) = message {
+            self.step_peer_message(from, message, now)?;
+        }
+        // A rejected message does not count, so a peer that repeats it does not fill the log.
+        self.peers.heard(from, bytes, now);
+        Ok(())
+    }
+
+    fn step_peer_message(&mut self, from: NodeId, message: PeerMessage, now: Instant) -> Step {
         match message {
             PeerMessage::Forward { id, .. } if self.has_enough_for(from) => {
                 let message = "more answers wait for the node that forwarded this than it takes; \

@@ -14,17 +14,16 @@ use crate::recover::while_running::{self, Decision};
 use crate::util::stamp::unix_ms;
 use crate::wal::Disk;
 use log::{info, warn};
-use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 /// A pause of this process that is worth a log line.
 const PAUSE_TOLD: Duration = Duration::from_secs(1);
 /// How often a busy node looks at itself. Meanwhile connections cannot take much memory.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
-/// Larger than the blocks that glibc's allocator caches.
-const LARGE_BLOCK_BYTES: usize = 4 * 1024;
 /// The longest silence of a client in the middle of a request.
 const REQUEST_SILENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// A client that reads nothing for so long may be closed to free memory, even if it has popped elements.
+const UNREAD_POP_TIMEOUT: Duration = Duration::from_secs(60);
 const IDLE: &str = "it has asked nothing for --client-idle-timeout";
 /// After so many of the longest elections without a leader, there is no majority.
 const STUCK_ELECTIONS: u32 = 10;
@@ -65,11 +64,23 @@ impl<D: Disk> Server<D> {
         }
     }
 
-    /// glibc only notes that a small block is free, and merges all of them when a large one is next
-    /// needed. For a million that takes 200 ms, however slowly they were freed. So this needs one often.
-    pub(super) fn merge_free_blocks(&self, now: Instant) {
-        if now >= self.next_look {
-            black_box(Vec::<u8>::with_capacity(LARGE_BLOCK_BYTES));
+    /// Tells the node and the connections how much memory is free. `held_bytes`: what connections hold.
+    pub(super) fn measure_memory(&mut self, held_bytes: usize) {
+        let Server { config, replica, net, admission, .. } = self;
+        if let Some((limit, resident)) = config.memory_limit.zip(admission.memory.meter.bytes()) {
+            replica.inputs().set_memory(limit, resident);
+            admission.share_memory(config, held_bytes, replica.node().free_memory_bytes());
+            net.limit_unserved(admission.memory.unserved_bytes_max);
+        }
+    }
+
+    /// Many libraries send a whole pipeline before they read a reply. So a client that has stopped
+    /// reading is read from all the same, although its commands wait.
+    pub(super) fn read_ahead(&mut self) {
+        for conn in self.admission.next_stalled() {
+            if matches!(self.handlers.all.get(&conn), Some(Handler::Text(_))) {
+                self.net.read_ahead_if_stuck(conn);
+            }
         }
     }
 
@@ -197,9 +208,12 @@ impl<D: Disk> Server<D> {
 
     /// Closes the connections that make this node hold most, if all together hold too much.
     fn close_greediest(&mut self, now: Instant) {
+        self.measure_memory(self.view(now).buffers().total());
         let Server { net, handlers, admission, .. } = self;
         let unread_of_each = || {
-            let unread = net.unsent_by_client().map(|(conn, unsent)| {
+            let closable =
+                net.unsent_by_client().filter(|(conn, _)| !awaits_pop(*conn, net, handlers));
+            let unread = closable.map(|(conn, unsent)| {
                 let held = handlers.all.get(&conn).map_or(0, |one| one.held_and_kept_bytes().0);
                 Holder { conn, bytes: unsent + held }
             });
@@ -214,6 +228,7 @@ impl<D: Disk> Server<D> {
         for Holder { conn, bytes } in admission.look_at_memory(&buffers, holders, now) {
             self.close(conn, &format!("it makes this node hold {bytes} bytes"), now);
         }
+        self.admission.note_exhaustion(self.view(now).buffers().total());
         self.net.be_short_of_memory(self.admission.memory.is_short());
     }
 }
@@ -231,6 +246,13 @@ fn silent_for_too_long(
     is_over.then_some(IDLE)
 }
 
+/// Whether closing the connection could lose elements that its client has removed from the store.
+fn awaits_pop(conn: ConnId, net: &crate::net::Net, handlers: &super::handlers::Handlers) -> bool {
+    let Some(Handler::Text(client)) = handlers.all.get(&conn) else { return false };
+    let has_unsent = net.outbox_len(conn) > 0 || client.held_bytes() > 0;
+    client.has_popped && has_unsent && net.idle_time(conn) < UNREAD_POP_TIMEOUT
+}
+
 /// The connections that may be closed, and what each makes this node hold. Members are never among them.
 fn holders(
     OnlyStrangers(only_strangers): OnlyStrangers,
@@ -245,7 +267,8 @@ fn holders(
     let holder = |(conn, buffers): (ConnId, usize)| {
         let handler = handlers.all.get(&conn);
         let stranger = strangers.iter().find(|(stranger, _)| *stranger == conn);
-        let is_client = !handler.is_some_and(|one| one.is_with_node());
+        let is_client =
+            !handler.is_some_and(|one| one.is_with_node()) && !awaits_pop(conn, net, handlers);
         let (held, kept) = handler.map_or((0, 0), |one| one.held_and_kept_bytes());
         let forwarded = stranger.map_or(0, |(_, bytes)| *bytes);
         let bytes = CONNECTION_BYTES + buffers + held + kept + forwarded;

@@ -48,11 +48,13 @@ use log::{info, warn};
 use observe::Records;
 use pacing::Pacing;
 use peers::Peers;
+use peers::long_turns::long_turn_for;
 use signals::Stopping;
 use std::time::Instant;
 
 pub use admission::history::history_limits;
 pub use admission::memory::limit_store;
+pub use admission::resident::available_memory_bytes;
 pub use error::ServerError;
 pub use observe::timed_disk::{Syncs, TimedDisk};
 
@@ -113,8 +115,7 @@ impl<D: Disk> Server<D> {
         let long_ticks_max = config.ticks(LONG_HISTORY_TIME);
         replica.inputs().set_history_limits(history_limits(&config), long_ticks_max);
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
-        // A client whose reply exceeded the memory for unread answers would be closed.
-        replica.inputs().limit_replies(config.unread_bytes_max / 8 * 7);
+        replica.inputs().limit_below_level_8(config.modest_limits());
         replica.inputs().enable_scripts();
         if config.lease_reads {
             replica.inputs().enable_lease_reads(config.election);
@@ -142,6 +143,7 @@ impl<D: Disk> Server<D> {
     /// Runs until a signal asks it to stop.
     pub fn run(&mut self) -> Result<(), ServerError> {
         notify("READY=1");
+        self.measure_memory(0);
         let (mut events, mut ended) = (Vec::new(), Instant::now());
         loop {
             let deadline = self.deadline(ended);
@@ -177,7 +179,6 @@ impl<D: Disk> Server<D> {
             }
             self.serve_waiting(flushed);
             self.push();
-            self.merge_free_blocks(flushed);
             ended = Instant::now();
             self.turned(now, ended);
         }
@@ -227,6 +228,7 @@ impl<D: Disk> Server<D> {
         self.peers.tell_status(&mut self.net, self.records.storage.space, now);
         self.drop_not_sent();
         self.handlers.all.tidy();
+        self.read_ahead();
         self.handlers.answer_pings(&mut self.net, now);
         for conn in self.handlers.expire_calls(&mut self.net, &mut self.admission, now) {
             self.close_if_done(conn);
@@ -258,6 +260,9 @@ impl<D: Disk> Server<D> {
             return Ok(begun);
         }
         let (peers, net) = (&mut self.peers, &mut self.net);
+        if let Some(duration) = long_turn_for(self.replica.node().largest_unapplied_bytes()) {
+            peers.announce_long_turn(net, duration, begun);
+        }
         let (mut sent, mut synced) = (begun, begun);
         let outgoing = self
             .replica

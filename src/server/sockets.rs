@@ -34,9 +34,8 @@ fn net_config(config: &Config) -> NetConfig {
         inbox_bytes_max: frame_bytes.max(TextLimits::new(limits).inbox_bytes_min()),
         unserved_bytes_max: config.unserved_bytes_max,
         kept_bytes_max: config.buffers_bytes_max / KEPT_ROOM_PART,
-        // One answer may be longer than what this node accepts: a value from before it had its
-        // present limits.
-        outbox_bytes_max: config.client_outbox_bytes_max + PEER_FRAME_BYTES_MAX,
+        // One reply may be as long as there is memory.
+        outbox_bytes_max: config.memory_limit.unwrap_or(0).max(PEER_FRAME_BYTES_MAX),
         peer_inbox_bytes_max: PEER_FRAME_BYTES_MAX + frame::HEADER_BYTES,
         peer_outbox_bytes_max: raft_bytes_max(config) + PEER_FRAME_BYTES_MAX,
         // A member that comes back elsewhere is found within a second after its name leads there.

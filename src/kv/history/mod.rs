@@ -25,7 +25,7 @@ mod tests;
 pub use change::{Change, ChangeRef};
 pub(crate) use collections::{CollectionChange, CollectionEffect};
 pub(crate) use page::ChangeId;
-pub(super) use page::KeptAt;
+pub(super) use page::{KeptAt, SharedAt};
 pub(super) use record::{Effect, KeptChange, KeptItem, KeptValue};
 pub(crate) use retention::Hold;
 pub use retention::{HISTORY_BYTES_MAX, HistoryLimits};

@@ -31,6 +31,13 @@ pub(super) struct Address {
     pub offset: usize,
 }
 
+/// Where a page holds a value that it shares.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::kv) struct SharedAt {
+    pub(super) page: i64,
+    pub(super) slot: usize,
+}
+
 /// A change with its place in the log and in memory.
 pub(in crate::kv) struct KeptAt<'a> {
     pub index: Index,

@@ -4,7 +4,7 @@
 
 use super::collections::{CollectionChange, CollectionChanges, CollectionEffect};
 use super::index::KeyIndex;
-use super::page::{Address, ChangeId, HistoryPage, KeptAt};
+use super::page::{Address, ChangeId, HistoryPage, KeptAt, SharedAt};
 use super::record::{Effect, KeptChange, KeptValue, LONG_SHARED_BYTES_MIN, SHARED_BYTES_MIN};
 use super::retention::{HISTORY_BYTES_MAX, HistoryLimits, Hold, Retention};
 use crate::kv::Value;
@@ -316,6 +316,21 @@ impl History {
         }
         self.retention.burst_bytes += self.bytes() - bytes_before;
         self.forget_oldest();
+    }
+
+    /// The place of the long value that the newest change has set, if that change is kept.
+    pub(in crate::kv) fn newest_shared(&self) -> Option<SharedAt> {
+        let slot =
+            self.pages.back().filter(|_| self.is_recording())?.shared.len().checked_sub(1)?;
+        Some(SharedAt { page: self.end().page, slot })
+    }
+
+    /// Puts another value of the same length there, unless the page is forgotten.
+    pub(in crate::kv) fn replace_shared(&mut self, at: SharedAt, value: &Value) {
+        let page = usize::try_from(at.page - self.oldest_page).ok();
+        if let Some(page) = page.and_then(|page| self.pages.get_mut(page)) {
+            page.shared[at.slot] = value.clone();
+        }
     }
 
     pub(in crate::kv) fn record_collection(&mut self, effect: CollectionEffect, key: &[u8]) {

@@ -232,6 +232,14 @@ impl Context {
         self.built_bytes.set(self.built_bytes.get().saturating_add(ELEMENT_BYTES + bytes));
     }
 
+    /// The command is about to allocate this many bytes at once. A long value is counted first, so that
+    /// the command is given up before it takes memory that it may not have.
+    pub fn build_value(&self, bytes: usize) -> impl Future<Output = ()> {
+        self.build(bytes);
+        self.search_work.set(self.search_work.get() + bytes as u64);
+        self.pause()
+    }
+
     pub fn add_work(&self, work: u64) {
         self.work.set(self.work.get().saturating_add(work));
     }

@@ -5,7 +5,7 @@
 
 use super::row::{Growth, NewExpiry, Undo};
 use super::signature::Flag;
-use super::{BUILT_BYTES_MAX, Reading, Row, commands};
+use super::{Reading, Row, commands};
 use crate::kv::{
     Blobs, COLLECTIONS_LEVEL, FeatureLevel, ITEM_BYTES, NEVER_MS, NEWEST_LEVEL, ReadOp, Store,
     Times, UsedKey,
@@ -141,17 +141,28 @@ impl<'a> Invocation<'a> {
         }
     }
 
-    /// An estimate of what it adds to the store, in bytes.
-    pub(in crate::kv) fn growth_bytes(&self, store: Option<&Store>) -> usize {
-        let bytes_of =
-            |key| store.and_then(|store| store.stored(key)).map_or(0, |it| it.data.bytes());
+    /// An estimate of what it adds to the store, in bytes. A source that does not exist yet counts as
+    /// `missing_bytes`.
+    pub(in crate::kv) fn growth_bytes(&self, store: Option<&Store>, missing_bytes: usize) -> usize {
+        let bytes_of = |key| {
+            let of_collection = || store?.collection(key).map(|slot| slot.memory_bytes());
+            store?.value_bytes(key).or_else(of_collection)
+        };
+        let copies = |skipped, count| {
+            let sources = || self.arguments().skip(skipped).take(count).map(bytes_of);
+            let missing_bytes = if sources().any(|it| it.is_none()) { missing_bytes } else { 0 };
+            sources().flatten().sum::<usize>().max(missing_bytes.saturating_sub(ITEM_BYTES))
+        };
         let made = match self.row.growth {
             Growth::None | Growth::Request => 0,
-            Growth::FirstKey => self.arguments().take(1).map(bytes_of).sum(),
-            Growth::Sources => self.arguments().skip(1).take(SOURCES_MAX).map(bytes_of).sum(),
-            Growth::Estimate(bytes) => bytes(self),
+            Growth::FirstKey => copies(0, 1),
+            Growth::Sources => copies(1, SOURCES_MAX),
+            Growth::Estimate(bytes) => {
+                let replaced = self.arguments().next().and_then(bytes_of);
+                bytes(self).saturating_sub(replaced.unwrap_or(0))
+            }
         };
-        ITEM_BYTES + self.words.len() + made.min(BUILT_BYTES_MAX)
+        ITEM_BYTES + self.words.len() + made
     }
 
     /// Any argument may be a key. Removing a due key that the command does not use does no harm.

@@ -48,7 +48,7 @@ pub(super) enum Growth {
     FirstKey,
     /// Also copies of the keys that its arguments after the first name.
     Sources,
-    /// Also about this many bytes.
+    /// The key in its first argument gets about this many bytes.
     Estimate(fn(&Invocation<'_>) -> usize),
 }
 

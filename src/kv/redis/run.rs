@@ -106,6 +106,8 @@ pub(crate) struct Bounds {
     pub work: u64,
     pub reply_bytes: usize,
     pub built_bytes: usize,
+    /// The bytes follow from the free memory.
+    pub is_allowance: bool,
 }
 
 impl Bounds {
@@ -113,22 +115,36 @@ impl Bounds {
         work: COMMAND_WORK_MAX,
         reply_bytes: REPLY_BYTES_MAX,
         built_bytes: BUILT_BYTES_MAX,
+        is_allowance: false,
     };
     pub const NONE: Bounds =
-        Bounds { work: u64::MAX, reply_bytes: usize::MAX, built_bytes: usize::MAX };
+        Bounds { work: u64::MAX, reply_bytes: usize::MAX, built_bytes: usize::MAX, ..Bounds::MAX };
+
+    pub fn allowance(bytes: usize) -> Bounds {
+        Bounds { reply_bytes: bytes, built_bytes: bytes, is_allowance: true, ..Bounds::MAX }
+    }
 
     pub fn plus(self, other: Bounds) -> Bounds {
         Bounds {
             work: self.work + other.work,
             reply_bytes: self.reply_bytes + other.reply_bytes,
             built_bytes: self.built_bytes + other.built_bytes,
+            ..self
         }
     }
 
     /// The error for what has `used` more than this. All three only grow, so whether a command gets it
     /// does not depend on where it pauses.
     pub fn exceeded_by(self, used: Bounds) -> Option<String> {
-        let what = if used.reply_bytes > self.reply_bytes {
+        let is_long = used.reply_bytes > self.reply_bytes;
+        if self.is_allowance && (is_long || used.built_bytes > self.built_bytes) {
+            return Some(format!(
+                "OOM the command needs more than the {} bytes of memory that it may have now \
+                 (--memory-limit); nothing was done, ask for less at a time",
+                self.reply_bytes
+            ));
+        }
+        let what = if is_long {
             format!("the reply would be longer than {} bytes", self.reply_bytes)
         } else if used.built_bytes > self.built_bytes {
             format!("the command would build or copy more than {} bytes", self.built_bytes)
@@ -150,6 +166,8 @@ pub(crate) struct Run {
     has_written: bool,
     /// How many of the keys that it has looked at exist, and how many do not.
     pub lookups: (u64, u64),
+    /// The length of the values that it has freed by replacing them within their transaction.
+    pub rewritten_bytes: usize,
 }
 
 impl Run {
@@ -183,7 +201,7 @@ impl Run {
             Err(error) if context.is_read => Box::pin(std::future::ready(Err(error))),
             _ => Box::pin(commands::execute(Rc::clone(&context), row, words.to_vec())),
         };
-        Run { context, command, bounds, has_written: false, lookups: (0, 0) }
+        Run { context, command, bounds, has_written: false, lookups: (0, 0), rewritten_bytes: 0 }
     }
 
     /// The work that it has done.
@@ -194,7 +212,8 @@ impl Run {
     /// What it has used so far. After its end, that lacks the reply.
     pub fn used(&self) -> Bounds {
         let built_bytes = self.context.built_bytes.get();
-        Bounds { work: self.context.work.get(), reply_bytes: self.context.mark(), built_bytes }
+        let (work, reply_bytes) = (self.context.work.get(), self.context.mark());
+        Bounds { work, reply_bytes, built_bytes, is_allowance: false }
     }
 
     /// Why it is beyond its bounds, if it is.
@@ -290,6 +309,11 @@ impl Run {
         let at = if keeps_version { store.modified(&key) } else { at };
         self.has_written = true;
         match change {
+            Change::Set(Stored { data: Data::String(value), stay })
+                if store.rewrite(&key, &value, stay, at) =>
+            {
+                self.rewritten_bytes += value.len();
+            }
             Change::Set(stored) => store.set_stored(&key, stored, at),
             Change::Place(stored) | Change::Amend(stored) => store.place_stored(&key, stored, at),
             Change::Delete => drop(store.remove_key(&key, at)),

@@ -14,6 +14,7 @@ mod hints;
 mod names;
 mod order;
 mod pages;
+mod rewrites;
 mod scratch;
 mod typed;
 mod views;
@@ -27,7 +28,7 @@ pub(crate) use typed::{Data, Stored};
 pub(super) use views::View;
 
 use super::collections::{CollectionSaver, Collections};
-use super::history::{CollectionEffect, Effect, KeptChange, KeptItem, KeptValue};
+use super::history::{CollectionEffect, Effect, KeptChange, KeptItem, KeptValue, SharedAt};
 use super::load::Intake;
 use super::tree::head_of;
 use super::units::{BYTES_PER_WORK, OP_WORK};
@@ -103,6 +104,8 @@ struct Stage {
     /// Each key as it was before its first change. Even many changes of one long value keep only one
     /// copy.
     before: BTreeMap<Key, Option<Item>>,
+    /// See `rewrites.rs`.
+    rewritable: BTreeMap<Key, Option<SharedAt>>,
     /// The store was emptied.
     flush: Option<Flush>,
 }
@@ -329,6 +332,10 @@ impl Store {
         self.others.0.iter_mut().for_each(|other| other.freeze(applied));
     }
 
+    pub(super) fn is_frozen(&self) -> bool {
+        self.frozen.is_some()
+    }
+
     pub(super) fn thaw(&mut self) {
         if let Some(mut frozen) = self.frozen.take() {
             // A snapshot can end between two slices of a transaction that may yet undo its flush.
@@ -394,9 +401,11 @@ impl Store {
     /// the change.
     fn keep(&mut self, key: &[u8]) {
         self.keep_for_readers(key);
-        if let Some(stage) = self.undo.as_mut().and_then(|undo| undo.stages.last_mut())
-            && !stage.before.contains_key(key)
-        {
+        let Some(stage) = self.undo.as_mut().and_then(|undo| undo.stages.last_mut()) else {
+            return;
+        };
+        stage.rewritable.remove(key);
+        if !stage.before.contains_key(key) {
             stage.before.insert(key.into(), self.contents.get(key).cloned());
         }
     }
@@ -556,7 +565,7 @@ impl Store {
     pub(super) fn commit(&mut self) {
         if let Some(undo) = self.undo.take() {
             self.garbage.collections.add_all(undo.collections);
-            for Stage { before, flush } in undo.stages {
+            for Stage { before, flush, .. } in undo.stages {
                 self.garbage.add_old_items(before);
                 flush
                     .and_then(|it| it.contents)

@@ -121,7 +121,7 @@ impl Store {
                 // A buffer belongs to its key. Another long value moves without a copy.
                 let shared = Some(&value).filter(|it| it.buffer().is_none());
                 self.put_shared(key, (&value, shared), stay, at);
-                return;
+                return self.allow_rewrite(key, &value);
             }
             Data::Collection(collection) => collection,
         };

@@ -2,7 +2,7 @@
 //! nothing, and writes its reply over as many turns as that takes. Writes go on meanwhile.
 
 use super::reads::Wanted;
-use crate::kv::redis::{Bounds, Db, Invocation, ReadOnly, Run};
+use crate::kv::redis::{Db, Invocation, ReadOnly, Run};
 use crate::kv::{Answer, Found};
 use crate::node::{Node, Origin};
 use crate::raft::{Index, number};
@@ -27,11 +27,6 @@ pub(in crate::node) struct Unfinished {
 pub(in crate::node) type LongCommands = VecDeque<(Origin, Box<Unfinished>)>;
 
 impl Node {
-    /// Sets the longest reply to a command that only reads, in bytes.
-    pub(crate) fn limit_replies(&mut self, bytes_max: usize) {
-        self.capacity.limit_replies(bytes_max);
-    }
-
     /// `seed` must differ for each call.
     pub(in crate::node) fn begin_command(
         &self,
@@ -39,15 +34,11 @@ impl Node {
         (db, invocation): (Db, Invocation<'_>),
         seed: u64,
     ) -> Wanted {
-        let bounds = match origin {
-            // The answer has to fit into a frame between nodes.
-            Origin::Peer { .. } => {
-                Bounds { reply_bytes: self.config.limits.answer_bytes_max(), ..Bounds::MAX }
-            }
-            Origin::Client { .. } => {
-                Bounds { reply_bytes: self.capacity.reply_bytes_max(), ..Bounds::MAX }
-            }
-        };
+        let mut bounds = self.bounds_of_read(self.reads.commands.is_empty());
+        // The answer has to fit into a frame between nodes.
+        if let Origin::Peer { .. } = origin {
+            bounds.reply_bytes = bounds.reply_bytes.min(self.config.limits.answer_bytes_max());
+        }
         let (keyspace, index) = (&mut ReadOnly(Some(self.machine.store())), self.machine.applied());
         let mut run = Run::new((db, &invocation), (self.now_ms(), seed), keyspace, bounds);
         let reply = run.resume(keyspace, FIRST_WORK);

@@ -231,8 +231,7 @@ impl Node {
     }
 
     pub(in crate::node) fn expire_forwards(&mut self) {
-        // The leader is busy with the same large entry, so this time does not count.
-        if self.machine.is_applying() {
+        if self.is_leader_busy() {
             self.forwards.by_id.values_mut().for_each(|forwarded| forwarded.deadline_ticks += 1);
         }
         while let Some(id) = self.forwards.first_expired(self.now_ticks) {

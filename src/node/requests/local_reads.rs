@@ -6,7 +6,7 @@
 //! answer really depends on what is due.
 
 use super::commands::COMMAND_WORK_PER_TURN;
-use crate::kv::redis::{Bounds, Db, Invocation, ReadOnly, Run};
+use crate::kv::redis::{Db, Invocation, ReadOnly, Run};
 use crate::kv::{Answer, Key, ReadOp, Request, Store, UsedKey};
 use crate::node::{DueKeys, Node};
 use std::collections::BTreeSet;
@@ -50,10 +50,10 @@ impl Node {
         if !self.has_state() || self.machine.is_applying() {
             return None;
         }
-        let moment = (self.now_ms(), self.next_id());
+        let (moment, bounds) = ((self.now_ms(), self.next_id()), self.bounds_of_read(true));
         let execute = |store: &Store| {
             let keyspace = &mut ReadOnly(Some(store));
-            let mut run = Run::new((db, &invocation), moment, keyspace, Bounds::MAX);
+            let mut run = Run::new((db, &invocation), moment, keyspace, bounds);
             (run.resume(keyspace, COMMAND_WORK_PER_TURN), run)
         };
         let (reply, run) = execute(self.machine.store());

@@ -17,13 +17,15 @@ pub(in crate::node) mod sequence;
 
 use crate::kv::{
     Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, Executed, Failure, FailureCode,
-    LeaderHint, LeaseRequest, Load, MemberRequest, Needs, ReadOp, Request, RequestId, Seen,
+    LeaderHint, LeaseRequest, Load, MemberRequest, Needs, ReadOp, Request, RequestId, Seen, Stamp,
     USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
 };
 use crate::node::{
     HeldRequest, Node, Origin, Outgoing, PeerMessage, PendingWrite, REQUESTS_MAX, Routing,
 };
-use crate::raft::{self, Bytes, Index, NodeId, Payload, ProposeError, ReadId, number};
+use crate::raft::{
+    self, Bytes, Index, NodeId, Payload, ProposeError, QUEUED_BYTES_MAX, ReadId, number,
+};
 use own_reads::may_be_read_here;
 use pending_writes::PENDING_WORK_MAX;
 use std::rc::Rc;
@@ -190,7 +192,7 @@ impl Node {
         let checked = self.check(&request);
         let answer_bytes = checked.as_ref().map_or(0, |checked| checked.answer_bytes);
         let bytes = request_bytes(&request) + answer_bytes + self.value_bytes(&request);
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let bytes = bytes.min(QUEUED_BYTES_MAX) as u32;
         let origin = Origin::Peer { node: from, id, bytes, users };
         *self.forwarded.entry(from).or_default() += bytes as usize;
         if self.raft.is_leader() && !self.raft.membership().contains(from) {
@@ -218,10 +220,12 @@ impl Node {
     fn answer_bytes(&self, request: &Request) -> usize {
         let (store, limits) = (self.machine.store(), &self.config.limits);
         match request {
-            Request::Read(op) => op.answer_bytes(store, limits).min(op.answer_bytes_max(limits)),
+            Request::Read(op) => {
+                op.answer_bytes(store, &limits.ordinary()).min(op.answer_bytes_max(limits))
+            }
             Request::Backup(BackupRequest::Piece { .. })
             | Request::Lease(LeaseRequest::Find { with_keys: true, .. } | LeaseRequest::List) => {
-                limits.answer_bytes_max()
+                limits.ordinary().answer_bytes_max()
             }
             _ => 0,
         }
@@ -259,7 +263,7 @@ impl Node {
                 if let Request::Read(ReadOp::Stat(_) | ReadOp::Etcd(_)) = read {
                     self.check_versions()?;
                 }
-                self.config.limits.check(read)?;
+                self.config.limits.check_with(read, self.counts())?;
                 Checked { answer_bytes: self.answer_bytes(read), ..Checked::default() }
             }
         };
@@ -275,7 +279,8 @@ impl Node {
 
     fn check_command(&self, bytes: &[u8]) -> Result<Checked, Failure> {
         let (store, limits) = (self.machine.store(), &self.config.limits);
-        let command = limits.decode(bytes)?;
+        let command = limits.decode_with(bytes, self.counts())?;
+        self.check_memory_for(&command, bytes.len())?;
         self.limits.smallest().check(&command, bytes.len(), limits)?;
         // Other nodes leave it to their leader whether there is space.
         if self.raft.is_leader() && !self.scripts.is_exempt {
@@ -290,10 +295,10 @@ impl Node {
         }
         // Only a leader proposes it.
         let needs = if self.raft.is_leader() { command.needs(store) } else { Needs::default() };
-        let growth_bytes = self.capacity.growth_of(&command, store);
+        let growth_bytes = self.growth_of(&command, bytes);
         Ok(match command {
             Command::Write { request: id, op } => {
-                let answer_bytes = op.answer_bytes(store, limits);
+                let answer_bytes = op.answer_bytes(store, &limits.ordinary());
                 let is_timed = self.raft.is_leader() && matches!(op, WriteOp::Timed { .. });
                 let earliest_expiry_ms = is_timed.then(|| op.earliest_expiry(self.times()));
                 Checked { answer_bytes, id, needs, growth_bytes, earliest_expiry_ms }
@@ -315,7 +320,7 @@ impl Node {
             self.limits.smallest().check(&put, bytes.len(), &self.config.limits)?;
             if self.raft.is_leader() {
                 // A full store is one command beyond its limit, and its backup must fit in any order.
-                let beyond = self.config.limits.command_bytes_max();
+                let beyond = self.config.limits.ordinary().command_bytes_max().max(bytes.len());
                 let pending = self.writes.growth_bytes();
                 self.capacity.check_within(beyond, &put, &self.machine, pending)?;
             }
@@ -364,10 +369,13 @@ impl Node {
         if let Err(failure) = self.check_needs(needs) {
             return self.answer(origin, Answer::Failed(failure));
         }
-        Command::stamp(&mut command, self.now_ms());
+        let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes: self.allowance_bytes() };
+        Command::stamp(&mut command, stamp.encode());
+        let bytes = command.len();
         match self.raft.propose(Payload::Command(command)) {
             Ok(position) => {
-                let (term, work) = (position.term, needs.work);
+                self.note_entry(position.index, bytes);
+                let (term, work) = (position.term, needs.work.min(ENTRY_WORK_MAX));
                 let write = PendingWrite { term, origin, work, growth_bytes };
                 self.writes.insert(position.index, write);
                 self.newer.proposed(position.index, level);
@@ -394,7 +402,8 @@ impl Node {
     /// Whether an entry with these needs may be proposed. Entries before it in the log may enlarge the
     /// values that it copies, but by no more than the log's own bytes in all.
     fn check_needs(&self, needs: Needs) -> Result<(), Failure> {
-        let copies_max = self.capacity.entry_copies_bytes_max();
+        let copies_max =
+            self.capacity.entry_copies_bytes_max().max(self.allowance_bytes().unwrap_or(0));
         if needs.copies > copies_max {
             let message = format!(
                 "the transaction appends to values of {} bytes in all, the limit is \
@@ -403,12 +412,12 @@ impl Node {
             );
             return Err(failure(FailureCode::TooLarge, message));
         }
-        if needs.work > ENTRY_WORK_MAX {
+        if needs.work > ENTRY_WORK_MAX && !self.allows_large_requests() {
             let message = "the command would keep all others waiting for too long: nothing was done, \
                            send smaller ones";
             return Err(failure(FailureCode::TooLarge, message.to_string()));
         }
-        if self.writes.work() + needs.work > PENDING_WORK_MAX {
+        if self.writes.work() + needs.work.min(ENTRY_WORK_MAX) > PENDING_WORK_MAX {
             let what = "the writes before this one take too long already";
             return Err(overloaded(what.to_string()));
         }

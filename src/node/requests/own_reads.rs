@@ -250,8 +250,7 @@ impl Node {
     /// If this node is far behind, the leader carries out the reads. If there is none for too long,
     /// they fail.
     pub(in crate::node) fn expire_own_reads(&mut self) {
-        // The leader is busy with the same large entry, so this time does not count.
-        if self.machine.is_applying() {
+        if self.is_leader_busy() {
             self.own_reads.waiting.iter_mut().for_each(|read| read.came_at_ticks += 1);
         }
         let Some(oldest) = self.own_reads.waiting.front() else { return };

@@ -26,6 +26,8 @@ pub(in crate::node) struct PendingWrites {
     /// Sums over all of them.
     work: u64,
     growth_bytes: usize,
+    /// The greatest growth of a write since there were none.
+    largest_growth_bytes: usize,
 }
 
 impl PendingWrites {
@@ -45,7 +47,13 @@ impl PendingWrites {
         self.growth_bytes
     }
 
+    /// No key that these writes make is larger.
+    pub fn largest_growth_bytes(&self) -> usize {
+        if self.len() == 0 { 0 } else { self.largest_growth_bytes }
+    }
+
     pub fn insert(&mut self, index: Index, write: PendingWrite) {
+        self.largest_growth_bytes = self.largest_growth_bytes().max(write.growth_bytes);
         self.work += write.work;
         self.growth_bytes += write.growth_bytes;
         self.writes.insert(index, write);

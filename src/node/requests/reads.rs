@@ -281,7 +281,7 @@ impl Node {
             if let Request::Read(op) = &request
                 && let Some(range) = op.listed_range()
             {
-                let bytes_max = bytes_max.min(self.capacity.reply_bytes_max());
+                let bytes_max = bytes_max.min(self.bounds_of_read(true).reply_bytes);
                 let listing = Listing::new(self.machine.store(), range, bytes_max);
                 let unfinished = self.list((origin, self.machine.applied(), listing), FIRST_STEPS);
                 self.reads.listings.extend(unfinished);
@@ -357,6 +357,9 @@ impl Node {
         let answer = match request {
             Request::Get { key } => match store.get(key) {
                 None if store.is_collection(key) => Answer::Failed(Failure::wrong_type()),
+                Some(value) if !self.reserve_for_reply(value.len()) => {
+                    Answer::Failed(overloaded("there is no memory for the reply now".to_owned()))
+                }
                 value => Answer::Value { value, index, leader },
             },
             Request::Digest => Answer::Digest {
@@ -377,7 +380,7 @@ impl Node {
                 Answer::Failed(incomplete())
             }
             Request::Read(op) => {
-                let answer_bytes = op.answer_bytes_max(&self.config.limits).min(bytes_max);
+                let answer_bytes = self.answer_bytes_max(op).min(bytes_max);
                 let mut budget = Budget::of(answer_bytes);
                 let found = op.carry_out(store, &mut budget, number, self.now_ms());
                 steps = budget.worked() as u64;

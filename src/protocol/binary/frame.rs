@@ -18,7 +18,7 @@ pub const MAGIC: [u8; 4] = [b'R' | 0x80, b'K', b'V', 1];
 pub const HEADER_BYTES: usize = 8;
 
 /// The longest payload that is skipped, in bytes. A longer one means that the stream is broken.
-pub const SKIP_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const SKIP_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// How much of a payload is shown before it is skipped, in bytes. This is enough for message type and
 /// request id.

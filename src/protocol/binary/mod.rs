@@ -11,6 +11,7 @@ pub mod frame;
 pub mod hello;
 mod limits;
 pub(crate) mod loaded_script;
+pub(crate) mod long_turn;
 pub mod peer;
 pub(crate) mod ping;
 pub mod proof;

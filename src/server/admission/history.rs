@@ -1,12 +1,13 @@
 //! The memory for the history of changes.
 //!
 //! The short history has its own part of what a node needs ([`super::memory::needed`]). Under
-//! `--memory-limit`, the long one only borrows what the data leave of theirs. So it never makes the
-//! store smaller.
+//! `--memory-limit`, the long one only borrows what the data leave of three quarters of theirs. So it
+//! is gone before the store is full.
 
-use super::memory::{ALLOCATOR_PART, data_bytes_max};
+use super::memory::ALLOCATOR_PART;
 use crate::config::Config;
 use crate::kv::{History, HistoryLimits};
+use crate::node::store_share;
 use std::time::Duration;
 
 /// Without `--history-time`, older changes stay only as far as the short history has room. Kubernetes
@@ -18,13 +19,13 @@ pub fn history_limits(config: &Config) -> HistoryLimits {
     HistoryLimits {
         short: config.history_bytes_max,
         long: config.long_history_bytes_max,
-        with_data: config.memory_limit.map_or(usize::MAX, |limit| data_bytes_max(config, limit)),
+        with_data: config.memory_limit.map_or(usize::MAX, |limit| store_share(limit) / 4 * 3),
     }
 }
 
-/// What the history may take beyond [`super::memory::needed`] and the data's share of `--memory-limit`.
+/// What the history may take beyond [`super::memory::needed`].
 pub fn long_history_bytes(config: &Config, history: &History) -> usize {
     let bytes = config.long_history_bytes_max.saturating_sub(config.history_bytes_max);
-    let is_needed = history.is_long() && config.memory_limit.is_none();
+    let is_needed = history.is_long();
     if is_needed { bytes + bytes / ALLOCATOR_PART } else { 0 }
 }

@@ -1,20 +1,23 @@
 //! How much memory connections make this node keep, and what it does when that is too much.
 //!
 //! There may be ten thousand connections, and each may take much: incomplete requests, unread
-//! answers, watched keys, a queued transaction. Each kind has its own limit. All of them together
-//! have `--buffers-bytes-max`, so that no mixture takes more:
+//! answers, watched keys, a queued transaction. All of them together may have the memory that is free
+//! (`node/memory.rs`), or less if a flag says so:
 //!
 //! - Near the limit (`NEAR_PART`) long requests take turns, and each client may have only little
 //!   unread. Commands for which the node would keep more are refused as not done.
 //! - At the limit, new clients are refused, and the connections that hold most are closed. Members
-//!   never are.
+//!   never are, nor are clients that have popped elements on their way. If that frees too little, no
+//!   command is served until they have read.
 //!
 //! Allocated memory counts, not what is in it.
 
 use super::Admission;
 use super::greediest::{ClosedCount, Holder, greediest, sum};
+use super::resident::ResidentMeter;
 use crate::config::Config;
 use crate::kv::{Failure, FailureCode, SESSIONS_MAX};
+use crate::node::store_share;
 use log::{info, warn};
 use std::cell::Cell;
 use std::fs;
@@ -28,6 +31,8 @@ pub const CONNECTION_BYTES: usize = 2 * 1024;
 pub const PEER_BYTES: usize = 4 * 1024;
 /// The part of `--buffers-bytes-max` for what clients have this node keep.
 const KEPT_PART: usize = 8;
+/// What connections may hold however little memory is free, so that a full node serves and drains.
+const BUFFERS_BYTES_MIN: usize = 24 * 1024 * 1024;
 /// Long messages are refused instead of waiting when the calls of etcd's clients take this part.
 const CALLS_PART: usize = 2;
 /// The part for other nodes' clients.
@@ -90,8 +95,15 @@ pub struct Memory {
     pub calls: Total,
     /// Everything that connections hold, and the part in `kept`, as of the end of the last turn.
     seen: (usize, usize),
-    /// `--buffers-bytes-max`
+    /// What all connections may hold now, and the parts of it for `kept` and for inboxes.
     max: usize,
+    kept_max: usize,
+    pub unserved_bytes_max: usize,
+    /// `--buffers-bytes-max`, which sizes the parts for etcd's calls and for other nodes.
+    configured_max: usize,
+    /// Connections hold more than they may, and none of them can be closed.
+    pub(super) is_exhausted: bool,
+    pub meter: ResidentMeter,
     /// The largest `used_memory` of `INFO`, sampled once a second.
     pub peak: usize,
     /// Connections that were closed.
@@ -107,6 +119,11 @@ impl Memory {
             calls: Total::default(),
             seen: (0, 0),
             max: config.buffers_bytes_max,
+            kept_max: config.buffers_bytes_max / KEPT_PART,
+            unserved_bytes_max: config.unserved_bytes_max,
+            configured_max: config.buffers_bytes_max,
+            is_exhausted: false,
+            meter: ResidentMeter::open(),
             peak: 0,
             closed: ClosedCount::default(),
             refused: 0,
@@ -126,7 +143,7 @@ impl Memory {
 
     /// Whether one more long message may wait for its turn, with the beginning that has arrived.
     pub fn has_room_for_waiting_calls(&self) -> bool {
-        self.calls.get() < self.max / CALLS_PART
+        self.calls.get() < self.max.min(self.configured_max) / CALLS_PART
     }
 
     /// Whether there is no memory for more clients.
@@ -170,11 +187,33 @@ impl Buffers {
 }
 
 impl Admission {
+    /// Connections hold `held_bytes`, and `free_bytes` more would keep the process within its limit.
+    pub fn share_memory(&mut self, config: &Config, held_bytes: usize, free_bytes: usize) {
+        let (memory, max) = (&mut self.memory, (held_bytes + free_bytes).max(BUFFERS_BYTES_MIN));
+        if config.buffers_borrow_memory() {
+            (memory.max, memory.kept_max, memory.unserved_bytes_max) = (max, max / 2, max / 2);
+            self.backlog.limit(max, (max / 8).min(config.unread_bytes_max / 2));
+        } else {
+            memory.max = max.min(config.buffers_bytes_max);
+        }
+    }
+
+    /// How many bytes more connections may hold.
+    #[inline]
+    pub fn spare_bytes(&self) -> usize {
+        self.memory.max.saturating_sub(self.memory.seen.0)
+    }
+
+    /// Connections still hold so much after those were closed that may be.
+    pub fn note_exhaustion(&mut self, held_bytes: usize) {
+        self.memory.is_exhausted = held_bytes > self.memory.max && self.backlog.bytes() > 0;
+    }
+
     /// Whether so many bytes more may be kept for a client. The error says that nothing was done.
     pub fn may_keep(&mut self, bytes: usize) -> Result<(), Failure> {
         let memory = &mut self.memory;
         let (kept, all) = (memory.kept.get(), memory.held());
-        if kept + bytes <= memory.max / KEPT_PART && all + bytes <= near(memory.max) {
+        if kept + bytes <= memory.kept_max && all + bytes <= near(memory.max) {
             return Ok(());
         }
         memory.refused += 1;
@@ -187,13 +226,13 @@ impl Admission {
 
     /// Whether commands are refused for which the node would keep more.
     pub fn is_memory_refused(&self) -> bool {
-        self.memory.is_short() || self.memory.kept.get() >= near(self.memory.max / KEPT_PART)
+        self.memory.is_short() || self.memory.kept.get() >= near(self.memory.kept_max)
     }
 
     /// Whether to carry out nothing more for other nodes' clients. `bytes`: what they have under way
     /// here.
     pub fn is_enough_for_peers(&self, bytes: usize) -> bool {
-        bytes >= self.memory.max / PEERS_PART
+        bytes >= self.memory.configured_max / PEERS_PART
     }
 
     /// Once a turn: takes over how much is held, and returns the connections to close. `holders`:
@@ -206,7 +245,7 @@ impl Admission {
     ) -> Vec<Holder> {
         let (total, max) = (buffers.total(), self.memory.max);
         self.memory.seen = (total, buffers.kept);
-        let peers_max = max / PEERS_PART;
+        let peers_max = self.memory.configured_max / PEERS_PART;
         if total > max {
             let to_free = total - (max - max / FREED_PART);
             return self.choose(holders(OnlyStrangers(false)), to_free, (total, max), now);
@@ -239,7 +278,7 @@ impl Admission {
                  bytes: all together {total}, the limit is {max} (--buffers-bytes-max is {})",
                 chosen.len(),
                 sum(&chosen),
-                self.memory.max
+                self.memory.configured_max
             );
         }
         chosen
@@ -260,8 +299,7 @@ const PIECES_BYTES: usize = 8 * 1024 * 1024;
 /// The allocator wastes this part of the memory, at most.
 pub(super) const ALLOCATOR_PART: usize = 8;
 
-/// The most memory that a node takes beside its data, in its parts. The data are `keyspace_bytes`
-/// and about 150 bytes for each key, and while a snapshot is taken, again what changes meanwhile.
+/// What a node takes beside its data, in its parts, if every queue is full and nothing is borrowed.
 pub fn needed(config: &Config) -> [(&'static str, usize); 9] {
     let parts = [
         ("buffers", config.buffers_bytes_max),
@@ -285,39 +323,23 @@ pub fn needed_max(config: &Config) -> usize {
     needed(config).iter().map(|(_, bytes)| bytes).sum()
 }
 
-/// A store for which less is left is not worth a start.
-const STORE_BYTES_MIN: usize = 8 * 1024 * 1024;
+/// A node does not start with less.
+const MEMORY_LIMIT_BYTES_MIN: usize = 96 * 1024 * 1024;
 
-/// The memory that so many bytes of data may need.
-fn of_store(bytes: usize) -> usize {
-    2 * (bytes + bytes / ALLOCATOR_PART)
-}
-
-/// The most bytes of data with which a node stays within `limit`.
-pub(super) fn data_bytes_max(config: &Config, limit: usize) -> usize {
-    limit.saturating_sub(needed_max(config)) / of_store(ALLOCATOR_PART) * ALLOCATOR_PART
-}
-
-/// Without `--store-bytes-max`, derives it from `--memory-limit`, so that the kernel never has to
-/// kill the node. Everything that is stored may need its room twice: while a snapshot is taken and
-/// every value changes, or while a leader's snapshot replaces the state.
+/// Without `--store-bytes-max`, derives it from `--memory-limit`.
 ///
 /// # Errors
 ///
-/// Says what is missing if no room is left for data.
+/// The memory limit leaves no space for data.
 pub fn limit_store(config: &mut Config) -> Result<(), String> {
     let (Some(limit), None) = (config.memory_limit, config.store_bytes_max) else { return Ok(()) };
-    let (needed, least) = (needed_max(config), of_store(STORE_BYTES_MIN));
-    if limit < needed + least {
+    if limit < MEMORY_LIMIT_BYTES_MIN {
+        let (limit, least) = (mib(limit), mib(MEMORY_LIMIT_BYTES_MIN));
         return Err(format!(
-            "--memory-limit is {}, but a node needs {} beside its data, and {} for the smallest store: \
-             allow more memory, or lower the flags for buffers, history and the longest value",
-            mib(limit),
-            mib(needed),
-            mib(least)
+            "--memory-limit is {limit}, but a node needs {least}: allow more memory"
         ));
     }
-    let store_bytes_max = data_bytes_max(config, limit);
+    let store_bytes_max = store_share(limit);
     info!("the store may have {}, as --memory-limit is {}", mib(store_bytes_max), mib(limit));
     config.store_bytes_max = Some(store_bytes_max);
     Ok(())
@@ -354,20 +376,6 @@ mod tests {
     }
 
     #[test]
-    fn the_help_says_how_much_memory_a_node_needs_beside_its_data() {
-        let config = default_config();
-        const MIB: usize = 1024 * 1024;
-        let parts = needed(&config);
-        let of_flags =
-            config.buffers_bytes_max + config.uncommitted_bytes_max + config.history_bytes_max;
-        let sum = (needed_max(&config) * ALLOCATOR_PART).div_ceil(ALLOCATOR_PART + 1);
-        let others = format!("{} MiB, and an eighth", (sum - of_flags) / MIB);
-        let all = format!("{} MiB with the defaults", needed_max(&config).div_ceil(MIB));
-        let help = Config::help();
-        assert!(help.contains(&others) && help.contains(&all), "{others}, {all}, {parts:?}");
-    }
-
-    #[test]
     fn the_manifests_ask_for_what_a_node_needs_and_leave_room_for_data() {
         const MIB: usize = 1024 * 1024;
         let text = include_str!("../../../kubernetes/base/statefulset.yaml");
@@ -385,37 +393,22 @@ mod tests {
     }
 
     #[test]
-    fn a_store_gets_half_of_what_the_memory_limit_leaves() {
+    fn the_memory_limit_sizes_what_no_flag_sets() {
         const MIB: usize = 1024 * 1024;
-        let with = |memory_limit, store_bytes_max| {
-            let mut config = Config { memory_limit, store_bytes_max, ..default_config() };
-            limit_store(&mut config).map(|()| config.store_bytes_max)
-        };
-        assert_eq!(with(None, None), Ok(None));
-        assert_eq!(with(Some(1024 * MIB), Some(7)), Ok(Some(7)), "the operator knows better");
-        let store = with(Some(1024 * MIB), None).expect("enough").expect("a limit");
-        let all = needed_max(&default_config()) + 2 * (store + store / ALLOCATOR_PART);
-        assert!((1023 * MIB..=1024 * MIB).contains(&all), "{store}, {all}");
-    }
-
-    #[test]
-    fn a_small_memory_limit_shrinks_what_no_flag_sets() {
-        const MIB: usize = 1024 * 1024;
-        let store_mib = |flags: &str| {
-            let mut config = config_with(flags);
-            limit_store(&mut config).map(|()| config.store_bytes_max.expect("a limit") / MIB)
+        let sizes = |flags: &str| {
+            let mut config = config_with(&format!("--memory-limit {flags}"));
+            let value = config.limits.value_bytes_max as usize;
+            limit_store(&mut config).map(|()| (config.store_bytes_max.unwrap() / MIB, value / MIB))
         };
         // The manual has these figures.
-        for (limit, store) in [("128MiB", 15), ("256MiB", 43), ("512MiB", 97), ("1GiB", 207)] {
-            assert_eq!(store_mib(&format!("--memory-limit {limit}")), Ok(store), "{limit}");
+        for (limit, store, value) in [("128MiB", 88, 16), ("256MiB", 192, 32), ("1GiB", 816, 128)] {
+            assert_eq!(sizes(limit), Ok((store, value)), "{limit}");
         }
-        assert_eq!(needed(&config_with("--memory-limit 8GiB")), needed(&default_config()));
-        let given = config_with("--memory-limit 256MiB --history-bytes 32MiB");
-        assert_eq!(given.history_bytes_max, 32 * MIB);
-        for flags in ["64MiB", "256MiB --buffers-bytes-max 256MiB"] {
-            let refused = store_mib(&format!("--memory-limit {flags}")).expect_err("too little");
-            assert!(refused.contains("MiB, but a node needs"), "{refused}");
-        }
+        assert_eq!(sizes("8GiB --store-bytes-max 7MiB --value-bytes-max 2MiB"), Ok((7, 2)));
+        assert!(sizes("64MiB").expect_err("too little").contains("MiB, but a node needs"));
+        assert!(default_config().buffers_borrow_memory());
+        assert!(config_with("--memory-limit 256MiB").buffers_borrow_memory());
+        assert!(!config_with("--unread-bytes-max 8MiB").buffers_borrow_memory());
     }
 
     #[test]

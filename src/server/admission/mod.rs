@@ -17,6 +17,7 @@ pub mod history;
 pub mod memory;
 pub mod open_files;
 pub mod reply_backlog;
+pub mod resident;
 pub mod session_rate;
 pub mod stalled;
 pub mod uploads;

@@ -29,8 +29,10 @@ pub struct ReplyBacklog {
     unsent: usize,
     /// `--client-outbox-bytes-max`
     client_max: usize,
-    /// `--unread-bytes-max`
+    /// `--unread-bytes-max`, or what is free.
     max: usize,
+    /// From so many bytes on, each client may have only few.
+    scarce_at: usize,
 }
 
 impl ReplyBacklog {
@@ -41,7 +43,12 @@ impl ReplyBacklog {
             unsent: 0,
             client_max: config.client_outbox_bytes_max,
             max: config.unread_bytes_max,
+            scarce_at: config.unread_bytes_max / 2,
         }
+    }
+
+    pub(super) fn limit(&mut self, max: usize, scarce_at: usize) {
+        (self.max, self.scarce_at) = (max, scarce_at);
     }
 
     /// The bytes of all clients.
@@ -64,13 +71,13 @@ impl Admission {
 
     /// How many more unread bytes all clients may have before each may have only little.
     pub fn spare_unread_bytes(&self) -> usize {
-        let spare = (self.backlog.max / 2).saturating_sub(self.backlog.bytes());
+        let spare = self.backlog.scarce_at.saturating_sub(self.backlog.bytes());
         if self.memory.is_short() { 0 } else { spare }
     }
 
     /// Whether each client may have only little unread, because all together have much.
     pub(super) fn is_backlog_scarce(&self) -> bool {
-        self.memory.is_short() || self.backlog.bytes() >= self.backlog.max / 2
+        self.memory.is_short() || self.backlog.bytes() >= self.backlog.scarce_at
     }
 
     /// The clients to close because all together have too much unread. `by_client`: the unread

@@ -7,12 +7,15 @@
 use super::{Admission, Load};
 use crate::net::{ConnId, Net};
 use std::collections::BTreeSet;
+use std::ops::Bound;
 
 /// A client with at most so many bytes to serve and nothing under way goes on, although others have
 /// everything under way that all clients may have.
 const LITTLE_BYTES: usize = 4 * 1024;
 /// Room for such clients beyond the limit, and beyond the long request that has crossed it.
 const OVERTAKING_BYTES: usize = 512 * 1024;
+/// Stalled clients that a tick looks at.
+const VISITS_PER_TICK: usize = 64;
 
 #[derive(Debug, Default)]
 pub struct Stalled {
@@ -23,6 +26,8 @@ pub struct Stalled {
     resumed_last: Option<ConnId>,
     /// At the last look, each client could have only little unread, because all together had much.
     was_scarce: bool,
+    /// The last client that [`Admission::next_stalled`] has returned.
+    visited: Option<ConnId>,
 }
 
 impl Stalled {
@@ -74,6 +79,15 @@ impl Admission {
         net.pause_reading(conn, true);
     }
 
+    /// Some stalled clients. Repeated calls go round all of them.
+    pub fn next_stalled(&mut self) -> Vec<ConnId> {
+        let after = self.stalled.visited.map_or(Bound::Unbounded, Bound::Excluded);
+        let next = self.stalled.all.range((after, Bound::Unbounded)).take(VISITS_PER_TICK);
+        let next: Vec<ConnId> = next.copied().collect();
+        self.stalled.visited = next.last().copied();
+        next
+    }
+
     /// Something has changed for this client: it has an answer, or has read some.
     #[inline]
     pub fn note(&mut self, conn: ConnId) {
@@ -114,7 +128,8 @@ impl Admission {
     /// A client that sends little, and has nothing under way, does not wait for those that have much.
     fn may_overtake(&self, load: &Load) -> bool {
         let room = self.under_way_max + OVERTAKING_BYTES + self.longest_request_bytes;
-        load.owed.answers == 0 && load.unread <= LITTLE_BYTES && self.under_way.get() < room
+        let is_little = load.owed.answers == 0 && load.unread <= LITTLE_BYTES;
+        is_little && self.under_way.get() < room && !self.memory.is_exhausted
     }
 
     /// Whether a client has at least one `divisor`th of what it may have unread or unanswered.
@@ -126,7 +141,7 @@ impl Admission {
 
     /// Whether all clients have at least one `divisor`th under way of what they may have together.
     pub fn is_under_way_full(&self, divisor: usize) -> bool {
-        self.under_way.get() >= self.under_way_max.div_ceil(divisor)
+        self.under_way.get() >= self.under_way_max.div_ceil(divisor) || self.memory.is_exhausted
     }
 }
 

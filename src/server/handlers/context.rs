@@ -136,6 +136,13 @@ impl Context<'_> {
         self.admission.is_full(&Load { owed, unsent, unread, is_blocked: false })
     }
 
+    /// The longest request for which this node has memory now. It is copied once more while it is read.
+    #[inline]
+    pub fn request_bytes_max(&self) -> usize {
+        let ordinary = self.config.limits.ordinary().command_bytes_max();
+        ((self.admission.spare_bytes() + self.unread.len()) / 2).max(ordinary)
+    }
+
     /// The answer to a question about this node. `client`: a text client that asks.
     pub fn answer_about(&self, question: &Question<'_>, client: Option<&RedisHandler>) -> Vec<u8> {
         let moment = Moment {

@@ -226,6 +226,12 @@ impl Handler {
         }
     }
 
+    /// The bytes of the transaction that its client is queueing.
+    #[inline]
+    pub fn queued_bytes(&self) -> usize {
+        if let Handler::Text(client) = self { client.collected.bytes() } else { 0 }
+    }
+
     /// Whether the other side is a node, or was dialled as one.
     pub fn is_with_node(&self) -> bool {
         matches!(self, Handler::Peer { .. } | Handler::AwaitingWelcome { .. })

@@ -229,7 +229,7 @@ impl View<'_> {
                 keys (FLUSHALL)";
             add(ProblemKind::LoadIncomplete, what.to_string());
         }
-        if let Some(what) = node.cluster_limits().trouble(&self.config.limits) {
+        if let Some(what) = node.cluster_limits().trouble(&node.config().limits) {
             add(ProblemKind::LimitsDiffer, what);
         }
         if self.admission.is_memory_refused() {

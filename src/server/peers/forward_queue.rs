@@ -6,6 +6,7 @@
 //! leader carries out no more for a follower than [`PEER_ANSWERS_BYTES_MAX`]. This bounds the queue.
 
 use crate::protocol::binary::frame;
+use crate::raft::QUEUED_BYTES_MAX;
 use std::collections::VecDeque;
 use std::time::Instant;
 
@@ -39,7 +40,7 @@ struct Waiting {
 
 impl Waiting {
     fn bytes(&self) -> usize {
-        MESSAGE_BYTES + self.frame.capacity()
+        MESSAGE_BYTES + self.frame.capacity().min(QUEUED_BYTES_MAX)
     }
 }
 

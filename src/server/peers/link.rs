@@ -36,6 +36,8 @@ pub struct Link {
     /// When the last connection ended, or was first wanted.
     pub lost_at: Instant,
     pub heard_at: Instant,
+    /// Until then its silence means nothing, because it has announced a long turn.
+    pub excused_until: Instant,
     /// A message has come on this connection.
     pub heard: bool,
     /// The last connection was brief. The next ones are not logged until one lasts.
@@ -65,6 +67,7 @@ impl Link {
             attached_at: now,
             lost_at: now,
             heard_at: now,
+            excused_until: now,
             heard: false,
             brief: false,
             forward_queue: ForwardQueue::default(),

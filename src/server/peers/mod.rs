@@ -10,6 +10,7 @@ mod certificates;
 pub mod forward_queue;
 pub mod handshake;
 mod link;
+pub mod long_turns;
 mod reach;
 mod refusals;
 mod secret;
@@ -98,6 +99,8 @@ pub struct Peers {
     not_sent: Vec<u64>,
     /// A [`forward_queue`] may have something.
     has_queued: bool,
+    /// The end of the newest long turn that this node has announced.
+    announced_until: Instant,
 }
 
 impl Peers {
@@ -174,6 +177,7 @@ impl Peers {
             hangs_ticks: config.ticks(HANGS),
             not_sent: Vec::new(),
             has_queued: false,
+            announced_until: now,
         })
     }
 
@@ -412,7 +416,8 @@ impl Peers {
             }
             let Some(conn) = link.conn else { continue };
             let taken = net.taken(conn);
-            let is_idle = net.outbox_len(conn) > 0 && taken == link.taken;
+            let is_idle =
+                net.outbox_len(conn) > 0 && taken == link.taken && now >= link.excused_until;
             link.idle_ticks = if is_idle { link.idle_ticks + 1 } else { 0 };
             link.taken = taken;
             if link.idle_ticks == self.hangs_ticks {
@@ -451,7 +456,7 @@ impl Peers {
 }
 
 /// The most of Raft's messages that wait for one peer, in bytes: the window of AppendEntries and
-/// two of the longest messages. A peer with more unread takes nothing at the moment.
+/// two long messages. A peer with more unread takes nothing at the moment.
 pub fn raft_bytes_max(config: &Config) -> usize {
-    config.inflight_bytes_max + 2 * peer_frame_bytes_max(&config.limits)
+    config.inflight_bytes_max + 2 * peer_frame_bytes_max(&config.limits.ordinary())
 }

@@ -28,7 +28,8 @@ impl Reach<'_> {
 impl Peers {
     /// Since when a connected peer has been silent although it had to speak.
     fn heard_or_asked(&self, link: &Link) -> Instant {
-        if link.tells_status { link.heard_at } else { link.heard_at.max(self.leader.1) }
+        let heard_at = link.heard_at.max(link.excused_until);
+        if link.tells_status { heard_at } else { heard_at.max(self.leader.1) }
     }
 
     /// Whether a connected member has been silent for too long. A node of version 0.1.0 speaks only

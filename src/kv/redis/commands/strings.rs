@@ -60,14 +60,15 @@ fn set(cx: &Context, key: &[u8], (value, stay): (&[u8], Stay), event: &'static s
 }
 
 /// A copy of the value, with zeros at its end if it is shorter than this.
-fn lengthened(cx: &Context, value: &[u8], bytes: usize) -> Result<Vec<u8>, String> {
+async fn lengthened(cx: &Context, value: &[u8], bytes: usize) -> Result<Vec<u8>, String> {
     if bytes > cx.value_bytes_max {
         return Err(TOO_LONG.to_owned());
     }
-    cx.build(value.len().max(bytes));
-    let mut value = value.to_vec();
-    value.resize(value.len().max(bytes), 0);
-    Ok(value)
+    cx.build_value(value.len().max(bytes)).await;
+    let mut copy = Vec::with_capacity(value.len().max(bytes));
+    copy.extend_from_slice(value);
+    copy.resize(value.len().max(bytes), 0);
+    Ok(copy)
 }
 
 pub async fn mget(cx: &Context, mut args: Args<'_>) -> Done {
@@ -106,7 +107,7 @@ pub async fn setrange(cx: &Context, mut args: Args<'_>) -> Done {
         return Ok(cx.count(value.len()));
     }
     let end = offset.saturating_add(bytes.len());
-    let mut value = lengthened(cx, value, end)?;
+    let mut value = lengthened(cx, value, end).await?;
     value[offset..end].copy_from_slice(bytes);
     set(cx, key, (&value, stay), "setrange");
     Ok(cx.count(value.len()))
@@ -128,7 +129,7 @@ pub async fn setbit(cx: &Context, mut args: Args<'_>) -> Done {
     let old_bit = old.get(at).map(|byte| byte & mask);
     // As in Redis, a bit that has this value already is no change for `WATCH`.
     if old_bit != Some(bit) {
-        let mut value = lengthened(cx, old, at + 1)?;
+        let mut value = lengthened(cx, old, at + 1).await?;
         value[at] = value[at] & !mask | bit;
         set(cx, key, (&value, stay), "setbit");
     }

@@ -60,7 +60,7 @@ impl EtcdClient {
         let (request, body) = (&head.request, head.request.body.unwrap_or_default());
         let foreign = context.answer_about(&Question::IsForeign(request), None);
         let method = if foreign.is_empty() { call_in(request, body) } else { Err(Misdirected) };
-        let bytes_max = client_frame_bytes_max(&context.config.limits);
+        let bytes_max = client_frame_bytes_max(&context.config.modest_limits());
         if body.bytes > bytes_max && !method.is_ok_and(Method::hears_many) {
             return Err(refuse_last(context, http1::Status::ContentTooLarge));
         }
@@ -146,7 +146,7 @@ impl EtcdClient {
         if is_stream && body.splitter.is_between_messages() && blank > 0 {
             return Ok(blank);
         }
-        let bytes_max = client_frame_bytes_max(&context.config.limits);
+        let bytes_max = client_frame_bytes_max(&context.config.modest_limits());
         let allowed =
             if self.uploads.is_granted(self.json_call) { bytes_max } else { SHORT_MESSAGE_BYTES };
         if collected >= bytes_max {

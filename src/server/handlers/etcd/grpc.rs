@@ -132,7 +132,7 @@ impl EtcdClient {
         id: CallId,
         mut body: &'a [u8],
     ) -> &'a [u8] {
-        let bytes_max = client_frame_bytes_max(&context.config.limits);
+        let bytes_max = client_frame_bytes_max(&context.config.modest_limits());
         while let Some(call) = self.calls.get(&id)
             && let Some(&flag) = body.first()
         {

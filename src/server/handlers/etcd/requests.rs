@@ -142,7 +142,7 @@ impl EtcdClient {
         if context.node.raft().membership().level < LARGE_LEVEL {
             return self.ask_when_read(context, id, request_of_txn(context, txn)?);
         }
-        store::check_txn(txn).map_err(status_of)?;
+        check_txn(context, txn)?;
         let mut tag = 0;
         if profile.lists_keys {
             let awaited;
@@ -299,9 +299,20 @@ impl Context<'_> {
 }
 
 fn request_of_txn(context: &Context<'_>, txn: &[u8]) -> Result<Request, RpcStatus> {
-    store::check_txn(txn).map_err(status_of)?;
-    let bytes_max = context.config.limits.answer_bytes_max() as u32;
+    check_txn(context, txn)?;
+    let bytes_max = context.config.modest_limits().answer_bytes_max() as u32;
     Ok(Request::Write { command: Command::txn_bytes(txn, bytes_max).into() })
+}
+
+/// The node has the higher limits of Redis's clients, so those of etcd's are checked here.
+fn check_txn(context: &Context<'_>, txn: &[u8]) -> Result<(), RpcStatus> {
+    store::check_txn(txn).map_err(status_of)?;
+    let limits = context.config.modest_limits();
+    if txn.len() <= limits.key_bytes_max.min(limits.value_bytes_max) as usize {
+        return Ok(());
+    }
+    let command = Command::Txn(EtcdTxn { answer_bytes_max: 0, request: txn });
+    limits.check_lengths(&command, txn.len()).map_err(|failure| etcd::status_of_failure(&failure))
 }
 
 /// Whether clients have heard here of something that this node applies a moment later. Without a

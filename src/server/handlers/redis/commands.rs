@@ -26,6 +26,9 @@ struct Words<'a> {
     is_line: bool,
 }
 
+const NO_MEMORY: &str = "OOM there is not enough free memory for a command of this size \
+    (--memory-limit, --buffers-bytes-max); nothing was done";
+
 const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client already \
     authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to \
     authenticate the client and select the RESP protocol version at the same time";
@@ -36,6 +39,7 @@ impl RedisHandler {
         if self.is_leaving() {
             return Err(Pause::NeedMore);
         }
+        self.has_popped &= context.unsent > 0 || self.slots.len() > 0;
         self.skip_rest(context)?;
         // Not even the ACL rules are checked yet, because the request in flight may change them.
         if self.sequence.is_closed() && !self.scripts.takes_more() {
@@ -49,7 +53,9 @@ impl RedisHandler {
         }
         let is_line = context.unread.first() != Some(&b'*');
         let mut words = Vec::new();
-        let limits = TextLimits::new(&context.config.limits);
+        let mut limits = TextLimits::new(&context.config.limits);
+        let (configured, affordable) = (limits.command_bytes_max, context.request_bytes_max());
+        limits.command_bytes_max = configured.min(affordable);
         if self.arrived.as_mut().is_some_and(|it| it.is_incomplete(context.unread, &limits)) {
             return Err(Pause::NeedMore);
         }
@@ -67,7 +73,8 @@ impl RedisHandler {
                 context.consume(consumed);
                 self.skip = Some(skip);
                 self.collected.fail();
-                context.say_error(self, &error)
+                let lacks_memory = affordable < configured && error.starts_with("ERR command of");
+                context.say_error(self, if lacks_memory { NO_MEMORY } else { &error })
             }
             TextStep::Error(resp::ProtocolError(error)) => context.last_words(self, &error),
             TextStep::CrossProtocol => {

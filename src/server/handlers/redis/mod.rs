@@ -48,6 +48,8 @@ pub struct RedisHandler {
     sequence: Sequence,
     /// The next command has to wait for them.
     pub is_blocked: bool,
+    /// A reply that it may not have received has data from a write, which the store may have no more.
+    pub has_popped: bool,
     /// The log index of its newest answered write.
     written: Index,
     /// This node has just learned that all acknowledged writes are in the log up to this index.
@@ -86,6 +88,7 @@ impl RedisHandler {
             slots: Slots::new(all_held, all_kept),
             sequence: Sequence::default(),
             is_blocked: false,
+            has_popped: false,
             written: 0,
             caught_up: None,
             loggable_reads: 0,

@@ -198,14 +198,17 @@ impl RedisHandler {
     #[inline]
     fn write_reply(&mut self, context: &mut AnswerContext<'_>, write: impl FnOnce(&mut Vec<u8>)) {
         let Recipient { command, is_silent, .. } = context.asked.recipient;
+        let mut has_data = false;
         self.complete(context.slot, context.outbox, |out| {
             let begin = out.len();
             write(out);
+            has_data = !matches!(out.get(begin), None | Some(b'+' | b'-' | b':'));
             context.counts.replied(&out[begin..], command);
             if is_silent {
                 out.truncate(begin);
             }
         });
+        self.has_popped |= has_data && context.asked.is_write;
     }
 
     /// Ends the command whose slot was taken. The commands that have waited for it may go on.

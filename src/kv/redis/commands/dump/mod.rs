@@ -64,7 +64,8 @@ const STREAM_5: u8 = 27;
 const PLAIN_NODE: u64 = 1;
 const PACKED_NODE: u64 = 2;
 
-/// The most that `RESTORE` builds. Compression lets a payload stand for a thousand times its size.
+/// The most that `RESTORE` builds below feature level 8, where no allowance bounds it. Compression lets
+/// a payload stand for a thousand times its size.
 const RESTORED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// An element may have two bytes in a payload, and takes 48 in a tree.
 const BUILT_PER_BYTE_MAX: u64 = 24;
@@ -267,7 +268,7 @@ async fn read_members(
 fn build(cx: &Context, bytes: usize) -> Parsed<()> {
     cx.build(bytes);
     cx.add_work(bytes as u64);
-    match cx.built_bytes.get() > RESTORED_BYTES_MAX {
+    match cx.built_bytes.get() > RESTORED_BYTES_MAX && cx.agreed_level < LEVEL_8 {
         true => Err("ERR the payload expands to more than 64 MiB; nothing was done"),
         false => Ok(()),
     }

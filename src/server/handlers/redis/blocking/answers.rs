@@ -34,6 +34,7 @@ impl Handlers {
         self.counts.replied(reply, command);
         let Some(client) = self.text_client(waiter.conn) else { return };
         client.slots.take(waiter.slot);
+        client.has_popped = true;
         let reply = if waiter.is_silent { &[] } else { reply };
         let mut closed = Vec::new();
         let outbox = net.outbox(waiter.conn).unwrap_or(&mut closed);

@@ -7,7 +7,6 @@ use crate::kv::redis::{DATABASES, Db};
 use crate::kv::{EventClass, KeyEvent, Store};
 use crate::protocol::redis::BlockingCommand;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound::{Excluded, Unbounded};
 use std::rc::Rc;
 
 /// The waiters that want the same from one key.
@@ -46,10 +45,10 @@ pub struct Claim {
 #[derive(Debug, Default)]
 pub struct Lines {
     /// Readers of a stream are ordered by the id after which they read. For all others it is 0.
-    parked: BTreeSet<(Line, EntryId, WaiterId)>,
-    /// How many of those places each key has, by database.
+    parked: BTreeMap<Line, BTreeSet<(EntryId, WaiterId)>>,
+    /// How many of those lines each key has, by database.
     places: [BTreeMap<Rc<[u8]>, usize>; DATABASES],
-    /// The same for the places of consumer groups alone.
+    /// The same for the lines of consumer groups alone.
     group_places: [BTreeMap<Rc<[u8]>, usize>; DATABASES],
     claimed: BTreeMap<Line, usize>,
     /// The lines to look at, in order and as a set.
@@ -75,33 +74,36 @@ impl Lines {
                 self.list(line.clone());
             }
             let key = line.key.clone();
-            // A command may name a key twice.
-            if self.parked.insert((line, after, id)) {
+            let waiters = self.parked.entry(line).or_default();
+            if waiters.is_empty() {
                 if matches!(command.source, Source::Group(_)) {
                     *self.group_places[usize::from(command.db)].entry(key.clone()).or_default() +=
                         1;
                 }
                 *self.places[usize::from(command.db)].entry(key).or_default() += 1;
             }
+            waiters.insert((after, id));
         }
     }
 
     pub fn unpark(&mut self, id: WaiterId, command: &BlockingCommand) {
         for (line, after) in Line::all_of(command) {
-            let key = line.key.clone();
-            if self.parked.remove(&(line, after, id)) {
+            // A command may name a key twice.
+            let Some(waiters) = self.parked.get_mut(&line) else { continue };
+            waiters.remove(&(after, id));
+            if waiters.is_empty() {
+                self.parked.remove(&line);
                 if matches!(command.source, Source::Group(_)) {
-                    count_down(&mut self.group_places[usize::from(command.db)], &key, 1);
+                    count_down(&mut self.group_places[usize::from(command.db)], &line.key, 1);
                 }
-                count_down(&mut self.places[usize::from(command.db)], &key, 1);
+                count_down(&mut self.places[usize::from(command.db)], &line.key, 1);
             }
         }
     }
 
     /// The waiter at the front of a line, and the id after which it reads.
     pub fn first(&self, line: &Line) -> Option<(WaiterId, EntryId)> {
-        let (found, after, id) = self.parked.range((line.clone(), EntryId::MIN, 0)..).next()?;
-        (found == line).then_some((*id, *after))
+        self.parked.get(line)?.first().map(|(after, id)| (*id, *after))
     }
 
     pub fn claimed(&self, line: &Line) -> usize {
@@ -160,22 +162,16 @@ impl Lines {
     }
 
     fn list_all(&mut self, is_meant: fn(&Line) -> bool) {
-        let lines = self.parked.iter().map(|(line, ..)| line).filter(|line| is_meant(line));
-        let mut lines: Vec<Line> = lines.cloned().collect();
-        lines.dedup();
+        let lines: Vec<Line> = self.parked.keys().filter(|line| is_meant(line)).cloned().collect();
         lines.into_iter().for_each(|line| self.list(line));
     }
 
-    /// Skips from line to line, so it costs the same however many wait in each.
     fn list_key(&mut self, db: Db, key: Rc<[u8]>) {
-        // Waiters have ids from 1 on, and `List` is the lowest source.
-        let mut passed = (Line { db, key: key.clone(), source: Source::List }, EntryId::MIN, 0);
-        while let Some((line, ..)) = self.parked.range((Excluded(&passed), Unbounded)).next()
-            && (line.db, &line.key) == (db, &key)
-        {
-            passed = (line.clone(), EntryId::MAX, WaiterId::MAX);
-            self.list(passed.0.clone());
-        }
+        // `List` is the lowest source.
+        let later = self.parked.range(Line { db, key: key.clone(), source: Source::List }..);
+        let lines =
+            later.map(|(line, _)| line).take_while(|line| (line.db, &line.key) == (db, &key));
+        lines.cloned().collect::<Vec<_>>().into_iter().for_each(|line| self.list(line));
     }
 }
 

@@ -41,7 +41,7 @@ use turns::Turns;
 const BLOCKING_KEYS_MAX: usize = 16 * 1024;
 /// The memory of a waiter besides its command, and that of its place in one line besides the key.
 const WAITER_BYTES: usize = 512;
-const AWAITED_KEY_BYTES: usize = 320;
+const AWAITED_KEY_BYTES: usize = 128;
 
 /// Rises with every blocking command, so the oldest waiter has the lowest.
 pub type WaiterId = u64;

@@ -18,8 +18,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// The most channels and patterns of one connection.
-const SUBSCRIPTIONS_MAX: usize = 1024;
 /// Different patterns of all connections together, in bytes: each message is compared with all of
 /// them, which takes no more steps than one `KEYS` may.
 const PATTERNS_BYTES_MAX: usize = 256 * 1024;
@@ -77,6 +75,8 @@ pub struct PubSub {
 struct Names {
     channels: BTreeSet<Name>,
     patterns: BTreeSet<Name>,
+    /// What both take.
+    kept_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -171,11 +171,10 @@ impl PubSub {
 
     pub fn subscriptions(&self, conn: ConnId) -> Subscriptions {
         let Some(names) = self.clients.get(&conn) else { return Subscriptions::default() };
-        let all = names.channels.iter().chain(&names.patterns);
         Subscriptions {
             channels: names.channels.len(),
             patterns: names.patterns.len(),
-            kept_bytes: all.map(|name| NAME_BYTES + name.len()).sum(),
+            kept_bytes: names.kept_bytes,
         }
     }
 
@@ -206,9 +205,7 @@ impl PubSub {
         let new = names.iter().filter(|name| !own_of_kind.contains(name.as_slice()));
         let new: BTreeMap<_, _> = new.map(|name| (name, ())).collect();
         let count = own.channels.len() + own.patterns.len();
-        let error = if wanted && count + new.len() > SUBSCRIPTIONS_MAX {
-            Some(format!("a connection has up to {SUBSCRIPTIONS_MAX} channels and patterns"))
-        } else if wanted && by_pattern {
+        let error = if wanted && by_pattern {
             let new = new.keys().filter(|name| !self.patterns.contains_key(name.as_slice()));
             let bytes = self.patterns_bytes + new.map(|name| name.len()).sum::<usize>();
             (bytes > PATTERNS_BYTES_MAX).then(|| {
@@ -255,7 +252,7 @@ impl PubSub {
 
     fn join(&mut self, conn: ConnId, name: Name, by_pattern: bool) {
         let own = self.clients.entry(conn).or_default();
-        let (all, own) = match by_pattern {
+        let (all, names) = match by_pattern {
             true => (&mut self.patterns, &mut own.patterns),
             false => (&mut self.channels, &mut own.channels),
         };
@@ -265,18 +262,20 @@ impl PubSub {
             self.patterns_bytes += name.len();
         }
         all.entry(Rc::clone(&name)).or_default().insert(conn);
-        own.insert(name);
+        let bytes = NAME_BYTES + name.len();
+        own.kept_bytes += if names.insert(name) { bytes } else { 0 };
     }
 
     fn part(&mut self, conn: ConnId, name: &[u8], by_pattern: bool) {
         let Some(own) = self.clients.get_mut(&conn) else { return };
-        let (all, own) = match by_pattern {
+        let (all, names) = match by_pattern {
             true => (&mut self.patterns, &mut own.patterns),
             false => (&mut self.channels, &mut own.channels),
         };
-        if !own.remove(name) {
+        if !names.remove(name) {
             return;
         }
+        own.kept_bytes -= NAME_BYTES + name.len();
         leave(all, name, conn);
         if by_pattern && !all.contains_key(name) {
             self.patterns_bytes -= name.len();
@@ -429,19 +428,18 @@ mod tests {
     }
 
     #[test]
-    fn subscriptions_are_bounded_and_one_too_many_changes_nothing() {
+    fn subscriptions_are_counted_once_each() {
         let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
-        let names: Vec<Vec<u8>> =
-            (0..=SUBSCRIPTIONS_MAX).map(|name| name.to_string().into_bytes()).collect();
+        let names: Vec<Vec<u8>> = (0..=2000).map(|name| format!("{name:4}").into_bytes()).collect();
         let names: Vec<&[u8]> = names.iter().map(Vec::as_slice).collect();
         subscribe(&mut pubsub, 0, false, true, &names[1..]);
-        assert_eq!(pubsub.channels(), SUBSCRIPTIONS_MAX);
-        let reply = subscribe(&mut pubsub, 0, false, true, &names);
-        assert!(reply.starts_with("-ERR a connection has up to 1024"), "{reply}");
-        assert_eq!(pubsub.channels(), SUBSCRIPTIONS_MAX);
+        subscribe(&mut pubsub, 0, false, true, &names);
+        subscribe(&mut pubsub, 0, false, false, &names[..1]);
+        let kept_bytes = pubsub.subscriptions(ConnId::for_test(0)).kept_bytes();
+        assert_eq!((pubsub.channels(), kept_bytes), (2000, 2000 * (NAME_BYTES + 4)));
         // Names that are there already take no place.
         let reply = subscribe(&mut pubsub, 0, false, true, &names[1..3]);
-        assert!(reply.starts_with("*3\r\n$9\r\nsubscribe\r\n$1\r\n1\r\n:1024\r\n"), "{reply}");
+        assert!(reply.starts_with("*3\r\n$9\r\nsubscribe\r\n$4\r\n   1\r\n:2000\r\n"), "{reply}");
         subscribe(&mut pubsub, 0, false, false, &[]);
         assert_eq!((pubsub.channels(), pubsub.clients()), (0, 0));
         let reply = subscribe(&mut pubsub, 0, false, false, &[]);

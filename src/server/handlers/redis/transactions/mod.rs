@@ -71,11 +71,15 @@ impl RedisHandler {
     fn watch_keys(&mut self, context: &mut Context<'_>, keys: Vec<Rc<[u8]>>) -> Step {
         let watched = self.collected.watches() + self.collected.keys_asked + keys.len();
         let bytes = self.collected.bytes() + keys.iter().map(|key| key.len()).sum::<usize>();
-        if watched > WATCHED_KEYS_MAX || bytes > transaction_bytes_max(context) {
+        let are_many = watched > WATCHED_KEYS_MAX && !context.node.allows_large_requests();
+        if are_many || bytes > transaction_bytes_max(context) {
             self.collected.watch_has_failed = true;
+            let limit = match are_many {
+                true => WATCHED_KEYS_MAX.to_string(),
+                false => format!("{} bytes", transaction_bytes_max(context)),
+            };
             let error = format!(
-                "ERR too many keys are watched, the limit is {WATCHED_KEYS_MAX}: UNWATCH, and watch \
-                 fewer"
+                "ERR too many keys are watched, the limit is {limit}: UNWATCH, and watch fewer"
             );
             return context.say_error(self, &error);
         }
@@ -119,8 +123,9 @@ impl RedisHandler {
     }
 
     fn exec(&mut self, context: &mut Context<'_>, request: Option<RequestId>) -> Step {
-        let Collected { queue, watched, absent, watch_has_failed, .. } = &mut *self.collected;
-        *absent = Vec::new();
+        let Collected { queue, watched, watched_keys, absent, watch_has_failed, .. } =
+            &mut *self.collected;
+        (*watched_keys, *absent) = Default::default();
         let queue = queue.take().expect("it is being queued");
         let watched = std::mem::take(watched);
         if std::mem::take(watch_has_failed) || queue.has_failed {
@@ -179,7 +184,8 @@ impl RedisHandler {
         }
         // The leader checks it against its own limits.
         let limits = context.node.cluster_limits().limits;
-        let answer_bytes_max = limits.answer_bytes_max() as u32;
+        let affordable = context.node.allowance_bytes().unwrap_or(usize::MAX);
+        let answer_bytes_max = limits.answer_bytes_max().min(affordable) as u32;
         let watched = watched.watched();
         let transaction = Transaction { watched, answer_bytes_max, steps, reply: None };
         let op = WriteOp::Timed { stamp, op: TimedOp::Transaction(transaction) };
@@ -252,7 +258,7 @@ fn split_watched(all: &WatchedBuffer, steps: StepBuffer) -> (WatchedBuffer, Step
 }
 
 fn transaction_bytes_max(context: &Context<'_>) -> usize {
-    client_frame_bytes_max(&context.config.limits) - HEAD_BYTES
+    client_frame_bytes_max(&context.node.config().limits) - HEAD_BYTES
 }
 
 fn push_queued(
@@ -263,7 +269,9 @@ fn push_queued(
     bytes: usize,
 ) -> Result<(), String> {
     let bytes_left = transaction_bytes_max(context).saturating_sub(collected.bytes());
-    let commands_max = STEPS_MAX.min(context.config.limits.answer_bytes_max() / STEP_ANSWER_BYTES);
+    let limits = &context.node.config().limits;
+    let steps_max = if context.node.allows_large_requests() { usize::MAX } else { STEPS_MAX };
+    let commands_max = steps_max.min(limits.answer_bytes_max() / STEP_ANSWER_BYTES);
     let queue = collected.queue.as_mut().expect("MULTI came before");
     let count = queue.commands.len();
     let check_size = || match bytes <= bytes_left && count < commands_max {
@@ -279,8 +287,8 @@ fn push_queued(
     }
     queue.commands.push(match action {
         Action::Store { request, format } => {
-            let limits = &context.config.limits;
-            limits.check(&request).map_err(|failure| format!("ERR {}", failure.message))?;
+            let checked = limits.check_with(&request, context.node.counts());
+            checked.map_err(|failure| format!("ERR {}", failure.message))?;
             let step = step_of(&request).ok_or(NOT_ALLOWED)?;
             // Steps beside scripts reach the leader in a call, which this node does not check again.
             let agreed = context.node.check_agreed_level(step.redis_level());

@@ -37,7 +37,7 @@ impl PendingWatch {
         };
         for ((key, watch), version) in keys.into_iter().zip(versions) {
             // The first look counts.
-            if !collected.watched.contains(&key) {
+            if collected.watched_keys.insert(key.clone()) {
                 collected.watched.push(&key, *version);
                 collected.absent.extend((*version == 0).then_some((watch, *index)));
             }

@@ -6,6 +6,7 @@ use crate::kv::{CreationWatch, Machine, Request, StepBuffer, WatchedBuffer};
 use crate::node::RequestKind;
 use crate::protocol::redis::{Action, Format, Local, ScriptCall};
 use crate::raft::Index;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// What a queued command takes besides its bytes.
@@ -25,6 +26,8 @@ pub struct Collected {
     pub(super) queue: Option<Queue>,
     /// Each key begins with the number of its database.
     pub(super) watched: WatchedBuffer,
+    /// The same keys, to find one among many.
+    pub(super) watched_keys: BTreeSet<Rc<[u8]>>,
     /// The watched keys that did not exist, each with the log index at which that was seen. The entry
     /// only compares versions, and a key that is created and removed again has version 0 as before.
     pub(super) absent: Vec<(CreationWatch, Index)>,
@@ -101,7 +104,7 @@ impl Collected {
     /// As at the start of the connection. Keys that are still being looked up are not watched either.
     pub fn forget(&mut self) {
         self.queue = None;
-        (self.watched, self.absent) = Default::default();
+        (self.watched, self.watched_keys, self.absent) = Default::default();
         self.watch_has_failed = false;
         self.keys_asked = 0;
         self.generation += 1;
@@ -150,11 +153,12 @@ impl Collected {
     /// What all of it takes.
     pub fn kept_bytes(&self) -> usize {
         let read_keys_bytes = self.queue.as_ref().map_or(0, |queue| queue.read_keys_bytes);
-        let absent_bytes = self.absent.len() * WATCH_BYTES;
-        HELD_TIMES * self.bytes() + read_keys_bytes + absent_bytes
+        let watches_bytes = (self.absent.len() + self.watched_keys.len()) * WATCH_BYTES;
+        HELD_TIMES * self.bytes() + read_keys_bytes + watches_bytes
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    #[inline]
+    pub fn bytes(&self) -> usize {
         self.watched.bytes() + self.queue.as_ref().map_or(0, |queue| queue.bytes)
     }
 }

@@ -1,0 +1,52 @@
+//! What a node knows of work that may keep it, or another member, silent for long.
+
+use super::Node;
+use crate::raft::{Index, Message, NodeId};
+
+/// Entries with fewer bytes are not remembered.
+const LARGE_ENTRY_BYTES: usize = 1024 * 1024;
+
+/// The large entries that are not applied yet.
+#[derive(Debug, Default)]
+pub(super) struct LargeEntries {
+    last: Index,
+    longest_bytes: usize,
+}
+
+impl Node {
+    /// A member has announced that it may be silent for so many ticks.
+    pub(crate) fn excuse_silence(&mut self, peer: NodeId, ticks: u64) {
+        self.raft.excuse_silence(peer, ticks);
+    }
+
+    /// Whether the leader works on a long script or a large entry. That time does not count towards
+    /// the timeouts of requests.
+    pub(super) fn is_leader_busy(&self) -> bool {
+        self.machine.is_applying() || self.raft.is_leader_excused()
+    }
+
+    /// The log has got an entry of this length.
+    #[inline]
+    pub(super) fn note_entry(&mut self, index: Index, bytes: usize) {
+        if bytes >= LARGE_ENTRY_BYTES {
+            let longest_bytes = bytes.max(self.largest_unapplied_bytes());
+            self.large_entries = LargeEntries { last: index, longest_bytes };
+        }
+    }
+
+    /// The length of the largest entry that the next flush may write or apply, if it is large. It is 0
+    /// without a leader, because then the entry may wait for ever.
+    #[inline]
+    pub(crate) fn largest_unapplied_bytes(&self) -> usize {
+        let LargeEntries { last, longest_bytes } = self.large_entries;
+        let is_pending = last > self.machine.applied() && self.raft.leader().is_some();
+        if is_pending { longest_bytes } else { 0 }
+    }
+
+    pub(super) fn note_entries(&mut self, message: &Message) {
+        let Message::AppendEntries { entries, .. } = message else { return };
+        for entry in entries {
+            self.note_entry(entry.index, entry.payload.len());
+        }
+    }
+}

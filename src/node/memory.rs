@@ -1,0 +1,188 @@
+//! What a node allows, given the memory that its process uses. The caller measures that, and passes it
+//! in like the time.
+//!
+//! | resident memory | what happens |
+//! |---|---|
+//! | below 13/16 of the limit | the store grows, and large work borrows what is free |
+//! | from there on | growth is refused, and a running snapshot takes precedence over writes |
+//! | 15/16 | nothing is free: large requests are refused, and connections give memory back |
+//!
+//! The eighth between these two marks holds the reply with the longest value, so a full store drains.
+
+use super::Node;
+use super::requests::failure;
+use crate::kv::redis::Bounds;
+use crate::kv::{
+    Command, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL, TimedOp, WriteOp,
+};
+use crate::raft::QUEUED_BYTES_MAX;
+use std::cell::Cell;
+
+/// What a command may build or reply however little is free. The last sixteenth has space for that.
+const ALLOWANCE_BYTES_MIN: usize = 2 * 1024 * 1024;
+/// How often a large entry is in memory at least: in the log, in the running command, and in the store.
+const ENTRY_COPIES_MIN: usize = 3;
+/// What a step of a transaction takes while it is applied: its undo, its change and its outcome.
+const STEP_BYTES: usize = 400;
+/// Resident memory that grows by less than this has not grown.
+const RESIDENT_STEP_BYTES: usize = 1024 * 1024;
+
+#[derive(Debug, Clone)]
+pub(super) struct Memory {
+    limit_bytes: usize,
+    /// With what was promised to large replies since it was measured.
+    resident_bytes: Cell<usize>,
+    /// While memory is short: the size of the store and the resident memory when that last grew. Deleted
+    /// keys leave gaps that stay resident, so the store may grow to that size again.
+    full_at: Option<(usize, usize)>,
+}
+
+impl Memory {
+    /// The size beyond which the store may not grow now, if memory is short.
+    #[inline]
+    pub fn store_bytes_max(&self) -> Option<usize> {
+        self.full_at.map(|(store_bytes, _)| store_bytes)
+    }
+
+    /// Whether this limit of the store follows from the memory.
+    pub fn gives(&self, bytes_max: usize) -> bool {
+        self.store_bytes_max() == Some(bytes_max) || bytes_max == store_share(self.limit_bytes)
+    }
+
+    #[inline]
+    fn free_bytes(&self) -> usize {
+        (self.limit_bytes / 16 * 15).saturating_sub(self.resident_bytes.get())
+    }
+}
+
+/// From this much resident memory on, the store does not grow.
+fn growth_mark(limit_bytes: usize) -> usize {
+    limit_bytes / 16 * 13
+}
+
+/// The default of `--store-bytes-max` at this memory limit.
+pub(crate) fn store_share(limit_bytes: usize) -> usize {
+    const PROGRAM_BYTES: usize = 16 * 1024 * 1024;
+    growth_mark(limit_bytes).saturating_sub(PROGRAM_BYTES)
+}
+
+impl Node {
+    /// The process may use `limit_bytes`, and uses `resident_bytes` now.
+    pub(crate) fn set_memory(&mut self, limit_bytes: usize, resident_bytes: usize) {
+        let store_bytes = self.machine.store().stored_bytes();
+        let before = self.capacity.memory.as_ref().and_then(|memory| memory.full_at);
+        let full_at = (resident_bytes >= growth_mark(limit_bytes)).then(|| match before {
+            Some(full @ (_, then)) if resident_bytes < then + RESIDENT_STEP_BYTES => full,
+            Some((full_bytes, _)) => (full_bytes.min(store_bytes), resident_bytes),
+            None => (store_bytes, resident_bytes),
+        });
+        let resident_bytes = Cell::new(resident_bytes);
+        self.capacity.memory = Some(Memory { limit_bytes, resident_bytes, full_at });
+    }
+
+    /// The memory that large work may still take. Without a measurement, nothing limits it.
+    #[inline]
+    pub(crate) fn free_memory_bytes(&self) -> usize {
+        self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes)
+    }
+
+    pub(crate) fn is_short_of_memory(&self) -> bool {
+        self.capacity.memory.as_ref().is_some_and(|memory| memory.full_at.is_some())
+    }
+
+    /// Whether the old values that the running snapshot keeps could exhaust the memory.
+    #[inline]
+    pub(crate) fn hurries_snapshot(&self) -> bool {
+        self.is_short_of_memory() && self.machine.is_taking_snapshot()
+    }
+
+    /// What the next entry of this leader may build, and what it may reply.
+    #[inline]
+    pub(crate) fn allowance_bytes(&self) -> Option<usize> {
+        let memory = self.capacity.memory.as_ref().filter(|_| self.allows_large_requests())?;
+        Some((memory.free_bytes() / 2).max(ALLOWANCE_BYTES_MIN))
+    }
+
+    /// The bounds of a command that only reads. `is_alone`: no other one is writing a long reply.
+    pub(super) fn bounds_of_read(&self, is_alone: bool) -> Bounds {
+        let Some(memory) = &self.capacity.memory else { return Bounds::MAX };
+        let bytes = memory.free_bytes() / if is_alone { 1 } else { 4 };
+        Bounds::allowance(bytes.max(ALLOWANCE_BYTES_MIN))
+    }
+
+    /// The longest answer to a typed read. A client that reads in pages gets short ones.
+    pub(super) fn answer_bytes_max(&self, op: &ReadOp) -> usize {
+        let ordinary = op.answer_bytes_max(&self.config.limits.ordinary());
+        match op.is_paged() {
+            true => ordinary,
+            false => {
+                op.answer_bytes_max(&self.config.limits).min(self.free_memory_bytes()).max(ordinary)
+            }
+        }
+    }
+
+    /// Whether there is memory to copy a value of this length into a reply.
+    #[inline]
+    pub(super) fn reserve_for_reply(&self, bytes: usize) -> bool {
+        let Some(memory) = self.capacity.memory.as_ref().filter(|_| bytes > ALLOWANCE_BYTES_MIN)
+        else {
+            return true;
+        };
+        let resident_bytes = memory.resident_bytes.get() + bytes;
+        let fits = resident_bytes <= memory.limit_bytes / 32 * 31;
+        if fits {
+            memory.resident_bytes.set(resident_bytes);
+        }
+        fits
+    }
+
+    /// Refuses a large write unless there is memory for its copies: one for each member while it is
+    /// sent and synced.
+    #[inline]
+    pub(super) fn check_memory_for(
+        &self,
+        command: &Command<'_>,
+        bytes: usize,
+    ) -> Result<(), Failure> {
+        let steps = match command {
+            Command::Write { op: WriteOp::Timed { op: TimedOp::Transaction(it), .. }, .. } => {
+                it.steps.count()
+            }
+            _ => 0,
+        };
+        if bytes + steps * STEP_BYTES < QUEUED_BYTES_MAX {
+            return Ok(());
+        }
+        let copies = self.raft.membership().members.len().max(ENTRY_COPIES_MIN);
+        let (needed, free) = (bytes * copies + steps * STEP_BYTES, self.free_memory_bytes());
+        if needed <= free {
+            return Ok(());
+        }
+        let message = format!(
+            "{STORE_IS_FULL} for a request of this size: it needs {needed} bytes of memory, and {free} \
+             are free (--memory-limit); nothing was done, delete keys or send less at a time"
+        );
+        Err(failure(FailureCode::Overloaded, message))
+    }
+
+    /// What a write may add to the store until it is applied. `encoded` is the same command.
+    #[inline]
+    pub(super) fn growth_of(&self, command: &Command<'_>, encoded: &[u8]) -> usize {
+        let store = self.machine.store();
+        match self.capacity.store_bytes_max().filter(|_| self.raft.is_leader()) {
+            None => 0,
+            // Far from the limit, a plain write is not worth a lookup.
+            Some(max) if !Command::may_be_heavy(encoded) && self.is_far_below(max) => {
+                ITEM_BYTES + encoded.len()
+            }
+            Some(_) => command.growth_beside(store, self.writes.largest_growth_bytes()),
+        }
+    }
+
+    /// Whether the store stays below this size even if all that clients may have in flight are new keys.
+    #[inline]
+    fn is_far_below(&self, bytes_max: usize) -> bool {
+        const MARGIN_BYTES: usize = 256 * 1024 * 1024;
+        self.machine.store().stored_bytes() + MARGIN_BYTES < bytes_max
+    }
+}

@@ -1,0 +1,80 @@
+//! The memory that this process may use, and what it uses.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+/// A smaller limit of a container counts as this, because a node has no smaller configuration.
+const DETECTED_BYTES_MIN: usize = 128 * 1024 * 1024;
+
+/// The default of `--memory-limit`, in bytes: the lowest limit of this process's cgroups, or else the
+/// memory of the machine. `None` where there is no `/proc`.
+pub fn available_memory_bytes() -> Option<usize> {
+    let meminfo = fs::read_to_string("/proc/meminfo").ok()?;
+    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let machine = total.trim().strip_suffix("kB")?.trim().parse::<usize>().ok()? * 1024;
+    let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let cgroup = cgroup_limit(&cgroups, Path::new("/sys/fs/cgroup")).unwrap_or(usize::MAX);
+    Some(machine.min(cgroup).max(DETECTED_BYTES_MIN))
+}
+
+/// `cgroups` is the text of `/proc/self/cgroup`. A parent's limit holds for its children, and in a
+/// container the root of the hierarchy may be the container's own cgroup.
+fn cgroup_limit(cgroups: &str, mounted_at: &Path) -> Option<usize> {
+    let limit_of = |line: &str| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        let (root, file) = match controllers {
+            "" => (mounted_at.to_owned(), "memory.max"),
+            _ if controllers.split(',').any(|it| it == "memory") => {
+                (mounted_at.join("memory"), "memory.limit_in_bytes")
+            }
+            _ => return None,
+        };
+        let read = |group: &Path| fs::read_to_string(root.join(group).join(file)).ok();
+        let groups = Path::new(path.trim_start_matches('/')).ancestors();
+        groups.filter_map(|group| read(group)?.trim().parse::<usize>().ok()).min()
+    };
+    cgroups.lines().filter_map(limit_of).min()
+}
+
+/// Reads the resident memory. The file stays open, so that this works without a free descriptor.
+#[derive(Debug)]
+pub struct ResidentMeter(Option<File>);
+
+impl ResidentMeter {
+    pub fn open() -> Self {
+        ResidentMeter(File::open("/proc/self/statm").ok())
+    }
+
+    /// Without the pages of files, which the kernel can drop.
+    pub fn bytes(&self) -> Option<usize> {
+        let mut text = [0; 128];
+        let length = self.0.as_ref()?.read_at(&mut text, 0).ok()?;
+        let fields = str::from_utf8(&text[..length]).ok()?.split(' ').skip(1);
+        let mut pages = fields.map(|field| field.parse::<usize>().ok());
+        let (resident, of_files) = (pages.next()??, pages.next()??);
+        Some(resident.saturating_sub(of_files) * rustix::param::page_size())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_limit_of_a_cgroup_and_its_parents_counts_in_both_versions() {
+        let root = std::env::temp_dir().join(format!("raftkv-cgroups-{}", std::process::id()));
+        for (file, text) in [
+            ("pod/memory.max", "3000\n"),
+            ("pod/node/memory.max", "max\n"),
+            ("memory/memory.limit_in_bytes", "2000\n"),
+        ] {
+            fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
+            fs::write(root.join(file), text).unwrap();
+        }
+        let found = ["0::/pod/node\n", "4:cpu:/a\n5:memory:/docker/1\n0::/\n", "0::/other\n"]
+            .map(|cgroups| cgroup_limit(cgroups, &root));
+        fs::remove_dir_all(&root).unwrap();
+        assert_eq!(found, [Some(3000), Some(2000), None]);
+    }
+}
