@@ -5,11 +5,13 @@
 //! blocking command does here what it does inside `MULTI`: if there is nothing, its reply is null.
 
 mod algebra;
+mod bitmaps;
 mod claims;
 mod dump;
 mod groups;
 mod hash_expiry;
 mod hashes;
+mod hyperloglog;
 mod keys;
 mod lists;
 mod pops;
@@ -49,6 +51,8 @@ mod prelude {
 /// The rows of each file, after Redis's name for their group in `COMMAND DOCS`.
 pub(crate) const FAMILIES: &[(&str, &[Row])] = &[
     ("string", strings::ROWS),
+    ("bitmap", bitmaps::ROWS),
+    ("hyperloglog", hyperloglog::ROWS),
     ("hash", hashes::ROWS),
     ("hash", hash_expiry::ROWS),
     ("list", lists::ROWS),

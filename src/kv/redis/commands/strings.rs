@@ -28,7 +28,7 @@ pub const ROWS: &[Row] = &[
         .doc("INCRBYFLOAT key n", "add a number with a fraction, the result"),
 ];
 
-const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+pub const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 /// Reading and writing a number with a large exponent take this much work.
 pub const FLOAT_WORK: u64 = 50_000;
 
@@ -46,7 +46,7 @@ fn bit_end(invocation: &Invocation<'_>) -> usize {
 }
 
 /// A key that does not exist has no value, and would stay for ever.
-async fn string(cx: &Context, key: &[u8]) -> Result<(Option<Value>, Stay), String> {
+pub async fn string(cx: &Context, key: &[u8]) -> Result<(Option<Value>, Stay), String> {
     match cx.look(key).await {
         None => Ok((None, Stay::FOREVER)),
         Some(Stored { data: Data::String(value), stay }) => Ok((Some(value), stay)),
@@ -54,13 +54,13 @@ async fn string(cx: &Context, key: &[u8]) -> Result<(Option<Value>, Stay), Strin
     }
 }
 
-fn set(cx: &Context, key: &[u8], (value, stay): (&[u8], Stay), event: &'static str) {
+pub fn set(cx: &Context, key: &[u8], (value, stay): (&[u8], Stay), event: &'static str) {
     cx.add_work(value.len() as u64);
     cx.set(key, Stored { data: Data::String(value.into()), stay }, event);
 }
 
 /// A copy of the value, with zeros at its end if it is shorter than this.
-async fn lengthened(cx: &Context, value: &[u8], bytes: usize) -> Result<Vec<u8>, String> {
+pub async fn lengthened(cx: &Context, value: &[u8], bytes: usize) -> Result<Vec<u8>, String> {
     if bytes > cx.value_bytes_max {
         return Err(TOO_LONG.to_owned());
     }

@@ -40,6 +40,8 @@ const TEMPLATES: &str = "\
     xpending X g; xpending X g - + N; xgroup|delconsumer X g M; xgroup|destroy X g; xinfo|groups X; \
     xinfo|stream X full; xinfo|stream X; xinfo|consumers X g; xgroup|setid X g I; xsetid X I; \
     rename K K; copy K K db 2 replace; move K 0; move K 2; setrange K N M; object|encoding K; \
+    bitfield M incrby u9 N N get i64 #1; bitfield_ro M get u8 N; bitop xor M M M K; bitpos M 0 1 N bit; \
+    pfadd p ... M; pfcount p M; pfmerge M p; \
     dump K; swapdb 0 2; SET K M; SET M M; SET M M; DEL K; PEXPIRE K N; FLUSHDB";
 
 const KEYS: [&str; 7] = ["l", "l2", "h", "s", "s2", "z", "x"];

@@ -6,6 +6,7 @@
 - The sign of a score of zero, and how ZSCAN spells a score: both depend on the encoding in Redis.
 - The digits of a score beyond the 15th, if the number is the same: Redis does not always find the
   shortest form.
+- The encoding of a HyperLogLog and its cached count. Its registers are compared.
 - XINFO STREAM: the values of the radix-tree fields, and the fields that only Redis 8 has.
 
 Three things are not sent. LSET gets no index beyond 32 bits, which Redis truncates. LCS is not queued
@@ -70,6 +71,8 @@ def normalise(words: Command, reply: Reply) -> Reply:
         return Reply(reply.kind, sorted(reply.items, key=repr))
     if name == "HGETALL" and reply.items and len(reply.items) % 2 == 0:
         return Reply(reply.kind, [item for pair in sorted(pairs(reply.items), key=repr) for item in pair])
+    if name == "GET" and reply.kind == "$" and (reply.value or b"").startswith(b"HYLL"):
+        return Reply("registers ", registers(reply.value))
     if name in EXPIRIES:
         return expiry(reply, EXPIRIES[name], "TTL" in name)
     if name == "XPENDING" and len(words) > 3:
@@ -77,6 +80,20 @@ def normalise(words: Command, reply: Reply) -> Reply:
     if name == "XINFO":
         return stream_info(reply) if words[1:2] and words[1].upper() == b"STREAM" else each(reply, stream_info)
     return scores(reply) if name.startswith(("Z", "BZ")) else reply
+
+
+def registers(sketch: bytes) -> bytes:
+    is_sparse, body = sketch[4], sketch[16:]
+    if not is_sparse:
+        groups = (int.from_bytes(body[at : at + 3], "little") for at in range(0, len(body), 3))
+        return bytes(group >> shift & 63 for group in groups for shift in (0, 6, 12, 18))
+    found, runs = bytearray(), iter(body)
+    for byte in runs:
+        if byte & 128:
+            found += bytes([(byte >> 2 & 31) + 1]) * ((byte & 3) + 1)
+        else:
+            found += bytes(((byte & 63) << 8 | next(runs) if byte & 64 else byte) + 1)
+    return bytes(found)
 
 
 def expiry(reply: Reply, unit: int, is_relative: bool) -> Reply:

@@ -6,6 +6,8 @@ def pool(text: str, *more: bytes) -> list[bytes]:
 
 
 KEYS = pool("s1 s2 h1 h2 l1 l2 t1 t2 z1 z2 x1 x2")
+# Only the commands of their family get these keys, because two servers may encode a sketch differently.
+SKETCHES = pool("p1 p1 p2 p3")
 # The placeholders that mostly yield a key of their type, and sometimes any key.
 TYPED_KEYS = {
     "s": pool("s1 s1 s2"),
@@ -39,6 +41,10 @@ POOLS = {
     "page": pool("7 10 100 5000 0"),
     "pattern": pool(r"* * * a* ? *1 [a-c] [^a]* 1?? \a [hlz]?"),
     "db": pool("0 0 0 1 1 15 16 -1"),
+    "offset": pool("0 0 1 3 7 8 9 15 63 64 100 5000 -1"),
+    "field": pool("0 0 0 1 3 7 8 9 63 100 5000 #0 #1 #3"),
+    "width": pool("u1 u2 u7 u8 u8 u16 u33 u63 i1 i5 i8 i8 i32 i63 i64"),
+    "sketch": SKETCHES,
     "side": pool("LEFT RIGHT"),
     # No time lies near the present, so nothing expires while a sequence runs.
     "seconds": pool("100000 100000 200000 200000 0 -1"),

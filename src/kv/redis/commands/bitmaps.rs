@@ -1,0 +1,335 @@
+//! Commands that use a string as an array of bits. The first bit of a byte is its highest.
+
+use super::prelude::*;
+use super::strings::{lengthened, set, string};
+use crate::kv::{KeyAccess, Stay, Value, parse_integer};
+
+#[rustfmt::skip]
+pub const ROWS: &[Row] = &[
+    command("bitfield", at_least(1), "write denyoom @write @bitmap @slow",
+        &[key(0, DependsOn(bitfield_access))], run!(bitfield, true))
+        .writes(LEVEL_8, Growth::Estimate(written_end), Undo::Never, NewExpiry::None)
+        .writes_only_if(has_writes)
+        .doc("BITFIELD key [GET type offset|SET type offset n|INCRBY type offset n|OVERFLOW \
+              WRAP|SAT|FAIL ...]",
+            "read and write integers of any width in the value"),
+    command("bitfield_ro", at_least(1), "readonly fast @read @bitmap @fast", &[key(0, Read)],
+        run!(bitfield, false))
+        .reads(LEVEL_8)
+        .doc("BITFIELD_RO key [GET type offset ...]", "the same, only to read"),
+    command("bitop", at_least(3), "write denyoom @write @bitmap @slow",
+        &[key(1, Write), keys_from(2, Read)], run!(bitop))
+        .writes(LEVEL_8, Growth::Sources, Undo::Never, NewExpiry::None)
+        .doc("BITOP AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE destination key [key ...]",
+            "combine values bit by bit, the length of the result"),
+    command("bitpos", at_least(2), "readonly short_reply @read @bitmap @slow", &[key(0, Read)],
+        run!(bitpos))
+        .reads(LEVEL_8)
+        .doc("BITPOS key 0|1 [first [last [BYTE|BIT]]]", "the place of the first such bit, or -1"),
+];
+
+/// A command may pause after this much of a long value.
+const PIECE_BYTES: usize = 16 * 1024;
+
+/// An integer within a string.
+#[derive(Clone, Copy)]
+struct Field {
+    is_signed: bool,
+    /// Both are in bits.
+    width: u32,
+    offset: u32,
+}
+
+impl Field {
+    /// `kind` is such as `i8` or `u4`. An offset after `#` counts in fields of this width.
+    fn parse(kind: &[u8], offset: &[u8]) -> Result<Field, &'static str> {
+        let (is_signed, width) = match kind.split_first().map(|(it, n)| (it, parse_integer(n))) {
+            Some((b'i', Some(width @ 1..=64))) => (true, width),
+            Some((b'u', Some(width @ 1..=63))) => (false, width),
+            _ => {
+                return Err(
+                    "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is \
+                            not supported but i64 is.",
+                );
+            }
+        };
+        let (unit, number) = offset.strip_prefix(b"#").map_or((1, offset), |rest| (width, rest));
+        let offset = parse_integer(number).and_then(|it| u32::try_from(it.checked_mul(unit)?).ok());
+        let offset = offset.ok_or("ERR bit offset is not an integer or out of range")?;
+        Ok(Field { is_signed, width: width as u32, offset })
+    }
+
+    /// The bytes that it touches, which are at most nine, and how many of their bits follow it.
+    fn place(self) -> (std::ops::Range<usize>, u32) {
+        let end = u64::from(self.offset) + u64::from(self.width);
+        let bytes = self.offset as usize / 8..end.div_ceil(8) as usize;
+        (bytes, (end.next_multiple_of(8) - end) as u32)
+    }
+
+    fn range(self) -> (i128, i128) {
+        let count = 1_i128 << self.width;
+        if self.is_signed { (-count / 2, count / 2 - 1) } else { (0, count - 1) }
+    }
+
+    fn wrapped(self, number: i128) -> i128 {
+        let (min, _) = self.range();
+        (number - min).rem_euclid(1 << self.width) + min
+    }
+
+    /// Its bytes as one number. Those beyond the value are 0.
+    fn window(self, value: &[u8]) -> i128 {
+        let bytes = self.place().0.map(|at| value.get(at).copied().unwrap_or(0));
+        bytes.fold(0, |window, byte| window << 8 | i128::from(byte))
+    }
+
+    fn get(self, value: &[u8]) -> i128 {
+        self.wrapped(self.window(value) >> self.place().1)
+    }
+
+    fn put(self, value: &mut [u8], number: i128) {
+        let (bytes, shift) = self.place();
+        let mask = ((1_i128 << self.width) - 1) << shift;
+        let window = (self.window(value) & !mask | (number << shift) & mask).to_be_bytes();
+        value[bytes.clone()].copy_from_slice(&window[window.len() - bytes.len()..]);
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Overflow {
+    Wrap,
+    Saturate,
+    Fail,
+}
+
+#[derive(Clone, Copy)]
+enum Operation {
+    Get,
+    Set(i64, Overflow),
+    Add(i64, Overflow),
+}
+
+fn operations(args: &mut Args<'_>) -> Result<Vec<(Field, Operation)>, String> {
+    let (mut operations, mut overflow) = (Vec::new(), Overflow::Wrap);
+    while let Some(name) = args.option() {
+        let count = match &*name {
+            b"overflow" => 1,
+            b"get" => 2,
+            b"set" | b"incrby" => 3,
+            _ => return Err(syntax_error()),
+        };
+        match *args.several(count).ok_or_else(syntax_error)? {
+            [kind, offset] => operations.push((Field::parse(kind, offset)?, Operation::Get)),
+            [kind, offset, number] => {
+                let operation = if *name == *b"set" { Operation::Set } else { Operation::Add };
+                operations
+                    .push((Field::parse(kind, offset)?, operation(integer(number)?, overflow)));
+            }
+            ref words => {
+                overflow = match &*Keyword::new(words[0]) {
+                    b"wrap" => Overflow::Wrap,
+                    b"sat" => Overflow::Saturate,
+                    b"fail" => Overflow::Fail,
+                    _ => return Err("ERR Invalid OVERFLOW type specified".to_owned()),
+                }
+            }
+        }
+    }
+    Ok(operations)
+}
+
+/// How long the value must be for all writes, in bytes. `None`: there is no write.
+fn end_of_writes(operations: &[(Field, Operation)]) -> Option<usize> {
+    let writes = operations.iter().filter(|(_, operation)| !matches!(operation, Operation::Get));
+    writes.map(|(field, _)| field.place().0.end).max()
+}
+
+/// In a valid command, no other argument after the key can be one of these words.
+fn has_writes(args: &[&[u8]]) -> bool {
+    args.iter().skip(1).any(|word| matches!(&*Keyword::new(word), b"set" | b"incrby"))
+}
+
+fn bitfield_access(args: &[&[u8]]) -> KeyAccess {
+    if has_writes(args) { KeyAccess::BOTH } else { KeyAccess::READ }
+}
+
+fn written_end(invocation: &Invocation<'_>) -> usize {
+    let words: Vec<&[u8]> = invocation.arguments().skip(1).collect();
+    let operations = operations(&mut Args::new("", &words)).unwrap_or_default();
+    end_of_writes(&operations).unwrap_or(0).min(invocation.value_bytes_max as usize)
+}
+
+/// Returns the reply, which is `None` after an overflow that fails.
+fn execute(value: &mut [u8], field: Field, operation: Operation) -> Option<i128> {
+    let old = field.get(value);
+    let (wanted, overflow) = match operation {
+        Operation::Get => return Some(old),
+        // As in Redis, a negative number is too large for an unsigned field, not too small.
+        Operation::Set(number, overflow) if !field.is_signed => ((number as u64).into(), overflow),
+        Operation::Set(number, overflow) => (number.into(), overflow),
+        Operation::Add(number, overflow) => (old + i128::from(number), overflow),
+    };
+    let (min, max) = field.range();
+    let new = match overflow {
+        Overflow::Wrap => field.wrapped(wanted),
+        Overflow::Saturate => wanted.clamp(min, max),
+        Overflow::Fail => Some(wanted).filter(|it| (min..=max).contains(it))?,
+    };
+    field.put(value, new);
+    Some(if matches!(operation, Operation::Set(..)) { old } else { new })
+}
+
+async fn bitfield(cx: &Context, mut args: Args<'_>, may_write: bool) -> Done {
+    let [key] = args.take()?;
+    let operations = operations(&mut args)?;
+    let end = end_of_writes(&operations);
+    if end.is_some() && !may_write {
+        return Err("ERR BITFIELD_RO only supports the GET subcommand".to_owned());
+    }
+    let (old, stay) = string(cx, key).await?;
+    let old = old.as_deref().unwrap_or_default();
+    let mut copy = match end {
+        Some(end) => Some(lengthened(cx, old, end).await?),
+        None => None,
+    };
+    let mut is_changed = copy.as_ref().is_some_and(|copy| copy.len() > old.len());
+    cx.array(operations.len());
+    for (field, operation) in operations {
+        let result = match &mut copy {
+            Some(value) => {
+                let before = field.get(value);
+                let result = execute(value, field, operation);
+                is_changed |= field.get(value) != before;
+                result
+            }
+            None => Some(field.get(old)),
+        };
+        result.map_or_else(|| cx.null(), |number| cx.integer(number as i64));
+        cx.step(0).await;
+    }
+    if let Some(value) = copy.filter(|_| is_changed) {
+        set(cx, key, (&value, stay), "setbit");
+    }
+    Ok(Replied)
+}
+
+/// What the sources of `BITOP` have at one byte. It is enough for every operator.
+#[derive(Clone, Copy, Default)]
+struct Tally {
+    first: u8,
+    /// The bits that any of the other sources has.
+    others: u8,
+    /// The bits that an odd number of sources has, and those that at least two have.
+    odd: u8,
+    several: u8,
+    all: u8,
+}
+
+/// It goes through all sources a piece at a time, so it needs no memory besides its result.
+async fn combine(cx: &Context, sources: &[Value], result: fn(&Tally) -> u8) -> Vec<u8> {
+    let lengths = || sources.iter().map(|source| source.len());
+    let (shortest, longest) = (lengths().min().unwrap_or(0), lengths().max().unwrap_or(0));
+    cx.build_value(longest).await;
+    let mut value = Vec::with_capacity(longest);
+    let mut unfinished: Vec<(usize, &Value)> = sources.iter().enumerate().collect();
+    for start in (0..longest).step_by(PIECE_BYTES) {
+        // A source has zeros after its end.
+        let tally = |at| Tally { all: if at < shortest { u8::MAX } else { 0 }, ..Tally::default() };
+        let mut tallies: Vec<Tally> = (start..longest).take(PIECE_BYTES).map(tally).collect();
+        unfinished.retain(|(_, source)| source.len() > start);
+        for (place, source) in &unfinished {
+            for (tally, byte) in tallies.iter_mut().zip(&source[start..]) {
+                *if *place == 0 { &mut tally.first } else { &mut tally.others } |= byte;
+                tally.several |= tally.odd & byte;
+                tally.odd ^= byte;
+                tally.all &= byte;
+            }
+            cx.step(8 * tallies.len().min(source.len() - start)).await;
+        }
+        value.extend(tallies.iter().map(result));
+        cx.step(8 * tallies.len()).await;
+    }
+    value
+}
+
+async fn bitop(cx: &Context, mut args: Args<'_>) -> Done {
+    let ([operator, destination], sources) = (args.take()?, args.rest());
+    let operator = Keyword::new(operator);
+    let result: fn(&Tally) -> u8 = match &*operator {
+        b"and" => |it| it.all,
+        b"or" => |it| it.first | it.others,
+        b"xor" => |it| it.odd,
+        b"one" => |it| it.odd & !it.several,
+        b"not" if sources.len() == 1 => |it| !it.first,
+        b"not" => return Err("ERR BITOP NOT must be called with a single source key.".to_owned()),
+        b"diff" | b"diff1" | b"andor" if sources.len() < 2 => {
+            let name = String::from_utf8_lossy(&operator).to_ascii_uppercase();
+            return Err(format!("ERR BITOP {name} must be called with at least two source keys."));
+        }
+        b"diff" => |it| it.first & !it.others,
+        b"diff1" => |it| it.others & !it.first,
+        b"andor" => |it| it.first & it.others,
+        _ => return Err(syntax_error()),
+    };
+    let mut values = Vec::with_capacity(sources.len());
+    for key in sources {
+        values.push(string(cx, key).await?.0.unwrap_or_else(|| Value::from(&[][..])));
+        cx.search(key.len()).await;
+    }
+    let value = combine(cx, &values, result).await;
+    if value.is_empty() {
+        return Ok(cx.store(destination, Collection::new(Layout::List), "set").await);
+    }
+    set(cx, destination, (&value, Stay::FOREVER), "set");
+    Ok(cx.count(value.len()))
+}
+
+/// The first and the last place, and how many bits each place has.
+fn bitpos_range(words: &[&[u8]]) -> Result<(i64, i64, i64), String> {
+    let (first, last, unit) = match words {
+        [] => return Ok((0, -1, 8)),
+        [first] => return Ok((integer(first)?, -1, 8)),
+        [first, last] => (integer(first)?, last, &b"byte"[..]),
+        [first, last, unit] => (integer(first)?, last, *unit),
+        _ => return Err(syntax_error()),
+    };
+    let unit = match &*Keyword::new(unit) {
+        b"byte" => 8,
+        b"bit" => 1,
+        _ => return Err(syntax_error()),
+    };
+    Ok((first, integer(last)?, unit))
+}
+
+async fn bitpos(cx: &Context, mut args: Args<'_>) -> Done {
+    let ([key, bit], range) = (args.take()?, args.rest());
+    let flipped = match integer(bit)? {
+        0 => u8::MAX,
+        1 => 0,
+        _ => return Err("ERR The bit argument must be 1 or 0.".to_owned()),
+    };
+    let (first, last, unit) = bitpos_range(range)?;
+    let Some(value) = string(cx, key).await?.0 else {
+        return Ok(cx.integer(if flipped == 0 { -1 } else { 0 }));
+    };
+    let places = value.len() as i64 * 8 / unit;
+    let place = |place: i64| if place < 0 { (places + place).max(0) } else { place };
+    let (first, last) = (place(first), place(last).min(places - 1));
+    if first > last {
+        return Ok(cx.integer(-1));
+    }
+    let (first, end) = ((first * unit) as usize, ((last + 1) * unit) as usize);
+    let (mut at, mut mask) = (first / 8, u8::MAX >> (first % 8));
+    for piece in value[first / 8..end.div_ceil(8)].chunks(PIECE_BYTES) {
+        for byte in piece {
+            let hits = (byte ^ flipped) & mask;
+            if hits != 0 {
+                let found = 8 * at + hits.leading_zeros() as usize;
+                return Ok(if found < end { cx.count(found) } else { cx.integer(-1) });
+            }
+            (at, mask) = (at + 1, u8::MAX);
+        }
+        cx.step(4 * piece.len()).await;
+    }
+    // Unless the command names a last place, the value goes on with zeros.
+    Ok(if flipped != 0 && range.len() < 2 { cx.count(end) } else { cx.integer(-1) })
+}

@@ -1,0 +1,53 @@
+//! Strings as bitmaps and as HyperLogLogs. The replies are those of Redis 8.8.
+
+use crate::support::processes::{Cluster, STEADY};
+use crate::support::resp::Resp;
+
+#[test]
+fn fields_of_bits_wrap_saturate_or_fail_and_bitmaps_combine() {
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    Resp::connect(&cluster, 0).expect(&[
+        ("BITFIELD n GET u8 0", "[:0]"),
+        ("EXISTS n", ":0"),
+        ("BITFIELD n SET i8 #1 -100 INCRBY i8 8 -100 GET u4 10", "[:0 :56 :14]"),
+        ("BITFIELD n OVERFLOW SAT INCRBY i8 8 100 OVERFLOW FAIL INCRBY i8 8 1", "[:127 (nil2)]"),
+        ("BITFIELD n SET i64 3 -1 GET u63 4", "[:285978576338026496 :9223372036854775807]"),
+        ("BITFIELD n SET u8 0 0 GET u8 -1", "-ERR bit offset is not an integer or out of range"),
+        (
+            "BITFIELD n SET u8 0 0 SET u8 4000000000 1",
+            "-ERR string exceeds maximum allowed size (proto-max-bulk-len)",
+        ),
+        ("BITFIELD_RO n SET u8 0 0", "-ERR BITFIELD_RO only supports the GET subcommand"),
+        ("BITPOS n 1", ":3"),
+        ("BITPOS n 0 3 -1 BIT", ":67"),
+        ("BITPOS n 0 1 2", ":-1"),
+        ("MSET a foobar b abcdef", "+OK"),
+        ("BITOP AND c a b", ":6"),
+        ("GET c", "`bc`ab"),
+        ("BITOP ONE c a b b", ":6"),
+        ("BITCOUNT c", ":9"),
+        ("BITOP NOT c none", ":0"),
+        ("EXISTS c", ":0"),
+    ]);
+}
+
+#[test]
+fn hyperloglogs_count_and_merge() {
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    Resp::connect(&cluster, 0).expect(&[
+        ("PFADD p a b c", ":1"),
+        ("PFADD p a", ":0"),
+        ("PFADD q c d", ":1"),
+        ("PFCOUNT p q none", ":4"),
+        ("PEXPIREAT p 9000000000000", ":1"),
+        ("PFMERGE p q", "+OK"),
+        ("PFCOUNT p", ":4"),
+        ("PEXPIRETIME p", ":9000000000000"),
+        ("SET s word", "+OK"),
+        ("PFADD s a", "-WRONGTYPE Key is not a valid HyperLogLog string value."),
+        ("APPEND q x", ":25"),
+        ("PFMERGE p q", "-INVALIDOBJ Corrupted HLL object detected"),
+    ]);
+}
