@@ -93,6 +93,14 @@ pub(crate) struct Pending<'a> {
     pub consumer: &'a [u8],
 }
 
+impl<'a> Pending<'a> {
+    /// `value` is that of an element in the [`PendingList`] of a group.
+    pub fn of_value(value: &'a [u8]) -> Self {
+        let (delivered_ms, deliveries) = (number_at(value, 0), number_at(value, 8));
+        Pending { delivered_ms, deliveries, consumer: skip(value, 16) }
+    }
+}
+
 /// The pending entries of a group, or of one of its consumers.
 #[derive(Debug, Clone)]
 pub(crate) struct PendingList(Vec<u8>);
@@ -239,9 +247,7 @@ impl Collection {
     }
 
     pub fn pending(&self, group: &[u8], id: EntryId) -> Option<Pending<'_>> {
-        let value = self.get(&id.after(&PendingList::of_group(group).0))?;
-        let (delivered_ms, deliveries) = (number_at(value, 0), number_at(value, 8));
-        Some(Pending { delivered_ms, deliveries, consumer: skip(value, 16) })
+        self.get(&id.after(&PendingList::of_group(group).0)).map(Pending::of_value)
     }
 
     /// The entry may have belonged to another consumer.

@@ -44,6 +44,8 @@ pub(super) struct Context {
     pub is_scripted: bool,
     /// The feature level on which the members have agreed.
     pub agreed_level: FeatureLevel,
+    /// That of the invocation. Below the level of an option, its word means what it did before.
+    pub level: FeatureLevel,
     pub seed: Cell<u64>,
     pub reply: RefCell<Vec<u8>>,
     pub mailbox: RefCell<Mailbox>,

@@ -38,7 +38,7 @@ pub(crate) enum Access {
 enum Positions {
     One(usize),
     ToEnd { first: usize, step: usize, except_last: usize },
-    Counted { count_at: usize },
+    Counted { count_at: usize, step: usize },
     FoundBy(fn(&[&[u8]]) -> Range<usize>),
 }
 
@@ -58,7 +58,12 @@ pub(crate) const fn pairs(access: Access) -> KeySpec {
 
 /// The argument at `count_at` says how many keys follow it.
 pub(crate) const fn counted(count_at: usize, access: Access) -> KeySpec {
-    KeySpec { positions: Positions::Counted { count_at }, access }
+    KeySpec { positions: Positions::Counted { count_at, step: 1 }, access }
+}
+
+/// The argument at `count_at` says how many pairs of a key and a value follow it.
+pub(crate) const fn counted_pairs(count_at: usize, access: Access) -> KeySpec {
+    KeySpec { positions: Positions::Counted { count_at, step: 2 }, access }
 }
 
 /// For keys that only a parser of the options can find.
@@ -82,10 +87,10 @@ impl KeySpec {
             Positions::ToEnd { first, step, except_last } => {
                 (first..args.len().saturating_sub(except_last), step)
             }
-            Positions::Counted { count_at } => {
+            Positions::Counted { count_at, step } => {
                 let count = args.get(count_at).and_then(|count| parse_integer(count));
                 let count = count.and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
-                (count_at + 1..count.saturating_add(count_at + 1), 1)
+                (count_at + 1..count.saturating_mul(step).saturating_add(count_at + 1), step)
             }
             Positions::FoundBy(find) => (find(args), 1),
         };
@@ -148,6 +153,7 @@ mod tests {
             (keys_from(0, Read).except_last(1), "a b 0", "a b"),
             (keys_from(2, Read).except_last(1), "a", ""),
             (counted(1, Read), "x 2 a b LEFT", "a b"),
+            (counted_pairs(0, Read), "2 a 1 b 2 NX", "a b"),
             (counted(0, Read), "3 a b", ""),
             (counted(0, Read), "-1 a", ""),
             (counted(0, Read), "9223372036854775807 a", ""),

@@ -86,6 +86,7 @@ pub(crate) struct Row {
     pub(super) typed_read: Option<TypedRead>,
     write_condition: Option<Predicate>,
     pub(super) search_condition: Option<Predicate>,
+    newer_options: Option<(FeatureLevel, Predicate)>,
 }
 
 /// A row that still lacks its level and its effects.
@@ -112,6 +113,7 @@ pub(super) const fn command(
         typed_read: None,
         write_condition: None,
         search_condition: None,
+        newer_options: None,
     })
 }
 
@@ -161,6 +163,12 @@ impl Undocumented {
         Undocumented(Row { search_condition: Some(condition), ..self.0 })
     }
 
+    /// With these arguments it needs a higher level. Its function must know their options only from that
+    /// [`Context::level`] on, because older entries may have the same words.
+    pub const fn needs_level_if(self, level: FeatureLevel, condition: Predicate) -> Self {
+        Undocumented(Row { newer_options: Some((level, condition)), ..self.0 })
+    }
+
     /// Below level 7, this read of its arguments replaces it in a transaction (`lowering.rs`).
     pub const fn lowers_to(self, read: TypedRead) -> Self {
         Undocumented(Row { typed_read: Some(read), ..self.0 })
@@ -189,6 +197,13 @@ impl Row {
     #[inline]
     pub fn writes_with(&self, args: &[&[u8]]) -> bool {
         self.signature.has(Flag::Write) && self.write_condition.is_none_or(|holds| holds(args))
+    }
+
+    /// The feature level that it needs with these arguments.
+    #[inline]
+    pub fn level_with(&self, args: &[&[u8]]) -> FeatureLevel {
+        let newer = self.newer_options.filter(|(_, holds)| holds(args));
+        newer.map_or(self.signature.level, |(level, _)| level)
     }
 
     /// Whether it reads keys that these arguments do not name.

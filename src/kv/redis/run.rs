@@ -187,6 +187,7 @@ impl Run {
             is_read: keyspace.is_read_only(),
             is_scripted: invocation.moment.is_some(),
             agreed_level: keyspace.agreed_level(),
+            level: invocation.level,
             seed: Cell::new(seed),
             reply: RefCell::default(),
             mailbox: RefCell::default(),

@@ -115,7 +115,7 @@ pub(crate) enum Flag {
     ShortReply,
     /// Its reply is the string in its key, or the field of a hash that its second argument names.
     OneValue,
-    /// It uses all keys, and the scratch store of scripts has only those that were named.
+    /// Unless it names a key, it uses all keys, and the scratch store of scripts has only those that were named.
     WholeStore,
 }
 

@@ -77,6 +77,8 @@ pub(crate) struct Wait<'a> {
     pub count: usize,
     /// 0: there is none.
     pub timeout_ms: u64,
+    /// It also takes entries that were pending for this long. No change of a key announces those.
+    pub idle_ms_min: Option<u64>,
 }
 
 impl<'a> Wait<'a> {
@@ -90,7 +92,7 @@ impl<'a> Wait<'a> {
 pub(super) fn one_of_keys<'a>(source: Source, args: &[&'a [u8]]) -> Option<Wait<'a>> {
     let (timeout, keys) = args.split_last()?;
     let timeout_ms = parse_timeout(timeout, 0).ok()?;
-    Some(Wait { source, keys: keys.to_vec(), count: 1, timeout_ms })
+    Some(Wait { source, keys: keys.to_vec(), count: 1, timeout_ms, idle_ms_min: None })
 }
 
 /// One key first, and a timeout last.
@@ -108,16 +110,18 @@ pub(super) fn counted_keys<'a>(source: Source, args: &[&'a [u8]]) -> Option<Wait
     let (keys, options) = rest.split_at_checked(positive(key_count)?)?;
     let count = options.get(2).map_or(Some(1), |count| positive(count))?;
     let timeout_ms = parse_timeout(timeout, 0).ok()?;
-    Some(Wait { source, keys: keys.to_vec(), count, timeout_ms })
+    Some(Wait { source, keys: keys.to_vec(), count, timeout_ms, idle_ms_min: None })
 }
 
 /// The arguments of `XREAD` and `XREADGROUP`.
 pub(super) fn streams<'a>(mut source: Source, words: &[&'a [u8]]) -> Option<Wait<'a>> {
     let (mut args, mut count, mut timeout_ms) = (Args::new("", words), usize::MAX, None);
+    let mut idle_ms_min = None;
     loop {
         match &*Keyword::new(args.optional()?) {
             b"block" => timeout_ms = u64::try_from(args.integer().ok()?).ok(),
             b"count" => count = positive(args.optional()?).unwrap_or(usize::MAX),
+            b"claim" => idle_ms_min = args.integer().ok().and_then(|ms| u64::try_from(ms).ok()),
             b"group" => source = Source::Group(args.several(2)?[0].into()),
             b"streams" => break,
             _ => {}
@@ -127,7 +131,13 @@ pub(super) fn streams<'a>(mut source: Source, words: &[&'a [u8]]) -> Option<Wait
     let (keys, ids) = rest.split_at(rest.len() / 2);
     // A consumer that asks for its pending entries always gets a reply.
     let may_wait = source == Source::Stream || ids.iter().all(|id| *id == b">");
-    may_wait.then_some(Wait { source, keys: keys.to_vec(), count, timeout_ms: timeout_ms? })
+    may_wait.then_some(Wait {
+        source,
+        keys: keys.to_vec(),
+        count,
+        timeout_ms: timeout_ms?,
+        idle_ms_min,
+    })
 }
 
 /// Whether a blocking command has found nothing.

@@ -14,6 +14,11 @@ use crate::raft::Index;
 use std::rc::Rc;
 use std::time::Duration;
 
+/// A client that waits with `CLAIM` looks for idle entries four times per idle time, within these
+/// bounds.
+const CLAIM_POLL_MS_MIN: u64 = 50;
+const CLAIM_POLL_MS_MAX: u64 = 1000;
+
 /// A blocking command outside a transaction.
 #[derive(Debug)]
 pub(crate) struct BlockingCommand {
@@ -24,6 +29,8 @@ pub(crate) struct BlockingCommand {
     /// The most elements that it takes from a key.
     pub count: usize,
     pub timeout: Option<Duration>,
+    /// It asks again after this time, even if its keys have not changed.
+    pub poll: Option<Duration>,
     session: Option<RequestId>,
     version: Version,
     /// The command as it is executed without waiting.
@@ -76,13 +83,15 @@ impl BlockingCommand {
 
     fn of_request(request: &Request) -> Option<Self> {
         let (db, invocation, session) = parts(request)?;
-        let Wait { source, keys, count, timeout_ms } = Wait::of(&invocation)?;
+        let Wait { source, keys, count, timeout_ms, idle_ms_min } = Wait::of(&invocation)?;
+        let poll_ms = idle_ms_min.map(|ms| (ms / 4).clamp(CLAIM_POLL_MS_MIN, CLAIM_POLL_MS_MAX));
         Some(BlockingCommand {
             db,
             source,
             keys: keys.into_iter().map(|key| (key.into(), EntryId::MIN)).collect(),
             count,
             timeout: (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)),
+            poll: poll_ms.map(Duration::from_millis),
             session,
             version: invocation.version,
             request: request.clone(),

@@ -41,6 +41,11 @@ pub(super) const fn logged(name: &str) -> Row {
 }
 
 impl Row {
+    /// For a command whose handler calls [`invoke`] with some arguments.
+    pub const fn also_logged(self) -> Row {
+        Row { logged: Some(redis::row_named(self.signature.name)), ..self }
+    }
+
     /// For a command that is older than level 7. Its handler calls [`invoke_or`].
     pub const fn below_level_7(mut self, handler: Handler) -> Row {
         (self.signature.level, self.handler) = (FIRST_LEVEL, handler);
@@ -59,6 +64,7 @@ pub(super) fn invoke(args: &mut Args<'_>) -> Parsed {
     let words = &Invocation::encode_words(call.row.name, call.args);
     let writes = row.writes_with(call.args);
     let invocation = Invocation {
+        level: row.level_with(call.args),
         version: scope.version,
         grows: writes && call.row.has(Flag::DenyOom),
         ..Invocation::new(row, words, limits.value_bytes_max)

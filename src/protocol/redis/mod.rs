@@ -60,9 +60,9 @@ pub(crate) use scope::{Scope, Support};
 pub use table::AllowedCommands;
 pub(crate) use table::{Call, Flag, Row, find, rows};
 
-/// The version of Redis that this server is compatible with: the first one whose hashes have fields
-/// that expire.
-pub const REDIS_VERSION: &str = "7.4.0";
+/// The version of Redis that this server is compatible with: the newest one whose commands on
+/// Redis's own data types all exist here.
+pub const REDIS_VERSION: &str = "8.4.0";
 
 /// How other protocols begin whose clients send the first line, in upper case.
 const OTHER_PROTOCOLS: [(&[u8], &str); 6] = [

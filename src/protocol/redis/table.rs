@@ -220,6 +220,11 @@ impl<'a> Call<'a> {
         (is_unknown || !self.row.arity.allows(self.args.len())).then_some(error)
     }
 
+    /// See [`Flag::WholeStore`].
+    pub fn uses_whole_store(&self) -> bool {
+        self.row.has(Flag::WholeStore) && self.keys().next().is_none()
+    }
+
     pub fn is_allowed_in_multi(&self) -> bool {
         match self.row.nesting {
             Nesting::Anywhere | Nesting::NoScript => true,
@@ -229,7 +234,7 @@ impl<'a> Call<'a> {
 
     pub fn is_allowed_in_scripts(&self) -> bool {
         match self.row.nesting {
-            Nesting::Anywhere | Nesting::NoMulti => true,
+            Nesting::Anywhere | Nesting::NoMulti => !self.uses_whole_store(),
             Nesting::NoScript | Nesting::TopLevel => false,
         }
     }

@@ -47,7 +47,7 @@ fn info_has_the_fields_that_redis_tools_look_for() {
     let ttl: u64 = expiring.split("\r\n").next().unwrap().parse().expect("milliseconds");
     assert!((1..=100_000).contains(&ttl), "{ttl}");
     for field in
-        ["redis_version:7.", "redis_mode:standalone", "used_cpu_user:", "cluster_enabled:0"]
+        ["redis_version:8.", "redis_mode:standalone", "used_cpu_user:", "cluster_enabled:0"]
     {
         assert!(info.contains(&format!("\r\n{field}")), "{field}");
     }

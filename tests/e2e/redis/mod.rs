@@ -6,6 +6,7 @@ mod changes;
 mod clients;
 mod collections;
 mod commands;
+mod conditions;
 mod expiry;
 mod keyspace;
 mod leases;

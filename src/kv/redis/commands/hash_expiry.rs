@@ -34,9 +34,19 @@ pub const ROWS: &[Row] = &[
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .doc("HPERSIST key FIELDS n field [field ...]", "remove the expiry times of fields"),
     command("hgetex", at_least(4), "write fast @write @hash @fast", &[key(0, ReadWrite)], run!(hgetex))
-        .writes(LEVEL_8, Growth::None, Undo::Always, NewExpiry::NotBefore(earliest_option))
+        .writes(LEVEL_8, Growth::None, Undo::Always, NewExpiry::NotBefore(TimeForm::earliest_option))
         .doc("HGETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST] FIELDS n field [field ...]",
             "the values of fields, and change their expiry times"),
+    command("hsetex", at_least(5), "write denyoom fast @write @hash @fast", &[key(0, Write)],
+        run!(hsetex))
+        .writes(LEVEL_8, Growth::Request, Undo::Never, NewExpiry::NotBefore(TimeForm::earliest_option))
+        .doc("HSETEX key [NX|XX] [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value \
+              [field value ...]",
+            "store fields with an expiry time: 1 if so, else 0")
+        .differs("`NX` and `XX` are those of Valkey."),
+    command("hgetdel", at_least(4), "write fast @write @hash @fast", &[key(0, ReadWrite)], run!(hgetdel))
+        .writes(LEVEL_8, Growth::None, Undo::Always, NewExpiry::None)
+        .doc("HGETDEL key FIELDS n field [field ...]", "remove fields, their values"),
     command("httl", at_least(4), "readonly fast @read @hash @fast", &[key(0, Read)],
         run!(ttl, TimeForm::SECONDS))
         .reads(LEVEL_7)
@@ -65,7 +75,7 @@ const NOT_SET: i64 = 0;
 const SET: i64 = 1;
 const DELETED: i64 = 2;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub struct TimeForm {
     unit_ms: u64,
     is_absolute: bool,
@@ -86,11 +96,11 @@ impl TimeForm {
     }
 
     /// The time in an argument, in milliseconds of Unix time. `None`: it is invalid.
-    fn of_word(self, word: &[u8], now_ms: u64) -> Option<u64> {
+    pub fn of_word(self, word: &[u8], now_ms: u64) -> Option<u64> {
         Some(self.at_ms(u64::try_from(parse_integer(word)?).ok()?, now_ms))
     }
 
-    fn of_option(option: &[u8]) -> Option<TimeForm> {
+    pub fn of_option(option: &[u8]) -> Option<TimeForm> {
         match &*Keyword::new(option) {
             b"ex" => Some(TimeForm::SECONDS),
             b"px" => Some(TimeForm::MILLISECONDS),
@@ -106,6 +116,12 @@ impl TimeForm {
             u64::try_from(integer(word)?).map_err(|_| "ERR invalid expire time, must be >= 0")?;
         let at_ms = Some(self.at_ms(time, cx.now_ms)).filter(|at_ms| *at_ms <= EXPIRES_AT_MAX);
         at_ms.ok_or_else(|| format!("ERR invalid expire time in '{command}' command"))
+    }
+
+    /// The earliest time after an option such as `EX`. A field with such a name can only make it earlier.
+    pub fn earliest_option(invocation: &Invocation<'_>, now_ms: u64) -> Option<u64> {
+        let pairs = invocation.arguments().zip(invocation.arguments().skip(1));
+        pairs.filter_map(|(option, time)| TimeForm::of_option(option)?.of_word(time, now_ms)).min()
     }
 
     /// The time in the argument after the key.
@@ -230,7 +246,7 @@ pub async fn persist(cx: &Context, mut args: Args<'_>) -> Done {
     Ok(Replied)
 }
 
-/// What `HGETEX` does to the expiry times of its fields.
+/// What `HGETEX` or `HSETEX` does to the expiry times of its fields.
 #[derive(Clone, Copy, PartialEq)]
 enum TimeChange {
     Keep,
@@ -238,57 +254,75 @@ enum TimeChange {
     At(u64),
 }
 
-/// The fields, and at most one option before or after them.
-fn fields_and_change<'a>(
-    cx: &Context,
-    args: &mut Args<'a>,
-) -> Result<(&'a [&'a [u8]], TimeChange), String> {
+#[derive(Default)]
+struct Options<'a> {
+    /// For `HSETEX`, each with its value.
+    fields: &'a [&'a [u8]],
+    change: Option<TimeChange>,
+    key_must_exist: Option<bool>,
+    fields_must_exist: Option<bool>,
+}
+
+/// The arguments of `HGETEX`, or of `HSETEX` if it `sets`. Options come before the fields or after them.
+fn options<'a>(cx: &Context, args: &mut Args<'a>, sets: bool) -> Result<Options<'a>, String> {
     const NOT_A_COUNT: &str = "ERR invalid number of fields";
-    const SEVERAL: &str =
-        "ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified";
-    let (mut fields, mut change) = (None, TimeChange::Keep);
+    let (name, untimed) =
+        if sets { ("KEEPTTL", TimeChange::Keep) } else { ("PERSIST", TimeChange::Persist) };
+    let mut options = Options::default();
     while let Some(word) = args.optional() {
+        let is_untimed = word.eq_ignore_ascii_case(name.as_bytes());
         match (&*Keyword::new(word), TimeForm::of_option(word)) {
-            (b"fields", _) if fields.is_some() => {
+            (b"fields", _) if !options.fields.is_empty() => {
                 return Err("ERR FIELDS keyword specified multiple times".to_owned());
             }
             (b"fields", _) => {
                 let [count] = args.take()?;
                 let count = integer_at_least(count, 1, NOT_A_COUNT)?;
                 i32::try_from(count).map_err(|_| NOT_A_COUNT)?;
-                fields = Some(args.several(count).ok_or("ERR wrong number of arguments")?);
+                let words = args.several(if sets { 2 * count } else { count });
+                options.fields = words.ok_or("ERR wrong number of arguments")?;
             }
-            (b"persist", _) | (_, Some(_)) if change != TimeChange::Keep => {
-                return Err(SEVERAL.to_owned());
+            (_, form) if (is_untimed || form.is_some()) && options.change.is_some() => {
+                return Err(format!(
+                    "ERR Only one of EX, PX, EXAT, PXAT or {name} arguments can be specified"
+                ));
             }
-            (b"persist", _) => change = TimeChange::Persist,
+            _ if is_untimed => options.change = Some(untimed),
             (_, Some(form)) => {
                 let time = args.optional().ok_or("ERR missing expire time")?;
-                change = TimeChange::At(form.parse(cx, time, args.name)?);
+                options.change = Some(TimeChange::At(form.parse(cx, time, args.name)?));
+            }
+            (option @ (b"fnx" | b"fxx"), _) if sets => {
+                if options.fields_must_exist.replace(option == b"fxx").is_some() {
+                    return Err("ERR Only one of FXX or FNX arguments can be specified".to_owned());
+                }
+            }
+            (option @ (b"nx" | b"xx"), _) if sets => {
+                if options.key_must_exist.replace(option == b"xx").is_some() {
+                    return Err(syntax_error());
+                }
             }
             _ => return Err(format!("ERR unknown argument: {}", start_of(word, SHOWN_BYTES_MAX))),
         }
     }
-    Ok((fields.ok_or("ERR missing FIELDS argument")?, change))
-}
-
-/// The earliest time after an option such as `EX`. A field with such a name can only make it earlier.
-fn earliest_option(invocation: &Invocation<'_>, now_ms: u64) -> Option<u64> {
-    let pairs = invocation.arguments().zip(invocation.arguments().skip(1));
-    pairs.filter_map(|(option, time)| TimeForm::of_option(option)?.of_word(time, now_ms)).min()
+    if options.fields.is_empty() {
+        Err("ERR missing FIELDS argument".to_owned())
+    } else {
+        Ok(options)
+    }
 }
 
 async fn hgetex(cx: &Context, mut args: Args<'_>) -> Done {
     let [key] = args.take()?;
     let mut hash = cx.edit(key, Type::Hash).await?;
-    let (fields, change) = fields_and_change(cx, &mut args)?;
+    let Options { fields, change, .. } = options(cx, &mut args, false)?;
     let mut event = None;
     cx.array(fields.len());
     for field in fields {
         let value = hash.field(field);
         let exists = value.is_some();
         cx.value(value).await;
-        let changed = match change {
+        let changed = match change.unwrap_or(TimeChange::Keep) {
             TimeChange::Keep => None,
             TimeChange::Persist => hash.persist_field(field).then_some("hpersist"),
             TimeChange::At(_) if !exists => None,
@@ -304,5 +338,60 @@ async fn hgetex(cx: &Context, mut args: Args<'_>) -> Done {
         cx.search(4 * field.len()).await;
     }
     event.into_iter().for_each(|event| hash.note(event));
+    Ok(Replied)
+}
+
+async fn hsetex(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key] = args.take()?;
+    let Options { fields, change, key_must_exist, fields_must_exist } =
+        options(cx, &mut args, true)?;
+    let (mut hash, (pairs, _)) = (cx.edit(key, Type::Hash).await?, fields.as_chunks());
+    if key_must_exist == Some(hash.is_empty()) {
+        return Ok(cx.flag(false));
+    }
+    for [field, _] in pairs.iter().filter(|_| fields_must_exist.is_some()) {
+        if fields_must_exist == Some(hash.field(field).is_none()) {
+            return Ok(cx.flag(false));
+        }
+        cx.search(field.len()).await;
+    }
+    let mut event = None;
+    for [field, value] in pairs {
+        match change.unwrap_or(TimeChange::Persist) {
+            TimeChange::At(at_ms) if at_ms <= cx.now_ms => {
+                hash.remove_field(field);
+                event = Some("hdel");
+            }
+            TimeChange::At(at_ms) => {
+                hash.set_field(field, value);
+                hash.expire_field(field, at_ms);
+                event = Some("hexpire");
+            }
+            TimeChange::Persist => {
+                hash.persist_field(field);
+                hash.set_field(field, value);
+            }
+            TimeChange::Keep => {
+                hash.set_field(field, value);
+            }
+        }
+        cx.step(4 * field.len() + value.len()).await;
+    }
+    hash.note("hset");
+    event.into_iter().for_each(|event| hash.note(event));
+    Ok(cx.flag(true))
+}
+
+async fn hgetdel(cx: &Context, mut args: Args<'_>) -> Done {
+    let [key] = args.take()?;
+    let mut hash = cx.edit(key, Type::Hash).await?;
+    let (fields, mut is_changed) = (fields(&mut args)?, false);
+    cx.array(fields.len());
+    for field in fields {
+        cx.value(hash.field(field)).await;
+        is_changed |= hash.remove_field(field);
+        cx.search(field.len()).await;
+    }
+    hash.note_if(is_changed, "hdel");
     Ok(Replied)
 }

@@ -7,6 +7,7 @@
 mod algebra;
 mod bitmaps;
 mod claims;
+mod conditions;
 mod dump;
 mod groups;
 mod hash_expiry;
@@ -16,6 +17,7 @@ mod keys;
 mod lists;
 mod pops;
 mod random;
+mod references;
 mod scan;
 mod score_ranges;
 mod sets;
@@ -51,6 +53,7 @@ mod prelude {
 /// The rows of each file, after Redis's name for their group in `COMMAND DOCS`.
 pub(crate) const FAMILIES: &[(&str, &[Row])] = &[
     ("string", strings::ROWS),
+    ("string", conditions::ROWS),
     ("bitmap", bitmaps::ROWS),
     ("hyperloglog", hyperloglog::ROWS),
     ("hash", hashes::ROWS),
@@ -66,6 +69,7 @@ pub(crate) const FAMILIES: &[(&str, &[Row])] = &[
     ("stream", streams::ROWS),
     ("stream", stream_reads::ROWS),
     ("stream", claims::ROWS),
+    ("stream", references::ROWS),
     ("stream", groups::ROWS),
     ("stream", stream_info::ROWS),
     ("generic", keys::ROWS),

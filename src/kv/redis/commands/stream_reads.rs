@@ -6,6 +6,7 @@ use super::stream_ids::*;
 use crate::kv::collections::{Consumer, EntryId, Group, Pending, PendingList};
 use crate::kv::parse_integer;
 use crate::kv::redis::waiting::{self, Source};
+use std::collections::BTreeSet;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -30,9 +31,11 @@ pub const ROWS: &[Row] = &[
         &[found_by(stream_keys, ReadWrite)], run!(xreadgroup))
         .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
         .waits(|args| waiting::streams(Source::Stream, args))
-        .doc("XREADGROUP GROUP group consumer [COUNT n] [BLOCK ms] [NOACK] STREAMS key [key ...] id \
-              [id ...]",
-            "deliver entries to a consumer, or wait"),
+        .needs_level_if(LEVEL_8, |args| option_places(args).any(|(option, _)| *option == *b"claim"))
+        .doc("XREADGROUP GROUP group consumer [COUNT n] [BLOCK ms] [CLAIM idle-ms] [NOACK] STREAMS key \
+              [key ...] id [id ...]",
+            "deliver entries to a consumer, or wait")
+        .differs("`CLAIM` needs feature level 8, and passes all pending entries of the group."),
 ];
 
 /// A consumer that polls with `BLOCK` and finds nothing takes at most one entry in this time.
@@ -59,6 +62,8 @@ struct Options<'a> {
     /// The group and the consumer.
     names: Option<(&'a [u8], &'a [u8])>,
     needs_no_ack: bool,
+    /// `CLAIM`: pending entries that were idle for so long come before new ones.
+    idle_ms_min: Option<u64>,
     keys: &'a [&'a [u8]],
     ids: &'a [&'a [u8]],
 }
@@ -87,6 +92,12 @@ fn options<'a>(cx: &Context, args: &mut Args<'a>, has_group: bool) -> Result<Opt
             },
             b"noack" if has_group => options.needs_no_ack = true,
             b"noack" => return only_for_groups("NOACK"),
+            b"claim" if has_group && cx.level >= LEVEL_8 => {
+                let ms = parse_integer(args.value()?);
+                let ms = ms.ok_or("ERR min-idle-time is not an integer or out of range")?;
+                let error = "ERR min-idle-time must be a positive integer";
+                options.idle_ms_min = Some(u64::try_from(ms).map_err(|_| error)?);
+            }
             b"streams" if !args.is_empty() => break,
             _ => return Err(syntax_error()),
         }
@@ -200,19 +211,66 @@ pub async fn xreadgroup(cx: &Context, mut args: Args<'_>) -> Done {
         }
         served += usize::from(match after {
             Some(after) => redeliver(cx, (key, &mut stream), names, after, count).await,
-            None => deliver(cx, (key, &mut stream), names, options.needs_no_ack, count).await,
+            None => deliver(cx, (key, &mut stream), names, &options).await,
         });
     }
     Ok(finish(cx, served))
 }
 
-/// Returns whether there were new entries.
+/// At most `count` pending entries that still exist and were idle for long enough, each after the time
+/// of its last delivery. Nothing orders pending entries by that time, so it passes all of them.
+async fn longest_idle(
+    cx: &Context,
+    (stream, group): (&Collection, &[u8]),
+    idle_ms_min: u64,
+    count: usize,
+) -> BTreeSet<(u64, EntryId)> {
+    let mut found = BTreeSet::new();
+    for (key, value) in stream.iter(stream.pending_ranks(&PendingList::of_group(group))) {
+        let (id, delivered_ms) = (EntryId::of_key(key), Pending::of_value(value).delivered_ms);
+        if cx.now_ms.saturating_sub(delivered_ms) >= idle_ms_min && stream.entry(id).is_some() {
+            found.insert((delivered_ms, id));
+            if found.len() > count {
+                found.pop_last();
+            } else {
+                cx.build(0);
+            }
+        }
+        cx.step(key.len()).await;
+    }
+    found
+}
+
+/// With `CLAIM`, an entry comes with its idle time and the number of its earlier deliveries.
+async fn put_claimed(cx: &Context, id: EntryId, fields: &[u8], before: Option<Pending<'_>>) {
+    cx.step(fields.len()).await;
+    cx.array(4);
+    put_id(cx, id);
+    cx.raw(fields);
+    cx.integer(before.map_or(0, |it| cx.now_ms.saturating_sub(it.delivered_ms)) as i64);
+    cx.integer(before.map_or(0, |it| it.deliveries) as i64);
+}
+
+async fn claim(
+    cx: &Context,
+    stream: &mut Edit<'_>,
+    (group, consumer): (&[u8], &[u8]),
+    id: EntryId,
+) {
+    let before = stream.pending(group, id);
+    put_claimed(cx, id, stream.entry(id).unwrap_or_default(), before).await;
+    let deliveries = before.map_or(0, |it| it.deliveries).saturating_add(1);
+    cx.build(2 * (group.len() + consumer.len()));
+    stream.set_pending(group, id, Pending { delivered_ms: cx.now_ms, deliveries, consumer });
+    cx.step(4 * (group.len() + consumer.len())).await;
+}
+
+/// Returns whether there were entries to claim, or new ones.
 async fn deliver(
     cx: &Context,
     (key, stream): (&[u8], &mut Edit<'_>),
     (name, consumer): (&[u8], &[u8]),
-    needs_no_ack: bool,
-    count: usize,
+    &Options { count, needs_no_ack, idle_ms_min, .. }: &Options<'_>,
 ) -> bool {
     let Some(Group { last_delivered: mut id, mut entries_read }) = stream.group(name) else {
         return false;
@@ -220,16 +278,27 @@ async fn deliver(
     let after = |stream: &Collection, id: EntryId| {
         id.next().map_or(0..0, |first| stream.entries_between(first, EntryId::MAX))
     };
-    let count = count.min(after(stream, id).len());
-    if count == 0 {
+    let idle = match idle_ms_min {
+        Some(ms) => longest_idle(cx, (stream, name), ms, count_or_all(count)).await,
+        None => BTreeSet::new(),
+    };
+    let count = (count_or_all(count) - idle.len()).min(after(stream, id).len());
+    if idle.len() + count == 0 {
         return false;
     }
     put_key(cx, key);
-    cx.array(count);
+    cx.array(idle.len() + count);
+    for (_, id) in &idle {
+        claim(cx, stream, (name, consumer), *id).await;
+    }
     for _ in 0..count {
         let (entry, fields) = stream.at(after(stream, id).start).unwrap_or_default();
         let before = std::mem::replace(&mut id, EntryId::of_key(entry));
-        put_entry(cx, id, Some(fields)).await;
+        if idle_ms_min.is_some() {
+            put_claimed(cx, id, fields, None).await;
+        } else {
+            put_entry(cx, id, Some(fields)).await;
+        }
         entries_read = match entries_read {
             Some(read) if before >= first_entry(stream) && !has_deletions_from(stream, before) => {
                 Some(read.saturating_add(1))
@@ -247,7 +316,7 @@ async fn deliver(
         cx.step(4 * (name.len() + consumer.len())).await;
     }
     stream.set_group(name, Group { last_delivered: id, entries_read });
-    if !needs_no_ack {
+    if !needs_no_ack || !idle.is_empty() {
         stream.set_consumer(name, consumer, Consumer { seen_ms: cx.now_ms, active_ms: cx.now_ms });
     }
     true
@@ -283,17 +352,24 @@ async fn redeliver(
     true
 }
 
-/// Where the keys of `XREAD` and `XREADGROUP` are. It skips the values of options as the command does,
-/// because a group or a consumer may be named "streams", and ACL rules must see the real keys.
-fn stream_keys(args: &[&[u8]]) -> std::ops::Range<usize> {
+/// The options of `XREAD` and `XREADGROUP` up to `STREAMS`, each with the place after it. It skips their
+/// values as the command does, because a group or a consumer may be named "streams", and ACL rules must
+/// see the real keys.
+fn option_places<'a>(args: &'a [&'a [u8]]) -> impl Iterator<Item = (Keyword, usize)> {
     let mut at = 0;
-    while let Some(option) = args.get(at) {
-        at += match &*Keyword::new(option) {
-            b"streams" => return at + 1..at + 1 + (args.len() - at - 1) / 2,
-            b"group" => 3,
-            b"count" | b"block" => 2,
-            _ => 1,
+    std::iter::from_fn(move || {
+        let (option, next) = (Keyword::new(args.get(at)?), at + 1);
+        at = match &*option {
+            b"streams" => args.len(),
+            b"group" => next + 2,
+            b"count" | b"block" | b"claim" => next + 1,
+            _ => next,
         };
-    }
-    0..0
+        Some((option, next))
+    })
+}
+
+fn stream_keys(args: &[&[u8]]) -> std::ops::Range<usize> {
+    let streams = option_places(args).find(|(option, _)| **option == *b"streams");
+    streams.map_or(0..0, |(_, first)| first..first + (args.len() - first) / 2)
 }

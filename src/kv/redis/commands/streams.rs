@@ -2,6 +2,7 @@
 
 use super::keys;
 use super::prelude::*;
+use super::references::{Groups, Policy};
 use super::stream_ids::{put_id, split_id, strict_id};
 use crate::kv::collections::{EntryId, Top};
 use crate::util::resp::{put_array, put_bulk};
@@ -10,13 +11,19 @@ use crate::util::resp::{put_array, put_bulk};
 pub const ROWS: &[Row] = &[
     command("xadd", at_least(4), "write denyoom fast @write @stream @fast", &[key(0, Write)], run!(xadd))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
-        .doc("XADD key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT n]] *|id field value [field \
-              value ...]",
-            "add an entry: its id"),
+        .needs_level_if(LEVEL_8, has_policy)
+        .doc("XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT n]] \
+              *|id field value [field value ...]",
+            "add an entry: its id")
+        .differs("`KEEPREF`, `DELREF` and `ACKED` need feature level 8. There are no idempotent \
+            producers (`IDMP`)."),
     command("xtrim", at_least(3), "write @write @stream @slow", &[key(0, Write)], run!(xtrim))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
-        .doc("XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT n]", "remove the oldest entries: how many")
-        .differs("`~` removes entries in blocks of 100."),
+        .needs_level_if(LEVEL_8, has_policy)
+        .doc("XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT n] [KEEPREF|DELREF|ACKED]",
+            "remove the oldest entries: how many")
+        .differs("`~` removes entries in blocks of 100, except with `ACKED`. The last three options \
+            need feature level 8."),
     command("xdel", at_least(2), "write fast @write @stream @fast", &[key(0, Write)], run!(xdel))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .doc("XDEL key id [id ...]", "remove entries: how many there were"),
@@ -50,6 +57,7 @@ struct Options {
     /// 0: no limit.
     limit: Option<usize>,
     needs_stream: bool,
+    policy: Option<Policy>,
 }
 
 /// The id in `XADD`.
@@ -64,9 +72,27 @@ fn not_negative(text: &[u8], name: &str) -> Result<usize, String> {
     usize::try_from(integer(text)?).map_err(|_| format!("ERR The {name} argument must be >= 0."))
 }
 
+/// Whether the options of `XADD` or `XTRIM` name a [`Policy`]. A field or a value with such a name does
+/// not count, so that older nodes can still execute the command.
+fn has_policy(args: &[&[u8]]) -> bool {
+    let mut rest = Args::new("", args.get(1..).unwrap_or_default());
+    while let Some(option) = rest.option() {
+        match &*option {
+            b"nomkstream" => {}
+            b"maxlen" | b"minid" | b"limit" => {
+                if matches!(rest.optional(), Some(b"~" | b"=")) {
+                    rest.optional();
+                }
+            }
+            other => return Policy::of_option(other).is_some(),
+        }
+    }
+    false
+}
+
 impl Options {
     /// Reads one option. Returns false if the word is none.
-    fn read(&mut self, word: &[u8], args: &mut Args<'_>) -> Result<bool, String> {
+    fn read(&mut self, cx: &Context, word: &[u8], args: &mut Args<'_>) -> Result<bool, String> {
         match &*Keyword::new(word) {
             name @ (b"maxlen" | b"minid") if !args.is_empty() => {
                 if self.threshold.is_some() {
@@ -86,6 +112,10 @@ impl Options {
                 self.limit = Some(not_negative(args.value()?, "LIMIT")?)
             }
             b"nomkstream" if args.name == "xadd" => self.needs_stream = true,
+            option if cx.level >= LEVEL_8 && self.policy.is_none() => {
+                self.policy = Policy::of_option(option);
+                return Ok(self.policy.is_some());
+            }
             _ => return Ok(false),
         }
         Ok(true)
@@ -103,9 +133,44 @@ impl Options {
         Err(format!("ERR syntax error, {what}"))
     }
 
+    /// The most entries that it removes.
+    fn limit(&self) -> usize {
+        match self.limit {
+            None if self.is_approximate => TRIMMED_MAX,
+            None | Some(0) => usize::MAX,
+            Some(limit) => limit,
+        }
+    }
+
+    /// It passes over the entries that are pending, and removes later ones in their place.
+    async fn trim_acknowledged(&self, cx: &Context, stream: &mut Edit<'_>, to: Threshold) -> usize {
+        let (groups, mut rank) = (Groups::of(cx, stream).await, stream.entry_ranks().start);
+        let mut count = 0;
+        while count < self.limit() && rank < stream.len() {
+            let id = stream.id_at(rank);
+            let is_reached = match to {
+                Threshold::Length(length) => stream.cardinality() <= length,
+                Threshold::Id(lowest) => id >= lowest,
+            };
+            if is_reached || id > groups.delivered {
+                break;
+            } else if groups.need(cx, stream, id).await {
+                rank += 1;
+            } else {
+                stream.remove_ranks(rank..rank + 1).await;
+                count += 1;
+            }
+        }
+        stream.note_if(count > 0, "xtrim");
+        count
+    }
+
     /// Returns how many entries it has removed.
-    async fn trim(&self, stream: &mut Edit<'_>) -> usize {
+    async fn trim(&self, cx: &Context, stream: &mut Edit<'_>) -> usize {
         let Some(threshold) = self.threshold else { return 0 };
+        if self.policy == Some(Policy::OnlyAcknowledged) {
+            return self.trim_acknowledged(cx, stream, threshold).await;
+        }
         let all = stream.entry_ranks();
         let mut count = match threshold {
             Threshold::Length(length) => all.len().saturating_sub(length),
@@ -114,15 +179,19 @@ impl Options {
             }
         };
         if self.is_approximate {
-            let limit = self.limit.map_or(TRIMMED_MAX, |it| if it == 0 { usize::MAX } else { it });
-            count = count.min(limit);
+            count = count.min(self.limit());
             // Neither the first node nor the last one need be full.
             let gone = (stream.top().added as usize).saturating_sub(all.len());
             if count < all.len() {
                 count = count.saturating_sub((gone % NODE_ENTRIES + count) % NODE_ENTRIES);
             }
         }
-        stream.remove_ranks(all.start..all.start + count).await;
+        let mut first = all.start;
+        if self.policy == Some(Policy::DeleteReferences) && count > 0 {
+            Groups::of(cx, stream).await.forget_all(cx, stream, first..first + count).await;
+            first = stream.entry_ranks().start;
+        }
+        stream.remove_ranks(first..stream.len().min(first + count)).await;
         stream.note_if(count > 0, "xtrim");
         count
     }
@@ -142,7 +211,7 @@ pub async fn xadd(cx: &Context, mut args: Args<'_>) -> Done {
     let [key] = args.take()?;
     let (mut options, mut wanted) = (Options::default(), NewId::Any);
     while let Some(word) = args.optional() {
-        if !options.read(word, &mut args)? {
+        if !options.read(cx, word, &mut args)? {
             wanted = new_id(word)?;
             break;
         }
@@ -174,7 +243,7 @@ pub async fn xadd(cx: &Context, mut args: Args<'_>) -> Done {
     stream.add_entry(id, &fields);
     stream.note("xadd");
     cx.step(fields.len()).await;
-    options.trim(&mut stream).await;
+    options.trim(cx, &mut stream).await;
     Ok(put_id(cx, id))
 }
 
@@ -182,10 +251,10 @@ pub async fn xtrim(cx: &Context, mut args: Args<'_>) -> Done {
     let [key] = args.take()?;
     let mut options = Options::default();
     while let Some(word) = args.optional() {
-        options.read(word, &mut args)?.then_some(()).ok_or_else(syntax_error)?;
+        options.read(cx, word, &mut args)?.then_some(()).ok_or_else(syntax_error)?;
     }
     options.check(true)?;
-    Ok(cx.count(options.trim(&mut cx.edit(key, Type::Stream).await?).await))
+    Ok(cx.count(options.trim(cx, &mut cx.edit(key, Type::Stream).await?).await))
 }
 
 pub async fn xdel(cx: &Context, mut args: Args<'_>) -> Done {
@@ -195,6 +264,15 @@ pub async fn xdel(cx: &Context, mut args: Args<'_>) -> Done {
         return Ok(cx.count(0));
     }
     let ids = args.rest().iter().map(|id| strict_id(id)).collect::<Result<Vec<_>, _>>()?;
+    Ok(cx.count(remove_entries(cx, &mut stream, ids).await))
+}
+
+/// Returns how many of them there were.
+pub async fn remove_entries(
+    cx: &Context,
+    stream: &mut Edit<'_>,
+    ids: impl IntoIterator<Item = EntryId>,
+) -> usize {
     let (mut top, mut removed) = (stream.top(), 0);
     for id in ids {
         cx.step(stream.entry(id).map_or(0, <[u8]>::len)).await;
@@ -207,7 +285,7 @@ pub async fn xdel(cx: &Context, mut args: Args<'_>) -> Done {
         stream.set_top(top);
         stream.note("xdel");
     }
-    Ok(cx.count(removed))
+    removed
 }
 
 pub async fn xsetid(cx: &Context, mut args: Args<'_>) -> Done {

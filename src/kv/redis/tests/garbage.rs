@@ -87,3 +87,23 @@ fn malformed_elements_never_panic() {
     }
     assert!(replies > 10_000, "{replies} commands have worked on them");
 }
+
+/// Such entries may be in the log of an earlier release, which has answered them with an error.
+#[test]
+fn an_entry_of_level_7_does_not_know_later_options() {
+    let mut machine = Machine::default();
+    apply(&mut machine, &single(0, "xgroup|create x g 0 mkstream"));
+    for line in [
+        "xadd x acked 1 f v",
+        "xtrim x maxlen 0 delref",
+        "xreadgroup group g c claim 0 streams x >",
+    ] {
+        for (level, is_error) in [(7, true), (8, false)] {
+            let command = with_words(line, |it| {
+                encode(RedisOp::to_write(0, Writing::Command(Invocation { level, ..it })))
+            });
+            let outcome = apply(&mut machine, &command);
+            assert_eq!(outcome.as_reply().map(|it| it[0] == b'-'), Some(is_error), "{line}");
+        }
+    }
+}

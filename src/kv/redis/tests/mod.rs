@@ -42,6 +42,10 @@ const TEMPLATES: &str = "\
     rename K K; copy K K db 2 replace; move K 0; move K 2; setrange K N M; object|encoding K; \
     bitfield M incrby u9 N N get i64 #1; bitfield_ro M get u8 N; bitop xor M M M K; bitpos M 0 1 N bit; \
     pfadd p ... M; pfcount p M; pfmerge M p; \
+    set M M ifne M px N get; digest M; delex K; delex M ifne M; msetex 2 M M K M px N; \
+    hsetex H px N fields 2 M M M M; hsetex H fxx keepttl fields 1 M M; hgetdel H fields 2 M M; \
+    xdelex X delref ids 2 I I; xackdel X g acked ids 2 I I; xtrim X maxlen N acked; \
+    xadd X delref maxlen N * f M; xreadgroup group g M claim N count N streams X >; \
     dump K; swapdb 0 2; SET K M; SET M M; SET M M; DEL K; PEXPIRE K N; FLUSHDB";
 
 const KEYS: [&str; 7] = ["l", "l2", "h", "s", "s2", "z", "x"];
@@ -82,7 +86,9 @@ fn with_words<T>(line: &str, then: impl FnOnce(Invocation<'_>) -> T) -> T {
     let (name, args) = line.split_once(' ').unwrap_or((line, ""));
     let args: Vec<&[u8]> = args.split_terminator(' ').map(str::as_bytes).collect();
     let words = &Invocation::encode_words(name, &args);
-    then(Invocation { grows: true, is_slow: true, ..Invocation::new(row_named(name), words, 1024) })
+    let invocation = Invocation::new(row_named(name), words, 1024);
+    let level = invocation.row.level_with(&args);
+    then(Invocation { level, grows: true, is_slow: true, ..invocation })
 }
 
 fn with_op<T>((db, line): &Line, then: impl FnOnce(WriteOp<'_>) -> T) -> T {

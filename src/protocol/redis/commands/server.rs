@@ -25,11 +25,13 @@ const ROWS: &[Row] = &[
         dbsize)
         .doc("DBSIZE", "how many keys this database has")
         .differs("Linearizable, like all reads."),
-    command("digest", exactly(0), NoScript, "whole_store @keyspace @read @slow", &[],
-        |_| ask(Request::Digest, Shape::Plain))
-        .doc("DIGEST", "a hash of everything stored")
-        .differs("Differs from Redis's. The reply is a map of `digest`, `keys`, and `index`, the last \
-            log index that it includes."),
+    command("digest", between(0, 1), Anywhere, "whole_store @keyspace @read @slow", &[key(0, Read)],
+        |args| if args.is_empty() { ask(Request::Digest, Shape::Plain) } else { invoke(args) })
+        .doc("DIGEST [key]", "a hash of a string, or of everything stored")
+        .differs("A key needs feature level 8. Redis has no form without it, whose reply is a map of \
+            `digest`, `keys`, and `index`, the last log index that it includes. Scripts must name a \
+            key. The ACL categories are `@keyspace`, `@read` and `@slow`.")
+        .also_logged(),
     command("info", at_least(0), NoScript, "@slow @dangerous", &[], info)
         .doc("INFO [section ...]", "the state of this node")
         .differs("Redis's fields that mean something here, and the sections `Raft`, `Members`, \

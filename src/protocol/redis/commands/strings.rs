@@ -13,9 +13,11 @@ pub(super) const FAMILY: Family = Family { group: "string", reported_flags: &[],
 const ROWS: &[Row] = &[
     command("set", at_least(2), Anywhere, "write denyoom @write @string @slow",
         &[key(0, DependsOn(set_access))], set)
-        .doc("SET key value [NX|XX|IFEQ old] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL|LEASE id]",
+        .doc("SET key value [NX|XX|IFEQ old|IFNE old|IFDEQ digest|IFDNE digest] [GET] [EX s|PX ms|EXAT \
+              s|PXAT ms|KEEPTTL|LEASE id]",
             "store a value, if the condition holds")
-        .differs("`IFEQ` is that of Valkey."),
+        .differs("`IFNE`, `IFDEQ` and `IFDNE` need feature level 8, and do not go with `LEASE`.")
+        .also_logged(),
     command("setex", exactly(3), Anywhere, "write denyoom @write @string @slow", &[key(0, Write)],
         |args| set_expiring(args, Unit::SECONDS))
         .doc("SETEX key seconds value", "store a value for some seconds"),
@@ -90,7 +92,9 @@ fn set(args: &mut Args<'_>) -> Parsed {
     if args.is_empty() {
         return write(WriteOp::Put { key, value }, Shape::Plain);
     }
-    let SetOptions { condition, get, keep_ttl, time, lease } = set_options(args)?;
+    let Some(SetOptions { condition, get, keep_ttl, time, lease }) = set_options(args)? else {
+        return invoke(args);
+    };
     let condition = condition.unwrap_or(Condition::Always);
     let expiry = match (time, lease) {
         (Some((unit, number)), _) => expiry::positive(number, unit, args.name)?,
@@ -116,8 +120,9 @@ struct SetOptions<'a> {
     lease: Option<&'a [u8]>,
 }
 
-/// Two conditions or two times contradict each other, and are an error.
-fn set_options<'a>(args: &mut Args<'a>) -> Result<SetOptions<'a>, String> {
+/// Two conditions or two times contradict each other, and are an error. `None`: no typed operation has
+/// the condition.
+fn set_options<'a>(args: &mut Args<'a>) -> Result<Option<SetOptions<'a>>, String> {
     let mut options = SetOptions::default();
     while let Some(option) = args.option() {
         let SetOptions { condition, get, keep_ttl, time, lease } = &mut options;
@@ -132,6 +137,7 @@ fn set_options<'a>(args: &mut Args<'a>) -> Result<SetOptions<'a>, String> {
             (b"ifeq", _) if condition.is_none() => {
                 *condition = Some(Condition::Equals(args.value()?));
             }
+            (b"ifne" | b"ifdeq" | b"ifdne", _) if condition.is_none() => return Ok(None),
             (b"keepttl", _) if time.is_none() && lease.is_none() => *keep_ttl = true,
             (b"lease", _) if time.is_none() && !*keep_ttl && lease.is_none() => {
                 *lease = Some(args.value()?);
@@ -146,13 +152,14 @@ fn set_options<'a>(args: &mut Args<'a>) -> Result<SetOptions<'a>, String> {
             _ => return Err(syntax_error()),
         }
     }
-    Ok(options)
+    Ok(Some(options))
 }
 
-/// With `GET` or `IFEQ`, the reply says something about the old value.
+/// With `GET` or a comparison, the reply says something about the old value.
 fn set_access(args: &[&[u8]]) -> KeyAccess {
-    let reveals =
-        |word: &&[u8]| word.eq_ignore_ascii_case(b"get") || word.eq_ignore_ascii_case(b"ifeq");
+    let reveals = |word: &&[u8]| {
+        matches!(&*Keyword::new(word), b"get" | b"ifeq" | b"ifne" | b"ifdeq" | b"ifdne")
+    };
     if args.iter().skip(2).any(reveals) { KeyAccess::BOTH } else { KeyAccess::WRITE }
 }
 

@@ -77,6 +77,8 @@ def normalise(words: Command, reply: Reply) -> Reply:
         return expiry(reply, EXPIRIES[name], "TTL" in name)
     if name == "XPENDING" and len(words) > 3:
         return each(reply, lambda row: time_at(row, 2))
+    if name == "XREADGROUP" and b"CLAIM" in words:
+        return idle_times(reply)
     if name == "XINFO":
         return stream_info(reply) if words[1:2] and words[1].upper() == b"STREAM" else each(reply, stream_info)
     return scores(reply) if name.startswith(("Z", "BZ")) else reply
@@ -128,6 +130,11 @@ def time_at(row: Reply, index: int) -> Reply:
         return row
     items[index] = about(items[index])
     return Reply(row.kind, items)
+
+
+def idle_times(reply: Reply) -> Reply:
+    is_entry = [item.kind for item in reply.items] == ["$", "*", ":", ":"]
+    return time_at(reply, 2) if is_entry else each(reply, idle_times)
 
 
 def stream_info(reply: Reply) -> Reply:

@@ -44,6 +44,9 @@ POOLS = {
     "offset": pool("0 0 1 3 7 8 9 15 63 64 100 5000 -1"),
     "field": pool("0 0 0 1 3 7 8 9 63 100 5000 #0 #1 #3"),
     "width": pool("u1 u2 u7 u8 u8 u16 u33 u63 i1 i5 i8 i8 i32 i63 i64"),
+    # The first two are the digest of "hello".
+    "digest": pool("9555e8555c62dcfd 9555E8555C62DCFD 0000000000000000"),
+    "policy": pool("KEEPREF DELREF DELREF ACKED ACKED"),
     "sketch": SKETCHES,
     "side": pool("LEFT RIGHT"),
     # No time lies near the present, so nothing expires while a sequence runs.

@@ -95,6 +95,8 @@ pub struct Blocking {
     /// still shows the elements that were taken.
     settling: BTreeMap<(Index, WaiterId), Option<Claim>>,
     deadlines: BTreeSet<(Instant, WaiterId)>,
+    /// When waiters ask again ([`BlockingCommand::poll`]).
+    polls: BTreeSet<(Instant, WaiterId)>,
     /// Waiters to look at in this turn, and after the next tick.
     due: BTreeSet<WaiterId>,
     postponed: BTreeSet<WaiterId>,
@@ -127,6 +129,7 @@ impl Blocking {
             claims: BTreeMap::new(),
             settling: BTreeMap::new(),
             deadlines: BTreeSet::new(),
+            polls: BTreeSet::new(),
             due: BTreeSet::new(),
             postponed: BTreeSet::new(),
             is_paused: false,
@@ -187,10 +190,11 @@ impl Blocking {
         }
     }
 
-    fn insert(&mut self, waiter: Waiter) -> WaiterId {
+    fn insert(&mut self, waiter: Waiter, now: Instant) -> WaiterId {
         self.last_id += 1;
         self.by_conn.insert(waiter.conn, self.last_id);
         self.deadlines.extend(waiter.deadline.map(|deadline| (deadline, self.last_id)));
+        self.polls.extend(waiter.command.poll.map(|poll| (now + poll, self.last_id)));
         self.waiters.insert(self.last_id, Box::new(waiter));
         self.last_id
     }
@@ -303,7 +307,7 @@ impl RedisHandler {
         let spare = blocking.first_filled(&command, context.node).filter(|(_, spare)| *spare > 0);
         // In a session it may be a retry, whose first outcome only the leader knows.
         let what = if spare.is_some() || command.is_in_session() { Try::Pop } else { Try::Read };
-        let id = blocking.insert(Waiter {
+        let waiter = Waiter {
             conn: context.conn,
             slot: self.slots.next_id(),
             is_silent: context.is_silent,
@@ -314,7 +318,8 @@ impl RedisHandler {
             is_blocked: false,
             end: None,
             failures: None,
-        });
+        };
+        let id = blocking.insert(waiter, context.now);
         if let Some((line, elements)) = spare {
             blocking.claim(id, line, elements);
         }

@@ -83,6 +83,19 @@ impl Blocking {
         }
     }
 
+    /// The poll of a waiter that has ended is dropped here, at most a second later.
+    fn note_polls(&mut self, now: Instant) {
+        while let Some(&(_, id)) = self.polls.first().filter(|(at, _)| *at <= now) {
+            self.polls.pop_first();
+            let Some(waiter) = self.waiters.get(&id) else { continue };
+            self.polls.extend(waiter.command.poll.map(|poll| (now + poll, id)));
+            if matches!(waiter.stage, Stage::Parked) {
+                self.set_stage(id, Stage::Due(Try::Read));
+                self.due.insert(id);
+            }
+        }
+    }
+
     /// Returns the steps that it took.
     fn settle_next(&mut self, node: &Node) -> usize {
         let Some(((_, id), claim)) = self.settling.pop_first() else { return 0 };
@@ -123,6 +136,7 @@ impl Handlers {
         let blocking = &mut self.redis.blocking;
         blocking.turns.follow_log(node);
         blocking.note_deadlines(now);
+        blocking.note_polls(now);
         if is_stopping {
             blocking.set_outage(Some(Outage::Stopping));
             blocking.due.append(&mut blocking.postponed);

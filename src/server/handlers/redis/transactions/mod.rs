@@ -20,7 +20,7 @@ use crate::kv::{
 use crate::node::RequestKind;
 use crate::protocol::binary::client_frame_bytes_max;
 use crate::protocol::redis::resp::{put_array, put_integer, put_simple};
-use crate::protocol::redis::{Action, Call, ExecPart, Flag, Local, TransactionCommand};
+use crate::protocol::redis::{Action, Call, ExecPart, Local, TransactionCommand};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
@@ -295,7 +295,7 @@ fn push_queued(
             agreed.map_err(|failure| format!("ERR {}", failure.message))?;
             check_size()?;
             queue.steps.push(&step);
-            if call.row.has(Flag::WholeStore) {
+            if call.uses_whole_store() {
                 queue.needs_store = Some(call.row.name);
             }
             Queued::Step(format.for_step_of(&request))
