@@ -115,7 +115,8 @@ pub(crate) enum Flag {
     ShortReply,
     /// Its reply is the string in its key, or the field of a hash that its second argument names.
     OneValue,
-    /// Unless it names a key, it uses all keys, and the scratch store of scripts has only those that were named.
+    /// Unless it names a key, it uses all keys, and the scratch store of scripts has only those that
+    /// were named.
     WholeStore,
 }
 

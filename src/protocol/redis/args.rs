@@ -8,8 +8,7 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
 /// The beginnings of the names of commands that Redis has and raftkv does not, with what they are for.
-const UNSUPPORTED: [(&str, &str); 5] = [
-    ("geo", "geospatial indexes"),
+const UNSUPPORTED: [(&str, &str); 4] = [
     ("module", "modules"),
     ("fcall", "functions"),
     ("cluster", "cluster mode"),

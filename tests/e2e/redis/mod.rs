@@ -8,6 +8,7 @@ mod collections;
 mod commands;
 mod conditions;
 mod expiry;
+mod geo;
 mod keyspace;
 mod leases;
 mod levels;

@@ -118,7 +118,8 @@ impl TimeForm {
         at_ms.ok_or_else(|| format!("ERR invalid expire time in '{command}' command"))
     }
 
-    /// The earliest time after an option such as `EX`. A field with such a name can only make it earlier.
+    /// The earliest time after an option such as `EX`. A field with such a name can only make it
+    /// earlier.
     pub fn earliest_option(invocation: &Invocation<'_>, now_ms: u64) -> Option<u64> {
         let pairs = invocation.arguments().zip(invocation.arguments().skip(1));
         pairs.filter_map(|(option, time)| TimeForm::of_option(option)?.of_word(time, now_ms)).min()

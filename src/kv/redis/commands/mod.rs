@@ -9,6 +9,7 @@ mod bitmaps;
 mod claims;
 mod conditions;
 mod dump;
+mod geo;
 mod groups;
 mod hash_expiry;
 mod hashes;
@@ -66,6 +67,7 @@ pub(crate) const FAMILIES: &[(&str, &[Row])] = &[
     ("sorted-set", score_ranges::ROWS),
     ("sorted-set", pops::SORTED_SET_ROWS),
     ("sorted-set", algebra::SORTED_SET_ROWS),
+    ("geo", geo::ROWS),
     ("stream", streams::ROWS),
     ("stream", stream_reads::ROWS),
     ("stream", claims::ROWS),

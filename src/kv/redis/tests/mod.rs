@@ -46,6 +46,9 @@ const TEMPLATES: &str = "\
     hsetex H px N fields 2 M M M M; hsetex H fxx keepttl fields 1 M M; hgetdel H fields 2 M M; \
     xdelex X delref ids 2 I I; xackdel X g acked ids 2 I I; xtrim X maxlen N acked; \
     xadd X delref maxlen N * f M; xreadgroup group g M claim N count N streams X >; \
+    geoadd Z ... 1.5 2.5 M; geoadd Z ch N 3 M; geopos Z M M; geohash Z M; geodist Z M M km; \
+    geosearch Z fromlonlat 1 2 bybox N N km count N withdist; georadius Z 1 2 N km desc storedist Z; \
+    geosearchstore Z Z frommember M byradius N mi count N any; georadiusbymember_ro Z M N km; \
     dump K; swapdb 0 2; SET K M; SET M M; SET M M; DEL K; PEXPIRE K N; FLUSHDB";
 
 const KEYS: [&str; 7] = ["l", "l2", "h", "s", "s2", "z", "x"];

@@ -102,7 +102,6 @@ fn a_command_has_the_categories_of_redis() {
 fn every_command_is_in_a_category() {
     let all: BTreeSet<String> = CATEGORIES.into_iter().flat_map(names_in).collect();
     names().for_each(|name| assert!(all.contains(name), "{name}"));
-    assert_eq!(names_in("geo"), [""; 0], "Redis has the category, and raftkv none of its commands");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 """Everything in which two correct servers may differ. All else must be equal, byte for byte.
 
-- The order of the replies in UNORDERED and of HGETALL.
+- The order of the replies in UNORDERED and of HGETALL, and of a geospatial search that asks for none.
 - Whatever depends on the clock may differ by SLACK_SECONDS: times to live, expiry times that were set
   relative to now, and the idle and delivery times of streams. Far expiry times are exact.
 - The sign of a score of zero, and how ZSCAN spells a score: both depend on the encoding in Redis.
@@ -67,7 +67,11 @@ def pairs(items: list[Reply]) -> list[tuple[Reply, Reply]]:
 
 def normalise(words: Command, reply: Reply) -> Reply:
     name = words[0].decode().upper()
-    if name in UNORDERED and reply.items:
+    is_search = name.startswith(("GEOSEARCH", "GEORADIUS"))
+    is_unordered = name in UNORDERED or (is_search and not {b"ASC", b"DESC", b"COUNT"} & set(map(bytes.upper, words)))
+    if name.startswith("GEO"):
+        reply = scores(reply)
+    if is_unordered and reply.items:
         return Reply(reply.kind, sorted(reply.items, key=repr))
     if name == "HGETALL" and reply.items and len(reply.items) % 2 == 0:
         return Reply(reply.kind, [item for pair in sorted(pairs(reply.items), key=repr) for item in pair])

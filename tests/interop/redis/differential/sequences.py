@@ -138,7 +138,7 @@ class Generator:
         at, junk = self.random.randint(1, len(whole)), self.random.choice(words.JUNK)
         if self.chance(0.15):
             return tuple(word.lower() for word in whole)
-        if at < len(whole) and (self.chance(0.25) or whole[at] in [*words.KEYS, *words.SKETCHES, b"lex"]):
+        if at < len(whole) and (self.chance(0.25) or whole[at] in [*words.KEYS, *words.SKETCHES, *words.PLACES, b"lex"]):
             return whole[:at]
         return (*whole[:at], junk, *whole[at + 1 :])
 
@@ -165,6 +165,9 @@ class Generator:
             return choice(words.LONG_WORDS)
         if name in BLOCKING_FOREVER and self.is_queued and self.chance(0.5):
             return b"0"
+        if name in words.COORDINATES:
+            # No two members share a position, so their distances give them one order.
+            return b"%.6f" % (choice(words.COORDINATES[name]) + self.random.uniform(-1, 1))
         if name == "random":
             return self.random.randbytes(self.random.randint(1, 20)).hex().encode()[1:]
         if name == "serial":

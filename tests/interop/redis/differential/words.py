@@ -8,6 +8,8 @@ def pool(text: str, *more: bytes) -> list[bytes]:
 KEYS = pool("s1 s2 h1 h2 l1 l2 t1 t2 z1 z2 x1 x2")
 # Only the commands of their family get these keys, because two servers may encode a sketch differently.
 SKETCHES = pool("p1 p1 p2 p3")
+# The same for these, because Redis reads no position in most other scores.
+PLACES = pool("g1 g1 g1 g2")
 # The placeholders that mostly yield a key of their type, and sometimes any key.
 TYPED_KEYS = {
     "s": pool("s1 s1 s2"),
@@ -47,6 +49,9 @@ POOLS = {
     # The first two are the digest of "hello".
     "digest": pool("9555e8555c62dcfd 9555E8555C62DCFD 0000000000000000"),
     "policy": pool("KEEPREF DELREF DELREF ACKED ACKED"),
+    "places": PLACES,
+    "length": pool("0 1 50 300 300 2000 2000 9000 30000"),
+    "unit": pool("m km km km KM mi ft"),
     "sketch": SKETCHES,
     "side": pool("LEFT RIGHT"),
     # No time lies near the present, so nothing expires while a sequence runs.
@@ -62,6 +67,7 @@ POOLS = {
     "weight": pool("w_1 w_2 w_3 w_10"),
     "get": pool("# w_* o_*->f o_*->none o_*-> fixed"),
 }
+COORDINATES = {"longitude": [13, 13, 13, 14, 0, 179, -179], "latitude": [38, 38, 38, 37, 0, 80, -70]}
 LAST_ID = b"18446744073709551615-18446744073709551615"
 ODD_IDS = pool("0 0-0 0-1 1- 1-x 18446744073709551616", LAST_ID)
 # What replaces an argument of a damaged command. None of them is a time in the near future.
