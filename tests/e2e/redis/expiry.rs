@@ -54,6 +54,9 @@ const CASES: &[Case] = &[
     (LIST, &[("MULTI", "+OK"), ("RPUSH k new", "+QUEUED"), ("EXEC", "[:1]")]),
     (FIELD, &[("HGETALL k", "[g 1]")]),
     (&["HSET k f 41 g 1", "HGETEX k FIELDS 1 f PXAT AT!"], &[("HGETEX k FIELDS 1 f", "[(nil2)]")]),
+    (&["HSET k g 1", "HSETEX k PXAT AT! FIELDS 1 f 41"], &[("HGETDEL k FIELDS 1 f", "[(nil2)]")]),
+    (&["MSETEX 1 k 41 PXAT AT!"], &[("BITFIELD k INCRBY u8 0 1", "[:1]")]),
+    (&["SET k 41 IFNE 1 PXAT AT!"], &[("PFADD k a", ":1"), ("TTL k", ":-1")]),
     (FIELD, &[("HINCRBY k f 1", ":1"), ("HTTL k FIELDS 1 f", "[:-1]")]),
     (FIELD, &[("EVAL return(redis.call('hlen',KEYS[1])) 1 k", ":1")]),
 ];

@@ -3,6 +3,8 @@
 
 use super::prelude::*;
 use crate::kv::parse_integer;
+use crate::kv::redis::context::Change;
+use crate::kv::store::EventClass;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -145,6 +147,7 @@ fn fields<'a>(args: &mut Args<'a>) -> Result<&'a [&'a [u8]], String> {
 
 /// The same with a condition, which may come before the fields or after them.
 fn fields_and_condition<'a>(
+    cx: &Context,
     args: &mut Args<'a>,
 ) -> Result<(&'a [&'a [u8]], Option<&'static str>), String> {
     let (mut fields, mut condition, mut has_several) = (None, None, false);
@@ -162,8 +165,11 @@ fn fields_and_condition<'a>(
             let count = args.optional().filter(|_| !args.is_empty());
             let count =
                 count.ok_or("ERR FIELDS requires at least numfields and one field argument")?;
-            let count =
-                integer_at_least(count, 1, "ERR Parameter `numFields` should be greater than 0")?;
+            let error = "ERR Parameter `numFields` should be greater than 0";
+            let count = integer_at_least(count, 1, error)?;
+            if cx.agreed_level >= LEVEL_8 && i32::try_from(count).is_err() {
+                return Err(error.to_owned());
+            }
             fields = Some(args.several(count).ok_or("ERR wrong number of arguments")?);
         }
     }
@@ -179,7 +185,7 @@ pub async fn expire(cx: &Context, mut args: Args<'_>, form: TimeForm) -> Done {
     let [key, time] = args.take()?;
     let mut hash = cx.edit(key, Type::Hash).await?;
     let at_ms = form.parse(cx, time, args.name)?;
-    let (fields, condition) = fields_and_condition(&mut args)?;
+    let (fields, condition) = fields_and_condition(cx, &mut args)?;
     let mut event = None;
     cx.array(fields.len());
     for field in fields {
@@ -356,7 +362,7 @@ async fn hsetex(cx: &Context, mut args: Args<'_>) -> Done {
         }
         cx.search(field.len()).await;
     }
-    let mut event = None;
+    let (mut event, is_new) = (None, hash.is_empty());
     for [field, value] in pairs {
         match change.unwrap_or(TimeChange::Persist) {
             TimeChange::At(at_ms) if at_ms <= cx.now_ms => {
@@ -380,6 +386,10 @@ async fn hsetex(cx: &Context, mut args: Args<'_>) -> Done {
     }
     hash.note("hset");
     event.into_iter().for_each(|event| hash.note(event));
+    // The edit tells of the end of a key only if that was there before.
+    if is_new && hash.is_empty() {
+        cx.change_in(cx.db, key, Change::Event(EventClass::Generic, "del"));
+    }
     Ok(cx.flag(true))
 }
 

@@ -65,6 +65,8 @@ fn a_command_pauses_as_often_as_it_passes_members() {
         sunionstore s s; sintercard 2 s s; zrange z 0 -1; zpopmin z 9999; zremrangebyscore z 1 +inf; \
         zrangestore z z 0 -1; zinterstore z 2 z s; xrange x - +; xtrim x maxlen 0; xread streams x 0; \
         xgroup|destroy x g; xgroup|delconsumer x g c; xautoclaim x g d 0 0 count 10000; \
+        xtrim x maxlen 0 acked; xtrim x maxlen 0 delref; georadius z -180 -85 99 km store z; \
+        xreadgroup group g d claim 0 count 1 streams x >; \
         xpending x g - + 10000; xreadgroup group g c streams x 0; xinfo|stream x full count 0";
     let short = "lpush l a; lindex l 5000; lset l 5000 a; lmove l l left right; lrange l 5000 5009; \
         hset h a b; hrandfield h 3; hscan h 0; hpexpire h 9 fields 1 7; spop s; zadd z 5 a; zrank z 77; \
