@@ -8,11 +8,22 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
 /// The beginnings of the names of commands that Redis has and raftkv does not, with what they are for.
-const UNSUPPORTED: [(&str, &str); 4] = [
-    ("module", "modules"),
+const UNSUPPORTED: [(&str, &str); 6] = [
+    (
+        "module json. ft. bf. cf. cms. topk. tdigest. ts.",
+        "modules, such as JSON, search, Bloom filters and time series",
+    ),
+    (
+        "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrand vrange vrem vsetattr vsim",
+        "vector sets",
+    ),
+    (
+        "replicaof slaveof psync sync replconf",
+        "Redis's replication; `cltraft import` copies a Redis, and `cltraft member` adds a node",
+    ),
+    ("failover", "this failover; `RAFT TRANSFER` changes the leader"),
     ("fcall", "functions"),
-    ("cluster", "cluster mode"),
-    ("asking", "cluster mode"),
+    ("cluster asking", "cluster mode"),
 ];
 
 /// The arguments that the handler has not read yet, and what else it may depend on.
@@ -74,7 +85,7 @@ pub(super) fn unknown_command(name: &[u8], args: &[&[u8]]) -> String {
     let begins = |start: &str| {
         name.get(..start.len()).is_some_and(|it| it.eq_ignore_ascii_case(start.as_bytes()))
     };
-    if let Some((_, what)) = UNSUPPORTED.iter().find(|(start, _)| begins(start)) {
+    if let Some((_, what)) = UNSUPPORTED.iter().find(|(starts, _)| starts.split(' ').any(begins)) {
         let name = start_of(name, SHOWN_BYTES_MAX);
         return format!("ERR unknown command '{name}': raftkv does not support {what}");
     }

@@ -203,3 +203,18 @@ fn contents(machine: &Machine) -> String {
     });
     shown.collect()
 }
+
+#[test]
+fn the_differential_test_sends_every_command() {
+    let path =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/redis/differential/commands.txt");
+    let templates = std::fs::read_to_string(path).expect("the file exists").to_ascii_lowercase();
+    let lines = templates.lines().filter(|line| !line.starts_with(['#', '=']));
+    let sent: Vec<Vec<&str>> =
+        lines.map(|line| line.split(|it| " ()[]{}|".contains(it)).collect()).collect();
+    let is_sent = |name: &str| sent.iter().any(|line| name.split('|').all(|it| line.contains(&it)));
+    let rows = super::FAMILIES.iter().flat_map(|(_, rows)| *rows);
+    let names = rows.map(|row| row.signature.name).filter(|it| *it != super::waiting::XREAD_OR_IDS);
+    let unsent: Vec<&str> = names.filter(|name| !is_sent(name)).collect();
+    assert!(unsent.is_empty(), "{path} has no template for {unsent:?}");
+}

@@ -48,6 +48,22 @@ fn a_wrong_number_of_arguments_is_told_with_the_name_of_the_command() {
 }
 
 #[test]
+fn a_command_that_stays_out_says_so() {
+    for (line, what) in [
+        ("JSON.SET a $ 1", "modules"),
+        ("ft.search index a", "modules"),
+        ("BF.ADD a b", "modules"),
+        ("VSIM a ELE b", "vector sets"),
+        ("REPLICAOF host 6379", "Redis's replication"),
+        ("PSYNC ? -1", "Redis's replication"),
+    ] {
+        let name = line.split(' ').next().unwrap();
+        let expected = format!("ERR unknown command '{name}': raftkv does not support {what}");
+        assert!(error(line).starts_with(&expected), "{}", error(line));
+    }
+}
+
+#[test]
 fn an_unknown_subcommand_is_told_with_those_that_exist() {
     for (line, name, advice) in [
         ("CLIENT FOO", "FOO", "Try CLIENT HELP."),

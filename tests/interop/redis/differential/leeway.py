@@ -9,8 +9,8 @@
 - The encoding of a HyperLogLog and its cached count. Its registers are compared.
 - XINFO STREAM: the values of the radix-tree fields, and the fields that only Redis 8 has.
 
-Three things are not sent. LSET gets no index beyond 32 bits, which Redis truncates. LCS is not queued
-after MULTI. Scripts do not call XINFO STREAM, because Redis 8's further fields reorder Lua's table.
+Some things are not sent. LSET gets no index beyond 32 bits, which Redis truncates. LCS and SWAPDB are not
+queued after MULTI. Scripts call neither SWAPDB, nor XINFO STREAM, because Redis 8's further fields reorder Lua's table.
 
 Where a server chooses, a probe checks the choice against that server's own contents, and leaves the
 store in a state that does not depend on it:
@@ -18,6 +18,7 @@ store in a state that does not depend on it:
 - Random picks: membership, count and distinctness. What SPOP took is put back.
 - The SCAN family: the union of a full iteration.
 - `~`: it trims only the oldest entries, and no more than `=` and LIMIT allow. An exact trim follows.
+- DUMP: the payload is restored under another key, whose contents are compared at the end.
 - `XADD *`: the form of the id, and that it grows.
 """
 
@@ -234,7 +235,16 @@ def add_with_new_id(server: Connection, words: Command) -> Reply:
     return verdict(first, "a new id", earlier < later and stored == [[first], [second]])
 
 
+def dump(server: Connection, words: Command) -> Reply:
+    payload = server.ask(*words)
+    if payload.kind != "$" or payload.value is None:
+        return payload
+    return server.ask("RESTORE", b"restored " + words[1], "0", payload.value, "REPLACE")
+
+
 def probe(server: Connection, words: Command) -> Reply:
+    if words[0] == b"DUMP":
+        return dump(server, words)
     if words[0].endswith(b"SCAN"):
         return scan(server, words)
     if words[0] in (b"XADD", b"XTRIM"):

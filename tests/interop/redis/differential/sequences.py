@@ -114,7 +114,7 @@ class Generator:
     def steps(self) -> list[Step]:
         family = self.family if self.chance(0.85) else self.random.choice(self.families)
         template = self.random.choice(FILL if self.chance(0.05) else FAMILIES[family])
-        is_unqueueable = template.mark == "?" or "LCS" in template.nodes
+        is_unqueueable = template.mark == "?" or "LCS" in template.nodes or "SWAPDB" in template.nodes
         return self.steps() if is_unqueueable and self.is_queued else self.steps_of(template)
 
     def steps_of(self, template: Template) -> list[Step]:
@@ -130,7 +130,8 @@ class Generator:
             steps[-1] = replace(steps[-1], words=self.damaged(steps[-1].words))
         if template.mark != "?" and template not in FILL and self.chance(0.12):
             script = self.random.choice(SCRIPTS)
-            if [word.upper() for word in steps[-1].words[:2]] != [b"XINFO", b"STREAM"]:
+            start = [word.upper() for word in steps[-1].words[:2]]
+            if start != [b"XINFO", b"STREAM"] and start[0] != b"SWAPDB":
                 steps[-1] = replace(steps[-1], script=script)
         return steps
 
