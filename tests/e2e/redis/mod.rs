@@ -19,6 +19,7 @@ mod script_collections;
 mod script_forwarding;
 mod scripts;
 mod sentinel;
+mod sizes;
 mod statistics;
 mod times;
 mod users;

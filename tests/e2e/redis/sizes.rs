@@ -1,0 +1,223 @@
+//! Input of real size with default flags, and a node's memory under a limit.
+
+use crate::support::processes::{Cluster, STEADY, await_condition};
+use crate::support::resp::Resp;
+
+const MIB: usize = 1024 * 1024;
+
+fn single(flags: &[&str]) -> (Cluster, Resp) {
+    let cluster = Cluster::start(1, &[&STEADY[..], flags].concat());
+    cluster.await_leader();
+    let client = Resp::connect(&cluster, 0);
+    (cluster, client)
+}
+
+fn field(cluster: &Cluster, node: usize, name: &str) -> String {
+    cluster.info(node).expect("it answers")[name].clone()
+}
+
+fn pipeline(client: &mut Resp, lines: impl IntoIterator<Item = String>) -> Vec<String> {
+    let lines: Vec<String> = lines.into_iter().collect();
+    client.pipeline(&lines.iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+fn transaction(client: &mut Resp, lines: impl IntoIterator<Item = String>) -> String {
+    let all = ["MULTI".to_owned()].into_iter().chain(lines).chain(["EXEC".to_owned()]);
+    pipeline(client, all).pop().expect("the reply to EXEC")
+}
+
+#[test]
+fn a_value_beyond_the_frames_of_level_7_reaches_every_node_and_survives_a_snapshot() {
+    let mut cluster = Cluster::start(3, &[&STEADY[..], &["--snapshot-log-bytes", "32MiB"]].concat());
+    let leader = cluster.await_leader();
+    let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (key, value) = ("k".repeat(64 * 1024), "0123456789".repeat(7 * MIB));
+    let mut client = Resp::connect(&cluster, follower);
+    client.send(&["SET", &key, &value]);
+    assert_eq!(client.hear(), "+OK");
+    await_condition("a snapshot", || field(&cluster, leader, "raft_snapshot_index") != "0");
+    cluster.kill(other);
+    cluster.wipe(other);
+    cluster.start_node(other);
+    cluster.await_voters(&[0, 1, 2]);
+    let mut client = Resp::connect(&cluster, other);
+    client.send(&["GET", &key]);
+    assert!(client.hear() == value);
+}
+
+#[test]
+fn a_long_value_waits_for_level_8_and_names_its_flag() {
+    let (_cluster, mut client) = single(&[]);
+    let set = format!("SET k {}", "v".repeat(2 * MIB));
+    client.expect(&[("RAFT LEVEL 7", "+OK")]);
+    let refused = client.ask(&set);
+    assert!(refused.contains("the limit is 1572864 bytes"), "{refused}");
+    assert!(refused.contains("--value-bytes-max"), "{refused}");
+    client.expect(&[("RAFT LEVEL 8", "+OK")]);
+    assert_eq!(client.ask(&set), "+OK");
+}
+
+#[test]
+fn a_transaction_has_any_number_of_commands_and_watched_keys() {
+    const COMMANDS: usize = 50_000;
+    let cluster = Cluster::start(3, &STEADY);
+    let mut client = Resp::connect(&cluster, (cluster.await_leader() + 1) % 3);
+    let keys: Vec<String> = (0..5000).map(|key| format!("watched:{key}")).collect();
+    for command in ["INCR count", "HINCRBY hash field 1"] {
+        assert_eq!(client.ask(&format!("WATCH {}", keys.join(" "))), "+OK");
+        let reply = transaction(&mut client, vec![command.to_owned(); COMMANDS]);
+        let expected: Vec<String> = (1..=COMMANDS).map(|count| format!(":{count}")).collect();
+        assert!(reply == format!("[{}]", expected.join(" ")), "{:.200}", reply);
+    }
+    assert_eq!(client.ask(&format!("WATCH {}", keys.join(" "))), "+OK");
+    client.expect(&[("SET watched:4999 1", "+OK")]);
+    assert_eq!(transaction(&mut client, ["INCR count".to_owned()]), "(nil2)");
+}
+
+#[test]
+fn a_pipeline_may_be_sent_whole_before_a_reply_is_read() {
+    let (_cluster, mut client) = single(&[]);
+    let (key, value) = ("k".repeat(200), "v".repeat(200));
+    client.expect(&[(&format!("SET {key} {value}"), "+OK")]);
+    let replies = pipeline(&mut client, vec![format!("GET {key}"); 100_000]);
+    assert!(replies.iter().all(|reply| *reply == value));
+}
+
+#[test]
+fn a_connection_has_any_number_of_subscriptions() {
+    let (cluster, mut client) = single(&[]);
+    let replies = pipeline(&mut client, (0..20_000).map(|task| format!("SUBSCRIBE task:{task}")));
+    assert_eq!(replies[19_999], "[subscribe task:19999 :20000]");
+    Resp::connect(&cluster, 0).expect(&[("PUBLISH task:12345 done", ":1")]);
+    assert_eq!(client.hear(), "[message task:12345 done]");
+}
+
+#[test]
+fn workers_that_read_late_get_their_jobs_although_others_are_closed() {
+    const WORKERS: usize = 24;
+    let (cluster, mut producer) = single(&["--unread-bytes-max", "8MiB"]);
+    let mut workers: Vec<Resp> = (0..WORKERS).map(|_| Resp::connect(&cluster, 0)).collect();
+    workers.iter_mut().for_each(|worker| worker.send(&["BRPOP", "jobs", "0"]));
+    await_condition("all to wait", || field(&cluster, 0, "blocked_clients") == WORKERS.to_string());
+    let job = "j".repeat(2 * MIB);
+    for _ in 0..WORKERS {
+        producer.send(&["LPUSH", "jobs", &job]);
+        assert!(producer.hear().starts_with(':'));
+    }
+    await_condition("all jobs to be taken", || producer.ask("LLEN jobs") == ":0");
+    assert!(workers.iter_mut().all(|worker| worker.hear() == format!("[jobs {job}]")));
+}
+
+#[test]
+fn a_transaction_that_rewrites_a_bitmap_needs_the_memory_of_two() {
+    let (mut cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    client.expect(&[("SETBIT bloom 8000000 1", ":0")]);
+    let reply = transaction(&mut client, (0..300).map(|bit| format!("SETBIT bloom {} 1", bit * 9973)));
+    assert_eq!(reply, format!("[{}]", [":0"; 300].join(" ")));
+    assert!(cluster.peak_mib(0) < 64, "{} MiB", cluster.peak_mib(0));
+    cluster.kill(0);
+    cluster.start_node(0);
+    cluster.await_leader();
+    Resp::connect(&cluster, 0).expect(&[("BITCOUNT bloom", ":301")]);
+    assert!(cluster.peak_mib(0) < 64, "{} MiB after the replay", cluster.peak_mib(0));
+}
+
+#[test]
+fn an_entry_beyond_its_allowance_is_undone_at_every_node() {
+    let cluster = Cluster::start(3, &[&STEADY[..], &["--memory-limit", "128MiB"]].concat());
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    let copies = (0..200).map(|key| format!("SETRANGE copy:{key} 1000000 x"));
+    let refused = transaction(&mut client, copies);
+    assert!(refused.contains("nothing was done"), "{refused:.200}");
+    cluster.await_same_applied();
+    for node in 0..3 {
+        Resp::connect(&cluster, node).expect(&[("READONLY", "+OK"), ("DBSIZE", ":0")]);
+        assert!(cluster.peak_mib(node) < 128, "{} MiB", cluster.peak_mib(node));
+    }
+}
+
+#[test]
+fn pipelined_copies_of_a_new_key_stop_at_the_limit_of_the_store() {
+    let (cluster, mut client) = single(&["--store-bytes-max", "2MiB"]);
+    let members: Vec<String> = (0..5000).map(|member| member.to_string()).collect();
+    client.expect(&[(&format!("SADD all {}", members.join(" ")), ":5000")]);
+    let one: usize = field(&cluster, 0, "store_bytes").parse().expect("a number");
+    let copies = (0..100).map(|user| format!("SUNIONSTORE user:{user} base"));
+    let replies = pipeline(&mut client, ["SUNIONSTORE base all".to_owned()].into_iter().chain(copies));
+    assert!(replies[100].starts_with("-OOM") && replies[100].contains("--store-bytes-max"));
+    let bytes: usize = field(&cluster, 0, "store_bytes").parse().expect("a number");
+    assert!(bytes <= 2 * MIB + 2 * one, "{bytes} bytes, one set has {one}");
+}
+
+/// A command that makes, copies, returns or removes much, on one of a few keys of each type.
+fn large_command(random: &mut fastrand::Rng) -> String {
+    const TEMPLATES: &str = "SET s# V;APPEND s# V;SETRANGE s# N x;SETBIT s# N 1;GET s#;MGET s# s# s#;\
+        MSET ... n# W;COPY s# s# REPLACE;GETDEL s#;RPUSH l# V;RPUSH l# ... W;LPOP l# N;LRANGE l# 0 -1;\
+        COPY l# l# REPLACE;SORT l# ALPHA STORE l#;HSET h# ... M W;HGETALL h#;HRANDFIELD h# -N;\
+        SADD t# ... M;SUNIONSTORE t# t# t#;SRANDMEMBER t# -N;SPOP t# N;ZADD z# ... 1 M;\
+        ZUNIONSTORE z# 2 z# t#;ZRANGE z# 0 -1;XADD x# * f V;XRANGE x# - +;DUMP l#;KEYS *;DEL l# h# x#;\
+        EVAL return(#redis.call('lrange',KEYS[1],0,-1)) 1 l#;\
+        EVAL return(redis.call('set',KEYS[1],string.rep('x',ARGV[1]))) 1 s# N";
+    let template = random.choice(TEMPLATES.split(';').collect::<Vec<_>>()).expect("there are some");
+    let (head, repeated) = template.split_once(" ... ").unwrap_or((template, ""));
+    let repeated = std::iter::repeat_n(repeated.split_whitespace(), random.usize(1..8000)).flatten();
+    let fill = |word: &str| match word {
+        "V" => "v".repeat(1 << random.u32(10..24)),
+        "W" => "w".repeat(random.usize(1..600)),
+        "M" => format!("member:{}", random.u32(..)),
+        "N" | "-N" => word.replace('N', &(1u32 << random.u32(4..24)).to_string()),
+        "n#" => format!("n{}", random.u32(..100_000)),
+        _ if word.len() == 2 => word.replace('#', &random.u32(..6).to_string()),
+        _ => word.to_owned(),
+    };
+    head.split(' ').chain(repeated).map(fill).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn random_large_commands_and_transactions_stay_within_the_memory_limit() {
+    let seed = std::env::var("SIM_SEED").map_or(1, |seed| seed.parse().expect("a number"));
+    let (mut cluster, mut client) = single(&["--memory-limit", "128MiB", "--snapshot-log-bytes", "32MiB"]);
+    let (mut random, mut refused) = (fastrand::Rng::with_seed(seed), 0);
+    for round in 0..300 {
+        let commands: Vec<String> =
+            (0..random.usize(1..5)).map(|_| large_command(&mut random)).collect();
+        let replies = match random.bool() {
+            true => vec![transaction(&mut client, commands.clone())],
+            false => commands.iter().map(|command| client.ask(command)).collect(),
+        };
+        refused += replies.iter().filter(|reply| reply.starts_with("-OOM")).count();
+        let peak = cluster.peak_mib(0);
+        let names: Vec<String> = commands.iter().map(|it| format!("{it:.40}")).collect();
+        assert!(peak < 128, "seed {seed}, round {round}: {peak} MiB after {names:?}");
+    }
+    assert!(refused > 0, "memory never became short");
+    let digest = client.ask("DIGEST");
+    cluster.kill(0);
+    cluster.start_node(0);
+    cluster.await_leader();
+    let keys_digest = |reply: &str| reply.split(' ').take(2).collect::<Vec<_>>().join(" ");
+    assert_eq!(keys_digest(&Resp::connect(&cluster, 0).ask("DIGEST")), keys_digest(&digest));
+    assert!(cluster.peak_mib(0) < 128, "seed {seed}: {} MiB after the replay", cluster.peak_mib(0));
+}
+
+#[test]
+fn a_full_follower_takes_a_snapshot_in_place_of_its_state() {
+    let flags = ["--memory-limit", "128MiB", "--snapshot-log-bytes", "16MiB"];
+    let mut cluster = Cluster::start(3, &[&STEADY[..], &flags].concat());
+    let leader = cluster.await_leader();
+    let (follower, mut client) = ((leader + 1) % 3, Resp::connect(&cluster, leader));
+    let mut fill = |letter: &str| {
+        let value = letter.repeat(200_000);
+        (0..300).for_each(|key| assert_eq!(client.ask(&format!("SET {key} {value}")), "+OK"));
+    };
+    fill("a");
+    cluster.await_same_applied();
+    cluster.kill(follower);
+    ["b", "c"].into_iter().for_each(&mut fill);
+    cluster.start_node(follower);
+    cluster.await_log(follower, "frees its state before it loads");
+    cluster.await_same_applied();
+    let mut client = Resp::connect(&cluster, follower);
+    client.expect(&[("READONLY", "+OK"), ("GETRANGE 299 0 0", "c"), ("DBSIZE", ":300")]);
+    (0..3).for_each(|node| assert!(cluster.peak_mib(node) < 128, "{} MiB", cluster.peak_mib(node)));
+}
