@@ -356,7 +356,7 @@ pub const FLAGS: &[Flag] = &[
         name: "memory-limit",
         value: "SIZE",
         default: "",
-        help: "all memory that the node may use, from 128MiB; by default that of its container or machine",
+        help: "all memory of the node, from 128MiB; by default that of its container or machine",
         set: set!(memory_limit, |text| parse_size(text).map(Some)),
     },
     Flag {

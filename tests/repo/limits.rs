@@ -180,8 +180,9 @@ fn the_defaults_of_flags_are_the_constants_of_the_library() {
     let mut constants = Constants::default();
     constants.read(Path::new(SOURCE));
     for (flag, constant) in [
-        ("--key-bytes-max", "kv::KEY_BYTES_MAX"),
-        ("--value-bytes-max", "kv::VALUE_BYTES_MAX"),
+        ("--key-bytes-max", "DEFAULT_KEY_BYTES"),
+        ("--value-bytes-max", "DEFAULT_VALUE_BYTES"),
+        ("--buffers-bytes-max", "DEFAULT_BUFFERS_BYTES"),
         ("--history-bytes", "HISTORY_BYTES_MAX"),
         ("--append-bytes-max", "PEER_BATCH_BYTES_MAX"),
     ] {

@@ -135,20 +135,7 @@ impl Peers {
         let link = |name: &String| Link::new(name.clone(), true, now);
         let peers = others().map(|(number, member)| (*number, link(&member.name))).collect();
         let names = others().map(|(number, member)| (*number, member.name.clone())).collect();
-        let frame_bytes_max = client_frame_bytes_max(&config.limits);
-        let welcome = Welcome {
-            version: VERSION_MAX,
-            cluster_id: identity.cluster_id,
-            node: identity.node,
-            incarnation: identity.incarnation,
-            name: identity.name.clone(),
-            frame_bytes_max: u32::try_from(frame_bytes_max).expect("checked limits"),
-            key_bytes_max: config.limits.key_bytes_max,
-            value_bytes_max: config.limits.value_bytes_max,
-            standing: Standing::Empty,
-            address: config.advertise.clone(),
-            nonce: None,
-        };
+        let welcome = welcome(config, &identity);
         Ok(Peers {
             identity,
             peers,
@@ -452,6 +439,23 @@ impl Peers {
     /// Connections to members that began or ended since the last call, in words.
     pub fn take_news(&mut self) -> Vec<String> {
         std::mem::take(&mut self.news)
+    }
+}
+
+fn welcome(config: &Config, identity: &Identity) -> Welcome {
+    let frame_bytes_max = client_frame_bytes_max(&config.limits);
+    Welcome {
+        version: VERSION_MAX,
+        cluster_id: identity.cluster_id,
+        node: identity.node,
+        incarnation: identity.incarnation,
+        name: identity.name.clone(),
+        frame_bytes_max: u32::try_from(frame_bytes_max).expect("checked limits"),
+        key_bytes_max: config.limits.key_bytes_max,
+        value_bytes_max: config.limits.value_bytes_max,
+        standing: Standing::Empty,
+        address: config.advertise.clone(),
+        nonce: None,
     }
 }
 

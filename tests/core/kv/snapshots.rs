@@ -268,7 +268,7 @@ fn a_key_beyond_all_limits_is_refused_at_once() {
     let mut machine = Machine::default();
     machine.begin_snapshot();
     let head = take(&mut machine, 50);
-    for (length, is_possible) in [(64 * 1024 * 1024, true), (64 * 1024 * 1024 + 1, false)] {
+    for (length, is_possible) in [(512 * 1024 * 1024, true), (512 * 1024 * 1024 + 1, false)] {
         let mut loader = Loader::default();
         loader.feed(&head).expect("a head");
         assert_eq!(loader.feed(&u32::to_be_bytes(length)).is_ok(), is_possible, "{length}");

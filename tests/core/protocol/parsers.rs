@@ -303,14 +303,14 @@ fn arrays_are_read_and_broken_ones_get_the_texts_of_redis() {
         (b"*1\r\n\r\n", error("expected '$', got '\\r'")),
         (b"*1\r\n$-1\r\n", error("invalid bulk length")),
         (b"*1\r\n$x\r\n", error("invalid bulk length")),
-        (b"*1\r\n$67108865\r\n", error("invalid bulk length")),
+        (b"*1\r\n$536870913\r\n", error("invalid bulk length")),
         (b"*1\r\n$1000000000000000000000000000000000000", error("too big bulk count string")),
         (b"*1\r\n$1\r\nabc", error("expected CRLF after an argument")),
     ] {
         assert_eq!(said(array), [expected], "{}", array.escape_ascii());
     }
     assert_eq!(MULTIBULK_COUNT_MAX, 1048576);
-    assert_eq!(SKIP_BYTES_MAX, 67108864);
+    assert_eq!(SKIP_BYTES_MAX, 536870912);
 }
 
 /// `TEXT_LIMITS` has these limits.

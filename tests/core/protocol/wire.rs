@@ -900,9 +900,12 @@ fn the_limits_are_those_of_the_code() {
     let default = Limits::default();
     let [clients, peers, text] = [CLIENTS, PEERS, TEXT].map(unwrapped);
     for row in [
-        format!("| key | key_bytes_max of `Welcome`; {} bytes by default |", default.key_bytes_max),
         format!(
-            "| value, expected value | value_bytes_max of `Welcome`; {} bytes by default |",
+            "| key | key_bytes_max of `Welcome`; {} bytes below feature level 8 |",
+            default.key_bytes_max
+        ),
+        format!(
+            "| value, expected value | value_bytes_max of `Welcome`; {} bytes below feature level 8 |",
             default.value_bytes_max
         ),
         format!("| payload before the hello is accepted | {HELLO_BYTES_MAX} bytes |"),
@@ -913,8 +916,10 @@ fn the_limits_are_those_of_the_code() {
         format!("its answer was longer than {SESSION_VALUE_BYTES_MAX} bytes"),
         format!("The cluster remembers {SESSIONS_MAX} sessions"),
         format!("| number `u32`, up to {READ_KEYS_MAX}; keys"),
-        format!("of the watched keys that follow, up to {WATCHED_KEYS_MAX} |"),
-        format!("of the steps that follow, up to {STEPS_MAX} |"),
+        format!(
+            "of the watched keys that follow, up to {WATCHED_KEYS_MAX} below feature level 8 |"
+        ),
+        format!("of the steps that follow, up to {STEPS_MAX} below feature level 8 |"),
     ] {
         assert!(clients.contains(&row), "{row}");
     }

@@ -355,7 +355,7 @@ fn a_node_stays_within_a_memory_limit_of_128_mib_with_a_full_store_and_large_req
     };
     let mut first = cluster.connect(node);
     let keys = (0..100).take_while(|key| set(&mut first, *key) == "+OK").count();
-    assert!((12..=18).contains(&keys), "the store is full with {keys} keys");
+    assert!((50..=93).contains(&keys), "the store is full with {keys} keys");
     for key in ["0", "1", "2", "3", "4", "5"] {
         assert_eq!(ask(&mut first, &[b"DEL", key.as_bytes()]), ":1");
     }

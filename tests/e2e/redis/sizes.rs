@@ -28,7 +28,8 @@ fn transaction(client: &mut Resp, lines: impl IntoIterator<Item = String>) -> St
 
 #[test]
 fn a_value_beyond_the_frames_of_level_7_reaches_every_node_and_survives_a_snapshot() {
-    let mut cluster = Cluster::start(3, &[&STEADY[..], &["--snapshot-log-bytes", "32MiB"]].concat());
+    let mut cluster =
+        Cluster::start(3, &[&STEADY[..], &["--snapshot-log-bytes", "32MiB"]].concat());
     let leader = cluster.await_leader();
     let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let (key, value) = ("k".repeat(64 * 1024), "0123456789".repeat(7 * MIB));
@@ -112,7 +113,8 @@ fn workers_that_read_late_get_their_jobs_although_others_are_closed() {
 fn a_transaction_that_rewrites_a_bitmap_needs_the_memory_of_two() {
     let (mut cluster, mut client) = single(&["--memory-limit", "128MiB"]);
     client.expect(&[("SETBIT bloom 8000000 1", ":0")]);
-    let reply = transaction(&mut client, (0..300).map(|bit| format!("SETBIT bloom {} 1", bit * 9973)));
+    let reply =
+        transaction(&mut client, (0..300).map(|bit| format!("SETBIT bloom {} 1", bit * 9973)));
     assert_eq!(reply, format!("[{}]", [":0"; 300].join(" ")));
     assert!(cluster.peak_mib(0) < 64, "{} MiB", cluster.peak_mib(0));
     cluster.kill(0);
@@ -143,7 +145,8 @@ fn pipelined_copies_of_a_new_key_stop_at_the_limit_of_the_store() {
     client.expect(&[(&format!("SADD all {}", members.join(" ")), ":5000")]);
     let one: usize = field(&cluster, 0, "store_bytes").parse().expect("a number");
     let copies = (0..100).map(|user| format!("SUNIONSTORE user:{user} base"));
-    let replies = pipeline(&mut client, ["SUNIONSTORE base all".to_owned()].into_iter().chain(copies));
+    let replies =
+        pipeline(&mut client, ["SUNIONSTORE base all".to_owned()].into_iter().chain(copies));
     assert!(replies[100].starts_with("-OOM") && replies[100].contains("--store-bytes-max"));
     let bytes: usize = field(&cluster, 0, "store_bytes").parse().expect("a number");
     assert!(bytes <= 2 * MIB + 2 * one, "{bytes} bytes, one set has {one}");
@@ -160,7 +163,8 @@ fn large_command(random: &mut fastrand::Rng) -> String {
         EVAL return(redis.call('set',KEYS[1],string.rep('x',ARGV[1]))) 1 s# N";
     let template = random.choice(TEMPLATES.split(';').collect::<Vec<_>>()).expect("there are some");
     let (head, repeated) = template.split_once(" ... ").unwrap_or((template, ""));
-    let repeated = std::iter::repeat_n(repeated.split_whitespace(), random.usize(1..8000)).flatten();
+    let repeated =
+        std::iter::repeat_n(repeated.split_whitespace(), random.usize(1..8000)).flatten();
     let fill = |word: &str| match word {
         "V" => "v".repeat(1 << random.u32(10..24)),
         "W" => "w".repeat(random.usize(1..600)),
@@ -176,7 +180,8 @@ fn large_command(random: &mut fastrand::Rng) -> String {
 #[test]
 fn random_large_commands_and_transactions_stay_within_the_memory_limit() {
     let seed = std::env::var("SIM_SEED").map_or(1, |seed| seed.parse().expect("a number"));
-    let (mut cluster, mut client) = single(&["--memory-limit", "128MiB", "--snapshot-log-bytes", "32MiB"]);
+    let (mut cluster, mut client) =
+        single(&["--memory-limit", "128MiB", "--snapshot-log-bytes", "32MiB"]);
     let (mut random, mut refused) = (fastrand::Rng::with_seed(seed), 0);
     for round in 0..300 {
         let commands: Vec<String> =

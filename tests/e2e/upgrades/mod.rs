@@ -28,6 +28,7 @@ macro_rules! for_each_release {
 mod folders;
 mod level_6;
 mod level_7;
+mod level_8;
 mod mixed;
 mod older_clients;
 mod packed;

@@ -31,7 +31,7 @@ fn a_write_beyond_another_members_limits_is_refused_and_names_it() {
     assert_eq!(
         failure.message,
         format!(
-            "value of 1000 bytes, the limit is 999 bytes: send a shorter value; {three} takes no \
+            "value of 1000 bytes, the limit is 999 bytes: send a shorter value, or raise --value-bytes-max; {three} takes no \
              more, and has to store it as well: nothing was done, give all nodes the same limits"
         )
     );
