@@ -3,7 +3,7 @@
 #![forbid(unsafe_code)]
 
 use log::{Log, Metadata, Record};
-use raftkv::config::{self, Config, Invocation, LeaveRequest, RecoverRequest, UsageError};
+use raftkv::config::{self, Config, Invocation, LeaveRequest, RecoverRequest, Tuning, UsageError};
 use raftkv::kubernetes::{Api, leave_if_scaled_down};
 use raftkv::lines::{self, clean, clean_line, count_note};
 use raftkv::net::catch_early_signals;
@@ -231,6 +231,8 @@ fn run(mut config: Config) -> Result<(), ServerError> {
     // The process ends with the server. To free a million keys first would only take time.
     let mut server =
         ManuallyDrop::new(Server::new(config, identity, replica, syncs, Instant::now())?);
+    let tuning = Tuning::from_args(std::env::args_os().skip(1), |name| std::env::var(name).ok());
+    server.tune(&tuning.expect("the same flags have made the configuration"));
     how_to_connect.iter().for_each(|line| log::info!("{line}"));
     server.run()
 }

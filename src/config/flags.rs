@@ -39,6 +39,7 @@ pub struct Raw {
     pub election: Duration,
     pub lease_reads: bool,
     pub request_timeout: Duration,
+    pub script_timeout: Duration,
     pub segment_bytes: u64,
     pub snapshot_log_bytes: usize,
     pub key_bytes_max: u32,
@@ -294,6 +295,13 @@ pub const FLAGS: &[Flag] = &[
         default: "5s",
         help: "how long a forwarded request waits for the leader's answer",
         set: set!(request_timeout, parse_duration),
+    },
+    Flag {
+        name: "script-timeout",
+        value: "TIME",
+        default: "5s",
+        help: "CPU time after which a script ends and has written nothing; other requests wait",
+        set: set!(script_timeout, parse_duration),
     },
     Flag {
         name: "segment-bytes",

@@ -12,6 +12,7 @@ mod parse;
 mod recover;
 mod single;
 mod tls;
+mod tuning;
 mod typed;
 
 pub(crate) use flags::{FLAGS, Flag};
@@ -22,6 +23,7 @@ pub use parse::{parse_duration, parse_host_port, parse_size};
 pub use recover::RecoverRequest;
 pub(crate) use single::HTTP_PORT_OFFSET;
 pub use tls::TlsConfig;
+pub use tuning::Tuning;
 
 use crate::kv::{HistoryLimits, Limits};
 use crate::protocol::binary::{PEER_BATCH_BYTES_MAX, peer_frame_bytes_max};

@@ -1,12 +1,14 @@
 //! The commands of one script: from their words to operations on the scratch, and to their replies.
 
-use super::scratch::{HasTime, NOT_ALLOWED, OOM, Scratch};
+use super::scratch::{NOT_ALLOWED, OOM, Scratch};
 use crate::kv::redis::Db;
 use crate::kv::{Command, Outcome, ReadOp, Request, StepOutcome, TransactionStep, WriteOp};
 use crate::protocol::redis::resp::{
     Version, error_reply, put_array, put_bulk, put_integer, put_simple,
 };
-use crate::protocol::redis::{self, Action, Call, Edited, Flag, Format, Local, Scope, Shape, Spec};
+use crate::protocol::redis::{
+    self, Action, Call, Edited, Flag, Format, Local, Published, Scope, Shape, Spec,
+};
 
 const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
 const WRONG_NUMBER: &str = "ERR Wrong number of args calling Redis command from script";
@@ -68,8 +70,8 @@ pub(super) struct Commands<'a, 'b> {
 
 impl Commands<'_, '_> {
     /// The reply to a command, in the version of RESP that the script has chosen.
-    pub fn execute(&mut self, words: &[&[u8]], version: Version, has_time: HasTime<'_>) -> Vec<u8> {
-        self.try_execute(words, version, has_time).unwrap_or_else(|error| error_reply(&error))
+    pub fn execute(&mut self, words: &[&[u8]], version: Version) -> Vec<u8> {
+        self.try_execute(words, version).unwrap_or_else(|error| error_reply(&error))
     }
 
     /// The result of `redis.acl_check_cmd`, as a reply.
@@ -84,12 +86,7 @@ impl Commands<'_, '_> {
         }
     }
 
-    fn try_execute(
-        &mut self,
-        words: &[&[u8]],
-        version: Version,
-        has_time: HasTime<'_>,
-    ) -> Result<Vec<u8>, String> {
+    fn try_execute(&mut self, words: &[&[u8]], version: Version) -> Result<Vec<u8>, String> {
         let call = Call::new(words).map_err(|error| in_words_of_scripts(words, error))?;
         self.host.permit(&call)?;
         let scope =
@@ -115,15 +112,15 @@ impl Commands<'_, '_> {
         let (mut outcome, format) = match action {
             Action::Store { request, format } => {
                 let format = format.for_step_of(&request);
-                (self.ask(request, has_time)?, format)
+                (self.ask(request)?, format)
             }
             Action::Scan { cursor, range, only } => (
-                self.ask(Request::Read(ReadOp::page(self.db, cursor, range, only)), has_time)?,
+                self.ask(Request::Read(ReadOp::page(self.db, cursor, range, only)))?,
                 Shape::Plain.into(),
             ),
             Action::Edit(edit) => {
                 call.keys().try_for_each(|key| self.scratch.keys.see(0, key).map(drop))?;
-                return self.edit(&edit, has_time);
+                return self.edit(&edit);
             }
             Action::Local(local) => return self.answer_locally(local),
             Action::Script(_) | Action::Transaction(_) => return Err(NOT_ALLOWED.to_owned()),
@@ -138,25 +135,25 @@ impl Commands<'_, '_> {
         Ok(reply)
     }
 
-    fn ask(&mut self, request: Request, has_time: HasTime<'_>) -> Result<StepOutcome, String> {
+    fn ask(&mut self, request: Request) -> Result<StepOutcome, String> {
         let op = match request {
             Request::Get { key } => ReadOp::Values(vec![key]),
             Request::Read(op) => op,
             Request::Digest => ReadOp::Digest,
             Request::Write { .. } if !self.may_write => return Err(READ_ONLY.to_owned()),
             Request::Write { command } => {
-                return self.scratch.execute(&operation(&command)?.into(), command.len(), has_time);
+                return self.scratch.execute(&operation(&command)?.into(), command.len());
             }
             Request::Member(_) | Request::Backup(_) | Request::Lease(_) => {
                 return Err(NOT_ALLOWED.to_owned());
             }
         };
-        self.scratch.execute(&TransactionStep::Read(op), 0, has_time)
+        self.scratch.execute(&TransactionStep::Read(op), 0)
     }
 
     /// Below feature level 7: a command that reads first, and then writes what follows from that. Its
     /// replies are the same in both versions of RESP.
-    fn edit(&mut self, edit: &redis::Edit, has_time: HasTime<'_>) -> Result<Vec<u8>, String> {
+    fn edit(&mut self, edit: &redis::Edit) -> Result<Vec<u8>, String> {
         let limits = &{ self.scratch.setting.limits };
         let Request::Write { command } = edit.read(limits) else {
             unreachable!("it reads in a transaction")
@@ -167,7 +164,7 @@ impl Commands<'_, '_> {
         };
         match edit.go_on(&read, limits)? {
             Edited::Reply(reply) => Ok(reply),
-            Edited::Write { request, reply } => self.ask(request, has_time).map(|_| reply),
+            Edited::Write { request, reply } => self.ask(request).map(|_| reply),
         }
     }
 
@@ -185,7 +182,7 @@ impl Commands<'_, '_> {
             Local::Ping(Some(message)) | Local::Echo(message) => put_bulk(&mut reply, &message),
             Local::Publish { .. } if !self.may_write => return Err(READ_ONLY.to_owned()),
             Local::Publish { channel, message } => {
-                self.scratch.count_published(channel.len() + message.len())?;
+                self.scratch.count(size_of::<Published>() + channel.len() + message.len())?;
                 put_integer(&mut reply, self.host.listeners(&channel) as i64);
                 self.scratch.publish((channel, message));
             }

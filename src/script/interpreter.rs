@@ -1,8 +1,9 @@
 //! One Lua state for all scripts of a node. `prelude.lua` says what they see, and keeps them apart.
 
+use super::clock::Clock;
 use super::commands::Commands;
 use super::library::{self, Settings};
-use super::meter::{Meter, TOO_LONG};
+use super::meter::{Meter, PULSE};
 use super::native::{
     self, Call, ErrorReply, SANDBOX_SOURCE, SCRIPT_SOURCE, as_number, describe, type_name,
 };
@@ -10,7 +11,7 @@ use super::numbers::lua_text;
 use super::replies::{ReplyWriter, take_line};
 use super::scratch::Setting;
 use super::values::{self, Words};
-use super::{Arguments, Script};
+use super::{Arguments, SCRIPT_MEMORY_MAX, SCRIPT_TIME_MAX, Script};
 use crate::protocol::redis::resp::{Version, error_reply, put_error};
 use mlua::state::{GcIncParams, GcMode};
 use mlua::{
@@ -19,6 +20,7 @@ use mlua::{
 };
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::time::Duration;
 
 /// With this much garbage, the interpreter removes it after a script.
 const TIDY_BYTES: usize = 2 * 1024 * 1024;
@@ -33,6 +35,10 @@ const PIECE_BYTES: usize = 512;
 const STRINGS_PER_LOOK: usize = 64;
 /// An error that a script raises is cut to this length.
 const ERROR_BYTES_MAX: usize = 16 * 1024;
+/// However low the limit of values is, a reply may have so many bytes. A job may have several values.
+const REPLY_BYTES_MIN: usize = 8 * 1024 * 1024;
+/// What Lua says when an allocation fails.
+const NO_MEMORY: &str = "not enough memory";
 /// The first byte of compiled Lua, which the virtual machine would trust blindly.
 const BYTECODE: u8 = 0x1b;
 /// `redis.pcall` is `redis.call` with this before its arguments. No script can make such a value.
@@ -113,16 +119,26 @@ impl Interpreter {
         let has_garbage = self.lua.used_memory() > self.live_bytes.get() + TIDY_BYTES;
         if has_garbage || self.meter.has_seen_large_objects() {
             self.lua.expire_registry_values();
-            if self.lua.gc_collect().is_err() {
-                return false;
+            // Each collection only halves the buffer and the table of strings that a script has
+            // enlarged.
+            loop {
+                let before = self.lua.used_memory();
+                if self.lua.gc_collect().is_err() {
+                    return false;
+                }
+                self.live_bytes.set(self.lua.used_memory());
+                if self.live_bytes.get() < TIDY_BYTES
+                    || self.live_bytes.get() + TIDY_BYTES / 4 > before
+                {
+                    break;
+                }
             }
-            self.live_bytes.set(self.lua.used_memory());
         }
         self.live_bytes.get() <= COMPILED_BYTES_MAX
     }
 
-    /// Has the same limits of time and memory as running a script. The function is kept in Lua's
-    /// registry, because mlua's 8000 handles are needed for the arguments of a command.
+    /// It has little time, because every node compiles, and has no pulse meanwhile. The function is kept
+    /// in Lua's registry, because mlua's 8000 handles are needed for the arguments of a command.
     pub fn compile(&self, code: &[u8]) -> Result<RegistryKey, String> {
         let refusal = |why: &str| format!("ERR Error compiling script (new function): {why}");
         if code.first() == Some(&BYTECODE) {
@@ -134,8 +150,8 @@ impl Interpreter {
                 self.meter.check_time()?;
                 pieces.next().map(|piece| lua.create_string(piece)).transpose()
             })?;
-            self.meter.start_clock();
-            self.meter.start(&self.lua, 0)?;
+            self.meter.set_clock(Rc::new(Clock::start(SCRIPT_TIME_MAX)), None);
+            self.meter.start(&self.lua, SCRIPT_MEMORY_MAX, 0)?;
             let loaded = self.load.call::<(Option<Function>, Value)>((read, SCRIPT_SOURCE));
             Meter::lift_memory_limit(&self.lua);
             loaded
@@ -157,26 +173,36 @@ impl Interpreter {
         commands: Commands<'_, '_>,
         reply: &mut Vec<u8>,
     ) -> bool {
-        let (Setting { now_ms, limits, .. }, version) = (commands.scratch.setting, inputs.version);
+        let Setting { now_ms, limits, memory_bytes, .. } = commands.scratch.setting;
+        let (clock, version) = (Rc::clone(&commands.scratch.clock), inputs.version);
         let seed = now_ms << 20 ^ self.runs.replace(self.runs.get() + 1);
         self.settings.reset(fastrand::Rng::with_seed(seed).u32(..));
         self.failed_at.set(None);
         let begin = reply.len();
-        let mut writer = |value: &Value| {
+        let write = |value: &Value| {
             let has_booleans = self.settings.version.get() == Version::Resp3;
-            let bytes_max = limits.answer_bytes_max().max(super::SCRIPT_REPLY_BYTES_MAX);
-            ReplyWriter { out: reply, meter: &self.meter, version, has_booleans, bytes_max }
-                .value(value, 0)
+            let bytes_max = limits.answer_bytes_max().max(REPLY_BYTES_MIN).min(memory_bytes);
+            ReplyWriter {
+                out: reply,
+                meter: &self.meter,
+                version,
+                has_booleans,
+                bytes_max,
+                values: 0,
+            }
+            .value(value, 0)
         };
-        let (mut error, has_code) = match self.call(script, function, inputs, commands) {
-            _ if self.meter.is_over() => (TOO_LONG.to_owned(), false),
-            Ok((true, value)) => match writer(&value) {
-                Ok(()) => return false,
-                Err(error) => describe(&error),
-            },
-            Ok((false, why)) => error_text(&why),
+        let (mut error, has_code) = match self.call((script, function), inputs, commands, write) {
+            _ if clock.is_over() => (clock.error(), false),
+            Ok(None) => return false,
+            Ok(Some(why)) => error_text(&why),
             Err(error) => describe(&error),
         };
+        if error == NO_MEMORY {
+            error += &format!(
+                ": a script may take {memory_bytes} bytes now (--memory-limit); nothing was done"
+            );
+        }
         if !has_code {
             error.insert_str(0, "ERR ");
         }
@@ -188,25 +214,30 @@ impl Interpreter {
         true
     }
 
-    /// Returns what `xpcall` does.
+    /// Gives the script's result to `write`. Returns the error that it has raised instead.
     fn call(
         &self,
-        script: &Script,
-        function: &RegistryKey,
+        (script, function): (&Script, &RegistryKey),
         inputs: &Arguments<'_>,
         commands: Commands<'_, '_>,
-    ) -> mlua::Result<(bool, Value)> {
+        write: impl FnOnce(&Value) -> mlua::Result<()>,
+    ) -> mlua::Result<Option<Value>> {
+        let (clock, pulse) = (Rc::clone(&commands.scratch.clock), commands.scratch.pulse);
+        let memory_bytes = commands.scratch.setting.memory_bytes;
         let (lua, commands) = (&self.lua, &RefCell::new(commands));
         let (keys, arguments) = (inputs.keys.iter().copied(), inputs.arguments.iter().copied());
         let lengths = keys.clone().chain(arguments.clone()).map(<[u8]>::len);
         let longest = lengths.fold(script.text.len(), usize::max);
         let [keys_name, arguments_name, call_name] = &self.names;
-        self.meter.start_clock();
-        self.globals.raw_set(keys_name, self.list(keys)?)?;
-        self.globals.raw_set(arguments_name, self.list(arguments)?)?;
         let result = lua.scope(|scope| {
             let send = scope.create_function(move |lua, mut arguments: MultiValue| {
                 let kind = match arguments.front() {
+                    Some(Value::LightUserData(kind)) if *kind == PULSE => {
+                        pulse(Duration::from_secs_f64(
+                            arguments.get(1).and_then(as_number).unwrap_or(0.0),
+                        ));
+                        return Ok(Value::Nil);
+                    }
                     Some(Value::LightUserData(kind)) if [PROTECTED, CHECKED].contains(kind) => {
                         Some(*kind)
                     }
@@ -218,12 +249,19 @@ impl Interpreter {
                 let call = Call { lua, meter: &self.meter, arguments };
                 self.command(&call, &mut commands.borrow_mut(), kind)
             })?;
-            self.redis.raw_set(call_name, send)?;
-            self.meter.start(lua, longest)?;
+            self.redis.raw_set(call_name, &send)?;
+            self.meter.set_clock(clock, Some(send));
+            self.globals.raw_set(keys_name, self.list(keys)?)?;
+            self.globals.raw_set(arguments_name, self.list(arguments)?)?;
+            self.meter.start(lua, memory_bytes, longest)?;
             let result = self.xpcall.call((function, &self.note_line));
             Meter::lift_memory_limit(lua);
-            result
+            match result? {
+                (true, value) => write(&value).map(|()| None),
+                (false, why) => Ok(Some(why)),
+            }
         });
+        self.meter.end_pulse();
         self.globals.raw_set(keys_name, false)?;
         self.globals.raw_set(arguments_name, false)?;
         result
@@ -252,7 +290,7 @@ impl Interpreter {
         let (limits, raises) = (commands.scratch.setting.limits, kind != Some(PROTECTED));
         let execute = |words: &[&[u8]]| match kind {
             Some(kind) if kind == CHECKED => commands.check(words),
-            _ => commands.execute(words, version, &|| self.meter.check_time().is_ok()),
+            _ => commands.execute(words, version),
         };
         let reply = self.words.borrow_mut().with(&call.arguments, &limits, execute);
         let reply = reply.unwrap_or_else(|error| error_reply(&error));

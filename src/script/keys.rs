@@ -3,9 +3,7 @@
 //! shared until somebody changes them.
 
 use super::Unapplied;
-use super::meter::TOO_LONG;
-use super::scratch::HasTime;
-use crate::kv::collections::Type;
+use crate::kv::collections::{Slot, Type};
 use crate::kv::redis::{Db, Keyspace, Sees, WOULD_WRITE};
 use crate::kv::{
     Budget, Failure, Found, Held, ITEM_BYTES, Item, Key, Range, ReadOp, Store, Value, merged,
@@ -16,8 +14,11 @@ use std::rc::Rc;
 
 /// No log gets so far.
 pub(super) const SCRATCH_INDEX: Index = 1 << 62;
-/// The most keys that one script may use.
-const SCRIPT_KEYS_MAX: usize = 16 * 1024;
+/// The memory of a key that a script has used, besides its bytes. One that exists or is written takes as
+/// much again, in the scratch and in the effects.
+const KEY_BYTES: usize = 192;
+/// When so many keys are put back or taken out, the node's pulse goes on.
+const KEYS_PER_PULSE: usize = 1024;
 /// So many keys are found faster in a list than in a map.
 const FEW_KEYS: usize = 16;
 
@@ -52,7 +53,7 @@ pub(crate) struct Seen {
     stored_bytes: usize,
     /// Its version after the newest command.
     latest: Index,
-    /// The length of the string that the script has put there, in bytes.
+    /// The length of the string that the script has put there, or what it has added to the collection.
     own_bytes: usize,
     /// [`Checkpoint::saved`] has it.
     is_saved: bool,
@@ -80,8 +81,9 @@ pub(super) struct Keys<'a> {
     seen: Vec<Seen>,
     /// The places of those after the first [`FEW_KEYS`].
     places: BTreeMap<(Db, Key), usize>,
+    /// The memory of `seen`, and the most that it may take together with the effects.
     seen_bytes: usize,
-    seen_bytes_max: usize,
+    memory_bytes: usize,
     /// The places of the keys that the present command may change.
     touched: Vec<usize>,
     /// One bit for each database that was emptied.
@@ -103,7 +105,7 @@ impl<'a> Keys<'a> {
         known: KnownKeys<'a>,
         store: &'a mut Store,
         now_ms: u64,
-        seen_bytes_max: usize,
+        memory_bytes: usize,
     ) -> Self {
         Keys {
             known,
@@ -114,7 +116,7 @@ impl<'a> Keys<'a> {
             seen: Vec::new(),
             places: BTreeMap::new(),
             seen_bytes: 0,
-            seen_bytes_max,
+            memory_bytes,
             touched: Vec::new(),
             flushed: 0,
             checkpoint: Checkpoint::default(),
@@ -128,9 +130,14 @@ impl<'a> Keys<'a> {
 
     /// What is dropped here was either made by the script, within its time, or has other owners.
     /// Also returns by how many bytes the store would grow.
-    pub fn finish(self) -> (Vec<Seen>, Vec<Written>, usize) {
+    pub fn finish(self, pulse: &dyn Fn()) -> (Vec<Seen>, Vec<Written>, usize) {
         let (mut written, mut added, mut freed) = (Vec::new(), 0, 0);
-        for Seen { db, key, version, latest, stored_bytes, .. } in &self.seen {
+        for (place, Seen { db, key, version, latest, stored_bytes, .. }) in
+            (1_usize..).zip(&self.seen)
+        {
+            if place.is_multiple_of(KEYS_PER_PULSE) {
+                pulse();
+            }
             let held = self.store.database_mut(*db).take_held(key);
             if latest != version {
                 (added, freed) = (added + bytes_of(key, &held), freed + stored_bytes);
@@ -175,20 +182,28 @@ impl<'a> Keys<'a> {
         }
     }
 
+    /// Fails unless there is memory for so many bytes besides the keys.
+    pub fn check_memory(&self, bytes: usize) -> Result<(), String> {
+        if self.seen_bytes + bytes <= self.memory_bytes {
+            return Ok(());
+        }
+        Err(format!(
+            "OOM the keys and writes of a script may take {} bytes now (--memory-limit); the command \
+             was not done",
+            self.memory_bytes
+        ))
+    }
+
     /// Adopts a key before its first use. Returns its place.
     pub fn see(&mut self, db: Db, key: &[u8]) -> Result<usize, String> {
         if let Some(place) = self.place(db, key) {
             return Ok(place);
         }
-        let (place, bytes_max) = (self.seen.len(), self.seen_bytes_max);
-        if place >= SCRIPT_KEYS_MAX || self.seen_bytes + key.len() > bytes_max {
-            return Err(format!(
-                "ERR a script may use {SCRIPT_KEYS_MAX} keys, of {bytes_max} bytes in all"
-            ));
-        }
+        let place = self.seen.len();
+        self.check_memory(KEY_BYTES + key.len())?;
         let (held, is_unapplied) = self.look_up(db, key)?;
         let (key, version, is_due) = (Key::from(key), held.modified(), held.is_due(self.now_ms));
-        self.seen_bytes += key.len();
+        self.seen_bytes += KEY_BYTES * (1 + usize::from(version > 0)) + key.len();
         if place >= FEW_KEYS {
             self.places.insert((db, key.clone()), place);
         }
@@ -242,18 +257,22 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Ends a command. Returns whether it has changed a key, and by how many bytes strings have grown.
+    /// Ends a command. Returns whether it has changed a key, and by how many bytes values have grown.
     pub fn settle(&mut self) -> (bool, usize) {
         let (mut is_changed, mut grown_bytes) = (false, 0);
         for place in self.touched.drain(..) {
             let seen = &mut self.seen[place];
             let store = self.store.database_mut(seen.db);
+            store.drop_garbage();
+            let added = |slot: &Slot| slot.memory_bytes().saturating_sub(seen.stored_bytes);
             let (latest, bytes) = match store.item(&seen.key) {
                 Some(item) => (item.modified, item.value.len()),
-                None => (store.modified(&seen.key), 0),
+                None => store.collection(&seen.key).map_or((0, 0), |it| (it.modified, added(it))),
             };
+            let is_new = seen.latest == 0;
             if std::mem::replace(&mut seen.latest, latest) != latest {
                 is_changed = true;
+                self.seen_bytes += KEY_BYTES * usize::from(is_new);
                 grown_bytes += bytes.saturating_sub(std::mem::replace(&mut seen.own_bytes, bytes));
             }
         }
@@ -269,7 +288,7 @@ impl<'a> Keys<'a> {
     }
 
     /// Undoes what it has written. Its keys still count as seen, because its error depends on them.
-    pub fn roll_back(&mut self) {
+    pub fn roll_back(&mut self, pulse: &dyn Fn()) {
         self.touched.clear();
         self.flushed = self.checkpoint.flushed;
         for (place, held) in std::mem::take(&mut self.checkpoint.saved) {
@@ -277,6 +296,9 @@ impl<'a> Keys<'a> {
             self.replace(place, held);
         }
         for place in self.checkpoint.seen..self.seen.len() {
+            if (place + 1).is_multiple_of(KEYS_PER_PULSE) {
+                pulse();
+            }
             let (db, key) = (self.seen[place].db, self.seen[place].key.clone());
             let (held, _) = self.look_up(db, &key).expect("it was found before");
             self.replace(place, if self.is_flushed(db) { Held::NOTHING } else { held });
@@ -391,7 +413,11 @@ impl Search<'_> {
     }
 
     /// The result of `KEYS`.
-    pub fn names(&self, range: &Range, has_time: HasTime<'_>) -> Result<Vec<Value>, String> {
+    pub fn names(
+        &self,
+        range: &Range,
+        check_time: &dyn Fn() -> Result<(), String>,
+    ) -> Result<Vec<Value>, String> {
         let (own, applied) = self.stores();
         let [own, applied] = [own, applied].map(|store| {
             let keys = store.map(|it| it.keys_of_all_types(&range.start, range.end.as_deref()));
@@ -405,7 +431,8 @@ impl Search<'_> {
                 found.push(key.share().into());
             }
             if steps >= STEPS_PER_LOOK {
-                steps = has_time().then_some(0).ok_or_else(|| format!("ERR {TOO_LONG}"))?;
+                check_time()?;
+                steps = 0;
             }
         }
         Ok(found)

@@ -1,8 +1,9 @@
 //! The functions in Rust that `prelude.lua` hands to scripts or builds on.
 
+use super::clock::cpu_time;
 use super::format::before_zero;
 use super::json_options::{JSON_SETTERS, JsonOptions, configure};
-use super::meter::{Meter, cpu_time};
+use super::meter::Meter;
 use super::native::{self, Call, ErrorReply, as_number, describe};
 use super::{format, json, msgpack, strings, structs};
 use crate::kv::hex;

@@ -12,6 +12,10 @@ use std::rc::Rc;
 /// What a loaded script takes besides its text, roughly.
 const SCRIPT_BYTES: usize = 256;
 
+/// Loaded scripts may take so much even if no memory is free, because they may be those that drain the
+/// store.
+const LOADED_BYTES_MIN: usize = 4 * 1024 * 1024;
+
 /// Only texts. They are compiled when they are used, and that form may be forgotten again.
 #[derive(Default)]
 pub(super) struct Loaded {
@@ -23,6 +27,12 @@ pub(super) struct Loaded {
 }
 
 impl Scripts {
+    /// Whether a client may load this script while the node has so much memory free.
+    pub(crate) fn may_keep(&self, script: &Script, free_bytes: usize) -> bool {
+        let bytes = self.loaded.bytes + SCRIPT_BYTES + script.text.len();
+        bytes <= free_bytes.max(LOADED_BYTES_MIN) || self.loaded.by_hash.contains_key(&script.hash)
+    }
+
     /// Keeps a script until the next flush.
     pub(crate) fn keep(&mut self, script: &Rc<Script>) {
         let Loaded { by_hash, in_order, bytes, .. } = &mut self.loaded;
@@ -64,6 +74,17 @@ impl Scripts {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn without_free_memory_only_a_few_scripts_are_loaded_and_known_ones_again() {
+        let [one, other] =
+            [1, 2].map(|byte| Rc::new(Script::new(vec![byte; LOADED_BYTES_MIN / 2])));
+        let mut scripts = Scripts::default();
+        assert!(scripts.may_keep(&one, 0));
+        scripts.keep(&one);
+        assert!(scripts.may_keep(&one, 0) && !scripts.may_keep(&other, 0));
+        assert!(scripts.may_keep(&other, 2 * LOADED_BYTES_MIN));
+    }
 
     #[test]
     fn only_the_scripts_of_the_newest_flush_stay_whatever_the_order_of_the_news() {

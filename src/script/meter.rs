@@ -1,49 +1,48 @@
 //! Measures a script while it runs, and ends it when its time is used up.
 //!
-//! Lua's virtual machine calls a hook every few instructions, and the library functions that we wrote
-//! report their work as they go. Both look at the same clock.
+//! Lua's virtual machine calls a hook after a number of instructions, and the library functions that we
+//! wrote report their work as they go. Both look at the same clock.
 //!
 //! One instruction can be as expensive as the largest object is long, for example a comparison of two
 //! strings. A large object shows as a jump in the memory of the interpreter. So the hook runs more often
 //! after such a jump, in the end after every instruction.
 
-use super::{SCRIPT_MEMORY_MAX, SCRIPT_TIME_MAX};
-use mlua::{Error, HookTriggers, Lua, Result, VmState};
-use rustix::time::{ClockId, clock_gettime};
-use std::cell::Cell;
+use super::clock::{Clock, TOO_LONG};
+use super::{SCRIPT_STRING_BYTES_MAX, SCRIPT_TIME_MAX};
+use mlua::{Error, Function, HookTriggers, LightUserData, Lua, Result, VmState};
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-pub const TOO_LONG: &str = "the script takes too long";
+/// With this before a number of seconds, `redis.call` is the script's [`super::Pulse`]. The hook
+/// outlives the script, so only through that function can it reach what the script borrows.
+pub const PULSE: LightUserData = LightUserData(std::ptr::without_provenance_mut(3));
 
 /// Instructions between two calls of the hook, while all objects are small. One concatenation can make
 /// a string of megabytes, and the rest of the stride can then compare it unmetered.
-const STRIDE: usize = 8;
+const STRIDE: usize = 128;
 /// The stride times the size of the largest object stays below this, as far as possible.
-const STRIDE_BYTES: usize = 4 * 1024 * 1024;
+const STRIDE_BYTES: usize = 32 * 1024 * 1024;
 /// Units of work in a library function between two looks at the clock. A unit is a byte that is copied,
 /// or a step of similar cost.
 const WORK_PER_LOOK: usize = 4096;
-/// Reading the CPU time is a system call, which most scripts end too soon to need.
-const UNMEASURED: Duration = Duration::from_micros(500);
 /// Near the limit of memory, garbage is not collected more often than once in so many bytes.
 const COLLECTION_GAP: usize = 256 * 1024;
 /// With this many bytes in errors, garbage is collected.
 const ERRORS_BYTES_MAX: usize = 1024 * 1024;
 
 pub struct Meter {
-    /// Before this moment, the script cannot have used up its time.
-    next_check: Cell<Instant>,
-    /// The CPU time of this thread at which the script ends. Time that other processes get does not
-    /// count, so a busy machine fails no script.
-    cpu_deadline: Cell<Option<Duration>>,
-    is_over: Cell<bool>,
+    clock: RefCell<Rc<Clock>>,
+    /// `redis.call`, while a script runs.
+    pulse: RefCell<Option<Function>>,
     work: Cell<usize>,
     stride: Cell<usize>,
     /// The memory of the interpreter at the last look, at which garbage is collected, and at most.
     memory: Cell<usize>,
     collect_at: Cell<usize>,
     memory_max: Cell<usize>,
+    /// The longest string that a library function builds.
+    string_bytes_max: Cell<usize>,
     /// What the errors since the last collection hold, also those of earlier scripts.
     error_bytes: Cell<usize>,
 }
@@ -51,9 +50,9 @@ pub struct Meter {
 impl Meter {
     pub fn new() -> Rc<Self> {
         Rc::new(Meter {
-            next_check: Cell::new(Instant::now()),
-            cpu_deadline: Cell::new(None),
-            is_over: Cell::new(false),
+            clock: RefCell::new(Rc::new(Clock::start(SCRIPT_TIME_MAX))),
+            pulse: RefCell::new(None),
+            string_bytes_max: Cell::new(SCRIPT_STRING_BYTES_MAX),
             work: Cell::new(0),
             stride: Cell::new(0),
             memory: Cell::new(0),
@@ -63,20 +62,25 @@ impl Meter {
         })
     }
 
-    /// Gives a script its time.
-    pub fn start_clock(&self) {
-        self.next_check.set(Instant::now() + UNMEASURED);
-        self.cpu_deadline.set(None);
-        self.is_over.set(false);
+    /// Gives a script its time. [`Meter::end_pulse`] must follow while `pulse` is valid.
+    pub fn set_clock(&self, clock: Rc<Clock>, pulse: Option<Function>) {
+        self.clock.replace(clock);
+        self.pulse.replace(pulse);
     }
 
-    /// Gives a script its memory. `longest` is the size of the longest string that it starts
-    /// with. The memory is limited until [`Meter::lift_memory_limit`].
-    pub fn start(self: &Rc<Self>, lua: &Lua, longest: usize) -> Result<()> {
+    pub fn end_pulse(&self) {
+        self.pulse.take();
+    }
+
+    /// Gives a script so many bytes of memory. `longest` is the size of the longest string that it
+    /// starts with. The memory is limited until [`Meter::lift_memory_limit`].
+    pub fn start(self: &Rc<Self>, lua: &Lua, bytes: usize, longest: usize) -> Result<()> {
         let memory = lua.used_memory();
         self.memory.set(memory);
-        self.collect_at.set(memory + SCRIPT_MEMORY_MAX / 2);
-        self.memory_max.set(memory + SCRIPT_MEMORY_MAX);
+        self.collect_at.set(memory + bytes / 2);
+        self.memory_max.set(memory + bytes);
+        // It is built outside of the interpreter, and then copied.
+        self.string_bytes_max.set(bytes / 2);
         if self.stride.get() != stride_for(longest) {
             self.set_stride(lua, stride_for(longest))?;
         }
@@ -107,7 +111,11 @@ impl Meter {
 
     /// True once the script has been told to end. It must not catch that error and go on.
     pub fn is_over(&self) -> bool {
-        self.is_over.get()
+        self.clock.borrow().is_over()
+    }
+
+    pub fn string_bytes_max(&self) -> usize {
+        self.string_bytes_max.get()
     }
 
     pub fn has_seen_large_objects(&self) -> bool {
@@ -158,19 +166,15 @@ impl Meter {
     }
 
     pub fn check_time(&self) -> Result<()> {
-        let now = Instant::now();
-        if now < self.next_check.get() {
-            return Ok(());
-        }
-        let cpu = cpu_time();
-        let deadline = self.cpu_deadline.get().unwrap_or(cpu + SCRIPT_TIME_MAX - UNMEASURED);
-        self.cpu_deadline.set(Some(deadline));
-        if cpu >= deadline {
-            self.is_over.set(true);
-            return Err(Error::runtime(TOO_LONG));
-        }
-        self.next_check.set(now + (deadline - cpu));
-        Ok(())
+        let pulse = |silence: Duration| {
+            // It fails only if Lua's stack is full, and then the next one may get through.
+            let _ = self
+                .pulse
+                .borrow()
+                .as_ref()
+                .map(|it| it.call::<()>((PULSE, silence.as_secs_f64())));
+        };
+        if self.clock.borrow().has_time(&pulse) { Ok(()) } else { Err(Error::runtime(TOO_LONG)) }
     }
 
     fn set_stride(self: &Rc<Self>, lua: &Lua, stride: usize) -> Result<()> {
@@ -191,10 +195,4 @@ fn bytes_of(error: &Error) -> usize {
 
 fn stride_for(object_bytes: usize) -> usize {
     (STRIDE_BYTES / object_bytes.max(1)).clamp(1, STRIDE)
-}
-
-/// Of this thread.
-pub fn cpu_time() -> Duration {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
 }

@@ -25,10 +25,12 @@
 //!
 //! # Limits
 //!
-//! A script runs inside one turn of the event loop, so its time and its memory are limited (`meter.rs`).
+//! A script runs inside one turn of the event loop, so its time (`clock.rs`) and its memory (`meter.rs`)
+//! are limited.
 //! Lua can interrupt its own instructions, but not a function in C. That is why patterns,
 //! `string.format`, `cjson`, `cmsgpack` and `struct` are written here, and report their work as they go.
 
+mod clock;
 mod commands;
 mod format;
 mod interpreter;
@@ -50,11 +52,11 @@ mod structs;
 mod unapplied;
 mod values;
 
+pub(crate) use clock::{PULSE_EVERY, Pulse};
 pub(crate) use commands::CallHost;
 pub use commands::Host;
 pub use keys::KnownKeys;
 pub(crate) use keys::Seen;
-pub(crate) use meter::cpu_time;
 pub use replies::convert_reply;
 pub(crate) use scratch::{Effects, Scratch, Setting};
 pub use unapplied::{Unapplied, WrittenItem};
@@ -79,18 +81,16 @@ use std::time::Duration;
 /// longest time is evicted. Then `EVALSHA` finds it only if it came with `SCRIPT LOAD`.
 pub const SCRIPTS_MAX: usize = 500;
 pub const SCRIPTS_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The memory that a script may allocate in the interpreter, in bytes. If it needs more, it fails.
+/// The memory for compiling a script, and for one that [`Scripts::run`] runs, in bytes. A node gives a
+/// script more if it has more.
 pub const SCRIPT_MEMORY_MAX: usize = 16 * 1024 * 1024;
-/// The longest string that a library function builds, in bytes.
-pub const SCRIPT_STRING_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// The longest reply of a script, in bytes. A job of a queue may have several of the longest values.
-pub(crate) const SCRIPT_REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The longest string that a library function builds within that memory, in bytes.
+pub const SCRIPT_STRING_BYTES_MAX: usize = SCRIPT_MEMORY_MAX / 2;
 /// How deep tables may lie in each other, in a reply, in JSON or in MessagePack.
 pub const SCRIPT_NESTING_MAX: usize = 128;
-/// What a script may publish, in bytes of channels and messages.
+#[deprecated = "only its memory limits what a script publishes"]
 pub const SCRIPT_PUBLISHED_BYTES_MAX: usize = 1024 * 1024;
-/// The CPU time that a script may take to run, and again to compile. All clients of the node wait
-/// meanwhile.
+/// The CPU time for compiling a script, and for one that [`Scripts::run`] runs.
 pub const SCRIPT_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// The text of a script, and its SHA-1 in hexadecimal digits.
@@ -297,9 +297,20 @@ impl Scripts {
         let arguments = &arguments.iter().map(Vec::as_slice).collect::<Vec<_>>();
         let arguments = Arguments { db: 0, keys, arguments, may_write, version };
         let (seed, support) = (self.uses << 20 ^ now_ms, Support::Unused);
-        let setting = Setting { limits, now_ms, seed, support, may_search: true, is_full: false };
+        let setting = Setting {
+            limits,
+            now_ms,
+            seed,
+            support,
+            may_search: true,
+            is_full: false,
+            time: SCRIPT_TIME_MAX,
+            memory_bytes: SCRIPT_MEMORY_MAX,
+        };
+        // Compiling has its own time.
+        self.load(script)?;
         let store = &mut Store::scratch();
-        let mut scratch = Scratch::new(setting, known, store);
+        let mut scratch = Scratch::new(setting, known, store, &|_| {});
         let reply = self.execute(script, &arguments, &mut scratch, &mut host)?;
         let Effects { seen, written, steps, published, missing, .. } = scratch.finish();
         if !missing.is_empty() {

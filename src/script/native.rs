@@ -5,7 +5,6 @@
 //! Their errors are plain `Result`s, which mlua turns into Lua's `longjmp` after the function has
 //! returned, so nothing has to unwind.
 
-use super::SCRIPT_STRING_BYTES_MAX;
 use super::meter::Meter;
 use super::numbers::{lua_text, truncate};
 use mlua::{Error, Function, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value};
@@ -118,8 +117,8 @@ impl Call<'_> {
     }
 
     pub fn check_length(&self, bytes: usize) -> Result<()> {
-        match bytes > SCRIPT_STRING_BYTES_MAX {
-            true => Err(self.error("the string would be too long")),
+        match bytes > self.meter.string_bytes_max() {
+            true => Err(self.error("the string would be too long for the free memory")),
             false => Ok(()),
         }
     }

@@ -15,6 +15,9 @@ use mlua::{Error, Result, Table, Value};
 /// The format of a verbatim string and its colon, such as `txt:`.
 pub const FORMAT_BYTES: usize = 4;
 
+/// The clock is read after so many values.
+const VALUES_PER_LOOK: usize = 64;
+
 pub struct ReplyWriter<'a> {
     pub out: &'a mut Vec<u8>,
     pub meter: &'a Meter,
@@ -23,6 +26,8 @@ pub struct ReplyWriter<'a> {
     /// The script has chosen RESP3, so `true` and `false` are booleans, and not 1 and null.
     pub has_booleans: bool,
     pub bytes_max: usize,
+    /// How many it has written.
+    pub values: usize,
 }
 
 impl ReplyWriter<'_> {
@@ -38,8 +43,16 @@ impl ReplyWriter<'_> {
             (Value::Table(table), _) => self.table(table, depth + 1)?,
             _ => put_null(self.out, self.version),
         }
+        self.values += 1;
+        if self.values.is_multiple_of(VALUES_PER_LOOK) {
+            self.meter.check_time()?;
+        }
         if self.out.len() > self.bytes_max {
-            let why = format!("the reply of the script is longer than {} bytes", self.bytes_max);
+            let why = format!(
+                "the reply of the script is longer than {} bytes (--value-bytes-max, --memory-limit); \
+                 nothing was done",
+                self.bytes_max
+            );
             return Err(Error::runtime(why));
         }
         Ok(())

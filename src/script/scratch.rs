@@ -2,19 +2,19 @@
 //! the steps of one entry. So commands do in a script exactly what they do elsewhere, and nothing is
 //! changed yet.
 
+use super::clock::{Clock, Pulse};
 use super::keys::{Keys, KnownKeys, SCRATCH_INDEX, Seen, Written};
-use super::meter::TOO_LONG;
-use super::{SCRIPT_MEMORY_MAX, SCRIPT_PUBLISHED_BYTES_MAX};
 use crate::kv::op::{Op, Ops, Step};
 use crate::kv::redis::{Bounds, DATABASES, Db, Invocation, Reading, RedisOp, Run, Sees, Writing};
 use crate::kv::{
-    Budget, ENTRY_COPIES_BYTES_MAX, EntryMoment, Failure, Found, Limits, Outcome, ReadOp, Refusal,
-    STEPS_MAX, StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
+    Budget, EntryMoment, Failure, Found, Limits, Outcome, ReadOp, Refusal, StepBuffer, StepMark,
+    StepOutcome, Store, TransactionStep, WriteOp,
 };
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Published, Support};
 use crate::raft::Index;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// The work of a command between two looks at the clock.
 const SLICE_WORK: u64 = 250_000;
@@ -29,9 +29,6 @@ pub(super) const OOM: &str =
     "OOM command not allowed when used memory > 'maxmemory'. the store is full";
 const NO_LEASE: &str = "ERR a script cannot give another lease to a key";
 
-/// Whether there is time for more work.
-pub(crate) type HasTime<'a> = &'a dyn Fn() -> bool;
-
 /// What the node decides for everything that runs on one scratch.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Setting {
@@ -45,6 +42,10 @@ pub(crate) struct Setting {
     pub may_search: bool,
     /// The store has reached its limit.
     pub is_full: bool,
+    /// The CPU time of all scripts together.
+    pub time: Duration,
+    /// What each script may allocate in the interpreter. Their keys and effects may take as much again.
+    pub memory_bytes: usize,
 }
 
 /// What scripts want to do, and what that depends on.
@@ -73,9 +74,9 @@ pub(crate) struct Effects {
 struct Used {
     /// The operations that have become steps.
     written: usize,
-    /// Values that were copied or made without being in a step.
+    /// Messages, and values that were copied or made without being in a step.
     copied: usize,
-    published: usize,
+    /// What commands have allocated in collections, roughly.
     built: usize,
 }
 
@@ -89,6 +90,8 @@ pub(super) struct Mark {
 pub(crate) struct Scratch<'a> {
     pub(super) setting: Setting,
     pub(super) keys: Keys<'a>,
+    pub(super) clock: Rc<Clock>,
+    pub(super) pulse: Pulse<'a>,
     steps: StepBuffer,
     published: Vec<Published>,
     used: Used,
@@ -98,17 +101,32 @@ pub(crate) struct Scratch<'a> {
 
 impl<'a> Scratch<'a> {
     /// `store` is empty, and [`Scratch::finish`] empties it again.
-    pub fn new(setting: Setting, known: KnownKeys<'a>, store: &'a mut Store) -> Self {
-        let keys = Keys::new(known, store, setting.now_ms, setting.limits.command_bytes_max());
+    pub fn new(
+        setting: Setting,
+        known: KnownKeys<'a>,
+        store: &'a mut Store,
+        pulse: Pulse<'a>,
+    ) -> Self {
+        let keys = Keys::new(known, store, setting.now_ms, setting.memory_bytes);
         let (steps, published, used) = Default::default();
-        Scratch { setting, keys, steps, published, used, failure: None }
+        let clock = Rc::new(Clock::start(setting.time));
+        Scratch { setting, keys, clock, pulse, steps, published, used, failure: None }
+    }
+
+    /// Fails once the time is over.
+    pub fn check_time(&self) -> Result<(), String> {
+        check_time(&self.clock, self.pulse)
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.clock.is_over()
     }
 
     pub fn finish(mut self) -> Effects {
         let missing = std::mem::take(&mut self.keys.missing);
         let Keys { has_searched, needs_applied_log, .. } = self.keys;
         let is_predictable = !self.keys.has_flushed() && !self.keys.has_amended;
-        let (seen, written, growth_bytes) = self.keys.finish();
+        let (seen, written, growth_bytes) = self.keys.finish(&|| self.clock.keep_pulse(self.pulse));
         Effects {
             seen,
             written,
@@ -134,7 +152,7 @@ impl<'a> Scratch<'a> {
 
     /// A script that fails writes and publishes nothing.
     pub(super) fn undo_script(&mut self, mark: &Mark) {
-        self.keys.roll_back();
+        self.keys.roll_back(&|| self.clock.keep_pulse(self.pulse));
         self.steps.truncate(mark.steps);
         self.published.truncate(mark.published);
         self.used = mark.used;
@@ -156,14 +174,6 @@ impl<'a> Scratch<'a> {
         self.published.push(message);
     }
 
-    pub(super) fn count_published(&mut self, bytes: usize) -> Result<(), String> {
-        self.used.published += size_of::<Published>() + bytes;
-        match self.used.published > SCRIPT_PUBLISHED_BYTES_MAX {
-            true => Err(format!("ERR a script may publish {SCRIPT_PUBLISHED_BYTES_MAX} bytes")),
-            false => Ok(()),
-        }
-    }
-
     /// As in Redis, a full store refuses a transaction with a command that needs space.
     pub fn check_space(&self, step: &TransactionStep<'_>) -> Result<(), String> {
         let grows = || match *step {
@@ -179,7 +189,6 @@ impl<'a> Scratch<'a> {
         &mut self,
         step: &TransactionStep<'_>,
         bytes: usize,
-        has_time: HasTime<'_>,
     ) -> Result<StepOutcome, String> {
         crate::kv::redis::Keyspace::check_level(&self.keys, step.redis_level())?;
         if let Some(failure) = &self.failure {
@@ -189,15 +198,15 @@ impl<'a> Scratch<'a> {
         let replied = |reply| StepOutcome::Found(Found::reply(reply));
         match step.ops() {
             Ops::One(Step { db, op: Op::Read(op, sees), .. }) => {
-                self.read(op, (db, sees), has_time).map(StepOutcome::Found)
+                self.read(op, (db, sees)).map(StepOutcome::Found)
             }
             Ops::One(Step { db, op: Op::ReadCommand(encoded), .. }) => {
                 let invocation =
                     Invocation { moment: Some(self.moment()), ..Reading::invocation(encoded) };
-                self.run((db, invocation), true, has_time).map(replied)
+                self.run((db, invocation), true).map(replied)
             }
             Ops::One(Step { db, op: Op::Command(invocation), .. }) => {
-                self.write_command(db, invocation, bytes + MOMENT_BYTES, has_time).map(replied)
+                self.write_command(db, invocation, bytes + MOMENT_BYTES).map(replied)
             }
             ops => {
                 let (outcome, is_changed) = self.write(&ops, bytes)?;
@@ -214,26 +223,25 @@ impl<'a> Scratch<'a> {
         (self.setting.now_ms, self.setting.seed.wrapping_add(self.keys.index))
     }
 
-    fn run(
-        &mut self,
-        command: (Db, Invocation<'_>),
-        is_read: bool,
-        has_time: HasTime<'_>,
-    ) -> Result<Vec<u8>, String> {
+    fn run(&mut self, command: (Db, Invocation<'_>), is_read: bool) -> Result<Vec<u8>, String> {
         self.keys.is_read = is_read;
-        let bounds = Bounds { reply_bytes: SCRIPT_MEMORY_MAX, ..Bounds::MAX };
+        let bounds = Bounds::allowance(self.setting.memory_bytes);
         let mut run = Run::new((command.0, &command.1), self.moment(), &self.keys, bounds);
         let failure = loop {
             let reply = run.resume(&mut self.keys, SLICE_WORK);
             match (reply, run.excess()) {
                 (Some(reply), None) => {
-                    self.used.built +=
-                        if is_read { 0 } else { run.work() / WORK_PER_BYTE } as usize;
+                    if !is_read {
+                        self.used.built += (run.used().work / WORK_PER_BYTE) as usize;
+                    }
                     return Ok(reply);
                 }
                 (_, Some(excess)) => break excess,
-                (None, None) if has_time() => {}
-                (None, None) => break format!("ERR {TOO_LONG}"),
+                (None, None) => {
+                    if let Err(error) = self.check_time() {
+                        break error;
+                    }
+                }
             }
         };
         Err(self.fail(failure))
@@ -249,13 +257,12 @@ impl<'a> Scratch<'a> {
         db: Db,
         invocation: Invocation<'_>,
         bytes: usize,
-        has_time: HasTime<'_>,
     ) -> Result<Vec<u8>, String> {
         self.check_write(bytes)?;
         let invocation = Invocation { moment: Some(self.moment()), ..invocation };
         self.keys.refusal = None;
-        let reply = self.run((db, invocation), false, has_time)?;
-        let (is_changed, string_bytes) = self.keys.settle();
+        let reply = self.run((db, invocation), false)?;
+        let (is_changed, grown_bytes) = self.keys.settle();
         // It has ended half way at a key that it may not use. Applying it would do the rest.
         if let Some(refusal) = self.keys.refusal.take() {
             return Err(self.fail(refusal));
@@ -263,17 +270,12 @@ impl<'a> Scratch<'a> {
         if is_changed {
             self.used.written += bytes;
             self.steps.push(&RedisOp::to_write(db, Writing::Command(invocation)).into());
-            self.count_copy(string_bytes).map_err(|failure| self.fail(failure))?;
+            self.count(grown_bytes).map_err(|failure| self.fail(failure))?;
         }
         Ok(reply)
     }
 
-    fn read(
-        &mut self,
-        op: &ReadOp,
-        (db, sees): (Db, Sees),
-        has_time: HasTime<'_>,
-    ) -> Result<Found, String> {
+    fn read(&mut self, op: &ReadOp, (db, sees): (Db, Sees)) -> Result<Found, String> {
         let Setting { limits, may_search, .. } = self.setting;
         let (budget, (now_ms, seed)) = (&mut Budget::of(limits.answer_bytes_max()), self.moment());
         let found = match op {
@@ -283,13 +285,14 @@ impl<'a> Scratch<'a> {
                 op.execute_in(self.keys.store, (db, sees), budget, (seed, now_ms))
             }
             ReadOp::Range(range) => {
+                let time_check = || check_time(&self.clock, self.pulse);
                 let search = self.keys.begin_search(db, may_search)?;
                 let items = match sees {
                     Sees::Page(cursor, only) => {
                         let page = range.page(search.scan(cursor, range), only, budget);
                         return page.map(Found::reply).map_err(|it| format!("ERR {}", it.message));
                     }
-                    _ if range.lists_all() => Ok(search.names(range, has_time)?),
+                    _ if range.lists_all() => Ok(search.names(range, &time_check)?),
                     Sees::Keys(only) => search.range(range, only, budget),
                     Sees::Strings => search.range(range, None, budget),
                 };
@@ -325,7 +328,7 @@ impl<'a> Scratch<'a> {
             let item = self.keys.store.database_mut(db).item(key);
             let shared = item.filter(|item| item.modified < SCRATCH_INDEX);
             let bytes = shared.map_or(0, |item| item.value.len());
-            self.count_copy(bytes)?;
+            self.count(bytes)?;
         }
         let outcome = self.apply(ops);
         // Only the leases of its keys are known here.
@@ -352,20 +355,23 @@ impl<'a> Scratch<'a> {
     /// Refuses a write that the entry could not hold, before it takes memory.
     fn check_write(&self, bytes: usize) -> Result<(), String> {
         let bytes_max = self.setting.limits.command_bytes_max();
-        if self.steps.steps().count() >= STEPS_MAX || self.used.written + bytes > bytes_max {
+        if self.used.written + bytes > bytes_max {
             return Err(format!(
-                "ERR a script may write {STEPS_MAX} times, and {bytes_max} bytes in all"
+                "ERR a script may write {bytes_max} bytes in all (--value-bytes-max); the command was \
+                 not done"
             ));
         }
-        Ok(())
+        self.check_memory(bytes)
     }
 
-    fn count_copy(&mut self, bytes: usize) -> Result<(), String> {
-        if self.used.copied + bytes > ENTRY_COPIES_BYTES_MAX {
-            return Err(format!(
-                "ERR a script may append to values of {ENTRY_COPIES_BYTES_MAX} bytes in all"
-            ));
-        }
+    fn check_memory(&self, more_bytes: usize) -> Result<(), String> {
+        let Used { written, copied, built } = self.used;
+        self.keys.check_memory(written + copied + built + more_bytes)
+    }
+
+    /// Counts memory that is in no step.
+    pub(super) fn count(&mut self, bytes: usize) -> Result<(), String> {
+        self.check_memory(bytes)?;
         self.used.copied += bytes;
         Ok(())
     }
@@ -375,4 +381,8 @@ impl<'a> Scratch<'a> {
         let at = EntryMoment { index: self.keys.index, now_ms: self.setting.now_ms };
         self.keys.store.apply_ops(ops, at)
     }
+}
+
+fn check_time(clock: &Clock, pulse: Pulse<'_>) -> Result<(), String> {
+    if clock.has_time(pulse) { Ok(()) } else { Err(format!("ERR {}", clock.error())) }
 }

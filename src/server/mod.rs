@@ -29,7 +29,7 @@ mod publishing;
 mod signals;
 mod sockets;
 
-use crate::config::Config;
+use crate::config::{Config, Tuning};
 use crate::kv::Answer;
 use crate::net::clock::since_boot;
 use crate::net::notify::notify;
@@ -50,6 +50,7 @@ use pacing::Pacing;
 use peers::Peers;
 use peers::long_turns::long_turn_for;
 use signals::Stopping;
+use std::cell::RefCell;
 use std::time::Instant;
 
 pub use admission::history::history_limits;
@@ -138,6 +139,10 @@ impl<D: Disk> Server<D> {
             stopping: None,
             departure,
         })
+    }
+
+    pub fn tune(&mut self, tuning: &Tuning) {
+        self.handlers.redis.script_runner.limit_time(tuning.script_timeout);
     }
 
     /// Runs until a signal asks it to stop.
@@ -244,10 +249,15 @@ impl<D: Disk> Server<D> {
     }
 
     fn run_scripts(&mut self) {
-        let Server { handlers, replica, peers, admission, .. } = self;
+        let Server { handlers, replica, peers, net, admission, .. } = self;
         if !handlers.redis.script_runner().is_idle(replica.node()) {
-            let is_backlogged = |peer| peers.is_backlogged(peer);
-            handlers.run_scripts(replica.inputs(), &is_backlogged, admission);
+            let links = RefCell::new((peers, net));
+            let is_backlogged = |peer| links.borrow().0.is_backlogged(peer);
+            let pulse = |silence| {
+                let (peers, net) = &mut *links.borrow_mut();
+                peers.announce_long_turn(net, silence, Instant::now());
+            };
+            handlers.run_scripts(replica.inputs(), &is_backlogged, &pulse, admission);
         }
     }
 

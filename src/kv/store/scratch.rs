@@ -7,6 +7,8 @@ use crate::raft::Index;
 
 /// The memory of a scratch that has had more keys is freed.
 const SCRATCH_KEYS_KEPT: usize = 64;
+/// Replaced values of more bytes are freed while the script runs.
+const SCRATCH_GARBAGE_BYTES: usize = 1024 * 1024;
 
 /// What a key holds, with the index of its last change. A clone shares the value or the collection.
 #[derive(Debug, Clone)]
@@ -52,6 +54,14 @@ impl Store {
         };
         self.collections.remove(key);
         Held::Slot(slot)
+    }
+
+    /// Frees the values that commands have replaced in a scratch, once they add up.
+    pub(crate) fn drop_garbage(&mut self) {
+        if self.garbage.bytes() > SCRATCH_GARBAGE_BYTES || self.garbage.items() > SCRATCH_KEYS_KEPT
+        {
+            self.garbage = Default::default();
+        }
     }
 
     /// Frees what is left in a scratch after all its keys, so many, were taken out.

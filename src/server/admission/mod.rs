@@ -146,6 +146,11 @@ impl Admission {
         }
     }
 
+    /// The clients have waited for a long script, which is no sign of overload.
+    pub fn excuse_delay(&mut self) {
+        self.queue.end_turn(0, Instant::now());
+    }
+
     /// Whether to reject the next request of the present client.
     pub fn is_late(&self) -> bool {
         self.queue.is_late()

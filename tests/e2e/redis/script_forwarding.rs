@@ -322,7 +322,8 @@ fn stall_the_log(cluster: &Cluster, leader: usize) -> (Resp, [usize; 2]) {
 /// is also when heartbeats leave.
 #[test]
 fn waiting_scripts_run_in_order_and_a_slow_one_ends_the_turn() {
-    let cluster = Cluster::start(3, &["--election", "4s", "--request-timeout", "60s"]);
+    let flags = ["--election", "4s", "--request-timeout", "60s", "--script-timeout", "50ms"];
+    let cluster = Cluster::start(3, &flags);
     let leader = cluster.await_leader();
     let (mut writer, followers) = stall_the_log(&cluster, leader);
     let (endless, count) = (["EVAL", "while true do end", "0"], ["EVAL", ADD, "1", "a"]);

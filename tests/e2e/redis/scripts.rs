@@ -20,6 +20,8 @@ const EXTEND: &str = "
     redis.call('pexpire', KEYS[1], expiration + ARGV[2])
     return 1";
 
+const SHORT_SCRIPTS: [&str; 4] = ["--script-timeout", "50ms", "--memory-limit", "1GiB"];
+
 fn eval(client: &mut Resp, script: &str, words: &[&str]) -> String {
     client.send(&[&["EVAL", script], words].concat());
     client.hear()
@@ -237,7 +239,7 @@ fn scripts_of_many_clients_on_one_key_go_on_from_each_other() {
 
 #[test]
 fn a_script_ends_in_time_and_does_nothing_then() {
-    let cluster = Cluster::start(1, &QUICK);
+    let cluster = Cluster::start(1, &[&QUICK[..], &SHORT_SCRIPTS].concat());
     cluster.await_leader();
     let mut client = Resp::connect(&cluster, 0);
     for (body, error) in [
@@ -263,7 +265,7 @@ fn a_script_ends_in_time_and_does_nothing_then() {
 /// Of a string of 40 bytes, Lua hashes every other one.
 #[test]
 fn arguments_with_one_hash_count_towards_the_time_of_their_script() {
-    let cluster = Cluster::start(1, &QUICK);
+    let cluster = Cluster::start(1, &[&QUICK[..], &SHORT_SCRIPTS].concat());
     cluster.await_leader();
     let mut client = Resp::connect(&cluster, 0);
     let spread = |number| format!("{number:020}").chars().flat_map(|it| [it, '-']).collect();
@@ -371,4 +373,73 @@ fn a_full_store_runs_the_scripts_that_redis_would_run_and_stays_near_its_limit()
     (0..pushed + 3)
         .for_each(|it| assert_eq!(eval(&mut client, &take, &["0"]), format!(":{}", it + 4)));
     client.expect(&[("KEYS *", "[taken]")]);
+}
+
+#[test]
+fn a_long_script_costs_no_leader_no_lease_and_no_request_that_waits_behind_it() {
+    let flags = ["--script-timeout", "3s", "--request-timeout", "1s", "--election", "1s"];
+    let cluster = Cluster::start(3, &flags);
+    let leader = cluster.await_leader();
+    let term = || cluster.info(leader).expect("it runs")["raft_term"].clone();
+    let (term_before, mut client) = (term(), Resp::connect(&cluster, (leader + 1) % 3));
+    let mut others = [0, 1, 2].map(|node| Resp::connect(&cluster, node));
+    others[0].expect(&[("LEASE GRANT 2 7", ":7")]);
+    client.send(&["EVAL", "redis.call('set', 'a', 1) while true do end", "0"]);
+    let is_running = AtomicBool::new(true);
+    std::thread::scope(|scope| {
+        for other in &mut others {
+            let is_running = &is_running;
+            scope.spawn(move || {
+                while is_running.load(Ordering::Relaxed) {
+                    let lines = ["LEASE KEEPALIVE 7", "EVAL return(1) 0", "SET b 1", "GET a"];
+                    let said = other.pipeline(&lines);
+                    assert!(!said[0].starts_with('-'), "{said:?}");
+                    assert_eq!(said[1..], [":1", "+OK", "(nil2)"]);
+                }
+            });
+        }
+        let said = client.hear();
+        is_running.store(false, Ordering::Relaxed);
+        assert!(
+            said.starts_with("-ERR the script takes too long: it may run for 3s (--s"),
+            "{said}"
+        );
+    });
+    assert_eq!((client.ask("LEASE LIST"), term()), ("[:7]".into(), term_before));
+}
+
+#[test]
+fn a_transaction_whose_scripts_take_too_long_together_does_nothing() {
+    let cluster = Cluster::start(1, &[&QUICK[..], &SHORT_SCRIPTS].concat());
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("MULTI", "+OK"), ("SET a 1", "+QUEUED")]);
+    assert_eq!(eval(&mut client, "while true do end", &["0"]), "+QUEUED");
+    assert!(client.ask("EXEC").starts_with("-ERR the script takes too long"));
+    client.expect(&[("DBSIZE", ":0")]);
+}
+
+#[test]
+fn only_memory_limits_the_keys_and_strings_of_a_script() {
+    let flags = ["--script-timeout", "60s", "--memory-limit", "256MiB"];
+    let cluster = Cluster::start(3, &[&STEADY[..], &flags].concat());
+    let mut client = Resp::connect(&cluster, (cluster.await_leader() + 1) % 3);
+    let add = "for id = 1, 20000 do redis.call('hset', 'job:' .. id, 'data', id)
+        redis.call('rpush', 'wait', id) end return redis.call('dbsize')";
+    assert_eq!(eval(&mut client, add, &["0"]), ":20001");
+    let drain = "for _, id in ipairs(redis.call('lrange', 'wait', 0, -1)) do
+        redis.call('del', 'job:' .. id) end return redis.call('keys', '*')";
+    assert_eq!(eval(&mut client, drain, &["0"]), "[wait]");
+    let long = "x".repeat(10_000_000);
+    let echo =
+        "redis.call('set', 'long', table.concat({ARGV[1], 'y'})) return redis.call('get', 'long')";
+    assert!(eval(&mut client, echo, &["0", &long]) == format!("{long}y"));
+    for greedy in [
+        "local t = {} while true do t[#t + 1] = #t .. ('x'):rep(1000):rep(1000) end",
+        "for i = 1, 1e9 do redis.call('copy', 'long', 'copy' .. i) end",
+    ] {
+        let said = eval(&mut client, greedy, &["0"]);
+        assert!(said.contains("(--memory-limit)"), "{greedy}: {said}");
+    }
+    client.expect(&[("KEYS *", "[long wait]")]);
 }

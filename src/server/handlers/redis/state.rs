@@ -20,7 +20,7 @@ pub struct RedisState {
     pub(super) slow_log: SlowLog,
     pub(super) tracking: Tracking,
     pub scripts: Scripts,
-    pub(super) script_runner: ScriptRunner,
+    pub script_runner: ScriptRunner,
     /// The most unread bytes of a client that gets messages without asking.
     pub(super) pushed_bytes_max: usize,
     /// Messages for other members.

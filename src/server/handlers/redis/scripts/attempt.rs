@@ -13,17 +13,21 @@ use crate::protocol::redis::resp::{Version, error_reply};
 use crate::protocol::redis::{self, Published, Support, transaction_once};
 use crate::raft::Bytes;
 use crate::script::{
-    Arguments, CallHost, Effects, KnownKeys, Scratch, Script, Scripts, Seen, Setting, Unapplied,
-    convert_reply,
+    Arguments, CallHost, Effects, KnownKeys, Pulse, SCRIPT_MEMORY_MAX, Scratch, Script, Scripts,
+    Seen, Setting, Unapplied, convert_reply,
 };
 use crate::server::handlers::redis::commands::sure_replicas;
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::server::handlers::users::leases::lease_error;
 use crate::server::handlers::users::{Login, NotAllowed};
 use std::rc::Rc;
+use std::time::Duration;
 
 /// What a changed collection does not share with the store, roughly, in bytes.
 const COLLECTION_BYTES: usize = 1024;
+/// The time of a script below feature level 8. Older members would elect another leader during a long
+/// one.
+const OLDER_SCRIPT_TIME_MAX: Duration = Duration::from_millis(100);
 /// Refusals of one script that `ACL LOG` shows.
 const REFUSALS_MAX: usize = 8;
 
@@ -61,6 +65,8 @@ pub struct Site<'a> {
     pub scratch: &'a mut Store,
     /// It differs for each attempt.
     pub seed: u64,
+    pub time: Duration,
+    pub pulse: Pulse<'a>,
 }
 
 /// Tells an attempt from the other attempts of the same request of a session. What the session remembers
@@ -125,19 +131,24 @@ impl Attempt {
     /// Runs the call on the applied state and what is unapplied. `None`: this node lacks the text of a
     /// script.
     pub fn run(call: &Call<'_>, site: Site<'_>) -> Option<Attempt> {
-        let Site { node, unapplied, scripts, pubsub, scratch, seed } = site;
+        let Site { node, unapplied, scripts, pubsub, scratch, seed, time, pulse } = site;
         // The entry gets the same time, so keys expire there as they did here.
         let (limits, now_ms) = (node.cluster_limits().limits, node.now_ms());
         let support = if node.may_have_collections() { Support::InUse } else { Support::Unused };
         // An older leader decides itself whether it has space.
         let (may_search, is_full) =
             (unapplied.is_some(), unapplied.is_some() && node.is_store_full());
-        let setting = Setting { limits, now_ms, seed, support, may_search, is_full };
+        let time =
+            if node.allows_large_requests() { time } else { time.min(OLDER_SCRIPT_TIME_MAX) };
+        // The scripts that drain a store must run when nothing is free.
+        let memory_bytes = (node.free_memory_bytes() / 2).clamp(SCRIPT_MEMORY_MAX, usize::MAX / 8);
+        let setting =
+            Setting { limits, now_ms, seed, support, may_search, is_full, time, memory_bytes };
         let (users, login) = (node.machine().users(), Login::of_caller(&call.caller));
         let mut host = NodeHost { users, login, pubsub, denials: Vec::new(), node };
         let known = KnownKeys::All { store: node.machine().store(), unapplied };
         // Nothing is adopted before all scripts are found, so an early return leaves the scratch empty.
-        let mut scratch = Scratch::new(setting, known, scratch);
+        let mut scratch = Scratch::new(setting, known, scratch, pulse);
         let reply = match &call.body {
             Body::Script(eval) => {
                 let script = find_script(eval, scripts)?;

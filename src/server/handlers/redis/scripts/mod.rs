@@ -23,7 +23,7 @@ use crate::protocol::redis::{
     Action, Local, ScriptCall, ScriptName, ScriptQuery, TransactionCommand,
 };
 use crate::raft::{Bytes, NodeId, Term};
-use crate::script::Script;
+use crate::script::{Pulse, Script};
 use crate::server::admission::{Admission, Step};
 use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
@@ -34,6 +34,8 @@ use std::rc::Rc;
 use std::time::Instant;
 
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
+const NO_MEMORY: &str = "OOM the loaded scripts would take more memory than is free (--memory-limit); \
+    nothing was done, use SCRIPT FLUSH";
 const TOO_LONG: &str = "ERR the script and its arguments are too long together; nothing was done";
 /// The longest call, which leaves space for the rest of its frame.
 const CALL_BYTES_MAX: usize = PEER_FRAME_BYTES_MAX - 1024;
@@ -165,6 +167,9 @@ impl RedisHandler {
         match query {
             ScriptQuery::Load(text) => {
                 let script = Rc::new(Script::new(text));
+                if !scripts.may_keep(&script, context.node.free_memory_bytes()) {
+                    return context.say_error(self, NO_MEMORY);
+                }
                 match load_script(context, &script) {
                     Ok(()) => {
                         context.shared.redis.scripts.keep(&script);
@@ -211,11 +216,16 @@ impl Handlers {
         &mut self,
         node: &mut Node,
         is_backlogged: &dyn Fn(NodeId) -> bool,
+        pulse: Pulse<'_>,
         admission: &mut Admission,
     ) {
         let super::RedisState { script_runner, scripts, pubsub, .. } = &mut self.redis;
+        let excused = script_runner.excused();
         let published =
-            script_runner.run(&mut RunnerContext { node, scripts, pubsub, is_backlogged });
+            script_runner.run(&mut RunnerContext { node, scripts, pubsub, is_backlogged, pulse });
+        if script_runner.excused() > excused {
+            admission.excuse_delay();
+        }
         self.publish_for_scripts(published, admission);
     }
 

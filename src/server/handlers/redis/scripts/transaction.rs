@@ -7,17 +7,11 @@ use crate::kv::{Found, Limits, Outcome, StepOutcome, TransactionStep};
 use crate::protocol::binary::scripts::Part;
 use crate::protocol::redis::resp::Version;
 use crate::raft::Index;
-use crate::script::{CallHost, Scratch, Script, Scripts, cpu_time};
+use crate::script::{CallHost, Scratch, Script, Scripts};
 use crate::util::codec::Reader;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
 
-/// The CPU time after which a transaction with scripts is given up. All clients wait meanwhile.
-const SCRIPTED_TRANSACTION_TIME_MAX: Duration = Duration::from_millis(100);
-
-const TOO_SLOW: &str =
-    "ERR the transaction and its scripts take too long; nothing was done, send smaller ones";
 const TOO_LONG: &str =
     "ERR the answers of the transaction would be longer than allowed; nothing was done";
 
@@ -58,13 +52,10 @@ impl Run<'_> {
                 return Ok(Outcome::Transaction(None));
             }
         }
-        // Reading the CPU time is a system call, and the other clock is never behind it.
-        let (began, deadline) = (Instant::now(), cpu_time() + SCRIPTED_TRANSACTION_TIME_MAX);
-        let has_time = || began.elapsed() < SCRIPTED_TRANSACTION_TIME_MAX || cpu_time() < deadline;
         let (mut outcomes, mut bytes) = (Vec::with_capacity(parts.len()), 0);
         for part in parts {
+            scratch.check_time()?;
             let outcome = match part {
-                _ if !has_time() => return Err(TOO_SLOW.to_owned()),
                 Part::Script(eval) => {
                     let script = (&self.found[eval.hash], eval);
                     let reply = run_script(script, self.version, self.scripts, scratch, host);
@@ -75,7 +66,7 @@ impl Run<'_> {
                     let step = step.map_err(|malformed| format!("ERR {malformed}"))?;
                     let outcome = scratch
                         .check_space(&step)
-                        .and_then(|()| scratch.execute(&step, bytes.len(), &has_time));
+                        .and_then(|()| scratch.execute(&step, bytes.len()));
                     outcome.map_err(|error| format!("{error}; the transaction was not done"))?
                 }
                 Part::Publish { channel, message } => {
@@ -89,6 +80,10 @@ impl Run<'_> {
                 return Err(TOO_LONG.to_owned());
             }
             outcomes.push(outcome);
+        }
+        // The last script does not count as an error in its place if the time is over.
+        if scratch.is_over() {
+            scratch.check_time()?;
         }
         Ok(Outcome::Transaction(Some(outcomes)))
     }

@@ -13,12 +13,12 @@
 //! The scripts of one connection may be pipelined. One that a later one has overtaken fails as not done
 //! instead of running again.
 //!
-//! Each turn runs one batch of bounded length, and then the deferred writes follow.
+//! Each turn runs one batch, which ends early after a long script, and then the deferred writes follow.
 
 mod older_leader;
 
 use super::attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site};
-use crate::config::Config;
+use crate::config::{Config, Tuning};
 use crate::kv::{
     Answer, Failure, FailureCode, Found, Key, Outcome, ReadOp, Request, STEPS_MAX, Store, UsedKey,
     WATCHED_KEYS_MAX,
@@ -27,15 +27,18 @@ use crate::node::{DueKeys, Node, ScriptRequest, ScriptSite, Ticket};
 use crate::protocol::binary::scripts::{Call, UNKNOWN_SCRIPT, to_outcome};
 use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
 use crate::raft::{Index, NodeId, Term, number};
-use crate::script::{Scripts, Seen, Unapplied};
+use crate::script::{PULSE_EVERY, Pulse, Scripts, Seen, Unapplied};
 use crate::server::handlers::redis::subscriptions::PubSub;
-use crate::util::stamp::unix_time;
+use crate::util::stamp::{unix_ms, unix_time};
 use older_leader::CatchUp;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 /// Replies, messages and values of the scripts that wait for their entries. Beyond it, no script begins.
 const SCRIPTS_IN_FLIGHT_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// After a script that has written more keys, the next one waits until its entry is applied. Forgetting
+/// them would take a long turn.
+const UNAPPLIED_KEYS_MAX: usize = 4096;
 /// Runs of one script before it fails as not done.
 const SCRIPT_RUNS_MAX: u32 = 16;
 /// The runner's tickets are above those of clients.
@@ -51,12 +54,15 @@ pub struct RunnerContext<'a> {
     pub pubsub: &'a PubSub,
     /// Whether so many answers wait for a peer that its scripts have to wait.
     pub is_backlogged: &'a dyn Fn(NodeId) -> bool,
+    pub pulse: Pulse<'a>,
 }
 
 #[derive(Debug)]
 struct Job {
     request: ScriptRequest,
     arrived: Instant,
+    /// [`ScriptRunner::excused`] at that time.
+    excused_before: Duration,
     runs: u32,
     /// When its last run has met a due key, in milliseconds of Unix time.
     met_due_key_at: Option<u64>,
@@ -107,6 +113,11 @@ pub struct ScriptRunner {
     /// Half of the time after which a follower gives up. So its client hears "not done", and not
     /// "outcome unknown".
     wait_max: Duration,
+    /// All time that long scripts and large entries have taken. It does not count as waiting.
+    excused: Duration,
+    /// When the last turn with scripts has ended.
+    ran_until: Instant,
+    time_max: Duration,
 }
 
 impl ScriptRunner {
@@ -126,7 +137,19 @@ impl ScriptRunner {
             tick: config.tick(),
             heartbeat: config.heartbeat,
             wait_max: config.request_timeout / 2,
+            excused: Duration::ZERO,
+            ran_until: Instant::now(),
+            time_max: Tuning::default().script_timeout,
         }
+    }
+
+    pub fn limit_time(&mut self, time_max: Duration) {
+        self.time_max = time_max;
+    }
+
+    /// It rises with each long script.
+    pub fn excused(&self) -> Duration {
+        self.excused
     }
 
     /// Whether the answer with this ticket is for [`ScriptRunner::answer`].
@@ -168,9 +191,15 @@ impl ScriptRunner {
     /// Once per turn, before the flush. Returns the messages of scripts that have ended.
     pub fn run(&mut self, context: &mut RunnerContext<'_>) -> Messages {
         let (began, mut published) = (Instant::now(), Vec::new());
+        let waited = began - std::mem::replace(&mut self.ran_until, began);
+        if context.node.machine().is_applying() && !self.queue.is_empty() {
+            self.excused += waited;
+        }
+        let excused_before = self.excused;
         let new = |request| Job {
             request,
             arrived: began,
+            excused_before,
             runs: 0,
             met_due_key_at: None,
             keys: Vec::new(),
@@ -202,6 +231,12 @@ impl ScriptRunner {
         // A turn counts one tick at most. Without a pause, a series of slow scripts would slow the
         // node's clock, and with it heartbeats and leases.
         let ended = Instant::now();
+        self.ran_until = ended;
+        if ended - began >= PULSE_EVERY.max(self.tick) {
+            self.excused += ended - began;
+            // The deferred writes must not get expiry times that have passed meanwhile.
+            context.node.set_time(unix_ms());
+        }
         let excess = (ended - began).checked_sub(self.tick);
         self.paused_until = excess.map(|excess| ended + excess.min(self.heartbeat));
         // Writes advance the log's time, which must not keep a script from ever running.
@@ -229,7 +264,9 @@ impl ScriptRunner {
     }
 
     fn expire(&mut self, node: &mut Node, now: Instant) {
-        while self.queue.front().is_some_and(|job| job.arrived + self.wait_max <= now) {
+        let (wait_max, excused) = (self.wait_max, self.excused);
+        let is_late = |job: &Job| job.arrived + wait_max + (excused - job.excused_before) <= now;
+        while self.queue.front().is_some_and(is_late) {
             let job = self.queue.pop_front().expect("it was just seen");
             refuse(node, job, "the script has waited too long for those before it");
         }
@@ -316,7 +353,8 @@ impl ScriptRunner {
             let id = call.request.map(|_| attempt_id(node, ticket));
             let command = attempt.command(&call, id.unwrap_or_default(), is_unapplied, node);
             node.propose_for_script(ticket, command, attempt.effects.growth_bytes);
-            if node.raft().log().last() != last && attempt.effects.is_predictable {
+            let is_small = attempt.effects.written.len() <= UNAPPLIED_KEYS_MAX;
+            if node.raft().log().last() != last && attempt.effects.is_predictable && is_small {
                 let written = std::mem::take(&mut attempt.effects.written);
                 self.unapplied.add_written(last.index + 1, written);
             }
@@ -422,7 +460,8 @@ impl ScriptRunner {
         let seed = self.next_ticket().rotate_left(32) ^ node.now_ms();
         let unapplied = matches!(self.site, ScriptSite::Leader(_)).then_some(&self.unapplied);
         let (scripts, pubsub, scratch) = (&mut *context.scripts, context.pubsub, &mut self.scratch);
-        let site = Site { node, unapplied, scripts, pubsub, scratch, seed };
+        let (time, pulse) = (self.time_max, context.pulse);
+        let site = Site { node, unapplied, scripts, pubsub, scratch, seed, time, pulse };
         let answer = match Call::decode(bytes) {
             Ok(call) => match Attempt::run(&call, site) {
                 Some(attempt) => return Some((job, call, attempt)),

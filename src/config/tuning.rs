@@ -1,0 +1,33 @@
+//! The flags that are newer than [`super::Config`]. Programs may name all its fields, so it gets no
+//! more.
+
+use super::flags::{FLAGS, Flag};
+use super::typed::{self, Typed};
+use super::{UsageError, unknown_flag};
+use std::ffi::OsString;
+use std::time::Duration;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Tuning {
+    pub(crate) script_timeout: Duration,
+}
+
+impl Tuning {
+    /// From the same command line and environment as [`super::Config::from_args`].
+    pub fn from_args(
+        args: impl IntoIterator<Item = OsString>,
+        env: impl Fn(&str) -> Option<String>,
+    ) -> Result<Tuning, UsageError> {
+        let flags: Vec<&Flag> = FLAGS.iter().collect();
+        match typed::read(&flags, args.into_iter().collect::<Vec<_>>(), &env, unknown_flag)? {
+            Typed::Values(raw, _) => Ok(Tuning { script_timeout: raw.script_timeout }),
+            Typed::Help | Typed::Version => Ok(Tuning::default()),
+        }
+    }
+}
+
+impl Default for Tuning {
+    fn default() -> Self {
+        Tuning::from_args([], |_| None).expect("the defaults of the flags are valid")
+    }
+}
