@@ -20,7 +20,7 @@ fn written() -> Cluster {
     let cluster = Cluster::start(1, &STEADY);
     cluster.await_leader();
     let mut client = Resp::connect(&cluster, 0);
-    COMMANDS.split(';').for_each(|line| succeed(&mut client, line));
+    COMMANDS.split(';').for_each(|line| drop(succeed(&mut client, line)));
     cluster
 }
 

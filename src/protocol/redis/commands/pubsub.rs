@@ -20,7 +20,7 @@ const ROWS: &[Row] = &[
     command("subscribe", at_least(1), TopLevel, "subscribed @pubsub @slow", &[], subscribe)
         .doc("SUBSCRIBE channel [channel ...]", "receive the messages of these channels")
         .differs("Tells what clients publish at any node, and [Sentinel's events](#sentinel). A \
-            connection has at most 1024 channels and patterns, each of up to 256 bytes. If it leaves \
+            channel or a pattern has up to 256 bytes. If a subscriber leaves \
             more than eight times `--client-outbox-bytes-max` unread, it is closed.")
         .guarded_by(guards::channels),
     command("psubscribe", at_least(1), TopLevel, "subscribed @pubsub @slow", &[], psubscribe)
@@ -32,7 +32,8 @@ const ROWS: &[Row] = &[
         .doc("PUNSUBSCRIBE [pattern ...]", "the same, for patterns"),
     command("publish", exactly(2), Anywhere, "@pubsub @fast", &[], publish)
         .doc("PUBLISH channel message", "send a message to the subscribers at all nodes")
-        .differs("At most once, and not logged: a node that is cut off misses it. The reply counts \
+        .differs("At most once, and not logged: a node that is cut off misses it. Messages keep \
+            their order if they are published at one node. The reply counts \
             the subscribers at this node, as in a Redis cluster. In a transaction, it happens after \
             `EXEC`. If a session repeats an `EXEC`, it publishes again. Clients cannot publish to \
             Sentinel's channels.")

@@ -13,7 +13,7 @@ const ROWS: &[Row] = &[
     command("multi", exactly(0), TopLevel, "@fast @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Multi)))
         .doc("MULTI", "queue the next commands for EXEC")
-        .differs("Up to 16384 commands, together as long as the longest single command. `SCAN` and \
+        .differs("Its commands may be as long together as the longest single command. `SCAN` and \
             commands about the whole connection cannot be queued. Another `MULTI`, or `WATCH`, gets \
             Redis's error, not Valkey's, and the transaction goes on."),
     command("exec", exactly(0), TopLevel, "@slow @transaction", &[],
@@ -28,7 +28,7 @@ const ROWS: &[Row] = &[
         .doc("DISCARD", "forget queued commands and watched keys"),
     command("watch", at_least(1), TopLevel, "@fast @transaction", &[keys_from(0, Metadata)], watch)
         .doc("WATCH key [key ...]", "let EXEC do nothing if one of the keys changes")
-        .differs("Up to 1024 keys. A missing key that others both create and remove while `EXEC` is \
+        .differs("A missing key that others both create and remove while `EXEC` is \
             already in flight counts as unchanged. If `WATCH` fails, so does the next `EXEC`."),
     command("unwatch", exactly(0), NoScript, "@fast @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Unwatch)))
