@@ -14,8 +14,8 @@ const SMALLEST_SIZE_BYTES: usize = 128 * 1024 * 1024;
 
 /// The defaults of `--key-bytes-max`, `--value-bytes-max` and `--buffers-bytes-max`.
 const DEFAULT_KEY_BYTES: u32 = 64 * 1024;
-const DEFAULT_VALUE_BYTES: usize = 128 * MIB;
-const DEFAULT_BUFFERS_BYTES: usize = 256 * MIB;
+const DEFAULT_VALUE_BYTES: usize = 128 * 1024 * 1024;
+const DEFAULT_BUFFERS_BYTES: usize = 256 * 1024 * 1024;
 /// The longest value that nodes below feature level 8 can receive and load.
 const LEVEL_7_VALUE_BYTES: u32 = 31 * 1024 * 1024;
 

@@ -58,8 +58,8 @@ impl NoGrowth {
         match self {
             NoGrowth::Disk => "its disk is nearly full: writes that need room are refused",
             NoGrowth::Store => {
-                "its store is full (--store-bytes-max, --memory-limit): writes that would make it \
-                 larger are refused; delete keys, or raise the limit on every node"
+                "its store is full (--store-bytes-max): writes that would make it larger are \
+                 refused; delete keys, or raise the limit or the memory on every node"
             }
         }
     }

@@ -52,14 +52,18 @@ impl ClusterLimits {
             Some(format!("{what} of up to {own} bytes, and {name} takes {limit}"))
         };
         let Limits { key_bytes_max: keys, value_bytes_max: values } = self.limits;
-        let keys = line("keys", &self.of_keys, keys, own.key_bytes_max);
-        // The defaults differ during an upgrade from 0.1.0. No operator has made a mistake then, and a
-        // rolling upgrade waits for a cluster without problems after each node.
-        let are_defaults = values == FIRST_VALUE_BYTES_MAX
-            && own.value_bytes_max == Limits::default().value_bytes_max;
-        let is_derived = values >= DERIVED_VALUE_BYTES_MIN;
+        // The defaults differ between releases, and follow from the memory. No operator has made a
+        // mistake then, and a rolling upgrade waits for a cluster without problems after each node.
+        let former = Limits::default();
+        let is_large = |bytes| bytes >= DERIVED_VALUE_BYTES_MIN;
+        let is_former = |bytes| [FIRST_VALUE_BYTES_MAX, former.value_bytes_max].contains(&bytes);
+        let are_defaults = is_large(values)
+            || (values == FIRST_VALUE_BYTES_MAX && own.value_bytes_max == former.value_bytes_max)
+            || (is_former(values) && is_large(own.value_bytes_max));
+        let keys = line("keys", &self.of_keys, keys, own.key_bytes_max)
+            .filter(|_| keys != former.key_bytes_max || !is_large(own.value_bytes_max));
         let values = line("values", &self.of_values, values, own.value_bytes_max);
-        let values = values.filter(|_| !are_defaults && !is_derived);
+        let values = values.filter(|_| !are_defaults);
         let both: Vec<String> = keys.into_iter().chain(values).collect();
         (!both.is_empty()).then(|| {
             format!(

@@ -25,6 +25,12 @@ impl Node {
         self.machine.is_applying() || self.raft.is_leader_excused()
     }
 
+    /// Whether this node works on a long entry that has come since its start.
+    pub(crate) fn is_applying_news(&self) -> bool {
+        let is_busy = self.machine.is_applying() || self.largest_unapplied_bytes() > 0;
+        is_busy && self.has_caught_up_once()
+    }
+
     /// The log has got an entry of this length.
     #[inline]
     pub(super) fn note_entry(&mut self, index: Index, bytes: usize) {

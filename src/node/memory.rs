@@ -104,9 +104,10 @@ impl Node {
     }
 
     /// The bounds of a command that only reads. `is_alone`: no other one is writing a long reply.
+    /// A reply takes twice its length while its buffer is resized.
     pub(super) fn bounds_of_read(&self, is_alone: bool) -> Bounds {
         let Some(memory) = &self.capacity.memory else { return Bounds::MAX };
-        let bytes = memory.free_bytes() / if is_alone { 1 } else { 4 };
+        let bytes = memory.free_bytes() / if is_alone { 2 } else { 8 };
         Bounds::allowance(bytes.max(ALLOWANCE_BYTES_MIN))
     }
 

@@ -1,6 +1,6 @@
 //! The tables in `COMMANDS.md` are those of the code. `UPDATE=1 cargo test --test repo commands` writes them.
 
-use raftkv::kv::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use raftkv::config::{Config, Invocation};
 use raftkv::protocol::acl::names_in;
 use raftkv::protocol::redis::markdown_table;
 use raftkv::protocol::redis::resp::ARGUMENTS_MAX;
@@ -58,8 +58,12 @@ fn the_page_has_the_tables_of_the_code() {
 
 #[test]
 fn its_limits_are_those_of_the_code() {
-    let keys = format!("Keys have up to {} KiB", KEY_BYTES_MAX / 1024);
-    let values = format!("values up to {} MiB", VALUE_BYTES_MAX as f64 / 1024.0 / 1024.0);
+    let args = ["raft-0", "--peers", "raft-0=127.0.0.1:6000"].map(Into::into);
+    let Ok(Invocation::Run(config)) = Config::from_args(args, |_| None) else {
+        panic!("valid flags")
+    };
+    let keys = format!("Keys have up to {} KiB", config.limits.key_bytes_max >> 10);
+    let values = format!("values up to {} MiB", config.limits.value_bytes_max >> 20);
     for words in [keys, values, format!("up to {ARGUMENTS_MAX} words")] {
         assert!(DOCUMENT.contains(&words), "{words}");
     }

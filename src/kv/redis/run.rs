@@ -244,8 +244,7 @@ impl Run {
     fn reserve_for_long_reply(&self) {
         let mut reply = self.context.reply.borrow_mut();
         if reply.len() >= LONG_REPLY_BYTES {
-            let bytes = self.bounds.reply_bytes.min(RESERVED_REPLY_BYTES_MAX);
-            let missing = bytes.saturating_sub(reply.len());
+            let missing = RESERVED_REPLY_BYTES_MAX.saturating_sub(reply.len());
             reply.reserve_exact(missing);
         }
     }

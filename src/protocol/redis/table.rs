@@ -145,7 +145,10 @@ impl<'a> Call<'a> {
             return Err(wrong_number(row.name));
         }
         // Only commands on keys meter their work by the number of their arguments.
-        if words.len() > ARGUMENTS_MAX && row.keys.is_empty() && !row.has(Flag::Wraps) {
+        // A client that reconnects subscribes to all its channels with one command.
+        let takes_many =
+            || !row.keys.is_empty() || row.has(Flag::Wraps) || row.has(Flag::Subscribed);
+        if words.len() > ARGUMENTS_MAX && !takes_many() {
             return Err(format!("ERR {} arguments, the limit is {ARGUMENTS_MAX}", words.len()));
         }
         Ok(row.call(words))

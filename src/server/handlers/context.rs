@@ -136,11 +136,12 @@ impl Context<'_> {
         self.admission.is_full(&Load { owed, unsent, unread, is_blocked: false })
     }
 
-    /// The longest request for which this node has memory now. It is copied once more while it is read.
+    /// The longest request for which this node has memory now. It is copied three times before
+    /// its inbox is freed.
     #[inline]
     pub fn request_bytes_max(&self) -> usize {
         let ordinary = self.config.limits.ordinary().command_bytes_max();
-        ((self.admission.spare_bytes() + self.unread.len()) / 2).max(ordinary)
+        ((self.admission.spare_bytes() + self.unread.len()) / 4).max(ordinary)
     }
 
     /// The answer to a question about this node. `client`: a text client that asks.

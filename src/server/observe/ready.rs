@@ -107,6 +107,8 @@ impl View<'_> {
                 Some((ProblemKind::Behind, "it has not heard yet what is committed".to_string()))
             }
             Some(0) => None,
+            // Every other member works on the same long entry.
+            Some(_) if self.node.is_applying_news() => None,
             Some(behind) => Some((ProblemKind::Behind, format!("it is {behind} entries behind"))),
         }
     }

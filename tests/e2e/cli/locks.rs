@@ -121,7 +121,7 @@ fn json_has_the_id_of_a_lease_as_a_string_too() {
 #[test]
 fn a_name_that_is_too_long_leaves_no_lease() {
     let (cluster, mut redis) = one_node();
-    let words = ["lock", &"n".repeat(5000), "--ttl", "600s", "--", "true"];
+    let words = ["lock", &"n".repeat(70_000), "--ttl", "600s", "--", "true"];
     assert_eq!(run(&mut cltraft(&cluster, &words)).0, Some(3));
     assert_eq!(redis.ask("LEASE LIST"), "[]");
 }

@@ -69,7 +69,7 @@ fn a_small_transaction_that_appends_very_often_to_a_long_value_kills_no_node() {
 
 #[test]
 fn a_transaction_that_needs_too_much_memory_is_refused_before_it_is_proposed() {
-    let cluster = Cluster::start(3, &STEADY);
+    let cluster = Cluster::start(3, &[&STEADY[..], &["--memory-limit", "192MiB"]].concat());
     let leader = cluster.await_leader();
     let value = "x".repeat(1_000_000);
     for key in 0..70 {

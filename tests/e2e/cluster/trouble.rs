@@ -180,9 +180,7 @@ fn a_member_with_smaller_limits_deposes_no_leader_and_is_named() {
     let mut cluster = Cluster::stopped(3, &STEADY);
     for node in 0..3 {
         let mut command = cluster.command(node);
-        if node != 1 {
-            command.args(LARGER);
-        }
+        command.args(if node == 1 { ["--value-bytes-max", "1536KiB"] } else { LARGER });
         cluster.start_command(node, command);
     }
     cluster.await_leader();

@@ -290,7 +290,7 @@ fn a_long_reply_of_a_write_reaches_a_client_at_a_follower() {
 /// Each of these requests is small. Unbounded, it would exhaust the memory of every node, also at a restart.
 #[test]
 fn a_command_that_would_reply_or_build_too_much_does_nothing() {
-    let (cluster, leader) = start(1, &[]);
+    let (cluster, leader) = start(1, &["--memory-limit", "128MiB"]);
     let mut client = Resp::connect(&cluster, leader);
     let large = "x".repeat(1 << 20);
     for _ in 0..40 {
@@ -311,7 +311,7 @@ fn a_command_that_would_reply_or_build_too_much_does_nothing() {
     ] {
         let reply = client.ask(&line);
         assert!(
-            reply.starts_with("-ERR") && reply.contains("nothing was done"),
+            reply.starts_with("-OOM") && reply.contains("nothing was done"),
             "{line:.30}: {reply:.99}"
         );
     }

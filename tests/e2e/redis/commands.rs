@@ -159,7 +159,7 @@ fn keys_lists_one_moment_of_more_keys_than_one_turn_can_look_at() {
 
 #[test]
 fn ranges_are_in_order_and_bounded() {
-    let cluster = Cluster::start(1, &["--heartbeat", "20ms", "--election", "150ms"]);
+    let cluster = Cluster::start(1, &["--value-bytes-max", "1536KiB"]);
     cluster.await_leader();
     let mut client = Resp::connect(&cluster, 0);
     client.expect(&[

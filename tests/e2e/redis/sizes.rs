@@ -91,6 +91,9 @@ fn a_connection_has_any_number_of_subscriptions() {
     assert_eq!(replies[19_999], "[subscribe task:19999 :20000]");
     Resp::connect(&cluster, 0).expect(&[("PUBLISH task:12345 done", ":1")]);
     assert_eq!(client.hear(), "[message task:12345 done]");
+    let channels: Vec<String> = (0..5000).map(|task| format!("task:{task}")).collect();
+    let first = Resp::connect(&cluster, 0).ask(&format!("SUBSCRIBE {}", channels.join(" ")));
+    assert_eq!(first, "[subscribe task:0 :1]");
 }
 
 #[test]

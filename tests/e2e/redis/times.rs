@@ -200,7 +200,7 @@ fn a_transaction_is_as_in_redis_at_every_node() {
 
 #[test]
 fn a_transaction_with_an_unknown_command_does_nothing() {
-    let cluster = Cluster::start(1, &QUICK);
+    let cluster = Cluster::start(1, &["--key-bytes-max", "4KiB", "--value-bytes-max", "1536KiB"]);
     cluster.await_leader();
     let mut client = Resp::connect(&cluster, 0);
     let aborted = "-EXECABORT Transaction discarded because of previous errors.";
@@ -329,7 +329,7 @@ fn counting_with_watches_loses_nothing() {
 
 #[test]
 fn a_transaction_that_would_answer_too_much_is_not_done() {
-    let cluster = Cluster::start(1, &QUICK);
+    let cluster = Cluster::start(1, &["--key-bytes-max", "4KiB", "--value-bytes-max", "1536KiB"]);
     cluster.await_leader();
     let mut client = Resp::connect(&cluster, 0);
     let large = "v".repeat(900_000);
