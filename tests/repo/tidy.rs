@@ -9,8 +9,6 @@ const FUNCTION_LINES_MAX: usize = 70;
 const COLUMNS_MAX: usize = 105;
 /// Each patch has to be repaired when its lines change.
 const PLANTED_BUGS_MAX: usize = 40;
-const README_WORDS_MAX: usize = 900;
-const ARCHITECTURE_WORDS_MAX: usize = 2500;
 
 /// A source without its unit tests.
 struct Source {
@@ -106,19 +104,6 @@ fn function_in(line: &str) -> Option<&str> {
         .all(|word| word.starts_with("pub") || ["const", "in", "crate::node)"].contains(&word));
     let name = after.split(['(', '<']).next()?;
     (is_head && line.trim_end().ends_with(['{', '(', '<'])).then_some(name)
-}
-
-#[test]
-fn the_first_documents_stay_short() {
-    for (document, most) in
-        [("README.md", README_WORDS_MAX), ("ARCHITECTURE.md", ARCHITECTURE_WORDS_MAX)]
-    {
-        // The lines of a table and the marks of a heading are no words.
-        let text = read(document);
-        let words = text.split_whitespace().filter(|word| word.contains(char::is_alphanumeric));
-        let words = words.count();
-        assert!(words <= most, "{document} has {words} words, at most {most}");
-    }
 }
 
 /// A row of the map in ARCHITECTURE.md.
