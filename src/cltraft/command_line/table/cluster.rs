@@ -70,7 +70,7 @@ the same step removes it. promote makes a voter of a learner that has caught up.
 remove removes a member. Stop it afterwards. With an empty data directory it can join again.
 
 level sets the feature level, which ends an upgrade or begins a downgrade. New clusters begin
-with the highest one. Nodes that do not know a level cannot join: see docs/operations.md.
+with the highest one. Nodes that do not know a level cannot join: see docs/upgrades.md.
 
 By default (srvraft --auto-members on), the leader adds and promotes by itself, and you only
 remove. Only one change happens at a time. 'not possible' (exit status 3) means that nothing

@@ -30,7 +30,8 @@ const ROWS: &[Row] = &[
     command("readonly", exactly(0), NoScript, "@fast @connection", &[], |_| local(Local::ReadOnly(true)))
         .doc("READONLY", "reads of this connection may be stale")
         .differs("Until `READWRITE`, this node answers reads from its own state, which may be behind. \
-            Otherwise every read is linearizable, at any node. So is one of over 8,000 elements."),
+            Reads of over 8,000 elements ignore `READONLY`. Without it, every read is linearizable, at \
+            any node."),
     command("readwrite", exactly(0), NoScript, "@fast @connection", &[],
         |_| local(Local::ReadOnly(false)))
         .doc("READWRITE", "reads of this connection are linearizable"),

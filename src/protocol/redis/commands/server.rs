@@ -29,7 +29,8 @@ const ROWS: &[Row] = &[
         |args| if args.is_empty() { ask(Request::Digest, Shape::Plain) } else { invoke(args) })
         .doc("DIGEST [key]", "a hash of a string, or of everything stored")
         .differs("A key needs feature level 8. Redis has no form without it, whose reply is a map of \
-            `digest`, `keys`, and `index`, the last log index that it includes. Scripts must name a \
+            `digest`, `keys`, and `index`, the last [revision](docs/backup.md#revisions) that it \
+            includes. Scripts must name a \
             key. The ACL categories are `@keyspace`, `@read` and `@slow`.")
         .also_logged(),
     command("info", at_least(0), NoScript, "@slow @dangerous", &[], info)
