@@ -183,14 +183,20 @@ fn is_one_change(steps: &Steps<'_>) -> bool {
 }
 
 impl StepsDone {
-    fn begin(store: &mut Store, transaction: &Transaction<'_>, bounds: Bounds) -> Self {
+    fn begin(store: &mut Store, transaction: &Transaction<'_>, mut bounds: Bounds) -> Self {
         // A single change cannot fail half way, so it needs no way back.
         let answers_briefly = transaction.answer_bytes_max as usize >= STEP_ANSWER_BYTES;
         let can_undo = !(answers_briefly && is_one_change(&transaction.steps));
         if can_undo {
             store.begin();
         }
-        let budget = Budget::of(transaction.answer_bytes_max as usize);
+        let mut answer_bytes = transaction.answer_bytes_max as usize;
+        if can_undo && bounds.is_allowance {
+            // The replies of the steps are copied once more, into that of the transaction.
+            bounds.reply_bytes = (bounds.reply_bytes / 2).max(Bounds::ALLOWANCE_BYTES_MIN);
+            answer_bytes = answer_bytes.min(bounds.reply_bytes);
+        }
+        let budget = Budget::of(answer_bytes);
         let used = Bounds::default();
         StepsDone { bytes: 0, count: 0, outcomes: Vec::new(), budget, used, bounds, can_undo }
     }

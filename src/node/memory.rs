@@ -19,29 +19,28 @@ use crate::raft::QUEUED_BYTES_MAX;
 use std::cell::Cell;
 
 /// What a command may build or reply however little is free. The last sixteenth has space for that.
-const ALLOWANCE_BYTES_MIN: usize = 2 * 1024 * 1024;
+const ALLOWANCE_BYTES_MIN: usize = Bounds::ALLOWANCE_BYTES_MIN;
 /// How often a large entry is in memory at least: in the log, in the running command, and in the store.
 const ENTRY_COPIES_MIN: usize = 3;
 /// What a step of a transaction takes while it is applied: its undo, its change and its outcome.
 const STEP_BYTES: usize = 400;
-/// Resident memory that grows by less than this has not grown.
-const RESIDENT_STEP_BYTES: usize = 1024 * 1024;
 
 #[derive(Debug, Clone)]
 pub(super) struct Memory {
     limit_bytes: usize,
     /// With what was promised to large replies since it was measured.
     resident_bytes: Cell<usize>,
-    /// While memory is short: the size of the store and the resident memory when that last grew. Deleted
-    /// keys leave gaps that stay resident, so the store may grow to that size again.
-    full_at: Option<(usize, usize)>,
+    /// The largest size of the store whose memory may still be resident. Deleted keys leave gaps, so the
+    /// store may grow to that size again.
+    largest_store_bytes: usize,
+    store_bytes_max: Option<usize>,
 }
 
 impl Memory {
     /// The size beyond which the store may not grow now, if memory is short.
     #[inline]
     pub fn store_bytes_max(&self) -> Option<usize> {
-        self.full_at.map(|(store_bytes, _)| store_bytes)
+        self.store_bytes_max
     }
 
     /// Whether this limit of the store follows from the memory.
@@ -60,6 +59,14 @@ fn growth_mark(limit_bytes: usize) -> usize {
     limit_bytes / 16 * 13
 }
 
+/// How far the store may grow into the gaps that deleted keys have left. New keys may not fit into them,
+/// so this shrinks to nothing as resident memory goes further `beyond` the growth mark.
+fn refillable_bytes(largest_store_bytes: usize, beyond: usize, limit_bytes: usize) -> usize {
+    let (tolerated, slope) = (limit_bytes / 64, limit_bytes / 16);
+    let left = slope.saturating_sub(beyond.saturating_sub(tolerated));
+    (largest_store_bytes as u128 * left as u128 / slope.max(1) as u128) as usize
+}
+
 /// The default of `--store-bytes-max` at this memory limit.
 pub(crate) fn store_share(limit_bytes: usize) -> usize {
     const PROGRAM_BYTES: usize = 16 * 1024 * 1024;
@@ -70,14 +77,18 @@ impl Node {
     /// The process may use `limit_bytes`, and uses `resident_bytes` now.
     pub(crate) fn set_memory(&mut self, limit_bytes: usize, resident_bytes: usize) {
         let store_bytes = self.machine.store().stored_bytes();
-        let before = self.capacity.memory.as_ref().and_then(|memory| memory.full_at);
-        let full_at = (resident_bytes >= growth_mark(limit_bytes)).then(|| match before {
-            Some(full @ (_, then)) if resident_bytes < then + RESIDENT_STEP_BYTES => full,
-            Some((full_bytes, _)) => (full_bytes.min(store_bytes), resident_bytes),
-            None => (store_bytes, resident_bytes),
+        let before = self.capacity.memory.as_ref();
+        let mut largest = before.map_or(0, |it| it.largest_store_bytes).min(resident_bytes);
+        if before.is_none_or(|it| it.store_bytes_max.is_none()) {
+            largest = largest.max(store_bytes);
+        }
+        let beyond = resident_bytes.checked_sub(growth_mark(limit_bytes));
+        self.capacity.memory = Some(Memory {
+            limit_bytes,
+            resident_bytes: Cell::new(resident_bytes),
+            largest_store_bytes: largest,
+            store_bytes_max: beyond.map(|beyond| refillable_bytes(largest, beyond, limit_bytes)),
         });
-        let resident_bytes = Cell::new(resident_bytes);
-        self.capacity.memory = Some(Memory { limit_bytes, resident_bytes, full_at });
     }
 
     /// The memory that large work may still take. Without a measurement, nothing limits it.
@@ -86,8 +97,21 @@ impl Node {
         self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes)
     }
 
+    /// What connections have to give back, so that something is free again.
+    pub(crate) fn overdrawn_memory_bytes(&self) -> usize {
+        let beyond = |it: &Memory| it.resident_bytes.get().saturating_sub(it.limit_bytes / 16 * 15);
+        self.capacity.memory.as_ref().map_or(0, beyond)
+    }
+
+    /// What a script may take for each of its values, its keys and a command. The scripts that drain a
+    /// store must run when nothing is free.
+    pub(crate) fn script_memory_bytes(&self) -> Option<usize> {
+        let memory = self.capacity.memory.as_ref()?;
+        Some((memory.free_bytes() / 3).max(memory.limit_bytes / 32))
+    }
+
     pub(crate) fn is_short_of_memory(&self) -> bool {
-        self.capacity.memory.as_ref().is_some_and(|memory| memory.full_at.is_some())
+        self.capacity.memory.as_ref().is_some_and(|memory| memory.store_bytes_max.is_some())
     }
 
     /// Whether the old values that the running snapshot keeps could exhaust the memory.
@@ -125,10 +149,12 @@ impl Node {
     /// Whether there is memory to copy a value of this length into a reply.
     #[inline]
     pub(super) fn reserve_for_reply(&self, bytes: usize) -> bool {
-        let Some(memory) = self.capacity.memory.as_ref().filter(|_| bytes > ALLOWANCE_BYTES_MIN)
-        else {
-            return true;
-        };
+        bytes <= ALLOWANCE_BYTES_MIN || self.reserve_memory(bytes)
+    }
+
+    /// Counts memory that is about to be used, until the next measurement, unless there is too little.
+    pub(super) fn reserve_memory(&self, bytes: usize) -> bool {
+        let Some(memory) = &self.capacity.memory else { return true };
         let resident_bytes = memory.resident_bytes.get() + bytes;
         let fits = resident_bytes <= memory.limit_bytes / 32 * 31;
         if fits {

@@ -21,6 +21,8 @@ const KEY_BYTES: usize = 192;
 const KEYS_PER_PULSE: usize = 1024;
 /// So many keys are found faster in a list than in a map.
 const FEW_KEYS: usize = 16;
+/// Beyond so many keys, memory matters more than a second lookup.
+const MANY_KEYS: usize = 1024;
 
 /// The steps of a search between two looks at the clock.
 const STEPS_PER_LOOK: usize = 64 * 1024;
@@ -276,7 +278,23 @@ impl<'a> Keys<'a> {
                 grown_bytes += bytes.saturating_sub(std::mem::replace(&mut seen.own_bytes, bytes));
             }
         }
+        self.forget_missing();
         (is_changed, grown_bytes)
+    }
+
+    /// Scripts that remove many jobs delete several names for each, of which few exist. A key that is
+    /// still missing in the applied state needs no record, because it would be adopted alike again.
+    fn forget_missing(&mut self) {
+        let kept = self.checkpoint.seen.max(MANY_KEYS);
+        let is_missing = |it: &mut Seen| it.version == 0 && it.latest == 0 && !it.is_unapplied;
+        while self.seen.len() > kept
+            && matches!(self.known, KnownKeys::All { unapplied: Some(_), .. })
+            && let Some(Seen { db, key, .. }) = self.seen.pop_if(is_missing)
+        {
+            self.seen_bytes -= KEY_BYTES + key.len();
+            self.store.database_mut(db).take_held(&key);
+            self.places.remove(&(db, key));
+        }
     }
 
     /// A script begins.

@@ -69,7 +69,9 @@ impl<D: Disk> Server<D> {
         let Server { config, replica, net, admission, .. } = self;
         if let Some((limit, resident)) = config.memory_limit.zip(admission.memory.meter.bytes()) {
             replica.inputs().set_memory(limit, resident);
-            admission.share_memory(config, held_bytes, replica.node().free_memory_bytes());
+            let node = replica.node();
+            let kept_bytes = held_bytes.saturating_sub(node.overdrawn_memory_bytes());
+            admission.share_memory(config, kept_bytes, node.free_memory_bytes());
             net.limit_unserved(admission.memory.unserved_bytes_max);
         }
     }

@@ -52,6 +52,8 @@ pub(super) struct Context {
     pub work: Cell<u64>,
     pub search_work: Cell<u64>,
     pub built_bytes: Cell<usize>,
+    /// The length of the value that the command copies into its reply when it goes on.
+    pub next_value_bytes: Cell<usize>,
     /// The command pauses when it has done this much work of both kinds.
     pub pause_at: Cell<u64>,
 }
@@ -335,7 +337,10 @@ impl Context {
     /// The same as a step. It pauses before it copies a long value, so that many reads of one, which may
     /// all begin in one turn, copy it one after the other.
     pub async fn value(&self, bytes: Option<&[u8]>) -> Replied {
-        self.step(bytes.map_or(0, <[u8]>::len)).await;
+        let length = bytes.map_or(0, <[u8]>::len);
+        self.next_value_bytes.set(length);
+        self.step(length).await;
+        self.next_value_bytes.set(0);
         self.optional(bytes)
     }
 

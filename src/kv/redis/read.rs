@@ -199,11 +199,13 @@ impl Invocation<'_> {
         let Some((key, arguments)) = self.first_argument() else { return 0 };
         let Some(slot) = store.and_then(|store| store.collection(key)) else {
             let of_string = store.and_then(|store| store.value_bytes(key)).unwrap_or(0);
-            return (arguments * (of_string + ELEMENT_REPLY_BYTES)).min(limits.answer_bytes_max());
+            let bytes = arguments * (of_string + ELEMENT_REPLY_BYTES);
+            return bytes.min(limits.answer_bytes_max());
         };
         let all = slot.collection.memory_bytes();
         let mean = all / slot.collection.len().max(1) + ELEMENT_REPLY_BYTES;
         let bytes = if self.is_slow && !self.grows { all } else { mean * arguments };
-        bytes.min(limits.answer_bytes_max())
+        // Few elements of many may be asked for, but one of them counts in full.
+        bytes.min(limits.answer_bytes_max().max(mean))
     }
 }

@@ -120,6 +120,9 @@ impl Bounds {
     pub const NONE: Bounds =
         Bounds { work: u64::MAX, reply_bytes: usize::MAX, built_bytes: usize::MAX, ..Bounds::MAX };
 
+    /// What a command may build or reply however little memory is free.
+    pub const ALLOWANCE_BYTES_MIN: usize = 2 * 1024 * 1024;
+
     pub fn allowance(bytes: usize) -> Bounds {
         Bounds { reply_bytes: bytes, built_bytes: bytes, is_allowance: true, ..Bounds::MAX }
     }
@@ -194,6 +197,7 @@ impl Run {
             work: Cell::new(0),
             search_work: Cell::new(0),
             built_bytes: Cell::new(0),
+            next_value_bytes: Cell::new(0),
             pause_at: Cell::new(0),
         });
         let Invocation { row, level, words, .. } = *invocation;
@@ -213,8 +217,14 @@ impl Run {
     /// What it has used so far. After its end, that lacks the reply.
     pub fn used(&self) -> Bounds {
         let built_bytes = self.context.built_bytes.get();
-        let (work, reply_bytes) = (self.context.work.get(), self.context.mark());
+        let (work, reply_bytes) =
+            (self.context.work.get(), self.context.mark() + self.next_value_bytes());
         Bounds { work, reply_bytes, built_bytes, is_allowance: false }
+    }
+
+    /// The length of the value that it copies into its reply when it goes on.
+    pub fn next_value_bytes(&self) -> usize {
+        self.context.next_value_bytes.get()
     }
 
     /// Why it is beyond its bounds, if it is.

@@ -13,6 +13,8 @@ const FIRST_WORK: u64 = 32 * 1024;
 /// The work of all longer commands per turn, and of one before the next one goes on.
 pub(super) const COMMAND_WORK_PER_TURN: u64 = 2_000_000;
 const SLICE_WORK: u64 = 250_000;
+/// A reply of this length needs no free memory. One slice adds about as much to a longer one.
+const SHORT_REPLY_BYTES: usize = 1024 * 1024;
 /// How many commands write long replies at the same time. That bounds their memory.
 const INTERLEAVED_COMMANDS: usize = 4;
 
@@ -21,6 +23,8 @@ const INTERLEAVED_COMMANDS: usize = 4;
 pub(in crate::node) struct Unfinished {
     run: Run,
     index: Index,
+    /// It fails if it still waits for memory at this tick.
+    deadline_ticks: u64,
 }
 
 /// Those that may be answered as soon as they end.
@@ -47,7 +51,10 @@ impl Node {
         }
         match reply {
             Some(reply) => Wanted::Found(self.replied(reply, index)),
-            None => Wanted::Unfinished(Box::new(Unfinished { run, index })),
+            None => {
+                let deadline_ticks = self.now_ticks + self.config.forward_timeout_ticks;
+                Wanted::Unfinished(Box::new(Unfinished { run, index, deadline_ticks }))
+            }
         }
     }
 
@@ -65,12 +72,30 @@ impl Node {
         Answer::Found { found: Found::reply(reply), index, leader: number(self.raft.id()) }
     }
 
+    /// Clients may yet read the long replies that take the memory.
+    fn wait_for_memory(&mut self, origin: Origin, command: Box<Unfinished>) {
+        if self.now_ticks < command.deadline_ticks {
+            return self.reads.starved.push_back((origin, command));
+        }
+        let failure = super::overloaded("there is no memory for the reply now".to_owned());
+        self.answer(origin, Answer::Failed(failure));
+        self.machine.discard_run(command.run);
+    }
+
     /// Once per turn.
     pub(in crate::node) fn continue_commands(&mut self) {
         let mut work = 0;
+        if let Some(starved) = self.reads.starved.pop_front() {
+            self.reads.commands.push_front(starved);
+        }
         while work < COMMAND_WORK_PER_TURN
             && let Some((origin, mut command)) = self.reads.commands.pop_front()
         {
+            let is_long = command.run.used().reply_bytes > SHORT_REPLY_BYTES;
+            if is_long && !self.reserve_memory(command.run.next_value_bytes() + SHORT_REPLY_BYTES) {
+                self.wait_for_memory(origin, command);
+                continue;
+            }
             let before = command.run.work();
             let reply = command.run.resume(&mut ReadOnly(None), SLICE_WORK);
             work += command.run.work() - before + reply.as_ref().map_or(0, Vec::len) as u64 / 4;

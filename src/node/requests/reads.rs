@@ -32,6 +32,8 @@ pub(in crate::node) struct Reads {
     /// because they may be the same client's, and must not see an older state.
     pub floor: Index,
     pub commands: LongCommands,
+    /// Those whose replies wait for memory. They cause no turn, and each turn tries one again.
+    pub starved: LongCommands,
     /// The hits and misses of this node's clients' commands, until the caller takes them.
     pub lookups: std::cell::Cell<(u64, u64)>,
     /// Steps that all searches together have taken.
@@ -66,7 +68,8 @@ struct Search {
 
 impl Reads {
     pub fn len(&self) -> usize {
-        self.pending.len() + self.searches.len() + self.listings.len() + self.commands.len()
+        let commands = self.commands.len() + self.starved.len();
+        self.pending.len() + self.searches.len() + self.listings.len() + commands
     }
 
     pub fn has_searches(&self) -> bool {
@@ -98,7 +101,7 @@ impl Reads {
     pub fn into_origins(self) -> impl Iterator<Item = Origin> {
         let searches = self.searches.into_iter().map(|search| search.origin);
         let searches = searches.chain(self.listings.into_iter().map(|(origin, ..)| origin));
-        let commands = self.commands.into_iter().map(|(origin, _)| origin);
+        let commands = self.commands.into_iter().chain(self.starved).map(|(origin, _)| origin);
         self.pending.into_values().map(|read| read.origin).chain(searches).chain(commands)
     }
 }

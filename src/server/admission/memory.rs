@@ -187,7 +187,7 @@ impl Buffers {
 }
 
 impl Admission {
-    /// Connections hold `held_bytes`, and `free_bytes` more would keep the process within its limit.
+    /// Connections may keep `held_bytes`, and `free_bytes` more would keep the process within its limit.
     pub fn share_memory(&mut self, config: &Config, held_bytes: usize, free_bytes: usize) {
         let (memory, max) = (&mut self.memory, (held_bytes + free_bytes).max(BUFFERS_BYTES_MIN));
         if config.buffers_borrow_memory() {

@@ -220,7 +220,9 @@ fn a_member_with_smaller_limits_deposes_no_leader_and_is_named() {
         if wipe {
             cluster.wipe(1);
         }
-        cluster.start_node(1);
+        let mut command = cluster.command(1);
+        command.args(["--value-bytes-max", "1536KiB"]);
+        cluster.start_command(1, command);
         cluster.await_voters(&[0, 1, 2]);
         cluster.await_same_applied();
     }

@@ -229,3 +229,32 @@ fn a_full_follower_takes_a_snapshot_in_place_of_its_state() {
     client.expect(&[("READONLY", "+OK"), ("GETRANGE 299 0 0", "c"), ("DBSIZE", ":300")]);
     (0..3).for_each(|node| assert!(cluster.peak_mib(node) < 128, "{} MiB", cluster.peak_mib(node)));
 }
+
+#[test]
+fn a_store_that_was_full_grows_again_after_deletes_and_a_long_read() {
+    let (_cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    let value = "v".repeat(10_000);
+    let fill = |client: &mut Resp| {
+        let added =
+            |n: &usize| !client.ask(&format!("XADD s{} * f {value}", n % 10)).starts_with("-OOM");
+        (0..).take_while(added).count()
+    };
+    let full = fill(&mut client);
+    client.expect(&[("DEL s1 s2 s3 s4 s5 s6 s7 s8 s9", ":9")]);
+    await_condition("the memory to be reused", || client.ask("SET a 1") == "+OK");
+    assert!(client.ask("XRANGE s0 - +").len() > full * 1000);
+    await_condition("the reply's memory to be free", || client.ask("SET b 1") == "+OK");
+    assert!(fill(&mut client) > full / 2);
+}
+
+#[test]
+fn a_long_message_reaches_a_subscriber_at_another_node() {
+    let cluster = Cluster::start(3, &[&STEADY[..], &["--memory-limit", "1GiB"]].concat());
+    cluster.await_leader();
+    let (mut publisher, mut subscriber) = (Resp::connect(&cluster, 0), Resp::connect(&cluster, 1));
+    let message = "m".repeat(20_000_000);
+    await_condition("long values", || publisher.ask(&format!("SET k {message}")) == "+OK");
+    subscriber.ask("SUBSCRIBE results");
+    assert_eq!(publisher.ask(&format!("PUBLISH results {message}")), ":0");
+    assert!(subscriber.hear().contains(&message));
+}

@@ -178,13 +178,19 @@ impl Cluster {
         });
     }
 
-    /// The most memory that a node ever had, in MiB.
+    /// The most memory that a node ever had, in MiB, without the pages of its program. Those are many in
+    /// a build for tests, and the kernel drops them before it kills a process.
     pub fn peak_mib(&self, node: usize) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.process_id(node)));
         let status = status.expect("it runs");
-        let line = status.lines().find(|line| line.starts_with("VmHWM:")).expect("a Linux process");
-        let kib = line.split_whitespace().nth(1).and_then(|kib| kib.parse::<u64>().ok());
-        kib.expect("a number") / 1024
+        let kib = |name: &str| {
+            let line = status.lines().find(|line| line.starts_with(name)).expect("a Linux process");
+            line.split_whitespace()
+                .nth(1)
+                .and_then(|kib| kib.parse::<u64>().ok())
+                .expect("a number")
+        };
+        (kib("VmHWM:") - kib("RssFile:")) / 1024
     }
 
     pub fn process_id(&self, node: usize) -> u32 {

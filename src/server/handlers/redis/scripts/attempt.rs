@@ -13,8 +13,8 @@ use crate::protocol::redis::resp::{Version, error_reply};
 use crate::protocol::redis::{self, Published, Support, transaction_once};
 use crate::raft::Bytes;
 use crate::script::{
-    Arguments, CallHost, Effects, KnownKeys, Pulse, SCRIPT_MEMORY_MAX, Scratch, Script, Scripts,
-    Seen, Setting, Unapplied, convert_reply,
+    Arguments, CallHost, Effects, KnownKeys, Pulse, Scratch, Script, Scripts, Seen, Setting,
+    Unapplied, convert_reply,
 };
 use crate::server::handlers::redis::commands::sure_replicas;
 use crate::server::handlers::redis::subscriptions::PubSub;
@@ -140,8 +140,7 @@ impl Attempt {
             (unapplied.is_some(), unapplied.is_some() && node.is_store_full());
         let time =
             if node.allows_large_requests() { time } else { time.min(OLDER_SCRIPT_TIME_MAX) };
-        // The scripts that drain a store must run when nothing is free.
-        let memory_bytes = (node.free_memory_bytes() / 2).clamp(SCRIPT_MEMORY_MAX, usize::MAX / 8);
+        let memory_bytes = node.script_memory_bytes().unwrap_or(usize::MAX / 8);
         let setting =
             Setting { limits, now_ms, seed, support, may_search, is_full, time, memory_bytes };
         let (users, login) = (node.machine().users(), Login::of_caller(&call.caller));

@@ -296,8 +296,9 @@ impl PubSub {
         receivers
     }
 
-    pub fn has_room(&self, bytes: usize) -> bool {
-        self.kept.bytes() + bytes <= WAITING_BYTES_MAX
+    /// `spare_bytes`: what connections may still take. Long messages borrow from it.
+    pub fn has_room(&self, bytes: usize, spare_bytes: usize) -> bool {
+        self.kept.bytes() + bytes <= WAITING_BYTES_MAX.max(spare_bytes / 4)
     }
 
     pub fn push(&mut self, post: Post) {

@@ -57,7 +57,7 @@ impl PubSub {
         events.retain(|event| wanted.covers(event.class));
         let mut fitting = 0;
         while let Some(event) = events.get(fitting)
-            && self.has_room(event.memory_bytes())
+            && self.has_room(event.memory_bytes(), 0)
         {
             self.kept.add(event.memory_bytes());
             fitting += 1;

@@ -136,7 +136,7 @@ impl Handlers {
         let post = Post { channel, message, receivers: Some(receivers) };
         if count > 0 {
             admission.may_keep(post.bytes())?;
-            if !self.redis.pubsub.has_room(post.bytes()) {
+            if !self.redis.pubsub.has_room(post.bytes(), admission.spare_bytes()) {
                 let message =
                     "too many messages wait to be delivered; nothing was done, try again later";
                 let (code, message) = (FailureCode::Overloaded, message.to_string());
@@ -162,7 +162,8 @@ impl Handlers {
         }
         let Publication { after, channel, message, .. } = publication;
         let post = Post { channel, message, receivers: None };
-        match self.redis.pubsub.has_room(post.bytes()) && !admission.is_memory_refused() {
+        let has_room = self.redis.pubsub.has_room(post.bytes(), admission.spare_bytes());
+        match has_room && !admission.is_memory_refused() {
             true => self.redis.pubsub.push_after(after, post),
             false => self.redis.pubsub.drop_one(),
         }
@@ -215,7 +216,8 @@ impl Handlers {
     /// Sends a message that answers no command. It waits behind the answers to earlier commands, except
     /// that of a blocking command, which may never come.
     pub fn push_to(&mut self, conn: ConnId, message: Vec<u8>, net: &mut Net) {
-        let pushed_max = self.redis.pushed_bytes_max;
+        // One long message does not show that the client is slow.
+        let pushed_max = self.redis.pushed_bytes_max + message.len();
         let Some(client) = self.text_client(conn) else { return };
         if let Some(outbox) = net.outbox(conn) {
             client.push_message(message, outbox);
