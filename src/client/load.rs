@@ -2,7 +2,7 @@
 
 use super::call::Attempts;
 use super::{Client, ClientError, ErrorCause};
-use crate::kv::{Answer, Limits, Outcome, Request};
+use crate::kv::{Answer, FunctionsChange, Limits, Outcome, Request};
 
 /// What has become of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +29,21 @@ impl Client {
             }
             other => Err(self.nonsense(&other, true)),
         }
+    }
+
+    /// Returns why it was refused, if it was. It may be sent again, so it has to be idempotent.
+    pub(crate) fn change_functions(
+        &mut self,
+        change: &FunctionsChange,
+    ) -> Result<Option<String>, ClientError> {
+        let mut call = Attempts::write(self.config.total_timeout);
+        let mut answer =
+            self.ask(Request::Write { command: change.to_bytes().into() }, &mut call)?;
+        let Some((reply, _)) = answer.take_reply() else {
+            return Err(self.nonsense(&answer, true));
+        };
+        let error = reply.strip_prefix(b"-ERR ");
+        Ok(error.map(|error| error.trim_ascii_end().escape_ascii().to_string()))
     }
 
     /// What the leader has announced, just after it has answered.

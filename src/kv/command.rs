@@ -11,7 +11,8 @@ use super::op::Ops;
 use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits};
 use super::redis::Invocation;
 use super::{
-    Blobs, EtcdTxn, LeaseChange, Load, Outcome, RemoveDue, TimedOp, Transaction, UsersChange,
+    Blobs, EtcdTxn, FunctionsChange, LeaseChange, Load, Outcome, RemoveDue, TimedOp, Transaction,
+    UsersChange,
 };
 use crate::raft::{Bytes, Index};
 use crate::util::codec::{
@@ -258,6 +259,7 @@ impl<'a> WriteOp<'a> {
             | Opcode::LeveledTransaction
             | Opcode::LeveledScript
             | Opcode::RemoveDue
+            | Opcode::ChangeFunctions
             | Opcode::Load => return Err(Malformed("command kind")),
         })
     }
@@ -379,6 +381,8 @@ impl<'a> Command<'a> {
     pub(crate) fn check_form(bytes: &[u8]) -> Result<(), Malformed> {
         if Load::is_one(bytes) {
             Load::decode(bytes).map(drop)
+        } else if FunctionsChange::is_one(bytes) {
+            FunctionsChange::decode(bytes).map(drop)
         } else if RemoveDue::is_one(bytes) {
             RemoveDue::decode(bytes).map(drop)
         } else {
@@ -406,6 +410,7 @@ impl<'a> Command<'a> {
             // Only writes have flags.
             _ if first != opcode as u8 => return Err(Malformed("command kind")),
             Family::Load => return Err(Malformed("command kind: a load has a type of its own")),
+            Family::Functions => return Err(Malformed("command kind: it changes functions")),
             Family::RemoveDue => return Err(Malformed("command kind: only a leader makes it")),
             Family::OpenSession => return Ok(Command::OpenSession),
             Family::Users => return UsersChange::read(opcode, reader).map(Command::Users),
@@ -489,6 +494,7 @@ impl<'a> Command<'a> {
             | Family::TimedWrite
             | Family::Users
             | Family::RemoveDue
+            | Family::Functions
             | Family::Lease => false,
         })
     }

@@ -13,10 +13,11 @@ use super::session::{Executed, Seen, Sessions};
 use super::steps::Execution;
 use super::store::{KeyEvent, Store};
 use super::transaction::Outline;
+use super::units::OP_WORK;
 use super::{
     COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, FIRST_LEVEL, FeatureLevel, FreeBudget,
-    History, LARGE_LEVEL, LeaseChange, LeaseRequest, Outcome, ReadOp, Refusal, RemoveDue, Request,
-    RequestId, Stamp, USERS_LEVEL, Users, WriteOp, snapshot,
+    Functions, FunctionsChange, History, LARGE_LEVEL, LEVEL_8, LeaseChange, LeaseRequest, Outcome,
+    ReadOp, Refusal, RemoveDue, Request, RequestId, Stamp, USERS_LEVEL, Users, WriteOp, snapshot,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
@@ -27,6 +28,7 @@ pub struct Machine {
     store: Store,
     sessions: Sessions,
     users: Users,
+    pub(super) functions: Functions,
     applied: Index,
     /// The latest stamp that was applied, in milliseconds of Unix time: the time of the log. A new
     /// leader's clock may be behind its predecessor's. Its earlier stamps count as this one, so time
@@ -94,6 +96,11 @@ impl Machine {
                 let Some(outcome) = self.resume(entry.index, removal, true) else {
                     return Ok(Progress::Partly);
                 };
+                Some(Executed { index: entry.index, outcome })
+            }
+            Payload::Command(bytes) if FunctionsChange::is_one(bytes) => {
+                let outcome = self.functions.apply(FunctionsChange::decode(bytes)?);
+                self.store.add_work(OP_WORK * self.functions.count() as u64);
                 Some(Executed { index: entry.index, outcome })
             }
             Payload::Command(bytes) => {
@@ -269,7 +276,7 @@ impl Machine {
             }
             Command::Compact { revision } => {
                 let result = self.store.compact(revision);
-                if result.is_ok() && self.membership.level >= super::LEVEL_8 {
+                if result.is_ok() && self.membership.level >= LEVEL_8 {
                     self.sessions
                         .forget_values(revision.saturating_sub(self.loads.revision_offset));
                 }
@@ -476,6 +483,9 @@ impl Machine {
 
     /// The oldest version of the protocol whose nodes can read this state.
     pub fn level(&self) -> FeatureLevel {
+        if !self.functions.is_empty() {
+            return LEVEL_8.max(self.membership.level);
+        }
         if self.membership.level >= COLLECTIONS_LEVEL || self.store.has_redis_data() {
             return COLLECTIONS_LEVEL.max(self.membership.level);
         }
@@ -491,8 +501,12 @@ impl Machine {
         &self.users
     }
 
-    /// A hash of what all nodes must have alike: keys and values, leases, and users if somebody has
-    /// changed them. A node that knows neither leases nor users has the same hash while there are none.
+    pub(crate) fn functions(&self) -> &Functions {
+        &self.functions
+    }
+
+    /// A hash of what all nodes must have alike: keys and values, leases, functions, and users if
+    /// somebody has changed them. A node that knows only keys has the same hash while there is no more.
     pub fn digest(&self) -> u64 {
         if let Some(digest) = self.resumer.digest_before() {
             return digest;
@@ -507,7 +521,10 @@ impl Machine {
     }
 
     fn digest_without_keys(&self) -> u64 {
-        self.users.digest().wrapping_add(self.store.leases().digest())
+        self.users
+            .digest()
+            .wrapping_add(self.store.leases().digest())
+            .wrapping_add(self.functions.digest())
     }
 
     /// The members of the cluster as of the newest applied entry.

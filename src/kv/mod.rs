@@ -36,13 +36,14 @@
 //!
 //! - I/O: `snapshot.rs` only produces and consumes bytes, a bounded piece at a time.
 //! - Waiting: a blocking command that finds nothing replies null, and its client's node asks again.
-//! - Lua: the log has only the writes of a script.
+//! - Lua: the log has only the writes of a script, and the code of functions (`functions.rs`).
 
 mod blobs;
 pub(crate) mod collections;
 mod command;
 pub mod etcd;
 mod execute;
+mod functions;
 pub mod glob;
 mod growth;
 mod history;
@@ -76,6 +77,11 @@ mod work;
 pub use blobs::Blobs;
 pub use command::{Command, Condition, RequestId, WriteOp};
 pub use etcd::{EtcdError, EtcdResult, EtcdTxn};
+pub(crate) use functions::{
+    AddPolicy, FUNCTION_FLAGS, FUNCTION_NAME_BYTES_MAX, FUNCTIONS_CHANGE_BYTES_MAX, FUNCTIONS_MAX,
+    Function, Functions, FunctionsChange, LIBRARIES_BYTES_MAX, Library, NO_LIBRARY,
+    is_function_name, too_many_functions,
+};
 pub use history::{
     Change, ChangeRef, Compacted, EntryChanges, HISTORY_BYTES_MAX, History, HistoryLimits,
 };

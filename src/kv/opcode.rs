@@ -65,6 +65,8 @@ opcodes! {
         /// have to be decoded to learn their level.
         LeveledTransaction = 27,
         LeveledScript = 28,
+        /// Loads or removes libraries of Redis's functions.
+        ChangeFunctions = 40,
         /// A step of a restore or an import.
         Load = 43,
     }
@@ -110,6 +112,8 @@ pub(super) enum Family {
     Compact,
     /// No variant: it decodes to a [`super::Load`].
     Load,
+    /// No variant: it decodes to a [`super::FunctionsChange`].
+    Functions,
     /// No variant: it decodes to a [`super::RemoveDue`].
     RemoveDue,
 }
@@ -186,6 +190,7 @@ impl Opcode {
             Opcode::RemoveDue => (Family::RemoveDue, LEVEL_8, Other, ByLength),
             Opcode::LeveledTransaction => (Family::TimedWrite, LEVEL_8, Other, ByState),
             Opcode::LeveledScript => (Family::TimedWrite, LEVEL_8, Other, ByState),
+            Opcode::ChangeFunctions => (Family::Functions, LEVEL_8, Other, ByLength),
             Opcode::Load => (Family::Load, LARGE_LEVEL, Other, ByLength),
         };
         Traits { family, level, keys, cost }

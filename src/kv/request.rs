@@ -215,9 +215,9 @@ impl Request {
     pub(crate) fn needs_collections(&self) -> bool {
         match self {
             Request::Read(op) => matches!(op, ReadOp::Redis(_)),
-            Request::Write { command } => {
-                Opcode::of(command).is_some_and(|opcode| opcode.level() >= COLLECTIONS_LEVEL)
-            }
+            Request::Write { command } => Opcode::of(command).is_some_and(|opcode| {
+                opcode.level() >= COLLECTIONS_LEVEL && opcode != Opcode::ChangeFunctions
+            }),
             _ => false,
         }
     }

@@ -18,7 +18,8 @@
 //!   incomplete (or 0), have others written during it? 1
 //! from version 6 on: number of databases 1; for each: number of collections 8, number of strings 8;
 //!   of the records that are being loaded (`load/intake.rs`): id 8 (or 0), sequence number 8, is a
-//!   collection unfinished? 1. Then that collection, and
+//!   collection unfinished? 1. If the number of databases has the flag 0x40, which needs feature level
+//!   8: libraries (length 4, then as in `functions.rs`). Then the unfinished collection, and
 //!   for each database: its collections (`collections/saved.rs`) and, except for database 0, its strings
 //! for each string of database 0, in order: key (length 4, bytes), index of its last change 8, how long
 //!   it stays 8 (0: for ever; 2^63 + id: with that lease; 2^63: its negative id 8 follows; else a time),
@@ -49,7 +50,7 @@ use super::load::Loads;
 use super::redis::DATABASES;
 use super::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::store::Revisions;
-use super::{FIRST_LEVEL, Item, LARGE_LEVEL, Leases, Machine, Stay, Store, Users};
+use super::{FIRST_LEVEL, Functions, Item, LARGE_LEVEL, Leases, Machine, Stay, Store, Users};
 use crate::payload::{put_membership, read_membership};
 use crate::raft::{INDEX_MAX, Index, Membership, NodeId};
 use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u64};
@@ -63,15 +64,17 @@ const VERSION_OF_LOADS: u8 = 5;
 const VERSION_OF_USERS: u8 = 4;
 /// The format that also has no users and leases.
 const VERSION_OF_KEYS: u8 = 3;
-/// The most bytes before the keys, with as many sessions, users and leases as there may be.
-const HEAD_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// A flag in the number of databases. Nodes that do not know it refuse that number.
+const HAS_FUNCTIONS: u8 = 0x40;
+/// The most bytes before the keys, with as many sessions, users, leases and functions as there may be.
+const HEAD_BYTES_MAX: usize = 20 * 1024 * 1024;
 
 pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
     let store = machine.store();
     let figures = Figures {
         version: match machine.level() {
             FIRST_LEVEL => VERSION_OF_KEYS,
-            _ if store.has_redis_data() => VERSION,
+            _ if store.has_redis_data() || !machine.functions().is_empty() => VERSION,
             LARGE_LEVEL.. => VERSION_OF_LOADS,
             _ => VERSION_OF_USERS,
         },
@@ -93,6 +96,7 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
             &counts.collect::<Vec<_>>(),
             intake,
             !store.intake.unfinished.is_empty(),
+            machine.functions(),
         );
     }
 }
@@ -103,8 +107,9 @@ fn put_databases(
     databases: &[(u64, u64)],
     intake: (u64, u64),
     has_unfinished: bool,
+    functions: &Functions,
 ) {
-    put_u8(out, databases.len() as u8);
+    put_u8(out, databases.len() as u8 | if functions.is_empty() { 0 } else { HAS_FUNCTIONS });
     for &(collections, strings) in databases {
         put_u64(out, collections);
         put_u64(out, strings);
@@ -112,6 +117,9 @@ fn put_databases(
     put_u64(out, intake.0);
     put_u64(out, intake.1);
     put_bool(out, has_unfinished);
+    if !functions.is_empty() {
+        put_sized(out, |out| functions.encode(out));
+    }
 }
 
 /// The fields of a head that have a fixed length.
@@ -178,8 +186,10 @@ pub(super) fn size(machine: &Machine) -> usize {
         + membership.removed.len() * size_of::<NodeId>()
         + machine.sessions().len() * SESSION_BYTES
         + machine.users().encoded_bytes()
+        + machine.functions().bytes()
         + store.leases().encoded_bytes()
-        + usize::from(store.has_redis_data()) * (DATABASES * DATABASE_BYTES + INTAKE_BYTES)
+        + usize::from(store.has_redis_data() || !machine.functions().is_empty())
+            * (DATABASES * DATABASE_BYTES + INTAKE_BYTES)
         + store.total_keys()
             * (KEY_BYTES + usize::from(store.leases().has_negative_ids()) * NEGATIVE_ID_BYTES)
         + store.total_bytes()
@@ -211,13 +221,14 @@ struct Head {
     /// The id and the sequence number of the records that are being loaded.
     intake: (u64, u64),
     has_unfinished: bool,
+    functions: Functions,
 }
 
 impl Head {
     fn put(&self, out: &mut Vec<u8>) {
         self.figures.put(out, &self.membership, &self.sessions, &self.users, &self.leases);
         if self.figures.version >= VERSION {
-            put_databases(out, &self.databases, self.intake, self.has_unfinished);
+            put_databases(out, &self.databases, self.intake, self.has_unfinished, &self.functions);
         }
     }
 }
@@ -317,10 +328,12 @@ impl Loader {
             membership,
             sessions,
             users,
+            functions,
             ..
         } = head;
-        let machine =
+        let mut machine =
             Machine::restored(self.store, sessions, users, applied, clock_ms, membership, loads);
+        machine.functions = functions;
         Ok(match self.history.finish(machine.store().revision())? {
             Some(history) => machine.with_history(history),
             None => machine,
@@ -364,6 +377,7 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
         databases: Vec::new(),
         intake: (0, 0),
         has_unfinished: false,
+        functions: Functions::default(),
     };
     if version != VERSION_OF_KEYS {
         head.users = Users::decode(reader).map_err(missing)?;
@@ -378,7 +392,8 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
         head.figures.loads = Loads::decode(reader).map_err(missing)?;
     }
     if version >= VERSION {
-        let count = usize::from(reader.u8("number of databases").map_err(missing)?);
+        let flagged = reader.u8("number of databases").map_err(missing)?;
+        let count = usize::from(flagged & !HAS_FUNCTIONS);
         if count > DATABASES {
             return Err(Incomplete::Malformed(Malformed("number of databases")));
         }
@@ -387,6 +402,10 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
         let id = reader.u64("id of a load").map_err(missing)?;
         head.intake = (id, reader.u64("sequence number").map_err(missing)?.min(INDEX_MAX));
         head.has_unfinished = reader.bool("unfinished collection").map_err(missing)?;
+        if flagged & HAS_FUNCTIONS != 0 {
+            let libraries = reader.blob("libraries").map_err(missing)?;
+            head.functions = Functions::decode(libraries).map_err(Incomplete::Malformed)?;
+        }
     }
     Ok(head)
 }

@@ -2,7 +2,9 @@
 
 use super::scratch::{NOT_ALLOWED, OOM, Scratch};
 use crate::kv::redis::Db;
-use crate::kv::{Command, Outcome, ReadOp, Request, StepOutcome, TransactionStep, WriteOp};
+use crate::kv::{
+    Command, Functions, Outcome, ReadOp, Request, StepOutcome, TransactionStep, WriteOp,
+};
 use crate::protocol::redis::resp::{
     Version, error_reply, put_array, put_bulk, put_integer, put_simple,
 };
@@ -37,6 +39,10 @@ pub(crate) trait CallHost {
     /// Only asks. A refusal is not logged.
     fn is_permitted(&mut self, call: &Call<'_>) -> bool;
     fn listeners(&mut self, channel: &[u8]) -> usize;
+    /// The libraries for `FCALL`.
+    fn functions(&self) -> Option<&Functions> {
+        None
+    }
     /// The reply to `WAIT`.
     fn sure_replicas(&self) -> u32 {
         0

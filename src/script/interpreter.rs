@@ -2,10 +2,12 @@
 
 use super::clock::Clock;
 use super::commands::Commands;
+use super::functions::Registered;
 use super::library::{self, Settings};
 use super::meter::{Meter, PULSE};
 use super::native::{
-    self, Call, ErrorReply, SANDBOX_SOURCE, SCRIPT_SOURCE, as_number, describe, type_name,
+    self, Call, ErrorReply, FUNCTION_SOURCE, SANDBOX_SOURCE, SCRIPT_SOURCE, as_number, describe,
+    type_name,
 };
 use super::numbers::lua_text;
 use super::replies::{ReplyWriter, take_line};
@@ -54,6 +56,8 @@ pub struct Interpreter {
     load: Function,
     /// Takes a script and an error handler, and returns the first two results of `xpcall`.
     xpcall: Function,
+    /// The same for the callback of a function, with its keys and arguments.
+    xpcall_function: Function,
     /// The error handler of every script. It notes the line in `failed_at`.
     note_line: Function,
     failed_at: Rc<Cell<Option<usize>>>,
@@ -61,6 +65,9 @@ pub struct Interpreter {
     environment: Table,
     globals: Table,
     redis: Table,
+    /// What takes the place of these two while a library of functions is loaded.
+    loading_globals: Table,
+    loading_redis: Table,
     /// The names of what is set for each script: `KEYS`, `ARGV` and `call`.
     names: [LuaString; 3],
     /// The buffer for the commands of scripts.
@@ -79,7 +86,7 @@ impl Interpreter {
         let ours = |code: &str| lua.load(code).set_name(SANDBOX_SOURCE).into_function();
         let natives = library::natives(&lua, &meter, &settings)?;
         let arguments = (natives, ours(include_str!("tables.lua"))?, PROTECTED, CHECKED);
-        let (xpcall, environment, globals, redis) =
+        let (xpcall, xpcall_function, environment, globals, redis, loading_globals, loading_redis) =
             ours(include_str!("prelude.lua"))?.call(arguments)?;
         let failed_at = Rc::new(Cell::new(None));
         let (line, counter) = (Rc::clone(&failed_at), Rc::clone(&meter));
@@ -101,11 +108,14 @@ impl Interpreter {
             meter,
             settings,
             xpcall,
+            xpcall_function,
             note_line,
             failed_at,
             environment,
             globals,
             redis,
+            loading_globals,
+            loading_redis,
         })
     }
 
@@ -140,9 +150,16 @@ impl Interpreter {
     /// It has little time, because every node compiles, and has no pulse meanwhile. The function is kept
     /// in Lua's registry, because mlua's 8000 handles are needed for the arguments of a command.
     pub fn compile(&self, code: &[u8]) -> Result<RegistryKey, String> {
-        let refusal = |why: &str| format!("ERR Error compiling script (new function): {why}");
+        let function =
+            self.compile_as(SCRIPT_SOURCE, code, &Rc::new(Clock::start(SCRIPT_TIME_MAX)));
+        let kept = function
+            .and_then(|it| self.lua.create_registry_value(it).map_err(|error| describe(&error).0));
+        kept.map_err(|why| format!("ERR Error compiling script (new function): {why}"))
+    }
+
+    fn compile_as(&self, source: &str, code: &[u8], clock: &Rc<Clock>) -> Result<Function, String> {
         if code.first() == Some(&BYTECODE) {
-            return Err(refusal("user_script:1: unexpected symbol near 'char(27)'"));
+            return Err("user_script:1: unexpected symbol near 'char(27)'".to_owned());
         }
         let mut pieces = code.chunks(PIECE_BYTES);
         let loaded = self.lua.scope(|scope| {
@@ -150,19 +167,48 @@ impl Interpreter {
                 self.meter.check_time()?;
                 pieces.next().map(|piece| lua.create_string(piece)).transpose()
             })?;
-            self.meter.set_clock(Rc::new(Clock::start(SCRIPT_TIME_MAX)), None);
+            self.meter.set_clock(Rc::clone(clock), None);
             self.meter.start(&self.lua, SCRIPT_MEMORY_MAX, 0)?;
-            let loaded = self.load.call::<(Option<Function>, Value)>((read, SCRIPT_SOURCE));
+            let loaded = self.load.call::<(Option<Function>, Value)>((read, source));
             Meter::lift_memory_limit(&self.lua);
             loaded
         });
-        match loaded.map_err(|error| refusal(&describe(&error).0))? {
+        match loaded.map_err(|error| describe(&error).0)? {
             (Some(function), _) => function
                 .set_environment(self.environment.clone())
-                .and_then(|_| self.lua.create_registry_value(function))
-                .map_err(|error| refusal(&describe(&error).0)),
-            (None, why) => Err(refusal(&error_text(&why).0)),
+                .map(|_| function)
+                .map_err(|error| describe(&error).0),
+            (None, why) => Err(error_text(&why).0),
         }
+    }
+
+    /// Compiles and runs a library of functions. Like compiling, that has no pulse.
+    pub fn run_library(&self, code: &[u8], clock: &Rc<Clock>) -> Result<Registered, String> {
+        let library = self.compile_as(FUNCTION_SOURCE, code, clock);
+        let library = library.map_err(|why| format!("ERR Error compiling function: {why}"))?;
+        let (hidden, mut registered) =
+            (self.environment.metatable().expect("it is read-only"), Registered::default());
+        let result = self.lua.scope(|scope| {
+            let register = scope.create_function_mut(|lua, arguments| {
+                self.meter.check_time()?;
+                registered.add(lua, arguments)
+            })?;
+            self.loading_redis.raw_set("register_function", register)?;
+            self.meter.start(&self.lua, SCRIPT_MEMORY_MAX, code.len())?;
+            // Its callbacks keep its environment, so that has to be the one of scripts.
+            let result = hidden
+                .raw_set("__index", &self.loading_globals)
+                .and_then(|()| self.xpcall.call((library, &self.note_line)));
+            Meter::lift_memory_limit(&self.lua);
+            hidden.raw_set("__index", &self.globals).and(result)
+        });
+        let (why, has_code) = match result {
+            _ if clock.is_over() => ("FUNCTION LOAD timeout".to_owned(), false),
+            Ok((true, _)) => return Ok(registered),
+            Ok((false, why)) => error_text(&why),
+            Err(error) => describe(&error),
+        };
+        Err(format!("ERR Error registering functions: {}{why}", if has_code { "" } else { "ERR " }))
     }
 
     /// Appends the reply. Returns whether the script has failed; then the reply is the error.
@@ -207,7 +253,10 @@ impl Interpreter {
             error.insert_str(0, "ERR ");
         }
         if let Some(line) = self.failed_at.get() {
-            error += &format!(" script: {}, on {SCRIPT_SOURCE}:{line}.", script.hash);
+            error += &match script.function_name() {
+                None => format!(" script: {}, on {SCRIPT_SOURCE}:{line}.", script.hash),
+                Some(name) => format!(" script: {name}, on {FUNCTION_SOURCE}:{line}."),
+            };
         }
         reply.truncate(begin);
         put_error(reply, &error);
@@ -251,10 +300,18 @@ impl Interpreter {
             })?;
             self.redis.raw_set(call_name, &send)?;
             self.meter.set_clock(clock, Some(send));
-            self.globals.raw_set(keys_name, self.list(keys)?)?;
-            self.globals.raw_set(arguments_name, self.list(arguments)?)?;
-            self.meter.start(lua, memory_bytes, longest)?;
-            let result = self.xpcall.call((function, &self.note_line));
+            let (keys, arguments) = (self.list(keys)?, self.list(arguments)?);
+            let result = if script.function_name().is_some() {
+                self.globals.raw_set(keys_name, Value::Nil)?;
+                self.globals.raw_set(arguments_name, Value::Nil)?;
+                self.meter.start(lua, memory_bytes, longest)?;
+                self.xpcall_function.call((function, &self.note_line, keys, arguments))
+            } else {
+                self.globals.raw_set(keys_name, keys)?;
+                self.globals.raw_set(arguments_name, arguments)?;
+                self.meter.start(lua, memory_bytes, longest)?;
+                self.xpcall.call((function, &self.note_line))
+            };
             Meter::lift_memory_limit(lua);
             match result? {
                 (true, value) => write(&value).map(|()| None),

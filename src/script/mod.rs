@@ -20,6 +20,8 @@
 //! 5. Until that entry is applied, [`Unapplied`] has what it writes. So the next script on the same keys
 //!    need not wait for a commit.
 //!
+//! `FCALL` takes the same way, with a callback from a library in place of step 1 (`functions.rs`).
+//!
 //! A script that fails writes and publishes nothing. `server/handlers/redis/scripts/` decides on which
 //! node a script runs, and when.
 //!
@@ -33,6 +35,7 @@
 mod clock;
 mod commands;
 mod format;
+mod functions;
 mod interpreter;
 mod json;
 mod json_options;
@@ -55,6 +58,7 @@ mod values;
 pub(crate) use clock::{PULSE_EVERY, Pulse};
 pub(crate) use commands::CallHost;
 pub use commands::Host;
+pub(crate) use functions::NO_FUNCTION;
 pub use keys::KnownKeys;
 pub(crate) use keys::Seen;
 pub use replies::convert_reply;
@@ -64,9 +68,10 @@ pub use unapplied::{Unapplied, WrittenItem};
 use crate::kv::redis::Db;
 use crate::kv::{Held, Limits, StepBuffer, Store};
 use crate::protocol::redis::resp::{Version, error_reply};
-use crate::protocol::redis::{Published, Support};
+use crate::protocol::redis::{FUNCTION_PREFIX, Published, Support};
 use crate::raft::{Index, Term};
 use commands::Commands;
+use functions::CompiledLibrary;
 use interpreter::Interpreter;
 use loaded::Loaded;
 use mlua::RegistryKey;
@@ -111,6 +116,18 @@ impl Script {
     #[allow(deprecated)]
     pub fn new(text: Vec<u8>) -> Self {
         Script { hash: library::sha1hex(&text), text: text.into(), is_release: false }
+    }
+
+    /// What stands for a function in a call, if `hash` names one. It has no text.
+    #[allow(deprecated)]
+    pub(crate) fn of_function(hash: &str) -> Option<Rc<Self>> {
+        let script = || Script { hash: hash.to_owned(), text: Arc::default(), is_release: false };
+        hash.starts_with(FUNCTION_PREFIX).then(script).map(Rc::new)
+    }
+
+    #[inline]
+    pub(crate) fn function_name(&self) -> Option<&str> {
+        if self.text.is_empty() { self.hash.strip_prefix(FUNCTION_PREFIX) } else { None }
     }
 
     pub(crate) fn text(&self) -> &[u8] {
@@ -172,6 +189,8 @@ pub struct Scripts {
     bytes: usize,
     uses: u64,
     loaded: Loaded,
+    /// By their names.
+    libraries: BTreeMap<String, CompiledLibrary>,
 }
 
 struct KnownScript {
@@ -235,12 +254,7 @@ impl Scripts {
             return Ok((known.function.clone(), known.declared));
         }
         let (declared, code) = shebang::split(&script.text)?;
-        self.tidy();
-        if self.interpreter.is_none() {
-            self.interpreter = Some(Interpreter::new().map_err(|error| format!("ERR {error}"))?);
-        }
-        let interpreter = self.interpreter.as_ref().expect("it was just made");
-        let function = Rc::new(interpreter.compile(code)?);
+        let function = Rc::new(self.interpreter()?.compile(code)?);
         self.evict_for(script.text.len());
         self.bytes += script.text.len();
         let known = KnownScript {
@@ -253,6 +267,15 @@ impl Scripts {
         self.known.insert(script.hash.clone(), known);
         self.by_text.insert(Arc::clone(&script.text), Rc::clone(script));
         Ok((function, declared))
+    }
+
+    /// The interpreter, with space for more code.
+    fn interpreter(&mut self) -> Result<&Interpreter, String> {
+        self.tidy();
+        if self.interpreter.is_none() {
+            self.interpreter = Some(Interpreter::new().map_err(|error| format!("ERR {error}"))?);
+        }
+        Ok(self.interpreter.as_ref().expect("it was just made"))
     }
 
     /// Forgets all compiled scripts if they take too much memory.
@@ -333,7 +356,13 @@ impl Scripts {
         scratch: &mut Scratch<'_>,
         host: &mut dyn CallHost,
     ) -> Result<Vec<u8>, String> {
-        let (function, declared) = self.function(script)?;
+        let (function, declared) = match script.function_name() {
+            None => self.function(script)?,
+            Some(name) => {
+                scratch.has_read_functions = true;
+                self.callback(name, host.functions())?
+            }
+        };
         if matches!(declared, Declared::Writes | Declared::AllowsOom) && !arguments.may_write {
             return Err(
                 "ERR Can not execute a script with write flag using *_ro command.".to_owned()

@@ -11,8 +11,9 @@ use mlua::{Error, Function, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Ta
 use std::fmt;
 use std::rc::Rc;
 
-/// The chunk names of a script and of our own Lua code.
+/// The chunk names of a script, of a library of functions, and of our own Lua code.
 pub const SCRIPT_SOURCE: &str = "@user_script";
+pub const FUNCTION_SOURCE: &str = "@user_function";
 pub const SANDBOX_SOURCE: &str = "=sandbox";
 /// How far up the call stack the script's own line is looked for.
 const FRAMES_MAX: usize = 6;
@@ -127,8 +128,8 @@ impl Call<'_> {
     pub fn error(&self, message: impl fmt::Display) -> Error {
         for level in 1..FRAMES_MAX {
             match frame(self.lua, level) {
-                Frame::Script { line } => {
-                    return Error::runtime(format!("{}:{line}: {message}", &SCRIPT_SOURCE[1..]));
+                Frame::Script { source, line } => {
+                    return Error::runtime(format!("{}:{line}: {message}", &source[1..]));
                 }
                 Frame::Sandbox => {}
                 Frame::Other => break,
@@ -157,14 +158,19 @@ impl Call<'_> {
 }
 
 enum Frame {
-    Script { line: usize },
+    Script { source: &'static str, line: usize },
     Sandbox,
     Other,
 }
 
 fn frame(lua: &Lua, level: usize) -> Frame {
     let found = lua.inspect_stack(level, |frame| match frame.source().source.as_deref() {
-        Some(SCRIPT_SOURCE) => Frame::Script { line: frame.current_line().unwrap_or(0) },
+        Some(SCRIPT_SOURCE) => {
+            Frame::Script { source: SCRIPT_SOURCE, line: frame.current_line().unwrap_or(0) }
+        }
+        Some(FUNCTION_SOURCE) => {
+            Frame::Script { source: FUNCTION_SOURCE, line: frame.current_line().unwrap_or(0) }
+        }
         Some(SANDBOX_SOURCE) => Frame::Sandbox,
         _ => Frame::Other,
     });
@@ -174,7 +180,7 @@ fn frame(lua: &Lua, level: usize) -> Frame {
 /// The line at which the script is, for an error handler.
 pub fn script_line(lua: &Lua) -> Option<usize> {
     (1..FRAMES_MAX).find_map(|level| match frame(lua, level) {
-        Frame::Script { line } => Some(line),
+        Frame::Script { line, .. } => Some(line),
         _ => None,
     })
 }

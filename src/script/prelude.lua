@@ -182,10 +182,18 @@ local globals = allow({
 }, _G, '_VERSION assert error getmetatable ipairs rawequal select tonumber tostring type')
 globals.server = globals.redis
 globals._G = read_only(globals, read_only {})
-setmetatable(globals, {__index = function(_, name)
+local strict = {__index = function(_, name)
     if type(name) ~= 'string' and type(name) ~= 'number' then name = type(name) end
     fail("Script attempted to access nonexistent global variable '" .. name .. "'")
-end})
+end}
+setmetatable(globals, strict)
+
+-- A library of functions sees only this while it is loaded, so it registers the same at every node. The
+-- interpreter adds `register_function`.
+local loading_redis = setmetatable(allow({}, redis, [[LOG_DEBUG LOG_NOTICE LOG_VERBOSE LOG_WARNING
+    REDIS_VERSION REDIS_VERSION_NUM log]]), strict)
+local loading_globals = setmetatable({redis = read_only(loading_redis)}, strict)
+loading_globals.server = loading_globals.redis
 
 local of_strings = getmetatable('')
 of_strings.__index, of_strings.__metatable = strings, read_only {__index = globals.string}
@@ -198,4 +206,13 @@ local function run(script, handler)
     return raw_xpcall(first_result, handler)
 end
 
-return run, globals._G, globals, redis
+-- A library may keep `redis.call` for later calls, so it gets one that outlives this call.
+local present_call
+local function lasting_call(...) return present_call(...) end
+
+local function run_function(callback, handler, keys, arguments)
+    present_call, redis.call = redis.call, lasting_call
+    return raw_xpcall(function() return (callback(keys, arguments)) end, handler)
+end
+
+return run, run_function, globals._G, globals, redis, loading_globals, loading_redis

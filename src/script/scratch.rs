@@ -63,6 +63,8 @@ pub(crate) struct Effects {
     /// flush, or after a change of a stream's consumer groups.
     pub is_predictable: bool,
     pub has_searched: bool,
+    /// The libraries are a part of the state, so even a function that uses no key has read.
+    pub has_read_functions: bool,
     /// They have to run again when the whole log is applied.
     pub needs_applied_log: bool,
     /// They have to run again with these keys.
@@ -97,6 +99,7 @@ pub(crate) struct Scratch<'a> {
     used: Used,
     /// A command was stopped half way, so its script must fail even if it catches the error.
     failure: Option<String>,
+    pub(super) has_read_functions: bool,
 }
 
 impl<'a> Scratch<'a> {
@@ -110,7 +113,17 @@ impl<'a> Scratch<'a> {
         let keys = Keys::new(known, store, setting.now_ms, setting.memory_bytes);
         let (steps, published, used) = Default::default();
         let clock = Rc::new(Clock::start(setting.time));
-        Scratch { setting, keys, clock, pulse, steps, published, used, failure: None }
+        Scratch {
+            setting,
+            keys,
+            clock,
+            pulse,
+            steps,
+            published,
+            used,
+            failure: None,
+            has_read_functions: false,
+        }
     }
 
     /// Fails once the time is over.
@@ -136,6 +149,7 @@ impl<'a> Scratch<'a> {
             growth_bytes,
             is_predictable,
             has_searched,
+            has_read_functions: self.has_read_functions,
             needs_applied_log,
             missing,
         }

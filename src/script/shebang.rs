@@ -1,6 +1,9 @@
 //! The first line of a script, such as `#!lua flags=no-writes`:
 //! <https://redis.io/docs/latest/develop/programmability/lua-api/#script_flags>
 
+use super::functions::BAD_NAME;
+use crate::kv::is_function_name;
+
 /// These lift restrictions that do not exist here.
 const IDLE_FLAGS: [&str; 3] = ["allow-stale", "no-cluster", "allow-cross-slot-keys"];
 /// No valid line is longer, and errors quote parts of it.
@@ -44,4 +47,35 @@ pub fn split(text: &[u8]) -> Result<(Declared, &[u8]), String> {
         }
     }
     Ok((declared, code))
+}
+
+/// The name of a library, from a first line such as `#!lua name=jobs`, and its Lua code as above.
+pub fn split_library(text: &[u8]) -> Result<(String, &[u8]), String> {
+    let text = text.strip_prefix(b"#!").ok_or("ERR Missing library metadata")?;
+    let end = text.iter().take(LINE_BYTES_MAX).position(|byte| *byte == b'\n');
+    let (line, code) = text.split_at(end.ok_or("ERR Invalid library metadata")?);
+    let line = String::from_utf8_lossy(line);
+    let (engine, options) =
+        line.split_once(|c: char| c.is_ascii_whitespace()).unwrap_or((&line, ""));
+    let mut name = None;
+    for word in options.split_ascii_whitespace() {
+        let Some((_, value)) = word.split_once('=').filter(|it| it.0.eq_ignore_ascii_case("name"))
+        else {
+            return Err(format!("ERR Invalid metadata value given: {word}"));
+        };
+        let unquoted = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
+        if name.replace(unquoted('"').or_else(|| unquoted('\'')).unwrap_or(value)).is_some() {
+            return Err(
+                "ERR Invalid metadata value, name argument was given multiple times".to_owned()
+            );
+        }
+    }
+    let name = name.ok_or("ERR Library name was not given")?;
+    if !is_function_name(name.as_bytes()) {
+        return Err(BAD_NAME.to_owned());
+    }
+    if !engine.eq_ignore_ascii_case("lua") {
+        return Err(format!("ERR Engine '{engine}' not found"));
+    }
+    Ok((name.to_owned(), code))
 }

@@ -4,6 +4,7 @@ pub(super) mod capacity;
 mod checks;
 mod file;
 mod first_folder;
+mod functions;
 pub(super) mod load;
 pub(super) mod records;
 mod restore;

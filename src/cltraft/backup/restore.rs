@@ -11,6 +11,7 @@ use super::super::table::cell;
 use super::super::{Exit, complain};
 use super::capacity::Capacity;
 use super::checks::{check_fit, check_leases, check_users};
+use super::functions::{check_functions, restore_functions};
 use super::load::{KeySink, Loading, raise_revision, write};
 use super::records::{RecordSink, check_support};
 use super::window::Window;
@@ -62,6 +63,8 @@ pub fn restore(
     let capacity = Capacity::of(client)?;
     check_fit(client, &capacity, machine.store(), old)?;
     check_users(client, &users)?;
+    let functions = machine.functions().clone();
+    check_functions(client, &functions, &capacity.limits)?;
     let origin = match begin(client, &machine, old, before)? {
         Some(loading) => {
             before = 0;
@@ -92,6 +95,7 @@ pub fn restore(
         }
     };
     let after = client.digest().map_err(perhaps_done)?;
+    restore_functions(client, &functions)?;
     restore_users(client, config, &users)?;
     unless_enough(report(file, (keys, digest), &after, output, out))?;
     if after.digest == digest {

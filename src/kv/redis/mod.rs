@@ -26,7 +26,7 @@ mod tests;
 pub(crate) mod waiting;
 mod write;
 
-pub(crate) use commands::{FAMILIES, row_named};
+pub(crate) use commands::{FAMILIES, dump_libraries, dumped_libraries, row_named};
 pub(crate) use index::NameIndex;
 pub(crate) use invocation::{Invocation, level_not_agreed};
 pub(crate) use listing::Listing;

@@ -3,7 +3,8 @@
 //!
 //! The result has the same keys, values and expiry times. Version 4 also has users, leases and the
 //! versions of keys. It has no sessions, because their outcomes may be of newer kinds. A revision offset
-//! becomes part of the applied index. A state whose users or leases would be lost is not converted.
+//! becomes part of the applied index. A state whose users, leases or functions would be lost is not
+//! converted.
 //! For a reader of version 5 only the head changes, because it knows no feature level above 6.
 //! For a program of feature level 7 only the level of the members changes.
 
@@ -111,6 +112,9 @@ impl Downgrade {
         bytes: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<(), &'static str> {
+        if !head.functions.is_empty() {
+            return Err("functions");
+        }
         let source_item_bytes = self.source_bytes.saturating_sub(bytes.len() as u64);
         let (before, figures) = (out.len(), head.figures);
         if figures.version <= self.version {

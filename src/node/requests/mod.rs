@@ -17,8 +17,8 @@ pub(in crate::node) mod sequence;
 
 use crate::kv::{
     Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, Executed, Failure, FailureCode,
-    LeaderHint, LeaseRequest, Load, MemberRequest, Needs, ReadOp, Request, RequestId, Seen, Stamp,
-    USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
+    FunctionsChange, LeaderHint, LeaseRequest, Load, MemberRequest, Needs, ReadOp, Request,
+    RequestId, Seen, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
 };
 use crate::node::{
     HeldRequest, Node, Origin, Outgoing, PeerMessage, PendingWrite, REQUESTS_MAX, Routing,
@@ -249,6 +249,11 @@ impl Node {
         let checked = match request {
             call if self.scripts.is_call(call) => Checked::default(),
             Request::Write { command } if Load::is_one(command) => self.check_load(command)?,
+            Request::Write { command } if FunctionsChange::is_one(command) => {
+                self.check_agreed_level(Command::level(command))?;
+                self.cluster_limits().limits.check_functions(command)?;
+                Checked::default()
+            }
             Request::Write { command } => self.check_command(command)?,
             read => {
                 match read {

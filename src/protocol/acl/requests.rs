@@ -5,8 +5,8 @@ use super::permissions::{Audited, BACKUP, Denial, Subject, check_all_keys};
 use crate::kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_range};
 use crate::kv::op::{Op, Ops, Report, Step};
 use crate::kv::{
-    BackupRequest, Command, Key, KeyAccess, LeaseChange, LeaseRequest, Load, LoadStep,
-    MemberRequest, Range, ReadOp, Request, User, UsersChange,
+    BackupRequest, Command, FunctionsChange, Key, KeyAccess, LeaseChange, LeaseRequest, Load,
+    LoadStep, MemberRequest, Range, ReadOp, Request, User, UsersChange,
 };
 use crate::protocol::redis::find;
 
@@ -14,7 +14,9 @@ use crate::protocol::redis::find;
 /// ([`super::LeaseUse`]). Three kinds of request need less than [`check_request`] demands.
 pub(crate) fn admit_request(user: &User, request: &Request) -> Result<(), Denial> {
     match request {
-        Request::Write { command } if Load::is_one(command) => check_request(user, request),
+        Request::Write { command } if Load::is_one(command) || FunctionsChange::is_one(command) => {
+            check_request(user, request)
+        }
         Request::Write { command } => match Command::decode(command) {
             Ok(Command::Lease(LeaseChange::End(_))) => check_subcommand(user, "lease", "revoke"),
             // Put, DeleteRange and Lock of etcd's API come as transactions, and need no `EXEC`.
@@ -62,6 +64,10 @@ pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
             check_name(user, "set")?;
             check_subcommand(user, "lease", "grant").and(check_all_keys(user))
         }
+        // It can do whatever the other subcommands can.
+        Request::Write { command } if FunctionsChange::is_one(command) => {
+            check_subcommand(user, "function", "restore")
+        }
         // What cannot be read is refused for that.
         Request::Write { command } => {
             Command::decode(command).map_or(Ok(()), |command| check_write(user, command))
@@ -105,6 +111,9 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
                 | LoadStep::Open
                 | LoadStep::Close => return None,
             }
+        }
+        Request::Write { command } if FunctionsChange::is_one(command) => {
+            ("function", "restore", None)
         }
         Request::Write { command } => match Command::decode(command).ok()? {
             Command::OpenSession => return None,

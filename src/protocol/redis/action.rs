@@ -3,8 +3,8 @@
 
 use super::reply::Format;
 use super::{
-    ClientCommand, CommandQuery, ConfigQuery, Edit, Greeting, PubSubQuery, RaftQuery, ScriptCall,
-    ScriptQuery, SentinelQuery, Setting, Shape, SlowLogQuery, Subscribe,
+    ClientCommand, CommandQuery, ConfigQuery, Edit, FunctionCommand, Greeting, PubSubQuery,
+    RaftQuery, ScriptCall, ScriptQuery, SentinelQuery, Setting, Shape, SlowLogQuery, Subscribe,
 };
 use crate::kv::collections::Type;
 use crate::kv::redis::Db;
@@ -79,6 +79,7 @@ pub(crate) enum Local {
         is_error: bool,
     },
     Scripts(ScriptQuery),
+    Functions(FunctionCommand),
     /// Whether this node may answer reads from its own state.
     ReadOnly(bool),
     /// How many other nodes have all earlier writes of this connection.

@@ -8,7 +8,7 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
 /// The beginnings of the names of commands that Redis has and raftkv does not, with what they are for.
-const UNSUPPORTED: [(&str, &str); 6] = [
+const UNSUPPORTED: [(&str, &str); 5] = [
     (
         "module json. ft. bf. cf. cms. topk. tdigest. ts.",
         "modules, such as JSON, search, Bloom filters and time series",
@@ -22,7 +22,6 @@ const UNSUPPORTED: [(&str, &str); 6] = [
         "Redis's replication; `cltraft import` copies a Redis, and `cltraft member` adds a node",
     ),
     ("failover", "this failover; `RAFT TRANSFER` changes the leader"),
-    ("fcall", "functions"),
     ("cluster asking", "cluster mode"),
 ];
 

@@ -415,7 +415,9 @@ fn text_command(call: &Call<'_>, limits: &Limits) -> TextCommand {
         Action::Transaction(TransactionCommand::Discard) => TextCommand::Discard,
         Action::Transaction(TransactionCommand::Watch(keys)) => TextCommand::Watch(keys),
         Action::Transaction(TransactionCommand::Unwatch) => TextCommand::Unwatch,
-        Action::Local(Local::Ok | Local::Select(0)) => TextCommand::Ok,
+        Action::Local(
+            Local::Ok | Local::Select(0) | Local::Functions(super::FunctionCommand::Flush),
+        ) => TextCommand::Ok,
         Action::Local(Local::Error(error)) => TextCommand::Error(error),
         Action::Local(Local::Ping(message)) => TextCommand::Ping(message),
         Action::Local(Local::Echo(message)) => TextCommand::Echo(message),

@@ -35,6 +35,7 @@ pub use commands::client::{CLIENT_HELP, Caching, ClientCommand, ClientKind, Clie
 pub use commands::cluster::{RaftQuery, SentinelQuery, raft_help};
 pub use commands::connection::Greeting;
 pub use commands::expiry::Time;
+pub(crate) use commands::functions::{FUNCTION_PREFIX, FunctionCommand};
 pub use commands::introspection::CommandQuery;
 pub use commands::leases::LeaseReply;
 pub use commands::pubsub::{

@@ -137,6 +137,8 @@ impl View<'_> {
             ("used_memory_overhead", &(used - data)),
             ("used_memory_dataset", &data),
             ("number_of_cached_scripts", &self.handlers.redis.cached_scripts()),
+            ("number_of_functions", &self.node.machine().functions().count()),
+            ("number_of_libraries", &self.node.machine().functions().libraries().len()),
             ("maxmemory", &maxmemory),
             ("maxmemory_human", &human(maxmemory)),
             ("maxmemory_policy", &"noeviction"),

@@ -8,6 +8,7 @@ mod collections;
 mod commands;
 mod conditions;
 mod expiry;
+mod functions;
 mod geo;
 mod keyspace;
 mod leases;

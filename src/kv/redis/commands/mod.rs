@@ -95,6 +95,7 @@ static INDEX: NameIndex<Row> = {
 
 #[cfg(test)]
 pub(super) use dump::{crc64, restored_bytes};
+pub(crate) use dump::{dump_libraries, dumped_libraries};
 
 /// The row of a name in the log.
 #[inline]

@@ -11,6 +11,7 @@ pub(super) mod client;
 pub(super) mod cluster;
 pub(super) mod connection;
 pub(super) mod expiry;
+pub(super) mod functions;
 pub(super) mod introspection;
 mod keyspace;
 pub(super) mod leases;
@@ -34,6 +35,7 @@ pub(super) const FAMILIES: &[Family] = &[
     expiry::FAMILY,
     leases::FAMILY,
     scripting::FAMILY,
+    functions::FAMILY,
     transactions::FAMILY,
     pubsub::FAMILY,
     connection::FAMILY,

@@ -1,5 +1,6 @@
 //! `EVAL` and its relatives.
 
+use super::functions::FUNCTION_PREFIX;
 use super::prelude::*;
 use super::server::accept_flush_mode;
 use crate::kv::RequestId;
@@ -94,24 +95,31 @@ fn by_text(text: &[u8]) -> ScriptName {
     ScriptName::Text(text.to_vec())
 }
 
+/// A user who may not send `FCALL` must not reach a function this way.
 fn by_hash(hash: &[u8]) -> ScriptName {
+    let hash = if hash.starts_with(FUNCTION_PREFIX.as_bytes()) { b"" } else { hash };
     ScriptName::Hash(String::from_utf8_lossy(hash).into_owned())
 }
 
 fn eval(args: &mut Args<'_>, name: fn(&[u8]) -> ScriptName, may_write: bool) -> Parsed {
     let [script, count] = args.take()?;
-    let count =
-        usize::try_from(integer(count)?).map_err(|_| "ERR Number of keys can't be negative")?;
+    let count = integer(count)?;
+    call_with_keys(args, name(script), count, may_write)
+}
+
+/// Takes `count` keys, and the other words as arguments.
+#[inline]
+pub(super) fn call_with_keys(
+    args: &mut Args<'_>,
+    script: ScriptName,
+    count: i64,
+    may_write: bool,
+) -> Parsed {
+    let count = usize::try_from(count).map_err(|_| "ERR Number of keys can't be negative")?;
     let keys =
         args.several(count).ok_or("ERR Number of keys can't be greater than number of args")?;
     let (keys, arguments) = (shared(keys), owned(args.rest()));
-    Ok(Action::Script(ScriptCall {
-        script: name(script),
-        keys,
-        arguments,
-        may_write,
-        request: None,
-    }))
+    Ok(Action::Script(ScriptCall { script, keys, arguments, may_write, request: None }))
 }
 
 fn load(args: &mut Args<'_>) -> Parsed {

@@ -17,10 +17,6 @@ const ROWS: &[Row] = &[
         .differs("One log entry. Memory is freed in the background, with either word."),
     command("flushdb", at_least(0), Anywhere, "@keyspace @write @admin @slow @dangerous", &[], flush)
         .doc("FLUSHDB [ASYNC|SYNC]", "remove the keys of this database"),
-    command("function", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
-        .doc("FUNCTION FLUSH [ASYNC|SYNC]", "there are no functions here")
-        .differs("No other subcommands.")
-        .with_subcommands(FUNCTION),
     command("dbsize", exactly(0), Anywhere, "@keyspace @read @fast", &[],
         dbsize)
         .doc("DBSIZE", "how many keys this database has")
@@ -82,12 +78,6 @@ const ROWS: &[Row] = &[
         .doc("conf", "the configuration of this node"),
 ];
 
-#[rustfmt::skip]
-const FUNCTION: &[Row] = &[
-    command("function|flush", at_least(0), NoScript, "@write @slow @scripting", &[], function_flush)
-        .doc("FUNCTION FLUSH [ASYNC|SYNC]", "accepted, without effect"),
-];
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConfigQuery {
     /// Patterns for names.
@@ -115,12 +105,6 @@ fn dbsize(args: &mut Args<'_>) -> Parsed {
         true => read(ReadOp::Digest, Shape::KeyCount),
         false => ask(Request::Digest, Shape::KeyCount),
     }
-}
-
-/// There are no functions. Clients that use functions begin with this command.
-fn function_flush(args: &mut Args<'_>) -> Parsed {
-    accept_flush_mode(args).map_err(|_| "ERR FUNCTION FLUSH only supports SYNC|ASYNC option")?;
-    local(Local::Ok)
 }
 
 fn info(args: &mut Args<'_>) -> Parsed {

@@ -292,6 +292,7 @@ impl RedisHandler {
             Local::Client(command) => self.client_command(context, command),
             Local::Unblock { client, is_error } => self.unblock(context, client, is_error),
             Local::Scripts(query) => self.answer_about_scripts(context, query),
+            Local::Functions(command) => self.function_command(context, command),
             Local::ReadOnly(read_only) => {
                 self.info.read_only = read_only;
                 context.say_ok(self)

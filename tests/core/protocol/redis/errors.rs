@@ -70,7 +70,7 @@ fn an_unknown_subcommand_is_told_with_those_that_exist() {
         ("PUBSUB FOO", "FOO", "Try PUBSUB HELP."),
         ("CONFIG REWRITE", "REWRITE", "Try CONFIG HELP."),
         ("OBJECT HELP", "HELP", "There is only: OBJECT ENCODING key."),
-        ("FUNCTION LIST", "LIST", "There is only: FUNCTION FLUSH [ASYNC|SYNC]."),
+        ("FUNCTION FOO", "FOO", "Try FUNCTION HELP."),
         ("COMMAND FOO", "FOO", {
             "There is only: COMMAND [COUNT|DOCS|INFO|LIST|GETKEYS] [name ...]."
         }),

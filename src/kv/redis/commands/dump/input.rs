@@ -76,6 +76,20 @@ fn length(bytes: &mut &[u8]) -> Parsed<u64> {
     Ok(take(bytes, count)?.iter().fold(high.into(), |sum, byte| sum << 8 | u64::from(*byte)))
 }
 
+/// A string that is not encoded as a number. `None`: it is longer than `bytes_max`.
+pub fn plain_string(bytes: &mut &[u8], bytes_max: usize) -> Parsed<Option<Vec<u8>>> {
+    let is_compressed = bytes.first() == Some(&COMPRESSED);
+    take(bytes, is_compressed.into())?;
+    let stored = usize::try_from(length(bytes)?).map_err(|_| BAD_FORMAT)?;
+    let expanded = if is_compressed { length(bytes)? } else { stored as u64 };
+    let stored = take(bytes, stored)?;
+    match is_compressed {
+        _ if expanded > bytes_max as u64 => Ok(None),
+        true => decompress(stored, expanded as usize).map(Some),
+        false => Ok(Some(stored.to_vec())),
+    }
+}
+
 /// At least the length of a payload once its strings are decompressed. It counts all bytes that look
 /// like the head of a compressed string, so it need not know the types.
 pub fn expanded_bytes(payload: &[u8]) -> u64 {

@@ -5,6 +5,7 @@
 //! `RESTORE` also reads the packed types that Redis 5 to 8 and Valkey write.
 
 mod input;
+mod libraries;
 mod output;
 mod streams;
 
@@ -33,6 +34,7 @@ pub const ROWS: &[Row] = &[
             `FREQ` change nothing. Entries that `XNACK` has given back need feature level 8, and Redis \
             8.8 to go back."),
 ];
+pub(crate) use libraries::{dump_libraries, dumped_libraries};
 pub(crate) use output::crc64;
 
 const STRING: u8 = 0;

@@ -3,8 +3,8 @@
 use super::transaction;
 use crate::kv::redis::{MAY_BE_LOWERED, RedisOp, Writing};
 use crate::kv::{
-    Command, Found, Held, Outcome, Request, SESSION_VALUE_BYTES_MAX, StepBuffer, StepOutcome,
-    Store, Users, WatchedBuffer,
+    Command, Found, Functions, Held, Outcome, Request, SESSION_VALUE_BYTES_MAX, StepBuffer,
+    StepOutcome, Store, Users, WatchedBuffer,
 };
 use crate::node::Node;
 use crate::protocol::acl::{self, Denial, LeaseUse};
@@ -83,6 +83,10 @@ struct NodeHost<'a> {
 }
 
 impl CallHost for NodeHost<'_> {
+    fn functions(&self) -> Option<&Functions> {
+        Some(self.node.machine().functions())
+    }
+
     fn sure_replicas(&self) -> u32 {
         sure_replicas(self.node)
     }
@@ -111,7 +115,8 @@ impl CallHost for NodeHost<'_> {
 
 /// `None`: the call has no text, and this node does not know the script.
 pub fn find_script(eval: &Eval<'_>, scripts: &Scripts) -> Option<Rc<Script>> {
-    scripts.find(eval.hash).or_else(|| eval.text.map(|text| Rc::new(Script::new(text.to_vec()))))
+    let of_text = || eval.text.map(|text| Rc::new(Script::new(text.to_vec())));
+    scripts.find(eval.hash).or_else(of_text).or_else(|| Script::of_function(eval.hash))
 }
 
 /// Returns the reply, which may be an error.

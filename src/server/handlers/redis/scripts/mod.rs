@@ -6,6 +6,7 @@
 //! connection, so by then the leader has passed the script on.
 
 mod attempt;
+mod functions;
 pub mod pipeline;
 pub mod runner;
 mod transaction;
@@ -14,16 +15,16 @@ use super::RedisHandler;
 use super::pending::Pending;
 use super::transactions::pending::PendingExec;
 use crate::kv::redis::Db;
-use crate::kv::{Answer, Request, RequestId};
+use crate::kv::{Answer, LEVEL_8, Request, RequestId};
 use crate::node::{Node, RequestKind, Ticket};
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::scripts::{Body, Call, Eval};
 use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
 use crate::protocol::redis::{
-    Action, Local, ScriptCall, ScriptName, ScriptQuery, TransactionCommand,
+    Action, FUNCTION_PREFIX, Local, ScriptCall, ScriptName, ScriptQuery, TransactionCommand,
 };
 use crate::raft::{Bytes, NodeId, Term};
-use crate::script::{Pulse, Script};
+use crate::script::{NO_FUNCTION, Pulse, Script};
 use crate::server::admission::{Admission, Step};
 use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
@@ -51,10 +52,17 @@ pub fn resolve_script(context: &mut Context<'_>, name: ScriptName) -> Result<Rc<
             load_script(context, &script).map(|()| script)
         }
         ScriptName::Hash(hash) => {
-            let script = scripts.find(&hash).ok_or(NO_SCRIPT)?;
+            let Some(script) = scripts.find(&hash) else { return resolve_function(context, &hash) };
             context.shared.redis.scripts.load(&script).map(|()| script)
         }
     }
+}
+
+/// Only the leader looks a function up, because this node may not have applied its library yet.
+fn resolve_function(context: &Context<'_>, hash: &str) -> Result<Rc<Script>, String> {
+    let function = Script::of_function(hash).ok_or(NO_SCRIPT)?;
+    // An older leader would take it for a script.
+    if context.node.has_member_before(LEVEL_8) { Err(NO_FUNCTION.to_owned()) } else { Ok(function) }
 }
 
 /// Without the text.
@@ -88,6 +96,7 @@ impl RedisHandler {
             sends_text
                 || context.node.raft().is_leader()
                 || context.shared.redis.scripts.is_known_in(&script, *term)
+                || script.function_name().is_some()
         };
         // A call that has to be sent again with its text must be the last one.
         let pipeline_term = term.filter(is_sure);
@@ -134,15 +143,17 @@ impl RedisHandler {
             .into()
     }
 
-    /// Whether the command depends on a `SCRIPT LOAD` or `SCRIPT FLUSH` that may be on its way here.
+    /// Whether the command depends on a change of scripts or functions that may be on its way here.
     #[inline]
     pub(super) fn may_lack_script(&self, context: &Context<'_>, action: &Action) -> bool {
         let is_unknown = |call: &ScriptCall| {
             matches!(&call.script, ScriptName::Hash(hash)
-                if context.shared.redis.scripts.find(hash).is_none())
+                if context.shared.redis.scripts.find(hash).is_none()
+                    && !hash.starts_with(FUNCTION_PREFIX))
         };
         match action {
             Action::Local(Local::Scripts(_)) => follows_leader(context.node),
+            Action::Local(Local::Functions(_)) => context.node.raft().leader().is_some(),
             Action::Script(call) => follows_leader(context.node) && is_unknown(call),
             Action::Transaction(TransactionCommand::Exec(_)) => {
                 follows_leader(context.node) && self.collected.scripts().any(is_unknown)

@@ -27,7 +27,7 @@ use crate::node::{DueKeys, Node, ScriptRequest, ScriptSite, Ticket};
 use crate::protocol::binary::scripts::{Call, UNKNOWN_SCRIPT, to_outcome};
 use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
 use crate::raft::{Index, NodeId, Term, number};
-use crate::script::{PULSE_EVERY, Pulse, Scripts, Seen, Unapplied};
+use crate::script::{Effects, PULSE_EVERY, Pulse, Scripts, Seen, Unapplied};
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::util::stamp::{unix_ms, unix_time};
 use older_leader::CatchUp;
@@ -338,7 +338,8 @@ impl ScriptRunner {
             self.requeue(job);
             return Vec::new();
         }
-        let has_read = !attempt.effects.seen.is_empty() || attempt.effects.has_searched;
+        let Effects { seen, has_searched, has_read_functions, .. } = &attempt.effects;
+        let has_read = !seen.is_empty() || *has_searched || *has_read_functions;
         if !has_read && !needs_entry && !call.is_pipelined {
             return finish(node, job, attempt.end);
         }

@@ -1,0 +1,45 @@
+//! Restores the libraries of Redis's functions, in one entry. Those of the same names are replaced.
+
+use super::super::commands::{Trouble, nothing_done};
+use crate::client::Client;
+use crate::kv::{AddPolicy, Functions, FunctionsChange, Limits};
+
+fn change(functions: &Functions) -> FunctionsChange {
+    FunctionsChange::Add(AddPolicy::Replace, functions.libraries().cloned().collect())
+}
+
+/// Adding no library needs the same permission and the same feature level, and has no effect.
+pub(super) fn check_functions(
+    client: &mut Client,
+    functions: &Functions,
+    limits: &Limits,
+) -> Result<(), Trouble> {
+    if functions.is_empty() {
+        return Ok(());
+    }
+    if change(functions).to_bytes().len() > limits.command_bytes_max() {
+        return Err(nothing_done(
+            "the backup's functions need a higher --value-bytes-max".to_owned(),
+        ));
+    }
+    let checked = client.change_functions(&change(&Functions::default()));
+    checked
+        .map(drop)
+        .map_err(|error| nothing_done(format!("the backup has functions, and {}", error.why())))
+}
+
+pub(super) fn restore_functions(client: &mut Client, functions: &Functions) -> Result<(), Trouble> {
+    if functions.is_empty() {
+        return Ok(());
+    }
+    let why = match client.change_functions(&change(functions)) {
+        Ok(None) => return Ok(()),
+        Ok(Some(refusal)) => {
+            format!("{refusal}; FUNCTION DELETE removes a library that is in the way")
+        }
+        Err(error) => error.to_string(),
+    };
+    Err(Trouble::Unknown(format!(
+        "{why}\nThe keys are restored, but perhaps no functions and no users; run it again with --merge"
+    )))
+}

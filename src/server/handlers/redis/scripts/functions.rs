@@ -1,0 +1,68 @@
+//! `FUNCTION` at the client's node. It makes the entry of a change, and answers a question from its own
+//! state, after a barrier ([`RedisHandler::may_lack_script`]).
+
+use super::WORK_PER_NANOSECOND;
+use crate::kv::{
+    AddPolicy, FUNCTIONS_CHANGE_BYTES_MAX, FunctionsChange, LEVEL_8, Library, Request,
+    too_many_functions,
+};
+use crate::node::RequestKind;
+use crate::protocol::redis::{FunctionCommand, Shape};
+use crate::server::admission::Step;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::RedisHandler;
+use crate::server::handlers::redis::pending::Pending;
+use std::rc::Rc;
+use std::time::Instant;
+
+const IN_TRANSACTION: &str = "ERR a transaction cannot remove functions; nothing was removed";
+
+impl RedisHandler {
+    pub fn function_command(
+        &mut self,
+        context: &mut Context<'_>,
+        command: FunctionCommand,
+    ) -> Step {
+        let (functions, is_queued) = (context.node.machine().functions(), self.aside.is_some());
+        let change = match command {
+            FunctionCommand::Query(query) => {
+                let mut reply = Vec::new();
+                query.put_reply(functions, &mut reply, self.version());
+                context.shared.requests.work += functions.bytes() as u64;
+                return context.said(self, reply);
+            }
+            // Libraries of clients send it to clean up, also where no entry could say it.
+            FunctionCommand::Flush
+                if functions.is_empty()
+                    && (is_queued || context.node.raft().membership().level < LEVEL_8) =>
+            {
+                return context.say_ok(self);
+            }
+            FunctionCommand::Flush if is_queued => Err(IN_TRANSACTION.to_owned()),
+            FunctionCommand::Flush => Ok(FunctionsChange::Add(AddPolicy::Flush, Vec::new())),
+            FunctionCommand::Delete(name) => Ok(FunctionsChange::Delete(name)),
+            FunctionCommand::Load { replaces, code } => examine(context, vec![code])
+                .map(|mut one| FunctionsChange::Load { replaces, library: one.remove(0) }),
+            FunctionCommand::Restore(policy, codes) => {
+                examine(context, codes).map(|libraries| FunctionsChange::Add(policy, libraries))
+            }
+        };
+        match change.map(|change| change.to_bytes()) {
+            Ok(command) if command.len() <= FUNCTIONS_CHANGE_BYTES_MAX => {
+                let request = Request::Write { command: command.into() };
+                self.submit(context, Pending::Shape(Shape::Plain), RequestKind::Alone, request);
+                Ok(())
+            }
+            Ok(_) => context.say_error(self, &too_many_functions()),
+            Err(error) => context.say_error(self, &error),
+        }
+    }
+}
+
+/// The client pays for the time of running them.
+fn examine(context: &mut Context<'_>, codes: Vec<Vec<u8>>) -> Result<Vec<Rc<Library>>, String> {
+    let began = Instant::now();
+    let libraries = context.shared.redis.scripts.examine_libraries(codes);
+    context.shared.requests.work += began.elapsed().as_nanos() as u64 * WORK_PER_NANOSECOND;
+    libraries
+}
