@@ -1,6 +1,7 @@
 //! Every flag with name, default, help, and the place of its value.
 
 use super::parse::*;
+use crate::kv::Evictable;
 use crate::net::tls::TlsMode;
 use crate::protocol::redis::Notifications;
 use std::collections::BTreeSet;
@@ -45,6 +46,7 @@ pub struct Raw {
     pub key_bytes_max: u32,
     pub value_bytes_max: u32,
     pub store_bytes_max: Option<usize>,
+    pub(crate) evictable: Evictable,
     pub history_bytes: usize,
     pub history_time: Duration,
     pub notify_keyspace_events: Notifications,
@@ -338,6 +340,13 @@ pub const FLAGS: &[Flag] = &[
         default: "none",
         help: "keys, values, and 256 bytes for each; a full store refuses writes that need more",
         set: set!(store_bytes_max, parse_limit),
+    },
+    Flag {
+        name: "evictable",
+        value: "DB[:GLOB],...",
+        default: "",
+        help: "keys that are evicted when the store is nearly full, such as 1,0:cache:*",
+        set: set!(evictable, Evictable::parse),
     },
     Flag {
         name: "history-bytes",

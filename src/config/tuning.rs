@@ -4,12 +4,14 @@
 use super::flags::{FLAGS, Flag};
 use super::typed::{self, Typed};
 use super::{UsageError, unknown_flag};
+use crate::kv::Evictable;
 use std::ffi::OsString;
 use std::time::Duration;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tuning {
     pub(crate) script_timeout: Duration,
+    pub(crate) evictable: Evictable,
 }
 
 impl Tuning {
@@ -20,7 +22,9 @@ impl Tuning {
     ) -> Result<Tuning, UsageError> {
         let flags: Vec<&Flag> = FLAGS.iter().collect();
         match typed::read(&flags, args.into_iter().collect::<Vec<_>>(), &env, unknown_flag)? {
-            Typed::Values(raw, _) => Ok(Tuning { script_timeout: raw.script_timeout }),
+            Typed::Values(raw, _) => {
+                Ok(Tuning { script_timeout: raw.script_timeout, evictable: raw.evictable })
+            }
             Typed::Help | Typed::Version => Ok(Tuning::default()),
         }
     }

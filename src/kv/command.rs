@@ -11,8 +11,8 @@ use super::op::Ops;
 use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits};
 use super::redis::Invocation;
 use super::{
-    Blobs, EtcdTxn, FunctionsChange, LeaseChange, Load, Outcome, RemoveDue, TimedOp, Transaction,
-    UsersChange,
+    Blobs, EtcdTxn, Eviction, FunctionsChange, LeaseChange, Load, Outcome, RemoveDue, TimedOp,
+    Transaction, UsersChange,
 };
 use crate::raft::{Bytes, Index};
 use crate::util::codec::{
@@ -259,6 +259,7 @@ impl<'a> WriteOp<'a> {
             | Opcode::LeveledTransaction
             | Opcode::LeveledScript
             | Opcode::RemoveDue
+            | Opcode::Evict
             | Opcode::ChangeFunctions
             | Opcode::Load => return Err(Malformed("command kind")),
         })
@@ -383,6 +384,8 @@ impl<'a> Command<'a> {
             Load::decode(bytes).map(drop)
         } else if FunctionsChange::is_one(bytes) {
             FunctionsChange::decode(bytes).map(drop)
+        } else if Eviction::is_one(bytes) {
+            Eviction::decode(bytes).map(drop)
         } else if RemoveDue::is_one(bytes) {
             RemoveDue::decode(bytes).map(drop)
         } else {
@@ -411,7 +414,9 @@ impl<'a> Command<'a> {
             _ if first != opcode as u8 => return Err(Malformed("command kind")),
             Family::Load => return Err(Malformed("command kind: a load has a type of its own")),
             Family::Functions => return Err(Malformed("command kind: it changes functions")),
-            Family::RemoveDue => return Err(Malformed("command kind: only a leader makes it")),
+            Family::RemoveDue | Family::Eviction => {
+                return Err(Malformed("command kind: only a leader makes it"));
+            }
             Family::OpenSession => return Ok(Command::OpenSession),
             Family::Users => return UsersChange::read(opcode, reader).map(Command::Users),
             Family::Lease => return LeaseChange::read(opcode, reader).map(Command::Lease),
@@ -494,6 +499,7 @@ impl<'a> Command<'a> {
             | Family::TimedWrite
             | Family::Users
             | Family::RemoveDue
+            | Family::Eviction
             | Family::Functions
             | Family::Lease => false,
         })

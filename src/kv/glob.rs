@@ -1,5 +1,7 @@
 //! Redis's patterns: `*`, `?`, `[a-c]`, `[^a]`, and `\` before a byte that means itself.
 
+use std::rc::Rc;
+
 /// Whether the whole text fits. Only the last star is ever tried again with more text, so the work is
 /// at most the product of both lengths.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
@@ -29,6 +31,20 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
             (None, _) => return false,
         };
     }
+}
+
+/// What every text that fits begins with.
+pub(crate) fn literal_prefix(pattern: &[u8]) -> &[u8] {
+    let special = pattern.iter().position(|byte| b"*?[\\".contains(byte));
+    &pattern[..special.unwrap_or(pattern.len())]
+}
+
+/// The smallest key after all keys with this prefix. `None`: there is none.
+pub(crate) fn after_prefix(prefix: &[u8]) -> Option<Rc<[u8]>> {
+    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
+    let mut after = prefix[..=last].to_vec();
+    after[last] += 1;
+    Some(after.into())
 }
 
 /// What follows the part of a pattern that this byte fits.

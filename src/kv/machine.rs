@@ -15,9 +15,10 @@ use super::store::{KeyEvent, Store};
 use super::transaction::Outline;
 use super::units::OP_WORK;
 use super::{
-    COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, FIRST_LEVEL, FeatureLevel, FreeBudget,
-    Functions, FunctionsChange, History, LARGE_LEVEL, LEVEL_8, LeaseChange, LeaseRequest, Outcome,
-    ReadOp, Refusal, RemoveDue, Request, RequestId, Stamp, USERS_LEVEL, Users, WriteOp, snapshot,
+    COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, Eviction, FIRST_LEVEL, FeatureLevel,
+    FreeBudget, Functions, FunctionsChange, History, LARGE_LEVEL, LEVEL_8, LeaseChange,
+    LeaseRequest, Outcome, ReadOp, Refusal, RemoveDue, Request, RequestId, Stamp, USERS_LEVEL,
+    Users, WriteOp, snapshot,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
@@ -97,6 +98,10 @@ impl Machine {
                     return Ok(Progress::Partly);
                 };
                 Some(Executed { index: entry.index, outcome })
+            }
+            Payload::Command(bytes) if Eviction::is_one(bytes) => {
+                let keys = Eviction::decode(bytes)?.apply(&mut self.store, revision);
+                Some(Executed { index: entry.index, outcome: Outcome::Counter(keys) })
             }
             Payload::Command(bytes) if FunctionsChange::is_one(bytes) => {
                 let outcome = self.functions.apply(FunctionsChange::decode(bytes)?);

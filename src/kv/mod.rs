@@ -42,6 +42,7 @@ mod blobs;
 pub(crate) mod collections;
 mod command;
 pub mod etcd;
+mod eviction;
 mod execute;
 mod functions;
 pub mod glob;
@@ -77,6 +78,7 @@ mod work;
 pub use blobs::Blobs;
 pub use command::{Command, Condition, RequestId, WriteOp};
 pub use etcd::{EtcdError, EtcdResult, EtcdTxn};
+pub(crate) use eviction::{Candidate, Candidates, Evictable, Eviction};
 pub(crate) use functions::{
     AddPolicy, FUNCTION_FLAGS, FUNCTION_NAME_BYTES_MAX, FUNCTIONS_CHANGE_BYTES_MAX, FUNCTIONS_MAX,
     Function, Functions, FunctionsChange, LIBRARIES_BYTES_MAX, Library, NO_LIBRARY,

@@ -67,6 +67,8 @@ opcodes! {
         LeveledScript = 28,
         /// Loads or removes libraries of Redis's functions.
         ChangeFunctions = 40,
+        /// Removes keys of a cache, unless they have changed.
+        Evict = 41,
         /// A step of a restore or an import.
         Load = 43,
     }
@@ -114,6 +116,8 @@ pub(super) enum Family {
     Load,
     /// No variant: it decodes to a [`super::FunctionsChange`].
     Functions,
+    /// No variant: it decodes to an [`super::Eviction`].
+    Eviction,
     /// No variant: it decodes to a [`super::RemoveDue`].
     RemoveDue,
 }
@@ -191,6 +195,7 @@ impl Opcode {
             Opcode::LeveledTransaction => (Family::TimedWrite, LEVEL_8, Other, ByState),
             Opcode::LeveledScript => (Family::TimedWrite, LEVEL_8, Other, ByState),
             Opcode::ChangeFunctions => (Family::Functions, LEVEL_8, Other, ByLength),
+            Opcode::Evict => (Family::Eviction, LEVEL_8, Other, ByLength),
             Opcode::Load => (Family::Load, LARGE_LEVEL, Other, ByLength),
         };
         Traits { family, level, keys, cost }

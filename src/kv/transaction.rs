@@ -314,6 +314,7 @@ impl<'a> TransactionStep<'a> {
             | Family::EtcdTxn
             | Family::Compact
             | Family::RemoveDue
+            | Family::Eviction
             | Family::Functions
             | Family::Load => Err(REFUSED),
         }

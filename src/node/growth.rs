@@ -9,6 +9,13 @@ use crate::kv::{
     Seen, Store,
 };
 
+/// Eviction keeps this part of the configured limit free, for the writes that come until it takes
+/// effect.
+const EVICTION_MARGIN_PART: usize = 8;
+/// A limit that follows from resident memory comes without warning. So eviction begins at that limit,
+/// and the store may exceed it by this part meanwhile.
+const EVICTION_EXCESS_PART: usize = 16;
+
 /// The free space on a node's disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum DiskSpace {
@@ -70,6 +77,8 @@ impl NoGrowth {
 pub(super) struct Capacity {
     is_disk_low: bool,
     store_bytes_max: Option<usize>,
+    /// There are keys to evict, as far as this node knows.
+    has_cache: bool,
     /// Lower limits than the usual ones, for a node with little memory.
     log_in_memory_bytes: Option<usize>,
     entry_copies_bytes_max: Option<usize>,
@@ -98,15 +107,29 @@ impl Capacity {
     /// The size that the store may have now: its configured limit, or less if memory is short.
     #[inline]
     pub fn store_bytes_max(&self) -> Option<usize> {
-        match (self.store_bytes_max, self.memory.as_ref().and_then(Memory::store_bytes_max)) {
-            (Some(configured), Some(measured)) => Some(configured.min(measured)),
-            (configured, measured) => configured.or(measured),
-        }
+        let widened = |bytes| bytes + if self.has_cache { bytes / EVICTION_EXCESS_PART } else { 0 };
+        lower(self.store_bytes_max, self.measured_bytes_max().map(widened))
+    }
+
+    #[inline]
+    fn measured_bytes_max(&self) -> Option<usize> {
+        self.memory.as_ref().and_then(Memory::store_bytes_max)
+    }
+
+    /// The size beyond which the leader evicts.
+    pub fn eviction_mark(&self) -> Option<usize> {
+        let configured = self.store_bytes_max.map(|bytes| bytes - bytes / EVICTION_MARGIN_PART);
+        lower(configured, self.measured_bytes_max())
+    }
+
+    pub fn set_has_cache(&mut self, has_cache: bool) {
+        self.has_cache = has_cache;
     }
 
     /// The flag that has set this limit of the store.
     fn flag_of(&self, bytes_max: usize) -> &'static str {
-        match self.memory.as_ref().is_some_and(|memory| memory.gives(bytes_max)) {
+        let is_measured = self.store_bytes_max != Some(bytes_max);
+        match is_measured || self.memory.as_ref().is_some_and(|memory| memory.gives(bytes_max)) {
             true => "--memory-limit, which defaults to the memory of the container or machine",
             false => "--store-bytes-max",
         }
@@ -178,6 +201,14 @@ impl Capacity {
             }
             _ => Err(failure(FailureCode::Overloaded, what)),
         }
+    }
+}
+
+#[inline]
+fn lower(one: Option<usize>, other: Option<usize>) -> Option<usize> {
+    match (one, other) {
+        (Some(one), Some(other)) => Some(one.min(other)),
+        _ => one.or(other),
     }
 }
 

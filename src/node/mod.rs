@@ -13,6 +13,7 @@
 //! - `requests/` checks a request, and proposes it, reads, or forwards it to the leader.
 //! - `members/` bootstraps a cluster, changes its members and transfers leadership.
 //! - `expiry.rs` and `leases.rs` propose the entries that remove keys when their time has come.
+//! - `eviction.rs` proposes those that remove the keys of a cache when the store is nearly full.
 //! - `level.rs`, `limits.rs` and `growth.rs` refuse what some member could not apply or store.
 //! - `audit.rs` and `divergence.rs` notice and repair a state that differs from the others'.
 
@@ -20,6 +21,7 @@ mod aging;
 mod audit;
 mod backups;
 mod divergence;
+mod eviction;
 mod expiry;
 mod growth;
 mod leases;
@@ -59,6 +61,7 @@ use crate::util::codec::Malformed;
 use aging::Aging;
 use audit::{Audit, Point};
 use backups::Backups;
+use eviction::Evictions;
 use expiry::Expirations;
 use growth::Capacity;
 use leases::LeaseTimers;
@@ -209,6 +212,7 @@ pub struct Node {
     wall_ms: u64,
     aging: Aging,
     expirations: Expirations,
+    evictions: Evictions,
     /// At the leader.
     lease_timers: LeaseTimers,
     ids: RequestIds,
@@ -304,6 +308,7 @@ impl Node {
             wall_ms: 0,
             aging: Aging::default(),
             expirations: Expirations::default(),
+            evictions: Evictions::default(),
             lease_timers: LeaseTimers::default(),
             writes: PendingWrites::default(),
             reads: Reads::default(),

@@ -8,7 +8,7 @@ use super::snapshot::entry_at;
 use super::{Node, Origin, Outgoing, PeerMessage, Unreadable};
 use crate::kv::redis::waiting::Attempt;
 use crate::kv::{
-    Command, Executed, FreeBudget, KeyEvent, LOOK_AHEAD_KEYS, Load, Outcome, Progress,
+    Command, Eviction, Executed, FreeBudget, KeyEvent, LOOK_AHEAD_KEYS, Load, Outcome, Progress,
     check_members,
 };
 use crate::raft::{Bytes, Distrust, Entry, Index, Message, NodeId, Payload, Ready, Term, Waits};
@@ -65,6 +65,7 @@ impl Node {
         if !self.scripts.defers_writes && !self.machine.is_applying() {
             self.remove_expired();
             self.end_leases();
+            self.evict_cache();
         }
         let mut ready = self.raft.take_ready(waits);
         let mut early = std::mem::take(&mut self.messages);
@@ -164,8 +165,6 @@ impl Node {
                 break;
             };
             let (term, cost_bytes) = (entry.term, entry.cost_bytes());
-            let removes_expired = matches!(&entry.payload,
-                Payload::Command(command) if Command::removes_expired(command));
             let progress = self.machine.apply_some(entry, self.writes.contains(index));
             let Progress::Whole(executed) =
                 progress.map_err(|cause| Unreadable { index, cause })?
@@ -173,10 +172,11 @@ impl Node {
                 break;
             };
             bytes += cost_bytes;
-            if removes_expired
-                && let Some(Executed { outcome: Outcome::Counter(keys), .. }) = executed
+            if let Some(Executed { outcome: Outcome::Counter(keys), .. }) = executed
+                && let Payload::Command(command) = &entry.payload
             {
-                self.tally.expired += keys as u64;
+                self.tally.expired += u64::from(Command::removes_expired(command)) * keys as u64;
+                self.evictions.count += u64::from(Eviction::is_one(command)) * keys as u64;
             }
             if let Payload::Members(members) = &entry.payload {
                 // What came before the end of a level may also need it.

@@ -143,6 +143,7 @@ impl<D: Disk> Server<D> {
 
     pub fn tune(&mut self, tuning: &Tuning) {
         self.handlers.redis.script_runner.limit_time(tuning.script_timeout);
+        self.replica.inputs().allow_eviction(tuning.evictable.clone());
     }
 
     /// Runs until a signal asks it to stop.

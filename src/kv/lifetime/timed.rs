@@ -182,6 +182,7 @@ impl<'a> TimedOp<'a> {
             | Opcode::Compact
             | Opcode::ChangeAuth
             | Opcode::RemoveDue
+            | Opcode::Evict
             | Opcode::ChangeFunctions
             | Opcode::Load => return Err(Malformed("command kind")),
         })

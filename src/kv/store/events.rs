@@ -19,6 +19,7 @@ pub(crate) enum EventClass {
     Generic,
     Of(Type),
     Expired,
+    Evicted,
     New,
     /// The database was emptied, and the key is empty. Redis notifies nobody of that.
     Flushed,

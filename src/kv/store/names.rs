@@ -55,6 +55,11 @@ impl Store {
         Names { strings: self.contents.order().clone(), collections: self.collections.clone() }
     }
 
+    /// The ranks of the strings from `start` on and before `end`.
+    pub(crate) fn string_ranks(&self, start: &[u8], end: Option<&[u8]>) -> std::ops::Range<usize> {
+        self.contents.order().ranks(start, end)
+    }
+
     /// It may hold the last references to large collections, which are freed over the next turns.
     pub(in crate::kv) fn discard_names(&mut self, names: Names) {
         self.garbage.collections.add_all(names.collections);

@@ -45,6 +45,7 @@ impl Notifications {
             EventClass::Of(Type::SortedSet) => b'z',
             EventClass::Of(Type::Stream) => b't',
             EventClass::Expired => b'x',
+            EventClass::Evicted => b'e',
             EventClass::New => b'n',
             EventClass::Flushed | EventClass::Unnamed => return false,
         })

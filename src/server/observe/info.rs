@@ -204,8 +204,7 @@ impl View<'_> {
             ("instantaneous_output_kbps", &kib(sent)),
             ("rejected_connections", &self.handlers.counts.rejected),
             ("expired_keys", &self.node.tally().expired),
-            // A full store refuses writes.
-            ("evicted_keys", &0),
+            ("evicted_keys", &self.node.evicted_keys()),
             ("keyspace_hits", &hits),
             ("keyspace_misses", &misses),
             ("total_error_replies", &errors),

@@ -231,6 +231,8 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.gauge("raftkv_log_time_ahead_seconds", help, Decimal::seconds(view.log_time_ahead()));
     let help = "Keys that were removed because their time had come.";
     out.counter("raftkv_expired_keys_total", help, view.node.tally().expired);
+    let help = "Keys of --evictable that were removed because the store was nearly full.";
+    out.counter("raftkv_evicted_keys_total", help, view.node.evicted_keys());
     out.gauge("raftkv_keys", "Keys in the store.", machine.store().total_keys());
     let bytes = machine.store().total_bytes();
     out.gauge("raftkv_keyspace_bytes", "Size of keys and values in the store.", bytes);

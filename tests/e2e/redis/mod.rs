@@ -7,6 +7,7 @@ mod clients;
 mod collections;
 mod commands;
 mod conditions;
+mod eviction;
 mod expiry;
 mod functions;
 mod geo;

@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use crate::kv::collections::Type;
-use crate::kv::{Range, ReadOp};
+use crate::kv::{Range, ReadOp, glob};
 use crate::protocol::acl::guards;
 use std::rc::Rc;
 
@@ -90,25 +90,14 @@ fn range(args: &mut Args<'_>) -> Parsed {
 /// All keys, or those that match the pattern. They begin with the part before its first special byte.
 fn matching(pattern: Option<&[u8]>) -> Range {
     let pattern = pattern.filter(|pattern| *pattern != b"*");
-    let literal = pattern.map_or(&[][..], |pattern| {
-        let special = pattern.iter().position(|byte| b"*?[\\".contains(byte));
-        &pattern[..special.unwrap_or(pattern.len())]
-    });
+    let literal = pattern.map_or(&[][..], glob::literal_prefix);
     Range {
         start: literal.into(),
-        end: after_prefix(literal),
+        end: glob::after_prefix(literal),
         reverse: false,
         pattern: pattern.map(Into::into),
         with_values: false,
         keys_max: SCAN_COUNT,
         partial: true,
     }
-}
-
-/// The smallest key after all keys with this prefix. `None`: there is none.
-fn after_prefix(prefix: &[u8]) -> Option<Rc<[u8]>> {
-    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
-    let mut after = prefix[..=last].to_vec();
-    after[last] += 1;
-    Some(after.into())
 }

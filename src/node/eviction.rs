@@ -1,0 +1,167 @@
+//! A cache beside other data. Near the limit of the store, the leader removes keys that `--evictable`
+//! marks. It does so through the log, so all nodes have the same keys.
+//!
+//! Any node answers reads, and none tells the others. So nobody knows which keys are read, and the
+//! leader takes the least recently written ones of a random sample.
+//!
+//! An eviction takes effect only when it is committed. So it begins below the limit, and counts both the
+//! writes and the evictions that are proposed.
+
+use super::Node;
+use crate::kv::redis::Db;
+use crate::kv::{Candidate, Candidates, Evictable, Eviction, Key, LEVEL_8};
+use crate::raft::{Index, Payload, Term};
+use std::collections::{BTreeSet, VecDeque};
+
+/// The leader evicts this part of the store more than it has to, so that not every write needs an entry.
+const EXTRA_PART: usize = 128;
+const EXTRA_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The keys of one sample, and the part of them that is evicted.
+const SAMPLE_KEYS: usize = 64;
+const EVICTED_PART: usize = 4;
+/// The samples of one turn, how many of them may be empty, and the bytes of their keys.
+const SAMPLES_PER_TURN: usize = 512;
+const EMPTY_SAMPLES_MAX: usize = 16;
+const SAMPLED_BYTES_PER_TURN: usize = 2 * 1024 * 1024;
+/// An entry ends with the key that takes it beyond this. So it fits into a frame between any nodes.
+const ENTRY_BYTES: usize = 16 * 1024;
+
+#[derive(Debug, Default)]
+pub(super) struct Evictions {
+    pub rules: Evictable,
+    /// Keys that this process has seen evicted.
+    pub count: u64,
+    /// The entries that this leader has proposed in `term`, and not applied.
+    proposed: VecDeque<(Index, Vec<Candidate>)>,
+    term: Term,
+    /// The keys of those entries, and what they take in the store.
+    chosen: BTreeSet<(Db, Key)>,
+    chosen_bytes: usize,
+    /// After a search in vain, the next one waits for this tick.
+    rests_until: u64,
+}
+
+impl Evictions {
+    fn forget(&mut self, keys: Vec<Candidate>) {
+        for Candidate { db, key, bytes, .. } in keys {
+            self.chosen.remove(&(db, key));
+            self.chosen_bytes -= bytes;
+        }
+    }
+
+    fn forget_ended(&mut self, term: Term, applied: Index) {
+        let is_new_term = std::mem::replace(&mut self.term, term) != term;
+        while self.proposed.front().is_some_and(|(index, _)| is_new_term || *index <= applied) {
+            let (_, keys) = self.proposed.pop_front().expect("it was just seen");
+            self.forget(keys);
+        }
+    }
+}
+
+/// Chooses keys that take about `wanted_bytes` and are not `chosen` yet, as far as one turn allows.
+fn choose(
+    candidates: &Candidates<'_>,
+    chosen: &mut BTreeSet<(Db, Key)>,
+    mut wanted_bytes: usize,
+    seed: u64,
+) -> Vec<Candidate> {
+    let (mut rng, count) = (fastrand::Rng::with_seed(seed), candidates.count);
+    let (mut keys, mut sampled_bytes, mut empty_samples) = (Vec::new(), 0, 0);
+    for _ in 0..SAMPLES_PER_TURN {
+        let numbers = (0..count.min(SAMPLE_KEYS))
+            .map(|next| if count <= SAMPLE_KEYS { next } else { rng.usize(..count) });
+        let sample = numbers.filter_map(|number| candidates.get(number, &mut sampled_bytes));
+        let mut sample: Vec<_> =
+            sample.filter(|it| !chosen.contains(&(it.db, it.key.clone()))).collect();
+        empty_samples += usize::from(sample.is_empty());
+        sample.sort_by_key(|candidate| candidate.modified);
+        sample.truncate(sample.len().div_ceil(EVICTED_PART));
+        for candidate in sample {
+            if wanted_bytes > 0 && chosen.insert((candidate.db, candidate.key.clone())) {
+                wanted_bytes = wanted_bytes.saturating_sub(candidate.bytes);
+                keys.push(candidate);
+            }
+        }
+        if wanted_bytes == 0
+            || empty_samples == EMPTY_SAMPLES_MAX
+            || sampled_bytes >= SAMPLED_BYTES_PER_TURN
+        {
+            break;
+        }
+    }
+    keys
+}
+
+impl Node {
+    /// Sets which keys this node evicts while it leads.
+    pub(crate) fn allow_eviction(&mut self, rules: Evictable) {
+        self.evictions.rules = rules;
+    }
+
+    /// How many keys this process has seen evicted.
+    pub(crate) fn evicted_keys(&self) -> u64 {
+        self.evictions.count
+    }
+
+    /// Call this before the turn is written, and not while an entry is partly applied.
+    #[inline]
+    pub(super) fn evict_cache(&mut self) {
+        if !self.evictions.rules.is_empty() {
+            let has_cache = self.try_to_evict();
+            self.capacity.set_has_cache(has_cache);
+        }
+    }
+
+    /// Returns false if eviction is known to be no help now.
+    fn try_to_evict(&mut self) -> bool {
+        self.evictions.forget_ended(self.raft.term(), self.machine.applied());
+        // A restore compares the keys with its backup at the end.
+        if self.raft.membership().level < LEVEL_8 || self.machine.is_incomplete() {
+            return false;
+        }
+        let Some(mark) = self.capacity.eviction_mark().filter(|_| self.raft.is_leader()) else {
+            return true;
+        };
+        let (store, evictions) = (self.machine.store(), &mut self.evictions);
+        let expected_bytes = store.stored_bytes() + self.writes.growth_bytes();
+        let excess_bytes = expected_bytes.saturating_sub(mark + evictions.chosen_bytes);
+        if excess_bytes == 0 {
+            return true;
+        }
+        if self.now_ticks >= evictions.rests_until {
+            let wanted_bytes = excess_bytes + (mark / EXTRA_PART).min(EXTRA_BYTES_MAX);
+            let seed = self.raft.log().last().index.rotate_left(32) ^ self.now_ticks;
+            let keys = choose(
+                &evictions.rules.candidates(store),
+                &mut evictions.chosen,
+                wanted_bytes,
+                seed,
+            );
+            evictions.chosen_bytes += keys.iter().map(|it| it.bytes).sum::<usize>();
+            if keys.is_empty() && evictions.proposed.is_empty() {
+                evictions.rests_until = self.now_ticks + 1;
+            }
+            self.propose_evictions(keys);
+        }
+        !self.evictions.proposed.is_empty()
+    }
+
+    fn propose_evictions(&mut self, keys: Vec<Candidate>) {
+        let mut keys = keys.into_iter().peekable();
+        while keys.peek().is_some() {
+            let (mut command, mut of_entry) = (Vec::new(), Vec::new());
+            while let Some(key) = keys.next_if(|_| command.len() < ENTRY_BYTES) {
+                Eviction::push(&mut command, &key);
+                of_entry.push(key);
+            }
+            match self.raft.propose(Payload::Command(command.into())) {
+                Ok(position) => {
+                    self.newer.proposed(position.index, LEVEL_8);
+                    self.evictions.proposed.push_back((position.index, of_entry));
+                }
+                // A later turn tries again.
+                Err(_) => self.evictions.forget(of_entry),
+            }
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! `--evictable`: a cache beside data that has to stay.
+
+use crate::support::processes::http::metrics;
+use crate::support::processes::{Cluster, STEADY, await_condition};
+use crate::support::resp::Resp;
+
+fn start(size: usize, rules: &str) -> Cluster {
+    Cluster::start(
+        size,
+        &[&STEADY[..], &["--store-bytes-max", "1MiB", "--evictable", rules]].concat(),
+    )
+}
+
+fn evicted(cluster: &Cluster, node: usize) -> usize {
+    cluster.info(node).expect("it answers")["evicted_keys"].parse().expect("a number")
+}
+
+#[test]
+fn a_growing_cache_never_stops_the_queue_and_all_nodes_lose_the_same_keys() {
+    const ROUNDS: usize = 300;
+    let cluster = start(3, "1,0:cache:*");
+    let follower = (cluster.await_leader() + 1) % 3;
+    let [mut client, mut listener] = [follower; 2].map(|node| Resp::connect(&cluster, node));
+    client.expect(&[("CONFIG SET notify-keyspace-events Ee", "+OK"), ("SET cached 1", "+OK")]);
+    listener.ask("SUBSCRIBE __keyevent@0__:evicted");
+    let lease = client.ask("LEASE GRANT 600");
+    client.expect(&[(&format!("SET cache:lock 1 LEASE {}", &lease[1..]), "+OK")]);
+    let value = "v".repeat(5000);
+    for round in 1..=ROUNDS {
+        let (set, hset) = (format!("SET cache:{round} {value}"), format!("HSET {round} f {value}"));
+        let replies = client.pipeline(&[&set, "SELECT 1", &hset, "SELECT 0", "RPUSH jobs job"]);
+        assert_eq!(replies, ["+OK", "+OK", ":1", "+OK", &format!(":{round}")]);
+    }
+    let stays = format!("EXISTS cached cache:lock jobs cache:{ROUNDS}");
+    client.expect(&[(&stays, ":4"), ("EXISTS cache:1 cache:2 cache:3", ":0")]);
+    assert!(listener.hear().starts_with("[message __keyevent@0__:evicted cache:"));
+    await_condition("every node has counted the keys that are gone", || {
+        let keys = cluster.client().digest().expect("it answers").keys as usize;
+        (0..3).all(|node| evicted(&cluster, node) == 2 * ROUNDS + 3 - keys)
+    });
+    let count = evicted(&cluster, follower);
+    assert!((400..480).contains(&count), "{count}");
+    assert_eq!(metrics(&cluster, follower)["raftkv_evicted_keys_total"], count as f64);
+}
+
+#[test]
+fn other_data_push_the_cache_out_and_then_fill_the_store() {
+    let cluster = start(1, "0:cache:*");
+    cluster.await_leader();
+    let (mut client, value) = (Resp::connect(&cluster, 0), "v".repeat(50_000));
+    (0..10).for_each(|key| client.expect(&[(&format!("SET cache:{key} {value}"), "+OK")]));
+    let taken = (0..100).take_while(|key| client.ask(&format!("SET job:{key} {value}")) == "+OK");
+    assert_eq!(taken.count(), 21);
+    assert!(client.ask("SET cache:new 1").starts_with("-OOM "));
+    assert_eq!((evicted(&cluster, 0), &*client.ask("DBSIZE")), (10, ":21"));
+}
+
+#[test]
+fn below_level_8_nothing_is_evicted() {
+    let cluster = start(1, "*");
+    cluster.await_leader();
+    let (mut client, value) = (Resp::connect(&cluster, 0), "v".repeat(50_000));
+    client.expect(&[("RAFT LEVEL 7", "+OK")]);
+    let taken = (0..100).take_while(|key| client.ask(&format!("SET {key} {value}")) == "+OK");
+    assert_eq!((taken.count(), evicted(&cluster, 0)), (21, 0));
+    client.expect(&[("RAFT LEVEL 8", "+OK")]);
+    await_condition("space", || client.ask("SET new 1") == "+OK");
+}
