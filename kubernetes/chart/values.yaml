@@ -61,6 +61,7 @@ client: false
 # Needs the Prometheus Operator, and Grafana's sidecar for the dashboard.
 prometheus:
   podMonitor: false
+  login: false # true: scrape as the user in the Secret `raft-monitor`. A cluster that requires a login needs this.
   alerts: false
   dashboard: false
   namespace: monitoring # where Prometheus runs: the NetworkPolicy lets it in

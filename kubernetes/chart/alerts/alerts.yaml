@@ -1,5 +1,6 @@
 # Alerts only for what a person must know. Nothing here repairs itself. tests/interop/kubernetes/alerts.yaml shows when each
-# one fires.
+# one fires. They need no label of Kubernetes, and the lines below `spec` are a rule file for any Prometheus: see
+# docs/monitoring.md.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
@@ -11,7 +12,7 @@ spec:
     - name: raftkv
       rules:
         - alert: RaftkvNoLeader
-          expr: max by (namespace) (raftkv_has_leader) == 0
+          expr: max by (namespace, job) (raftkv_has_leader) == 0
           for: 30s
           labels:
             severity: critical
@@ -28,21 +29,21 @@ spec:
             summary: No node of raftkv answers Prometheus
         - alert: RaftkvNodeMissing
           expr: >-
-            max by (namespace) (sum by (namespace, pod) (raftkv_members))
-            > count by (namespace) (raftkv_build_info)
+            max by (namespace, job) (sum by (namespace, job, instance) (raftkv_members))
+            > count by (namespace, job) (raftkv_build_info)
           for: 5m
           labels:
             severity: warning
           annotations:
             summary: A member does not answer Prometheus
             description: >-
-              Its pod is gone or cannot be scheduled. If it is not to come back, remove it with `cltraft member
+              Its machine or its pod is down. If it is not to come back, remove it with `cltraft member
               remove`, so that it does not count towards the majority.
         - alert: RaftkvNoSpare
           expr: >-
-            (count by (namespace) (raftkv_ready == 1)
-            <= floor(max by (namespace) (raftkv_members{counts_as="voter"}) / 2) + 1)
-            and max by (namespace) (raftkv_members{counts_as="voter"}) > 2
+            (count by (namespace, job) (raftkv_ready == 1)
+            <= floor(max by (namespace, job) (raftkv_members{counts_as="voter"}) / 2) + 1)
+            and max by (namespace, job) (raftkv_members{counts_as="voter"}) > 2
           for: 5m
           labels:
             severity: critical
@@ -55,7 +56,7 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: "{{ $labels.pod }} is not ready"
+            summary: "{{ or $labels.pod $labels.instance }} is not ready"
             description: GET /readyz on its port says why, in words.
         - alert: RaftkvDamaged
           expr: raftkv_damaged == 1
@@ -63,7 +64,7 @@ spec:
           labels:
             severity: critical
           annotations:
-            summary: "{{ $labels.pod }} has found its disk damaged"
+            summary: "{{ or $labels.pod $labels.instance }} has found its disk damaged"
             description: >-
               It does not vote until it has got the data back from the leader. Look after the disk. While a
               majority is in this state, nobody can be elected.
@@ -73,19 +74,47 @@ spec:
           labels:
             severity: critical
           annotations:
-            summary: "{{ $labels.pod }} has too little room on its disk"
-            description: Writes that take space are refused where it leads. Deletes make room; so does a larger volume.
+            summary: "{{ or $labels.pod $labels.instance }} has too little disk space"
+            description: While it leads, it refuses writes that need space. Delete keys, or give it a larger disk.
+        - alert: RaftkvStoreFilling
+          expr: max by (namespace, job) (raftkv_store_bytes / (raftkv_store_bytes_max > 0)) > 0.8
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: The store is {{ $value | humanizePercentage }} full
+            description: Look for a queue that grows. Delete keys, or give every node more memory.
+        # A store that is nearly empty may grow fast for a while, as during an import.
+        - alert: RaftkvStoreFullSoon
+          expr: >-
+            count by (namespace, job) (predict_linear(raftkv_store_bytes[30m], 4 * 3600) > (raftkv_store_bytes_max > 0)
+            and raftkv_store_bytes > raftkv_store_bytes_max / 2) > 0
+          for: 15m
+          labels:
+            severity: warning
+          annotations:
+            summary: At its present growth, the store is full within four hours
+            description: Look for a queue that grows. Delete keys, or give every node more memory.
+        # Pops make a full store accept a few writes again, so the gauge is not 1 at every scrape.
+        - alert: RaftkvStoreFull
+          expr: max by (namespace, job) (max_over_time(raftkv_growth_refused{reason="store"}[2m])) == 1
+          labels:
+            severity: critical
+          annotations:
+            summary: The store is full, and refuses writes that make it larger
+            description: Reads, pops and deletes go on. Delete keys, or give every node more memory.
         - alert: RaftkvSlowDisk
           expr: >-
-            histogram_quantile(0.99, sum by (namespace, pod, le) (rate(raftkv_fsync_seconds_bucket[5m]))) > 0.1
+            histogram_quantile(0.99,
+            sum by (namespace, job, pod, instance, le) (rate(raftkv_fsync_seconds_bucket[5m]))) > 0.1
           for: 10m
           labels:
             severity: warning
           annotations:
-            summary: "{{ $labels.pod }} waits more than 100 ms for one sync in a hundred"
+            summary: "{{ or $labels.pod $labels.instance }} waits more than 100 ms for one sync in a hundred"
             description: Beyond 300 ms, which is the shortest election timeout, a leader loses its office.
         - alert: RaftkvUnsteadyLeader
-          expr: max by (namespace) (increase(raftkv_leader_changes_total[15m])) > 5
+          expr: max by (namespace, job) (increase(raftkv_leader_changes_total[15m])) > 5
           for: 1m
           labels:
             severity: warning
@@ -116,10 +145,10 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: "The certificate of {{ $labels.pod }} expires in less than 14 days"
+            summary: "The certificate of {{ or $labels.pod $labels.instance }} expires in less than 14 days"
             description: Afterwards, other nodes and clients refuse its new connections.
         - alert: RaftkvEvenVoters
-          expr: max by (namespace) (raftkv_members{counts_as="voter"}) % 2 == 0
+          expr: max by (namespace, job) (raftkv_members{counts_as="voter"}) % 2 == 0
           for: 1h
           labels:
             severity: info

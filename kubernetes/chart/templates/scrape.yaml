@@ -16,6 +16,11 @@ spec:
     - port: http
       path: /metrics
       interval: 15s
+      {{- if .Values.prometheus.login }}
+      basicAuth:
+        username: {name: raft-monitor, key: username}
+        password: {name: raft-monitor, key: password}
+      {{- end }}
 {{- if .Values.networkPolicy }}
 ---
 # Prometheus is neither a node nor a client, so the nodes' own policy does not admit it. Only that in the

@@ -202,10 +202,8 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
-          # There is no CPU limit: if a node is throttled, the others believe that it is gone. Beside its
-          # data, a node needs at most 558 MiB (INFO: memory_needed_max_bytes), so the pod requests that.
-          # The rest is for some 200 MB of data. During a snapshot, values that change need their room
-          # twice. With less memory, set a lower RAFTKV_BUFFERS_BYTES_MAX.
+          # There is no CPU limit: if a node is throttled, the others believe that it is gone. The store may
+          # have about three quarters of the memory limit: see docs/sizing.md. Request as much as you expect to use.
           resources:
             requests: {{- toYaml .Values.resources.requests | nindent 14 }}
             limits: {{- toYaml .Values.resources.limits | nindent 14 }}

@@ -1,6 +1,5 @@
 # Optional, for clusters with the Prometheus Operator. Scrapes /metrics of every node, and adds alerts.
-# docs/kubernetes.md shows an overlay that uses it. Without the operator, take the rules below `spec` in
-# kubernetes/chart/alerts/alerts.yaml.
+# docs/kubernetes.md shows an overlay that uses it. Without the operator, see docs/monitoring.md.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 

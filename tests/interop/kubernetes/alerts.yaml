@@ -16,6 +16,11 @@ tests:
       - {series: 'raftkv_members{namespace="n",pod="raft-0",counts_as="voter"}', values: 3x300}
       - {series: 'raftkv_members{namespace="n",pod="raft-0",counts_as="learner"}', values: 0x300}
       - {series: 'raftkv_damaged{namespace="n",pod="raft-0"}', values: 0x300}
+      - {series: 'raftkv_store_bytes{namespace="n",pod="raft-0"}', values: 700x300}
+      - {series: 'raftkv_store_bytes_max{namespace="n",pod="raft-0"}', values: 1000x300}
+      - {series: 'raftkv_store_bytes{namespace="without a cap",pod="raft-0"}', values: 700+1x300}
+      - {series: 'raftkv_store_bytes_max{namespace="without a cap",pod="raft-0"}', values: 0x300}
+      - {series: 'raftkv_growth_refused{namespace="n",pod="raft-0",reason="store"}', values: 0x300}
       - {series: 'raftkv_disk_space{namespace="n",pod="raft-0",space="ok"}', values: 1x300}
       - {series: 'raftkv_disk_space{namespace="n",pod="raft-0",space="low"}', values: 0x300}
       - {series: 'raftkv_leader_changes_total{namespace="n",pod="raft-0"}', values: 1x300}
@@ -33,6 +38,9 @@ tests:
       - {eval_time: 70m, alertname: RaftkvNotReady}
       - {eval_time: 70m, alertname: RaftkvDamaged}
       - {eval_time: 70m, alertname: RaftkvDiskFull}
+      - {eval_time: 70m, alertname: RaftkvStoreFilling}
+      - {eval_time: 70m, alertname: RaftkvStoreFullSoon}
+      - {eval_time: 70m, alertname: RaftkvStoreFull}
       - {eval_time: 70m, alertname: RaftkvSlowDisk}
       - {eval_time: 70m, alertname: RaftkvUnsteadyLeader}
       - {eval_time: 70m, alertname: RaftkvLagging}
@@ -81,7 +89,7 @@ tests:
               summary: >-
                 A member does not answer Prometheus
               description: >-
-                Its pod is gone or cannot be scheduled. If it is not to come back, remove it with
+                Its machine or its pod is down. If it is not to come back, remove it with
                 `cltraft member remove`, so that it does not count towards the majority.
   - name: two of three are ready
     interval: 15s
@@ -140,10 +148,9 @@ tests:
           - exp_labels: {severity: critical, namespace: n, pod: raft-2, space: ok}
             exp_annotations:
               summary: >-
-                raft-2 has too little room on its disk
+                raft-2 has too little disk space
               description: >-
-                Writes that take space are refused where it leads. Deletes make room; so does a
-                larger volume.
+                While it leads, it refuses writes that need space. Delete keys, or give it a larger disk.
   - name: one sync in twenty is slow
     interval: 15s
     input_series:
@@ -231,3 +238,60 @@ tests:
                 `kubectl logs -l app=raft-backup` says why.
           - exp_labels: {severity: warning, namespace: o}
             exp_annotations: *old
+  - name: a store fills, and then refuses writes now and then
+    interval: 1m
+    input_series:
+      - {series: 'raftkv_store_bytes{job="j",instance="a:6100"}', values: 400+5x120}
+      - {series: 'raftkv_store_bytes_max{job="j",instance="a:6100"}', values: 1000x120}
+      - {series: 'raftkv_growth_refused{job="j",instance="a:6100",reason="store"}', values: 0x117 1 0 0}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: RaftkvStoreFullSoon}
+      - eval_time: 40m
+        alertname: RaftkvStoreFullSoon
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j}
+            exp_annotations:
+              summary: At its present growth, the store is full within four hours
+              description: Look for a queue that grows. Delete keys, or give every node more memory.
+      - {eval_time: 80m, alertname: RaftkvStoreFilling}
+      - eval_time: 90m
+        alertname: RaftkvStoreFilling
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j}
+            exp_annotations:
+              summary: The store is 85% full
+              description: Look for a queue that grows. Delete keys, or give every node more memory.
+      - eval_time: 119m
+        alertname: RaftkvStoreFull
+        exp_alerts:
+          - exp_labels: {severity: critical, job: j}
+            exp_annotations:
+              summary: The store is full, and refuses writes that make it larger
+              description: Reads, pops and deletes go on. Delete keys, or give every node more memory.
+  - name: without Kubernetes, jobs tell clusters apart, and instances name nodes
+    interval: 15s
+    input_series:
+      - {series: 'raftkv_members{job="good",instance="a:6100",counts_as="voter"}', values: 2x40}
+      - {series: 'raftkv_members{job="good",instance="b:6100",counts_as="voter"}', values: 2x40}
+      - {series: 'raftkv_build_info{job="good",instance="a:6100"}', values: 1x40}
+      - {series: 'raftkv_build_info{job="good",instance="b:6100"}', values: 1x40}
+      - {series: 'raftkv_has_leader{job="good",instance="a:6100"}', values: 1x40}
+      - {series: 'raftkv_has_leader{job="bad",instance="c:6100"}', values: 0x40}
+      - {series: 'raftkv_ready{job="bad",instance="c:6100"}', values: 0x40}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: RaftkvNodeMissing}
+      - eval_time: 6m
+        alertname: RaftkvNoLeader
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations:
+              summary: No node knows a leader; nothing is written or read
+              description: >-
+                A majority of the members has to be connected. `cltraft status` says what each node waits for.
+      - eval_time: 6m
+        alertname: RaftkvNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: "c:6100"}
+            exp_annotations:
+              summary: c:6100 is not ready
+              description: GET /readyz on its port says why, in words.

@@ -30,7 +30,7 @@ EVERYTHING = {
     "leader": True,
     "tls": {"enabled": True, "certManager": True, "optional": True},
     "clusterSecret": {"enabled": True, "generate": False},
-    "prometheus": {"podMonitor": True, "alerts": True, "dashboard": True},
+    "prometheus": {"podMonitor": True, "login": True, "alerts": True, "dashboard": True},
     "backup": {"enabled": True},
 }
 PLAIN = {"leader": False}  # kubernetes/base has no more than the nodes
@@ -100,7 +100,8 @@ def texts(values):
 
 def plain():
     """The files that are templates with certain values, and their text."""
-    base, components = texts({}), texts(EVERYTHING)
+    without_login = {"prometheus": {"podMonitor": True}}  # the component prometheus-login adds it
+    base, components = texts({}), texts(EVERYTHING | without_login)
     files = {f"base/{name}.yaml": base[name] for name in BASE}
     files |= {f"components/{file}.yaml": components[name] for file, name in COMPONENTS.items()}
     files["components/leader/leader.yaml"] = base["leader"]  # the component tls patches it

@@ -479,6 +479,10 @@ def check_scraping(objects):
         "... at their port",
         endpoint["port"] in port_names(nodes) and endpoint["path"] == "/metrics",
     )
+    manual = (ROOT / "docs/kubernetes.md").read_text()
+    for field in endpoint["basicAuth"].values():
+        creates = re.search(f"create secret generic {field['name']} .*={field['key']}=", manual)
+        check(f"... with the {field['key']} that the manual stores", creates)
     policy = objects["NetworkPolicy/raft-scrape"]["spec"]["ingress"][0]
     ports = {port["name"]: port["containerPort"] for port in nodes["spec"]["containers"][0]["ports"]}
     allowed = [port["port"] for port in policy["ports"]]
@@ -584,7 +588,11 @@ def check_metrics(objects):
     for name in sorted({re.sub("_(bucket|sum|count)$", "", name) for name in used} - exposed):
         check(f"{name} is a metric of srvraft", False)
     with tempfile.TemporaryDirectory() as folder:
-        Path(folder, "rules.yaml").write_text(yaml.safe_dump(alerts))
+        # The rule file is made as the manual says for a Prometheus without the operator.
+        (command,) = re.findall(r"^(sed .*) > ", (ROOT / "docs/monitoring.md").read_text(), re.M)
+        plain = subprocess.run(command, shell=True, cwd=ROOT, capture_output=True, text=True).stdout
+        check("docs/monitoring.md makes a file of the same rules", yaml.safe_load(plain) == alerts)
+        Path(folder, "rules.yaml").write_text(plain)
         # promtool only parses expressions of rules, and Grafana fills in its variables first.
         filled = [expr.replace("$__rate_interval", "1m") for expr in expressions]
         rules = [{"record": f"panel:{number}", "expr": expr} for number, expr in enumerate(filled)]
