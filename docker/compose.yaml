@@ -28,6 +28,7 @@ services:
     environment: &environment
       MISUBDOMINIODNS: raft-service
       RAFTKV_DATA_DIR: /data/node
+      RAFTKV_HTTP_KEYS: "on"
     volumes: ["raft-0:/data"]
     ports: ["127.0.0.1:6000:6000", "127.0.0.1:6100:6100"]
     networks: {raftkv: {aliases: [raft-0.raft-service]}}

@@ -1,5 +1,6 @@
 //! Every flag with name, default, help, and the place of its value.
 
+use super::habits::ALIASES;
 use super::parse::*;
 use crate::kv::Evictable;
 use crate::net::tls::TlsMode;
@@ -87,9 +88,10 @@ impl Flag {
         }
     }
 
-    /// Whether the environment may set it, too. A forgotten variable must never give up data.
+    /// Whether the environment may set it, too. A forgotten variable must never give up data. Nor
+    /// has an alias one: Kubernetes sets `RAFTKV_PORT` for a Service named raftkv.
     pub fn has_variable(&self) -> bool {
-        self.name != ACCEPT_LOSS_OF.name
+        self.name != ACCEPT_LOSS_OF.name && ALIASES.iter().all(|alias| alias.name != self.name)
     }
 }
 

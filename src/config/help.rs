@@ -17,7 +17,8 @@ Without NAME and --peers, it is a single node, raft-0, on 127.0.0.1:6000, with i
 NAME ends in the node's number, such as raft-0; the default is MINOMBREPOD or RAFTKV_NAME.
 Every flag may also be given in the environment: RAFTKV_LISTEN for --listen.
 TIME is a number with ms, s, m or h; SIZE a number of bytes, or with KiB, MiB or GiB. KB, MB and
-GB mean the same.
+GB mean the same. A switch also takes true and false, or yes and no. Redis's --port, --bind, --dir
+and --maxmemory work, too.
 ";
 
 /// What follows the flags: titles and texts.

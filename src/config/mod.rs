@@ -4,6 +4,7 @@
 //! the same row. So flag, default and help cannot disagree.
 
 mod flags;
+mod habits;
 mod help;
 mod leave;
 mod members;
@@ -34,7 +35,7 @@ use flags::Raw;
 use members::NodePlace;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 use typed::Typed;
@@ -61,7 +62,7 @@ pub struct Config {
     pub cluster_secret_optional: bool,
     /// `None`: this node has no certificate.
     pub tls: Option<TlsConfig>,
-    /// Text clients that come from a loopback address may do everything.
+    /// Redis clients on this machine may do everything.
     pub local_admin: bool,
     /// Where to write what users do; `stderr` or a file.
     pub audit: Option<PathBuf>,
@@ -150,7 +151,7 @@ impl Config {
         if args.next_if(|first| first == leave::COMMAND).is_some() {
             return leave::parse(args, &env);
         }
-        let (flags, args): (Vec<&Flag>, Vec<OsString>) = (FLAGS.iter().collect(), args.collect());
+        let (flags, args): (_, Vec<OsString>) = (node_flags(), args.collect());
         let (mut raw, mut words) = match typed::read(&flags, args.clone(), &env, unknown_flag)? {
             Typed::Help => return Ok(Invocation::Help),
             Typed::Version => return Ok(Invocation::Version),
@@ -159,7 +160,7 @@ impl Config {
         match words.first().map(String::as_str) {
             Some("help") => return Ok(Invocation::Help),
             Some("version") => return Ok(Invocation::Version),
-            _ => {}
+            _ => habits::refuse_file(&words)?,
         }
         if single::is_meant(&raw, &words, &env) {
             let has_http = raw.http.is_some();
@@ -179,6 +180,12 @@ impl Config {
         let given = raw.given.clone();
         raw.check(name, env("MISUBDOMINIODNS").filter(|domain| !domain.is_empty()))
             .map(|config| Invocation::Run(Box::new(config.fit_memory_limit(&given))))
+    }
+
+    /// Whether a client with this address is on the node's machine. A node that listens on one address
+    /// only cannot be reached over loopback, and a local client then has that address too.
+    pub(crate) fn is_local(&self, client: IpAddr) -> bool {
+        client.to_canonical().is_loopback() || client == self.listen.ip()
     }
 
     /// The text of `--help`.
@@ -380,10 +387,34 @@ pub fn unknown_variables(names: impl IntoIterator<Item = String>) -> Vec<String>
     unknown.map(complaint).collect()
 }
 
+/// The flags of a node, with their aliases.
+fn node_flags() -> Vec<&'static Flag> {
+    FLAGS.iter().chain(habits::ALIASES).collect()
+}
+
 fn unknown_flag(flag: &str) -> UsageError {
     let bare = flag.trim_start_matches('-').replace('_', "-");
+    if let Some(advice) = habits::counterpart(&bare) {
+        return UsageError(format!("there is no {flag}: {advice}"));
+    }
     let known = FLAGS.iter().map(|flag| flag.name).chain(["help", "version"]);
     let meant = closest(&bare, known);
     let hint = meant.map_or(String::new(), |known| format!(" (did you mean --{known}?)"));
     UsageError(format!("there is no {flag}{hint}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_is_local_at_loopback_and_at_the_address_of_the_node() {
+        let args = ["--listen", "10.0.0.1:6000"].map(OsString::from);
+        let Ok(Invocation::Run(config)) = Config::from_args(args, |_| None) else {
+            panic!("valid")
+        };
+        let clients = ["127.0.0.1", "::ffff:127.0.0.1", "10.0.0.1", "10.0.0.2"];
+        let is_local = clients.map(|client| config.is_local(client.parse().unwrap()));
+        assert_eq!(is_local, [true, true, true, false]);
+    }
 }

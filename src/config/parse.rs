@@ -73,9 +73,9 @@ pub fn parse_hosts(text: &str) -> Result<Vec<String>, String> {
 }
 
 pub fn parse_switch(text: &str) -> Result<bool, String> {
-    match text {
-        "on" => Ok(true),
-        "off" => Ok(false),
+    match text.to_ascii_lowercase().as_str() {
+        "on" | "true" | "yes" | "1" => Ok(true),
+        "off" | "false" | "no" | "0" => Ok(false),
         _ => Err("neither on nor off".to_string()),
     }
 }

@@ -1,10 +1,9 @@
 //! The flags that are newer than [`super::Config`]. Programs may name all its fields, so it gets no
 //! more.
 
-use super::flags::{FLAGS, Flag};
 use super::typed::{self, Typed};
-use super::{UsageError, unknown_flag};
 use crate::kv::Evictable;
+use super::{UsageError, node_flags, unknown_flag};
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ impl Tuning {
         args: impl IntoIterator<Item = OsString>,
         env: impl Fn(&str) -> Option<String>,
     ) -> Result<Tuning, UsageError> {
-        let flags: Vec<&Flag> = FLAGS.iter().collect();
+        let flags = node_flags();
         match typed::read(&flags, args.into_iter().collect::<Vec<_>>(), &env, unknown_flag)? {
             Typed::Values(raw, _) => {
                 Ok(Tuning { script_timeout: raw.script_timeout, evictable: raw.evictable })

@@ -63,10 +63,10 @@ impl NoGrowth {
     /// A message for operators, to follow the node's name and a colon.
     pub fn in_words(self) -> &'static str {
         match self {
-            NoGrowth::Disk => "its disk is nearly full: writes that need room are refused",
+            NoGrowth::Disk => "its disk is nearly full: writes that need space are refused",
             NoGrowth::Store => {
-                "its store is full (--store-bytes-max): writes that would make it larger are \
-                 refused; delete keys, or raise the limit or the memory on every node"
+                "its store is full: writes that would make it larger are refused; delete keys, or give \
+                 every node more memory (--memory-limit, and --store-bytes-max if that is set)"
             }
         }
     }

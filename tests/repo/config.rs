@@ -55,6 +55,15 @@ fn errors_say_what_is_wrong_and_what_to_do() {
         ("raft-0 --data_dir x", "did you mean --data-dir?"),
         ("raft-0 --lisen x", "did you mean --listen?"),
         ("raft-0 --connections-max", "--connections-max"),
+        ("/etc/redis/redis.conf --port 6379", "reads no file of settings"),
+        ("--config x", "reads no file of settings"),
+        ("--appendonly yes", "every write is on disk"),
+        ("--initial-cluster a=http://h:1", "--peers NAME=HOST:PORT"),
+        ("--name raft-0", "srvraft raft-0"),
+        ("--port 0", "port 0 is any free one"),
+        ("--port 1.2.3.4:5", "not a number"),
+        ("--bind example.org", "not one IP address"),
+        ("--learner perhaps", "neither on nor off"),
         ("raft-0 --http-hosts a.b:80", "has a port; write the name alone"),
         ("raft-0 --http-hosts a/b", "letters, digits"),
     ] {
@@ -65,6 +74,23 @@ fn errors_say_what_is_wrong_and_what_to_do() {
     assert!(!what.contains("did you mean"), "one letter says too little: {what}");
     let UsageError(what) = read("raft-0", &[("RAFTKV_HEARTBEAT", "x")]).expect_err("no time");
     assert!(what.contains("RAFTKV_HEARTBEAT 'x'"), "{what}");
+}
+
+#[test]
+fn flags_of_redis_mean_what_their_counterparts_mean() {
+    for (theirs, ours) in [
+        ("--port 6379", "--listen 127.0.0.1:6379"),
+        ("--bind 0.0.0.0", "--listen 0.0.0.0:6000"),
+        ("--port 6379 --bind ::1", "--listen [::1]:6379"),
+        ("--bind * --port 6379", "--listen 0.0.0.0:6379"),
+        ("raft-0 --peers raft-0=h:7 --port 7", "raft-0 --peers raft-0=h:7 --listen 0.0.0.0:7"),
+        ("--dir d --maxmemory 1gb", "--data-dir d --store-bytes-max 1GiB"),
+        ("--maxmemory 0", ""),
+        ("--lease-reads true --auto-members No", "--lease-reads on --auto-members off"),
+    ] {
+        assert_eq!(config(theirs, &[]), config(ours, &[]), "{theirs}");
+    }
+    assert_eq!(config("", &[("RAFTKV_PORT", "tcp://10.0.0.1:6000")]), config("", &[]));
 }
 
 /// None of these can become a cluster whose log a restart can read.

@@ -114,7 +114,7 @@ impl Context<'_> {
     pub fn new_text_client(&mut self) -> RedisHandler {
         self.has_spoken = true;
         let mut info = self.shared.new_client_info(self.remote, self.now);
-        info.login = match self.config.local_admin && self.remote.ip().is_loopback() {
+        info.login = match self.config.local_admin && self.config.is_local(self.remote.ip()) {
             true => Login::of_operator(),
             false => std::mem::take(&mut self.login),
         };

@@ -27,7 +27,7 @@ pub fn exposed(view: &View<'_>) -> Vec<u8> {
 fn put_process(view: &View<'_>, out: &mut Exposition) {
     let config = view.config;
     let version = ("version", env!("CARGO_PKG_VERSION"));
-    out.info("raftkv_build_info", "Of which build the process is.", &[version]);
+    out.info("raftkv_build_info", "The version of this node.", &[version]);
     let labels = [("name", config.name.as_str()), ("cluster", config.cluster.as_str())];
     out.info("raftkv_node_info", "Which node this is.", &labels);
     let help = "Start of the process since the Unix epoch.";
@@ -214,7 +214,7 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.gauge("raftkv_snapshot_bytes", "Size of the newest snapshot.", bytes);
     let space = storage.space.name();
     let spaces = ["ok", "low", "none"].map(|name| (name, u8::from(name == space)));
-    let help = "Room on the disk: low refuses what grows, none holds up every write.";
+    let help = "Disk space: low refuses writes that need space, none delays every write.";
     out.gauges("raftkv_disk_space", help, "space", spaces);
     let refused = view.node.no_growth();
     let reasons = NoGrowth::ALL.map(|reason| (reason.name(), u8::from(refused == Some(reason))));
@@ -222,7 +222,7 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.gauges("raftkv_growth_refused", help, "reason", reasons);
     let help = "Memory of keys and values with what belongs to them.";
     out.gauge("raftkv_store_bytes", help, machine.store().stored_bytes());
-    let help = "--store-bytes-max; 0: none.";
+    let help = "The cap of the store, from --store-bytes-max or --memory-limit; 0: none.";
     out.gauge("raftkv_store_bytes_max", help, view.config.store_bytes_max.unwrap_or(0));
     let help = "Keys in the store that go by themselves.";
     out.gauge("raftkv_expiring_keys", help, machine.store().total_expiring());
@@ -248,7 +248,7 @@ fn put_turns(view: &View<'_>, out: &mut Exposition) {
     out.histogram("raftkv_fsync_seconds", help, meters.syncs.borrow().all.buckets());
     let help = "Time that one turn of the loop took, between two waits.";
     out.histogram("raftkv_loop_turn_seconds", help, view.records.turns.all.buckets());
-    let help = "The same without its syncs to the disk.";
+    let help = "Time that one turn took without its syncs to the disk.";
     out.histogram("raftkv_loop_turn_unsynced_seconds", help, view.records.turns.unsynced.buckets());
     let help = "Entries that one sync of the log made durable.";
     out.histogram("raftkv_batch_entries", help, meters.batch_entries.buckets());

@@ -49,6 +49,19 @@ fn a_node_without_a_name_serves_alone_and_grows_into_a_cluster() {
     assert_eq!(cluster.client().get(b"colour").unwrap().value.as_deref(), Some(&b"blue"[..]));
 }
 
+#[test]
+fn a_node_starts_with_the_flags_of_redis() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    let mut node = Command::new(env!("CARGO_BIN_EXE_srvraft"));
+    node.env_clear().args(["--bind", "127.0.0.1", "--port", &cluster.port(0).to_string()]);
+    node.args(["--maxmemory", "1mb", "--http", "127.0.0.1:0", "--http-keys", "true"]);
+    node.arg("--dir").arg(cluster.data_dir(0));
+    cluster.start_command(0, node);
+    cluster.await_log(0, "leads term");
+    assert!(cluster.nc(0, "CONFIG GET maxmemory\n").contains("1048576"));
+    assert!(cluster.data_dir(0).join("LOCK").exists());
+}
+
 /// The default ports are free in a new network namespace. Its first process takes all others with it.
 #[test]
 #[ignore = "needs unshare with user namespaces, ip and curl"]

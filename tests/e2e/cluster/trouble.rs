@@ -139,7 +139,7 @@ fn a_full_store_says_so_everywhere_and_accepts_deletes() {
     }
     let info = cluster.info(leader).expect("it answers");
     assert_eq!((&*info["growth_refused"], &*info["store_bytes_max"]), ("store", "1048576"));
-    assert!(cluster.nc(leader, "WHY\n").contains("its store is full (--store-bytes-max)"));
+    assert!(cluster.nc(leader, "WHY\n").contains("its store is full: "));
     let get = |path: &str| cluster.nc(leader, &format!("GET {path} HTTP/1.0\r\n\r\n"));
     let ready = get("/readyz");
     assert!(ready.starts_with("HTTP/1.0 200") || ready.starts_with("HTTP/1.1 200"), "{ready}");
@@ -149,7 +149,7 @@ fn a_full_store_says_so_everywhere_and_accepts_deletes() {
     let servers = cluster.address(leader);
     let mut status = Command::new(env!("CARGO_BIN_EXE_cltraft"));
     let (_, out, err) = run(status.args(["--servers", &servers, "status"]));
-    assert!((out + &err).contains("its store is full (--store-bytes-max)"));
+    assert!((out + &err).contains("its store is full: "));
     let mut put = Command::new(env!("CARGO_BIN_EXE_cltraft"));
     let (code, _, err) =
         run(put.args(["--servers", &servers, "--timeout", "2s", "put", "new", "1"]));
