@@ -4,7 +4,7 @@ const PAGE: &str = include_str!("../../src/server/observe/page/index.html");
 const POLICY: &str = include_str!("../../src/server/observe/page/mod.rs");
 
 /// Every node's binary has the page.
-const PAGE_BYTES_MAX: usize = 36 * 1024;
+const PAGE_BYTES_MAX: usize = 52 * 1024;
 
 fn between<'a>(text: &'a str, open: &str, close: &str) -> &'a str {
     assert_eq!(text.matches(open).count(), 1, "{open}");

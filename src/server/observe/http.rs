@@ -12,7 +12,7 @@ use std::borrow::Cow;
 const NOT_FOUND: &str = "404 Not Found. There is:\n\n\
     /              a page that shows the cluster\n\
     /status.json   what it shows, and /history.json the last minutes\n\
-    /keys.json     keys by prefix; also /value.json, /leases.json and /locks.json\n\
+    /keys.json     keys by prefix; also /value.json, /queues.json, /leases.json and /locks.json\n\
     /livez         the process is alive: its loop turns\n\
     /readyz        it can serve clients, or pass them on to the leader; else 503, and why not\n\
     /leader        it is the leader; else 503. The body names the leader\n\

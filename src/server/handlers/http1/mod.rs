@@ -128,12 +128,14 @@ fn read_data(
         return Err((Status::Unavailable, reason.to_owned()));
     }
     let user = machine.users().get(&name).ok_or((Status::Unauthorized, String::new()))?;
-    let mut viewer = Viewer::new(user, machine.store());
+    let mut viewer = Viewer::new(user, machine.store(), &context.shared.redis.blocking);
     let answer = viewer.answer(route, &request.query);
-    context.shared.requests.work += viewer.work();
+    let work = viewer.work();
+    context.shared.requests.work += work;
     answer.map(|object| object.finish()).map_err(|refusal| match refusal {
         Refusal::Invalid(name) => (Status::BadRequest, format!("'{name}' is missing or invalid.")),
         Refusal::NoSuchKey => (Status::NotFound, "There is no such key.".to_owned()),
+        Refusal::NoSuchElement => (Status::NotFound, "There is no such element.".to_owned()),
         Refusal::Denied(denial) => {
             context.note_denial(&name, None, &denial, "toplevel");
             (Status::Forbidden, clean(&denial.error(&name)))

@@ -150,10 +150,16 @@ fn shown_entry(entry: &Entry) -> JsonValue {
 
 fn with_store(object: Object, view: &View<'_>) -> Object {
     let machine = view.node.machine();
+    let filled = machine.store().databases().filter(|(_, store)| store.key_count() > 0);
+    let databases = filled
+        .map(|(db, it)| Object::default().with("db", u32::from(db)).with("keys", it.key_count()));
     let store = Object::default()
         .with("keys", machine.store().total_keys())
         .with("bytes", machine.store().total_bytes())
-        .with("leases", machine.store().leases().len());
+        .with("leases", machine.store().leases().len())
+        .with("used_bytes", machine.store().stored_bytes())
+        .with("bytes_max", view.config.store_bytes_max)
+        .with_all("databases", databases);
     let watchers = Object::default()
         .with("watches", view.handlers.etcd.watches().len())
         .with("watch_streams", view.watch_streams())

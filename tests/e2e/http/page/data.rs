@@ -8,25 +8,26 @@ use crate::support::resp::Resp;
 use raftkv::util::base64;
 use std::io::Write;
 
-const ROUTES: [&str; 4] = ["/keys.json", "/value.json?key=a", "/leases.json", "/locks.json"];
-const PASSWORD: &str = "a-long-and-random-one-1234567890";
+const ROUTES: [&str; 5] =
+    ["/keys.json", "/value.json?key=a", "/leases.json", "/locks.json", "/queues.json"];
+pub(super) const PASSWORD: &str = "a-long-and-random-one-1234567890";
 
-fn one_node(flags: &[&str]) -> Cluster {
+pub(super) fn one_node(flags: &[&str]) -> Cluster {
     let cluster = Cluster::start(1, &[&QUICK[..], flags].concat());
     cluster.await_leader();
     cluster
 }
 
-fn read(cluster: &Cluster, path: &str) -> Json {
+pub(super) fn read(cluster: &Cluster, path: &str) -> Json {
     Json::read(&get(&cluster.address(0), path))
 }
 
 /// One field of each row.
-fn column<'a>(answer: &'a Json, rows: &str, name: &str) -> Vec<&'a str> {
+pub(super) fn column<'a>(answer: &'a Json, rows: &str, name: &str) -> Vec<&'a str> {
     answer.at(rows).list().iter().map(|row| row.at(name).said()).collect()
 }
 
-fn as_user(cluster: &Cluster, user: &str, path: &str) -> (u16, String) {
+pub(super) fn as_user(cluster: &Cluster, user: &str, path: &str) -> (u16, String) {
     let secret = base64::encode(format!("{user}:{PASSWORD}").as_bytes());
     let answer =
         fetch_with(&cluster.address(0), path, &format!("Authorization: Basic {secret}\r\n"));
@@ -52,7 +53,7 @@ fn collections_of_any_database_are_listed_and_shown_to_those_who_may_read_them()
     assert!(column(&read(&cluster, "/keys.json"), "keys", "key").is_empty());
     let page = read(&cluster, "/keys.json?db=2");
     assert_eq!(column(&page, "keys", "type"), ["hash", "list", "set", "string", "stream", "zset"]);
-    let previews = ["f: <b>", "0, 1, 2, 3", &"x".repeat(80), "text", "1-1: f v g w", "m: 1.5"];
+    let previews = ["f: <b>", "0, 1, 2, 3", &"x".repeat(80), "text", "1-1: f=v, g=w", "m: 1.5"];
     assert_eq!(column(&page, "keys", "preview"), previews);
     let first = read(&cluster, "/value.json?db=2&key=l");
     assert_eq!((first.at("elements").said(), first.at("next").said()), ("150", "100"));
@@ -120,6 +121,52 @@ fn a_value_comes_in_parts_and_any_bytes_come_as_text() {
         4_000_000_000_000
     );
     assert!(fetch(&cluster.address(0), "/value.json?key=none").starts_with("HTTP/1.1 404 "));
+}
+
+#[test]
+fn keys_are_found_by_pattern_and_type() {
+    let cluster = one_node(&[]);
+    let mut redis = Resp::connect(&cluster, 0);
+    redis.expect(&[("MSET a:mail 1 a:post 1 mail 1", "+OK"), ("RPUSH a:mails x", ":1")]);
+    for (query, expected) in [
+        ("match=*mail*", "a:mail a:mails mail"),
+        ("prefix=a:&match=*mail", "a:mail"),
+        ("match=*mail*&type=list", "a:mails"),
+        ("type=zset", ""),
+    ] {
+        let page = read(&cluster, &format!("/keys.json?{query}"));
+        assert_eq!(column(&page, "keys", "key").join(" "), expected, "{query}");
+    }
+    for query in ["type=tree".to_owned(), format!("match={}", "*".repeat(257))] {
+        let answer = fetch(&cluster.address(0), &format!("/keys.json?{query}"));
+        assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
+    }
+}
+
+#[test]
+fn a_long_element_of_any_type_opens_whole() {
+    let cluster = one_node(&[]);
+    let (mut redis, long) = (Resp::connect(&cluster, 0), "北京\n".repeat(20_000));
+    for (command, expected) in [
+        (&["RPUSH", "l", &long][..], long.clone()),
+        (&["SADD", "s", &long], long.clone()),
+        (&["HSET", "h", "f", &long], format!("f: {long}")),
+        (&["ZADD", "z", "2", &long], format!("{long}: 2")),
+        (&["XADD", "x", "1-1", "f", &long, "g", ""], format!("1-1:\nf={long}\ng=")),
+    ] {
+        redis.send(command);
+        assert!(!redis.hear().starts_with('-'));
+        let path = format!("/value.json?key={}&element=", command[1]);
+        let (mut whole, mut offset) = (String::new(), "0".to_owned());
+        while offset != "null" {
+            let part = read(&cluster, &format!("{path}0&offset={offset}"));
+            whole += part.at("text").said();
+            offset = part.at("next").said().to_owned();
+        }
+        assert!(whole == expected, "{}", command[0]);
+        assert_eq!(read(&cluster, &format!("{path}0&offset={}", u64::MAX)).at("text").said(), "");
+        assert!(fetch(&cluster.address(0), &format!("{path}1")).starts_with("HTTP/1.1 404 "));
+    }
 }
 
 #[test]

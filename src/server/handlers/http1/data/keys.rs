@@ -5,12 +5,16 @@ use super::{PAGE_ROWS_MAX, PREVIEW_BYTES, Refusal, Viewer};
 use crate::json::Object;
 use crate::kv::collections::Type;
 use crate::kv::redis::{DATABASES, Db};
-use crate::kv::{Range, ReadOp, Request, Store};
+use crate::kv::{Range, ReadOp, Request, Store, glob};
 use crate::protocol::acl::Denial;
 use crate::util::base64;
 
 /// How much of a value one request gets.
-const PAGE_VALUE_BYTES_MAX: usize = 64 * 1024;
+pub(super) const PAGE_VALUE_BYTES_MAX: usize = 64 * 1024;
+/// The longest pattern for keys.
+const PAGE_PATTERN_BYTES_MAX: usize = 256;
+/// So many steps of matching count as one byte of a key that was looked at.
+const MATCH_STEPS_PER_BYTE: usize = 32;
 
 /// The request `RANGE`, or without values `SCAN`, for which `RANGE` is enough.
 fn range_request(start: &[u8], end: Option<&[u8]>, with_values: bool) -> Request {
@@ -31,21 +35,45 @@ fn end_of(prefix: &[u8]) -> Option<Vec<u8>> {
     Some([&prefix[..last], &[prefix[last] + 1]].concat())
 }
 
+fn type_in(query: &Query<'_>) -> Result<Option<Type>, Refusal> {
+    let named = |name: Vec<u8>| Type::ALL.into_iter().find(|it| it.name().as_bytes() == name);
+    query.bytes("type")?.map(|name| named(name).ok_or(Refusal::Invalid("type"))).transpose()
+}
+
+fn database_in(query: &Query<'_>) -> Result<Db, Refusal> {
+    match query.number("db")?.unwrap_or(0) {
+        db if db < DATABASES as u64 => Ok(db as Db),
+        _ => Err(Refusal::Invalid("db")),
+    }
+}
+
 impl<'a> Viewer<'a> {
     /// The database that the query names. `None`: it was never used.
     fn database(&self, query: &Query<'_>) -> Result<Option<&'a Store>, Refusal> {
-        match query.number("db")?.unwrap_or(0) {
-            db if db < DATABASES as u64 => Ok(self.store.database(db as Db)),
-            _ => Err(Refusal::Invalid("db")),
-        }
+        Ok(self.store.database(database_in(query)?))
     }
 
-    /// The readable keys with a prefix. `next` is a key without that prefix, and the user may list it.
+    pub(super) fn check_listing(&self, start: &[u8], end: Option<&[u8]>) -> Result<(), Denial> {
+        self.check(&range_request(start, end, false))
+    }
+
+    /// Matching can cost the product of both lengths, so that counts towards the end of the answer.
+    fn fits(&mut self, pattern: &[u8], key: &[u8]) -> bool {
+        self.looked_bytes += key.len() * pattern.len() / MATCH_STEPS_PER_BYTE;
+        glob::matches(pattern, key)
+    }
+
+    /// The readable keys with a prefix, and of those only the ones of `type` that fit `match`. `next`
+    /// is a key without that prefix, and the user may list it.
     pub(super) fn keys(&mut self, query: &Query<'_>) -> Result<Object, Refusal> {
         let prefix = query.bytes("prefix")?.unwrap_or_default();
         let start = [&prefix[..], &query.base64("from")?.unwrap_or_default()].concat();
         let end = end_of(&prefix);
-        self.check(&range_request(&prefix, end.as_deref(), false))?;
+        let (pattern, wanted_type) = (query.bytes("match")?, type_in(query)?);
+        if pattern.as_ref().is_some_and(|pattern| pattern.len() > PAGE_PATTERN_BYTES_MAX) {
+            return Err(Refusal::Invalid("match"));
+        }
+        self.check_listing(&prefix, end.as_deref())?;
         let (mut rows, mut next) = (Vec::new(), None);
         let store = self.database(query)?;
         let keys = store.iter().flat_map(|store| {
@@ -57,6 +85,11 @@ impl<'a> Viewer<'a> {
                 break;
             }
             self.look_at(key);
+            if wanted_type.is_some_and(|wanted| wanted != key_type)
+                || pattern.as_ref().is_some_and(|pattern| !self.fits(pattern, key))
+            {
+                continue;
+            }
             if let Some(slot) = store.collection(key) {
                 let may_read = self.check_elements(key, key_type).is_ok();
                 rows.extend(may_read.then(|| self.collection_row(slot)));
@@ -77,7 +110,10 @@ impl<'a> Viewer<'a> {
         if let Some(slot) = store.and_then(|store| store.collection(&key))
             && self.check_elements(&key, slot.collection.key_type()).is_ok()
         {
-            return Ok(self.elements(slot, offset));
+            return match query.number("element")? {
+                Some(rank) => self.whole_element(slot, rank, offset),
+                None => Ok(self.elements(database_in(query)?, slot, offset)),
+            };
         }
         self.check_value(&key)?;
         let store = store.ok_or(Refusal::NoSuchKey)?;

@@ -20,9 +20,9 @@ impl Viewer<'_> {
         self.check(&list)?;
         self.check(&Request::Lease(LeaseRequest::Find { id: 0, with_keys: true }))?;
         if let Some(used) = LeaseUse::of(&list, self.store) {
-            used.check(self.user, self.store, &mut self.lease_steps)?;
+            used.check(self.user, self.store, &mut self.other_steps)?;
         }
-        self.lease_steps += self.store.leases().len() as u64;
+        self.other_steps += self.store.leases().len() as u64;
         Ok(query.number("from")?.unwrap_or(0))
     }
 

@@ -1,4 +1,4 @@
-//! The routes that show data: keys, values, leases and locks, for the page.
+//! The routes that show data: keys, values, queues, leases and locks, for the page.
 //!
 //! They read this node's own state, and never change it. A viewer sees only what the same user could
 //! read over RESP: each part is checked as the request that would return it there. Each request does a
@@ -7,11 +7,15 @@
 mod collections;
 mod keys;
 mod leases;
+mod libraries;
+mod queues;
 mod text;
 
 use crate::json::Object;
 use crate::kv::{Request, Store, User};
 use crate::protocol::acl::{self, Denial};
+use crate::protocol::redis::Call;
+use crate::server::handlers::redis::blocking::Blocking;
 use crate::util::stamp::unix_ms;
 use text::Query;
 
@@ -28,6 +32,7 @@ const PREVIEW_BYTES: usize = 80;
 pub(super) enum Route {
     Keys,
     Value,
+    Queues,
     Leases,
     Locks,
 }
@@ -37,6 +42,7 @@ impl Route {
         match path {
             "/keys.json" => Some(Route::Keys),
             "/value.json" => Some(Route::Value),
+            "/queues.json" => Some(Route::Queues),
             "/leases.json" => Some(Route::Leases),
             "/locks.json" => Some(Route::Locks),
             _ => None,
@@ -49,6 +55,7 @@ pub(super) enum Refusal {
     Invalid(&'static str),
     Denied(Denial),
     NoSuchKey,
+    NoSuchElement,
 }
 
 impl From<Denial> for Refusal {
@@ -61,15 +68,16 @@ impl From<Denial> for Refusal {
 pub(super) struct Viewer<'a> {
     user: &'a User,
     store: &'a Store,
+    blocking: &'a Blocking,
     looked_keys: usize,
     looked_bytes: usize,
-    /// Comparisons that the rules for leases have cost.
-    lease_steps: u64,
+    /// Comparisons that the rules for leases have cost, and collections that were only passed.
+    other_steps: u64,
 }
 
 impl<'a> Viewer<'a> {
-    pub(super) fn new(user: &'a User, store: &'a Store) -> Self {
-        Viewer { user, store, looked_keys: 0, looked_bytes: 0, lease_steps: 0 }
+    pub(super) fn new(user: &'a User, store: &'a Store, blocking: &'a Blocking) -> Self {
+        Viewer { user, store, blocking, looked_keys: 0, looked_bytes: 0, other_steps: 0 }
     }
 
     pub(super) fn answer(&mut self, route: Route, query: &str) -> Result<Object, Refusal> {
@@ -77,6 +85,7 @@ impl<'a> Viewer<'a> {
         let object = match route {
             Route::Keys => self.keys(&query),
             Route::Value => self.value(&query),
+            Route::Queues => self.queues(&query),
             Route::Leases => self.leases(&query),
             Route::Locks => self.locks(&query),
         };
@@ -85,11 +94,16 @@ impl<'a> Viewer<'a> {
 
     /// The work done, in the steps in which a client's share of a turn is counted.
     pub(super) fn work(&self) -> u64 {
-        self.lease_steps + (self.looked_keys + self.looked_bytes) as u64
+        self.other_steps + (self.looked_keys + self.looked_bytes) as u64
     }
 
     fn check(&self, request: &Request) -> Result<(), Denial> {
         acl::check_sets(self.user, |rules| acl::admit_request(rules, request))
+    }
+
+    fn check_command(&self, words: &[&[u8]]) -> Result<(), Denial> {
+        let call = Call::new(words).expect("the page names only commands that exist");
+        acl::check_sets(self.user, |rules| acl::admit_call(rules, &call))
     }
 
     fn look_at(&mut self, key: &[u8]) {

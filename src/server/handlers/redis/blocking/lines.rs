@@ -67,6 +67,22 @@ impl Lines {
         self.group_places.iter().map(BTreeMap::len).sum()
     }
 
+    /// The key of each line, in order.
+    pub fn waited_keys(&self) -> impl Iterator<Item = (Db, &[u8], &Source)> {
+        self.parked.keys().map(|line| (line.db, &*line.key, &line.source))
+    }
+
+    /// The lines of one key, each with the number of its waiters.
+    pub fn waiters_of(&self, db: Db, key: &[u8]) -> impl Iterator<Item = (&Source, usize)> {
+        let waited_for = self.places[usize::from(db)].get_key_value(key);
+        let lines = waited_for.into_iter().flat_map(move |(key, _)| {
+            // `List` is the lowest source.
+            let later = self.parked.range(Line { db, key: key.clone(), source: Source::List }..);
+            later.take_while(move |(line, _)| (line.db, &line.key) == (db, key))
+        });
+        lines.map(|(line, waiters)| (&line.source, waiters.len()))
+    }
+
     /// Events that came before this call are in `store`.
     pub fn park(&mut self, id: WaiterId, command: &BlockingCommand, store: &Store) {
         for (line, after) in Line::all_of(command) {

@@ -23,7 +23,8 @@ use super::pending::Pending;
 use super::slots::SlotId;
 use crate::config::Config;
 use crate::kv::KeyEvent;
-use crate::kv::redis::waiting::Supply;
+use crate::kv::redis::Db;
+use crate::kv::redis::waiting::{Source, Supply};
 use crate::net::ConnId;
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::{Action, BlockingCommand, Call, Try};
@@ -152,6 +153,16 @@ impl Blocking {
     /// Those among them whose deletion would end a wait, because a consumer group reads them.
     pub fn group_keys(&self) -> usize {
         self.lines.group_keys()
+    }
+
+    /// What parked clients wait for, in the order of the keys.
+    pub(crate) fn waited_keys(&self) -> impl Iterator<Item = (Db, &[u8], &Source)> {
+        self.lines.waited_keys()
+    }
+
+    /// How many parked clients want what from this key.
+    pub(crate) fn waiters_of(&self, db: Db, key: &[u8]) -> impl Iterator<Item = (&Source, usize)> {
+        self.lines.waiters_of(db, key)
     }
 
     pub fn is_blocked(&self, client: &RedisHandler) -> bool {
