@@ -2,8 +2,8 @@
 //! more.
 
 use super::typed::{self, Typed};
-use crate::kv::Evictable;
 use super::{UsageError, node_flags, unknown_flag};
+use crate::kv::Evictable;
 use std::ffi::OsString;
 use std::time::Duration;
 
