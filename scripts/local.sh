@@ -91,7 +91,7 @@ local_build() {
             die "RAFTKV_BIN=$RAFTKV_BIN has no srvraft and cltraft" "unset it to build them with cargo"
         return
     fi
-    BIN_DIR=$TARGET_DIR/release # an earlier run may have used another folder
+    BIN_DIR=$TARGET_DIR/release # an earlier run may have used another directory
     need_tools cargo
     say "building with cargo build --release (the first time takes a few minutes)"
     cargo build --release --manifest-path "$ROOT/Cargo.toml" ||

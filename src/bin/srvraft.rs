@@ -165,7 +165,7 @@ fn open_when_there_is_room(config: &Config) -> Result<Folder, WalError> {
             Err(error) if error.is_full() => {
                 if !std::mem::replace(&mut is_told, true) {
                     log::error!(
-                        "the disk of {} is full ({error}): the node starts as soon as there is room",
+                        "the disk of {} is full ({error}): the node starts as soon as there is space",
                         config.data_dir.display()
                     );
                 }

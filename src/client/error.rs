@@ -100,7 +100,7 @@ fn refusal_text(refusal: Refusal) -> &'static str {
         Refusal::UnknownLease => "there is no such lease, or it has ended",
         Refusal::TooManyLeases => "there are as many leases as there may be",
         Refusal::LeaseIsFull => "the lease has as many keys as it may have",
-        Refusal::User(_) => "the rules do not fit the user, or there is no room for them",
+        Refusal::User(_) => "the rules do not fit the user, or there is no space for them",
     }
 }
 

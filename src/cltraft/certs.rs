@@ -62,7 +62,7 @@ fn open_ca(folder: &Path, out: &mut dyn Write) -> Result<Issuer<'static, KeyPair
         Err(error) if error.kind() == ErrorKind::NotFound => {
             if folder.join("ca.pem").exists() {
                 return Err(Trouble::Input(format!(
-                    "{} has ca.pem, but not its key: take another folder for a new CA",
+                    "{} has ca.pem, but not its key: take another directory for a new CA",
                     folder.display()
                 )));
             }

@@ -281,7 +281,7 @@ fn tell_no_leader(lang: Lang) -> impl FnMut(&LeaderChange) {
     move |change| {
         if let LeaderChange::NoLeader { servers } = change {
             match is_store_full(servers) {
-                true => complain(&format!("Waiting for room: {}", joined(servers))),
+                true => complain(&format!("Waiting for space: {}", joined(servers))),
                 false => complain(&lang.no_leader(&joined(servers))),
             }
         }

@@ -27,7 +27,7 @@ impl fmt::Display for Divergence {
             Divergence::Log { index } => write!(
                 f,
                 "this node has acknowledged its log up to index {index}, and has lost the end of \
-                 it: was an older copy put into its data folder?"
+                 it: was an older copy put into its data directory?"
             ),
         }
     }

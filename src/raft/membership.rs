@@ -105,7 +105,7 @@ impl fmt::Display for ChangeError {
             ChangeError::UnderWay => "another change of the members is under way; try again",
             ChangeError::HandingOver => "the leader is handing over; try again",
             ChangeError::AlreadyMember => "it is a member already",
-            ChangeError::WasRemoved => "it was removed; with an empty folder it can join again",
+            ChangeError::WasRemoved => "it was removed; with an empty directory it can join again",
             ChangeError::NotAMember => "it is not a member",
             ChangeError::AlreadyVoter => "it is a voter already",
             ChangeError::NotCaughtUp => "it has not caught up with the log; try again later",

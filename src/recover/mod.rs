@@ -302,11 +302,11 @@ impl fmt::Display for RecoverError {
         match self {
             RecoverError::Wal(error) => write!(f, "{error}"),
             RecoverError::Empty { name } => {
-                write!(f, "the folder of {name} is empty: recover a node that has its data")
+                write!(f, "the directory of {name} is empty: recover a node that has its data")
             }
             RecoverError::Damaged { what } => write!(
                 f,
-                "{what}; a damaged folder cannot replace the whole cluster: recover the folder of \
+                "{what}; a damaged directory cannot replace the whole cluster: recover the directory of \
                  another node, if one is undamaged; nothing was recovered"
             ),
             RecoverError::Unreadable { index, cause } => write!(
@@ -334,7 +334,7 @@ impl fmt::Display for RecoverError {
                 f,
                 "{} would be given up: everything that they acknowledged without {name} is lost then, \
                  and they can never return with their folders. If they are lost for good, keep a \
-                 copy of this folder, and add --accept-loss-of {}; nothing was changed",
+                 copy of this directory, and add --accept-loss-of {}; nothing was changed",
                 missing.join(" and "),
                 others.join(",")
             ),

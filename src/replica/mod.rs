@@ -334,7 +334,7 @@ impl<D: Disk> Replica<D> {
         for (name, index) in self.node.take_forgetful() {
             log::error!(
                 "{name} lacks what it has acknowledged up to index {index}: was an older copy put \
-                 into its data folder? It is sent the log again"
+                 into its data directory? It is sent the log again"
             );
         }
         self.waits = self.node.raft().may_wait(wanted);
@@ -389,7 +389,7 @@ impl fmt::Display for ReplicaError {
             ReplicaError::Unreadable(Unreadable { index, cause }) => write!(
                 f,
                 "log entry {index} is committed but cannot be applied: {cause}; was it written by a \
-                 newer version? Run that version on this data folder"
+                 newer version? Run that version on this data directory"
             ),
         }
     }

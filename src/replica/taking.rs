@@ -224,7 +224,7 @@ impl<D: Disk> Replica<D> {
         if !std::mem::replace(&mut self.told_no_space, true) {
             let name = &self.node.config().name;
             log::warn!(
-                "{name}: no room for {what} ({error}). It is tried again until there is some"
+                "{name}: no space for {what} ({error}). It is tried again until there is some"
             );
         }
         self.snapshot_after_ticks = self.node.now_ticks() + RETRY_TICKS;

@@ -43,7 +43,7 @@ impl<D: Disk> Server<D> {
     pub(super) fn begin_to_leave(&mut self, now: Instant) -> bool {
         let is_wanted = self.replica.leave_if_wanted().unwrap_or_else(|error| {
             error!(
-                "{} stays a member, as it cannot do what its folder asks: {error}",
+                "{} stays a member, as it cannot do what its directory asks: {error}",
                 self.config.name
             );
             false

@@ -74,14 +74,14 @@ impl fmt::Display for WalError {
             }
             WalError::InUse { folder } => write!(
                 f,
-                "data folder {} is in use by another process; stop that one, or give this node \
-                 a data folder of its own",
+                "data directory {} is in use by another process; stop that one, or give this node \
+                 a data directory of its own",
                 folder.display()
             ),
             WalError::Corrupt { file, offset, what } => write!(
                 f,
                 "{} is damaged at byte {offset}: {what}; nothing was changed; keep a copy of the \
-                 data folder and replace this node by an empty one",
+                 data directory and replace this node by an empty one",
                 file.display()
             ),
             WalError::BadSnapshot { file, offset, what } => write!(
@@ -99,13 +99,13 @@ impl fmt::Display for WalError {
             ),
             WalError::NoSnapshot { folder, position: Some(Position { index, term }) } => write!(
                 f,
-                "data folder {} holds no snapshot of index {index} and term {term} any more; \
+                "data directory {} holds no snapshot of index {index} and term {term} any more; \
                  take the newest one instead",
                 folder.display()
             ),
             WalError::NoSnapshot { folder, position: None } => write!(
                 f,
-                "no such snapshot is being written to data folder {}; begin it first",
+                "no such snapshot is being written to data directory {}; begin it first",
                 folder.display()
             ),
             WalError::UnknownVersion { file, version } => write!(
@@ -116,7 +116,7 @@ impl fmt::Display for WalError {
             ),
             WalError::Foreign { folder, what } => write!(
                 f,
-                "data folder {} {what}; check the node's name, cluster and data folder",
+                "data directory {} {what}; check the node's name, cluster and data directory",
                 folder.display()
             ),
             WalError::BatchTooLarge { bytes, limit } => write!(

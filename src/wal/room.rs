@@ -124,7 +124,8 @@ impl<D: Disk> Wal<D> {
     /// An error of the disk; nothing has happened.
     pub fn free_bytes(&self) -> Result<Option<u64>, WalError> {
         let free = self.disk.free_bytes();
-        let free = free.map_err(|e| WalError::io("ask for the room on", self.disk.path(""), e))?;
+        let free =
+            free.map_err(|e| WalError::io("ask for the free space on", self.disk.path(""), e))?;
         Ok(free.map(|bytes| bytes.saturating_add(self.disk.leaving_bytes())))
     }
 

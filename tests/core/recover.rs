@@ -261,7 +261,7 @@ fn a_damaged_log_is_refused_and_stays_marked_as_damaged() {
     for _ in 0..2 {
         let error = run(&disk, &["raft-1", "raft-2"]).expect_err("it lacks something");
         assert!(matches!(error, RecoverError::Damaged { .. }), "{error}");
-        assert!(error.to_string().contains("recover the folder of another node"), "{error}");
+        assert!(error.to_string().contains("recover the directory of another node"), "{error}");
     }
     assert!(start(&disk).node().raft().is_damaged());
 }

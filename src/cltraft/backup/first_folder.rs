@@ -168,7 +168,7 @@ fn find_cluster(
                     folders.push(place.incarnation);
                     continue;
                 }
-                Standing::Empty => "runs already, with another folder",
+                Standing::Empty => "runs already, with another directory",
                 Standing::Contacted => "knows a cluster already",
                 Standing::Lost => "has lost the data of a cluster",
                 Standing::Member { .. } => "belongs to a cluster already",

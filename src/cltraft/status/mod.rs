@@ -264,7 +264,7 @@ pub fn notes(reports: &[ServerReport]) -> Vec<String> {
     for fields in answered.iter().filter(|fields| fields.is_removed()) {
         let name = cell(fields.name());
         notes.push(format!(
-            "{name} was removed from the cluster: stop it, or let it join again with an empty folder"
+            "{name} was removed from the cluster: stop it, or let it join again with an empty directory"
         ));
     }
     for member in freshest(&answered).into_iter().flat_map(StatusFields::members) {

@@ -475,21 +475,22 @@ fn judge_peer(
     {
         let reason = format!(
             "{name} holds data of the cluster founded as {theirs:016x}, {} of {ours:016x}: start one of \
-             them with an empty folder to take it in",
+             them with an empty directory to take it in",
             us.name
         );
         return refuse(RefusedCode::Cluster, reason);
     }
     let id = node_id(node, incarnation);
     if us.committed.was_removed(id) {
-        let reason =
-            format!("{name} was removed from the cluster; with an empty folder it can join again");
+        let reason = format!(
+            "{name} was removed from the cluster; with an empty directory it can join again"
+        );
         return refuse(RefusedCode::Removed, reason);
     }
     let is_stranger = matches!(us.standing, Standing::Member { .. }) && !us.membership.contains(id);
     if is_stranger && standing == Standing::Lost {
         let reason = format!(
-            "{name} is no member and its folder is damaged; with an empty folder it can join again"
+            "{name} is no member and its directory is damaged; with an empty directory it can join again"
         );
         return refuse(RefusedCode::UnknownNode, reason);
     }

@@ -133,7 +133,7 @@ fn advice(kind: ProblemKind) -> Option<&'static str> {
              restarted while the others have a majority"
         }
         ProblemKind::Disconnected => {
-            ". Start it, or look at the network. If its disk is lost, start it with an empty folder"
+            ". Start it, or look at the network. If its disk is lost, start it with an empty directory"
         }
         ProblemKind::Behind => {
             ". It catches up by itself; if it does not, its disk or the network is too slow"
@@ -167,9 +167,9 @@ fn over(kind: ProblemKind) -> &'static str {
         ProblemKind::Disconnected => "is connected again",
         ProblemKind::Behind => "has caught up",
         ProblemKind::DiskSlow => "has a fast disk again",
-        ProblemKind::DiskFull => "has room for the log again",
-        ProblemKind::DiskLow => "has room on its disk again",
-        ProblemKind::StoreFull => "has room in its store again",
+        ProblemKind::DiskFull => "has space for the log again",
+        ProblemKind::DiskLow => "has space on its disk again",
+        ProblemKind::StoreFull => "has space in its store again",
         ProblemKind::LimitsDiffer => "has the limits of all members again",
         ProblemKind::ClockBehind => "has a clock that agrees with the log again",
         ProblemKind::Certificate => "has a valid certificate again",

@@ -319,7 +319,7 @@ fn waits_for_a_term(node: &Node) -> Option<String> {
     let is_over = raft.term() == TERM_MAX && raft.leader().is_none();
     is_over.then(|| {
         "in vain: its term is the last one there is, so nobody can be elected. Stop all nodes, \
-         keep copies of their data folders, and run 'srvraft recover' on the one whose log goes \
+         keep copies of their data directories, and run 'srvraft recover' on the one whose log goes \
          furthest"
             .to_string()
     })
@@ -387,7 +387,7 @@ fn tell_leaderless(
     let advice = if damage.is_empty() {
         ""
     } else {
-        "; if a majority has, only a sound copy of a data folder helps, and nothing is made up \
+        "; if a majority has, only a sound copy of a data directory helps, and nothing is made up \
          until then"
     };
     let states: Vec<String> = why::lines(config, node, (peers, net), now).collect();

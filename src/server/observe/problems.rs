@@ -197,20 +197,21 @@ impl View<'_> {
             DiskSpace::Full => Some((
                 ProblemKind::DiskFull,
                 format!(
-                    "its disk is full, and it acknowledges nothing until there is room in {folder}{room}"
+                    "its disk is full, and it acknowledges nothing until there is space in \
+                     {folder}{room}"
                 ),
             )),
             DiskSpace::Low => {
                 let leads = node.raft().is_leader();
                 let others = match leads && node.voter_with_room().is_none() {
-                    true => ". It leads, and no other voter is known to have room",
+                    true => ". It leads, and no other voter is known to have space",
                     false => "",
                 };
                 Some((
                     ProblemKind::DiskLow,
                     format!(
-                        "its disk is nearly full: writes that need room are refused while it \
-                         leads. Make room in {folder}{room}, or delete keys{others}"
+                        "its disk is nearly full: writes that need space are refused while it \
+                         leads. Make space in {folder}{room}, or delete keys{others}"
                     ),
                 ))
             }

@@ -54,7 +54,7 @@ impl View<'_> {
         }
         if self.peers.is_removed() {
             let what = "it was removed from the cluster: stop it, or start it with an empty \
-                folder to come in anew";
+                directory to come in anew";
             reasons.push((ProblemKind::Removed, what.to_string()));
             return reasons;
         }

@@ -249,7 +249,7 @@ pub fn state(config: &Config, node: &Node, reach: &Reach<'_>) -> String {
     }
     let Some(id) = id else { return words.remove(0) };
     if !node.is_connected(id) {
-        words.push("with another data folder than the member's".to_string());
+        words.push("with another data directory than the member's".to_string());
     }
     let is_voter = raft.membership().is_voter(id);
     if !is_voter {

@@ -280,7 +280,7 @@ impl Peers {
     pub fn was_told_of_removal(&mut self, net: &mut Net) {
         if !self.is_removed {
             warn!(
-                "{} was removed from the cluster: stop it, or start it with an empty folder to \
+                "{} was removed from the cluster: stop it, or start it with an empty directory to \
                  come in anew",
                 self.identity.name
             );

@@ -51,7 +51,7 @@ impl Peers {
             return Ok(());
         }
         let reason = format!(
-            "another process runs under the name {}, with another data folder: stop one of them",
+            "another process runs under the name {}, with another data directory: stop one of them",
             link.name
         );
         Err(Refused { code: RefusedCode::Incarnation, reason })

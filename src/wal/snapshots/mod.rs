@@ -214,7 +214,7 @@ impl<D: Disk> Wal<D> {
     pub fn free_some(&mut self) -> Result<(), WalError> {
         self.check_running()?;
         let freed = self.disk.free_some();
-        match freed.map_err(|e| WalError::io("free the room of", self.disk.path(""), e)) {
+        match freed.map_err(|e| WalError::io("free the space of", self.disk.path(""), e)) {
             // The next tick tries again.
             Err(error) if error.is_full() => Ok(()),
             freed => self.or_stop(freed),

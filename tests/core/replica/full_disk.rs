@@ -296,6 +296,6 @@ fn the_log_says_once_that_a_snapshot_has_no_room() {
         turn(&mut replica);
     }
     let lines = WARNINGS.take();
-    let told = lines.iter().filter(|line| line.contains("no room for a snapshot"));
+    let told = lines.iter().filter(|line| line.contains("no space for a snapshot"));
     assert_eq!(told.count(), 1, "{lines:?}");
 }

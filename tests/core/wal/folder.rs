@@ -180,7 +180,7 @@ fn a_folder_in_use_is_refused_until_it_is_free() {
     let first = Wal::open(FileDisk::open(&folder).unwrap(), config(4096)).unwrap();
     let error = error_of(FileDisk::open(&folder));
     assert!(matches!(error, WalError::InUse { .. }));
-    let expected = format!("data folder {} is in use by another process", folder.display());
+    let expected = format!("data directory {} is in use by another process", folder.display());
     assert!(error.to_string().starts_with(&expected), "{error}");
     drop(first);
     FileDisk::open(&folder).unwrap();

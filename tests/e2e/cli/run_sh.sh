@@ -377,7 +377,7 @@ test_images() {
     check "images are built" with_tools run 0 kind build
     cp "$HOUSE/target/images/server/files.tar" "$TMP/first.tar"
     config=$(cd "$STATE/loaded" && echo ./*.json)
-    check "... with the data folder owned by the node's user" \
+    check "... with the data directory owned by the node's user" \
         grep -qE '^drwxr-xr-x 65532/65532 .* data/$' <(tar tvf "$TMP/first.tar" --numeric-owner)
     check "... and the program by root" \
         grep -qE '^-rwxr-xr-x 0/0 .* usr/local/bin/srvraft$' <(tar tvf "$TMP/first.tar" --numeric-owner)

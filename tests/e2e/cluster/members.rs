@@ -273,7 +273,7 @@ fn an_older_copy_of_a_followers_folder_is_noticed_and_replaced() {
     cluster.wipe(follower);
     fs::rename(&copy, &folder).expect("its place is free");
     cluster.start_node(follower);
-    cluster.await_log(follower, "was an older copy put into its data folder?");
+    cluster.await_log(follower, "was an older copy put into its data directory?");
     cluster.await_log(follower, "has fetched what its disk had lost, and votes again");
     cluster.await_same_applied();
     let leader = cluster.await_leader();
@@ -355,7 +355,8 @@ fn recover_and_refuse_old_folders(cluster: &mut Cluster, founded: &str, kept: &s
     cluster.await_log(0, &reason);
     cluster.await_log(1, &reason);
     // Two nodes refuse each other, and each names the other.
-    cluster.await_log(2, &format!("raft-1 of {founded}: start one of them with an empty folder"));
+    cluster
+        .await_log(2, &format!("raft-1 of {founded}: start one of them with an empty directory"));
     let (status, _, errors) = cltraft(cluster, &["status"]);
     assert_eq!(status, Some(1));
     assert!(errors.contains(&reason), "{errors}");
@@ -415,7 +416,7 @@ fn a_restarted_member_comes_before_a_second_process_of_its_name() {
     cluster.await_voters(&ALL);
     let before = info(&cluster, 0)["member_raft-2"].clone();
     start_twin(&mut cluster);
-    let reason = "another process runs under the name raft-2, with another data folder";
+    let reason = "another process runs under the name raft-2, with another data directory";
     cluster.await_log(3, reason);
     cluster.kill(2);
     for node in [0, 1] {
@@ -442,7 +443,7 @@ fn a_second_process_under_the_name_of_a_member_is_refused_and_the_first_stays() 
     cluster.await_voters(&ALL);
     let before = info(&cluster, 0)["member_raft-2"].clone();
     start_twin(&mut cluster);
-    let reason = "another process runs under the name raft-2, with another data folder";
+    let reason = "another process runs under the name raft-2, with another data directory";
     cluster.await_log(3, reason);
     cluster.await_log(0, reason);
     // The second process repeats its attempts for longer than a member may be silent.

@@ -46,7 +46,7 @@ fn segments(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
 }
 
 fn files(cluster: &Cluster, node: usize, prefix: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(cluster.data_dir(node)).expect("the data folder");
+    let entries = fs::read_dir(cluster.data_dir(node)).expect("the data directory");
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
     let is_one = |path: &PathBuf| {
         let name = path.file_name().expect("a file").to_string_lossy().into_owned();
@@ -188,7 +188,7 @@ fn with_a_majority_damaged_nobody_is_elected_and_the_nodes_say_why() {
     await_condition("all to say what may be wrong", || {
         let says = |node, what: &str| cluster.log(node).contains(what);
         says(0, "this node has lost data and does not vote")
-            && says(1, "if a majority has, only a sound copy of a data folder helps")
+            && says(1, "if a majority has, only a sound copy of a data directory helps")
             && says(2, "some of them may have lost data, and do not vote")
     });
 }

@@ -332,7 +332,7 @@ fn empty_nodes_with_the_names_of_voters_restore_no_redundancy() {
         cluster.start_node(node);
     }
     await_condition("the survivor to see both", || {
-        why(&cluster, 2).matches("with another data folder than the member's").count() == 2
+        why(&cluster, 2).matches("with another data directory than the member's").count() == 2
     });
     // The same look at the cluster that reports this would report the redundancy.
     await_condition("the log to say that both are back", || {

@@ -416,7 +416,7 @@ fn write_an_hour_ahead(cluster: &Cluster) {
         snapshot_piece_bytes: node::SNAPSHOT_PIECE_BYTES,
     };
     let wal = WalConfig { segment_bytes: config.segment_bytes, salt_seed: incarnation };
-    let (mut replica, _) = Replica::open(node, disk, wal).expect("an empty folder");
+    let (mut replica, _) = Replica::open(node, disk, wal).expect("an empty directory");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock");
     let ahead = u64::try_from(now.as_millis()).expect("a time") + 3_600_000;
     replica.inputs().set_time(ahead);

@@ -114,7 +114,7 @@ impl Cluster {
 
     /// Flips a bit in byte 20,000 of the oldest log file of a stopped node.
     pub fn damage_log(&self, node: usize) {
-        let files = fs::read_dir(self.data_dir(node)).expect("the data folder");
+        let files = fs::read_dir(self.data_dir(node)).expect("the data directory");
         let paths = files.map(|file| file.expect("an entry").path());
         let mut logs: Vec<_> =
             paths.filter(|path| path.display().to_string().contains("wal-")).collect();

@@ -176,7 +176,7 @@ fn check_new_address(context: &Context<'_>, message: &[u8]) -> Result<(), RpcSta
     }
     Err(RpcStatus::refused(format!(
         "{name} stays at {address}: nothing was done. To move it, let the name lead elsewhere, or \
-             remove the member and start it there with an empty folder"
+             remove the member and start it there with an empty directory"
     )))
 }
 

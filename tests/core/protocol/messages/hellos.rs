@@ -135,7 +135,7 @@ fn hellos_that_do_not_fit_are_refused_with_the_reason() {
         (
             peer_hello_of(3, 1, "raft-3", Standing::Lost),
             RefusedCode::UnknownNode,
-            "with an empty folder it can join again",
+            "with an empty directory it can join again",
         ),
         (peer_hello(1, 9, "raft-1"), RefusedCode::Removed, "was removed from the cluster"),
         (
