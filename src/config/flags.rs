@@ -42,6 +42,7 @@ pub struct Raw {
     pub lease_reads: bool,
     pub request_timeout: Duration,
     pub script_timeout: Duration,
+    pub stop_delay: Duration,
     pub segment_bytes: u64,
     pub snapshot_log_bytes: usize,
     pub key_bytes_max: u32,
@@ -306,6 +307,13 @@ pub const FLAGS: &[Flag] = &[
         default: "5s",
         help: "CPU time after which a script ends and has written nothing; other requests wait",
         set: set!(script_timeout, parse_duration),
+    },
+    Flag {
+        name: "stop-delay",
+        value: "TIME",
+        default: "0",
+        help: "after SIGTERM, how long the node is unready but serves on, for load balancers to notice",
+        set: set!(stop_delay, parse_time_or_0),
     },
     Flag {
         name: "segment-bytes",

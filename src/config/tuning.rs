@@ -11,6 +11,7 @@ use std::time::Duration;
 pub struct Tuning {
     pub(crate) script_timeout: Duration,
     pub(crate) evictable: Evictable,
+    pub(crate) stop_delay: Duration,
 }
 
 impl Tuning {
@@ -21,9 +22,11 @@ impl Tuning {
     ) -> Result<Tuning, UsageError> {
         let flags = node_flags();
         match typed::read(&flags, args.into_iter().collect::<Vec<_>>(), &env, unknown_flag)? {
-            Typed::Values(raw, _) => {
-                Ok(Tuning { script_timeout: raw.script_timeout, evictable: raw.evictable })
-            }
+            Typed::Values(raw, _) => Ok(Tuning {
+                script_timeout: raw.script_timeout,
+                evictable: raw.evictable,
+                stop_delay: raw.stop_delay,
+            }),
             Typed::Help | Typed::Version => Ok(Tuning::default()),
         }
     }

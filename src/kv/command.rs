@@ -11,8 +11,8 @@ use super::op::Ops;
 use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits};
 use super::redis::Invocation;
 use super::{
-    Blobs, EtcdTxn, Eviction, FunctionsChange, LeaseChange, Load, Outcome, RemoveDue, TimedOp,
-    Transaction, UsersChange,
+    Blobs, Envelope, EtcdTxn, Eviction, FunctionsChange, LEVEL_8, LeaseChange, Load, Outcome,
+    RemoveDue, TimedOp, Transaction, UsersChange,
 };
 use crate::raft::{Bytes, Index};
 use crate::util::codec::{
@@ -388,6 +388,8 @@ impl<'a> Command<'a> {
             Eviction::decode(bytes).map(drop)
         } else if RemoveDue::is_one(bytes) {
             RemoveDue::decode(bytes).map(drop)
+        } else if Envelope::is_one(bytes) {
+            Envelope::check_form(bytes)
         } else {
             Command::decode(bytes).map(drop)
         }
@@ -468,7 +470,11 @@ impl<'a> Command<'a> {
         if Load::is_one(bytes) {
             return Load::level(bytes);
         }
-        let of_opcode = traits(bytes).map_or(NEWEST_LEVEL, |traits| traits.level);
+        let Some(Traits { level: of_opcode, .. }) = traits(bytes) else {
+            let of_envelope = |it: Envelope<'_>| Command::level(it.command).max(LEVEL_8);
+            let envelope = Envelope::of(bytes).filter(|it| !Envelope::is_one(it.command));
+            return envelope.map_or(NEWEST_LEVEL, of_envelope);
+        };
         if of_opcode >= COLLECTIONS_LEVEL {
             return of_opcode.max(level_of_logged_commands(bytes));
         }
@@ -523,6 +529,12 @@ impl<'a> Command<'a> {
         let Some(at) = stamp_at(bytes) else { return };
         if bytes.len() >= at.end {
             bytes.make_mut()[at].copy_from_slice(&now_ms.to_be_bytes());
+        }
+    }
+
+    pub(super) fn stamp_in_place(bytes: &mut [u8], stamp: u64) {
+        if let Some(place) = stamp_at(bytes).and_then(|at| bytes.get_mut(at)) {
+            place.copy_from_slice(&stamp.to_be_bytes());
         }
     }
 }

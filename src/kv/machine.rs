@@ -1,6 +1,7 @@
 //! The replicated state machine: committed log entries in, outcomes out. The same entries give the same
 //! state and outcomes on every node.
 
+use super::Envelope;
 use super::etcd::Reply;
 use super::history::{HistoryLimits, HistorySaver};
 use super::level::{check_members, members_count_versions};
@@ -79,18 +80,20 @@ impl Machine {
         if !self.is_applying() {
             self.store.history_mut().begin(revision);
         }
+        let bytes = Envelope::command_in(&entry.payload);
         let executed = match &entry.payload {
             Payload::Noop => None,
+            Payload::Command(sealed) if bytes.is_empty() && Envelope::is_one(sealed) => None,
             Payload::Members(membership) => {
                 check_members(membership)?;
                 self.set_membership(revision, Rc::clone(membership));
                 None
             }
-            Payload::Command(bytes) if Load::is_one(bytes) => {
+            Payload::Command(_) if Load::is_one(bytes) => {
                 let outcome = self.loads.apply(&Load::decode(bytes)?, entry.index, &mut self.store);
                 Some(Executed { index: entry.index, outcome })
             }
-            Payload::Command(bytes) if RemoveDue::is_one(bytes) => {
+            Payload::Command(_) if RemoveDue::is_one(bytes) => {
                 let RemoveDue { stamp, key } = RemoveDue::decode(bytes)?;
                 self.clock_ms = self.clock_ms.max(stamp);
                 let removal = Resumable::RemoveDue(Some(key), self.clock_ms);
@@ -99,16 +102,16 @@ impl Machine {
                 };
                 Some(Executed { index: entry.index, outcome })
             }
-            Payload::Command(bytes) if Eviction::is_one(bytes) => {
+            Payload::Command(_) if Eviction::is_one(bytes) => {
                 let keys = Eviction::decode(bytes)?.apply(&mut self.store, revision);
                 Some(Executed { index: entry.index, outcome: Outcome::Counter(keys) })
             }
-            Payload::Command(bytes) if FunctionsChange::is_one(bytes) => {
+            Payload::Command(_) if FunctionsChange::is_one(bytes) => {
                 let outcome = self.functions.apply(FunctionsChange::decode(bytes)?);
                 self.store.add_work(OP_WORK * self.functions.count() as u64);
                 Some(Executed { index: entry.index, outcome })
             }
-            Payload::Command(bytes) => {
+            Payload::Command(_) => {
                 let outline = self.outline.take();
                 let command = match &outline {
                     Some(outline) => outline.command(bytes),

@@ -41,6 +41,7 @@
 mod blobs;
 pub(crate) mod collections;
 mod command;
+mod envelope;
 pub mod etcd;
 mod eviction;
 mod execute;
@@ -77,6 +78,7 @@ mod work;
 
 pub use blobs::Blobs;
 pub use command::{Command, Condition, RequestId, WriteOp};
+pub(crate) use envelope::Envelope;
 pub use etcd::{EtcdError, EtcdResult, EtcdTxn};
 pub(crate) use eviction::{Candidate, Candidates, Evictable, Eviction};
 pub(crate) use functions::{

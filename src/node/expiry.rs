@@ -11,8 +11,8 @@
 use super::Node;
 use super::snapshot::entry_at;
 use crate::kv::{
-    Command, EXPIRED_PER_ENTRY_MAX, LEVEL_8, NEVER_MS, READ_KEYS_MAX, ReadOp, RemoveDue, Request,
-    TimedOp, Times, UsedKey, WriteOp,
+    Command, EXPIRED_PER_ENTRY_MAX, Envelope, LEVEL_8, NEVER_MS, READ_KEYS_MAX, ReadOp, RemoveDue,
+    Request, TimedOp, Times, UsedKey, WriteOp,
 };
 use crate::raft::{Index, Payload, ProposeError};
 use std::collections::{BTreeSet, VecDeque};
@@ -101,8 +101,7 @@ impl Node {
     pub(super) fn track_expiry_anew(&mut self) {
         self.expirations = Expirations::default();
         let may_set_times = |index: &Index| match entry_at(&self.raft, &self.reread, *index) {
-            Some(entry) => matches!(&entry.payload,
-                Payload::Command(command) if Command::may_set_times(command)),
+            Some(entry) => Command::may_set_times(Envelope::command_in(&entry.payload)),
             None => true,
         };
         let mut unapplied = self.machine.applied() + 1..=self.raft.log().last().index;

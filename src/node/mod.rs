@@ -3,9 +3,10 @@
 //! file or clock.
 //!
 //! Each request gets exactly one answer. A write that reached this leader's log is answered when its
-//! entry (index *and* term) is applied. If the leader steps down first, the answer is "outcome unknown".
-//! A read is answered when it is confirmed and the state has caught up. If the leader steps down first,
-//! the answer is "not done".
+//! entry (index *and* term) is applied. A read is answered when it is confirmed and the state has
+//! caught up. If the leader steps down first, the client's node finds out what has become of the
+//! request, and repeats it if it had no effect (`requests/outcomes.rs`). Where it cannot, the answer is
+//! "outcome unknown" or "not done".
 //!
 //! Where to read:
 //!
@@ -53,7 +54,7 @@ pub(crate) use requests::scripts::{NEWER_SCRIPT_CALL, SCRIPT_CALL, ScriptRequest
 pub use requests::sequence::{RequestKind, Sequence};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 
-use crate::kv::{self, Answer, Limits, Machine, Request};
+use crate::kv::{Answer, Limits, Machine, Request};
 use crate::raft::{
     self, Distrust, Entry, Index, Membership, Message, NodeId, Position, Raft, Restored, Term,
 };
@@ -74,6 +75,7 @@ use requests::RequestIds;
 use requests::forwards::Forwards;
 use requests::held::{Held, HeldRequest};
 use requests::order::RequestOrder;
+use requests::outcomes::{Outcomes, TermTag};
 use requests::own_reads::OwnReads;
 pub use requests::pending_writes::PENDING_WORK_MAX;
 use requests::pending_writes::{PendingWrite, PendingWrites};
@@ -100,7 +102,7 @@ pub enum PeerMessage {
     Forward {
         id: u64,
         request: Request,
-        /// The version of the users that allowed the request ([`kv::Users::version`]).
+        /// The version of the users that allowed the request ([`crate::kv::Users::version`]).
         users: Index,
     },
     ForwardReply {
@@ -220,6 +222,7 @@ pub struct Node {
     writes: PendingWrites,
     reads: Reads,
     forwards: Forwards,
+    outcomes: Outcomes,
     order: RequestOrder,
     own_reads: OwnReads,
     scripts: ScriptRouting,
@@ -271,7 +274,8 @@ enum Origin {
     /// `users`: the version of the users that allowed the request.
     Client { ticket: Ticket, users: Index },
     /// `bytes`: its share of [`Node::forwarded_bytes`] until it is answered.
-    Peer { node: NodeId, id: u64, bytes: u32, users: Index },
+    /// `term`: the request may enter the log only in this term, and in an envelope.
+    Peer { node: NodeId, id: u64, bytes: u32, users: Index, term: Option<TermTag> },
 }
 
 /// What leaves a node at the end of a turn.
@@ -313,6 +317,7 @@ impl Node {
             writes: PendingWrites::default(),
             reads: Reads::default(),
             forwards: Forwards::default(),
+            outcomes: Outcomes::default(),
             order: RequestOrder::default(),
             own_reads: OwnReads::default(),
             scripts: ScriptRouting::default(),
@@ -435,6 +440,7 @@ impl Node {
         self.tick_members();
         self.update_limits();
         self.release_held();
+        self.redirect_held();
         self.transfer_if_disk_is_low();
         self.forget_old_changes();
     }
@@ -504,6 +510,7 @@ impl Node {
         self.raft.peer_connected(peer.id);
         self.limits.add(&peer, &self.peers, self.raft.membership());
         self.peers.connect(peer, self.ids.last());
+        self.send_fence();
     }
 
     /// The connection to a peer is gone. Requests that were forwarded to it may or may not have been
@@ -512,18 +519,7 @@ impl Node {
         self.peers.disconnect(peer);
         self.raft.peer_unreachable(peer);
         self.own_reads.forget_questions_to(peer);
-        for id in self.forwards.ids(Some(peer)) {
-            self.fail_forward(id, "the connection to the leader was lost");
-        }
-    }
-
-    /// A request could not be sent to the leader, and never will be.
-    pub fn forward_not_sent(&mut self, id: u64) {
-        let what = "the leader was not reached; nothing was done, try again".to_string();
-        let failure = Answer::Failed(requests::failure(kv::FailureCode::NoLeader, what));
-        if let Some(failure) = self.own_reads_not_sent(id, failure) {
-            self.end_forward(id, failure);
-        }
+        self.doubt_forwards_to(peer);
     }
 
     /// The peer closed its connection, and refused a new one.

@@ -165,7 +165,8 @@ impl Node {
         self.machine.free_slowly(old);
         self.log_growth.restart();
         // These writes were committed, but their results are only in the state now.
-        for write in self.writes.extract(|index, _| *index <= chunk.position.index) {
+        self.lose_traces();
+        for (_, write) in self.writes.extract(|index, _| *index <= chunk.position.index) {
             let what = format!("the write's entry is in a snapshot; {OUTCOME_UNKNOWN_ADVICE}");
             self.answer(write.origin, Answer::Failed(failure(FailureCode::OutcomeUnknown, what)));
         }

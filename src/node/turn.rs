@@ -8,10 +8,10 @@ use super::snapshot::entry_at;
 use super::{Node, Origin, Outgoing, PeerMessage, Unreadable};
 use crate::kv::redis::waiting::Attempt;
 use crate::kv::{
-    Command, Eviction, Executed, FreeBudget, KeyEvent, LOOK_AHEAD_KEYS, Load, Outcome, Progress,
-    check_members,
+    Command, Envelope, Eviction, Executed, FreeBudget, KeyEvent, LOOK_AHEAD_KEYS, Load, Outcome,
+    Progress, check_members,
 };
-use crate::raft::{Bytes, Distrust, Entry, Index, Message, NodeId, Payload, Ready, Term, Waits};
+use crate::raft::{Distrust, Entry, Index, Message, NodeId, Payload, Ready, Term, Waits};
 use crate::util::codec::Malformed;
 
 /// Log bytes applied per turn, so that catching up does not delay heartbeats.
@@ -87,7 +87,10 @@ impl Node {
     pub fn carry_out(&mut self) -> Result<Outgoing, Unreadable> {
         self.abort_reads();
         for read in self.raft.take_reads() {
-            self.confirm_read(read.id);
+            // A read that waits for the log may depend on an entry that is lost.
+            if !self.forwards.contains(read.id) {
+                self.confirm_read(read.id);
+            }
         }
         self.apply_committed()?;
         self.note_catch_up();
@@ -137,7 +140,7 @@ impl Node {
         Outgoing { messages, answers: std::mem::take(&mut self.answers) }
     }
 
-    fn abort_reads(&mut self) {
+    pub(super) fn abort_reads(&mut self) {
         for id in self.raft.take_aborted_reads() {
             self.abort_read(id);
         }
@@ -165,16 +168,15 @@ impl Node {
                 break;
             };
             let (term, cost_bytes) = (entry.term, entry.cost_bytes());
-            let progress = self.machine.apply_some(entry, self.writes.contains(index));
+            let progress = self.machine.apply_some(entry, self.awaits_entry(index, &entry.payload));
             let Progress::Whole(executed) =
                 progress.map_err(|cause| Unreadable { index, cause })?
             else {
                 break;
             };
             bytes += cost_bytes;
-            if let Some(Executed { outcome: Outcome::Counter(keys), .. }) = executed
-                && let Payload::Command(command) = &entry.payload
-            {
+            let command = Envelope::command_in(&entry.payload);
+            if let Some(Executed { outcome: Outcome::Counter(keys), .. }) = executed {
                 self.tally.expired += u64::from(Command::removes_expired(command)) * keys as u64;
                 self.evictions.count += u64::from(Eviction::is_one(command)) * keys as u64;
             }
@@ -183,24 +185,25 @@ impl Node {
                 self.newer.applied(index, level.max(members.level));
                 has_members = true;
             }
-            let (mut changes_leases, mut long_command) = (None, None);
-            if let Payload::Command(command) = &entry.payload {
-                self.newer.applied(index, Command::level(command));
-                changes_leases = (Command::changes_leases(command) || Load::is_one(command))
-                    .then(|| command.clone());
-                let is_long = |it: &Executed| long_outcomes::is_long(command, &it.outcome);
-                long_command = executed.as_ref().is_some_and(is_long).then(|| command.clone());
+            if let Payload::Command(sealed) = &entry.payload {
+                self.newer.applied(index, Command::level(sealed));
             }
-            if let Some(command) = changes_leases {
-                self.leases_changed(&command, executed.as_ref());
+            let changes_leases = Command::changes_leases(command) || Load::is_one(command);
+            let is_long =
+                executed.as_ref().is_some_and(|it| long_outcomes::is_long(command, &it.outcome));
+            let needs_payload = changes_leases || is_long || self.forwards.len() > 0;
+            let payload = if needs_payload { entry.payload.clone() } else { Payload::Noop };
+            if changes_leases {
+                self.leases_changed(Envelope::command_in(&payload), executed.as_ref());
             }
             let digest = self.machine.digest();
             if let Some(point) = self.audit.applied(index, digest) {
                 self.report(point);
             }
             self.log_growth.add(cost_bytes, self.snapshot_log_bytes());
-            self.answer_entry((index, term), executed, long_command);
+            self.answer_entry((index, term), &payload, executed, is_long);
             self.carry_out_reads(index);
+            self.trace_term(term);
         }
         self.finish_applying(has_members);
         Ok(())
@@ -221,23 +224,32 @@ impl Node {
         if self.hurries_snapshot() { THROTTLED_BYTES_PER_TURN } else { APPLY_BYTES_PER_TURN }
     }
 
-    /// `long_command`: the command of the entry, if its outcome is too long to be sent to another node.
+    /// `is_long`: the outcome is too long to be sent to another node.
     #[inline]
     fn answer_entry(
         &mut self,
         (index, term): (Index, Term),
+        payload: &Payload,
         executed: Option<Executed>,
-        long_command: Option<Bytes>,
+        is_long: bool,
     ) {
         let Some(write) = self.writes.remove(index) else {
-            if let Some((command, executed)) = long_command.zip(executed) {
-                self.forwards.keep_long_outcome(&command, executed);
-            }
-            return;
+            return match (payload, executed) {
+                _ if self.forwards.len() == 0 => {}
+                (Payload::Command(command), Some(executed))
+                    if is_long && !Envelope::is_one(command) && !self.outcomes.awaits(index) =>
+                {
+                    self.forwards.keep_long_outcome(command, executed);
+                }
+                (_, executed) => self.trace_entry((index, term), payload, executed),
+            };
         };
+        if self.forwards.len() > 0 {
+            self.trace_entry((index, term), &Payload::Noop, None);
+        }
         assert_eq!(write.term, term, "pending writes end with the leadership they began in");
         match (executed, write.origin) {
-            (Some(executed), Origin::Peer { .. }) if long_command.is_some() => {
+            (Some(executed), Origin::Peer { .. }) if is_long => {
                 self.answer_written(write.origin, Executed { outcome: LEFT_OUT, ..executed });
             }
             (Some(executed), origin) => self.answer_written(origin, executed),
@@ -283,10 +295,7 @@ impl Node {
     fn look_ahead(&self, index: Index, upto: Index) -> Index {
         let upto = upto.min(index + LOOK_AHEAD_KEYS as Index - 1);
         let mut keys = (index..=upto).filter_map(|index| {
-            match &entry_at(&self.raft, &self.reread, index)?.payload {
-                Payload::Command(command) => Command::key(command),
-                _ => None,
-            }
+            Command::key(Envelope::command_in(&entry_at(&self.raft, &self.reread, index)?.payload))
         });
         self.machine.look_ahead(&mut keys);
         upto

@@ -7,16 +7,15 @@
 
 use super::snapshot::entry_at;
 use super::{Node, Origin};
-use crate::kv::{Command, Request};
-use crate::raft::{Index, Payload};
+use crate::kv::{Command, Envelope, Request};
+use crate::raft::Index;
 
 impl Node {
     /// Finds the last entry that this node has yet to apply, and that may change users. What is only on
     /// disk may do so.
     pub(super) fn look_for_users(&mut self) {
         let may_change = |index: &Index| match entry_at(&self.raft, &self.reread, *index) {
-            Some(entry) => matches!(&entry.payload,
-                Payload::Command(command) if Command::changes_users(command)),
+            Some(entry) => Command::changes_users(Envelope::command_in(&entry.payload)),
             None => true,
         };
         let mut unapplied = self.machine.applied() + 1..=self.raft.log().last().index;

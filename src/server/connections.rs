@@ -231,8 +231,7 @@ impl<D: Disk> Server<D> {
         *handler = Handler::Peer { peer: peer.id };
         if let Some((replaced, before)) = self.peers.attach(&mut self.net, conn, &peer, now) {
             self.close(replaced, "replaced by a newer connection", now);
-            self.drop_not_sent();
-            self.replica.inputs().peer_unreachable(before);
+            self.lose_peer(before);
         }
         self.replica.inputs().peer_connected(peer);
     }
@@ -373,7 +372,8 @@ impl<D: Disk> Server<D> {
     /// Clients that wait in a blocking command.
     pub(super) fn serve_blocked(&mut self, now: Instant) {
         let parts = (self.replica.inputs(), &mut self.net, &self.admission);
-        let ended = self.handlers.serve_blocked(parts, self.stopping.is_some(), now);
+        let is_closing = self.stopping.as_ref().is_some_and(|it| it.is_closing());
+        let ended = self.handlers.serve_blocked(parts, is_closing, now);
         ended.abandoned.into_iter().for_each(|conn| self.let_go(conn));
         for conn in ended.answered {
             self.admission.note(conn);
@@ -424,8 +424,7 @@ impl<D: Disk> Server<D> {
         }
         self.forget(conn);
         if let Some(peer) = self.peers.detach(&mut self.net, conn, by_other_side, reason, now) {
-            self.drop_not_sent();
-            self.replica.inputs().peer_unreachable(peer);
+            self.lose_peer(peer);
         }
     }
 
@@ -441,6 +440,15 @@ impl<D: Disk> Server<D> {
     fn forget(&mut self, conn: ConnId) {
         self.handlers.forget(conn);
         self.admission.forget(conn);
+    }
+
+    /// A node that traces its requests repeats those that never left, once it knows why they did not.
+    fn lose_peer(&mut self, peer: NodeId) {
+        if !self.replica.node().traces_requests() {
+            self.drop_not_sent();
+        }
+        self.replica.inputs().peer_unreachable(peer);
+        self.drop_not_sent();
     }
 
     /// Requests that could not be forwarded are not done. Their clients are told so.

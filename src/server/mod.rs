@@ -51,7 +51,7 @@ use peers::Peers;
 use peers::long_turns::long_turn_for;
 use signals::Stopping;
 use std::cell::RefCell;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 pub use admission::history::history_limits;
 pub use admission::memory::limit_store;
@@ -75,6 +75,7 @@ pub struct Server<D: Disk> {
     next_look: Instant,
     terminal: Terminal,
     stopping: Option<Stopping>,
+    stop_delay: Duration,
     departure: LeaveStage,
 }
 
@@ -137,6 +138,7 @@ impl<D: Disk> Server<D> {
             records: Records::new(syncs, now),
             terminal: Terminal::of_this_process(),
             stopping: None,
+            stop_delay: Tuning::default().stop_delay,
             departure,
         })
     }
@@ -144,6 +146,7 @@ impl<D: Disk> Server<D> {
     pub fn tune(&mut self, tuning: &Tuning) {
         self.handlers.redis.script_runner.limit_time(tuning.script_timeout);
         self.replica.inputs().allow_eviction(tuning.evictable.clone());
+        self.stop_delay = tuning.stop_delay;
     }
 
     /// Runs until a signal asks it to stop.

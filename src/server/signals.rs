@@ -1,5 +1,6 @@
 //! What a node does when a signal asks for something ([`crate::net::Asks`]), and how it stops.
 
+use super::handlers::Handler;
 use super::{Server, observe};
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::notify::notify;
@@ -20,6 +21,15 @@ pub struct Stopping {
     /// When it ends at the latest. `None` while it still tries to leave the cluster for good, or takes
     /// its clients out of the queues of locks.
     until: Option<Instant>,
+    /// Until then it is only unready, and serves on, so that load balancers have time to notice.
+    serves_until: Option<Instant>,
+}
+
+impl Stopping {
+    /// Whether the node closes its connections.
+    pub fn is_closing(&self) -> bool {
+        self.until.is_some()
+    }
 }
 
 impl<D: Disk> Server<D> {
@@ -54,20 +64,31 @@ impl<D: Disk> Server<D> {
     fn begin_to_stop(&mut self, signal: i32, now: Instant) {
         notify("STOPPING=1");
         let why = signal_name(signal);
+        if self.stop_delay.is_zero() {
+            return self.withdraw_and_stop(why, now);
+        }
+        info!("{} is unready, and stops in {:?}: {why}", self.config.name, self.stop_delay);
+        // Only a leader with a successor has anything to transfer.
+        self.replica.inputs().hand_over(None).ok();
+        self.stopping =
+            Some(Stopping { why, until: None, serves_until: Some(now + self.stop_delay) });
+    }
+
+    fn withdraw_and_stop(&mut self, why: String, now: Instant) {
         let outbox_max = self.admission.unread_bytes_max();
         self.handlers.end_waiters(self.replica.inputs(), &mut self.net, outbox_max, now);
         if self.begin_to_leave(now) {
             info!("{} leaves the cluster for good, and then stops: {why}", self.config.name);
-            self.stopping = Some(Stopping { why, until: None });
+            self.stopping = Some(Stopping { why, until: None, serves_until: None });
         } else if self.is_withdrawing(now) {
-            self.stopping = Some(Stopping { why, until: None });
+            self.stopping = Some(Stopping { why, until: None, serves_until: None });
         } else {
             self.stop_soon(why, now);
         }
     }
 
-    /// Whether keys of waiters for locks are still being removed. After the handover, this node sends no
-    /// more requests.
+    /// Whether keys of waiters for locks are still being removed. After the handover, this node has
+    /// little time left.
     fn is_withdrawing(&self, now: Instant) -> bool {
         self.handlers.etcd.delays_stop(self.config.election * 2, now)
     }
@@ -81,22 +102,47 @@ impl<D: Disk> Server<D> {
         }
         // One longest election timeout for the successor, and one for its first answers.
         let until = now + self.config.election * 4;
-        self.stopping = Some(Stopping { why, until: Some(until) });
+        self.stopping = Some(Stopping { why, until: Some(until), serves_until: None });
         self.handlers.go_away(&mut self.net);
         until
     }
 
     /// Whether the node is told to stop, and may do so now.
     pub(super) fn may_stop(&mut self, now: Instant) -> bool {
-        let Some(Stopping { why, until }) = &self.stopping else { return false };
-        let (why, until) = (why.clone(), *until);
+        let Some(Stopping { why, until, serves_until }) = self.stopping.clone() else {
+            return false;
+        };
+        if let Some(serves_until) = serves_until {
+            if now >= serves_until {
+                self.withdraw_and_stop(why, now);
+            }
+            return false;
+        }
         let until = match until {
             Some(until) => until,
             None if self.is_being_removed(now) || self.is_withdrawing(now) => return false,
             None => self.stop_soon(why, now),
         };
         let is_settled = !self.replica.node().raft().is_handing_over();
-        now >= until || (is_settled && self.handlers.requests.len() == 0)
+        let are_closed = self.close_between_commands(now + self.config.election >= until);
+        now >= until || (is_settled && are_closed && self.handlers.requests.len() == 0)
+    }
+
+    /// Closes each connection of a Redis client once it has its replies, so no command is cut off. Until
+    /// it `is_late`, the rest of a pipeline or a transaction is served. Returns whether all have ended.
+    fn close_between_commands(&mut self, is_late: bool) -> bool {
+        let mut are_closed = true;
+        for conn in self.handlers.all.keys() {
+            let has_unread = self.net.inbox(conn).is_some_and(|inbox| !inbox.is_empty());
+            let Some(Handler::Text(client)) = self.handlers.all.get_mut(&conn) else { continue };
+            if is_late || !(has_unread || client.collected.is_queueing()) {
+                client.leave();
+            }
+            self.close_if_done(conn);
+            are_closed &= self.handlers.all.get(&conn).is_none();
+        }
+        self.push();
+        are_closed && self.net.clients_unsent() == 0
     }
 
     /// What still waits is answered with what is known, and the process ends.

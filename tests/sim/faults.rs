@@ -166,6 +166,10 @@ impl Counts {
         }
     }
 
+    pub fn times(&self, fault: Fault) -> u64 {
+        self.0[fault as usize].times
+    }
+
     pub fn has(&self, fault: Fault) -> bool {
         self.0[fault as usize].runs > 0
     }

@@ -53,6 +53,15 @@ pub struct Model {
 
 type Executed = (Index, Outcome);
 
+/// The command in an entry, as `docs/peer-protocol.md` describes it. `None`: the entry is a fence.
+fn without_envelope(bytes: &[u8]) -> Option<&[u8]> {
+    const ENVELOPE: u8 = 29;
+    // No client sends a script, so the reply after the node and the id is empty.
+    const HEAD_BYTES: usize = 1 + 8 + 8 + 4;
+    Some(if bytes[0] == ENVELOPE { &bytes[HEAD_BYTES..] } else { bytes })
+        .filter(|it| !it.is_empty())
+}
+
 impl Model {
     pub fn applied(&self) -> Index {
         self.log.len() as Index
@@ -87,13 +96,14 @@ impl Model {
     pub fn apply(&mut self, entry: &Entry, latest_wall_ms: u64) {
         assert_eq!(entry.index, self.applied() + 1);
         let Payload::Command(bytes) = &entry.payload else { return self.log.push(None) };
+        let Some(bytes) = without_envelope(bytes) else { return self.log.push(None) };
         let command = Command::decode(bytes).expect("what is committed can be read");
         if let Command::Write { op: WriteOp::Timed { stamp, .. }, .. } = command {
             let latest = latest_wall_ms.max(self.clock_ms);
             assert!(stamp <= latest, "entry {} has the time {stamp}: it is {latest}", entry.index);
             assert!(stamp > 0, "entry {} has no time", entry.index);
         }
-        let bytes = &without_stamp(bytes);
+        let bytes = &without_stamp(&bytes.into());
         let job = self.redis.job(bytes);
         let execute = |model: &mut Model, op| match &job {
             Some(job) => model.execute_job(entry.index, op, job),

@@ -2,8 +2,9 @@
 //! carried out must have taken effect in that order, whichever nodes led meanwhile.
 
 use super::clients::Ticket;
+use super::faults::Fault;
 use super::world::{Event, Heard, Input, Micros, Number, World};
-use raftkv::kv::{Answer, Command, Request, WriteOp};
+use raftkv::kv::{Answer, Command, NEWEST_LEVEL, Request, WriteOp};
 use raftkv::node::{RequestKind, Routing, Sequence};
 use raftkv::raft::{Bytes, Index};
 use std::collections::{BTreeMap, VecDeque};
@@ -36,6 +37,8 @@ struct Sent {
     floor: Index,
     /// The index at which it took effect, if the client knows.
     place: Option<Index>,
+    /// How many snapshots had been installed when a node that knew the feature level took it.
+    snapshots: Option<u64>,
 }
 
 pub fn is_pipelined(ticket: Ticket) -> bool {
@@ -100,7 +103,9 @@ impl World {
             None => *pipeline.connection.insert((pipeline.rng.u64(nodes), ticket)),
         };
         let request = pipeline.choose(ticket);
-        pipeline.sent.insert(ticket, Sent { request: request.clone(), floor, place: None });
+        pipeline
+            .sent
+            .insert(ticket, Sent { request: request.clone(), floor, place: None, snapshots: None });
         let (least, most) = self.swarm.latency;
         pipeline.arrives = pipeline.arrives.max(self.now + pipeline.rng.u64(least..=most));
         let routing = Routing::Forward { client, after: 0 };
@@ -135,6 +140,9 @@ impl World {
             let replica = &mut self.process(node).expect("it is its turn").replica;
             replica.inputs().request(ticket, request, routing);
             let last_index = replica.node().raft().log().last().index;
+            let knows_level = replica.node().raft().membership().level == NEWEST_LEVEL;
+            let snapshots = knows_level.then(|| self.faults.times(Fault::SnapshotInstalled));
+            self.pipeline.sent.entry(ticket).and_modify(|sent| sent.snapshots = snapshots);
             self.pipeline.sequence.asked(kind, led_term, last_index);
             self.pipeline.unasked.pop_front();
         }
@@ -157,7 +165,13 @@ impl World {
     pub fn pipeline_hears(&mut self, ticket: Ticket, heard: Heard) {
         let Some(sent) = self.pipeline.sent.get_mut(&ticket) else { return };
         match (heard, &sent.request) {
-            (Heard::Answer(Answer::Failed(failure)), _) if failure.code.outcome_is_unknown() => {}
+            (Heard::Answer(Answer::Failed(failure)), _) if failure.code.outcome_is_unknown() => {
+                // A change of the leader or a lost connection alone leaves no outcome unknown.
+                let causes = ["did not answer in time", "dropped its state", "state of this"];
+                let is_excused = causes.iter().any(|cause| failure.message.contains(cause))
+                    || sent.snapshots != Some(self.faults.times(Fault::SnapshotInstalled));
+                assert!(is_excused, "{failure:?}, in a pipeline");
+            }
             (Heard::Answer(Answer::Failed(_)), Request::Write { command }) => {
                 self.judge.model.not_done(command, "not done, in a pipeline");
             }

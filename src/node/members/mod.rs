@@ -223,7 +223,13 @@ impl Node {
                 if let MemberRequest::Level { .. } = request {
                     self.newer.proposed(position.index, NEWEST_LEVEL);
                 }
-                let write = PendingWrite { term: position.term, origin, work: 0, growth_bytes: 0 };
+                let write = PendingWrite {
+                    term: position.term,
+                    origin,
+                    work: 0,
+                    growth_bytes: 0,
+                    retry: None,
+                };
                 self.writes.insert(position.index, write);
             }
             Err(ChangeError::NotLeader) => self.fail_not_leader(origin),
@@ -258,8 +264,8 @@ impl Node {
         self.members_and_cluster().1.transfer_leadership(to)
     }
 
-    /// The process is about to exit. A leader transfers leadership, and new requests are refused, so
-    /// that clients go to another node. Returns whether a transfer has begun.
+    /// The process is about to exit. A leader transfers leadership. Clients that follow redirects are
+    /// sent to another node, and the others are served on. Returns whether a transfer has begun.
     pub fn leave(&mut self) -> bool {
         self.members.is_leaving = true;
         self.hand_over(None).is_ok()

@@ -1,6 +1,7 @@
 //! Client requests that this node has forwarded to the leader, until they are answered.
 
 use super::long_outcomes::{LEFT_OUT, LongOutcomes};
+use super::outcomes::{TermTag, Trace};
 use super::scripts::is_newer_call;
 use crate::kv::{
     Answer, COLLECTIONS_LEVEL, Command, Executed, Failure, FailureCode, LEVEL_8, Request,
@@ -12,20 +13,32 @@ use std::collections::BTreeMap;
 
 #[derive(Debug)]
 pub(in crate::node) struct Forwarded {
-    ticket: Ticket,
+    pub(super) ticket: Ticket,
     pub client: u64,
     /// The version of the users that allowed it.
-    users: Index,
+    pub(super) users: Index,
     /// The leader that it was forwarded to, and the term.
     pub to: (NodeId, Term),
     pub request: Request,
-    deadline_ticks: u64,
+    pub(super) deadline_ticks: u64,
+    pub(super) trace: Trace,
+    /// The leader may never answer, so only the log tells the outcome (`outcomes.rs`).
+    pub(super) is_in_doubt: bool,
+    /// False if it could no longer take its place among its client's requests.
+    pub(super) may_repeat: bool,
+}
+
+impl Forwarded {
+    /// Whether this node can do without the leader's answer.
+    pub(super) fn may_be_resolved(&self) -> bool {
+        self.trace != Trace::None || !self.request.is_write()
+    }
 }
 
 #[derive(Debug, Default)]
 pub(in crate::node) struct Forwards {
     /// Ids rise with time, so the first is the oldest.
-    by_id: BTreeMap<u64, Forwarded>,
+    pub(super) by_id: BTreeMap<u64, Forwarded>,
     /// The leader's answers to changes of users that this node has yet to apply: the index of the entry,
     /// and the id of the forwarded request.
     early_answers: Vec<(Index, u64, Answer)>,
@@ -35,6 +48,11 @@ pub(in crate::node) struct Forwards {
 impl Forwards {
     pub fn len(&self) -> usize {
         self.by_id.len()
+    }
+
+    #[inline]
+    pub fn contains(&self, id: u64) -> bool {
+        self.by_id.contains_key(&id)
     }
 
     /// The ids of the requests that went to this peer, or to any.
@@ -92,8 +110,14 @@ impl Node {
             let failure = failure(FailureCode::NoLeader, what.to_owned());
             return self.answers.push((ticket, Answer::Failed(failure)));
         }
+        let is_traced = matches!(request, Request::Write { .. })
+            && self.traces_requests()
+            && self.peers.get(leader).is_some_and(|it| it.version >= LEVEL_8);
         let id = self.next_id();
         let forwarded = Forwarded {
+            trace: if is_traced { Trace::Envelope } else { Trace::None },
+            is_in_doubt: false,
+            may_repeat: true,
             ticket,
             client,
             users,
@@ -103,6 +127,7 @@ impl Node {
         };
         self.forwards.by_id.insert(id, forwarded);
         self.tally.forwards += 1;
+        let users = if is_traced { TermTag::of(self.raft.term()).pack(users) } else { users };
         self.messages.push((leader, PeerMessage::Forward { id, request, users }));
     }
 
@@ -122,7 +147,18 @@ impl Node {
             && forwarded.request == Request::barrier()
             && matches!(answer, Answer::Found { .. })
         {
-            return self.fail_forward(id, "another leader may have been elected");
+            return match self.traces_requests() {
+                true => self.repeat(id),
+                false => self.fail_forward(id, "another leader may have been elected"),
+            };
+        }
+        if let Answer::Failed(failure) = &answer
+            && forwarded.trace == Trace::Envelope
+            && (forwarded.is_in_doubt || failure.code.outcome_is_unknown())
+        {
+            self.forwards.by_id.entry(id).and_modify(|it| it.is_in_doubt = true);
+            self.order.unsettle();
+            return self.follow_leader();
         }
         let is_not_leader = matches!(
             &answer,
@@ -132,13 +168,48 @@ impl Node {
             return self.end_when_applied(id, answer);
         }
         self.leader_has_left(to);
-        let forwarded = self.forwards.by_id.remove(&id).expect("it was just there");
+        self.repeat(id);
+    }
+
+    /// The request has had no effect, and never will. It goes to the present leader, or to the next.
+    pub(super) fn repeat(&mut self, id: u64) {
+        self.follow_leader();
+        if self.forwards.by_id.get(&id).is_some_and(|it| !it.may_repeat) {
+            return self.end_forward(id, overtaken());
+        }
+        let Some(forwarded) = self.take_forward_back(id) else { return };
         let Forwarded { ticket, client, users, ref request, .. } = forwarded;
         let (origin, request) = (Origin::Client { ticket, users }, request.clone());
         let routing = Routing::Forward { client, after: 0 };
         self.order.wait(client, id, HeldRequest { origin, request, routing });
-        let next = self.order.ended(&forwarded);
+        self.release_behind(&forwarded);
+    }
+
+    fn take_forward_back(&mut self, id: u64) -> Option<Forwarded> {
+        let forwarded = self.forwards.by_id.remove(&id)?;
+        if forwarded.trace == Trace::OwnRead {
+            self.reads.remove(id);
+        }
+        Some(forwarded)
+    }
+
+    /// A request has ended, so later ones of its client may go on.
+    pub(super) fn release_behind(&mut self, ended: &Forwarded) {
+        let next = self.order.ended(ended);
         self.take_up(next);
+    }
+
+    /// A request could not be sent to the leader, and never will be.
+    pub fn forward_not_sent(&mut self, id: u64) {
+        let to = self.forwards.by_id.get(&id).map(|it| it.to.0);
+        if self.traces_requests() && to.is_some_and(|leader| !self.peers.contains(leader)) {
+            return self.repeat(id);
+        }
+        let what = "the leader was not reached; nothing was done, try again".to_string();
+        let failure = Answer::Failed(failure(FailureCode::NoLeader, what));
+        if let Some(failure) = self.own_reads_not_sent(id, failure) {
+            self.end_forward(id, failure);
+        }
     }
 
     /// The leader has answered a forwarded request. Its client hears of a change of users or leases once
@@ -178,7 +249,7 @@ impl Node {
 
     /// A forwarded request has its final answer.
     pub(in crate::node) fn end_forward(&mut self, id: u64, mut answer: Answer) {
-        let Some(forwarded) = self.forwards.by_id.remove(&id) else { return };
+        let Some(forwarded) = self.take_forward_back(id) else { return };
         let Forwards { by_id, long_outcomes, .. } = &mut self.forwards;
         long_outcomes.complete(&mut answer);
         long_outcomes.forget_before(by_id.first_key_value().map_or(u64::MAX, |(id, _)| *id));
@@ -186,15 +257,13 @@ impl Node {
             matches!(&answer, Answer::Failed(failure) if !failure.code.outcome_is_unknown());
         self.answers.push((forwarded.ticket, answer));
         if !is_not_done {
-            for overtaken in self.order.overtaken(forwarded.client, id) {
-                let what = "leadership has changed, and a later request came first; nothing was done, \
-                            try again";
-                let failure = failure(FailureCode::NoLeader, what.to_string());
-                self.answer(overtaken.origin, Answer::Failed(failure));
+            let earlier = self.forwards.by_id.range_mut(..id).map(|(_, it)| it);
+            earlier.filter(|it| it.client == forwarded.client).for_each(|it| it.may_repeat = false);
+            for earlier in self.order.overtaken(forwarded.client, id) {
+                self.answer(earlier.origin, overtaken());
             }
         }
-        let next = self.order.ended(&forwarded);
-        self.take_up(next);
+        self.release_behind(&forwarded);
     }
 
     fn take_up(&mut self, held: Vec<HeldRequest>) {
@@ -221,12 +290,29 @@ impl Node {
         let reads_here = self.may_read_under(leader);
         if !self.order.is_settled(leader, reads_here) {
             match leader {
-                None => drop(self.held.wait_for_leader(self.now_ticks, &self.config)),
+                None if self.order.has_leader() => {
+                    self.held.wait_for_leader(self.now_ticks, &self.config);
+                }
+                None => {}
                 Some((leader, _)) if !reads_here => self.pass_on_own_reads(leader),
                 Some(_) => {}
             }
             let next = self.order.follow(leader, reads_here, self.forwards.by_id.values());
+            self.queue_held_behind();
             self.take_up(next);
+        }
+    }
+
+    /// Requests that were held must not overtake those of their clients that are now elsewhere.
+    pub(super) fn queue_held_behind(&mut self) {
+        for held in self.held.take() {
+            match held.routing {
+                Routing::Forward { client, .. } if self.order.is_behind(client) => {
+                    let id = self.next_id();
+                    self.order.wait(client, id, held);
+                }
+                _ => self.held.push(held),
+            }
         }
     }
 
@@ -237,6 +323,7 @@ impl Node {
         while let Some(id) = self.forwards.first_expired(self.now_ticks) {
             self.fail_forward(id, "the leader did not answer in time");
         }
+        self.send_fence();
     }
 
     pub(in crate::node) fn fail_forward(&mut self, id: u64, what: &str) {
@@ -248,4 +335,9 @@ impl Node {
         };
         self.end_forward(id, Answer::Failed(failure));
     }
+}
+
+fn overtaken() -> Answer {
+    let what = "leadership has changed, and the request has lost its place in the order; nothing was done, try again";
+    Answer::Failed(failure(FailureCode::NoLeader, what.to_string()))
 }

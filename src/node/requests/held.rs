@@ -18,6 +18,8 @@ pub(in crate::node) struct Held {
     requests: Vec<HeldRequest>,
     /// Requests wait for a leader until this tick.
     until_ticks: u64,
+    /// The same for those that this node would forward. Their clients know no other node to ask.
+    forwarded_until_ticks: u64,
     /// The leader that has said that it has stepped down, and its term.
     former_leader: Option<(NodeId, Term)>,
 }
@@ -47,7 +49,18 @@ impl Held {
     /// From now on, new requests wait for the next leader, but not for long. Returns until which tick.
     pub fn wait_for_leader(&mut self, now_ticks: u64, config: &NodeConfig) -> u64 {
         self.until_ticks = now_ticks + 2 * u64::from(config.raft.election_ticks_max);
+        self.forwarded_until_ticks = now_ticks + config.forward_timeout_ticks;
         self.until_ticks
+    }
+
+    #[inline]
+    pub fn waits_to_forward(&self, now_ticks: u64) -> bool {
+        now_ticks < self.forwarded_until_ticks
+    }
+
+    /// Takes the requests whose clients would rather ask another node.
+    pub fn take_redirected(&mut self) -> Vec<HeldRequest> {
+        self.requests.extract_if(.., |held| held.routing == Routing::Redirect).collect()
     }
 
     #[inline]

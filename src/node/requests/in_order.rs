@@ -71,11 +71,11 @@ impl<K: Ord, V> InOrder<K, V> {
     }
 
     /// Removes and returns the items that match.
-    pub fn extract(&mut self, mut is_wanted: impl FnMut(&K, &V) -> bool) -> Vec<V> {
+    pub fn extract(&mut self, mut is_wanted: impl FnMut(&K, &V) -> bool) -> Vec<(K, V)> {
         let mut wanted = Vec::new();
         for (key, value) in std::mem::take(&mut self.items) {
             match is_wanted(&key, &value) {
-                true => wanted.push(value),
+                true => wanted.push((key, value)),
                 false => self.items.push_back((key, value)),
             }
         }
@@ -119,7 +119,7 @@ mod tests {
                     Deed::Remove(key) => prop_assert_eq!(list.remove(&key), map.remove(&key)),
                     Deed::ExtractOdd => {
                         let is_odd = |value: &u32| *value % 2 == 1;
-                        let odd: Vec<u32> = map.values().copied().filter(is_odd).collect();
+                        let odd: Vec<_> = map.clone().into_iter().filter(|it| is_odd(&it.1)).collect();
                         prop_assert_eq!(list.extract(|_, value| is_odd(value)), odd);
                         map.retain(|_, value| !is_odd(value));
                     }

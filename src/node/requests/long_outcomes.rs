@@ -2,7 +2,7 @@
 //! a large count. The leader only says that the write is done. The client's node applies the same entry,
 //! and so it makes the same outcome itself.
 
-use crate::kv::{Answer, COLLECTIONS_LEVEL, Command, Executed, Outcome, Refusal};
+use crate::kv::{Answer, COLLECTIONS_LEVEL, Command, Executed, Outcome, Refusal, Request};
 use crate::raft::Index;
 
 /// The longest such outcome that a leader sends, in bytes.
@@ -13,6 +13,13 @@ const FORWARDED_OUTCOME_BYTES_MAX: usize = 1024 * 1024;
 pub(in crate::node) fn is_long(command: &[u8], outcome: &Outcome) -> bool {
     outcome.value_bytes() > FORWARDED_OUTCOME_BYTES_MAX
         && Command::level(command) >= COLLECTIONS_LEVEL
+}
+
+/// How much of an answer with this length the leader sends.
+pub(super) fn sent_bytes(request: &Request, answer_bytes: usize) -> usize {
+    let is_left_out = answer_bytes > FORWARDED_OUTCOME_BYTES_MAX
+        && matches!(request, Request::Write { command } if Command::level(command) >= COLLECTIONS_LEVEL);
+    if is_left_out { 0 } else { answer_bytes }
 }
 
 /// What the leader sends instead. It is also true if the client's node never applies the entry.

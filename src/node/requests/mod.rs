@@ -9,6 +9,7 @@ mod local_reads;
 pub(in crate::node) mod long_outcomes;
 mod lowering;
 pub(in crate::node) mod order;
+pub(in crate::node) mod outcomes;
 pub(in crate::node) mod own_reads;
 pub(in crate::node) mod pending_writes;
 pub(in crate::node) mod reads;
@@ -16,9 +17,9 @@ pub(in crate::node) mod scripts;
 pub(in crate::node) mod sequence;
 
 use crate::kv::{
-    Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, Executed, Failure, FailureCode,
-    FunctionsChange, LeaderHint, LeaseRequest, Load, MemberRequest, Needs, ReadOp, Request,
-    RequestId, Seen, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
+    Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure,
+    FailureCode, FunctionsChange, LEVEL_8, LeaderHint, LeaseRequest, Load, MemberRequest, Needs,
+    ReadOp, Request, RequestId, Seen, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
 };
 use crate::node::{
     HeldRequest, Node, Origin, Outgoing, PeerMessage, PendingWrite, REQUESTS_MAX, Routing,
@@ -26,6 +27,7 @@ use crate::node::{
 use crate::raft::{
     self, Bytes, Index, NodeId, Payload, ProposeError, QUEUED_BYTES_MAX, ReadId, number,
 };
+use outcomes::{Retry, TermTag};
 use own_reads::may_be_read_here;
 use pending_writes::PENDING_WORK_MAX;
 use std::rc::Rc;
@@ -43,6 +45,38 @@ pub(in crate::node) struct Checked {
     /// At the leader, for a write that has a stamp or loads keys: the earliest expiry time that it may
     /// set.
     earliest_expiry_ms: Option<u64>,
+}
+
+/// Who learns the outcome of an entry from the log if this leader cannot answer (`outcomes.rs`).
+#[derive(Debug, Clone, Copy)]
+enum Caller<'a> {
+    Untraced,
+    Own {
+        client: u64,
+        may_repeat: bool,
+    },
+    /// `reply`: see [`Envelope::reply`].
+    Peer {
+        node: NodeId,
+        id: u64,
+        term: TermTag,
+        reply: &'a [u8],
+    },
+}
+
+impl Caller<'_> {
+    #[inline]
+    fn of(origin: Origin, routing: Routing) -> Self {
+        match (origin, routing) {
+            (Origin::Peer { node, id, term: Some(term), .. }, _) => {
+                Caller::Peer { node, id, term, reply: &[] }
+            }
+            (Origin::Client { .. }, Routing::Forward { client, .. }) => {
+                Caller::Own { client, may_repeat: true }
+            }
+            _ => Caller::Untraced,
+        }
+    }
 }
 
 /// Ids of forwarded requests and of reads. They start at a random number. So an answer to a request of
@@ -118,7 +152,7 @@ impl Node {
             self.held.push(HeldRequest { origin, request, routing });
             return value_bytes;
         }
-        if self.members.is_leaving() {
+        if self.members.is_leaving() && follows_redirects(origin, routing) {
             let what = format!("{} stops; nothing was done, ask another node", self.config.name);
             let leaving =
                 Failure { leader: self.leader_hint(), ..failure(FailureCode::ShuttingDown, what) };
@@ -159,7 +193,7 @@ impl Node {
                 Request::Write { .. } if self.scripts.defers_writes => {
                     self.scripts.defer(HeldRequest { origin, request, routing });
                 }
-                Request::Write { .. } => self.take_write(origin, request, checked),
+                Request::Write { .. } => self.take_write(origin, request, routing, checked),
                 Request::Get { .. }
                 | Request::Digest
                 | Request::Read(_)
@@ -189,11 +223,16 @@ impl Node {
         request: Request,
         users: Index,
     ) {
+        let (term, users) = TermTag::unpack(users);
+        if let Some(term) = term.filter(|_| !request.is_write()) {
+            return self.append_fence(from, id, term);
+        }
         let checked = self.check(&request);
         let answer_bytes = checked.as_ref().map_or(0, |checked| checked.answer_bytes);
+        let answer_bytes = long_outcomes::sent_bytes(&request, answer_bytes);
         let bytes = request_bytes(&request) + answer_bytes + self.value_bytes(&request);
         let bytes = bytes.min(QUEUED_BYTES_MAX) as u32;
-        let origin = Origin::Peer { node: from, id, bytes, users };
+        let origin = Origin::Peer { node: from, id, bytes, users, term };
         *self.forwarded.entry(from).or_default() += bytes as usize;
         if self.raft.is_leader() && !self.raft.membership().contains(from) {
             let what = "the node that passed this on is no member; nothing was done, ask another";
@@ -347,16 +386,24 @@ impl Node {
 
     /// At the leader: proposes a write, after the removal of the due keys that it would meet.
     #[inline]
-    fn take_write(&mut self, origin: Origin, request: Request, checked: Checked) {
+    fn take_write(&mut self, origin: Origin, request: Request, routing: Routing, checked: Checked) {
         let removed = self.due_keys_of(&request).map(|due| self.remove_due(due));
         match (removed, request) {
             (Some(Err(error)), _) => self.fail_proposal(origin, error),
-            (_, Request::Write { command }) => self.propose(origin, command, checked),
+            (_, Request::Write { command }) => {
+                self.propose(origin, command, checked, Caller::of(origin, routing));
+            }
             (_, _) => unreachable!("it is a write"),
         }
     }
 
-    fn propose(&mut self, origin: Origin, mut command: Bytes, checked: Checked) {
+    fn propose(
+        &mut self,
+        origin: Origin,
+        mut command: Bytes,
+        checked: Checked,
+        caller: Caller<'_>,
+    ) {
         let Checked { id, needs, growth_bytes, earliest_expiry_ms, .. } = checked;
         // A retry of a write that is already applied needs no second entry. The check at apply stays.
         if let Some(id) = id
@@ -364,10 +411,10 @@ impl Node {
         {
             return self.answer_written(origin, executed);
         }
-        let level = Command::level(&command);
+        let mut level = Command::level(&command);
         if let Some(lowered) = self.lowered(&command, level) {
             return match self.check_command(&lowered) {
-                Ok(checked) => self.propose(origin, lowered.into(), checked),
+                Ok(checked) => self.propose(origin, lowered.into(), checked, caller),
                 Err(failure) => self.answer(origin, Answer::Failed(failure)),
             };
         }
@@ -375,13 +422,29 @@ impl Node {
             return self.answer(origin, Answer::Failed(failure));
         }
         let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes: self.allowance_bytes() };
-        Command::stamp(&mut command, stamp.encode());
+        match caller {
+            Caller::Peer { node, id, term, reply } => {
+                if !self.may_append_for(node, id, term) {
+                    return self.fail_not_leader(origin);
+                }
+                command = Envelope { node, id, reply, command: &command }.seal(stamp.encode());
+                level = level.max(LEVEL_8);
+            }
+            _ => Command::stamp(&mut command, stamp.encode()),
+        }
+        let retry = match caller {
+            Caller::Own { client, may_repeat } => {
+                let command = may_repeat.then(|| command.clone());
+                Some(Retry { id: self.next_id(), client, command })
+            }
+            Caller::Peer { .. } | Caller::Untraced => None,
+        };
         let bytes = command.len();
         match self.raft.propose(Payload::Command(command)) {
             Ok(position) => {
                 self.note_entry(position.index, bytes);
                 let (term, work) = (position.term, needs.work.min(ENTRY_WORK_MAX));
-                let write = PendingWrite { term, origin, work, growth_bytes };
+                let write = PendingWrite { term, origin, work, growth_bytes, retry };
                 self.writes.insert(position.index, write);
                 self.newer.proposed(position.index, level);
                 if let Some(earliest_expiry_ms) = earliest_expiry_ms {
@@ -436,7 +499,8 @@ impl Node {
     /// Whether requests wait for leadership to be settled: it is being handed over, or just was.
     #[inline]
     pub(in crate::node) fn is_holding(&self) -> bool {
-        let is_unsettled = self.held.waits_for_leader(self.now_ticks);
+        let is_unsettled = self.held.waits_for_leader(self.now_ticks)
+            || (self.held.waits_to_forward(self.now_ticks) && self.traces_requests());
         self.raft.is_handing_over()
             || (is_unsettled && self.present_leader().is_none())
             || (self.raft.is_leader() && !self.knows_users())
@@ -452,6 +516,15 @@ impl Node {
                     Ok(checked) => drop(self.route(origin, request, routing, checked)),
                     Err(failure) => self.answer(origin, Answer::Failed(failure)),
                 }
+            }
+        }
+    }
+
+    /// Clients that can ask another node wait only for the usual length of an election.
+    pub(in crate::node) fn redirect_held(&mut self) {
+        if !self.held.waits_for_leader(self.now_ticks) && self.present_leader().is_none() {
+            for held in self.held.take_redirected() {
+                self.fail_not_leader(held.origin);
             }
         }
     }
@@ -473,26 +546,13 @@ impl Node {
         if leads.is_some() {
             self.look_for_users();
         }
-        let (log, commit_index) = (self.raft.log(), self.raft.commit_index());
-        // Committed writes will still be applied here, and are answered then. But the new leader's first
-        // message may have replaced entries and committed the new ones. So the terms must match too.
-        let uncommitted = self.writes.extract(|index, write| {
-            *index > commit_index || log.term_at(*index) != Some(write.term)
-        });
-        for write in uncommitted {
-            let mut failure = failure(
-                FailureCode::OutcomeUnknown,
-                format!(
-                    "leadership was lost before the write was committed; {OUTCOME_UNKNOWN_ADVICE}"
-                ),
-            );
-            failure.leader = self.leader_hint();
-            self.answer(write.origin, Answer::Failed(failure));
-        }
+        self.give_up_writes();
+        let commit_index = self.raft.commit_index();
         // Raft aborts only the reads that it has not confirmed.
         self.abort_early_reads(|node, index| {
             index > commit_index || node.raft.log().term_at(index) != led_term
         });
+        self.abort_reads();
     }
 
     pub(in crate::node) fn answer_written(&mut self, origin: Origin, executed: Executed) {
@@ -566,6 +626,11 @@ impl Outgoing {
             *answer = Answer::Failed(failure(code, what));
         }
     }
+}
+
+/// Whether the client goes to another node by itself, and needs no error for that.
+fn follows_redirects(origin: Origin, routing: Routing) -> bool {
+    routing == Routing::Redirect && matches!(origin, Origin::Client { .. })
 }
 
 pub(in crate::node) const OUTCOME_UNKNOWN_ADVICE: &str =

@@ -20,6 +20,8 @@ pub(in crate::node) struct RequestOrder {
     leader: Option<(NodeId, Term)>,
     /// Whether this node carries out reads itself.
     reads_here: bool,
+    /// Requests have come into doubt since they were counted.
+    is_unsettled: bool,
     /// Clients that have requests elsewhere.
     clients: BTreeMap<u64, Behind>,
     waiting: usize,
@@ -45,12 +47,21 @@ impl RequestOrder {
 
     #[inline]
     pub fn is_settled(&self, leader: Option<(NodeId, Term)>, reads_here: bool) -> bool {
-        (self.leader, self.reads_here) == (leader, reads_here)
+        (self.leader, self.reads_here) == (leader, reads_here) && !self.is_unsettled
+    }
+
+    pub fn has_leader(&self) -> bool {
+        self.leader.is_some()
+    }
+
+    /// [`RequestOrder::follow`] has to count again, and nothing is released before that.
+    pub fn unsettle(&mut self) {
+        self.is_unsettled = true;
     }
 
     fn is_elsewhere(&self, forwarded: &Forwarded) -> bool {
         let is_read_here = self.reads_here && may_be_read_here(&forwarded.request);
-        self.leader != Some(forwarded.to) || is_read_here
+        self.leader != Some(forwarded.to) || is_read_here || forwarded.is_in_doubt
     }
 
     /// New requests go elsewhere from now on. Returns requests that need not wait any more, because a
@@ -61,7 +72,7 @@ impl RequestOrder {
         reads_here: bool,
         forwards: impl Iterator<Item = &'a Forwarded>,
     ) -> Vec<HeldRequest> {
-        (self.leader, self.reads_here) = (leader, reads_here);
+        (self.leader, self.reads_here, self.is_unsettled) = (leader, reads_here, false);
         self.clients.values_mut().for_each(|client| client.elsewhere = 0);
         for forwarded in forwards {
             if self.is_elsewhere(forwarded) {
@@ -86,6 +97,9 @@ impl RequestOrder {
 
     /// A forwarded request of this client has ended. Returns the requests that its client may send now.
     pub fn ended(&mut self, forwarded: &Forwarded) -> Vec<HeldRequest> {
+        if self.is_unsettled {
+            return Vec::new();
+        }
         let was_elsewhere = self.is_elsewhere(forwarded);
         let Some(behind) = self.clients.get_mut(&forwarded.client) else { return Vec::new() };
         behind.elsewhere -= usize::from(was_elsewhere);

@@ -1,6 +1,7 @@
 //! Writes in this leader's log that have no answer yet, and their estimated cost when they are applied.
 
 use super::in_order::InOrder;
+use super::outcomes::Retry;
 use crate::node::Origin;
 use crate::raft::{Index, Term};
 
@@ -9,7 +10,7 @@ use crate::raft::{Index, Term};
 /// would grow.
 pub const PENDING_WORK_MAX: u64 = 1_000_000_000;
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(in crate::node) struct PendingWrite {
     pub term: Term,
     pub origin: Origin,
@@ -17,6 +18,7 @@ pub(in crate::node) struct PendingWrite {
     pub work: u64,
     /// The most bytes that it can add to the store.
     pub growth_bytes: usize,
+    pub retry: Option<Retry>,
 }
 
 /// By index.
@@ -69,9 +71,9 @@ impl PendingWrites {
     pub fn extract(
         &mut self,
         is_wanted: impl FnMut(&Index, &PendingWrite) -> bool,
-    ) -> Vec<PendingWrite> {
+    ) -> Vec<(Index, PendingWrite)> {
         let writes: Vec<_> = self.writes.extract(is_wanted);
-        writes.iter().for_each(|write| self.count_out(write));
+        writes.iter().for_each(|(_, write)| self.count_out(write));
         writes
     }
 

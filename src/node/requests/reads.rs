@@ -1,11 +1,14 @@
 //! Reads: when each is carried out, and when its answer may leave.
 
 use super::commands::{LongCommands, Unfinished};
+use super::outcomes::Trace;
+use super::sequence::RequestKind;
 use super::*;
 use crate::kv::RANGE_WORK_MAX;
 use crate::kv::etcd::Reply;
 use crate::kv::redis::Listing;
 use crate::kv::{AwaitedReply, EtcdError, LeaseId};
+use crate::raft::Term;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Steps that searches through keys may take per turn. Once they are used up, further searches wait for
@@ -48,6 +51,18 @@ struct PendingRead {
     index: Index,
     /// This node has proved that it still led after the read arrived.
     is_confirmed: bool,
+    /// For a client of this node, whose read is repeated if this node is deposed.
+    own: Option<OwnClient>,
+}
+
+#[derive(Debug)]
+struct OwnClient {
+    client: u64,
+    /// The end of the log when the read arrived, and the term that this node led.
+    last_index: Index,
+    term: Term,
+    /// `None` while it is still in [`PendingRead::wanted`].
+    request: Option<Request>,
 }
 
 #[derive(Debug)]
@@ -70,6 +85,12 @@ impl Reads {
     pub fn len(&self) -> usize {
         let commands = self.commands.len() + self.starved.len();
         self.pending.len() + self.searches.len() + self.listings.len() + commands
+    }
+
+    pub(super) fn remove(&mut self, id: ReadId) -> Option<Origin> {
+        let read = self.pending.remove(&id)?;
+        self.early.remove(&(read.index, id));
+        Some(read.origin)
     }
 
     pub fn has_searches(&self) -> bool {
@@ -130,11 +151,11 @@ impl Node {
             }
             None => {}
         }
-        let after = match routing {
-            Routing::Forward { after, .. } => after,
-            Routing::Redirect => 0,
+        let (after, client) = match routing {
+            Routing::Forward { after, client } => (after, Some(client)),
+            Routing::Redirect => (0, None),
         };
-        self.begin_read(origin, request, after.max(self.reads.floor))
+        self.begin_read(origin, request, after.max(self.reads.floor), client)
     }
 
     /// Begins a read. It sees the state after the newest committed entry, and after its client's earlier
@@ -146,6 +167,7 @@ impl Node {
         origin: Origin,
         request: Request,
         after: Index,
+        client: Option<u64>,
     ) -> usize {
         if let Some(answer) = self.answer_for_follower(origin, &request) {
             self.answer(origin, answer);
@@ -161,10 +183,14 @@ impl Node {
         self.tally.lease_reads += u64::from(has_lease);
         let value_bytes = self.value_bytes(&request);
         // Writes that its client made under an earlier leader may be missing from this log.
-        let index = read_index.max(after.min(self.raft.log().last().index));
+        let last_index = self.raft.log().last().index;
+        let index = read_index.max(after.min(last_index));
         let is_applied = index == self.machine.applied();
         let found = if is_applied { self.carry_out_read(origin, &request, id) } else { None };
-        let wanted = found.unwrap_or(Wanted::Request(request));
+        let (wanted, request) = match found {
+            Some(found) => (found, Some(request)),
+            None => (Wanted::Request(request), None),
+        };
         // It must not overtake earlier reads, which may yet fail and be repeated elsewhere.
         if has_lease && self.reads.pending.len() == 0 && matches!(wanted, Wanted::Found(_)) {
             self.answer_read(id, origin, wanted);
@@ -172,7 +198,11 @@ impl Node {
         }
         self.raft.read_after(id, after);
         self.raft.confirm_reads_by_lease();
-        self.reads.pending.insert(id, PendingRead { origin, wanted, index, is_confirmed: false });
+        let term = self.raft.term();
+        let own = client.map(|client| OwnClient { client, last_index, term, request });
+        self.reads
+            .pending
+            .insert(id, PendingRead { origin, wanted, index, is_confirmed: false, own });
         if !is_applied {
             self.reads.early.insert((index, id));
         }
@@ -208,8 +238,11 @@ impl Node {
                 Wanted::Found(_) | Wanted::Unfinished(_) => None,
             });
             let Some(read) = self.reads.pending.get_mut(&id) else { continue };
-            if let Some(found) = found {
-                read.wanted = found;
+            if let Some(found) = found
+                && let Wanted::Request(request) = std::mem::replace(&mut read.wanted, found)
+                && let Some(own) = &mut read.own
+            {
+                own.request = Some(request);
             }
             if read.is_confirmed {
                 self.confirm_read(id);
@@ -220,17 +253,48 @@ impl Node {
     /// Fails the reads that wait for an entry which this node will not apply.
     pub(in crate::node) fn abort_early_reads(&mut self, is_lost: impl Fn(&Node, Index) -> bool) {
         let lost = self.reads.early.iter().filter(|(index, _)| is_lost(self, *index));
-        for (index, id) in lost.copied().collect::<Vec<_>>() {
-            self.reads.early.remove(&(index, id));
+        for (_, id) in lost.copied().collect::<Vec<_>>() {
             self.abort_read(id);
         }
     }
 
-    /// The read fails, because this node may not lead any more.
+    /// This node may not lead any more. The read fails, unless it waits for the log (`outcomes.rs`).
     pub(in crate::node) fn abort_read(&mut self, id: ReadId) {
-        let Some(read) = self.reads.pending.remove(&id) else { return };
-        self.reads.early.remove(&(read.index, id));
-        self.fail_not_leader(read.origin);
+        if self.forwards.contains(id) || (self.traces_requests() && self.trace_read(id)) {
+            return;
+        }
+        if let Some(origin) = self.reads.remove(id) {
+            self.fail_not_leader(origin);
+        }
+    }
+
+    /// Returns whether it is the read of a client of this node.
+    fn trace_read(&mut self, id: ReadId) -> bool {
+        let Some(PendingRead {
+            origin: Origin::Client { ticket, users },
+            own: Some(own),
+            wanted,
+            is_confirmed,
+            ..
+        }) = self.reads.pending.get_mut(&id)
+        else {
+            return false;
+        };
+        let request = match wanted {
+            Wanted::Request(request) => request.clone(),
+            _ => own.request.take().expect("it has left `wanted`"),
+        };
+        *is_confirmed = false;
+        let (origin, ids, term) = ((*ticket, *users), (id, own.client), own.term);
+        // Only a leader can answer a search, and no write of its client follows one.
+        let next = (RequestKind::of(&request) == RequestKind::Read).then_some(own.last_index + 1);
+        match next.filter(|next| *next <= self.machine.applied()) {
+            Some(next) if self.raft.log().term_at(next) == Some(term) => self.confirm_read(id),
+            Some(_) => return false,
+            None if self.outcomes.has_left(term) => return false,
+            None => self.await_position((next, term), origin, ids, (Some(request), Trace::OwnRead)),
+        }
+        true
     }
 
     /// This node has proved that it still led after that read arrived.

@@ -7,9 +7,9 @@
 //! A script must see the result of every entry before its own. So while a script waits at the leader,
 //! the leader defers new writes, and the entries that it has proposed get applied.
 
-use super::Checked;
+use super::{Caller, Checked};
 use crate::kv::collections::Collection;
-use crate::kv::{Answer, COLLECTIONS_LEVEL, FeatureLevel, Request};
+use crate::kv::{Answer, COLLECTIONS_LEVEL, FeatureLevel, Outcome, Request};
 use crate::node::{HeldRequest, Node, Origin, Outgoing, Routing, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Term};
 
@@ -76,6 +76,11 @@ impl ScriptRequest {
             (None, Routing::Forward { client, .. }) => (None, client),
             (peer, _) => (peer, 0),
         }
+    }
+
+    /// Whether the node that has forwarded it looks for its outcome in the log.
+    pub fn is_traced(&self) -> bool {
+        matches!(self.origin, Origin::Peer { term: Some(_), .. })
     }
 
     pub fn routing(&self) -> Routing {
@@ -193,19 +198,33 @@ impl Node {
 
     /// At the leader: proposes the effects of a script, ahead of the deferred writes. The script has met
     /// no due key, has kept Redis's rules for a full store, and makes the store larger by these bytes.
+    /// The entry carries `reply` to the node that has forwarded the script. A script in a session needs
+    /// none, because it can be repeated.
     pub(crate) fn propose_for_script(
         &mut self,
-        ticket: Ticket,
+        (ticket, script): (Ticket, &ScriptRequest),
         command: Bytes,
         growth_bytes: usize,
+        reply: Option<Outcome>,
     ) {
+        let mut encoded = Vec::new();
+        reply.iter().for_each(|outcome| outcome.encode(&mut encoded));
+        let caller = match Caller::of(script.origin, script.routing) {
+            Caller::Own { client, .. } => Caller::Own { client, may_repeat: false },
+            Caller::Peer { node, id, term, .. } if reply.is_some() => {
+                Caller::Peer { node, id, term, reply: &encoded }
+            }
+            Caller::Peer { .. } | Caller::Untraced => Caller::Untraced,
+        };
         let origin = self.client_origin(ticket);
         let beyond =
             |it: usize| it.saturating_add((it / BEYOND_LIMIT_PART).max(BEYOND_LIMIT_BYTES_MIN));
         let has_space = growth_bytes == 0 || !self.store_reaches(beyond);
         self.scripts.is_exempt = has_space && !self.capacity.is_disk_low();
         match self.check_command(&command) {
-            Ok(checked) => self.propose(origin, command, Checked { growth_bytes, ..checked }),
+            Ok(checked) => {
+                self.propose(origin, command, Checked { growth_bytes, ..checked }, caller)
+            }
             Err(failure) => self.answer(origin, Answer::Failed(failure)),
         }
         self.scripts.is_exempt = false;
@@ -214,7 +233,7 @@ impl Node {
     /// At the leader: a read that sees the state after the entry `after`, or after a later committed
     /// one.
     pub(crate) fn read_for_script(&mut self, ticket: Ticket, read: Request, after: Index) {
-        self.begin_read(self.client_origin(ticket), read, after);
+        self.begin_read(self.client_origin(ticket), read, after, None);
     }
 
     pub(crate) fn answer_script(&mut self, script: ScriptRequest, answer: Answer) {
@@ -231,6 +250,7 @@ impl Node {
     pub(crate) fn reroute_scripts(&mut self, scripts: Vec<ScriptRequest>) {
         if self.is_holding() || !self.held.is_empty() {
             self.held.prepend(scripts.into_iter().map(ScriptRequest::into_held));
+            self.queue_held_behind();
         } else {
             scripts.into_iter().for_each(|script| self.reroute_script(script));
         }
@@ -270,7 +290,9 @@ impl Node {
         self.end_leases();
         for HeldRequest { origin, request, routing } in deferred {
             match self.check(&request) {
-                Ok(checked) if request.is_write() => self.take_write(origin, request, checked),
+                Ok(checked) if request.is_write() => {
+                    self.take_write(origin, request, routing, checked)
+                }
                 Ok(_) => drop(self.take_read(origin, request, routing)),
                 Err(failure) => self.answer(origin, Answer::Failed(failure)),
             }

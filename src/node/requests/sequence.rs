@@ -119,6 +119,11 @@ impl Node {
         self.present_leader().is_some() && self.routes_at_once()
     }
 
+    /// Whether requests wait for a leader, instead of failing for lack of one.
+    pub(crate) fn waits_for_leader(&self) -> bool {
+        self.is_holding()
+    }
+
     /// Whether a read that has to follow this entry would see the present state.
     pub(crate) fn reads_at_once(&self, after: Index) -> bool {
         let applied = self.machine.applied();
@@ -127,9 +132,9 @@ impl Node {
             && after.max(self.reads.floor) <= applied
     }
 
-    /// Whether a new request is neither held nor refused.
+    /// Whether a new request is not held.
     pub(in crate::node) fn routes_at_once(&self) -> bool {
-        !self.is_holding() && self.held.is_empty() && !self.members.is_leaving()
+        !self.is_holding() && self.held.is_empty()
     }
 }
 

@@ -931,7 +931,7 @@ fn the_limits_are_those_of_the_code() {
     }
     for row in [
         format!("| line of a text command | {INLINE_BYTES_MAX} bytes |"),
-        format!("| arguments of a text command | {ARGUMENTS_MAX} |"),
+        format!("| arguments of a text command without keys or channels | {ARGUMENTS_MAX} |"),
         format!(
             "| arguments of a text command that is skipped | {MULTIBULK_COUNT_MAX}, each up to \
              {SKIP_BYTES_MAX} bytes |"

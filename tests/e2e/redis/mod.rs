@@ -9,6 +9,7 @@ mod commands;
 mod conditions;
 mod eviction;
 mod expiry;
+mod failover;
 mod functions;
 mod geo;
 mod keyspace;

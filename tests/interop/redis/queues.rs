@@ -53,3 +53,23 @@ fn no_acknowledged_job_is_lost_in_twenty_kills_and_partitions_of_the_leader() {
     assert_eq!(status, Some(0), "{report}{errors}");
     println!("{report}");
 }
+
+fn loses_no_popped_job(library: &str) {
+    let arguments =
+        ["raftkv", env!("CARGO_BIN_EXE_srvraft"), "--faults", "4", "--library", library];
+    let (status, report, errors) = run(python("failover").args(arguments));
+    assert_eq!(status, Some(0), "{report}{errors}");
+    println!("{report}");
+}
+
+#[test]
+#[ignore = "needs sidekiq, unshare with user namespaces, and ip"]
+fn sidekiq_loses_no_job_in_kills_and_partitions_of_the_leader() {
+    loses_no_popped_job("sidekiq");
+}
+
+#[test]
+#[ignore = "needs python3 with celery and rq, unshare with user namespaces, and ip"]
+fn celery_loses_no_job_in_kills_and_partitions_of_the_leader() {
+    loses_no_popped_job("celery");
+}

@@ -10,12 +10,12 @@
 //! a log entry, and the entry has a random mark of the call. A key that several calls have written
 //! is also removed once all of them have ended here without the lock ([`AbandonedWrites`]).
 
-use crate::kv::{Answer, Command, FailureCode, Outcome, Request};
+use crate::kv::{Answer, Command, Envelope, FailureCode, Outcome, Request};
 use crate::net::ConnId;
 use crate::node::{Node, Routing};
 use crate::protocol::etcd::queue::{self, QueueEntry};
 use crate::protocol::etcd::{number_in, txn_of_delete, txn_of_put};
-use crate::raft::{Index, Payload};
+use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
 use crate::server::handlers::Handlers;
 use crate::server::handlers::requests::{Recipient, ReplyTo};
@@ -176,7 +176,7 @@ fn last_writer(node: &Node, revision: Index) -> LastWriter {
     let Some(entry) = index.and_then(|index| node.raft().log().get(index)) else {
         return LastWriter::Unknown;
     };
-    let Payload::Command(command) = &entry.payload else { return LastWriter::Other };
+    let command = Envelope::command_in(&entry.payload);
     let Ok(Command::Txn(txn)) = Command::decode(command) else { return LastWriter::Other };
     match number_in(txn.request, MARK) {
         0 => LastWriter::Other,

@@ -147,9 +147,6 @@ fn only_a_leader_that_takes_requests_at_once_is_in_charge() {
     tick(&mut node, &[node_of(2)]);
     node.hand_over(None).expect("node 2 answers");
     assert_eq!(node.term_in_charge(), None, "new requests wait for the next leader");
-    let mut node = leader();
-    node.leave_for_good();
-    assert_eq!(node.term_in_charge(), None, "it refuses them");
 }
 
 /// The state was wrong, so nothing that was read from it may leave. Nobody knows what became of a write.

@@ -67,9 +67,9 @@ fn a_node_that_leaves_asks_the_next_leader_at_once_if_it_is_connected() {
 }
 
 #[test]
-fn a_node_that_leaves_for_good_takes_no_more_requests() {
+fn a_node_that_leaves_for_good_sends_away_the_clients_that_follow_redirects() {
     let mut node = follower();
     node.leave_for_good();
-    ask(&mut node, 7, put(b"a"));
+    node.request(7, put(b"a"), Routing::Redirect);
     assert_eq!(failures(&turn(&mut node)), [(7, FailureCode::ShuttingDown)]);
 }

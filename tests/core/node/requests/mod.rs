@@ -15,6 +15,7 @@ mod leaving;
 mod levels;
 mod limits;
 mod members;
+mod outcomes;
 mod own_reads;
 mod strangers;
 mod transfers;

@@ -98,19 +98,18 @@ fn a_transfer_has_failed_if_the_same_node_leads_the_next_term() {
 }
 
 #[test]
-fn a_node_that_is_about_to_end_hands_over_and_refuses_requests() {
+fn a_node_that_is_about_to_end_hands_over_and_still_forwards() {
     let mut node = leader();
     tick(&mut node, &[node_of(2)]);
     assert!(node.leave());
     assert!(node.raft().is_handing_over());
     let mut node = follower();
     assert!(!node.leave(), "it has nothing to hand over");
-    ask(&mut node, 7, put(b"a"));
+    node.request(7, put(b"a"), Routing::Redirect);
+    ask(&mut node, 8, put(b"b"));
     let outgoing = turn(&mut node);
-    assert_eq!(
-        (failures(&outgoing), forwarded(&outgoing)),
-        (vec![(7, FailureCode::ShuttingDown)], vec![])
-    );
+    assert_eq!(failures(&outgoing), [(7, FailureCode::ShuttingDown)]);
+    assert_eq!(forwarded(&outgoing).len(), 1);
 }
 
 #[test]

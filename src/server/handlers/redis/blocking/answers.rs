@@ -1,6 +1,6 @@
 //! What the answer to a waiter's request leads to.
 
-use super::{Blocking, Outage, Stage, WaiterId};
+use super::{Blocking, Stage, WaiterId};
 use crate::kv::{Answer, Failure};
 use crate::net::Net;
 use crate::node::Node;
@@ -100,7 +100,7 @@ impl Blocking {
         let waiter = self.waiters.get_mut(&id)?;
         let recent = waiter.failures.filter(|(_, last)| sent < *last + self.outage_timeout);
         let first = recent.map_or(now, |(first, _)| first);
-        if now >= first + self.outage_timeout || self.outage == Some(Outage::Stopping) {
+        if now >= first + self.outage_timeout {
             return Some(waiter.command.reply_to(&Answer::Failed(failure)));
         }
         waiter.failures = Some((first, now));

@@ -108,14 +108,8 @@ pub struct Blocking {
     leaderless_since: Option<Instant>,
     /// How long waiters bear it that there is no leader, or that their requests fail.
     outage_timeout: Duration,
-    outage: Option<Outage>,
-}
-
-/// Why nobody can wait at this node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Outage {
-    NoLeader,
-    Stopping,
+    /// That time has passed, and nobody can wait at this node.
+    has_no_leader: bool,
 }
 
 impl Blocking {
@@ -137,7 +131,7 @@ impl Blocking {
             checked: 0,
             leaderless_since: None,
             outage_timeout: config.election * ELECTIONS_WITHOUT_LEADER,
-            outage: None,
+            has_no_leader: false,
         }
     }
 
@@ -270,7 +264,7 @@ impl Blocking {
         (node, requests): (&mut Node, &mut Requests),
         now: Instant,
     ) {
-        if self.is_paused || self.outage.is_some() || !node.reaches_leader() {
+        if self.is_paused || self.has_no_leader || !node.reaches_leader() {
             self.set_stage(id, Stage::Due(what));
             self.release(id);
             self.postponed.insert(id);

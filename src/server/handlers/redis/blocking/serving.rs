@@ -1,7 +1,7 @@
 //! What a turn does for waiters: it parks them, wakes them, and ends them.
 
 use super::lines::Line;
-use super::{Blocking, End, Outage, Stage, WaiterId};
+use super::{Blocking, End, Stage, WaiterId};
 use crate::kv::redis::waiting::Supply;
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::{ConnId, Net};
@@ -46,10 +46,14 @@ impl Blocking {
     pub fn tick(&mut self, node: &Node, net: &Net, now: Instant) {
         self.leaderless_since =
             (!node.reaches_leader()).then(|| self.leaderless_since.unwrap_or(now));
-        let is_long = self.leaderless_since.is_some_and(|since| now >= since + self.outage_timeout);
-        self.set_outage(is_long.then_some(Outage::NoLeader));
+        let is_long = !node.waits_for_leader()
+            && self.leaderless_since.is_some_and(|since| now >= since + self.outage_timeout);
+        if is_long && !self.has_no_leader {
+            self.due.extend(self.waiters.keys());
+        }
+        self.has_no_leader = is_long;
         self.is_paused = false;
-        if self.leaderless_since.is_none() || self.outage.is_some() {
+        if self.leaderless_since.is_none() || self.has_no_leader {
             self.due.append(&mut self.postponed);
         }
         self.lines.list_postponed();
@@ -62,10 +66,11 @@ impl Blocking {
         }
     }
 
-    fn set_outage(&mut self, outage: Option<Outage>) {
-        if self.outage != Some(Outage::Stopping) && self.outage != outage {
-            self.outage = outage;
-            self.due.extend(self.waiters.keys().filter(|_| outage.is_some()));
+    /// The node stops. A timeout is no error, and makes every client ask again.
+    fn time_out_all(&mut self) {
+        for (id, waiter) in self.waiters.iter_mut().filter(|(_, waiter)| waiter.end.is_none()) {
+            waiter.end = Some(End::Timeout);
+            self.due.insert(*id);
         }
     }
 
@@ -111,18 +116,10 @@ impl Blocking {
     }
 }
 
-impl Outage {
-    fn failure(self) -> Failure {
-        let (code, what) = match self {
-            Outage::NoLeader => (FailureCode::NoLeader, "this node cannot reach a majority"),
-            Outage::Stopping => (FailureCode::ShuttingDown, "the node stops"),
-        };
-        Failure {
-            code,
-            message: format!("{what}; nothing was done, ask another node"),
-            leader: None,
-        }
-    }
+fn no_leader() -> Answer {
+    let message =
+        "this node cannot reach a majority; nothing was done, ask another node".to_owned();
+    Answer::Failed(Failure { code: FailureCode::NoLeader, message, leader: None })
 }
 
 impl Handlers {
@@ -138,8 +135,7 @@ impl Handlers {
         blocking.note_deadlines(now);
         blocking.note_polls(now);
         if is_stopping {
-            blocking.set_outage(Some(Outage::Stopping));
-            blocking.due.append(&mut blocking.postponed);
+            blocking.time_out_all();
         }
         let ended = Ended::default();
         let mut serving = Serving { handlers: self, node, net, admission, now, steps: 0, ended };
@@ -229,8 +225,8 @@ impl Serving<'_> {
             blocking.remove(id);
             return self.ended.abandoned.push(conn);
         }
-        let what = match (blocking.outage, waiter.end) {
-            (Some(outage), _) => Err(command.reply_to(&Answer::Failed(outage.failure()))),
+        let what = match (blocking.has_no_leader, waiter.end) {
+            (true, _) => Err(command.reply_to(&no_leader())),
             (_, Some(End::Error)) => Err(error_reply(UNBLOCKED)),
             // However short its timeout is, a command gets the element that is there when it begins.
             (_, Some(End::Timeout)) if !waiter.has_found_nothing => {
@@ -238,7 +234,7 @@ impl Serving<'_> {
             }
             (_, Some(End::Timeout)) if command.is_in_session() => Ok(Some(Try::Close)),
             (_, Some(End::Timeout)) => Err(command.timeout_reply()),
-            (None, None) => Ok(next),
+            (false, None) => Ok(next),
         };
         let reply = match what {
             Ok(None) => return,

@@ -1,12 +1,14 @@
 """Counts the jobs that a store loses while its leader is killed and partitioned, in turns.
 
-BullMQ producers and consumers run throughout. A job is lost if its enqueue was acknowledged, and it has not run when
+Two producers and two consumers of one library run throughout, and a consumer that exits is counted and started again.
+On raftkv, the library's queues are protected. A job is lost if its enqueue was acknowledged, and it has not run when
 the queue is empty. The last line is JSON. The exit status is 0 if no job was lost, 3 if one was, and 1 if the run
 could not finish. It needs user namespaces, ip, mount, nsenter and unshare, and the packages of ../requirements.txt.
 """
 
 import argparse
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -17,6 +19,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
+from balancer import URL, Balancer
 from clients import QUEUE
 from network import enter_sandbox
 from redis import RedisError
@@ -27,11 +30,21 @@ TIMEOUT_SECONDS = 180
 # So many jobs are acknowledged before each fault, and again before it is repaired.
 JOBS_PER_STEP = 40
 FAULTS = ("kill", "partition")
+HERE = Path(__file__).resolve().parent
+CONSUMERS = {
+    "sidekiq": ["sidekiq", "-r", str(HERE / "ruby_jobs.rb"), "-c", "4"],
+    "celery": [sys.executable, "-m", "celery", "-A", "python_jobs", "worker", "-c", "1"],
+    # With several queues, RQ pops a job instead of moving it.
+    "rq": [sys.executable, "-m", "rq.cli", "worker", "--url", URL, "-w", "rq.worker.SimpleWorker", "high", "low"],
+}
+# These libraries have given up on their jobs if none runs for so long, even after a restart of their workers.
+IDLE_SECONDS = 20
 
 
 class Trial:
-    def __init__(self, store: Store, directory: Path) -> None:
-        self.store, self.directory = store, directory
+    def __init__(self, store: Store, directory: Path, library: str) -> None:
+        self.store, self.directory, self.library = store, directory, library
+        self.exits = 0
         self.clients: dict[str, subprocess.Popen] = {}
         for name in ("acknowledged", "refused", "ran"):
             (directory / name).touch()
@@ -43,8 +56,12 @@ class Trial:
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while not (found := find()):
             for name, client in self.clients.items():
-                if client.poll() is not None:
+                if client.poll() is None:
+                    continue
+                if self.library == "bullmq" or name.startswith("producer"):
                     raise RuntimeError(f"{name} exited with {client.returncode}")
+                self.exits += 1
+                self.start_client(name)
             if time.monotonic() > deadline:
                 raise TimeoutError(f"no {what} after {TIMEOUT_SECONDS} s")
             time.sleep(0.1)
@@ -54,16 +71,30 @@ class Trial:
         goal = len(self.recorded("acknowledged")) + JOBS_PER_STEP
         self.await_value("new jobs", lambda: len(self.recorded("acknowledged")) >= goal)
 
+    def start_client(self, name: str) -> None:
+        role = name[:-1]
+        if self.library == "bullmq":
+            sentinels = [f"{host}:{port}" for host, port in self.store.sentinels]
+            command = [sys.executable, str(HERE / "clients.py"), role, name, str(self.directory), *sentinels]
+        elif role == "consumer":
+            command = CONSUMERS[self.library] + ["-n", f"{name}@localhost"] * (self.library == "celery")
+        elif self.library == "sidekiq":
+            command = ["ruby", str(HERE / "ruby_jobs.rb"), name]
+        else:
+            command = [sys.executable, str(HERE / "python_jobs.py"), self.library, name]
+        variables = os.environ | {"REDIS_URL": URL, "PYTHONPATH": str(HERE)}
+        with (self.directory / f"{name}.log").open("a") as log:
+            self.clients[name] = subprocess.Popen(command, stdout=log, stderr=log, cwd=self.directory, env=variables)
+
     def start(self) -> None:
         for host in self.store.hosts:
             self.store.start(host)
         self.await_value("first leader", self.store.healthy_leader)
-        sentinels = [f"{host}:{port}" for host, port in self.store.sentinels]
-        for role in ("producer", "consumer"):
-            for name in (f"{role}0", f"{role}1"):
-                command = [sys.executable, Path(__file__).with_name("clients.py"), role, name, self.directory]
-                with (self.directory / f"{name}.log").open("w") as log:
-                    self.clients[name] = subprocess.Popen([*command, *sentinels], stdout=log, stderr=log)
+        if self.library != "bullmq":
+            self.store.protect(self.library)
+            Balancer(self.store)
+        for name in ("producer0", "producer1", "consumer0", "consumer1"):
+            self.start_client(name)
         self.await_value("first result", lambda: self.recorded("ran"))
 
     def inject(self, fault: str) -> None:
@@ -92,6 +123,29 @@ class Trial:
         except RedisError:
             return False
 
+    def drain(self) -> None:
+        if self.library == "bullmq":
+            self.await_value("empty queue", self.is_drained)
+        elif not self.await_all_run():
+            # Celery returns the jobs that a worker has left unacknowledged when one starts.
+            for name, consumer in self.clients.items():
+                consumer.terminate()
+                consumer.wait(TIMEOUT_SECONDS)
+                self.start_client(name)
+            self.await_all_run()
+
+    def await_all_run(self) -> bool:
+        while missing := set(self.recorded("acknowledged")) - set(self.recorded("ran")):
+            until = time.monotonic() + IDLE_SECONDS
+
+            def has_ended(missing: set[str] = missing, until: float = until) -> bool:
+                return time.monotonic() > until or not missing.isdisjoint(self.recorded("ran"))
+
+            self.await_value("a job or silence", has_ended)
+            if missing.isdisjoint(self.recorded("ran")):
+                return False
+        return True
+
     def run(self, faults: int) -> dict[str, object]:
         self.start()
         fault_of: dict[str, str] = {}
@@ -104,7 +158,7 @@ class Trial:
             producer = self.clients.pop(name)
             producer.kill()
             producer.wait()
-        self.await_value("empty queue", self.is_drained)
+        self.drain()
         acknowledged, refused, ran = self.recorded("acknowledged"), self.recorded("refused"), self.recorded("ran")
         lost = sorted(set(acknowledged) - set(ran))
         (self.directory / "lost").write_text("".join(f"{job}\n" for job in lost))
@@ -115,6 +169,7 @@ class Trial:
             "lost_by_fault": Counter(fault_of.get(job, "none") for job in lost),
             "lost_by_kind": Counter(job.split("-")[0] for job in lost),
             "duplicates": len(ran) - len(set(ran)),
+            "consumers_exited": self.exits,
             "enqueue_errors": len(refused),
             "ran_despite_error": len(set(refused) & set(ran)),
         }
@@ -124,6 +179,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="failover", description=__doc__)
     parser.add_argument("store", choices=["raftkv", "redis"])
     parser.add_argument("program", help="the path of srvraft or redis-server")
+    parser.add_argument("--library", choices=["bullmq", *CONSUMERS], default="bullmq", help="[bullmq]")
     parser.add_argument("--faults", type=int, default=20, help="kills and partitions together [20]")
     parser.add_argument("--min-replicas-to-write", type=int, default=0, help="for Redis [0]")
     parser.add_argument("--keep", action="store_true", help="keep data and logs, as after an error")
@@ -137,7 +193,7 @@ def main() -> int:
         store: Store = Raftkv(options.program, directory)
     else:
         store = RedisWithSentinel(options.program, directory, options.min_replicas_to_write)
-    report = Trial(store, directory).run(options.faults)
+    report = Trial(store, directory, options.library).run(options.faults)
     print(json.dumps(report))
     for host in store.hosts:
         store.kill(host)

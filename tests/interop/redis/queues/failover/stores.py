@@ -1,6 +1,8 @@
 """The stores under test. Each has three servers on three hosts, and answers Sentinel's commands."""
 
 import subprocess
+from contextlib import closing
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 from network import Host
@@ -17,6 +19,9 @@ def connect(host: str, port: int = PORT) -> Redis:
 
 
 class Store:
+    # Whether a balancer must close the connections to a server that is no longer among the targets.
+    must_leave_old_targets = False
+
     def __init__(self, program: str, directory: Path) -> None:
         self.program, self.directory = program, directory
         self.hosts = [Host(number) for number in range(3)]
@@ -25,6 +30,13 @@ class Store:
 
     def arguments(self, host: Host) -> list[str]:
         raise NotImplementedError
+
+    def targets(self) -> list[str]:
+        """The addresses to which a balancer sends new connections."""
+        raise NotImplementedError
+
+    def protect(self, library: str) -> None:
+        """Turns on what the store has against the loss of popped jobs."""
 
     def spawn(self, host: Host, name: str, arguments: list[str]) -> subprocess.Popen:
         with (self.directory / f"{name}.log").open("a") as log:
@@ -70,9 +82,26 @@ class Raftkv(Store):
         name, data = f"raft-{self.hosts.index(host)}", str(self.directory / host.name)
         return [name, "--listen", f"{host.address}:{PORT}", "--peers", peers, "--data-dir", data]
 
+    def targets(self) -> list[str]:
+        return [host.address for host in self.hosts if answers_ready(host.address)]
+
+    def protect(self, library: str) -> None:
+        connect(self.hosts[0].address).execute_command("QUEUES", "PROTECT", library)
+
+
+def answers_ready(address: str) -> bool:
+    try:
+        with closing(HTTPConnection(address, PORT, timeout=1)) as http:
+            http.request("GET", "/readyz")
+            return http.getresponse().status == 200
+    except (OSError, HTTPException):
+        return False
+
 
 class RedisWithSentinel(Store):
     """A master and two replicas that sync every write. Three sentinels run on a fourth host, which never fails."""
+
+    must_leave_old_targets = True
 
     def __init__(self, program: str, directory: Path, min_replicas: int) -> None:
         super().__init__(program, directory)
@@ -92,6 +121,12 @@ class RedisWithSentinel(Store):
             ]
             name = f"sentinel{port}"
             self.spawn(observer, name, [self.configure(name, address, port, settings), "--sentinel"])
+
+    def targets(self) -> list[str]:
+        try:
+            return [connect(*self.sentinels[0]).sentinel_master(MASTER_NAME)["ip"]]
+        except RedisError:
+            return []
 
     def configure(self, name: str, address: str, port: int, settings: list[str]) -> str:
         """Writes a configuration file. Sentinel has each server rewrite its own, so a restart keeps the role."""

@@ -103,6 +103,9 @@ pub struct ScriptRunner {
     /// Pipelined scripts wait for this one. It is the newest whose entry may do nothing, or whose
     /// messages they could overtake.
     barrier: Ticket,
+    /// The newest forwarded script that writes nothing. Its reply is not in the log, so it must leave
+    /// before a later script of its connection can take effect.
+    traced_read: Ticket,
     /// Where scripts ran in the last turn.
     site: ScriptSite,
     catch_up: Option<CatchUp>,
@@ -131,6 +134,7 @@ impl ScriptRunner {
             scratch: Store::scratch(),
             pipelined: BTreeMap::new(),
             barrier: FIRST_TICKET,
+            traced_read: FIRST_TICKET,
             site: ScriptSite::Elsewhere,
             catch_up: None,
             paused_until: None,
@@ -254,8 +258,11 @@ impl ScriptRunner {
             return;
         }
         self.catch_up = None;
-        let reads =
-            self.in_flight.iter().filter(|(_, it)| matches!(it.awaits, Awaited::Read { .. }));
+        // A leader that begins a transfer still answers its reads.
+        let led = node.raft().is_leader().then(|| node.raft().term());
+        let is_void =
+            |it: &InFlight| matches!(it.awaits, Awaited::Read { term, .. } if led != Some(term));
+        let reads = self.in_flight.iter().filter(|(_, it)| is_void(it));
         let reads: Vec<Ticket> = reads.map(|(ticket, _)| *ticket).collect();
         for ticket in reads {
             let script = self.land(ticket).expect("it was just seen");
@@ -338,6 +345,11 @@ impl ScriptRunner {
             self.requeue(job);
             return Vec::new();
         }
+        if needs_entry && call.is_pipelined && self.in_flight.contains_key(&self.traced_read) {
+            self.barrier = self.traced_read;
+            self.requeue(job);
+            return Vec::new();
+        }
         let Effects { seen, has_searched, has_read_functions, .. } = &attempt.effects;
         let has_read = !seen.is_empty() || *has_searched || *has_read_functions;
         if !has_read && !needs_entry && !call.is_pipelined {
@@ -353,7 +365,10 @@ impl ScriptRunner {
         let awaits = if needs_entry {
             let id = call.request.map(|_| attempt_id(node, ticket));
             let command = attempt.command(&call, id.unwrap_or_default(), is_unapplied, node);
-            node.propose_for_script(ticket, command, attempt.effects.growth_bytes);
+            let reply = (job.request.is_traced() && id.is_none())
+                .then(|| to_outcome(attempt.end.reply.clone(), &attempt.end.denials));
+            let growth_bytes = attempt.effects.growth_bytes;
+            node.propose_for_script((ticket, &job.request), command, growth_bytes, reply);
             let is_small = attempt.effects.written.len() <= UNAPPLIED_KEYS_MAX;
             if node.raft().log().last() != last && attempt.effects.is_predictable && is_small {
                 let written = std::mem::take(&mut attempt.effects.written);
@@ -368,6 +383,9 @@ impl ScriptRunner {
             let scope = Scope { db: db.unwrap_or(0), ..Scope::default() };
             let read = Request::Read(scope.read_here(ReadOp::Versions(keys)));
             node.read_for_script(ticket, read, after);
+            if job.request.is_traced() {
+                self.traced_read = ticket;
+            }
             Awaited::Read { term, versions }
         };
         let (end, form) = (attempt.end, ReplyForm::of(&call));

@@ -1,0 +1,100 @@
+//! What clients notice when a leader is killed, frozen or stopped, or a connection between nodes ends.
+
+use crate::support::processes::{Cluster, await_condition};
+use crate::support::resp::Resp;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+
+const COUNT: &str = "EVAL return(redis.call('incr',KEYS[1])) 1";
+const LOOK: &str = "EVAL return(redis.call('incrby',KEYS[1],0)) 1";
+
+/// One pipeline after the other. Each reply shows that everything before it was done once, in order.
+fn count_on(mut client: Resp, name: usize, rounds: &AtomicUsize, stop: &AtomicBool) {
+    let (key, mut count) = (format!("n{name}"), 0);
+    while !stop.load(Relaxed) {
+        let reads = format!("EVAL return(tonumber(redis.call('get',KEYS[1]))) 1 {key}");
+        let lines = match name % 3 {
+            0 => format!("INCR {key};GET {key};MULTI;INCR {key};EXEC"),
+            1 => format!("{COUNT} {key};{reads};{COUNT} {key};{LOOK} {key}"),
+            _ => format!("RPUSH {key} {count};BRPOP {key} 0;LLEN {key}"),
+        };
+        let (one, two) = (count + 1, count + 2);
+        let expected = match name % 3 {
+            0 => format!(":{one};{one};+OK;+QUEUED;[:{two}]"),
+            1 => format!(":{one};:{one};:{two};:{two}"),
+            _ => format!(":1;[{key} {count}];:0"),
+        };
+        assert_eq!(client.pipeline(&lines.split(';').collect::<Vec<_>>()).join(";"), expected);
+        count += 2;
+        rounds.fetch_add(1, Relaxed);
+    }
+}
+
+/// Clients of the nodes other than the leader count while `fault` strikes it.
+fn survive(times: usize, fault: impl Fn(&mut Cluster, usize)) {
+    let mut cluster = Cluster::start(3, &["--election", "500ms", "--request-timeout", "30s"]);
+    for time in 0..times {
+        let leader = cluster.await_voters(&[0, 1, 2]);
+        let (stop, rounds) = (&AtomicBool::new(false), &AtomicUsize::new(0));
+        std::thread::scope(|scope| {
+            let clients: Vec<_> = (0..6)
+                .map(|at| {
+                    let client = Resp::connect(&cluster, (leader + 1 + at % 2) % 3);
+                    scope.spawn(move || count_on(client, 6 * time + at, rounds, stop))
+                })
+                .collect();
+            let go_on = || {
+                let more = rounds.load(Relaxed) + 60;
+                let has_failed = || clients.iter().any(|client| client.is_finished());
+                await_condition("further rounds", || rounds.load(Relaxed) >= more || has_failed());
+            };
+            go_on();
+            fault(&mut cluster, leader);
+            go_on();
+            stop.store(true, Relaxed);
+        });
+    }
+}
+
+fn others(leader: usize) -> [usize; 2] {
+    [(leader + 1) % 3, (leader + 2) % 3]
+}
+
+#[test]
+fn clients_of_other_nodes_notice_nothing_when_the_leader_is_killed() {
+    survive(3, |cluster, leader| {
+        cluster.kill(leader);
+        cluster.await_leader_among(&others(leader));
+        cluster.start_node(leader);
+    });
+}
+
+#[test]
+fn clients_of_other_nodes_notice_nothing_when_the_leader_stops() {
+    survive(3, |cluster, leader| {
+        assert!(cluster.terminate(leader).success());
+        cluster.start_node(leader);
+    });
+}
+
+#[test]
+fn clients_of_other_nodes_notice_nothing_when_the_leader_is_frozen() {
+    survive(2, |cluster, leader| {
+        cluster.pause(leader);
+        cluster.await_leader_among(&others(leader));
+        cluster.resume(leader);
+    });
+}
+
+#[test]
+fn a_stopping_node_serves_on_and_then_ends_blocked_commands_as_timeouts() {
+    let mut cluster = Cluster::start(3, &["--election", "1500ms", "--stop-delay", "3s"]);
+    let leader = cluster.await_leader();
+    let (mut client, mut waiter) =
+        (Resp::connect(&cluster, leader), Resp::connect(&cluster, leader));
+    waiter.send_line("BRPOP jobs 0");
+    cluster.ask_to_stop(leader);
+    cluster.await_log(leader, "is unready");
+    client.expect(&[("INCR n", ":1"), ("GET n", "1")]);
+    assert_eq!(waiter.hear(), "(nil2)");
+    assert!(waiter.is_over() && client.is_over() && cluster.await_exit(leader).success());
+}
