@@ -2,7 +2,7 @@
 
 use super::call::Attempts;
 use super::{Client, ClientError, ErrorCause};
-use crate::kv::{Answer, FunctionsChange, Limits, Outcome, Request};
+use crate::kv::{Answer, Limits, Outcome, Request};
 
 /// What has become of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,14 +31,11 @@ impl Client {
         }
     }
 
-    /// Returns why it was refused, if it was. It may be sent again, so it has to be idempotent.
-    pub(crate) fn change_functions(
-        &mut self,
-        change: &FunctionsChange,
-    ) -> Result<Option<String>, ClientError> {
+    /// Changes functions or queues. Returns why it was refused, if it was. It may be sent again, so it
+    /// has to be idempotent.
+    pub(crate) fn change_state(&mut self, command: Vec<u8>) -> Result<Option<String>, ClientError> {
         let mut call = Attempts::write(self.config.total_timeout);
-        let mut answer =
-            self.ask(Request::Write { command: change.to_bytes().into() }, &mut call)?;
+        let mut answer = self.ask(Request::Write { command: command.into() }, &mut call)?;
         let Some((reply, _)) = answer.take_reply() else {
             return Err(self.nonsense(&answer, true));
         };

@@ -21,6 +21,7 @@ mod locks;
 pub mod members;
 mod password;
 mod progress;
+mod queues;
 mod scan;
 mod signals;
 pub mod status;
@@ -120,6 +121,11 @@ pub fn main() -> ExitCode {
         }
         Action::Print(text) => print(&text).into(),
         Action::Demo(plan) => exit_of(demo::run(&plan, options.lang, config), true).into(),
+        Action::Queues(command) => {
+            let mut client = Client::new(config).on_change(tell_no_leader(options.lang));
+            let mut to = commands::To { output: options.output, out: &mut io::stdout() };
+            exit_of(command.run(&mut client, &mut to), command.is_write()).into()
+        }
         Action::User(command) => {
             let mut client = Client::new(config).on_change(tell_no_leader(options.lang));
             let mut to = commands::To { output: options.output, out: &mut io::stdout() };

@@ -3,6 +3,7 @@
 use super::habits::ALIASES;
 use super::parse::*;
 use crate::kv::Evictable;
+use crate::kv::Protected;
 use crate::net::tls::TlsMode;
 use crate::protocol::redis::Notifications;
 use std::collections::BTreeSet;
@@ -43,6 +44,7 @@ pub struct Raw {
     pub request_timeout: Duration,
     pub script_timeout: Duration,
     pub stop_delay: Duration,
+    pub(crate) protect_queues: Vec<Protected>,
     pub segment_bytes: u64,
     pub snapshot_log_bytes: usize,
     pub key_bytes_max: u32,
@@ -314,6 +316,13 @@ pub const FLAGS: &[Flag] = &[
         default: "0",
         help: "after SIGTERM, how long the node is unready but serves on, for load balancers to notice",
         set: set!(stop_delay, parse_time_or_0),
+    },
+    Flag {
+        name: "protect-queues",
+        value: "NAME,...",
+        default: "",
+        help: "popped jobs return unless their delivery is confirmed: sidekiq, celery, rq, huey, resque",
+        set: set!(protect_queues, Protected::parse_list),
     },
     Flag {
         name: "segment-bytes",

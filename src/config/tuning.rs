@@ -4,6 +4,7 @@
 use super::typed::{self, Typed};
 use super::{UsageError, node_flags, unknown_flag};
 use crate::kv::Evictable;
+use crate::kv::Protected;
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ pub struct Tuning {
     pub(crate) script_timeout: Duration,
     pub(crate) evictable: Evictable,
     pub(crate) stop_delay: Duration,
+    pub(crate) protected_queues: Vec<Protected>,
 }
 
 impl Tuning {
@@ -26,6 +28,7 @@ impl Tuning {
                 script_timeout: raw.script_timeout,
                 evictable: raw.evictable,
                 stop_delay: raw.stop_delay,
+                protected_queues: raw.protect_queues,
             }),
             Typed::Help | Typed::Version => Ok(Tuning::default()),
         }

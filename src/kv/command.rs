@@ -12,7 +12,7 @@ use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits}
 use super::redis::Invocation;
 use super::{
     Blobs, Envelope, EtcdTxn, Eviction, FunctionsChange, LEVEL_8, LeaseChange, Load, Outcome,
-    RemoveDue, TimedOp, Transaction, UsersChange,
+    QueuesChange, RemoveDue, TimedOp, Transaction, UsersChange,
 };
 use crate::raft::{Bytes, Index};
 use crate::util::codec::{
@@ -261,6 +261,8 @@ impl<'a> WriteOp<'a> {
             | Opcode::RemoveDue
             | Opcode::Evict
             | Opcode::ChangeFunctions
+            | Opcode::ProtectQueues
+            | Opcode::SettleHolds
             | Opcode::Load => return Err(Malformed("command kind")),
         })
     }
@@ -388,6 +390,8 @@ impl<'a> Command<'a> {
             Eviction::decode(bytes).map(drop)
         } else if RemoveDue::is_one(bytes) {
             RemoveDue::decode(bytes).map(drop)
+        } else if QueuesChange::is_one(bytes) {
+            QueuesChange::decode(bytes).map(drop)
         } else if Envelope::is_one(bytes) {
             Envelope::check_form(bytes)
         } else {
@@ -415,6 +419,7 @@ impl<'a> Command<'a> {
             // Only writes have flags.
             _ if first != opcode as u8 => return Err(Malformed("command kind")),
             Family::Load => return Err(Malformed("command kind: a load has a type of its own")),
+            Family::Queues => return Err(Malformed("command kind: it changes queues")),
             Family::Functions => return Err(Malformed("command kind: it changes functions")),
             Family::RemoveDue | Family::Eviction => {
                 return Err(Malformed("command kind: only a leader makes it"));
@@ -507,6 +512,7 @@ impl<'a> Command<'a> {
             | Family::RemoveDue
             | Family::Eviction
             | Family::Functions
+            | Family::Queues
             | Family::Lease => false,
         })
     }

@@ -3,8 +3,8 @@
 use super::etcd::{ETCD_ANSWER_BYTES_MAX, EtcdError, check_range, check_txn};
 use super::op::{Op, Ops, Step};
 use super::{
-    Command, Failure, FailureCode, FunctionsChange, LeaseRequest, Load, Range, ReadOp, Request,
-    STEPS_MAX, Transaction, WATCHED_KEYS_MAX, WriteOp,
+    Command, Failure, FailureCode, FunctionsChange, LeaseRequest, Load, QueuesChange, Range,
+    ReadOp, Request, STEPS_MAX, Transaction, WATCHED_KEYS_MAX, WriteOp,
 };
 
 /// The limit of a key in etcd's API and below feature level 8, in bytes, unless a flag sets one.
@@ -124,10 +124,20 @@ impl Limits {
             Request::Write { command } if FunctionsChange::is_one(command) => {
                 self.check_functions(command)
             }
+            Request::Write { command } if QueuesChange::is_one(command) => {
+                self.check_queues(command)
+            }
             Request::Write { command } => self.decode_with(command, counts).map(|_| ()),
             Request::Read(op) => self.check_read(&op.step(), counts),
             Request::Digest | Request::Backup(_) | Request::Member(_) | Request::Lease(_) => Ok(()),
         }
+    }
+
+    /// Refuses a change of queues that is too long, or cannot be read.
+    pub(crate) fn check_queues(&self, command: &[u8]) -> Result<(), Failure> {
+        within("command", command.len(), COMMAND_BYTES_MIN as u32)?;
+        let change = QueuesChange::decode(command);
+        change.map(drop).map_err(|malformed| refused(FailureCode::Malformed, malformed.to_string()))
     }
 
     /// Refuses a change of functions that is too long, or cannot be read.

@@ -17,9 +17,9 @@ use super::transaction::Outline;
 use super::units::OP_WORK;
 use super::{
     COLLECTIONS_LEVEL, Command, EntryMoment, EtcdError, Eviction, FIRST_LEVEL, FeatureLevel,
-    FreeBudget, Functions, FunctionsChange, History, LARGE_LEVEL, LEVEL_8, LeaseChange,
-    LeaseRequest, Outcome, ReadOp, Refusal, RemoveDue, Request, RequestId, Stamp, USERS_LEVEL,
-    Users, WriteOp, snapshot,
+    FreeBudget, Functions, FunctionsChange, HeldPop, History, LARGE_LEVEL, LEVEL_8, LeaseChange,
+    LeaseRequest, Outcome, Queues, QueuesChange, ReadOp, Refusal, RemoveDue, Request, RequestId,
+    Stamp, USERS_LEVEL, Users, WriteOp, snapshot,
 };
 use crate::raft::{Entry, Index, Membership, Payload};
 use crate::util::codec::Malformed;
@@ -31,6 +31,7 @@ pub struct Machine {
     sessions: Sessions,
     users: Users,
     pub(super) functions: Functions,
+    pub(super) queues: Queues,
     applied: Index,
     /// The latest stamp that was applied, in milliseconds of Unix time: the time of the log. A new
     /// leader's clock may be behind its predecessor's. Its earlier stamps count as this one, so time
@@ -41,6 +42,8 @@ pub struct Machine {
     pub(super) loads: Loads,
     /// The head of the snapshot that is being taken, until the first piece has it.
     snapshot_head: Option<Vec<u8>>,
+    /// The holds that follow that head.
+    snapshot_holds: Vec<Rc<HeldPop>>,
     /// What follows the keys of that snapshot.
     snapshot_history: Option<HistorySaver>,
     resumer: Resumer,
@@ -109,6 +112,11 @@ impl Machine {
             Payload::Command(_) if FunctionsChange::is_one(bytes) => {
                 let outcome = self.functions.apply(FunctionsChange::decode(bytes)?);
                 self.store.add_work(OP_WORK * self.functions.count() as u64);
+                Some(Executed { index: entry.index, outcome })
+            }
+            Payload::Command(_) if QueuesChange::is_one(bytes) => {
+                let at = EntryMoment { index: revision, now_ms: self.clock_ms };
+                let outcome = self.queues.apply(QueuesChange::decode(bytes)?, &mut self.store, at);
                 Some(Executed { index: entry.index, outcome })
             }
             Payload::Command(_) => {
@@ -320,7 +328,16 @@ impl Machine {
         })
     }
 
+    #[inline]
     fn execute_write(&mut self, index: Index, op: &WriteOp<'_>) -> Option<Outcome> {
+        let outcome = self.execute_on_keys(index, op);
+        if let Some(outcome) = outcome.as_ref().filter(|_| !self.queues.is_empty()) {
+            self.queues.note_write(&op.ops(), outcome, index);
+        }
+        outcome
+    }
+
+    fn execute_on_keys(&mut self, index: Index, op: &WriteOp<'_>) -> Option<Outcome> {
         let stamp = if let WriteOp::Timed { stamp, .. } = op { *stamp } else { 0 };
         let stamp = Stamp::decode(stamp, self.store.agreed_level());
         self.clock_ms = self.clock_ms.max(stamp.now_ms);
@@ -436,6 +453,7 @@ impl Machine {
         let mut head = Vec::new();
         snapshot::put_head(&mut head, self);
         self.snapshot_head = Some(head);
+        self.snapshot_holds = self.queues.holds().cloned().collect();
         self.store.freeze(self.applied_revision());
     }
 
@@ -443,6 +461,12 @@ impl Machine {
     /// holds all sessions, and the last key of a piece is whole.
     pub fn snapshot_piece(&mut self, bytes_max: usize) -> (Vec<u8>, bool) {
         let mut piece = self.snapshot_head.take().unwrap_or_default();
+        while let Some(hold) = self.snapshot_holds.pop() {
+            hold.encode(&mut piece);
+            if piece.len() >= bytes_max {
+                return (piece, false);
+            }
+        }
         let mut is_last = self.store.take_frozen(&mut piece, bytes_max);
         if is_last && let Some(mut history) = self.snapshot_history.take() {
             is_last = history.save(&self.store, &mut piece, bytes_max);
@@ -473,6 +497,7 @@ impl Machine {
 
     pub fn abandon_snapshot(&mut self) {
         (self.snapshot_head, self.snapshot_history) = (None, None);
+        self.snapshot_holds.clear();
         self.store.thaw();
     }
 
@@ -491,7 +516,7 @@ impl Machine {
 
     /// The oldest version of the protocol whose nodes can read this state.
     pub fn level(&self) -> FeatureLevel {
-        if !self.functions.is_empty() {
+        if !self.functions.is_empty() || !self.queues.is_empty() {
             return LEVEL_8.max(self.membership.level);
         }
         if self.membership.level >= COLLECTIONS_LEVEL || self.store.has_redis_data() {
@@ -507,6 +532,18 @@ impl Machine {
 
     pub fn users(&self) -> &Users {
         &self.users
+    }
+
+    #[inline]
+    pub(crate) fn queues(&self) -> &Queues {
+        &self.queues
+    }
+
+    /// For the state of a backup, whose connections have all ended.
+    pub(crate) fn give_back_all_holds(&mut self) {
+        let holders: Vec<_> = self.queues.holds().map(|hold| hold.holder).collect();
+        let at = EntryMoment { index: self.applied_revision(), now_ms: self.clock_ms };
+        self.queues.give_back(&holders, &mut self.store, at);
     }
 
     pub(crate) fn functions(&self) -> &Functions {
@@ -533,6 +570,7 @@ impl Machine {
             .digest()
             .wrapping_add(self.store.leases().digest())
             .wrapping_add(self.functions.digest())
+            .wrapping_add(self.queues.digest())
     }
 
     /// The members of the cluster as of the newest applied entry.

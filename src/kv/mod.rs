@@ -59,6 +59,7 @@ mod machine;
 pub(crate) mod op;
 mod opcode;
 mod outcome;
+mod queues;
 mod read;
 mod read_codec;
 pub(crate) mod redis;
@@ -115,6 +116,10 @@ pub use machine::Machine;
 pub(crate) use machine::Progress;
 pub(crate) use opcode::Opcode;
 pub use outcome::{Outcome, Refusal, StepOutcome};
+pub(crate) use queues::{
+    Confirmation, HeldPop, Holder, PROTECTED_PATTERNS_MAX, Protected, Queues, QueuesChange, is_pop,
+    parked_elements,
+};
 pub use read::{Budget, RANGE_WORK_MAX, versions_not_counted};
 pub use request::{
     Answer, BackupPart, BackupRequest, Failure, FailureCode, Found, FoundLease, KeyStat,

@@ -65,6 +65,10 @@ opcodes! {
         /// have to be decoded to learn their level.
         LeveledTransaction = 27,
         LeveledScript = 28,
+        /// Changes which queues are protected.
+        ProtectQueues = 38,
+        /// Confirms or returns the elements that pops from those have taken.
+        SettleHolds = 39,
         /// Loads or removes libraries of Redis's functions.
         ChangeFunctions = 40,
         /// Removes keys of a cache, unless they have changed.
@@ -116,6 +120,8 @@ pub(super) enum Family {
     Load,
     /// No variant: it decodes to a [`super::FunctionsChange`].
     Functions,
+    /// No variant: it decodes to a [`super::QueuesChange`].
+    Queues,
     /// No variant: it decodes to an [`super::Eviction`].
     Eviction,
     /// No variant: it decodes to a [`super::RemoveDue`].
@@ -194,6 +200,8 @@ impl Opcode {
             Opcode::RemoveDue => (Family::RemoveDue, LEVEL_8, Other, ByLength),
             Opcode::LeveledTransaction => (Family::TimedWrite, LEVEL_8, Other, ByState),
             Opcode::LeveledScript => (Family::TimedWrite, LEVEL_8, Other, ByState),
+            Opcode::ProtectQueues => (Family::Queues, LEVEL_8, Other, ByLength),
+            Opcode::SettleHolds => (Family::Queues, LEVEL_8, Other, ByLength),
             Opcode::ChangeFunctions => (Family::Functions, LEVEL_8, Other, ByLength),
             Opcode::Evict => (Family::Eviction, LEVEL_8, Other, ByLength),
             Opcode::Load => (Family::Load, LARGE_LEVEL, Other, ByLength),

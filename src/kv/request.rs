@@ -216,7 +216,8 @@ impl Request {
         match self {
             Request::Read(op) => matches!(op, ReadOp::Redis(_)),
             Request::Write { command } => Opcode::of(command).is_some_and(|opcode| {
-                opcode.level() >= COLLECTIONS_LEVEL && opcode != Opcode::ChangeFunctions
+                opcode.level() >= COLLECTIONS_LEVEL
+                    && !matches!(opcode, Opcode::ChangeFunctions | Opcode::ProtectQueues)
             }),
             _ => false,
         }

@@ -19,7 +19,8 @@
 //! from version 6 on: number of databases 1; for each: number of collections 8, number of strings 8;
 //!   of the records that are being loaded (`load/intake.rs`): id 8 (or 0), sequence number 8, is a
 //!   collection unfinished? 1. If the number of databases has the flag 0x40, which needs feature level
-//!   8: libraries (length 4, then as in `functions.rs`). Then the unfinished collection, and
+//!   8: libraries (length 4, then as in `functions.rs`). With the flag 0x20, also of level 8: the
+//!   protected queues and their holds (`queues/mod.rs`). Then the unfinished collection, and
 //!   for each database: its collections (`collections/saved.rs`) and, except for database 0, its strings
 //! for each string of database 0, in order: key (length 4, bytes), index of its last change 8, how long
 //!   it stays 8 (0: for ever; 2^63 + id: with that lease; 2^63: its negative id 8 follows; else a time),
@@ -50,7 +51,9 @@ use super::load::Loads;
 use super::redis::DATABASES;
 use super::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::store::Revisions;
-use super::{FIRST_LEVEL, Functions, Item, LARGE_LEVEL, Leases, Machine, Stay, Store, Users};
+use super::{
+    FIRST_LEVEL, Functions, Item, LARGE_LEVEL, Leases, Machine, Queues, Stay, Store, Users,
+};
 use crate::payload::{put_membership, read_membership};
 use crate::raft::{INDEX_MAX, Index, Membership, NodeId};
 use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u64};
@@ -66,15 +69,23 @@ const VERSION_OF_USERS: u8 = 4;
 const VERSION_OF_KEYS: u8 = 3;
 /// A flag in the number of databases. Nodes that do not know it refuse that number.
 const HAS_FUNCTIONS: u8 = 0x40;
+const HAS_QUEUES: u8 = 0x20;
 /// The most bytes before the keys, with as many sessions, users, leases and functions as there may be.
 const HEAD_BYTES_MAX: usize = 20 * 1024 * 1024;
+
+/// Whether the state needs the part of the head that begins with the databases.
+fn has_databases(machine: &Machine) -> bool {
+    machine.store().has_redis_data()
+        || !machine.functions().is_empty()
+        || !machine.queues().is_empty()
+}
 
 pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
     let store = machine.store();
     let figures = Figures {
         version: match machine.level() {
             FIRST_LEVEL => VERSION_OF_KEYS,
-            _ if store.has_redis_data() || !machine.functions().is_empty() => VERSION,
+            _ if has_databases(machine) => VERSION,
             LARGE_LEVEL.. => VERSION_OF_LOADS,
             _ => VERSION_OF_USERS,
         },
@@ -96,7 +107,7 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
             &counts.collect::<Vec<_>>(),
             intake,
             !store.intake.unfinished.is_empty(),
-            machine.functions(),
+            (machine.functions(), machine.queues()),
         );
     }
 }
@@ -107,9 +118,11 @@ fn put_databases(
     databases: &[(u64, u64)],
     intake: (u64, u64),
     has_unfinished: bool,
-    functions: &Functions,
+    (functions, queues): (&Functions, &Queues),
 ) {
-    put_u8(out, databases.len() as u8 | if functions.is_empty() { 0 } else { HAS_FUNCTIONS });
+    let flag = |is_empty, flag| if is_empty { 0 } else { flag };
+    let flags = flag(functions.is_empty(), HAS_FUNCTIONS) | flag(queues.is_empty(), HAS_QUEUES);
+    put_u8(out, databases.len() as u8 | flags);
     for &(collections, strings) in databases {
         put_u64(out, collections);
         put_u64(out, strings);
@@ -119,6 +132,9 @@ fn put_databases(
     put_bool(out, has_unfinished);
     if !functions.is_empty() {
         put_sized(out, |out| functions.encode(out));
+    }
+    if !queues.is_empty() {
+        queues.encode_head(out);
     }
 }
 
@@ -188,8 +204,8 @@ pub(super) fn size(machine: &Machine) -> usize {
         + machine.users().encoded_bytes()
         + machine.functions().bytes()
         + store.leases().encoded_bytes()
-        + usize::from(store.has_redis_data() || !machine.functions().is_empty())
-            * (DATABASES * DATABASE_BYTES + INTAKE_BYTES)
+        + machine.queues().bytes()
+        + usize::from(has_databases(machine)) * (DATABASES * DATABASE_BYTES + INTAKE_BYTES)
         + store.total_keys()
             * (KEY_BYTES + usize::from(store.leases().has_negative_ids()) * NEGATIVE_ID_BYTES)
         + store.total_bytes()
@@ -222,13 +238,22 @@ struct Head {
     intake: (u64, u64),
     has_unfinished: bool,
     functions: Functions,
+    queues: Queues,
+    /// The holds that are still to be read.
+    missing_holds: u64,
 }
 
 impl Head {
     fn put(&self, out: &mut Vec<u8>) {
         self.figures.put(out, &self.membership, &self.sessions, &self.users, &self.leases);
         if self.figures.version >= VERSION {
-            put_databases(out, &self.databases, self.intake, self.has_unfinished, &self.functions);
+            put_databases(
+                out,
+                &self.databases,
+                self.intake,
+                self.has_unfinished,
+                (&self.functions, &self.queues),
+            );
         }
     }
 }
@@ -290,6 +315,11 @@ impl Loader {
     /// Reads what comes before the strings of database 0. Returns whether that is complete.
     fn feed_databases(&mut self, rest: &mut &[u8]) -> Result<bool, Malformed> {
         let applied = self.applied_revision();
+        while let Some(head) = self.head.as_mut().filter(|head| head.missing_holds > 0) {
+            let Some((hold, after)) = next_field(rest)? else { return Ok(false) };
+            head.queues.load_hold(hold)?;
+            (head.missing_holds, *rest) = (head.missing_holds - 1, after);
+        }
         let unfinished = self.head.as_ref().is_some_and(|head| head.has_unfinished);
         if !self.collections.feed(rest, &mut self.store.intake.unfinished, unfinished.into())? {
             return Ok(false);
@@ -315,6 +345,7 @@ impl Loader {
     pub fn finish(self) -> Result<Machine, Malformed> {
         let head = self.head.ok_or(Malformed("snapshot: no head"))?;
         if !self.unread.is_empty()
+            || head.missing_holds > 0
             || self.databases < head.databases.len()
             || self.store.len() as u64 != head.figures.keys
         {
@@ -329,11 +360,12 @@ impl Loader {
             sessions,
             users,
             functions,
+            queues,
             ..
         } = head;
         let mut machine =
             Machine::restored(self.store, sessions, users, applied, clock_ms, membership, loads);
-        machine.functions = functions;
+        (machine.functions, machine.queues) = (functions, queues);
         Ok(match self.history.finish(machine.store().revision())? {
             Some(history) => machine.with_history(history),
             None => machine,
@@ -378,6 +410,8 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
         intake: (0, 0),
         has_unfinished: false,
         functions: Functions::default(),
+        queues: Queues::default(),
+        missing_holds: 0,
     };
     if version != VERSION_OF_KEYS {
         head.users = Users::decode(reader).map_err(missing)?;
@@ -393,7 +427,7 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
     }
     if version >= VERSION {
         let flagged = reader.u8("number of databases").map_err(missing)?;
-        let count = usize::from(flagged & !HAS_FUNCTIONS);
+        let count = usize::from(flagged & !(HAS_FUNCTIONS | HAS_QUEUES));
         if count > DATABASES {
             return Err(Incomplete::Malformed(Malformed("number of databases")));
         }
@@ -405,6 +439,10 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
         if flagged & HAS_FUNCTIONS != 0 {
             let libraries = reader.blob("libraries").map_err(missing)?;
             head.functions = Functions::decode(libraries).map_err(Incomplete::Malformed)?;
+        }
+        if flagged & HAS_QUEUES != 0 {
+            let queues = Queues::decode_head(reader.blob("queues").map_err(missing)?);
+            (head.queues, head.missing_holds) = queues.map_err(Incomplete::Malformed)?;
         }
     }
     Ok(head)

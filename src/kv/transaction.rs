@@ -316,6 +316,7 @@ impl<'a> TransactionStep<'a> {
             | Family::RemoveDue
             | Family::Eviction
             | Family::Functions
+            | Family::Queues
             | Family::Load => Err(REFUSED),
         }
     }

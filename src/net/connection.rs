@@ -395,6 +395,11 @@ impl Connection {
         self.socket().map_or(Ok(()), |socket| socket.shutdown(Shutdown::Write))
     }
 
+    /// The kernel ends the connection if sent bytes stay unacknowledged for so long.
+    pub(super) fn set_user_timeout(&self, timeout: Duration) -> io::Result<()> {
+        self.socket().map_or(Ok(()), |it| SockRef::from(it).set_tcp_user_timeout(Some(timeout)))
+    }
+
     /// Small messages leave at once, and a vanished peer is noticed soon: probes find an idle one, and
     /// `user_timeout` one that owes acknowledgements.
     pub(super) fn set_peer_options(&self, user_timeout: Duration) -> io::Result<()> {

@@ -441,6 +441,12 @@ impl Net {
         self.known(conn).is_none_or(|known| !known.is_open() || known.half_closed || known.may_end)
     }
 
+    /// Has the kernel end the connection if sent bytes stay unacknowledged for so long. Returns whether
+    /// it does.
+    pub(crate) fn limit_unacknowledged(&mut self, conn: ConnId, timeout: Duration) -> bool {
+        self.get(conn).is_some_and(|connection| connection.set_user_timeout(timeout).is_ok())
+    }
+
     /// The address of the other side.
     pub fn remote_addr(&self, conn: ConnId) -> Option<SocketAddr> {
         self.known(conn).map(|known| known.remote)

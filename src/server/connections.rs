@@ -389,8 +389,9 @@ impl<D: Disk> Server<D> {
             return self.handlers.stream_to_half_closed(conn);
         }
         if half_closed {
-            self.handlers.redis.blocking.note_half_closed(conn);
+            self.handlers.note_end_of_input(conn, &self.net);
         }
+        let Some(handler) = self.handlers.all.get(&conn) else { return };
         if handler.owes_answers() || !self.admission.admits(conn) {
             return;
         }

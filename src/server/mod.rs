@@ -40,6 +40,7 @@ use crate::util::stamp::unix_ms;
 use crate::wal::{Disk, Identity};
 use admission::Admission;
 use admission::history::LONG_HISTORY_TIME;
+use handlers::redis::held_pops::SETTLE_TICKET;
 use handlers::redis::scripts::runner::ScriptRunner;
 use handlers::users::audit_trail::AuditTrail;
 use handlers::{Handler, Handlers};
@@ -147,6 +148,7 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.script_runner.limit_time(tuning.script_timeout);
         self.replica.inputs().allow_eviction(tuning.evictable.clone());
         self.stop_delay = tuning.stop_delay;
+        self.handlers.redis.held_pops.configure(tuning.protected_queues.clone());
     }
 
     /// Runs until a signal asks it to stop.
@@ -243,6 +245,7 @@ impl<D: Disk> Server<D> {
             self.close_if_done(conn);
         }
         self.handlers.tick_waiters(self.replica.inputs(), now);
+        self.handlers.settle_holds(self.replica.inputs(), &mut self.net, now);
         self.handlers.redis.blocking.tick(self.replica.node(), &self.net, now);
         while let Some(conn) = self.handlers.access.penalties.next_ended(now) {
             self.admission.note(conn);
@@ -322,6 +325,8 @@ impl<D: Disk> Server<D> {
                 let (node, admission) = (self.replica.inputs(), &mut self.admission);
                 self.handlers.answer_runner(ticket, answer, node, admission);
                 has_scripts = true;
+            } else if ticket == SETTLE_TICKET {
+                self.handlers.redis.held_pops.note_settled();
             } else {
                 self.answer(ticket, answer, now);
             }

@@ -125,7 +125,10 @@ impl<D: Disk> Server<D> {
         };
         let is_settled = !self.replica.node().raft().is_handing_over();
         let are_closed = self.close_between_commands(now + self.config.election >= until);
-        now >= until || (is_settled && are_closed && self.handlers.requests.len() == 0)
+        let node = self.replica.node();
+        let has_holds = node.machine().queues().holds_of(node.raft().id()).next().is_some();
+        now >= until
+            || (is_settled && are_closed && !has_holds && self.handlers.requests.len() == 0)
     }
 
     /// Closes each connection of a Redis client once it has its replies, so no command is cut off. Until

@@ -22,7 +22,7 @@ pub(super) fn check_functions(
             "the backup's functions need a higher --value-bytes-max".to_owned(),
         ));
     }
-    let checked = client.change_functions(&change(&Functions::default()));
+    let checked = client.change_state(change(&Functions::default()).to_bytes());
     checked
         .map(drop)
         .map_err(|error| nothing_done(format!("the backup has functions, and {}", error.why())))
@@ -32,7 +32,7 @@ pub(super) fn restore_functions(client: &mut Client, functions: &Functions) -> R
     if functions.is_empty() {
         return Ok(());
     }
-    let why = match client.change_functions(&change(functions)) {
+    let why = match client.change_state(change(functions).to_bytes()) {
         Ok(None) => return Ok(()),
         Ok(Some(refusal)) => {
             format!("{refusal}; FUNCTION DELETE removes a library that is in the way")

@@ -23,7 +23,7 @@ use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::{
     Blobs, DEFAULT_USER, Destination, ExistingKeys, Expiry, Lease, LeaseId, Limits, LoadedKey,
-    LoadedLease, Machine, READ_KEYS_MAX, Range, Refusal, Stay, Store, Users,
+    LoadedLease, Machine, QueuesChange, READ_KEYS_MAX, Range, Refusal, Stay, Store, Users,
 };
 use crate::raft::Index;
 use crate::replica::INDEX_JUMP;
@@ -52,7 +52,9 @@ pub fn restore(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<Exit, Trouble> {
-    let (_, machine) = read(file)?;
+    let (_, mut machine) = read(file)?;
+    machine.give_back_all_holds();
+    let queues: Vec<_> = machine.queues().patterns().collect();
     let mut before = client.digest()?.keys;
     let (keys, digest) = (machine.store().total_keys() as u64, machine.store().digest());
     let (expiring, users) = (expiring_keys(machine.store()), machine.users().clone());
@@ -65,6 +67,12 @@ pub fn restore(
     check_users(client, &users)?;
     let functions = machine.functions().clone();
     check_functions(client, &functions, &capacity.limits)?;
+    if !queues.is_empty() {
+        let checked = client.change_state(QueuesChange::Protect(Vec::new()).to_bytes());
+        checked.map_err(|it| {
+            nothing_done(format!("the backup has protected queues, and {}", it.why()))
+        })?;
+    }
     let origin = match begin(client, &machine, old, before)? {
         Some(loading) => {
             before = 0;
@@ -95,6 +103,13 @@ pub fn restore(
         }
     };
     let after = client.digest().map_err(perhaps_done)?;
+    if !queues.is_empty() {
+        let refusal =
+            client.change_state(QueuesChange::Protect(queues).to_bytes()).map_err(perhaps_done)?;
+        refusal.map_or(Ok(()), |why| {
+            Err(Trouble::Unknown(format!("only the keys are restored: {why}")))
+        })?;
+    }
     restore_functions(client, &functions)?;
     restore_users(client, config, &users)?;
     unless_enough(report(file, (keys, digest), &after, output, out))?;

@@ -17,6 +17,7 @@ use super::typed::Given;
 use super::users::{self, UserCommand};
 use crate::client::Place;
 use crate::cltraft::demo_client::lang::Lang;
+use crate::cltraft::queues::QueuesCommand;
 use crate::kv::{Expiry, MemberRequest};
 use crate::payload::NAME_BYTES_MAX;
 use crate::util::duration::parse_duration;
@@ -52,6 +53,7 @@ pub(crate) enum Action {
     /// Prints this text.
     Print(String),
     User(UserCommand),
+    Queues(QueuesCommand),
     Demo(DemoPlan),
 }
 
@@ -251,6 +253,7 @@ fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action,
     }
     let action = match (known.name, rest) {
         ("demo", words) => demo::demo(words, given)?.map(Action::Demo),
+        ("queues", words) => QueuesCommand::parse(words).map(Action::Queues),
         ("user", words) => users::user(words, given).map(Action::User),
         ("import", []) => import(given, env).map(Action::Import),
         ("man", [program]) => Program::named(program).map(man::page_of).map(Action::Print),

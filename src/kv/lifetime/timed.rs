@@ -184,6 +184,8 @@ impl<'a> TimedOp<'a> {
             | Opcode::RemoveDue
             | Opcode::Evict
             | Opcode::ChangeFunctions
+            | Opcode::ProtectQueues
+            | Opcode::SettleHolds
             | Opcode::Load => return Err(Malformed("command kind")),
         })
     }

@@ -7,8 +7,8 @@ use super::row::{Growth, NewExpiry, Undo};
 use super::signature::Flag;
 use super::{Reading, Row, commands};
 use crate::kv::{
-    Blobs, COLLECTIONS_LEVEL, FeatureLevel, ITEM_BYTES, NEVER_MS, NEWEST_LEVEL, ReadOp, Store,
-    Times, UsedKey,
+    Blobs, COLLECTIONS_LEVEL, FeatureLevel, ITEM_BYTES, LEVEL_8, NEVER_MS, NEWEST_LEVEL, ReadOp,
+    Store, Times, UsedKey,
 };
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
 use crate::util::resp::Version;
@@ -23,6 +23,7 @@ const HAS_MOMENT: u8 = 8;
 /// A level above 7 follows the flags. Nodes of level 7 refuse this flag, so they never skip a command
 /// that they do not know.
 const HAS_LEVEL: u8 = 16;
+const HAS_HOLDER: u8 = 32;
 
 /// A command, with everything besides the state that its result depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +42,8 @@ pub(crate) struct Invocation<'a> {
     /// The time in milliseconds and the random seed with which a script has run it. Otherwise both come
     /// from the entry.
     pub moment: Option<(u64, u64)>,
+    /// For a pop that may take from a protected queue: [`crate::kv::Holder::to_bytes`].
+    pub holder: Option<&'a [u8; 32]>,
     /// The name in lower case and the arguments, as [`Blobs`]. Only the command itself decodes them.
     pub words: &'a [u8],
 }
@@ -57,6 +60,7 @@ impl<'a> Invocation<'a> {
             is_slow: !row.signature.has(Flag::Fast),
             value_bytes_max,
             moment: None,
+            holder: None,
             words,
         }
     }
@@ -68,6 +72,7 @@ impl<'a> Invocation<'a> {
             (self.is_slow, IS_SLOW),
             (self.moment.is_some(), HAS_MOMENT),
             (self.level > COLLECTIONS_LEVEL, HAS_LEVEL),
+            (self.holder.is_some(), HAS_HOLDER),
         ];
         put_u8(out, flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum());
         if self.level > COLLECTIONS_LEVEL {
@@ -78,18 +83,22 @@ impl<'a> Invocation<'a> {
             put_u64(out, now_ms);
             put_u64(out, seed);
         }
+        if let Some(holder) = self.holder {
+            put_blob(out, holder);
+        }
         put_blob(out, self.words);
     }
 
     pub fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let flags = reader.u8("flags of a command")?;
-        if flags >= 2 * HAS_LEVEL {
+        if flags >= 2 * HAS_HOLDER {
             return Err(Malformed("flags of a command"));
         }
         let level = if flags & HAS_LEVEL != 0 { read_level(reader)? } else { COLLECTIONS_LEVEL };
         let value_bytes_max = reader.u32("longest value")?;
         let mut moment = || Ok((reader.u64("time of a command")?, reader.u64("seed")?));
         let moment = (flags & HAS_MOMENT != 0).then(&mut moment).transpose()?;
+        let holder = if flags & HAS_HOLDER != 0 { Some(read_holder(reader, level)?) } else { None };
         let words = reader.blob("words of a command")?;
         let name = Reader::new(words.get(size_of::<u32>()..).unwrap_or_default()).blob("name")?;
         let row = commands::find(name)
@@ -105,6 +114,7 @@ impl<'a> Invocation<'a> {
             is_slow: flags & IS_SLOW != 0,
             value_bytes_max,
             moment,
+            holder,
             words,
         })
     }
@@ -194,6 +204,14 @@ impl<'a> Invocation<'a> {
         let words = std::iter::once(name.as_bytes()).chain(args.iter().copied());
         Blobs::to_bytes_within(2 * size_of::<u32>() + name.len() + bytes, words)
     }
+}
+
+fn read_holder<'a>(
+    reader: &mut Reader<'a>,
+    level: FeatureLevel,
+) -> Result<&'a [u8; 32], Malformed> {
+    let holder = reader.blob("holder")?.try_into().ok().filter(|_| level >= LEVEL_8);
+    holder.ok_or(Malformed("holder of a pop"))
 }
 
 fn read_level(reader: &mut Reader<'_>) -> Result<FeatureLevel, Malformed> {

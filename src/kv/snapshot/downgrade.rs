@@ -115,6 +115,9 @@ impl Downgrade {
         if !head.functions.is_empty() {
             return Err("functions");
         }
+        if !head.queues.is_empty() || head.missing_holds > 0 {
+            return Err("protected queues");
+        }
         let source_item_bytes = self.source_bytes.saturating_sub(bytes.len() as u64);
         let (before, figures) = (out.len(), head.figures);
         if figures.version <= self.version {

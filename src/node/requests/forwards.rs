@@ -4,7 +4,8 @@ use super::long_outcomes::{LEFT_OUT, LongOutcomes};
 use super::outcomes::{TermTag, Trace};
 use super::scripts::is_newer_call;
 use crate::kv::{
-    Answer, COLLECTIONS_LEVEL, Command, Executed, Failure, FailureCode, LEVEL_8, Request,
+    Answer, COLLECTIONS_LEVEL, Command, Executed, Failure, FailureCode, LEVEL_8, QueuesChange,
+    Request,
 };
 use crate::node::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
 use crate::node::{HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
@@ -221,7 +222,9 @@ impl Node {
         let must_wait = self.forwards.by_id.get(&id).is_some_and(|forwarded| {
             (is_left_out && forwarded.request.needs_collections())
                 || matches!(&forwarded.request, Request::Write { command }
-                if Command::changes_users(command) || Command::changes_leases(command))
+                if Command::changes_users(command)
+                    || Command::changes_leases(command)
+                    || QueuesChange::changes_patterns(command))
         });
         match answer {
             Answer::Written { index, .. } if must_wait && index > self.machine.applied() => {

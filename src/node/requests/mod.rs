@@ -19,7 +19,8 @@ pub(in crate::node) mod sequence;
 use crate::kv::{
     Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure,
     FailureCode, FunctionsChange, LEVEL_8, LeaderHint, LeaseRequest, Load, MemberRequest, Needs,
-    ReadOp, Request, RequestId, Seen, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL, WriteOp,
+    QueuesChange, ReadOp, Request, RequestId, Seen, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL,
+    WriteOp,
 };
 use crate::node::{
     HeldRequest, Node, Origin, Outgoing, PeerMessage, PendingWrite, REQUESTS_MAX, Routing,
@@ -291,6 +292,11 @@ impl Node {
             Request::Write { command } if FunctionsChange::is_one(command) => {
                 self.check_agreed_level(Command::level(command))?;
                 self.cluster_limits().limits.check_functions(command)?;
+                Checked::default()
+            }
+            Request::Write { command } if QueuesChange::is_one(command) => {
+                self.check_agreed_level(LEVEL_8)?;
+                self.config.limits.check_queues(command)?;
                 Checked::default()
             }
             Request::Write { command } => self.check_command(command)?,

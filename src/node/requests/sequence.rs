@@ -6,7 +6,7 @@
 //! writes after it ([`Raft::read_index`](crate::raft::Raft::read_index)). So at a leader they need not
 //! wait for each other. At other nodes they do, and searches wait everywhere.
 
-use crate::kv::{Command, Request};
+use crate::kv::{Command, QueuesChange, Request};
 use crate::node::{Node, Routing};
 use crate::raft::{Index, Term};
 
@@ -31,6 +31,9 @@ impl RequestKind {
             // Users and members decide whether later requests are accepted.
             Request::Write { command } if Command::changes_users(command) => RequestKind::Alone,
             Request::Member(_) => RequestKind::Alone,
+            Request::Write { command } if QueuesChange::changes_patterns(command) => {
+                RequestKind::Alone
+            }
             Request::Write { .. } => RequestKind::Write,
         }
     }

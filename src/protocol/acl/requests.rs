@@ -6,7 +6,7 @@ use crate::kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_ran
 use crate::kv::op::{Op, Ops, Report, Step};
 use crate::kv::{
     BackupRequest, Command, FunctionsChange, Key, KeyAccess, LeaseChange, LeaseRequest, Load,
-    LoadStep, MemberRequest, Range, ReadOp, Request, User, UsersChange,
+    LoadStep, MemberRequest, QueuesChange, Range, ReadOp, Request, User, UsersChange,
 };
 use crate::protocol::redis::find;
 
@@ -17,6 +17,7 @@ pub(crate) fn admit_request(user: &User, request: &Request) -> Result<(), Denial
         Request::Write { command } if Load::is_one(command) || FunctionsChange::is_one(command) => {
             check_request(user, request)
         }
+        Request::Write { command } if QueuesChange::is_one(command) => check_request(user, request),
         Request::Write { command } => match Command::decode(command) {
             Ok(Command::Lease(LeaseChange::End(_))) => check_subcommand(user, "lease", "revoke"),
             // Put, DeleteRange and Lock of etcd's API come as transactions, and need no `EXEC`.
@@ -68,6 +69,10 @@ pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
         Request::Write { command } if FunctionsChange::is_one(command) => {
             check_subcommand(user, "function", "restore")
         }
+        Request::Write { command } if QueuesChange::is_one(command) => check_subcommand(
+            user, "queues", "protect",
+        )
+        .and(check_subcommand(user, "queues", "unprotect")),
         // What cannot be read is refused for that.
         Request::Write { command } => {
             Command::decode(command).map_or(Ok(()), |command| check_write(user, command))
@@ -114,6 +119,12 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
         }
         Request::Write { command } if FunctionsChange::is_one(command) => {
             ("function", "restore", None)
+        }
+        Request::Write { command } if QueuesChange::is_one(command) => {
+            match QueuesChange::decode(command) {
+                Ok(QueuesChange::Unprotect(_)) => ("queues", "unprotect", None),
+                _ => ("queues", "protect", None),
+            }
         }
         Request::Write { command } => match Command::decode(command).ok()? {
             Command::OpenSession => return None,

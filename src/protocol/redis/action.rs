@@ -80,6 +80,8 @@ pub(crate) enum Local {
     },
     Scripts(ScriptQuery),
     Functions(FunctionCommand),
+    /// `QUEUES LIST`
+    Queues,
     /// Whether this node may answer reads from its own state.
     ReadOnly(bool),
     /// How many other nodes have all earlier writes of this connection.

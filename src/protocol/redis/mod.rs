@@ -41,6 +41,7 @@ pub use commands::leases::LeaseReply;
 pub use commands::pubsub::{
     CHANNEL_BYTES_MAX, PUBSUB_HELP, PubSubQuery, Published, SENTINEL_CHANNELS, Subscribe,
 };
+pub(crate) use commands::queues::put_queues;
 pub use commands::scripting::{ScriptCall, ScriptName, ScriptQuery};
 pub use commands::server::ConfigQuery;
 pub(crate) use commands::settings::{Setting, SlowLogQuery};

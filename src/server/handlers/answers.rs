@@ -78,6 +78,11 @@ impl Handlers {
         let Handlers { all, requests, redis, access, counts, .. } = self;
         let Some(Handler::Text(client)) = all.get_mut(&conn) else { return };
         let Some(outbox) = net.outbox(conn) else { return };
+        let mut discarded = Vec::new();
+        let outbox = match client.closes_instead(&answer, &mut redis.held_pops, node) {
+            true => &mut discarded,
+            false => outbox,
+        };
         // The digest is the only answer whose index a Redis client sees.
         if let Answer::Digest { index, .. } = &mut answer {
             *index = node.machine().revision_of(*index);

@@ -293,7 +293,9 @@ impl Handlers {
 
     /// The connection has ended. Its requests stay until the node answers them.
     pub fn forget(&mut self, conn: ConnId) {
-        self.all.remove(&conn);
+        if let Some(Handler::Text(mut client)) = self.all.remove(&conn) {
+            self.redis.held_pops.end(&mut client.consumer, Instant::now());
+        }
         self.streams.forget(conn);
         self.etcd.forget(conn);
         self.redis.forget(conn);

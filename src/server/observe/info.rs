@@ -8,6 +8,7 @@
 use super::View;
 use super::problems::Problem;
 use super::{log_lines, process};
+use crate::kv::parked_elements;
 use crate::lines::{self, clean};
 use crate::node::NoGrowth;
 use crate::protocol::etcd::Method;
@@ -38,6 +39,7 @@ impl View<'_> {
             ("CPU", cpu_section()),
             ("Cluster", fields(&[("cluster_enabled", &0)])),
             ("Keyspace", self.keyspace_section()),
+            ("Queues", self.queues_section()),
             ("Raft", self.raft_section()),
             ("Members", self.members_section()),
             ("Peers", self.peers_section()),
@@ -332,6 +334,20 @@ impl View<'_> {
             let reserve = room.needed.saturating_sub(node.machine().snapshot_bytes() as u64);
             let bytes = (room.free + storage.log_bytes + snapshots).saturating_sub(reserve);
             ("disk_capacity_bytes".to_owned(), bytes.to_string())
+        }));
+        section
+    }
+
+    fn queues_section(&self) -> Vec<(String, String)> {
+        let (queues, store) = (self.node.machine().queues(), self.node.machine().store());
+        let mut section = fields(&[
+            ("protected_patterns", &queues.patterns().len()),
+            ("held_elements", &queues.held_elements()),
+            ("returned_elements", &queues.returned_elements()),
+            ("parked_elements", &parked_elements(store)),
+        ]);
+        section.extend(queues.patterns().enumerate().map(|(at, it)| {
+            (format!("protected_{at}"), format!("{}:{}", it.rule.name(), it.pattern.escape_ascii()))
         }));
         section
     }

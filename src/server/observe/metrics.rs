@@ -3,6 +3,7 @@
 
 use super::problems::ProblemKind;
 use super::{View, etcd_metrics, process};
+use crate::kv::parked_elements;
 use crate::lines;
 use crate::node::NoGrowth;
 use crate::protocol::http1::exposition::{Decimal, Exposition};
@@ -233,6 +234,13 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.counter("raftkv_expired_keys_total", help, view.node.tally().expired);
     let help = "Keys of --evictable that were removed because the store was nearly full.";
     out.counter("raftkv_evicted_keys_total", help, view.node.evicted_keys());
+    let help =
+        "Elements that were popped from protected queues, and whose delivery is unconfirmed.";
+    out.gauge("raftkv_held_elements", help, machine.queues().held_elements());
+    let help = "Held elements that went back to their queues, in the whole cluster.";
+    out.counter("raftkv_returned_elements_total", help, machine.queues().returned_elements());
+    let help = "Elements in raftkv:parked:* keys, which have returned too often.";
+    out.gauge("raftkv_parked_elements", help, parked_elements(machine.store()));
     out.gauge("raftkv_keys", "Keys in the store.", machine.store().total_keys());
     let bytes = machine.store().total_bytes();
     out.gauge("raftkv_keyspace_bytes", "Size of keys and values in the store.", bytes);

@@ -12,6 +12,7 @@ mod expiry;
 mod failover;
 mod functions;
 mod geo;
+mod held_pops;
 mod keyspace;
 mod leases;
 mod levels;

@@ -93,6 +93,23 @@ leadership by itself.)
     examples: &["cltraft transfer", "cltraft transfer raft-1"],
 };
 
+pub(super) const QUEUES: CommandRow = CommandRow {
+    name: "queues",
+    synonyms: &["protect"],
+    forms: &[
+        ("list", "the protected queues, and their held, returned and parked elements"),
+        ("protect NAME...", "a popped job returns unless its delivery is confirmed"),
+        ("unprotect NAME...", "pop from these queues as Redis does"),
+    ],
+    options: &[],
+    about: "\
+NAME is sidekiq, celery, rq, huey or resque. celery:QUEUE names another queue of Celery than its
+default one. delivered:PATTERN and next-pop:PATTERN name any lists and sorted sets, with the rule
+that confirms a delivery: see docs/queues.md. Each form prints what is protected afterwards.
+",
+    examples: &["cltraft queues protect sidekiq", "cltraft queues protect celery celery:emails"],
+};
+
 pub const LABEL_LEADER: CommandRow = CommandRow {
     name: "label-leader",
     synonyms: &[],

@@ -16,6 +16,7 @@ pub(super) mod introspection;
 mod keyspace;
 pub(super) mod leases;
 pub(super) mod pubsub;
+pub(super) mod queues;
 mod ranges;
 pub(super) mod scripting;
 pub(super) mod server;
@@ -41,6 +42,7 @@ pub(super) const FAMILIES: &[Family] = &[
     connection::FAMILY,
     client::FAMILY,
     server::FAMILY,
+    queues::FAMILY,
     acl::FAMILY,
     cluster::FAMILY,
     introspection::FAMILY,

@@ -111,12 +111,13 @@ impl RedisHandler {
             Ok(call) => call,
             Err(error) => return self.refuse_command(context, words, &error),
         };
-        let action = call.action_in(self.scope(context), &context.node.cluster_limits().limits);
+        let mut action = call.action_in(self.scope(context), &context.node.cluster_limits().limits);
         if self.collected.is_queueing()
             && let Some(error) = call.subcommand_error(&action)
         {
             return self.refuse_command(context, words, error);
         }
+        self.hold_pops(context, (&call, words.bytes), &mut action);
         let blocking = self.blocking_command(&call, &action);
         let logged = self.keep_order(context, &call, &action, blocking.is_some())?;
         if !self.collected.is_queueing() && context.admission.is_late() && may_be_shed(&action) {
@@ -292,6 +293,11 @@ impl RedisHandler {
             Local::Client(command) => self.client_command(context, command),
             Local::Unblock { client, is_error } => self.unblock(context, client, is_error),
             Local::Scripts(query) => self.answer_about_scripts(context, query),
+            Local::Queues => {
+                let mut reply = Vec::new();
+                redis::put_queues(context.node.machine().queues(), &mut reply, self.version());
+                context.said(self, reply)
+            }
             Local::Functions(command) => self.function_command(context, command),
             Local::ReadOnly(read_only) => {
                 self.info.read_only = read_only;

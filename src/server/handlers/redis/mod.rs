@@ -10,6 +10,7 @@ pub mod clients;
 pub mod commands;
 pub mod edits;
 mod get_runs;
+pub mod held_pops;
 mod key_events;
 mod logged_reads;
 mod order;
@@ -50,6 +51,7 @@ pub struct RedisHandler {
     pub is_blocked: bool,
     /// A reply that it may not have received has data from a write, which the store may have no more.
     pub has_popped: bool,
+    pub consumer: held_pops::Consumer,
     /// The log index of its newest answered write.
     written: Index,
     /// This node has just learned that all acknowledged writes are in the log up to this index.
@@ -89,6 +91,7 @@ impl RedisHandler {
             sequence: Sequence::default(),
             is_blocked: false,
             has_popped: false,
+            consumer: held_pops::Consumer::default(),
             written: 0,
             caught_up: None,
             loggable_reads: 0,

@@ -1,6 +1,7 @@
 //! What all Redis clients share.
 
 use super::blocking::Blocking;
+use super::held_pops::HeldPops;
 use super::scripts::runner::ScriptRunner;
 use super::slow_log::SlowLog;
 use super::subscriptions::notifications::Replay;
@@ -14,6 +15,7 @@ use crate::server::admission::memory::Total;
 
 pub struct RedisState {
     pub blocking: Blocking,
+    pub held_pops: HeldPops,
     pub(super) pubsub: PubSub,
     pub(super) setting: SharedSetting,
     pub(super) replay: Replay,
@@ -32,6 +34,7 @@ impl RedisState {
     pub fn new(config: &Config, kept: &Total) -> Self {
         RedisState {
             blocking: Blocking::new(config),
+            held_pops: HeldPops::new(),
             pubsub: PubSub::new(kept, config.request_timeout),
             setting: SharedSetting { set_at_ms: 0, notifications: config.notify_keyspace_events },
             replay: Replay::default(),

@@ -1,13 +1,13 @@
 //! What the answer to a waiter's request leads to.
 
 use super::{Blocking, Stage, WaiterId};
-use crate::kv::{Answer, Failure};
+use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::Net;
 use crate::node::Node;
 use crate::protocol::redis::{Tried, Try};
 use crate::raft::Index;
-use crate::server::handlers::Handlers;
 use crate::server::handlers::requests::Recipient;
+use crate::server::handlers::{Handler, Handlers};
 use std::time::Instant;
 
 impl Handlers {
@@ -24,18 +24,25 @@ impl Handlers {
             client.note_written(&answer);
         }
         if let Some(reply) = self.redis.blocking.note_answer((id, sent), answer, node, net.woke()) {
-            self.finish_waiter(id, &reply, net);
+            self.finish_waiter(id, &reply, node, net);
         }
     }
 
-    pub(super) fn finish_waiter(&mut self, id: WaiterId, reply: &[u8], net: &mut Net) {
+    pub(super) fn finish_waiter(&mut self, id: WaiterId, reply: &[u8], node: &Node, net: &mut Net) {
         let Some(waiter) = self.redis.blocking.remove(id) else { return };
         let command = self.text_client(waiter.conn).and_then(|client| client.command);
         self.counts.replied(reply, command);
-        let Some(client) = self.text_client(waiter.conn) else { return };
+        let Some(Handler::Text(client)) = self.all.get_mut(&waiter.conn) else { return };
+        let failures = [
+            ("-INDETERMINATE", FailureCode::OutcomeUnknown),
+            ("-CLUSTERDOWN", FailureCode::NoLeader),
+        ];
+        if let Some((_, code)) = failures.iter().find(|(it, _)| reply.starts_with(it.as_bytes())) {
+            client.note_failure(*code, &mut self.redis.held_pops, node);
+        }
         client.slots.take(waiter.slot);
         client.has_popped = true;
-        let reply = if waiter.is_silent { &[] } else { reply };
+        let reply = if waiter.is_silent || client.consumer.is_cut_off { &[] } else { reply };
         let mut closed = Vec::new();
         let outbox = net.outbox(waiter.conn).unwrap_or(&mut closed);
         client.complete(waiter.slot, outbox, |out| out.extend_from_slice(reply));

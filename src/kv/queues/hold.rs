@@ -1,0 +1,193 @@
+//! What one pop has taken from a protected queue, and who has to confirm it.
+
+use crate::kv::op::{Op, Ops, Step};
+use crate::kv::redis::{Db, Invocation, read_db, row_named};
+use crate::kv::{EntryMoment, Store};
+use crate::raft::{Index, NodeId};
+use crate::util::codec::{
+    Malformed, Reader, put_blob, put_list, put_sized, put_u8, put_u64, read_list,
+};
+use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
+
+/// One pop of one connection.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Holder {
+    pub node: NodeId,
+    /// The node never uses it for another connection, in this process or a later one.
+    pub connection: u64,
+    /// The pops of a connection count from 1.
+    pub pop: u64,
+}
+
+impl Holder {
+    /// For [`Invocation::holder`]. The pop also confirms those of its connection up to `confirmed`.
+    pub fn to_bytes(self, confirmed: u64) -> [u8; 32] {
+        let numbers = [self.node, self.connection, self.pop, confirmed].map(u64::to_be_bytes);
+        std::array::from_fn(|at| numbers[at / 8][at % 8])
+    }
+
+    pub(super) fn from_bytes(bytes: &[u8; 32]) -> (Self, u64) {
+        let number = |at: usize| u64::from_be_bytes(bytes.as_chunks().0[at]);
+        (Holder { node: number(0), connection: number(1), pop: number(2) }, number(3))
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        [self.node, self.connection, self.pop].into_iter().for_each(|it| put_u64(out, it));
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let (node, connection) = (reader.u64("node")?, reader.u64("connection")?);
+        Ok(Holder { node, connection, pop: reader.u64("number of a pop")? })
+    }
+}
+
+/// Where elements came from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Head = 0,
+    Tail = 1,
+    SortedSet = 2,
+}
+
+/// Whether a command of this name removes elements that exist only in its reply afterwards.
+pub(crate) fn is_pop(name: &str) -> bool {
+    let name = name.strip_prefix('b').unwrap_or(name);
+    matches!(name, "lpop" | "rpop" | "lmpop" | "zpopmin" | "zpopmax" | "zmpop")
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct HeldPop {
+    pub holder: Holder,
+    /// Of the pop's entry.
+    pub(super) index: Index,
+    pub db: Db,
+    pub key: Box<[u8]>,
+    place: Place,
+    /// How often its elements have returned before.
+    pub(super) returns: u8,
+    /// In the order of the reply. A member of a sorted set is followed by its score.
+    words: Vec<Box<[u8]>>,
+}
+
+impl HeldPop {
+    /// The reply names everything that was popped, so commands need not know about holds. `None`: it
+    /// has no elements.
+    pub(super) fn of_reply(
+        (holder, index): (Holder, Index),
+        (db, pop): (Db, &Invocation<'_>),
+        reply: &[u8],
+    ) -> Option<HeldPop> {
+        let name = Some(pop.row.signature.name).filter(|name| is_pop(name))?;
+        let mut words = strings_in(reply);
+        let names_key = name.starts_with('b') || name.ends_with("mpop");
+        let key = if names_key { words.next()? } else { pop.arguments().next()? };
+        let place = match name.trim_start_matches('b') {
+            "lpop" => Place::Head,
+            "rpop" => Place::Tail,
+            "lmpop" => {
+                let mut arguments = pop.arguments().skip(usize::from(name.starts_with('b')));
+                let keys = str::from_utf8(arguments.next()?).ok()?.parse().ok()?;
+                if arguments.nth(keys)?.eq_ignore_ascii_case(b"left") {
+                    Place::Head
+                } else {
+                    Place::Tail
+                }
+            }
+            _ => Place::SortedSet,
+        };
+        let words: Vec<_> = words.map(Box::from).collect();
+        let hold = HeldPop { holder, index, db, key: key.into(), place, returns: 0, words };
+        (hold.elements() > 0).then_some(hold)
+    }
+
+    pub fn elements(&self) -> usize {
+        self.words.len() / if self.place == Place::SortedSet { 2 } else { 1 }
+    }
+
+    /// Never less than its encoding.
+    pub fn bytes(&self) -> usize {
+        64 + self.key.len() + self.words.iter().map(|word| 16 + word.len()).sum::<usize>()
+    }
+
+    /// The same for the next hold of these elements.
+    pub(super) fn fingerprint(&self) -> u64 {
+        xxh3_64_with_seed(&self.words[0], xxh3_64_with_seed(&self.key, self.db.into()))
+    }
+
+    pub(super) fn digest(&self) -> u64 {
+        let mut hasher = Xxh3::with_seed(self.index);
+        hasher.update(&self.holder.to_bytes(self.returns.into()));
+        std::iter::once(&self.key).chain(&self.words).for_each(|word| hasher.update(word));
+        hasher.digest()
+    }
+
+    /// Puts the elements where they came from, or to that place of another key. Returns false if the
+    /// key has another type.
+    pub(super) fn push_to(&self, key: &[u8], store: &mut Store, at: EntryMoment) -> bool {
+        // The score comes before its member in the reversed reply, as `ZADD` wants it.
+        let elements = self.words.iter().rev().map(|word| &**word);
+        let (row, options): (_, &[&[u8]]) = match self.place {
+            Place::Head => (const { row_named("lpush") }, &[]),
+            Place::Tail => (const { row_named("rpush") }, &[]),
+            // Whoever has added the member again has chosen a newer score.
+            Place::SortedSet => (const { row_named("zadd") }, &[b"nx"]),
+        };
+        let arguments: Vec<_> =
+            [key].into_iter().chain(options.iter().copied()).chain(elements).collect();
+        let words = &Invocation::encode_words(row.signature.name, &arguments);
+        let op = Op::Command(Invocation::new(row, words, u32::MAX));
+        let outcome = store.apply_ops(&Ops::One(Step { db: self.db, op, names_db: true }), at);
+        outcome.as_reply().is_some_and(|reply| reply.starts_with(b":"))
+    }
+
+    /// With its length in front.
+    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+        put_sized(out, |out| {
+            self.holder.encode(out);
+            put_u64(out, self.index);
+            put_u8(out, self.db);
+            put_blob(out, &self.key);
+            put_u8(out, self.place as u8);
+            put_u8(out, self.returns);
+            put_list(out, &self.words, |out, word| put_blob(out, word));
+        });
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
+        let reader = &mut Reader::new(bytes);
+        let (holder, index, db) = (Holder::read(reader)?, reader.u64("index")?, read_db(reader)?);
+        let key = reader.blob("key")?.into();
+        let places = [Place::Head, Place::Tail, Place::SortedSet];
+        let place =
+            *places.get(usize::from(reader.u8("place")?)).ok_or(Malformed("place of a hold"))?;
+        let returns = reader.u8("returns")?;
+        let words = read_list(reader, |reader| reader.blob("element").map(Box::from))?;
+        let hold = HeldPop { holder, index, db, key, place, returns, words };
+        if hold.elements() == 0 || !reader.rest().is_empty() {
+            return Err(Malformed("elements of a hold"));
+        }
+        Ok(hold)
+    }
+}
+
+/// The bulk strings and doubles of a reply that the state machine has written, without its arrays.
+fn strings_in(mut reply: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        loop {
+            let end = reply.iter().position(|byte| *byte == b'\r')?;
+            let (kind, line) = reply[..end].split_first()?;
+            reply = reply.get(end + 2..)?;
+            match kind {
+                b'*' => {}
+                b',' => return Some(line),
+                b'$' => {
+                    let length = str::from_utf8(line).ok()?.parse().ok()?;
+                    let (string, rest) = reply.split_at_checked(length)?;
+                    reply = rest.get(2..)?;
+                    return Some(string);
+                }
+                _ => return None,
+            }
+        }
+    })
+}

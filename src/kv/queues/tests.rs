@@ -1,0 +1,148 @@
+use super::*;
+use crate::kv::redis::{RedisOp, Writing, row_named};
+use crate::kv::{Command, Downgrade, LEVEL_8, Loader, Machine, WriteOp};
+use crate::raft::{Entry, Payload};
+use crate::util::resp::Version;
+
+fn apply(machine: &mut Machine, command: Vec<u8>) -> String {
+    let (index, payload) = (machine.applied() + 1, Payload::Command(command.into()));
+    let outcome = machine.apply(&Entry { index, term: 1, payload }).unwrap().unwrap().outcome;
+    let reply = String::from_utf8_lossy(outcome.as_reply().unwrap_or_default()).into_owned();
+    let words = reply.split_terminator("\r\n").filter(|line| !line.starts_with(['*', '$']));
+    words.collect::<Vec<_>>().join(" ")
+}
+
+fn holder(connection: u64, pop: u64) -> Holder {
+    Holder { node: 1, connection, pop }
+}
+
+fn run_as(machine: &mut Machine, line: &str, version: Version, holder: Option<[u8; 32]>) -> String {
+    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    let row = row_named(line.split(' ').next().unwrap());
+    let words = &Invocation::encode_words(row.signature.name, &words[1..]);
+    let plain = Invocation::new(row, words, 1000);
+    let invocation = Invocation { version, level: LEVEL_8, holder: holder.as_ref(), ..plain };
+    let op = RedisOp::to_write(0, Writing::Command(invocation));
+    apply(machine, Command::Write { request: None, op }.to_bytes())
+}
+
+fn run(machine: &mut Machine, line: &str) -> String {
+    run_as(machine, line, Version::Resp2, None)
+}
+
+fn pop(machine: &mut Machine, line: &str, holder: Holder, confirmed: u64) -> String {
+    run_as(machine, line, Version::Resp2, Some(holder.to_bytes(confirmed)))
+}
+
+fn give_back(machine: &mut Machine, returned: &[Holder]) -> String {
+    let change = QueuesChange::Settle { confirmed: Vec::new(), returned: returned.to_vec() };
+    assert_eq!(QueuesChange::decode(&change.to_bytes()).as_ref(), Ok(&change));
+    apply(machine, change.to_bytes())
+}
+
+fn protected() -> Machine {
+    let (mut machine, queues) =
+        (Machine::default(), Protected::parse_list("delivered:q*").unwrap());
+    assert_eq!(apply(&mut machine, QueuesChange::Protect(queues).to_bytes()), ":1");
+    machine
+}
+
+#[test]
+fn every_pop_returns_its_elements_to_where_they_were() {
+    let lists = "lpop q;rpop q;lpop q 2;rpop q 9;blpop x q 0;brpop x q 0;lmpop 2 left q RIGHT count 2;\
+                 blmpop 0 2 right q left count 2";
+    let sets =
+        "zpopmin q;zpopmax q 2;bzpopmin x q 0;bzpopmax q 0;zmpop 1 q min count 2;bzmpop 0 1 q max";
+    let kinds = [
+        ("rpush q a \r\n c", "lrange q 0 -1", lists),
+        ("zadd q 0.1 a -inf b 3e300 c", "zrange q 0 -1 withscores", sets),
+    ];
+    for (fill, show, pops) in kinds {
+        for (line, version) in
+            pops.split(';').flat_map(|it| [(it, Version::Resp2), (it, Version::Resp3)])
+        {
+            let machine = &mut protected();
+            run(machine, fill);
+            let (before, digest) = (run(machine, show), machine.digest());
+            run_as(machine, line, version, Some(holder(1, 1).to_bytes(0)));
+            assert!(run(machine, show) != before && machine.queues().held_elements() > 0, "{line}");
+            assert_ne!(machine.digest(), digest);
+            assert_eq!(give_back(machine, &[holder(1, 1), holder(1, 1)]), ":1", "{line}");
+            assert_eq!(run(machine, show), before, "{line}");
+            assert_eq!(give_back(machine, &[holder(1, 1)]), ":0");
+        }
+    }
+}
+
+#[test]
+fn a_pop_confirms_only_what_its_own_connection_has_received() {
+    let machine = &mut protected();
+    run(machine, "rpush q a b c d e");
+    run(machine, "rpush other x");
+    for (holder, confirmed) in
+        [(holder(1, 1), 0), (holder(2, 1), 0), (holder(1, 2), 0), (holder(1, 3), 1)]
+    {
+        pop(machine, "lpop q", holder, confirmed);
+    }
+    assert_eq!(pop(machine, "lpop other", holder(3, 1), 0), "x");
+    let all: Vec<_> = machine.queues().holds().map(|hold| hold.holder).collect();
+    assert_eq!(give_back(machine, &all), ":3");
+    assert_eq!(run(machine, "lrange q 0 -1"), "b c d e");
+    assert_eq!(run(machine, "llen other"), ":0");
+}
+
+#[test]
+fn an_element_that_keeps_returning_is_parked_and_so_is_one_without_its_list() {
+    let machine = &mut protected();
+    run(machine, "rpush q poison");
+    for connection in 1..=RETURNS_MAX.into() {
+        assert_eq!(pop(machine, "lpop q", holder(connection, 1), 0), "poison");
+        give_back(machine, &[holder(connection, 1)]);
+    }
+    assert_eq!(run(machine, "llen q"), ":0");
+    run(machine, "rpush q homeless");
+    pop(machine, "rpop q", holder(99, 1), 0);
+    run(machine, "sadd q member");
+    give_back(machine, &[holder(99, 1)]);
+    assert_eq!(run(machine, "lrange raftkv:parked:q 0 -1"), "poison homeless");
+    assert_eq!((parked_elements(machine.store()), machine.queues().returned_elements()), (2, 9));
+}
+
+#[test]
+fn deleting_a_queue_drops_its_holds_although_it_is_empty() {
+    for op in [WriteOp::Delete { key: b"q" }, WriteOp::Flush] {
+        let machine = &mut protected();
+        run(machine, "rpush q a");
+        pop(machine, "lpop q", holder(1, 1), 0);
+        apply(machine, Command::Write { request: None, op }.to_bytes());
+        assert_eq!((machine.queues().held_elements(), machine.queues().patterns().len()), (0, 1));
+    }
+}
+
+#[test]
+fn a_snapshot_has_the_holds_of_its_moment() {
+    let machine = &mut protected();
+    run(machine, "rpush q a b c");
+    (1..=3).for_each(|connection| drop(pop(machine, "lpop q", holder(connection, 1), 0)));
+    give_back(machine, &[holder(3, 1)]);
+    let (queues, digest, bytes_max) =
+        (machine.queues().clone(), machine.digest(), machine.snapshot_bytes());
+    machine.begin_snapshot();
+    give_back(machine, &[holder(1, 1)]);
+    let mut snapshot = Vec::new();
+    while let (piece, is_last) = machine.snapshot_piece(1)
+        && {
+            snapshot.extend(piece);
+            !is_last
+        }
+    {}
+    let mut loader = Loader::default();
+    snapshot.chunks(1).for_each(|piece| loader.feed(piece).unwrap());
+    let mut loaded = loader.finish().unwrap();
+    assert_eq!((loaded.queues(), loaded.digest(), loaded.level()), (&queues, digest, LEVEL_8));
+    assert!(snapshot.len() <= bytes_max);
+    let converted = Downgrade::new(7, snapshot.len() as u64).feed(&snapshot, &mut Vec::new());
+    assert_eq!(converted, Err("protected queues"));
+    loaded.give_back_all_holds();
+    assert_eq!(run(&mut loaded, "lrange q 0 -1"), "a b c");
+}

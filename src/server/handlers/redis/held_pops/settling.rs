@@ -1,0 +1,144 @@
+//! Compares the holds in the state with what this node knows, and proposes the difference.
+
+use super::{HeldPops, Receipts};
+use crate::kv::{Confirmation, HeldPop, QueuesChange, Request};
+use crate::net::Net;
+use crate::node::{Node, Routing, Ticket};
+use crate::raft::NodeId;
+use crate::server::handlers::{Handler, Handlers};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// It lies between the tickets of clients and those of scripts.
+pub const SETTLE_TICKET: Ticket = 1 << 62;
+
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// A worker may record its job with further commands, which a failure of this node would cut off.
+pub(super) const RECEIVED_DELAY: Duration = Duration::from_secs(1);
+/// The kernel ends a consumer's connection if its replies are not acknowledged for so long.
+const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(8);
+/// So a reply has arrived if its connection is alive this long after it was written.
+const ACKNOWLEDGED_AFTER: Duration = Duration::from_secs(10);
+/// The leader returns the holds of a node that it has not heard for so long.
+const SILENT_NODE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The receipts of an ended connection are kept for so long, because this node may lag behind the
+/// answers.
+const RECEIPTS_KEPT: Duration = Duration::from_secs(30);
+/// One entry ends so many holds, and returns about so many bytes.
+const SETTLED_HOLDS_MAX: usize = 4096;
+const RETURNED_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+enum Verdict {
+    Stays,
+    Confirmed,
+    Returns,
+}
+
+impl Handlers {
+    /// Once per tick.
+    pub fn settle_holds(&mut self, node: &mut Node, net: &mut Net, now: Instant) {
+        let held = &mut self.redis.held_pops;
+        if now < held.next_look || (held.receipts.is_empty() && !held.may_hold(node)) {
+            return;
+        }
+        held.next_look = now + LOOK_EVERY;
+        held.receipts.retain(|_, it| it.ended_at.is_none_or(|ended| now < ended + RECEIPTS_KEPT));
+        for receipts in held.receipts.values_mut().filter(|it| it.ended_at.is_none()) {
+            if let Some(Handler::Text(client)) = self.all.get(&receipts.conn)
+                && client.slots.len() == 0
+            {
+                receipts.note_written(net, now);
+            }
+        }
+        if held.is_settling || !node.reaches_leader() || !node.has_caught_up_once() {
+            return;
+        }
+        if let Some(change) = held.missing_patterns(node).or_else(|| held.settlement(node, now)) {
+            held.is_settling = true;
+            let request = Request::Write { command: change.to_bytes().into() };
+            node.request(
+                SETTLE_TICKET,
+                request,
+                Routing::Forward { client: u64::MAX - 1, after: 0 },
+            );
+        }
+    }
+}
+
+impl Receipts {
+    /// The connection has no unanswered command.
+    fn note_written(&mut self, net: &mut Net, now: Instant) {
+        if self.received.0 == self.sent || net.outbox_len(self.conn) > 0 {
+            return;
+        }
+        if !self.has_user_timeout {
+            self.has_user_timeout = net.limit_unacknowledged(self.conn, UNACKNOWLEDGED_TIMEOUT);
+        }
+        if self.written.0 < self.sent {
+            self.written = (self.sent, now);
+        } else if now >= self.written.1 + ACKNOWLEDGED_AFTER {
+            self.note_received(now);
+        }
+    }
+}
+
+impl HeldPops {
+    /// Whatever the answer is, the next look starts from the state again.
+    pub fn note_settled(&mut self) {
+        self.is_settling = false;
+    }
+
+    fn missing_patterns(&self, node: &Node) -> Option<QueuesChange> {
+        let is_missing = self.configured.iter().any(|it| !node.machine().queues().has(it));
+        let is_due = is_missing && node.raft().is_leader() && node.traces_requests();
+        is_due.then(|| QueuesChange::Protect(self.configured.clone()))
+    }
+
+    fn settlement(&mut self, node: &Node, now: Instant) -> Option<QueuesChange> {
+        let (queues, silent) = (node.machine().queues(), self.silent_nodes(node, now));
+        let own = queues.holds_of(node.raft().id()).map(|hold| (hold, self.judge(hold, node, now)));
+        let orphans = silent.into_iter().flat_map(|id| queues.holds_of(id));
+        let (mut confirmed, mut returned, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for (hold, verdict) in own.chain(orphans.map(|hold| (hold, Verdict::Returns))) {
+            match verdict {
+                Verdict::Confirmed => confirmed.push(hold.holder),
+                Verdict::Returns if bytes < RETURNED_BYTES_MAX => {
+                    bytes += hold.bytes();
+                    returned.push(hold.holder);
+                }
+                Verdict::Returns | Verdict::Stays => {}
+            }
+            if confirmed.len() + returned.len() >= SETTLED_HOLDS_MAX {
+                break;
+            }
+        }
+        let is_needed = !confirmed.is_empty() || !returned.is_empty();
+        is_needed.then_some(QueuesChange::Settle { confirmed, returned })
+    }
+
+    fn judge(&self, hold: &HeldPop, node: &Node, now: Instant) -> Verdict {
+        let Some(receipts) = self.receipts.get(&hold.holder.connection) else {
+            return Verdict::Returns;
+        };
+        let ((received, since), pop) = (receipts.received, hold.holder.pop);
+        let is_delivered = pop <= received
+            && receipts.ended_at.unwrap_or(now) >= since + RECEIVED_DELAY
+            && node.machine().queues().rule_of(&hold.key) != Some(Confirmation::NextPop);
+        match receipts.ended_at {
+            _ if pop <= receipts.followed || is_delivered => Verdict::Confirmed,
+            Some(_) => Verdict::Returns,
+            None => Verdict::Stays,
+        }
+    }
+
+    fn silent_nodes(&mut self, node: &Node, now: Instant) -> Vec<NodeId> {
+        let raft = node.raft();
+        let holds = node.machine().queues().holds().take_while(|_| raft.is_leader());
+        let is_silent = |id: &NodeId| *id != raft.id() && !raft.was_heard_lately(*id);
+        let silent: BTreeSet<_> = holds.map(|hold| hold.holder.node).filter(is_silent).collect();
+        self.silent_since.retain(|id, _| silent.contains(id));
+        let is_over =
+            |id: &NodeId| now >= *self.silent_since.entry(*id).or_insert(now) + SILENT_NODE_TIMEOUT;
+        silent.into_iter().filter(is_over).collect()
+    }
+}

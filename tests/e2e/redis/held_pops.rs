@@ -1,0 +1,108 @@
+//! Protected queues: what confirms a pop, and what gives its elements back.
+
+use crate::support::processes::http::metrics;
+use crate::support::processes::{Cluster, STEADY, await_condition, run};
+use crate::support::resp::Resp;
+use std::process::Command;
+
+fn await_held(cluster: &Cluster, node: usize, held: usize) {
+    let has = || cluster.info(node).is_some_and(|info| info["held_elements"] == held.to_string());
+    await_condition(&format!("{held} held elements"), has);
+}
+
+fn cltraft(cluster: &Cluster, args: &[&str]) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+    let (status, out, error) = run(command.args(["--servers", &cluster.address(0)]).args(args));
+    assert_eq!(status, Some(0), "{error}");
+    out
+}
+
+#[test]
+fn each_rule_has_its_confirmation_and_other_keys_have_none() {
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[
+        ("QUEUES PROTECT sidekiq celery", ":3"),
+        ("QUEUES PROTECT sidekiq", ":0"),
+        ("RPUSH queue:a 1 2 3", ":3"),
+        ("RPUSH celery 1 2", ":2"),
+        ("RPUSH permits 1", ":1"),
+    ]);
+    assert!(client.ask("QUEUES PROTECT sidekik").starts_with("-ERR 'sidekik' names no queues"));
+    let connect = || Resp::connect(&cluster, 0);
+    let (mut sidekiq, mut celery, mut semaphore) = (connect(), connect(), connect());
+    semaphore.expect(&[("BLPOP permits 0", "[permits 1]")]);
+    sidekiq.expect(&[("BRPOP queue:a 0", "[queue:a 3]"), ("BRPOP queue:a 0", "[queue:a 2]")]);
+    celery.expect(&[("BRPOP celery 0", "[celery 2]"), ("PING", "+PONG")]);
+    await_held(&cluster, 0, 2);
+    assert!(client.ask("QUEUES LIST").ends_with("[pattern queue:* rule delivered held :1]]"));
+    // A later command confirms for Sidekiq, and so does an orderly close. For Celery neither does.
+    sidekiq.expect(&[("PING", "+PONG")]);
+    await_held(&cluster, 0, 1);
+    connect().expect(&[("RPOP queue:a", "1")]);
+    drop((celery, semaphore));
+    await_held(&cluster, 0, 0);
+    client.expect(&[("LRANGE celery 0 -1", "[1 2]"), ("EXISTS queue:a permits", ":0")]);
+    // The next pop confirms, even if it finds nothing.
+    let mut celery = connect();
+    celery.expect(&[("RPOP celery 2", "[2 1]"), ("BRPOP celery 0.01", "(nil2)")]);
+    drop(celery);
+    await_held(&cluster, 0, 0);
+    client.expect(&[("EXISTS celery", ":0")]);
+    assert_eq!(metrics(&cluster, 0)["raftkv_returned_elements_total"], 1.0);
+}
+
+#[test]
+fn the_pops_of_a_killed_node_return_whether_it_comes_back_or_not() {
+    let mut cluster = Cluster::start(3, &[&STEADY[..], &["--protect-queues", "celery"]].concat());
+    for comes_back in [true, false] {
+        let leader = cluster.await_voters(&[0, 1, 2]);
+        let (victim, mut client) = ((leader + 1) % 3, Resp::connect(&cluster, leader));
+        let mut worker = Resp::connect(&cluster, victim);
+        await_condition("the protection", || worker.ask("QUEUES LIST").contains("celery"));
+        worker.expect(&[("RPUSH celery job", ":1"), ("BRPOP celery 0", "[celery job]")]);
+        cluster.kill(victim);
+        if comes_back {
+            cluster.start_node(victim);
+        }
+        client.expect(&[("BLMOVE celery done RIGHT LEFT 0", "job")]);
+        await_held(&cluster, leader, 0);
+    }
+}
+
+#[test]
+fn a_backup_has_the_held_elements_in_their_queues_and_the_protection() {
+    let (source, target) = (Cluster::start(1, &STEADY), Cluster::start(1, &STEADY));
+    source.await_leader();
+    target.await_leader();
+    let shown = cltraft(&source, &["queues", "protect", "huey"]);
+    assert_eq!(shown, "next-pop:huey.redis.*\nelements: 0 held, 0 returned, 0 parked\n");
+    let mut worker = Resp::connect(&source, 0);
+    worker.expect(&[
+        ("ZADD huey.redis.a 1.5 job", ":1"),
+        ("BZPOPMIN huey.redis.a 0", "[huey.redis.a job 1.5]"),
+    ]);
+    let file = source.data_dir(0).with_extension("backup");
+    cltraft(&source, &["backup", file.to_str().unwrap()]);
+    cltraft(&target, &["restore", file.to_str().unwrap()]);
+    assert_eq!(cltraft(&target, &["queues", "list"]), shown);
+    Resp::connect(&target, 0).expect(&[("ZRANGE huey.redis.a 0 -1 WITHSCORES", "[job 1.5]")]);
+    assert!(
+        cltraft(&target, &["queues", "unprotect", "huey"]).starts_with("no queue is protected")
+    );
+}
+
+#[test]
+fn without_a_majority_redis_py_is_disconnected_and_other_clients_get_an_error() {
+    let flags = ["--election", "1s", "--request-timeout", "2s"];
+    let mut cluster = Cluster::start(3, &flags);
+    let node = (cluster.await_leader() + 1) % 3;
+    let (mut python, mut other) = (Resp::connect(&cluster, node), Resp::connect(&cluster, node));
+    other.expect(&[("QUEUES PROTECT rq", ":1")]);
+    python.expect(&[("CLIENT SETINFO LIB-NAME redis-py", "+OK")]);
+    python.send_line("BLPOP rq:queue:a 0");
+    [1, 2].into_iter().for_each(|next| cluster.kill((node + next) % 3));
+    assert!(other.ask("GET a").starts_with("-CLUSTERDOWN"));
+    assert!(python.is_over());
+}
