@@ -140,6 +140,8 @@ spec:
           value: /data/$(MINOMBREPOD)
         - name: RAFTKV_HTTP
           value: 0.0.0.0:6100
+        - name: RAFTKV_STOP_DELAY
+          value: 3s
         - name: RAFTKV_MEMORY_LIMIT
           valueFrom:
             resourceFieldRef:

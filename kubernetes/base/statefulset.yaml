@@ -83,6 +83,9 @@ spec:
             # For probes, metrics and the page. Clients cannot fill this port.
             - name: RAFTKV_HTTP
               value: 0.0.0.0:6100
+            # A stopping node serves on until the Services, and the label of the leader, lead elsewhere.
+            - name: RAFTKV_STOP_DELAY
+              value: 3s
             # The node takes no more data than fit into this, so the kernel never has to kill it.
             - name: RAFTKV_MEMORY_LIMIT
               valueFrom:

@@ -27,6 +27,9 @@ storage:
   className: "" # empty: the cluster's default
   ephemeral: false # true: no volumes, and a pod's data lives as long as the pod
 
+# Queues that lose no popped job in a failover, such as [sidekiq] or [celery, "celery:emails"]. See docs/queues.md.
+protectQueues: []
+
 # More variables for the nodes, such as [{name: RAFTKV_AUDIT, value: stderr}]. `srvraft --help` lists them.
 env: []
 

@@ -137,6 +137,9 @@ spec:
             # For probes, metrics and the page. Clients cannot fill this port.
             - name: RAFTKV_HTTP
               value: 0.0.0.0:6100
+            # A stopping node serves on until the Services, and the label of the leader, lead elsewhere.
+            - name: RAFTKV_STOP_DELAY
+              value: 3s
             # The node takes no more data than fit into this, so the kernel never has to kill it.
             - name: RAFTKV_MEMORY_LIMIT
               valueFrom:
@@ -160,6 +163,10 @@ spec:
             {{- if .Values.clusterSecret.enabled }}
             - name: RAFTKV_CLUSTER_SECRET_FILE
               value: /cluster-secret/secret
+            {{- end }}
+            {{- with .Values.protectQueues }}
+            - name: RAFTKV_PROTECT_QUEUES
+              value: {{ join "," . | quote }}
             {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
