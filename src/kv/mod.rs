@@ -117,8 +117,8 @@ pub(crate) use machine::Progress;
 pub(crate) use opcode::Opcode;
 pub use outcome::{Outcome, Refusal, StepOutcome};
 pub(crate) use queues::{
-    Confirmation, HeldPop, Holder, PROTECTED_PATTERNS_MAX, Protected, Queues, QueuesChange, is_pop,
-    parked_elements,
+    Confirmation, HeldPop, Holder, PARKED_PREFIX, PROTECTED_PATTERNS_MAX, Protected, Queues,
+    QueuesChange, is_pop, parked_elements,
 };
 pub use read::{Budget, RANGE_WORK_MAX, versions_not_counted};
 pub use request::{

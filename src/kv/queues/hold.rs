@@ -1,5 +1,6 @@
 //! What one pop has taken from a protected queue, and who has to confirm it.
 
+use crate::kv::collections::Type;
 use crate::kv::op::{Op, Ops, Step};
 use crate::kv::redis::{Db, Invocation, read_db, row_named};
 use crate::kv::{EntryMoment, Store};
@@ -98,6 +99,10 @@ impl HeldPop {
         let words: Vec<_> = words.map(Box::from).collect();
         let hold = HeldPop { holder, index, db, key: key.into(), place, returns: 0, words };
         (hold.elements() > 0).then_some(hold)
+    }
+
+    pub fn key_type(&self) -> Type {
+        if self.place == Place::SortedSet { Type::SortedSet } else { Type::List }
     }
 
     pub fn elements(&self) -> usize {

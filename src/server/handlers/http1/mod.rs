@@ -128,7 +128,7 @@ fn read_data(
         return Err((Status::Unavailable, reason.to_owned()));
     }
     let user = machine.users().get(&name).ok_or((Status::Unauthorized, String::new()))?;
-    let mut viewer = Viewer::new(user, machine.store(), &context.shared.redis.blocking);
+    let mut viewer = Viewer::new(user, machine, &context.shared.redis.blocking);
     let answer = viewer.answer(route, &request.query);
     let work = viewer.work();
     context.shared.requests.work += work;

@@ -159,6 +159,7 @@ fn with_store(object: Object, view: &View<'_>) -> Object {
         .with("leases", machine.store().leases().len())
         .with("used_bytes", machine.store().stored_bytes())
         .with("bytes_max", view.config.store_bytes_max)
+        .with("returned_elements", machine.queues().returned_elements())
         .with_all("databases", databases);
     let watchers = Object::default()
         .with("watches", view.handlers.etcd.watches().len())

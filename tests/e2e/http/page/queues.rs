@@ -56,6 +56,21 @@ fn queues_have_their_lengths_waiters_and_lag_for_those_who_may_read_them() {
 }
 
 #[test]
+fn a_protected_queue_shows_its_held_and_parked_elements() {
+    let cluster = one_node(&[]);
+    let mut redis = Resp::connect(&cluster, 0);
+    assert!(!redis.ask("QUEUES PROTECT next-pop:rq:queue:*").starts_with('-'));
+    redis.expect(&[
+        ("RPUSH rq:queue:a job", ":1"),
+        ("RPUSH raftkv:parked:rq:queue:a x y", ":2"),
+        ("LPOP rq:queue:a", "job"),
+    ]);
+    let (queues, names) = (read(&cluster, "/queues.json"), "queue state elements held_elements");
+    assert_eq!(fields(row(&queues, "rq:queue:a"), names), "a waiting 0 1");
+    assert_eq!(fields(row(&queues, "raftkv:parked:rq:queue:a"), names), "a parked 2 0");
+}
+
+#[test]
 fn a_pass_meets_every_queue_once_however_long_the_keys_are() {
     let cluster = one_node(&[]);
     let mut redis = Resp::connect(&cluster, 0);
@@ -88,6 +103,7 @@ fn a_browser_shows_how_full_the_store_is_and_the_keys_of_a_queue_in_one_row() {
     redis.expect(&[
         ("RPUSH rq:queue:<img> a b c", ":3"),
         ("ZADD rq:failed:<img> 1 d", ":1"),
+        ("RPUSH raftkv:parked:rq:queue:<img> e f", ":2"),
         ("SETRANGE large 530000 x", ":530001"),
     ]);
     let seen = browse(&format!("http://{}/#prefix=*img*&type=zset", cluster.address(0)), 3000, &[]);
@@ -95,7 +111,7 @@ fn a_browser_shows_how_full_the_store_is_and_the_keys_of_a_queue_in_one_row() {
     assert!(seen.inside("fill").starts_with("The store is 50 % full"), "{}", seen.inside("fill"));
     let rows = seen.inside("queues-rows");
     assert_eq!(rows.matches("<tr").count(), 1, "{rows}");
-    for part in [">&lt;img&gt;<", " RQ<", ">watching ...<", "<td>3</td>", "<td>1</td>"] {
+    for part in [">&lt;img&gt;<", " RQ<", ">watching ...<", "<td>3</td>", "<td>1<", ">2 parked<"] {
         assert!(rows.contains(part), "{part}: {rows}");
     }
     let keys = seen.inside("keys-rows");

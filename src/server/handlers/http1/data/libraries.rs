@@ -11,13 +11,16 @@ pub(super) enum JobState {
     Scheduled,
     Failed,
     Finished,
+    /// They have returned to a protected queue too often.
+    Parked,
     /// No jobs, but the library's own records.
     Internal,
 }
 
 impl JobState {
     pub(super) fn name(self) -> &'static str {
-        ["waiting", "active", "scheduled", "failed", "finished", "internal"][self as usize]
+        ["waiting", "active", "scheduled", "failed", "finished", "parked", "internal"]
+            [self as usize]
     }
 }
 

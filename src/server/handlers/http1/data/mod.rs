@@ -12,7 +12,7 @@ mod queues;
 mod text;
 
 use crate::json::Object;
-use crate::kv::{Request, Store, User};
+use crate::kv::{Machine, Request, Store, User};
 use crate::protocol::acl::{self, Denial};
 use crate::protocol::redis::Call;
 use crate::server::handlers::redis::blocking::Blocking;
@@ -67,6 +67,7 @@ impl From<Denial> for Refusal {
 /// One user's view of the store, for one request.
 pub(super) struct Viewer<'a> {
     user: &'a User,
+    machine: &'a Machine,
     store: &'a Store,
     blocking: &'a Blocking,
     looked_keys: usize,
@@ -76,8 +77,9 @@ pub(super) struct Viewer<'a> {
 }
 
 impl<'a> Viewer<'a> {
-    pub(super) fn new(user: &'a User, store: &'a Store, blocking: &'a Blocking) -> Self {
-        Viewer { user, store, blocking, looked_keys: 0, looked_bytes: 0, other_steps: 0 }
+    pub(super) fn new(user: &'a User, machine: &'a Machine, blocking: &'a Blocking) -> Self {
+        let store = machine.store();
+        Viewer { user, machine, store, blocking, looked_keys: 0, looked_bytes: 0, other_steps: 0 }
     }
 
     pub(super) fn answer(&mut self, route: Route, query: &str) -> Result<Object, Refusal> {

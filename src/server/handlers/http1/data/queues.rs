@@ -6,13 +6,15 @@
 
 use super::libraries::{self, JobState, LibraryKey};
 use super::text::{self, Query};
-use super::{PAGE_ROWS_MAX, Refusal, Viewer};
+use super::{PAGE_LOOKED_KEYS_MAX, PAGE_ROWS_MAX, Refusal, Viewer};
 use crate::json::Object;
+use crate::kv::PARKED_PREFIX;
 use crate::kv::collections::{Collection, EntryId, PendingList, Type};
 use crate::kv::redis::waiting::Source;
 use crate::kv::redis::{DATABASES, Db};
 use crate::util::base64;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The most collections that one request passes. Most are hashes and sets, which cost next to nothing.
@@ -51,11 +53,14 @@ struct Candidate<'a> {
     db: Db,
     key: &'a [u8],
     key_type: Type,
-    /// `None`: the key does not exist, but clients wait for it.
+    /// `None`: the key does not exist, but clients wait for it or hold its elements.
     collection: Option<&'a Collection>,
     library: Option<LibraryKey<'a>>,
     blocked: usize,
 }
+
+/// How many elements of each key were popped and are not confirmed yet, and the type of that key.
+type Held<'a> = BTreeMap<(Db, &'a [u8]), (usize, Type)>;
 
 impl Candidate<'_> {
     fn length(&self) -> usize {
@@ -70,30 +75,47 @@ impl<'a> Viewer<'a> {
         self.check_listing(&[], None)?;
         let parse = |text: Vec<u8>| Cursor::parse(&text).ok_or(Refusal::Invalid("from"));
         let from = query.bytes("from")?.map(parse).transpose()?;
-        let mut found = if from.is_none() { self.missing_keys() } else { Vec::new() };
+        let held = self.held();
+        let mut found = if from.is_none() { self.missing_keys(&held) } else { Vec::new() };
         let next = self.pass_collections(&from.unwrap_or_default(), &mut found);
-        found.sort_by_key(|it| Reverse((it.library.is_some() || it.blocked > 0, it.length())));
-        let rows: Vec<_> = found.iter().take(PAGE_ROWS_MAX).map(|it| self.queue_row(it)).collect();
+        let held_of =
+            |it: &Candidate<'_>| held.get(&(it.db, it.key)).map_or(0, |(count, _)| *count);
+        let is_in_use = |it: &Candidate<'_>| it.library.is_some() || it.blocked + held_of(it) > 0;
+        found.sort_by_key(|it| Reverse((is_in_use(it), it.length())));
+        let row = |it| self.queue_row(it).with("held_elements", held_of(it));
+        let rows: Vec<_> = found.iter().take(PAGE_ROWS_MAX).map(row).collect();
         let object = Object::default().with("omitted", found.len() - rows.len());
         Ok(object.with_all("queues", rows).with("next", next.map(|it| it.text()).as_ref()))
     }
 
-    /// An empty list has no key, but its idle workers show that it is a queue.
-    fn missing_keys(&mut self) -> Vec<Candidate<'a>> {
-        let (mut found, store) = (Vec::<Candidate<'a>>::new(), self.store);
-        for (db, key, source) in self.blocking.waited_keys() {
+    /// There is about one hold for each connection of the cluster.
+    fn held(&mut self) -> Held<'a> {
+        let mut held = Held::new();
+        for hold in self.machine.queues().holds() {
+            let (count, _) = held.entry((hold.db, &*hold.key)).or_insert((0, hold.key_type()));
+            *count += hold.elements();
+            self.other_steps += 1;
+        }
+        held
+    }
+
+    /// An empty list has no key, but its workers show that it is a queue.
+    fn missing_keys(&mut self, held: &Held<'a>) -> Vec<Candidate<'a>> {
+        let waited_for = self.blocking.waited_keys().map(|(db, key, source)| match source {
+            Source::List => ((db, key), Type::List),
+            Source::SortedSet => ((db, key), Type::SortedSet),
+            Source::Stream | Source::Group(_) => ((db, key), Type::Stream),
+        });
+        let keys = held.iter().map(|(key, (_, key_type))| (*key, *key_type)).chain(waited_for);
+        let keys: BTreeMap<_, _> = keys.take(PAGE_LOOKED_KEYS_MAX).collect();
+        let mut found = Vec::new();
+        for ((db, key), key_type) in keys {
             if self.has_looked_enough() {
                 break;
             }
-            let key_type = match source {
-                Source::List => Type::List,
-                Source::SortedSet => Type::SortedSet,
-                Source::Stream | Source::Group(_) => Type::Stream,
-            };
-            let is_repeated = found.last().is_some_and(|last| (last.db, last.key) == (db, key));
-            match is_repeated || store.database(db).is_some_and(|it| it.collection(key).is_some()) {
-                true => self.look_at(key),
-                false => found.extend(self.candidate(db, key, key_type, None)),
+            match self.store.database(db).and_then(|store| store.collection(key)) {
+                Some(_) => self.look_at(key),
+                None => found.extend(self.candidate(db, key, key_type, None)),
             }
         }
         found
@@ -142,7 +164,11 @@ impl<'a> Viewer<'a> {
         self.check_elements(key, key_type).ok()?;
         let store = self.store.database(db);
         let exists = |other: &[u8]| store.is_some_and(|store| store.collection(other).is_some());
-        let library = libraries::recognise(key, &exists);
+        let library = match key.strip_prefix(PARKED_PREFIX) {
+            Some(queue) => libraries::recognise(queue, &exists)
+                .map(|found| LibraryKey { state: JobState::Parked, ..found }),
+            None => libraries::recognise(key, &exists),
+        };
         let blocked = self.blocking.waiters_of(db, key).map(|(_, waiters)| waiters).sum();
         let is_internal = library.as_ref().is_some_and(|it| it.state == JobState::Internal);
         (blocked > 0 || !is_internal).then_some(Candidate {
