@@ -441,6 +441,11 @@ impl Net {
         self.known(conn).is_none_or(|known| !known.is_open() || known.half_closed || known.may_end)
     }
 
+    /// Whether the other side has refused bytes, because it had closed the connection before they came.
+    pub(crate) fn was_reset(&self, conn: ConnId) -> bool {
+        self.known(conn).is_none_or(|known| known.pending_error().is_some())
+    }
+
     /// Has the kernel end the connection if sent bytes stay unacknowledged for so long. Returns whether
     /// it does.
     pub(crate) fn limit_unacknowledged(&mut self, conn: ConnId, timeout: Duration) -> bool {

@@ -341,6 +341,7 @@ impl Node {
             answers: Vec::new(),
         };
         node.look_for_users();
+        node.held.wait_to_forward(0, &node.config);
         node
     }
 

@@ -5,14 +5,22 @@ use super::{Server, observe};
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::notify::notify;
 use crate::net::{Asks, asks, signal_name};
+use crate::protocol::redis::Flag;
 use crate::wal::Disk;
 use log::info;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The sections of `INFO` that a node writes into its log when it is asked how it is. Members and
 /// peers are in what `WHY` says, as far as anything is wrong with them.
 const TOLD_SECTIONS: [&str; 6] =
     ["Server", "Clients", "Raft", "Replication", "Persistence", "Keyspace"];
+
+/// One longest election timeout for the successor, and one for its first answers.
+const STOP_ELECTIONS: u32 = 4;
+/// A client that has been silent for so long is not in the middle of a series of commands.
+const QUIET_TIME: Duration = Duration::from_millis(50);
+/// How long a stopping node waits for its clients to pause.
+const CLOSING_TIME: Duration = Duration::from_millis(500);
 
 /// A signal has asked for the end, or the node has a reason of its own.
 #[derive(Debug, Clone)]
@@ -100,8 +108,7 @@ impl<D: Disk> Server<D> {
             true => info!("{name} hands over and stops: {why}"),
             false => info!("{name} stops: {why}"),
         }
-        // One longest election timeout for the successor, and one for its first answers.
-        let until = now + self.config.election * 4;
+        let until = now + self.config.election * STOP_ELECTIONS;
         self.stopping = Some(Stopping { why, until: Some(until), serves_until: None });
         self.handlers.go_away(&mut self.net);
         until
@@ -123,8 +130,10 @@ impl<D: Disk> Server<D> {
             None if self.is_being_removed(now) || self.is_withdrawing(now) => return false,
             None => self.stop_soon(why, now),
         };
+        let began = until - self.config.election * STOP_ELECTIONS;
         let is_settled = !self.replica.node().raft().is_handing_over();
-        let are_closed = self.close_between_commands(now + self.config.election >= until);
+        let are_closed =
+            self.close_between_commands(now >= began + CLOSING_TIME.min(self.config.election * 3));
         let node = self.replica.node();
         let has_holds = node.machine().queues().holds_of(node.raft().id()).next().is_some();
         now >= until
@@ -132,13 +141,16 @@ impl<D: Disk> Server<D> {
     }
 
     /// Closes each connection of a Redis client once it has its replies, so no command is cut off. Until
-    /// it `is_late`, the rest of a pipeline or a transaction is served. Returns whether all have ended.
+    /// it `is_late`, a client is served until it pauses or waits for a job. Returns whether all have
+    /// ended.
     fn close_between_commands(&mut self, is_late: bool) -> bool {
         let mut are_closed = true;
         for conn in self.handlers.all.keys() {
             let has_unread = self.net.inbox(conn).is_some_and(|inbox| !inbox.is_empty());
             let Some(Handler::Text(client)) = self.handlers.all.get_mut(&conn) else { continue };
-            if is_late || !(has_unread || client.collected.is_queueing()) {
+            let pauses = self.net.idle_time(conn) >= QUIET_TIME
+                || client.command.is_some_and(|row| row.has(Flag::Blocking));
+            if is_late || (pauses && !has_unread && !client.collected.is_queueing()) {
                 client.leave();
             }
             self.close_if_done(conn);

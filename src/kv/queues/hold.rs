@@ -2,11 +2,11 @@
 
 use crate::kv::collections::Type;
 use crate::kv::op::{Op, Ops, Step};
-use crate::kv::redis::{Db, Invocation, read_db, row_named};
-use crate::kv::{EntryMoment, Store};
+use crate::kv::redis::{Db, Invocation, Row, read_db, row_named};
+use crate::kv::{EntryMoment, Store, parse_integer};
 use crate::raft::{Index, NodeId};
 use crate::util::codec::{
-    Malformed, Reader, put_blob, put_list, put_sized, put_u8, put_u64, read_list,
+    Malformed, Reader, put_blob, put_list, put_option, put_sized, put_u8, put_u64, read_list,
 };
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
@@ -50,10 +50,13 @@ enum Place {
     SortedSet = 2,
 }
 
-/// Whether a command of this name removes elements that exist only in its reply afterwards.
+/// Whether a command of this name takes elements from a queue.
 pub(crate) fn is_pop(name: &str) -> bool {
     let name = name.strip_prefix('b').unwrap_or(name);
-    matches!(name, "lpop" | "rpop" | "lmpop" | "zpopmin" | "zpopmax" | "zmpop")
+    matches!(
+        name,
+        "lpop" | "rpop" | "lmpop" | "zpopmin" | "zpopmax" | "zmpop" | "lmove" | "rpoplpush"
+    )
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +67,8 @@ pub(crate) struct HeldPop {
     pub db: Db,
     pub key: Box<[u8]>,
     place: Place,
+    /// The list that the element was moved to. It returns only if it is still there.
+    moved_to: Option<Box<[u8]>>,
     /// How often its elements have returned before.
     pub(super) returns: u8,
     /// In the order of the reply. A member of a sorted set is followed by its score.
@@ -80,11 +85,14 @@ impl HeldPop {
     ) -> Option<HeldPop> {
         let name = Some(pop.row.signature.name).filter(|name| is_pop(name))?;
         let mut words = strings_in(reply);
-        let names_key = name.starts_with('b') || name.ends_with("mpop");
+        let moves = name.ends_with("lmove") || name.ends_with("rpoplpush");
+        let moved_to = pop.arguments().nth(1).filter(|_| moves).map(Box::from);
+        let names_key = !moves && (name.starts_with('b') || name.ends_with("mpop"));
         let key = if names_key { words.next()? } else { pop.arguments().next()? };
         let place = match name.trim_start_matches('b') {
             "lpop" => Place::Head,
-            "rpop" => Place::Tail,
+            "lmove" if pop.arguments().nth(2)?.eq_ignore_ascii_case(b"left") => Place::Head,
+            "rpop" | "lmove" | "rpoplpush" => Place::Tail,
             "lmpop" => {
                 let mut arguments = pop.arguments().skip(usize::from(name.starts_with('b')));
                 let keys = str::from_utf8(arguments.next()?).ok()?.parse().ok()?;
@@ -97,8 +105,10 @@ impl HeldPop {
             _ => Place::SortedSet,
         };
         let words: Vec<_> = words.map(Box::from).collect();
-        let hold = HeldPop { holder, index, db, key: key.into(), place, returns: 0, words };
-        (hold.elements() > 0).then_some(hold)
+        let hold =
+            HeldPop { holder, index, db, key: key.into(), place, moved_to, returns: 0, words };
+        // A list that is rotated has lost nothing.
+        (hold.elements() > 0 && hold.moved_to.as_ref() != Some(&hold.key)).then_some(hold)
     }
 
     pub fn key_type(&self) -> Type {
@@ -111,7 +121,8 @@ impl HeldPop {
 
     /// Never less than its encoding.
     pub fn bytes(&self) -> usize {
-        64 + self.key.len() + self.words.iter().map(|word| 16 + word.len()).sum::<usize>()
+        let words = self.words.iter().chain(&self.moved_to);
+        64 + self.key.len() + words.map(|word| 16 + word.len()).sum::<usize>()
     }
 
     /// The same for the next hold of these elements.
@@ -139,10 +150,28 @@ impl HeldPop {
         };
         let arguments: Vec<_> =
             [key].into_iter().chain(options.iter().copied()).chain(elements).collect();
-        let words = &Invocation::encode_words(row.signature.name, &arguments);
+        self.execute(row, &arguments, store, at).is_some()
+    }
+
+    /// Takes a moved element out of its new list. Returns false if its worker has done so already.
+    pub(super) fn take_back(&mut self, store: &mut Store, at: EntryMoment) -> bool {
+        let Some(list) = self.moved_to.take() else { return true };
+        let arguments = [&list, &b"1"[..], &self.words[0]];
+        self.execute(const { row_named("lrem") }, &arguments, store, at) == Some(1)
+    }
+
+    /// Returns the number that the command replies with, unless it fails.
+    fn execute(
+        &self,
+        row: &'static Row,
+        arguments: &[&[u8]],
+        store: &mut Store,
+        at: EntryMoment,
+    ) -> Option<i64> {
+        let words = &Invocation::encode_words(row.signature.name, arguments);
         let op = Op::Command(Invocation::new(row, words, u32::MAX));
         let outcome = store.apply_ops(&Ops::One(Step { db: self.db, op, names_db: true }), at);
-        outcome.as_reply().is_some_and(|reply| reply.starts_with(b":"))
+        parse_integer(outcome.as_reply()?.strip_prefix(b":")?.trim_ascii_end())
     }
 
     /// With its length in front.
@@ -153,6 +182,7 @@ impl HeldPop {
             put_u8(out, self.db);
             put_blob(out, &self.key);
             put_u8(out, self.place as u8);
+            put_option(out, self.moved_to.as_deref(), put_blob);
             put_u8(out, self.returns);
             put_list(out, &self.words, |out, word| put_blob(out, word));
         });
@@ -165,9 +195,10 @@ impl HeldPop {
         let places = [Place::Head, Place::Tail, Place::SortedSet];
         let place =
             *places.get(usize::from(reader.u8("place")?)).ok_or(Malformed("place of a hold"))?;
+        let moved_to = reader.option("list", |reader| reader.blob("list").map(Box::from))?;
         let returns = reader.u8("returns")?;
         let words = read_list(reader, |reader| reader.blob("element").map(Box::from))?;
-        let hold = HeldPop { holder, index, db, key, place, returns, words };
+        let hold = HeldPop { holder, index, db, key, place, moved_to, returns, words };
         if hold.elements() == 0 || !reader.rest().is_empty() {
             return Err(Malformed("elements of a hold"));
         }

@@ -129,6 +129,7 @@ impl Queues {
             Op::FlushAll => self.drop_holds(|_| true),
             _ => {}
         });
+        self.forget_if_unused();
     }
 
     fn note_pop(&mut self, (db, pop): (Db, &Invocation<'_>), reply: &[u8], index: Index) {
@@ -170,7 +171,6 @@ impl Queues {
         self.holds_digest = self.holds_digest.wrapping_sub(hold.digest());
         self.held_elements -= hold.elements();
         self.held_bytes -= hold.bytes();
-        self.forget_if_unused();
         Some(hold)
     }
 
@@ -232,14 +232,14 @@ impl Queues {
         store: &mut Store,
         at: EntryMoment,
     ) -> usize {
-        let mut holds: Vec<_> =
-            holders.iter().filter_map(|it| self.holds.get(it).cloned()).collect();
+        let mut holds: Vec<_> = holders.iter().filter_map(|it| self.remove(*it)).collect();
         holds.sort_by_key(|hold| std::cmp::Reverse(hold.index));
-        holds.dedup_by_key(|hold| hold.index);
         let mut ended = 0;
-        for hold in holds {
+        for mut hold in holds.into_iter().map(Rc::unwrap_or_clone) {
             let returns = hold.returns.saturating_add(1);
-            if returns < RETURNS_MAX && hold.push_to(&hold.key, store, at) {
+            if !hold.take_back(store, at) {
+                // Removing it was as good as a confirmation.
+            } else if returns < RETURNS_MAX && hold.push_to(&hold.key, store, at) {
                 self.returned_elements += hold.elements() as u64;
                 if self.returns.len() >= COUNTED_ELEMENTS_MAX {
                     self.returns.pop_first();
@@ -247,9 +247,9 @@ impl Queues {
                 self.returns.insert(hold.fingerprint(), returns);
             } else if !hold.push_to(&[PARKED_PREFIX, &hold.key].concat(), store, at) {
                 // Both keys have another type now. The hold stays, because it must not be lost.
+                self.insert(hold);
                 continue;
             }
-            self.remove(hold.holder);
             ended += 1;
         }
         ended

@@ -38,7 +38,7 @@ impl Protected {
             (b"sidekiq", None) => (vec![b"queue:*".into()], Confirmation::Delivered),
             (b"rq", None) => (vec![b"rq:queue:*".into()], Confirmation::Delivered),
             (b"resque", None) => (vec![b"resque:queue:*".into()], Confirmation::Delivered),
-            (b"huey", None) => (vec![b"huey.redis.*".into()], Confirmation::NextPop),
+            (b"huey", None) => (vec![b"huey.redis.*".into()], Confirmation::Delivered),
             // Celery names a list after its queue, and appends these two bytes and a priority.
             (b"celery", None | Some([_, ..])) => {
                 let queue = rest.unwrap_or(b"celery");

@@ -50,7 +50,7 @@ fn protected() -> Machine {
 #[test]
 fn every_pop_returns_its_elements_to_where_they_were() {
     let lists = "lpop q;rpop q;lpop q 2;rpop q 9;blpop x q 0;brpop x q 0;lmpop 2 left q RIGHT count 2;\
-                 blmpop 0 2 right q left count 2";
+                 blmpop 0 2 right q left count 2;lmove q w left right;blmove q w right left 0;rpoplpush q w";
     let sets =
         "zpopmin q;zpopmax q 2;bzpopmin x q 0;bzpopmax q 0;zmpop 1 q min count 2;bzmpop 0 1 q max";
     let kinds = [
@@ -68,7 +68,11 @@ fn every_pop_returns_its_elements_to_where_they_were() {
             assert!(run(machine, show) != before && machine.queues().held_elements() > 0, "{line}");
             assert_ne!(machine.digest(), digest);
             assert_eq!(give_back(machine, &[holder(1, 1), holder(1, 1)]), ":1", "{line}");
-            assert_eq!(run(machine, show), before, "{line}");
+            assert_eq!(
+                (run(machine, show), run(machine, "llen w")),
+                (before, ":0".into()),
+                "{line}"
+            );
             assert_eq!(give_back(machine, &[holder(1, 1)]), ":0");
         }
     }
@@ -145,4 +149,14 @@ fn a_snapshot_has_the_holds_of_its_moment() {
     assert_eq!(converted, Err("protected queues"));
     loaded.give_back_all_holds();
     assert_eq!(run(&mut loaded, "lrange q 0 -1"), "a b c");
+}
+
+#[test]
+fn a_moved_element_does_not_return_once_its_worker_has_removed_it() {
+    let machine = &mut protected();
+    run(machine, "rpush q a");
+    pop(machine, "lmove q working left right", holder(1, 1), 0);
+    run(machine, "lrem working 1 a");
+    assert_eq!(give_back(machine, &[holder(1, 1)]), ":1");
+    assert_eq!((run(machine, "llen q"), machine.queues().held_elements()), (":0".into(), 0));
 }

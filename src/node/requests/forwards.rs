@@ -180,7 +180,15 @@ impl Node {
         }
         let Some(forwarded) = self.take_forward_back(id) else { return };
         let Forwarded { ticket, client, users, ref request, .. } = forwarded;
-        let (origin, request) = (Origin::Client { ticket, users }, request.clone());
+        let origin = match forwarded.trace {
+            Trace::OwnScript(caller, users) => {
+                self.scripts.repeated.push(ticket);
+                self.answers.push((ticket, overtaken()));
+                Origin::Client { ticket: caller, users }
+            }
+            _ => Origin::Client { ticket, users },
+        };
+        let request = request.clone();
         let routing = Routing::Forward { client, after: 0 };
         self.order.wait(client, id, HeldRequest { origin, request, routing });
         self.release_behind(&forwarded);

@@ -49,8 +49,13 @@ impl Held {
     /// From now on, new requests wait for the next leader, but not for long. Returns until which tick.
     pub fn wait_for_leader(&mut self, now_ticks: u64, config: &NodeConfig) -> u64 {
         self.until_ticks = now_ticks + 2 * u64::from(config.raft.election_ticks_max);
-        self.forwarded_until_ticks = now_ticks + config.forward_timeout_ticks;
+        self.wait_to_forward(now_ticks, config);
         self.until_ticks
+    }
+
+    /// Only the requests that this node would forward wait, as they do after its start.
+    pub fn wait_to_forward(&mut self, now_ticks: u64, config: &NodeConfig) {
+        self.forwarded_until_ticks = now_ticks + config.forward_timeout_ticks;
     }
 
     #[inline]

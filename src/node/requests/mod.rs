@@ -31,6 +31,7 @@ use crate::raft::{
 use outcomes::{Retry, TermTag};
 use own_reads::may_be_read_here;
 use pending_writes::PENDING_WORK_MAX;
+use scripts::ScriptRequest;
 use std::rc::Rc;
 
 /// What the check of a request has found out. The check decodes the command, and nobody decodes it again
@@ -54,7 +55,7 @@ enum Caller<'a> {
     Untraced,
     Own {
         client: u64,
-        may_repeat: bool,
+        script: Option<&'a ScriptRequest>,
     },
     /// `reply`: see [`Envelope::reply`].
     Peer {
@@ -73,7 +74,7 @@ impl Caller<'_> {
                 Caller::Peer { node, id, term, reply: &[] }
             }
             (Origin::Client { .. }, Routing::Forward { client, .. }) => {
-                Caller::Own { client, may_repeat: true }
+                Caller::Own { client, script: None }
             }
             _ => Caller::Untraced,
         }
@@ -439,9 +440,10 @@ impl Node {
             _ => Command::stamp(&mut command, stamp.encode()),
         }
         let retry = match caller {
-            Caller::Own { client, may_repeat } => {
-                let command = may_repeat.then(|| command.clone());
-                Some(Retry { id: self.next_id(), client, command })
+            Caller::Own { client, script } => {
+                let command = script.map_or(&command, |it| &it.call).clone();
+                let caller = script.and_then(ScriptRequest::caller);
+                Some(Retry { id: self.next_id(), client, command, caller })
             }
             Caller::Peer { .. } | Caller::Untraced => None,
         };

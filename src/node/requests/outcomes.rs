@@ -52,6 +52,9 @@ pub(super) enum Trace {
     Envelope,
     /// This node has appended it as the leader.
     OwnWrite,
+    /// The same for the effects of a script. The runner waits for the entry, and this is the ticket of
+    /// the script's client, with the version of the users that allowed it.
+    OwnScript(Ticket, Index),
     /// This node has begun it as the leader. It counts if an entry that came after it commits: no other
     /// leader can have acknowledged a write before that.
     OwnRead,
@@ -62,8 +65,9 @@ pub(super) enum Trace {
 pub(in crate::node) struct Retry {
     pub id: u64,
     pub client: u64,
-    /// `None`: the effects of a script, which must not be proposed again.
-    pub command: Option<Bytes>,
+    /// For the effects of a script, this is its call, and `caller` has the ticket of its client.
+    pub command: Bytes,
+    pub caller: Option<(Ticket, Index)>,
 }
 
 #[derive(Debug, Default)]
@@ -122,7 +126,7 @@ impl Node {
         (index, term): (Option<Index>, Term),
         (ticket, users): (Ticket, Index),
         (id, client): (u64, u64),
-        (request, trace): (Option<Request>, Trace),
+        (request, trace): (Request, Trace),
     ) {
         // The request has waited for about an election timeout already.
         let waited = u64::from(self.config.raft.election_ticks_min);
@@ -132,8 +136,8 @@ impl Node {
             client,
             users,
             to: (self.raft.id(), term),
-            may_repeat: request.is_some(),
-            request: request.unwrap_or_else(|| Request::Write { command: [0; 0][..].into() }),
+            may_repeat: true,
+            request,
             deadline_ticks: self.now_ticks + timeout.saturating_sub(waited).max(timeout / 2),
             trace,
             is_in_doubt: true,
@@ -159,9 +163,10 @@ impl Node {
             if let (Origin::Client { ticket, users }, Some(retry), true) =
                 (write.origin, write.retry, traces)
             {
-                let request = retry.command.map(|command| Request::Write { command });
+                let request = Request::Write { command: retry.command };
+                let trace = retry.caller.map_or(Trace::OwnWrite, |it| Trace::OwnScript(it.0, it.1));
                 let (position, ids) = ((Some(index), write.term), (retry.id, retry.client));
-                self.await_position(position, (ticket, users), ids, (request, Trace::OwnWrite));
+                self.await_position(position, (ticket, users), ids, (request, trace));
                 continue;
             }
             let what = "leadership was lost before the write was committed";

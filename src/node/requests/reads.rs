@@ -292,7 +292,7 @@ impl Node {
             Some(next) if self.raft.log().term_at(next) == Some(term) => self.confirm_read(id),
             Some(_) => return false,
             None if self.outcomes.has_left(term) => return false,
-            None => self.await_position((next, term), origin, ids, (Some(request), Trace::OwnRead)),
+            None => self.await_position((next, term), origin, ids, (request, Trace::OwnRead)),
         }
         true
     }

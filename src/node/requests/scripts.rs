@@ -38,6 +38,8 @@ pub(in crate::node) struct ScriptRouting {
     has_deferred_read: bool,
     /// The entry that is being proposed is a script's, and a full store accepts it.
     pub is_exempt: bool,
+    /// The tickets of entries that were lost, and whose scripts this node has routed again.
+    pub repeated: Vec<Ticket>,
 }
 
 /// A call of a script. Its owner must give it back to [`Node::answer_script`] or
@@ -81,6 +83,12 @@ impl ScriptRequest {
     /// Whether the node that has forwarded it looks for its outcome in the log.
     pub fn is_traced(&self) -> bool {
         matches!(self.origin, Origin::Peer { term: Some(_), .. })
+    }
+
+    /// The ticket of its client, if that is one of this node, and the version of the users.
+    pub(super) fn caller(&self) -> Option<(Ticket, Index)> {
+        let Origin::Client { ticket, users } = self.origin else { return None };
+        Some((ticket, users))
     }
 
     pub fn routing(&self) -> Routing {
@@ -210,7 +218,7 @@ impl Node {
         let mut encoded = Vec::new();
         reply.iter().for_each(|outcome| outcome.encode(&mut encoded));
         let caller = match Caller::of(script.origin, script.routing) {
-            Caller::Own { client, .. } => Caller::Own { client, may_repeat: false },
+            Caller::Own { client, .. } => Caller::Own { client, script: Some(script) },
             Caller::Peer { node, id, term, .. } if reply.is_some() => {
                 Caller::Peer { node, id, term, reply: &encoded }
             }
@@ -234,6 +242,11 @@ impl Node {
     /// one.
     pub(crate) fn read_for_script(&mut self, ticket: Ticket, read: Request, after: Index) {
         self.begin_read(self.client_origin(ticket), read, after, None);
+    }
+
+    /// After a failure for this ticket: whether its script needs no answer, because it runs again.
+    pub(crate) fn has_repeated_script(&mut self, ticket: Ticket) -> bool {
+        self.scripts.repeated.extract_if(.., |it| *it == ticket).count() > 0
     }
 
     pub(crate) fn answer_script(&mut self, script: ScriptRequest, answer: Answer) {

@@ -77,9 +77,10 @@ impl Handlers {
         let conn = asked.recipient.conn;
         let Handlers { all, requests, redis, access, counts, .. } = self;
         let Some(Handler::Text(client)) = all.get_mut(&conn) else { return };
+        client.consumer.note_reply(conn, net);
         let Some(outbox) = net.outbox(conn) else { return };
         let mut discarded = Vec::new();
-        let outbox = match client.closes_instead(&answer, &mut redis.held_pops, node) {
+        let outbox = match client.closes_instead(&answer, &mut redis.held_pops) {
             true => &mut discarded,
             false => outbox,
         };

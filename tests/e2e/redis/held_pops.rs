@@ -77,7 +77,7 @@ fn a_backup_has_the_held_elements_in_their_queues_and_the_protection() {
     source.await_leader();
     target.await_leader();
     let shown = cltraft(&source, &["queues", "protect", "huey"]);
-    assert_eq!(shown, "next-pop:huey.redis.*\nelements: 0 held, 0 returned, 0 parked\n");
+    assert_eq!(shown, "delivered:huey.redis.*\nelements: 0 held, 0 returned, 0 parked\n");
     let mut worker = Resp::connect(&source, 0);
     worker.expect(&[
         ("ZADD huey.redis.a 1.5 job", ":1"),

@@ -143,7 +143,11 @@ impl RedisHandler {
             Pending::Format(formatter) => {
                 self.write_reply(context, |out| formatter.put_answer(&answer, version, out));
             }
-            Pending::Gets(run) => self.send_reply(context, run.into_replies(&answer, form)),
+            Pending::Gets(run) => {
+                // Growing for the next run would copy this one again.
+                context.outbox.reserve(run.bytes() + self.slots.held_bytes().min(run.bytes()));
+                self.send_reply(context, run.into_replies(&answer, form));
+            }
             Pending::LoggedRead(read) => {
                 self.write_reply(context, |out| read.put_reply(&answer, version, out));
             }

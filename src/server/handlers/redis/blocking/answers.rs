@@ -24,11 +24,11 @@ impl Handlers {
             client.note_written(&answer);
         }
         if let Some(reply) = self.redis.blocking.note_answer((id, sent), answer, node, net.woke()) {
-            self.finish_waiter(id, &reply, node, net);
+            self.finish_waiter(id, &reply, net);
         }
     }
 
-    pub(super) fn finish_waiter(&mut self, id: WaiterId, reply: &[u8], node: &Node, net: &mut Net) {
+    pub(super) fn finish_waiter(&mut self, id: WaiterId, reply: &[u8], net: &mut Net) {
         let Some(waiter) = self.redis.blocking.remove(id) else { return };
         let command = self.text_client(waiter.conn).and_then(|client| client.command);
         self.counts.replied(reply, command);
@@ -38,8 +38,9 @@ impl Handlers {
             ("-CLUSTERDOWN", FailureCode::NoLeader),
         ];
         if let Some((_, code)) = failures.iter().find(|(it, _)| reply.starts_with(it.as_bytes())) {
-            client.note_failure(*code, &mut self.redis.held_pops, node);
+            client.note_failure(*code, &mut self.redis.held_pops);
         }
+        client.consumer.note_reply(waiter.conn, net);
         client.slots.take(waiter.slot);
         client.has_popped = true;
         let reply = if waiter.is_silent || client.consumer.is_cut_off { &[] } else { reply };

@@ -243,7 +243,7 @@ impl Serving<'_> {
         };
         if let Some(reply) = reply {
             self.blocking().release(id);
-            self.handlers.finish_waiter(id, &reply, self.node, self.net);
+            self.handlers.finish_waiter(id, &reply, self.net);
             self.ended.answered.push(conn);
         }
     }

@@ -58,6 +58,8 @@ pub struct Consumer {
     id: u64,
     /// Its last command was the last that it had sent, so the next one was sent later.
     had_sent_all: bool,
+    /// It has popped from a queue that may be protected.
+    is_worker: bool,
     /// The end of its input has been seen.
     has_ended: bool,
     /// It is closed without further replies.
@@ -65,6 +67,12 @@ pub struct Consumer {
 }
 
 impl Consumer {
+    /// A reply is about to be written. A client that has hung up before may never read it.
+    #[inline]
+    pub fn note_reply(&mut self, conn: ConnId, net: &Net) {
+        self.has_ended |= self.id != 0 && net.has_hung_up(conn);
+    }
+
     /// A command waits behind others, so it says nothing about their replies.
     pub fn note_stall(&mut self) {
         self.had_sent_all = false;
@@ -151,6 +159,7 @@ impl RedisHandler {
             && (!node.has_caught_up_once() || call.keys().any(is_protected));
         if holds && self.consumer.id == 0 {
             self.consumer.id = held.open(context.conn, context.now);
+            self.consumer.is_worker = true;
         }
         let Some(receipts) = held.receipts.get_mut(&self.consumer.id) else { return };
         if has_replies {
@@ -170,18 +179,17 @@ impl RedisHandler {
         &mut self,
         answer: &Answer,
         held: &mut HeldPops,
-        node: &Node,
     ) -> bool {
         if let Answer::Failed(failure) = answer {
-            self.note_failure(failure.code, held, node);
+            self.note_failure(failure.code, held);
         }
         self.consumer.is_cut_off
     }
 
-    /// The workers of Celery and RQ exit at an error reply, and reconnect if their connection ends.
-    /// While there is no majority, that is as true an answer. So redis-py gets it where queues are
-    /// protected.
-    pub(super) fn note_failure(&mut self, code: FailureCode, held: &mut HeldPops, node: &Node) {
+    /// The workers of Celery and RQ exit at an error reply, and may reconnect if their connection ends.
+    /// While there is no majority, that is as true an answer. Other connections get the error, because
+    /// redis-py would send their command again, and a write could be done twice.
+    pub(super) fn note_failure(&mut self, code: FailureCode, held: &mut HeldPops) {
         if code.outcome_is_unknown() {
             // A later command must not confirm a pop whose elements the client never got.
             held.end(&mut self.consumer, Instant::now());
@@ -189,7 +197,7 @@ impl RedisHandler {
         let lacks_majority = code.outcome_is_unknown()
             || matches!(code, FailureCode::NoLeader | FailureCode::NotLeader);
         if lacks_majority
-            && !node.machine().queues().is_empty()
+            && self.consumer.is_worker
             && self.info.library_name.starts_with("redis-py")
         {
             held.end(&mut self.consumer, Instant::now());
@@ -210,6 +218,7 @@ impl Handlers {
             && is_first
             && client.slots.len() == 0
             && net.outbox_len(conn) == 0
+            && !net.was_reset(conn)
         {
             let now = net.woke();
             receipts.received = (receipts.sent, now.checked_sub(RECEIVED_DELAY).unwrap_or(now));

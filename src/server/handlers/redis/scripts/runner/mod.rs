@@ -446,7 +446,9 @@ impl ScriptRunner {
                 Some(remembered.unwrap_or_else(|| in_resp(&answer, form)))
             }
             (Awaited::Entry(_), _) => {
-                node.answer_script(job.request, answer);
+                if !node.has_repeated_script(ticket) {
+                    node.answer_script(job.request, answer);
+                }
                 return Vec::new();
             }
         };
