@@ -11,7 +11,7 @@ need_debian chromium curl etcd-client etcd-server golang-go golang-gopkg-redis.v
 need_conda kubernetes kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0
 need_conda valkey valkey-server=9.1.0
 need_conda redis redis-server=8.8.0
-for subject in etcd kubernetes redis redis/queues; do
+for subject in etcd kubernetes redis redis/queues redis/suites; do
     mapfile -t requirements < <(grep -v '^#' "tests/interop/$subject/requirements.txt")
     need_pypi "python-${subject##*/}" "${requirements[@]}"
 done
@@ -19,7 +19,7 @@ done
 export PATH=$TOOLS/kubernetes/bin:$PATH
 export VALKEY_SERVER=$TOOLS/valkey/bin/valkey-server REDIS_SERVER=$TOOLS/redis/bin/redis-server
 export PYTHON=$TOOLS/python-redis/bin/python ETCD_PYTHON=$TOOLS/python-etcd/bin/python
-export QUEUES_PYTHON=$TOOLS/python-queues/bin/python
+export QUEUES_PYTHON=$TOOLS/python-queues/bin/python SUITES_PYTHON=$TOOLS/python-suites/bin/python
 export PYTHONDONTWRITEBYTECODE=1
 
 step "cargo build"

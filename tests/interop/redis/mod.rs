@@ -6,3 +6,4 @@ mod languages;
 mod python;
 mod queues;
 mod scripts;
+mod suites;
