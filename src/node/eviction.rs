@@ -108,7 +108,7 @@ impl Node {
     pub(super) fn evict_cache(&mut self) {
         if !self.evictions.rules.is_empty() {
             let has_cache = self.try_to_evict();
-            self.capacity.set_has_cache(has_cache);
+            self.capacity.follow_eviction(has_cache, self.machine.store().stored_bytes());
         }
     }
 
@@ -163,5 +163,26 @@ impl Node {
                 Err(_) => self.evictions.forget(of_entry),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::node::growth::Capacity;
+    use crate::node::memory::Memory;
+
+    #[test]
+    fn a_falling_limit_refuses_no_write_while_eviction_follows_it() {
+        let mut capacity = Capacity::default();
+        let mut turn = |measured, has_cache, store_bytes| {
+            capacity.memory = Some(Memory::with_store_limit(measured));
+            capacity.follow_eviction(has_cache, store_bytes);
+            (capacity.eviction_mark(), capacity.store_bytes_max())
+        };
+        assert_eq!(turn(None, true, 1600), (None, None));
+        assert_eq!(turn(Some(160), true, 1600), (Some(160), Some(1700)));
+        assert_eq!(turn(Some(160), true, 1690), (Some(160), Some(1700)), "it does not creep up");
+        assert_eq!(turn(Some(160), true, 800), (Some(160), Some(850)));
+        assert_eq!(turn(Some(160), false, 800), (Some(160), Some(160)));
     }
 }

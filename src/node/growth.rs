@@ -12,8 +12,8 @@ use crate::kv::{
 /// Eviction keeps this part of the configured limit free, for the writes that come until it takes
 /// effect.
 const EVICTION_MARGIN_PART: usize = 8;
-/// A limit that follows from resident memory comes without warning. So eviction begins at that limit,
-/// and the store may exceed it by this part meanwhile.
+/// A limit that follows from resident memory comes without warning, and may fall quickly. So eviction
+/// begins at that limit, and meanwhile the store may exceed what eviction has reached by this part.
 const EVICTION_EXCESS_PART: usize = 16;
 
 /// The free space on a node's disk.
@@ -77,8 +77,8 @@ impl NoGrowth {
 pub(super) struct Capacity {
     is_disk_low: bool,
     store_bytes_max: Option<usize>,
-    /// There are keys to evict, as far as this node knows.
-    has_cache: bool,
+    /// While there are keys to evict: how far eviction has followed the measured limit down.
+    reached_bytes: Option<usize>,
     /// Lower limits than the usual ones, for a node with little memory.
     log_in_memory_bytes: Option<usize>,
     entry_copies_bytes_max: Option<usize>,
@@ -107,7 +107,10 @@ impl Capacity {
     /// The size that the store may have now: its configured limit, or less if memory is short.
     #[inline]
     pub fn store_bytes_max(&self) -> Option<usize> {
-        let widened = |bytes| bytes + if self.has_cache { bytes / EVICTION_EXCESS_PART } else { 0 };
+        let widened = |measured: usize| match self.reached_bytes.map(|it| it.max(measured)) {
+            Some(bytes) => bytes + bytes / EVICTION_EXCESS_PART,
+            None => measured,
+        };
         lower(self.store_bytes_max, self.measured_bytes_max().map(widened))
     }
 
@@ -122,8 +125,13 @@ impl Capacity {
         lower(configured, self.measured_bytes_max())
     }
 
-    pub fn set_has_cache(&mut self, has_cache: bool) {
-        self.has_cache = has_cache;
+    /// Once per turn, if keys are marked as evictable. `has_cache`: eviction can help now.
+    pub fn follow_eviction(&mut self, has_cache: bool, store_bytes: usize) {
+        let reached = match (self.measured_bytes_max(), self.reached_bytes) {
+            (Some(measured), Some(before)) => measured.max(before.min(store_bytes)),
+            _ => store_bytes,
+        };
+        self.reached_bytes = has_cache.then_some(reached);
     }
 
     /// The flag that has set this limit of the store.

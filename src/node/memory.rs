@@ -37,6 +37,16 @@ pub(super) struct Memory {
 }
 
 impl Memory {
+    #[cfg(test)]
+    pub fn with_store_limit(store_bytes_max: Option<usize>) -> Self {
+        Memory {
+            limit_bytes: 0,
+            resident_bytes: Cell::new(0),
+            largest_store_bytes: 0,
+            store_bytes_max,
+        }
+    }
+
     /// The size beyond which the store may not grow now, if memory is short.
     #[inline]
     pub fn store_bytes_max(&self) -> Option<usize> {
