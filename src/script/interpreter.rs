@@ -278,8 +278,13 @@ impl Interpreter {
         let lengths = keys.clone().chain(arguments.clone()).map(<[u8]>::len);
         let longest = lengths.fold(script.text.len(), usize::max);
         let [keys_name, arguments_name, call_name] = &self.names;
+        let is_function = script.function_name().is_some();
         let result = lua.scope(|scope| {
             let send = scope.create_function(move |lua, mut arguments: MultiValue| {
+                // A function calls a table, which is then the first argument.
+                if is_function && arguments.front().is_some_and(Value::is_table) {
+                    arguments.pop_front();
+                }
                 let kind = match arguments.front() {
                     Some(Value::LightUserData(kind)) if *kind == PULSE => {
                         pulse(Duration::from_secs_f64(
@@ -301,7 +306,7 @@ impl Interpreter {
             self.redis.raw_set(call_name, &send)?;
             self.meter.set_clock(clock, Some(send));
             let (keys, arguments) = (self.list(keys)?, self.list(arguments)?);
-            let result = if script.function_name().is_some() {
+            let result = if is_function {
                 self.globals.raw_set(keys_name, Value::Nil)?;
                 self.globals.raw_set(arguments_name, Value::Nil)?;
                 self.meter.start(lua, memory_bytes, longest)?;

@@ -206,12 +206,14 @@ local function run(script, handler)
     return raw_xpcall(first_result, handler)
 end
 
--- A library may keep `redis.call` for later calls, so it gets one that outlives this call.
-local present_call
-local function lasting_call(...) return present_call(...) end
+-- A library may keep `redis.call` for later calls, so it gets one that outlives this call. That is a
+-- table, because `return redis.call(...)` would lose its line in a function in Lua.
+local of_call = {__newindex = refuse, __metatable = false, __call = false}
+local lasting_call = setmetatable({}, of_call)
+contents_of[lasting_call] = {}
 
 local function run_function(callback, handler, keys, arguments)
-    present_call, redis.call = redis.call, lasting_call
+    of_call.__call, redis.call = redis.call, lasting_call
     return raw_xpcall(function() return (callback(keys, arguments)) end, handler)
 end
 

@@ -11,7 +11,7 @@ const JOBS: &str = "#!lua name=jobs
         call = call or redis.call
         return call('rpush', keys[1], args[1])
     end
-    local function write(keys) redis.call('set', keys[1], 1) end
+    local function write(keys) return redis.call('set', keys[1], 1) end
     redis.register_function('Push', push)
     redis.register_function{function_name = 'anyway', callback = push, flags = {'allow-oom'}}
     redis.register_function{
@@ -54,6 +54,7 @@ fn a_function_runs_as_a_script_does_and_obeys_its_flags() {
         ("FCALL push 1 q a", ":1"),
         ("FCALL PUSH 1 q b", ":2"),
         ("FCALL none 0", "-ERR Function not found"),
+        ("FCALL none -1", "-ERR Function not found"),
         ("FCALL push x", "-ERR Bad number of keys provided"),
         (
             "FCALL_RO push 1 q c",

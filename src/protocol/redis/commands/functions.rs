@@ -68,11 +68,19 @@ const FUNCTION: &[Row] = &[
 /// `FUNCTION`. The client's node needs its interpreter to make an entry of code.
 #[derive(Debug)]
 pub(crate) enum FunctionCommand {
-    Load { replaces: bool, code: Vec<u8> },
+    Load {
+        replaces: bool,
+        code: Vec<u8>,
+    },
     Restore(AddPolicy, Vec<Vec<u8>>),
     Delete(String),
     Flush,
     Query(FunctionQuery),
+    /// An `FCALL` with this error in its arguments. As in Redis, an unknown name is reported first.
+    BadCall {
+        name: String,
+        error: String,
+    },
 }
 
 #[derive(Debug)]
@@ -92,10 +100,25 @@ fn query(query: FunctionQuery) -> Parsed {
 
 fn fcall(args: &mut Args<'_>, may_write: bool) -> Parsed {
     let [name, count] = args.take()?;
-    let count = parse_integer(count).ok_or("ERR Bad number of keys provided")?;
     let name = String::from_utf8_lossy(&name[..name.len().min(FUNCTION_NAME_BYTES_MAX + 1)]);
-    let name = ScriptName::Hash([FUNCTION_PREFIX, &name.to_ascii_lowercase()].concat());
-    call_with_keys(args, name, count, may_write)
+    let name = name.to_ascii_lowercase();
+    let script = ScriptName::Hash([FUNCTION_PREFIX, &name].concat());
+    let call = match parse_integer(count) {
+        Some(count) => call_with_keys(args, script, count, may_write),
+        None => Err("ERR Bad number of keys provided".to_owned()),
+    };
+    call.or_else(|error| local(Local::Functions(FunctionCommand::BadCall { name, error })))
+}
+
+/// Redis has this error, and not the usual one, if these subcommands get more than `count` arguments.
+fn at_most(args: &Args<'_>, count: usize) -> Result<(), String> {
+    if args.call.args.len() <= count {
+        return Ok(());
+    }
+    let word = start_of(args.call.words[1], SHOWN_BYTES_MAX);
+    Err(format!(
+        "ERR unknown subcommand or wrong number of arguments for '{word}'. Try FUNCTION HELP."
+    ))
 }
 
 fn load(args: &mut Args<'_>) -> Parsed {
@@ -119,11 +142,13 @@ fn delete(args: &mut Args<'_>) -> Parsed {
 }
 
 fn flush(args: &mut Args<'_>) -> Parsed {
+    at_most(args, 1)?;
     accept_flush_mode(args).map_err(|_| "ERR FUNCTION FLUSH only supports SYNC|ASYNC option")?;
     local(Local::Functions(FunctionCommand::Flush))
 }
 
 fn restore(args: &mut Args<'_>) -> Parsed {
+    at_most(args, 2)?;
     let [payload] = args.take()?;
     let policy = match args.option().as_deref() {
         None | Some(b"append") => AddPolicy::Append,
@@ -135,7 +160,6 @@ fn restore(args: &mut Args<'_>) -> Parsed {
             return Err(error.to_owned());
         }
     };
-    args.end()?;
     local(Local::Functions(FunctionCommand::Restore(policy, dumped_libraries(payload)?)))
 }
 

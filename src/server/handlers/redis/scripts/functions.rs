@@ -8,6 +8,7 @@ use crate::kv::{
 };
 use crate::node::RequestKind;
 use crate::protocol::redis::{FunctionCommand, Shape};
+use crate::script::NO_FUNCTION;
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
@@ -40,6 +41,9 @@ impl RedisHandler {
             }
             FunctionCommand::Flush if is_queued => Err(IN_TRANSACTION.to_owned()),
             FunctionCommand::Flush => Ok(FunctionsChange::Add(AddPolicy::Flush, Vec::new())),
+            FunctionCommand::BadCall { name, error } => {
+                Err(if functions.find(&name).is_some() { error } else { NO_FUNCTION.to_owned() })
+            }
             FunctionCommand::Delete(name) => Ok(FunctionsChange::Delete(name)),
             FunctionCommand::Load { replaces, code } => examine(context, vec![code])
                 .map(|mut one| FunctionsChange::Load { replaces, library: one.remove(0) }),
