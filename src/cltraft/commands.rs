@@ -102,6 +102,9 @@ fn scan_keys(client: &mut Client, plan: &Scan, to: &mut To<'_>) -> Result<Exit, 
     if let Some(hint) = scan::pattern_hint(&plan.prefix).filter(|_| shown == 0) {
         complain(&hint);
     }
+    if let Some(note) = scan::unseen_keys(client) {
+        complain(&note);
+    }
     Ok(Exit::Done)
 }
 

@@ -119,6 +119,12 @@ pub fn main() -> ExitCode {
                 import::import(&mut client, &config, &plan, options.output, &mut io::stdout());
             exit_of(imported, true).into()
         }
+        Action::Export(plan) => {
+            lines::stderr().set_patience(SLOW_READER_TIMEOUT);
+            let mut client = Client::new(config).on_change(tell_no_leader(options.lang));
+            let mut to = commands::To { output: options.output, out: &mut io::stdout() };
+            exit_of(backup::export(&mut client, &plan, &mut to), false).into()
+        }
         Action::Print(text) => print(&text).into(),
         Action::Demo(plan) => exit_of(demo::run(&plan, options.lang, config), true).into(),
         Action::Queues(command) => {

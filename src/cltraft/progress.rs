@@ -64,6 +64,15 @@ impl ProgressLine {
         }
     }
 
+    /// For a job whose end is unknown: replaces the line, or logs it now and then.
+    pub fn line_or_log(&mut self, line: impl FnOnce() -> String) {
+        let interval = if self.is_terminal { REDRAW } else { LOG_INTERVAL };
+        if self.drawn_at.unwrap_or(self.begun).elapsed() >= interval {
+            self.drawn_at = Some(Instant::now());
+            self.say_or_log(&line());
+        }
+    }
+
     /// Removes the line.
     pub fn end(&mut self) {
         if std::mem::take(&mut self.has_line) {

@@ -50,6 +50,18 @@ pub fn run(
     }
 }
 
+/// A note if the cluster has keys that no scan shows. A user who may not ask for the status gets none.
+pub fn unseen_keys(client: &mut Client) -> Option<String> {
+    let leader = client.leader()?.to_owned();
+    let status = client.status(&leader).ok()?;
+    let number = |name| status.iter().find(|(field, _)| field == name)?.1.parse::<u64>().ok();
+    let unseen = number("keys")?.checked_sub(number("db0_strings")?).filter(|keys| *keys > 0)?;
+    Some(format!(
+        "note: scan shows only the strings of database 0. The cluster also has {unseen} collections or \
+         keys in other databases, which redis-cli --scan lists"
+    ))
+}
+
 /// For a scan that found nothing, if its prefix looks like a pattern of Redis's `KEYS`.
 pub fn pattern_hint(prefix: &[u8]) -> Option<String> {
     let prefix = String::from_utf8_lossy(prefix);

@@ -31,7 +31,7 @@ pub fn text(reports: &[ServerReport]) -> String {
     for report in reports {
         let (health, lines) = match ServerWords::of(report) {
             Ok(words) => (words.health, words.lines),
-            Err(reason) => ("unreachable", vec![reason]),
+            Err(reason) => (super::status::without_status(reason), vec![reason]),
         };
         text.push_str(&(line(&format!("{}: {health}", report.server)) + "\n"));
         lines.iter().for_each(|words| text.push_str(&(line(&format!("  {words}")) + "\n")));

@@ -10,6 +10,10 @@
 //! A loaded key is no event, because its revision is in the past. So each step ends the history, and
 //! whoever follows the changes has to read the keys again.
 //!
+//! An import that follows a Redis is behind it. A key whose time has come here may have got a later one
+//! there, and Redis sends the removal of every key that expires. So nothing expires during such a load.
+//! Its id begins with [`FOLLOWING_TAG`], which has this effect from feature level 8 on.
+//!
 //! That concerns the strings of database 0. All other keys have no revisions to keep (`load/intake.rs`).
 
 mod intake;
@@ -32,6 +36,10 @@ const LOAD: u8 = Opcode::Load as u8;
 const LOADED_REVISION_MAX: Index = 1 << 62;
 /// The most keys or leases of one entry.
 pub(crate) const LOADED_ITEMS_MAX: usize = 1024;
+
+/// The first 40 bits of the id of a load that follows its source. A random id has them once in 10^12.
+pub(crate) const FOLLOWING_TAG: u64 = 0xF0_110E_D0F0;
+pub(crate) const FOLLOWING_TAG_SHIFT: u32 = 24;
 
 const BEGIN: u8 = 0;
 const LEASES: u8 = 1;
@@ -308,6 +316,11 @@ pub(super) struct Loads {
 impl Loads {
     pub fn is_incomplete(&self) -> bool {
         self.incomplete != 0
+    }
+
+    #[inline]
+    pub fn is_following(&self) -> bool {
+        self.incomplete >> FOLLOWING_TAG_SHIFT == FOLLOWING_TAG
     }
 
     /// All keys were removed, so nothing of an incomplete load is left.

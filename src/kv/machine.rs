@@ -96,6 +96,7 @@ impl Machine {
                 let outcome = self.loads.apply(&Load::decode(bytes)?, entry.index, &mut self.store);
                 Some(Executed { index: entry.index, outcome })
             }
+            Payload::Command(_) if RemoveDue::is_one(bytes) && self.is_expiry_suspended() => None,
             Payload::Command(_) if RemoveDue::is_one(bytes) => {
                 let RemoveDue { stamp, key } = RemoveDue::decode(bytes)?;
                 self.clock_ms = self.clock_ms.max(stamp);
@@ -348,6 +349,10 @@ impl Machine {
                 let outcome = self.resume(index, Resumable::Redis(&ops, stamp), true)?;
                 self.attempts.note(index, op, &outcome);
                 return Some(outcome);
+            }
+            // A new leader may have proposed it before it had applied the beginning of the load.
+            Ops::One(Step { op: Op::RemoveExpired { .. }, .. }) if self.is_expiry_suspended() => {
+                return Some(Outcome::Counter(0));
             }
             Ops::One(Step { op: Op::RemoveExpired { keys_max: u32::MAX }, .. }) => {
                 return self.resume(index, Resumable::RemoveDue(None, self.clock_ms), true);
@@ -605,6 +610,12 @@ impl Machine {
     /// Whether a restore or an import has begun and not finished.
     pub(crate) fn is_incomplete(&self) -> bool {
         self.loads.is_incomplete()
+    }
+
+    /// Whether nothing expires, because an import follows its source (`load.rs`).
+    #[inline]
+    pub(crate) fn is_expiry_suspended(&self) -> bool {
+        self.loads.is_following() && self.store.agreed_level() >= super::LEVEL_8
     }
 
     /// The index of the newest entry that was applied.

@@ -112,6 +112,8 @@ pub(crate) use load::{
     Destination, ExistingKeys, LOADED_ITEMS_MAX, LOADED_RECORDS_MAX, Load, LoadStep, LoadedKey,
     LoadedLease, Record,
 };
+#[cfg(feature = "server")]
+pub(crate) use load::{FOLLOWING_TAG, FOLLOWING_TAG_SHIFT};
 pub use machine::Machine;
 pub(crate) use machine::Progress;
 pub(crate) use opcode::Opcode;
@@ -121,6 +123,10 @@ pub(crate) use queues::{
     QueuesChange, is_pop, parked_elements,
 };
 pub use read::{Budget, RANGE_WORK_MAX, versions_not_counted};
+#[cfg(feature = "server")]
+pub use redis::rdb::rewrite_rdb;
+#[cfg(feature = "server")]
+pub(crate) use redis::rdb::{RdbFormat, RdbItem, RdbReader, RdbWriter};
 pub use request::{
     Answer, BackupPart, BackupRequest, Failure, FailureCode, Found, FoundLease, KeyStat,
     LeaderHint, LeaseRequest, MemberRequest, Range, ReadOp, Request, STORE_IS_FULL,
@@ -129,6 +135,8 @@ pub use request::{
 pub(crate) use resumed::{AwaitedReply, SHORT_ANSWER_BYTES_MAX};
 pub use session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Sessions};
 pub(crate) use snapshot::Downgrade;
+#[cfg(feature = "server")]
+pub(crate) use snapshot::keys::{KeyStream, SavedKey, SnapshotSummary};
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
 pub(crate) use stamp::Stamp;
 pub(crate) use store::{CreationWatch, Data, EventClass, Held, KeyEvent, Stored};

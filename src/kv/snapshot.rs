@@ -40,6 +40,8 @@
 //! one.
 
 mod downgrade;
+#[cfg(feature = "server")]
+pub(super) mod keys;
 
 pub(crate) use downgrade::Downgrade;
 

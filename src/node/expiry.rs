@@ -139,7 +139,7 @@ impl Node {
     #[inline]
     pub(crate) fn has_due_keys(&self) -> bool {
         let Times { now_ms, next_expiry_ms } = self.times();
-        next_expiry_ms <= now_ms
+        next_expiry_ms <= now_ms && !self.machine.is_expiry_suspended()
     }
 
     /// The due keys that this request may meet, by this node's clock. `None`: there are none.
@@ -165,7 +165,7 @@ impl Node {
                 key => due.add(key),
             });
         }
-        Some(due).filter(|due| !due.is_empty())
+        Some(due).filter(|due| !due.is_empty() && !self.machine.is_expiry_suspended())
     }
 
     /// At the leader: makes sure that the log removes these keys, as far as they are due. Returns the
@@ -199,7 +199,8 @@ impl Node {
     /// is written. Otherwise the log in memory would have an entry that the disk was not given.
     pub(super) fn remove_expired(&mut self) {
         let is_idle = self.raft.is_leader() && self.expirations.removal <= self.machine.applied();
-        if is_idle && self.machine.next_expiry().is_some_and(|at_ms| at_ms <= self.now_ms()) {
+        let is_due = |at_ms| at_ms <= self.now_ms() && !self.machine.is_expiry_suspended();
+        if is_idle && self.machine.next_expiry().is_some_and(is_due) {
             // If it cannot be proposed now, a later turn tries again.
             let _ = self.remove_earliest(EXPIRED_PER_ENTRY_MAX);
         }

@@ -11,6 +11,7 @@ pub mod http_requests;
 pub mod input;
 pub mod lying_members;
 pub mod peer_messages;
+pub mod rdb_files;
 pub mod redis_commands;
 pub mod reply;
 pub mod scripts;

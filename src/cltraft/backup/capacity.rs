@@ -9,7 +9,7 @@ use super::records::longest_record;
 use crate::client::{Client, ClientError, ErrorCause, is_denial};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::kv::collections::{Collection, SLOT_BYTES};
-use crate::kv::{ITEM_BYTES, LEASES_MAX, LeaseId, Limits};
+use crate::kv::{FeatureLevel, ITEM_BYTES, LEASES_MAX, LeaseId, Limits};
 use std::collections::BTreeSet;
 
 /// What a snapshot has for a key and for an element, besides their own bytes.
@@ -52,6 +52,10 @@ pub(in crate::cltraft) struct Footprint {
 }
 
 impl Footprint {
+    pub fn store_bytes(&self) -> u64 {
+        self.store_bytes
+    }
+
     pub fn add_string(&mut self, key: &[u8], value: &[u8]) {
         let bytes = key.len() + value.len();
         self.store_bytes += stored_string_bytes(key, value.len());
@@ -149,6 +153,15 @@ impl Capacity {
         let strict_store =
             older.filter_map(|it| it.limit("store_bytes_max")).filter(|it| it.bytes > 0).min();
         Ok(Capacity { limits, leader, store, strict_store, disk })
+    }
+
+    /// The lowest limit of a member's store, if one is known.
+    pub fn store_bytes_max(&self) -> Option<u64> {
+        self.store.as_ref().map(|limit| limit.bytes)
+    }
+
+    pub fn feature_level(&self) -> Option<FeatureLevel> {
+        self.leader.number("feature_level")
     }
 
     /// Whether the cluster may hold the rest of an interrupted load. An older leader does not say.

@@ -31,7 +31,7 @@ pub(super) fn check_fit(
         return Ok(());
     }
     // It depends on which keys the backup overwrites, and a backup of the cluster shows that.
-    let present = match take(client, io::sink()) {
+    let present = match take::<crate::kv::Machine, _>(client, io::sink()) {
         Ok((_, present, _)) => present,
         // An interrupted restore allows no backup. Most keys are then those of this one.
         Err(_) if capacity.may_be_incomplete() => return Ok(()),

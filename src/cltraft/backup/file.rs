@@ -1,6 +1,6 @@
 //! Reads and writes the file of a backup. `protocol/binary/backup.rs` has its format.
 
-use crate::kv::{Loader, Machine};
+use crate::kv::{KeyStream, Loader, Machine, SnapshotSummary};
 use crate::protocol::binary::backup::{
     BackupFile, BackupHeader, END, MAGIC, PLAIN, SEALED, SNAPSHOT, Seal, read_end,
 };
@@ -17,6 +17,8 @@ const READ_BYTES: usize = 256 * 1024;
 #[derive(Debug)]
 pub enum BadFile {
     Io(io::Error),
+    /// What it is instead, and what to do with it.
+    Other(&'static str),
     /// What is wrong, and at which byte of the file.
     Damaged {
         offset: u64,
@@ -28,24 +30,71 @@ impl std::fmt::Display for BadFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             BadFile::Io(error) => write!(f, "cannot be read: {error}"),
+            BadFile::Other(what) => write!(f, "is {what}"),
             BadFile::Damaged { offset, what } => write!(f, "is damaged at byte {offset}: {what}"),
         }
     }
 }
 
-/// Writes a backup. It also loads the snapshot, so every backup was read once.
-pub struct BackupWriter<W> {
+/// What is kept of a snapshot: all of it, or a summary, which takes little memory.
+pub trait Contents: Sized {
+    type Loader: Default;
+    fn feed(loader: &mut Self::Loader, piece: &[u8]) -> Result<(), Malformed>;
+    fn finish(loader: Self::Loader) -> Result<Self, Malformed>;
+    fn summary(&self) -> SnapshotSummary;
+}
+
+impl Contents for Machine {
+    type Loader = Loader;
+
+    fn feed(loader: &mut Loader, piece: &[u8]) -> Result<(), Malformed> {
+        loader.feed(piece)
+    }
+
+    fn finish(loader: Loader) -> Result<Self, Malformed> {
+        loader.finish()
+    }
+
+    fn summary(&self) -> SnapshotSummary {
+        SnapshotSummary {
+            keys: self.store().total_keys() as u64,
+            digest: self.store().digest(),
+            applied: self.applied(),
+            cluster_id: self.membership().cluster_id,
+            is_incomplete: self.is_incomplete(),
+        }
+    }
+}
+
+impl Contents for SnapshotSummary {
+    type Loader = KeyStream;
+
+    fn feed(keys: &mut KeyStream, piece: &[u8]) -> Result<(), Malformed> {
+        keys.feed(piece).map(drop)
+    }
+
+    fn finish(keys: KeyStream) -> Result<Self, Malformed> {
+        keys.finish()
+    }
+
+    fn summary(&self) -> SnapshotSummary {
+        *self
+    }
+}
+
+/// Writes a backup. It also reads the snapshot, so every backup was read once.
+pub struct BackupWriter<W, C: Contents> {
     out: W,
-    loader: Loader,
+    loader: C::Loader,
     file: BackupFile,
 }
 
-impl<W: Write> BackupWriter<W> {
+impl<W: Write, C: Contents> BackupWriter<W, C> {
     pub fn begin(mut out: W, header: &BackupHeader) -> io::Result<Self> {
         let mut bytes = Vec::new();
         let file = BackupFile::begin(PLAIN, header, &mut bytes);
         out.write_all(&bytes)?;
-        Ok(BackupWriter { out, loader: Loader::default(), file })
+        Ok(BackupWriter { out, loader: C::Loader::default(), file })
     }
 
     /// Adds the next bytes of the snapshot. The inner error means that they make no sense.
@@ -53,28 +102,28 @@ impl<W: Write> BackupWriter<W> {
         let mut block = Vec::new();
         self.file.add(piece, &mut block);
         self.out.write_all(&block)?;
-        Ok(self.loader.feed(piece))
+        Ok(C::feed(&mut self.loader, piece))
     }
 
-    pub fn end(mut self) -> io::Result<(W, Result<Machine, Malformed>)> {
+    pub fn end(mut self) -> io::Result<(W, Result<C, Malformed>)> {
         let mut block = Vec::new();
         self.file.end(&mut block);
         self.out.write_all(&block)?;
-        Ok((self.out, self.loader.finish()))
+        Ok((self.out, C::finish(self.loader)))
     }
 }
 
 /// Reads a whole file. Returns its contents only if all of it is valid. `progress` gets the bytes that
 /// were read and the total.
-pub fn read(
+pub fn read<C: Contents>(
     source: &mut dyn Read,
     progress: &mut dyn FnMut(u64, u64),
-) -> Result<(BackupHeader, Machine), BadFile> {
+) -> Result<(BackupHeader, C), BadFile> {
     let mut blocks = Blocks { source, inbox: Vec::new(), read: 0, offset: 0, seal: None };
     blocks.magic()?;
     let first = blocks.next()?;
     let header = BackupHeader::read(&first).map_err(|wrong| blocks.damaged(wrong.0))?;
-    let (mut loader, mut hash, mut bytes) = (Loader::default(), Xxh3::new(), 0);
+    let (mut loader, mut hash, mut bytes) = (C::Loader::default(), Xxh3::new(), 0);
     loop {
         let block = blocks.next()?;
         match block.split_first() {
@@ -84,7 +133,7 @@ pub fn read(
                     return Err(blocks.damaged("the snapshot is longer than its header says"));
                 }
                 hash.update(piece);
-                loader.feed(piece).map_err(|malformed| blocks.damaged(malformed.0))?;
+                C::feed(&mut loader, piece).map_err(|malformed| blocks.damaged(malformed.0))?;
                 progress(bytes, header.bytes);
             }
             Some((&END, end)) => {
@@ -98,11 +147,11 @@ pub fn read(
     }
     blocks.check_seal()?;
     blocks.nothing_more()?;
-    let machine = loader.finish().map_err(|malformed| blocks.damaged(malformed.0))?;
-    if machine.applied() != header.index {
+    let contents = C::finish(loader).map_err(|malformed| blocks.damaged(malformed.0))?;
+    if contents.summary().applied != header.index {
         return Err(blocks.damaged("the snapshot is of another index than its header says"));
     }
-    Ok((header, machine))
+    Ok((header, contents))
 }
 
 struct Blocks<'a> {
@@ -137,6 +186,12 @@ impl Blocks<'_> {
             Some(&SEALED) => self.seal = Some(Seal::default()),
             Some(_) => {
                 return Err(self.damaged("a version of the format that this program does not know"));
+            }
+            None if self.inbox.starts_with(b"REDIS0") || self.inbox.starts_with(b"VALKEY0") => {
+                return Err(BadFile::Other("an RDB file, which cltraft import --from-rdb reads"));
+            }
+            None if self.inbox.starts_with(b"\x1f\x8b") => {
+                return Err(BadFile::Other("compressed: unpack it first"));
             }
             None => return Err(self.damaged("this is no backup of raftkv")),
         }

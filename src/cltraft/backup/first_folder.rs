@@ -104,7 +104,7 @@ fn begin_cluster(
     if let Some(why) = find_cluster(client, prefix, founders, plan.patience)? {
         return Ok(Err(why));
     }
-    let (_, mut machine) = read(file)?;
+    let (_, mut machine) = read::<crate::kv::Machine>(file)?;
     let own = node_id(number, incarnation);
     let member = Member { name: name.clone(), address: founders[0].clone(), is_voter: true };
     let membership = Membership {

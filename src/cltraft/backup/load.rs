@@ -4,7 +4,10 @@
 use super::super::commands::Trouble;
 use super::window::Window;
 use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded};
-use crate::kv::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
+use crate::kv::{
+    ExistingKeys, FOLLOWING_TAG, FOLLOWING_TAG_SHIFT, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey,
+    LoadedLease,
+};
 use crate::raft::Index;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -34,6 +37,18 @@ impl Loading {
         Loading { id: fastrand::u64(1..) }
     }
 
+    /// A load during which nothing expires.
+    pub fn following() -> Self {
+        Loading {
+            id: FOLLOWING_TAG << FOLLOWING_TAG_SHIFT | fastrand::u64(..1 << FOLLOWING_TAG_SHIFT),
+        }
+    }
+
+    /// Fails if this load is no longer the cluster's.
+    pub fn check_owner(self, client: &mut Client) -> Result<(), String> {
+        write(client, Load { id: self.id, step: LoadStep::Leases(Vec::new()) }.to_bytes())
+    }
+
     /// Revisions go on above `above`. Returns false if the cluster has keys, and nothing was done.
     pub fn begin(
         self,
@@ -53,6 +68,10 @@ impl Loading {
         fill: impl FnOnce(SendStep<'_>) -> Result<Index, String>,
     ) -> Result<(), Trouble> {
         let above = write_all(client, config, fill).map_err(incomplete)?;
+        self.finish(client, above)
+    }
+
+    pub fn finish(self, client: &mut Client, above: Index) -> Result<(), Trouble> {
         match client.load(Load { id: self.id, step: LoadStep::Finish { above } }.to_bytes()) {
             // The caller compares the keys with those of the source.
             Ok(Loaded::Accepted | Loaded::RefusedAgain) => Ok(()),
@@ -64,7 +83,7 @@ impl Loading {
 
 /// Steps with keys go to the writers. For all others the answer is awaited, so that no key overtakes its
 /// lease, and records keep their order.
-fn write_all(
+pub(in crate::cltraft) fn write_all(
     client: &mut Client,
     config: &ClientConfig,
     fill: impl FnOnce(SendStep<'_>) -> Result<Index, String>,
@@ -97,7 +116,7 @@ pub(super) fn raise_revision(client: &mut Client, above: Index) -> Result<(), Cl
         .map(drop)
 }
 
-fn incomplete(why: String) -> Trouble {
+pub(in crate::cltraft) fn incomplete(why: String) -> Trouble {
     Trouble::Unknown(format!(
         "{why}\nThe cluster may hold a part of the keys, and is marked as incomplete until you run the \
          command again, or remove all keys (FLUSHALL)"

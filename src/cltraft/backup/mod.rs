@@ -1,7 +1,8 @@
-//! `cltraft backup`, `check` and `restore`.
+//! `cltraft backup`, `check`, `restore` and `export`.
 
 pub(super) mod capacity;
 mod checks;
+mod export;
 mod file;
 mod first_folder;
 mod functions;
@@ -19,15 +20,16 @@ use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::backups::FileName;
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
-use crate::kv::Machine;
+use crate::kv::SnapshotSummary;
 use crate::protocol::binary::backup::BackupHeader;
 use crate::util::stamp::unix_time;
-use file::BackupWriter;
+use file::{BackupWriter, Contents};
 use std::fmt::Display;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
+pub use export::export;
 pub use first_folder::restore_first_folder;
 pub use restore::restore;
 pub use rotation::backup_and_keep;
@@ -46,128 +48,156 @@ pub fn backup(
             let trouble = |error: io::Error| {
                 Trouble::Input(format!("cannot write standard output: {error}; no backup was made"))
             };
-            let (header, machine, _) = take(client, &mut *out).map_err(|error| match error {
+            let (header, summary, _) = take(client, &mut *out).map_err(|error| match error {
                 Trouble::Output(error) => trouble(error),
                 other => other,
             })?;
             out.flush().and_then(|()| streams::await_reader_of_stdout()).map_err(trouble)?;
             // Standard output has the backup.
-            complain(&described("standard output", &header, &machine));
+            complain(&described("standard output", &header, &summary));
             Ok(Exit::Done)
         }
         FileName::Path(path) => {
-            if path.exists() && !force {
-                let path = path.display();
-                let what =
-                    format!("{path} is there already: nothing was done; --force replaces it");
-                return Err(Trouble::Input(what));
-            }
-            let (header, machine) = to_file(client, path, false)?;
-            tell(output, &path.display().to_string(), &header, &machine, out)?;
+            refuse_existing(path, force)?;
+            let (header, summary) = to_file(client, path, false)?;
+            tell(output, &path.display().to_string(), &header, &summary, out)?;
             Ok(Exit::Done)
         }
     }
 }
 
-/// The file gets its name only when all of it is on disk. So a file with that name is complete.
-/// `read_again`: and was read again.
+fn refuse_existing(path: &Path, force: bool) -> Result<(), Trouble> {
+    match path.exists() && !force {
+        true => Err(Trouble::Input(format!(
+            "{} is there already: nothing was done; --force replaces it",
+            path.display()
+        ))),
+        false => Ok(()),
+    }
+}
+
+/// The file gets its name only when all of it is on disk. So a file with that name is complete. `write`
+/// also gets its temporary name, and `failure` ends the message of an error.
+fn write_whole<T>(
+    path: &Path,
+    failure: &str,
+    write: impl FnOnce(&File, &Path) -> Result<T, Trouble>,
+) -> Result<T, Trouble> {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".tmp");
+    let temporary = PathBuf::from(name);
+    let write_and_rename = || {
+        let file = File::create(&temporary)?;
+        // Only for `rotation`. Some file systems have no locks.
+        let _ = file.try_lock();
+        let written = write(&file, &temporary)?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)?;
+        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
+        Ok(written)
+    };
+    write_and_rename().map_err(|trouble| {
+        // The file may not exist.
+        let _ = fs::remove_file(&temporary);
+        match trouble {
+            Trouble::Output(error) => {
+                Trouble::Input(format!("cannot write {}: {error}; {failure}", path.display()))
+            }
+            other => other,
+        }
+    })
+}
+
 fn to_file(
     client: &mut Client,
     path: &Path,
     read_again: bool,
-) -> Result<(BackupHeader, Machine), Trouble> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".tmp");
-    let temporary = PathBuf::from(name);
-    let trouble = |error: io::Error| {
-        Trouble::Input(format!("cannot write {}: {error}; no backup was made", path.display()))
-    };
-    let write = |client: &mut Client| {
-        let file = File::create(&temporary).map_err(trouble)?;
-        // Only for `rotation`. Some file systems have no locks.
-        let _ = file.try_lock();
-        let (header, mut machine, file) = take(client, file).map_err(|error| match error {
-            Trouble::Output(error) => trouble(error),
-            other => other,
-        })?;
-        file.sync_all().map_err(trouble)?;
-        if read_again {
-            // There is not room for both in memory.
-            drop(machine);
-            machine = read(&FileName::Path(temporary.clone()))?.1;
+) -> Result<(BackupHeader, SnapshotSummary), Trouble> {
+    write_whole(path, "no backup was made", |file, temporary| {
+        let (header, summary, _) = take(client, file)?;
+        if !read_again {
+            return Ok((header, summary));
         }
-        fs::rename(&temporary, path).map_err(trouble)?;
-        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let folder = File::open(parent.unwrap_or(Path::new("."))).map_err(trouble)?;
-        folder.sync_all().map_err(trouble)?;
-        Ok((header, machine))
-    };
-    let result = write(client);
-    if result.is_err() {
-        // The file may not exist.
-        let _ = fs::remove_file(&temporary);
-    }
-    result
+        file.sync_all()?;
+        read(&FileName::Path(temporary.to_owned()))
+    })
 }
 
-fn take<W: Write>(client: &mut Client, out: W) -> Result<(BackupHeader, Machine, W), Trouble> {
+fn nonsense(source: &BackupSource, what: &str) -> Trouble {
+    Trouble::Input(format!("{} sent no sensible snapshot: {what}", source.server))
+}
+
+/// Passes the pieces of a snapshot to `take`, in their order.
+fn fetch(
+    client: &mut Client,
+    source: &BackupSource,
+    mut take: impl FnMut(&[u8]) -> Result<(), Trouble>,
+) -> Result<(), Trouble> {
+    let (mut progress, mut offset, mut fetched) = (ProgressLine::on_stderr(), 0, Ok(()));
+    while offset < source.bytes && fetched.is_ok() {
+        fetched = client.backup_piece(source, offset).map_err(Trouble::from).and_then(|piece| {
+            offset += piece.len() as u64;
+            match piece.is_empty() || offset > source.bytes {
+                true => Err(nonsense(source, "a piece of it is too short or too long")),
+                false => take(&piece),
+            }
+        });
+        progress.bar(offset, source.bytes, format_bytes);
+    }
+    progress.end();
+    fetched
+}
+
+fn take<C: Contents, W: Write>(
+    client: &mut Client,
+    out: W,
+) -> Result<(BackupHeader, C, W), Trouble> {
     let source: BackupSource = client.begin_backup()?;
     let taken_at = unix_time().as_secs();
     let BackupSource { cluster_id, index, term, bytes, .. } = source;
     let header = BackupHeader { cluster_id, index, term, taken_at, bytes };
-    let mut writer = BackupWriter::begin(out, &header)?;
-    let mut progress = ProgressLine::on_stderr();
-    let mut offset = 0;
-    let nonsense =
-        |what: &str| Trouble::Input(format!("{} sent no sensible snapshot: {what}", source.server));
-    while offset < bytes {
-        let piece = client.backup_piece(&source, offset)?;
-        offset += piece.len() as u64;
-        if piece.is_empty() || offset > bytes {
-            return Err(nonsense("a piece of it is too short or too long"));
-        }
-        writer.add(&piece)?.map_err(|malformed| nonsense(malformed.0))?;
-        progress.bar(offset, bytes, format_bytes);
+    let mut writer = BackupWriter::<W, C>::begin(out, &header)?;
+    fetch(client, &source, |piece| writer.add(piece)?.map_err(|wrong| nonsense(&source, wrong.0)))?;
+    let (out, contents) = writer.end()?;
+    let contents = contents.map_err(|malformed| nonsense(&source, malformed.0))?;
+    if contents.summary().applied != index {
+        return Err(nonsense(&source, "it is of another index"));
     }
-    progress.end();
-    let (out, machine) = writer.end()?;
-    let machine = machine.map_err(|malformed| nonsense(malformed.0))?;
-    if machine.applied() != index {
-        return Err(nonsense("it is of another index"));
-    }
-    if machine.is_incomplete() {
+    if contents.summary().is_incomplete {
         return Err(Trouble::Input(
             "a restore or an import has begun: no backup was made".to_owned(),
         ));
     }
-    Ok((header, machine, out))
+    Ok((header, contents, out))
+}
+
+/// The bytes of a file, and their number unless it is a pipe.
+pub(super) fn open(file: &FileName) -> Result<(Box<dyn Read>, Option<u64>), Trouble> {
+    let FileName::Path(path) = file else { return Ok((Box::new(io::stdin().lock()), None)) };
+    let failed = |error| Trouble::Input(format!("cannot open {}: {error}", path.display()));
+    let file = File::open(path).map_err(failed)?;
+    let length = file.metadata().ok().filter(|it| it.is_file()).map(|it| it.len());
+    Ok((Box::new(file), length))
 }
 
 /// Reads a backup from its beginning to its end.
-fn read(file: &FileName) -> Result<(BackupHeader, Machine), Trouble> {
+fn read<C: Contents>(file: &FileName) -> Result<(BackupHeader, C), Trouble> {
     let mut progress = ProgressLine::on_stderr();
     let mut told = |done, total| progress.bar(done, total, format_bytes);
     let name = name_of(file);
-    let result = match file {
-        FileName::Standard => file::read(&mut io::stdin().lock(), &mut told),
-        FileName::Path(path) => {
-            let open = File::open(path);
-            let mut source =
-                open.map_err(|error| Trouble::Input(format!("cannot open {name}: {error}")))?;
-            file::read(&mut source, &mut told)
-        }
-    };
+    let result = file::read::<C>(&mut open(file)?.0, &mut told);
     progress.end();
     let not_done = |what: &dyn Display| Trouble::Input(format!("{name} {what}; nothing was done"));
     match result {
-        Ok((_, machine)) if machine.is_incomplete() => {
+        Ok((_, contents)) if contents.summary().is_incomplete => {
             Err(not_done(&"was made during a restore or an import, and lacks keys"))
         }
         result => result.map_err(|bad| not_done(&bad)),
     }
 }
 
-fn name_of(file: &FileName) -> String {
+pub(super) fn name_of(file: &FileName) -> String {
     match file {
         FileName::Standard => "standard input".to_owned(),
         FileName::Path(path) => path.display().to_string(),
@@ -176,8 +206,8 @@ fn name_of(file: &FileName) -> String {
 
 /// Whether a file is a whole backup.
 pub fn check(file: &FileName, output: Output, out: &mut dyn Write) -> Result<Exit, Trouble> {
-    let (header, machine) = read(file)?;
-    tell(output, &name_of(file), &header, &machine, out)?;
+    let (header, summary) = read(file)?;
+    tell(output, &name_of(file), &header, &summary, out)?;
     Ok(Exit::Done)
 }
 
@@ -185,37 +215,35 @@ fn tell(
     output: Output,
     name: &str,
     header: &BackupHeader,
-    machine: &Machine,
+    summary: &SnapshotSummary,
     out: &mut dyn Write,
 ) -> io::Result<()> {
     match output {
-        Output::Table => writeln!(out, "{}", described(name, header, machine))?,
-        Output::Json => writeln!(out, "{}", json(name, header, machine).finish())?,
+        Output::Table => writeln!(out, "{}", described(name, header, summary))?,
+        Output::Json => writeln!(out, "{}", json(name, header, summary).finish())?,
     }
     out.flush()
 }
 
-fn described(name: &str, header: &BackupHeader, machine: &Machine) -> String {
-    let store = machine.store();
+fn described(name: &str, header: &BackupHeader, summary: &SnapshotSummary) -> String {
     format!(
         "{name}: {} keys, {}, digest {:016x}, index {}, cluster {:016x}",
-        store.total_keys(),
+        summary.keys,
         format_bytes(header.bytes),
-        store.digest(),
+        summary.digest,
         header.index,
-        machine.membership().cluster_id
+        summary.cluster_id
     )
 }
 
-fn json(name: &str, header: &BackupHeader, machine: &Machine) -> Object {
-    let store = machine.store();
+fn json(name: &str, header: &BackupHeader, summary: &SnapshotSummary) -> Object {
     Object::default()
         .with("file", name)
-        .with("keys", store.total_keys() as u64)
+        .with("keys", summary.keys)
         .with("bytes", header.bytes)
-        .with("digest", &format!("{:016x}", store.digest()))
+        .with("digest", &format!("{:016x}", summary.digest))
         .with("index", header.index)
         .with("term", header.term)
-        .with("cluster", &format!("{:016x}", machine.membership().cluster_id))
+        .with("cluster", &format!("{:016x}", summary.cluster_id))
         .with("taken_at", header.taken_at)
 }

@@ -52,7 +52,7 @@ pub fn restore(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<Exit, Trouble> {
-    let (_, mut machine) = read(file)?;
+    let (_, mut machine) = read::<Machine>(file)?;
     machine.give_back_all_holds();
     let queues: Vec<_> = machine.queues().patterns().collect();
     let mut before = client.digest()?.keys;

@@ -37,8 +37,8 @@ pub fn backup_and_keep(
         let path = path.display();
         return Err(Trouble::Input(format!("{path} is there already: nothing was done")));
     }
-    let (header, machine) = to_file(client, &path, true)?;
-    tell(output, &path.display().to_string(), &header, &machine, out)?;
+    let (header, summary) = to_file(client, &path, true)?;
+    tell(output, &path.display().to_string(), &header, &summary, out)?;
     match remove_oldest(folder, &name, keep) {
         Ok(()) => Ok(Exit::Done),
         Err(error) => {

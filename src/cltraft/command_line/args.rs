@@ -1,6 +1,8 @@
 //! Takes arguments and environment, and returns checked [`Args`].
 
-use super::backups::{BackupTo, FileName, RestoreTo, backup_to, file_of, restore_to};
+use super::backups::{
+    BackupTo, ExportPlan, FileName, RestoreTo, backup_to, export, file_of, restore_to,
+};
 use super::completion::{self, Shell};
 use super::demo::{self, DemoPlan};
 use super::import::{ImportPlan, import};
@@ -14,6 +16,7 @@ use super::suggest::{instead_of, unknown_command};
 use super::table::{self, CommandRow, DEMO_CLIENT};
 use super::tls::{CertsPlan, TlsFiles, certs, tls_files};
 use super::typed::Given;
+use super::url::RedisUrl;
 use super::users::{self, UserCommand};
 use crate::client::Place;
 use crate::cltraft::demo_client::lang::Lang;
@@ -50,6 +53,7 @@ pub(crate) struct Options {
 pub(crate) enum Action {
     Command(CliCommand),
     Import(ImportPlan),
+    Export(ExportPlan),
     /// Prints this text.
     Print(String),
     User(UserCommand),
@@ -58,6 +62,29 @@ pub(crate) enum Action {
 }
 
 impl Action {
+    fn names_keys(&self) -> bool {
+        use CliCommand as C;
+        let Action::Command(command) = self else { return false };
+        matches!(
+            command,
+            C::MainJob { .. }
+                | C::Scan(_)
+                | C::Bench(_)
+                | C::Verify(_)
+                | C::Get { .. }
+                | C::Put { .. }
+                | C::Lock(_)
+                | C::Elect(_)
+                | C::Observe { .. }
+                | C::Ttl { .. }
+                | C::Expire { .. }
+                | C::Delete { .. }
+                | C::CompareAndSet { .. }
+                | C::Increment { .. }
+                | C::Changes { .. }
+        )
+    }
+
     fn needs_servers(&self) -> bool {
         use CliCommand::{Certs, Check, Completion, Help, Man, Version};
         !matches!(
@@ -214,7 +241,9 @@ pub(crate) fn read(
     let action = action(&given, env)?;
     let (servers, tls, user) = if action.needs_servers() {
         let servers = servers::servers(given.text("servers"), env)?;
-        (servers, tls_files(&given, env)?, login::user(&given, env)?)
+        let (tls, urls) = (tls_files(&given, env)?, servers::urls(given.text("servers"), env));
+        check_urls(&urls, tls.is_some(), &action)?;
+        (servers, tls, login::user(&given, env, &urls)?)
     } else {
         (Vec::new(), None, None)
     };
@@ -238,6 +267,19 @@ pub(crate) fn read(
     Ok((Options { servers, are_servers_guessed, tls, timeout, lang, output, user }, action))
 }
 
+/// What a URL says besides its address and its login must not be ignored.
+fn check_urls(urls: &[RedisUrl], has_ca: bool, action: &Action) -> Result<(), String> {
+    if urls.iter().any(|url| url.has_tls && !has_ca) {
+        return Err("rediss:// needs --tls-ca, the CA of the servers".to_owned());
+    }
+    match urls.iter().find(|url| url.db > 0) {
+        Some(RedisUrl { db, .. }) if action.names_keys() => Err(format!(
+            "the URL names database {db}, and this command knows only database 0: use redis-cli -n {db}"
+        )),
+        _ => Ok(()),
+    }
+}
+
 fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action, String> {
     let Some((name, rest)) = given.words.split_first() else {
         return without_command(given, env).map(Action::Command);
@@ -256,6 +298,7 @@ fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action,
         ("queues", words) => QueuesCommand::parse(words).map(Action::Queues),
         ("user", words) => users::user(words, given).map(Action::User),
         ("import", []) => import(given, env).map(Action::Import),
+        ("export", []) => export(given).map(Action::Export),
         ("man", [program]) => Program::named(program).map(man::page_of).map(Action::Print),
         ("completion", [shell, program]) => shell_named(shell).and_then(|shell| {
             Ok(Action::Print(completion::script_of(Program::named(program)?, shell)))

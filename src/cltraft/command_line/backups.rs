@@ -1,6 +1,7 @@
-//! The command lines of `cltraft backup` and `restore`.
+//! The command lines of `cltraft backup`, `restore` and `export`.
 
 use super::typed::Given;
+use crate::kv::RdbFormat;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
@@ -57,6 +58,28 @@ pub struct FirstFolder {
 pub enum RestoreTo {
     Cluster(OldKeys),
     Folder(FirstFolder),
+}
+
+#[derive(Debug)]
+pub(crate) struct ExportPlan {
+    pub file: FileName,
+    pub format: RdbFormat,
+    /// Replace an existing file.
+    pub force: bool,
+}
+
+pub(super) fn export(given: &Given) -> Result<ExportPlan, String> {
+    let format = match given.text("for") {
+        None | Some("redis-7.0") => RdbFormat::Redis70,
+        Some("redis-7.4") => RdbFormat::Redis74,
+        Some("redis-8.8") => RdbFormat::Redis88,
+        Some("valkey-9") => RdbFormat::Valkey9,
+        Some(_) => {
+            return Err("knows --for redis-7.0, redis-7.4, redis-8.8 and valkey-9".to_owned());
+        }
+    };
+    let file = file_of(given.bytes("rdb").ok_or("needs --rdb")?);
+    Ok(ExportPlan { file, format, force: given.has("force") })
 }
 
 pub(super) fn file_of(word: &[u8]) -> FileName {

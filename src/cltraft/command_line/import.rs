@@ -1,15 +1,16 @@
 //! The command line of `cltraft import`.
 
+use super::backups::{FileName, file_of};
 use super::login::{CliUser, PasswordFrom};
 use super::tls::TlsFiles;
 use super::typed::Given;
+use super::url::{REDIS_PORT, RedisUrl};
 use crate::client::parse_address;
 use crate::kv::DEFAULT_USER;
 use std::fmt;
 use std::path::PathBuf;
 
 const ETCD_PORT: u16 = 2379;
-const REDIS_PORT: u16 = 6379;
 /// Each store has these options, after its name.
 const SOURCE_OPTIONS: [&str; 5] = ["cacert", "cert", "key", "user", "password-file"];
 
@@ -18,12 +19,23 @@ pub(crate) struct ImportPlan {
     pub source: Source,
     /// Remove the keys and leases that the cluster has.
     pub replaces: bool,
+    /// Leave out what the cluster cannot take, instead of refusing `--replace` or `--follow`.
+    pub is_partial: bool,
+    pub is_dry_run: bool,
 }
 
 #[derive(Debug)]
 pub(crate) enum Source {
     Etcd(EtcdSource),
     Redis(RedisSource),
+    Rdb(FileName),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RedisStep {
+    Copy,
+    Follow,
+    CutOver,
 }
 
 #[derive(Debug)]
@@ -31,8 +43,7 @@ pub(crate) struct RedisSource {
     pub endpoint: Endpoint,
     pub tls: Option<TlsFiles>,
     pub user: Option<CliUser>,
-    /// Leave out the keys that the cluster cannot take, instead of refusing `--replace`.
-    pub is_partial: bool,
+    pub step: RedisStep,
 }
 
 #[derive(Debug)]
@@ -62,21 +73,27 @@ pub(super) fn import(
     given: &Given,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<ImportPlan, String> {
-    let source = match (given.text("from-etcd"), given.text("from-redis")) {
-        (Some(_), None) if given.has("partial") => {
-            return Err("takes --partial only with --from-redis".to_owned());
-        }
-        (Some(endpoints), None) => Source::Etcd(etcd_source(endpoints, given, env)?),
-        (None, Some(address)) => Source::Redis(redis_source(address, given, env)?),
-        (None, None) => return Err("needs a source".to_owned()),
-        (Some(_), Some(_)) => return Err("takes only one source".to_owned()),
+    let sources = (given.text("from-etcd"), given.text("from-redis"), given.bytes("from-rdb"));
+    let source = match sources {
+        (Some(endpoints), None, None) => Source::Etcd(etcd_source(endpoints, given, env)?),
+        (None, Some(address), None) => Source::Redis(redis_source(address, given, env)?),
+        (None, None, Some(file)) => Source::Rdb(file_of(file)),
+        (None, None, None) => return Err("needs a source".to_owned()),
+        _ => return Err("takes only one source".to_owned()),
     };
-    let other = if matches!(source, Source::Etcd(_)) { "redis" } else { "etcd" };
-    let mut options = SOURCE_OPTIONS.iter().map(|option| format!("{other}-{option}"));
-    match options.find(|option| given.has(option)) {
-        Some(option) => Err(format!("takes --{option} only with --from-{other}")),
-        None => Ok(ImportPlan { source, replaces: given.has("replace") }),
+    let of_store = |store| SOURCE_OPTIONS.iter().map(move |it| (format!("{store}-{it}"), store));
+    let steps = ["follow", "cut-over"].map(|option| (option.to_owned(), "redis"));
+    for (option, store) in of_store("etcd").chain(of_store("redis")).chain(steps) {
+        if given.has(&option) && !given.has(&format!("from-{store}")) {
+            return Err(format!("takes --{option} only with --from-{store}"));
+        }
     }
+    let of_redis = ["partial", "dry-run"].into_iter().find(|option| given.has(option));
+    if let Some(option) = of_redis.filter(|_| given.has("from-etcd")) {
+        return Err(format!("takes --{option} only with --from-redis or --from-rdb"));
+    }
+    let (is_partial, is_dry_run) = (given.has("partial"), given.has("dry-run"));
+    Ok(ImportPlan { source, replaces: given.has("replace"), is_partial, is_dry_run })
 }
 
 /// `store` is the first word of the options.
@@ -126,39 +143,43 @@ fn redis_source(
     given: &Given,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<RedisSource, String> {
-    let (tls, name) = (tls_files(given, "redis")?, given.text("redis-user"));
-    let password = password(given.text("redis-password-file"), env("REDISCLI_AUTH"));
+    let tls = tls_files(given, "redis")?;
+    let url = parse_redis_address(address, tls.is_some())
+        .map_err(|why| format!("cannot use --from-redis: {why}"))?;
+    let name = given.text("redis-user").or(url.user.as_deref());
+    let password =
+        password(given.text("redis-password-file"), url.password.or_else(|| env("REDISCLI_AUTH")));
     if name.is_some() && password.is_none() {
         return Err("needs --redis-password-file or REDISCLI_AUTH with --redis-user".to_owned());
     }
     let name = name.unwrap_or(DEFAULT_USER).to_owned();
-    let endpoint = parse_redis_address(address, tls.is_some())
-        .map_err(|why| format!("cannot use --from-redis: {why}"))?;
-    let user = password.map(|password| CliUser { name, password });
-    Ok(RedisSource { endpoint, tls, user, is_partial: given.has("partial") })
+    let step = match (given.has("follow"), given.has("cut-over")) {
+        (false, false) => RedisStep::Copy,
+        (true, false) => RedisStep::Follow,
+        (false, true) if !given.has("dry-run") => RedisStep::CutOver,
+        _ => return Err("takes --cut-over without --follow and --dry-run".to_owned()),
+    };
+    let endpoint = Endpoint { host: url.host, port: url.port, has_tls: url.has_tls };
+    Ok(RedisSource {
+        endpoint,
+        tls,
+        user: password.map(|password| CliUser { name, password }),
+        step,
+    })
 }
 
-/// An error never repeats a password in the address.
-fn parse_redis_address(text: &str, has_ca: bool) -> Result<Endpoint, String> {
-    if text.contains('@') {
-        return Err("the user and the password belong in --redis-user and REDISCLI_AUTH".to_owned());
-    }
-    let (has_tls, address) = match text.split_once("://") {
-        None => (has_ca, text),
-        Some(("redis" | "valkey", _)) if has_ca => {
-            return Err("with --redis-cacert, a URL begins with rediss://".to_owned());
+/// All databases are copied, whichever one a URL names. An error never repeats a password in it.
+fn parse_redis_address(text: &str, has_ca: bool) -> Result<RedisUrl, String> {
+    match RedisUrl::parse(text)? {
+        Some(url) if url.has_tls == has_ca => Ok(url),
+        Some(_) if has_ca => Err("with --redis-cacert, a URL begins with rediss://".to_owned()),
+        Some(_) => Err("TLS needs --redis-cacert".to_owned()),
+        None if text.ends_with(".rdb") => Err("a file belongs after --from-rdb".to_owned()),
+        None => {
+            let (host, port) = parse_address(text.trim_end_matches('/'), Some(REDIS_PORT))?;
+            Ok(RedisUrl { host, port, has_tls: has_ca, user: None, password: None, db: 0 })
         }
-        Some(("redis" | "valkey", address)) => (false, address),
-        Some(("rediss" | "valkeys", address)) if has_ca => (true, address),
-        Some(("rediss" | "valkeys", _)) => return Err("TLS needs --redis-cacert".to_owned()),
-        Some(_) => return Err("a URL begins with redis:// or rediss://".to_owned()),
-    };
-    let address = address.trim_end_matches('/');
-    if address.contains(['/', '?']) {
-        return Err("all databases are copied, so the address ends with its port".to_owned());
     }
-    let (host, port) = parse_address(address, Some(REDIS_PORT))?;
-    Ok(Endpoint { host, port, has_tls })
 }
 
 /// Endpoints as `etcdctl` takes them. One without a scheme has TLS if there is a CA. An error never
@@ -188,14 +209,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_of_redis_has_neither_a_password_nor_a_database() {
-        let parsed =
-            |text, has_ca| parse_redis_address(text, has_ca).map(|it| (it.to_string(), it.has_tls));
-        assert_eq!(parsed("redis://a/", false), Ok(("a:6379".to_owned(), false)));
-        assert_eq!(parsed("[::1]:1", true), Ok(("[::1]:1".to_owned(), true)));
-        for wrong in
-            ["rediss://a", "redis://a/3", "redis://:secret@a", "a?password=secret", "http://a"]
-        {
+    fn an_address_of_redis_may_be_a_url() {
+        let parsed = |text, has_ca| {
+            parse_redis_address(text, has_ca)
+                .map(|it| (format!("{} {}", it.host, it.port), it.has_tls))
+        };
+        assert_eq!(parsed("redis://:secret@a/3", false), Ok(("a 6379".to_owned(), false)));
+        assert_eq!(parsed("[::1]:1", true), Ok(("::1 1".to_owned(), true)));
+        for wrong in ["rediss://:secret@a", "a?password=secret", "http://a", "dump.rdb"] {
             assert!(!parsed(wrong, false).unwrap_err().contains("secret"), "{wrong}");
         }
         assert!(parsed("redis://a", true).is_err());

@@ -1,6 +1,7 @@
 //! The user that asks, from the command line or the environment. Pure: the program reads the file.
 
 use super::typed::Given;
+use super::url::RedisUrl;
 use crate::kv::DEFAULT_USER;
 use std::path::PathBuf;
 
@@ -10,29 +11,37 @@ pub struct CliUser {
     pub password: PasswordFrom,
 }
 
-/// Never the command line, which other users of the machine can read.
+/// No option takes a password, because other users of the machine can read the command line. That of a
+/// URL counts as a variable, which is where applications have their URLs.
 #[derive(Debug, PartialEq, Eq)]
 pub enum PasswordFrom {
     Variable(String),
     File(PathBuf),
 }
 
-/// The user that asks, from the options or the environment.
+/// The user that asks, from the options, else from a URL, else from the environment.
 pub(super) fn user(
     given: &Given,
     env: &dyn Fn(&str) -> Option<String>,
+    urls: &[RedisUrl],
 ) -> Result<Option<CliUser>, String> {
     let variable = |name: &str| env(name).filter(|value| !value.is_empty());
-    let password = match (given.text("password-file"), variable("RAFTKV_PASSWORD")) {
-        (Some(file), _) => PasswordFrom::File(file.into()),
-        (None, Some(password)) => PasswordFrom::Variable(password),
-        (None, None) if given.has("user") => {
-            return Err("--user needs a password: --password-file FILE, or the variable \
+    let name = given
+        .text("user")
+        .map(str::to_owned)
+        .or_else(|| urls.iter().find_map(|it| it.user.clone()));
+    let of_url = urls.iter().find_map(|url| url.password.clone());
+    let password =
+        match (given.text("password-file"), of_url.or_else(|| variable("RAFTKV_PASSWORD"))) {
+            (Some(file), _) => PasswordFrom::File(file.into()),
+            (None, Some(password)) => PasswordFrom::Variable(password),
+            (None, None) if name.is_some() => {
+                return Err("--user needs a password: --password-file FILE, or the variable \
                         RAFTKV_PASSWORD"
-                .to_owned());
-        }
-        (None, None) => return Ok(None),
-    };
-    let name = given.text("user").map(str::to_owned).or_else(|| variable("RAFTKV_USER"));
+                    .to_owned());
+            }
+            (None, None) => return Ok(None),
+        };
+    let name = name.or_else(|| variable("RAFTKV_USER"));
     Ok(Some(CliUser { name: name.unwrap_or_else(|| DEFAULT_USER.to_owned()), password }))
 }

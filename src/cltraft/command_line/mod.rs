@@ -21,4 +21,5 @@ pub mod table;
 pub mod tls;
 mod typed;
 pub mod units;
+mod url;
 pub(crate) mod users;

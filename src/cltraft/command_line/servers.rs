@@ -1,6 +1,7 @@
 //! The addresses of the cluster, and the address of the demo client, from the command line or the
 //! environment. Pure.
 
+use super::url::RedisUrl;
 use crate::address::parse_socket_address;
 use crate::client::parse_address;
 use std::net::SocketAddr;
@@ -43,11 +44,20 @@ pub(super) fn are_guessed(option: Option<&str>, env: &dyn Fn(&str) -> Option<Str
     option.is_none() && !["RAFTKV_SERVERS", "MISUBDOMINIODNS"].into_iter().any(is_set)
 }
 
+/// The URLs among the addresses, once [`servers`] has accepted them.
+pub(super) fn urls(option: Option<&str>, env: &dyn Fn(&str) -> Option<String>) -> Vec<RedisUrl> {
+    let list = option.map(str::to_owned).or_else(|| env("RAFTKV_SERVERS")).unwrap_or_default();
+    list.split(',').filter_map(|item| RedisUrl::parse(item.trim()).ok()?).collect()
+}
+
 fn address_list(source: &str, list: &str) -> Result<Vec<String>, String> {
     let mut servers = Vec::new();
     for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
         let wrong = |what| format!("{source}: {what}");
-        let (host, port) = parse_address(item, Some(CLUSTER_PORT)).map_err(wrong)?;
+        let (host, port) = match RedisUrl::parse(item).map_err(wrong)? {
+            Some(url) => (url.host, url.port),
+            None => parse_address(item, Some(CLUSTER_PORT)).map_err(wrong)?,
+        };
         let address =
             if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         if !servers.contains(&address) {

@@ -101,6 +101,12 @@ fn explain(error: &clap::Error) -> String {
     let option = culprit.split(' ').next().unwrap_or_default();
     match (error.kind(), culprit.strip_prefix("--")) {
         (ErrorKind::UnknownArgument, Some(name)) => unknown_option(name),
+        (ErrorKind::UnknownArgument, None) if matches!(option, "-p" | "-u" | "-a" | "-n") => {
+            format!(
+                "there is no option {option}: write --servers host:port, or --servers \
+             redis://user:password@host:port (if it is a key or value, put -- before it)"
+            )
+        }
         (ErrorKind::UnknownArgument, None) => {
             format!("there is no option {culprit} (if it is a key or value, put -- before it)")
         }

@@ -11,12 +11,13 @@ mod spool;
 
 use super::backup::capacity::{Capacity, Footprint};
 use super::backup::load::{KeySink, Loading};
-use super::commands::{Trouble, nothing_done, unless_enough};
+use super::backup::records::check_support;
+use super::commands::{To, Trouble, nothing_done, unless_enough};
 use super::progress::ProgressLine;
 use super::{Exit, complain};
 use crate::client::{Client, ClientConfig};
 use crate::cltraft::command_line::args::Output;
-use crate::cltraft::command_line::import::{EtcdSource, ImportPlan, Source};
+use crate::cltraft::command_line::import::{EtcdSource, ImportPlan, RedisStep, Source};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::{ExistingKeys, LeaseId};
@@ -63,11 +64,24 @@ pub fn import(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<Exit, Trouble> {
-    let existing = if plan.replaces { ExistingKeys::Replace } else { ExistingKeys::Refuse };
-    match &plan.source {
-        Source::Etcd(source) => from_etcd(client, config, (source, existing), output, out),
-        Source::Redis(source) => redis::import(client, config, (source, existing), output, out),
-    }
+    let to = &mut To { output, out };
+    let exit = match &plan.source {
+        Source::Etcd(source) => {
+            from_etcd(client, config, (source, existing_keys(plan)), output, to.out)
+        }
+        Source::Rdb(file) => redis::snapshot::import(client, config, (file, plan), to),
+        Source::Redis(source) => match source.step {
+            RedisStep::Copy => redis::import(client, config, (source, plan), to),
+            RedisStep::Follow => redis::follow::follow(client, config, (source, plan), to),
+            RedisStep::CutOver => redis::follow::cut_over(client, config, source, to),
+        },
+    }?;
+    unless_enough(to.out.flush())?;
+    Ok(exit)
+}
+
+fn existing_keys(plan: &ImportPlan) -> ExistingKeys {
+    if plan.replaces { ExistingKeys::Replace } else { ExistingKeys::Refuse }
 }
 
 /// The cluster, before the import changes it.
@@ -76,18 +90,37 @@ struct Target {
     existing: ExistingKeys,
     keys: u64,
     loading: Loading,
+    is_dry_run: bool,
 }
 
 impl Target {
     fn inspect(client: &mut Client, existing: ExistingKeys) -> Result<Self, Trouble> {
         let keys = client.digest()?.keys;
-        let target =
-            Target { capacity: Capacity::of(client)?, existing, keys, loading: Loading::new() };
+        let target = Target {
+            capacity: Capacity::of(client)?,
+            existing,
+            keys,
+            loading: Loading::new(),
+            is_dry_run: false,
+        };
         // The cluster decides that in the end, but reading the source may take long.
         match keys > 0 && existing == ExistingKeys::Refuse && !target.capacity.may_be_incomplete() {
             true => Err(target.has_keys()),
             false => Ok(target),
         }
+    }
+
+    fn for_redis(client: &mut Client, plan: &ImportPlan) -> Result<Self, Trouble> {
+        let target = Target::inspect(client, existing_keys(plan))?;
+        // That check is a write, which may raise the feature level.
+        if !plan.is_dry_run {
+            check_support(client, "Redis has collections and databases")?;
+        }
+        Ok(Target { is_dry_run: plan.is_dry_run, ..target })
+    }
+
+    fn spool(&self) -> Spool {
+        if self.is_dry_run { Spool::discarding() } else { Spool::new() }
     }
 
     /// Begins the load if the data fit. Revisions go on above `above`.

@@ -13,8 +13,21 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// sends any.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-pub(super) trait Stream: Read + Write {}
-impl<S: Read + Write> Stream for S {}
+pub(super) trait Stream: Read + Write + Send {
+    fn tcp(&self) -> &TcpStream;
+}
+
+impl Stream for TcpStream {
+    fn tcp(&self) -> &TcpStream {
+        self
+    }
+}
+
+impl Stream for TlsStream<TcpStream> {
+    fn tcp(&self) -> &TcpStream {
+        self.socket()
+    }
+}
 
 pub(super) fn connect(
     endpoint: &Endpoint,

@@ -9,8 +9,8 @@ use std::fs::{self, File};
 use std::io::{self, Cursor, Read, Seek, Write};
 use std::os::unix::fs::OpenOptionsExt;
 
-trait Storage: Read + Write + Seek {}
-impl<S: Read + Write + Seek> Storage for S {}
+pub(super) trait Storage: Read + Write + Seek + Send {}
+impl<S: Read + Write + Seek + Send> Storage for S {}
 
 /// Each step follows its length.
 pub(super) struct Spool {
@@ -25,22 +25,30 @@ fn temporary_file() -> io::Result<File> {
     fs::remove_file(path).map(|()| file)
 }
 
-fn in_words(error: io::Error) -> String {
+pub(super) fn in_words(error: io::Error) -> String {
     let directory = std::env::temp_dir();
     format!("cannot keep the copy in {} (set TMPDIR): {error}", directory.display())
 }
 
+pub(super) fn temporary_storage() -> Box<dyn Storage> {
+    match temporary_file() {
+        Ok(file) => Box::new(file),
+        // A container may have no directory to write to.
+        Err(error) => {
+            complain(&format!("{}; it is kept in memory", in_words(error)));
+            Box::new(Cursor::new(Vec::new()))
+        }
+    }
+}
+
 impl Spool {
     pub fn new() -> Self {
-        let storage: Box<dyn Storage> = match temporary_file() {
-            Ok(file) => Box::new(file),
-            // A container may have no directory to write to.
-            Err(error) => {
-                complain(&format!("{}; it is kept in memory", in_words(error)));
-                Box::new(Cursor::new(Vec::new()))
-            }
-        };
-        Spool { storage, bytes: 0 }
+        Spool { storage: temporary_storage(), bytes: 0 }
+    }
+
+    /// For a dry run, which replays nothing.
+    pub fn discarding() -> Self {
+        Spool { storage: Box::new(io::empty()), bytes: 0 }
     }
 
     pub fn add(&mut self, step: &[u8]) -> Result<(), String> {

@@ -128,12 +128,22 @@ pub fn table(reports: &[ServerReport]) -> String {
     aligned(&rows)
 }
 
+/// What to call a server that has not told its status for this reason.
+pub(super) fn without_status(reason: &str) -> &'static str {
+    match reason {
+        _ if reason.contains("NOAUTH") => "needs a login",
+        _ if reason.contains("WRONGPASS") => "refuses the login",
+        _ if reason.contains("NOPERM") => "refuses this user",
+        _ => "unreachable",
+    }
+}
+
 fn row(report: &ServerReport) -> [String; COLUMNS.len()] {
     let mut cells = [MISSING; COLUMNS.len()].map(str::to_owned);
     cells[1].clone_from(&report.server);
     let Some(fields) = StatusFields::of(report) else {
         let reason = report.answer.as_ref().err().map_or("", String::as_str);
-        cells[9] = cell(&format!("unreachable: {reason}"));
+        cells[9] = cell(&format!("{}: {reason}", without_status(reason)));
         return cells;
     };
     let size = |key| fields.number(key).map_or(MISSING.to_owned(), format_bytes);
@@ -183,7 +193,14 @@ pub fn json(reports: &[ServerReport]) -> Object {
 pub fn warnings(reports: &[ServerReport]) -> Vec<String> {
     let answered: Vec<StatusFields<'_>> = reports.iter().filter_map(StatusFields::of).collect();
     if answered.is_empty() {
-        return vec!["no server answered".to_owned()];
+        let mut reasons = reports.iter().filter_map(|report| report.answer.as_ref().err());
+        let warning = match reasons.any(|reason| without_status(reason) != "unreachable") {
+            true => {
+                "no server told its status: log in with --user and --password-file, or with a URL"
+            }
+            false => "no server answered",
+        };
+        return vec![warning.to_owned()];
     }
     let mut warnings = Vec::new();
     warnings.extend(no_majority(reports.len(), &answered));

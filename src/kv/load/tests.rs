@@ -63,6 +63,26 @@ fn reloaded(machine: &mut Machine) -> Machine {
 }
 
 #[test]
+fn no_entry_removes_an_expired_key_while_a_load_follows() {
+    let (mut machine, id) = (machine(), FOLLOWING_TAG << FOLLOWING_TAG_SHIFT);
+    let membership = Membership { level: crate::kv::LEVEL_8, ..Membership::default() };
+    apply(&mut machine, Payload::Members(Rc::new(membership)));
+    assert!(accepts(&mut machine, id, begin(100)));
+    assert!(accepts(&mut machine, id, keys(b"k", Stay::until(5))));
+    let mut machine = reloaded(&mut machine);
+    let sweep = |keys_max| WriteOp::Timed { stamp: 9, op: TimedOp::RemoveExpired { keys_max } };
+    [1, u32::MAX].into_iter().for_each(|keys_max| write(&mut machine, sweep(keys_max)));
+    apply(
+        &mut machine,
+        Payload::Command(crate::kv::RemoveDue { stamp: 9, key: b"k" }.to_bytes().into()),
+    );
+    assert_eq!(machine.store().total_keys(), 1);
+    assert!(accepts(&mut machine, id, LoadStep::Finish { above: 0 }));
+    write(&mut machine, sweep(1));
+    assert_eq!(machine.store().total_keys(), 0);
+}
+
+#[test]
 fn keys_keep_their_revisions_and_later_writes_get_higher_ones() {
     let mut machine = machine();
     assert!(accepts(&mut machine, 1, begin(5_000_000_000)));

@@ -26,6 +26,8 @@ mod tests;
 pub(crate) mod waiting;
 mod write;
 
+#[cfg(feature = "server")]
+pub(super) use commands::rdb;
 pub(crate) use commands::{FAMILIES, dump_libraries, dumped_libraries, row_named};
 pub(crate) use index::NameIndex;
 pub(crate) use invocation::{Invocation, level_not_agreed};

@@ -84,7 +84,7 @@ impl Item {
 
     /// Covers only what clients can see, so not the index of the last change.
     #[inline]
-    fn digest(&self) -> u64 {
+    pub(in crate::kv) fn digest(&self) -> u64 {
         match self.stay.number() {
             0 => self.hash,
             stay => xxh3_64_with_seed(&stay.to_be_bytes(), self.hash),

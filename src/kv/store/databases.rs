@@ -90,13 +90,18 @@ impl Store {
     #[inline]
     pub(super) fn digest_of_others(&self) -> u64 {
         let filled = self.databases().skip(1).filter(|(_, store)| store.key_count() > 0);
-        let digests = filled.map(|(db, store)| xxh3_64_with_seed(&[db], store.digest()));
+        let digests = filled.map(|(db, store)| digest_of_database(db, store.digest()));
         digests.fold(0, u64::wrapping_add)
     }
 
     pub(in crate::kv) fn flush_all(&mut self, at: Index) {
         (0..=self.others.0.len()).for_each(|db| self.database_mut(db as Db).flush(at));
     }
+}
+
+/// What a database with keys, other than database 0, adds to the digest of the store.
+pub(in crate::kv) fn digest_of_database(db: Db, digest_of_keys: u64) -> u64 {
+    xxh3_64_with_seed(&[db], digest_of_keys)
 }
 
 /// Shows only keys, so equal states look alike.

@@ -5,7 +5,7 @@
 
 mod contents;
 mod creations;
-mod databases;
+pub(super) mod databases;
 mod due;
 mod events;
 mod frozen;

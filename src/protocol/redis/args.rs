@@ -19,7 +19,8 @@ const UNSUPPORTED: [(&str, &str); 5] = [
     ),
     (
         "replicaof slaveof psync sync replconf",
-        "Redis's replication; `cltraft import` copies a Redis, and `cltraft member` adds a node",
+        "Redis's replication; `cltraft import` copies a Redis, `cltraft export` writes an RDB file, and \
+         `cltraft member` adds a node",
     ),
     ("failover", "this failover; `RAFT TRANSFER` changes the leader"),
     ("cluster asking", "cluster mode"),

@@ -366,6 +366,7 @@ impl View<'_> {
                 ("digest", &format_args!("{:016x}", machine.keys_digest())),
                 ("digests_compared", &self.node.digests_compared()),
                 ("keys", &store.total_keys()),
+                ("db0_strings", &store.len()),
                 ("expiring_keys", &store.total_expiring()),
                 ("log_time_ahead_milliseconds", &self.log_time_ahead().as_millis()),
                 ("keyspace_bytes", &store.total_bytes()),

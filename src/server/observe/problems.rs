@@ -225,7 +225,11 @@ impl View<'_> {
         if node.no_growth() == Some(NoGrowth::Store) {
             add(ProblemKind::StoreFull, NoGrowth::Store.in_words().to_string());
         }
-        if node.machine().is_incomplete() {
+        if node.machine().is_expiry_suspended() {
+            let what = "an import follows a Redis, and no key expires: cut over, or run it again if it \
+                has ended, or remove all keys (FLUSHALL)";
+            add(ProblemKind::LoadIncomplete, what.to_string());
+        } else if node.machine().is_incomplete() {
             let what = "a restore or an import is incomplete: wait for it, run it again, or remove all \
                 keys (FLUSHALL)";
             add(ProblemKind::LoadIncomplete, what.to_string());

@@ -32,7 +32,7 @@ macro_rules! targets {
     };
 }
 
-const TARGETS: [Target; 14] = targets![
+const TARGETS: [Target; 15] = targets![
     client_messages,
     commands,
     etcd_json,
@@ -42,6 +42,7 @@ const TARGETS: [Target; 14] = targets![
     http_requests,
     lying_members,
     peer_messages,
+    rdb_files,
     redis_commands,
     scripts,
     snapshot_loading,

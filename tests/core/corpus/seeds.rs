@@ -386,3 +386,11 @@ pub fn redis_commands() -> Vec<Seed> {
     ];
     seeds.map(|(name, lines)| seed(name, &[lines.replace(';', "\n").as_bytes()])).into()
 }
+
+/// Redis 8.8 has saved it without a checksum, so that changed bytes get far. It has every type, a key of
+/// a module, and a function.
+pub fn rdb_files() -> Vec<Seed> {
+    let file = include_bytes!("redis-8.rdb");
+    raftkv::kv::rewrite_rdb(file, 1).expect("a sound file");
+    vec![seed("redis-8", &[file])]
+}

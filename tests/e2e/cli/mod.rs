@@ -7,6 +7,7 @@ mod cltraft;
 mod examples;
 mod first_minutes;
 mod locks;
+mod moving;
 mod port;
 mod refusals;
 mod run_sh;

@@ -36,10 +36,17 @@ fn all_is_copied(source: &Valkey) {
         succeed(&mut redis, &format!("HSET many{n} n {n}"));
     }
     succeed(&mut redis, "XCLAIM stream workers bob 0 4-1 IDLE 7200000");
+    redis.send(&[
+        "FUNCTION",
+        "LOAD",
+        "#!lua name=l\nredis.register_function('f', function() return 7 end)",
+    ]);
+    assert_eq!(redis.hear(), "l");
     let copied = format!("{} keys imported", KEYS + 300);
     expect(&mut import(&cluster, &source.address(), &[]), 0, &[&copied, "should be idle"]);
     let mut client = Resp::connect(&cluster, 0);
     assert_eq!(contents(&mut client, has_field_expiry), contents(&mut redis, has_field_expiry));
+    client.expect(&[("FCALL f 0", ":7")]);
     let old = client.ask("XPENDING stream workers IDLE 7000000 - + 10");
     assert!(old.starts_with("[[4-1 bob :7") && old.matches("bob").count() == 1, "{old}");
     expect(&mut import(&cluster, &source.address(), &[]), 3, &["--replace"]);
@@ -62,8 +69,10 @@ fn all_types_and_databases_of_redis_are_imported() {
 #[ignore = "needs redis-server"]
 fn what_cannot_be_imported_is_named() {
     let source = Valkey::start_program("redis-server", &["--databases", "20"]);
-    let (cluster, mut redis) =
-        (started(&["--value-bytes-max", "8KiB"]), Resp::over(source.connect()));
+    let (cluster, mut redis) = (
+        started(&["--key-bytes-max", "4KiB", "--value-bytes-max", "8KiB"]),
+        Resp::over(source.connect()),
+    );
     let long = "x".repeat(9000);
     for line in ["SET fits 1", "SET @ 1", "SET value @", "RPUSH list a @", "SELECT 17", "SET far 1"]
     {

@@ -3,6 +3,7 @@
 mod commands;
 mod import;
 mod languages;
+mod moving;
 mod python;
 mod queues;
 mod scripts;

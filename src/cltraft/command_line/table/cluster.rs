@@ -246,6 +246,7 @@ pub(crate) const IMPORT: CommandRow = CommandRow {
     forms: &[
         ("--from-etcd ENDPOINTS", "copy the keys and leases of etcd into a cluster"),
         ("--from-redis ADDRESS", "copy all databases of Redis or Valkey into a cluster"),
+        ("--from-rdb FILE", "copy all databases of an RDB file into a cluster"),
     ],
     options: &[
         option("from-etcd", "ENDPOINTS", "members of etcd, as for etcdctl --endpoints"),
@@ -258,7 +259,9 @@ pub(crate) const IMPORT: CommandRow = CommandRow {
             "FILE",
             "a file with the password (else from ETCDCTL_PASSWORD)",
         ),
-        option("from-redis", "ADDRESS", "HOST[:PORT] of Redis 7.0 or later, or of Valkey"),
+        option("from-redis", "ADDRESS", "HOST[:PORT] or redis://... of Redis or Valkey"),
+        option("follow", "", "act as a replica of Redis, and apply its writes until --cut-over"),
+        option("cut-over", "", "pause Redis's writers, and end the import that follows it"),
         option(
             "redis-cacert",
             "FILE",
@@ -268,7 +271,9 @@ pub(crate) const IMPORT: CommandRow = CommandRow {
         option("redis-key", "FILE", "its private key"),
         option("redis-user", "NAME", "a user of Redis who may read all keys, and run INFO"),
         option("redis-password-file", "FILE", "a file with the password (else from REDISCLI_AUTH)"),
-        option("partial", "", "with --replace: leave out Redis's keys that cannot be copied"),
+        option("from-rdb", "FILE", "a file such as dump.rdb; '-' is standard input"),
+        option("dry-run", "", "only say whether Redis's data fit, and what raftkv lacks"),
+        option("partial", "", "with --replace or --follow: leave out what cannot be copied"),
         option("replace", "", "remove all keys of the cluster first"),
     ],
     about: "\
@@ -281,6 +286,11 @@ It only reads from the source. Stop the source's clients first, because later wr
 copied. Neither are users, roles and older revisions. It keeps the copy in a temporary file
 (TMPDIR), and changes the cluster only when it knows that all of it fits.
 
+With --follow, Redis's clients go on. The import loads a snapshot, applies every later write,
+and shows its lag. To end it, run the same command with --cut-over in place of --follow. That
+pauses Redis's writers for 24 hours, and exits with 0 when the cluster has their last write.
+Until then, no key expires in the cluster, and no other client may write to it.
+
 Without --replace, a cluster with keys is refused. Until the end, the cluster is marked as
 incomplete, and refuses etcd's clients. After an interruption, run the command again.
 
@@ -292,5 +302,32 @@ failed half-way.
         "cltraft --servers 10.0.0.1:6000 import --from-etcd 10.0.1.1:2379",
         "cltraft import --from-etcd etcd-0 --etcd-cacert ca.crt --etcd-cert a.crt --etcd-key a.key",
         "cltraft --servers 10.0.0.1:6000 import --from-redis 10.0.1.1:6379",
+        "cltraft import --from-redis redis://10.0.1.1:6379 --follow",
+        "cltraft import --from-redis redis://10.0.1.1:6379 --cut-over",
+        "cltraft import --from-rdb dump.rdb --dry-run",
     ],
+};
+
+pub(crate) const EXPORT: CommandRow = CommandRow {
+    name: "export",
+    synonyms: &["rdb"],
+    forms: &[("--rdb FILE", "write all keys into a file that Redis and Valkey load")],
+    options: &[
+        option("rdb", "FILE", "the file; '-' is standard output"),
+        option(
+            "for",
+            "redis-7.0|redis-7.4|redis-8.8|valkey-9",
+            "the oldest server that is to load it (redis-7.0, which Valkey loads too)",
+        ),
+        option("force", "", "replace FILE if it exists"),
+    ],
+    about: "\
+Writes the keys of all databases as they were at one moment, with their expiry times and
+consumer groups, and the functions. A key with a lease expires after the lease's time to live.
+Users and revisions are left out, so this is no backup. FILE appears only when it is complete.
+
+Hashes whose fields expire need --for redis-7.4 or --for valkey-9. Without it, the command
+names such a key, and exits with 3.
+",
+    examples: &["cltraft export --rdb dump.rdb", "cltraft export --rdb dump.rdb --for valkey-9"],
 };

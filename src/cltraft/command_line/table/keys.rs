@@ -109,6 +109,9 @@ pub const SCAN: CommandRow = CommandRow {
 Prints key, tab and value, ordered by the bytes of the keys. Control characters, backslashes
 and bytes that are not UTF-8 are written as \\n, \\u{1b}, \\\\ and \\xff.
 
+It finds only the strings of database 0, and says so if the cluster has other keys. redis-cli
+reads hashes, lists, sets, sorted sets, streams and the other databases.
+
 It reads in pages, and each page is linearizable. A key that exists all the time is printed
 exactly once, whatever is written meanwhile. A key that is created or deleted meanwhile may be
 printed or not. (cltraft backup has the state of one moment.)

@@ -37,7 +37,7 @@ pub const FILE: &str = "FILE";
 
 /// Commands that [`COMMANDS`] lacks, because its length is a part of its public type. Add new ones here.
 const MORE_COMMANDS: &[&CommandRow] =
-    &[&cluster::IMPORT, &users::USER, &cluster::QUEUES, &load::DEMO];
+    &[&cluster::IMPORT, &cluster::EXPORT, &users::USER, &cluster::QUEUES, &load::DEMO];
 
 /// All commands, in the order of the help, which ends with the three that are about the program itself.
 pub(crate) fn commands() -> impl Iterator<Item = &'static CommandRow> {
@@ -223,6 +223,10 @@ Their addresses come from --servers, else from the variable RAFTKV_SERVERS. Else
 MISUBDOMINIODNS is set (in Kubernetes), they are raft-0.$MISUBDOMINIODNS:6000 and so on
 (RAFTKV_REPLICAS of them, or 3; RAFTKV_PREFIX instead of 'raft'). Else they are 127.0.0.1:6000,
 127.0.0.1:6001 and 127.0.0.1:6002. A host without a port means port 6000.
+
+An address may be a URL, redis://user:password@host:port/0, or rediss:// with --tls-ca. Its
+default port is 6379. Keep a URL with a password in RAFTKV_SERVERS, because other users of the
+machine can read a command line.
 ",
     ),
     (

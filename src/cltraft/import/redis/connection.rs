@@ -1,13 +1,14 @@
 //! A blocking connection to Redis that pipelines commands, in RESP2.
 
 use super::super::socket::{Stream, connect, in_words};
-use crate::cltraft::command_line::import::RedisSource;
+use crate::cltraft::command_line::import::{Endpoint, RedisSource};
 use crate::cltraft::{credentials_with, login};
 use crate::kv::DEFAULT_USER;
 use crate::net::tls::TlsCredentials;
 use crate::util::resp::{put_array, put_bulk};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::str::FromStr;
+use std::time::Duration;
 
 const READ_BYTES: usize = 256 * 1024;
 /// The longest line of a reply, in bytes, and how deep its arrays may nest.
@@ -65,7 +66,8 @@ impl Reply {
 
 pub(super) struct RedisConnection {
     stream: BufReader<Box<dyn Stream>>,
-    address: String,
+    /// Who it is, and its address.
+    server: String,
     outbox: Vec<u8>,
 }
 
@@ -76,11 +78,7 @@ impl RedisConnection {
             source.tls.as_ref().map(|files| credentials_with(files, TlsCredentials::for_redis));
         let tls = tls.transpose().map_err(of_redis)?;
         let user = source.user.as_ref().map(login).transpose().map_err(of_redis)?;
-        let address = source.endpoint.to_string();
-        let stream = connect(&source.endpoint, tls.as_ref())
-            .map_err(|error| format!("cannot reach Redis at {address}: {}", in_words(&error)))?;
-        let stream = BufReader::with_capacity(READ_BYTES, stream);
-        let mut redis = RedisConnection { stream, address, outbox: Vec::new() };
+        let mut redis = RedisConnection::to("Redis", &source.endpoint, tls.as_ref())?;
         if let Some((name, password)) = user {
             let name = (name != DEFAULT_USER).then_some(name.as_bytes());
             let words = [Some(&b"AUTH"[..]), name, Some(password.as_bytes())];
@@ -92,17 +90,56 @@ impl RedisConnection {
         Ok(redis)
     }
 
+    pub fn to(
+        who: &str,
+        endpoint: &Endpoint,
+        tls: Option<&TlsCredentials>,
+    ) -> Result<Self, String> {
+        let server = format!("{who} at {endpoint}");
+        let stream = connect(endpoint, tls)
+            .map_err(|error| format!("cannot reach {server}: {}", in_words(&error)))?;
+        let stream = BufReader::with_capacity(READ_BYTES, stream);
+        Ok(RedisConnection { stream, server, outbox: Vec::new() })
+    }
+
+    pub fn set_read_timeout(&mut self, timeout: Duration) -> io::Result<()> {
+        self.stream.get_ref().tcp().set_read_timeout(Some(timeout))
+    }
+
+    /// For what a master sends its replica, which is no reply.
+    pub fn stream(&mut self) -> &mut dyn BufRead {
+        &mut self.stream
+    }
+
+    /// The next line that is not empty.
+    pub fn line(&mut self) -> Result<String, String> {
+        let line = read_line(&mut self.stream).map_err(|error| self.failed(&error))?;
+        Ok(String::from_utf8_lossy(line.trim_ascii_end()).into_owned())
+    }
+
+    fn failed(&self, error: &io::Error) -> String {
+        format!("{}: {}", self.server, in_words(error))
+    }
+
+    /// Queues commands that are in RESP already.
+    pub fn send_encoded(&mut self, commands: &[u8]) {
+        self.outbox.extend_from_slice(commands);
+    }
+
     /// Queues a command. The next [`RedisConnection::receive`] sends it.
     pub fn send(&mut self, words: &[&[u8]]) {
         put_array(&mut self.outbox, words.len());
         words.iter().for_each(|word| put_bulk(&mut self.outbox, word));
     }
 
-    pub fn receive(&mut self) -> Result<Reply, String> {
+    pub fn flush(&mut self) -> io::Result<()> {
         let (outbox, socket) = (std::mem::take(&mut self.outbox), self.stream.get_mut());
-        let sent = socket.write_all(&outbox).and_then(|()| socket.flush());
-        sent.and_then(|()| read_reply(&mut self.stream, DEPTH_MAX))
-            .map_err(|error| format!("Redis at {}: {}", self.address, in_words(&error)))
+        socket.write_all(&outbox).and_then(|()| socket.flush())
+    }
+
+    pub fn receive(&mut self) -> Result<Reply, String> {
+        let reply = self.flush().and_then(|()| read_reply(&mut self.stream, DEPTH_MAX));
+        reply.map_err(|error| self.failed(&error))
     }
 
     pub fn ask(&mut self, words: &[&[u8]]) -> Result<Reply, String> {
@@ -126,14 +163,26 @@ fn auth_error_in_words(error: &str) -> String {
     format!("Redis has refused the login: {why}")
 }
 
+fn closed() -> io::Error {
+    io::Error::new(ErrorKind::UnexpectedEof, "it has closed the connection")
+}
+
+/// A master sends bare newlines while it prepares a snapshot.
+fn read_line(stream: &mut impl BufRead) -> io::Result<Vec<u8>> {
+    loop {
+        let mut line = Vec::new();
+        match stream.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? {
+            0 => return Err(closed()),
+            _ if line == b"\n" => {}
+            _ => return Ok(line),
+        }
+    }
+}
+
 /// Memory grows only with the bytes that arrive, whatever lengths they announce.
 fn read_reply(stream: &mut impl BufRead, depth: usize) -> io::Result<Reply> {
-    let closed = || io::Error::new(ErrorKind::UnexpectedEof, "it has closed the connection");
     let not_resp = || io::Error::new(ErrorKind::InvalidData, "its answer is not RESP");
-    let mut line = Vec::new();
-    if stream.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? == 0 {
-        return Err(closed());
-    }
+    let line = read_line(stream)?;
     let [kind, text @ .., b'\r', b'\n'] = &line[..] else { return Err(not_resp()) };
     let length =
         || str::from_utf8(text).ok().and_then(|it| it.parse::<u32>().ok()).ok_or_else(not_resp);

@@ -62,10 +62,19 @@ fn first_number(value: &str, name: &str) -> Option<u64> {
 
 impl Info {
     pub fn of(redis: &mut RedisConnection) -> Result<Self, String> {
-        let reply = redis.ask(&[b"INFO", b"all"])?;
+        Info::of_section(redis, b"all")
+    }
+
+    pub fn of_replication(redis: &mut RedisConnection) -> Result<Self, String> {
+        Info::of_section(redis, b"replication")
+    }
+
+    fn of_section(redis: &mut RedisConnection, section: &[u8]) -> Result<Self, String> {
+        let reply = redis.ask(&[b"INFO", section])?;
         if matches!(&reply, Reply::Error(error) if error.starts_with("NOAUTH")) {
             return Err(
-                "Redis needs a password: --redis-password-file, or REDISCLI_AUTH".to_owned()
+                "Redis needs a password: in the URL, --redis-password-file, or REDISCLI_AUTH"
+                    .to_owned(),
             );
         }
         Ok(Info::parse(&String::from_utf8_lossy(reply.bytes()?)))
@@ -85,11 +94,22 @@ impl Info {
         self.get(name).parse().unwrap_or(0)
     }
 
-    /// Why this server cannot be a source.
-    pub fn check(&self) -> Result<(), &'static str> {
+    /// Why this server cannot be a source. `oldest` is the major and the minor version that will do.
+    pub fn check(&self, oldest: (u32, u32)) -> Result<(), String> {
+        let mut numbers = self.get("redis_version").split('.').map_while(|it| it.parse().ok());
+        self.check_state()?;
+        match numbers.next().zip(numbers.next()).is_some_and(|version| version >= oldest) {
+            true => Ok(()),
+            false => Err(
+                "the source must be Redis 7.0 or later, or Valkey; --follow and --from-rdb also \
+                read Redis 6.2"
+                    .to_owned(),
+            ),
+        }
+    }
+
+    fn check_state(&self) -> Result<(), &'static str> {
         let modes = [self.get("redis_mode"), self.get("server_mode")];
-        let major =
-            self.get("redis_version").split('.').next().and_then(|it| it.parse::<u32>().ok());
         if self.0.contains_key("raft_snapshot_index") {
             Err("--from-redis names a node of raftkv: use cltraft backup and cltraft restore")
         } else if modes.contains(&"cluster") || self.get("cluster_enabled") == "1" {
@@ -98,8 +118,6 @@ impl Info {
             )
         } else if modes.contains(&"sentinel") {
             Err("--from-redis names a Sentinel: name its master")
-        } else if major.is_none_or(|major| major < 7) {
-            Err("the source must be Redis 7.0 or later, or Valkey")
         } else if self.get("loading") == "1" {
             Err("Redis is still loading its keys")
         } else if self.get("master_sync_in_progress") == "1" {
@@ -113,6 +131,13 @@ impl Info {
 
     pub fn is_replica(&self) -> bool {
         self.get("role") == "slave"
+    }
+
+    /// How much of the stream the replica with this announced address has acknowledged.
+    pub fn replica_offset(&self, address: &str) -> Option<u64> {
+        let start = format!("ip={address},");
+        let offset = |line: &String| line.split(',').find_map(|it| first_number(it, "offset"));
+        self.0.values().filter(|line| line.starts_with(&start)).filter_map(offset).max()
     }
 
     pub fn has_lost_master(&self) -> bool {
@@ -132,7 +157,7 @@ impl Info {
     }
 
     /// How often each command has run.
-    fn calls(&self) -> impl Iterator<Item = (&str, u64)> {
+    pub fn calls(&self) -> impl Iterator<Item = (&str, u64)> {
         self.0.iter().filter_map(|(name, value)| {
             Some((name.strip_prefix("cmdstat_")?, first_number(value, "calls")?))
         })

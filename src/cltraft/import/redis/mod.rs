@@ -3,22 +3,26 @@
 
 mod budget;
 mod connection;
+mod dry_run;
+pub(super) mod follow;
 mod info;
 mod key;
+mod session;
+pub(super) mod snapshot;
 
 use super::super::backup::capacity::{Footprint, key_in_words};
-use super::super::backup::records::{RecordSink, check_support};
-use super::super::commands::{Trouble, nothing_done, unless_enough};
+use super::super::backup::records::RecordSink;
+use super::super::commands::{To, Trouble, nothing_done, unless_enough};
 use super::super::progress::ProgressLine;
 use super::super::{Exit, complain};
 use super::Target;
 use super::spool::Spool;
 use crate::client::{Client, ClientConfig};
 use crate::cltraft::command_line::args::Output;
-use crate::cltraft::command_line::import::RedisSource;
+use crate::cltraft::command_line::import::{ImportPlan, RedisSource};
 use crate::json::Object;
 use crate::kv::redis::{DATABASES, Db};
-use crate::kv::{Destination, ExistingKeys, Limits};
+use crate::kv::{Destination, Limits};
 use crate::util::stamp::unix_ms;
 use budget::{Budget, STOP_EVICTION};
 use connection::{RedisConnection, Reply, UNEXPECTED};
@@ -35,9 +39,9 @@ const SCANNED_KEY_BYTES: usize = 1024;
 /// How often the import checks that Redis has not begun to evict.
 const EVICTION_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-const BE_IDLE: &str =
-    "Redis should be idle during the copy: what its clients write now may be lost";
-const NOT_COPIED: &str = "not copied: Redis's users, settings, scripts and functions";
+const BE_IDLE: &str = "Redis should be idle during the copy: what its clients write now may be \
+    lost, unless you add --follow";
+const NOT_COPIED: &str = "not copied: Redis's users, settings and scripts";
 const IMPORT_AGAIN: &str = "Stop its clients, and import again with --replace";
 const LOST_MASTER: &str = "this replica has lost its master, so the copy may lack the master's later \
     writes. If the master runs, import from it with --replace";
@@ -61,29 +65,33 @@ struct Copying {
 pub(super) fn import(
     client: &mut Client,
     config: &ClientConfig,
-    (source, existing): (&RedisSource, ExistingKeys),
-    output: Output,
-    out: &mut dyn Write,
+    (source, plan): (&RedisSource, &ImportPlan),
+    to: &mut To<'_>,
 ) -> Result<Exit, Trouble> {
     let mut copying = Copying::prepare(source)?;
-    let target = Target::inspect(client, existing)?;
-    check_support(client, "Redis has collections and databases")?;
-    complain(BE_IDLE);
+    let target = Target::for_redis(client, plan)?;
+    if !plan.is_dry_run {
+        complain(BE_IDLE);
+    }
     let spool = copying.read_all(&target).map_err(|why| match copying.may_have_evicted {
         true => cluster_unchanged(why),
         false => nothing_done(why),
     })?;
     let refused = copying.refused;
-    if refused > 0 && existing == ExistingKeys::Replace && !source.is_partial {
-        return Err(Trouble::Input(format!(
-            "the cluster cannot take the {refused} keys that are named above: nothing was done; \
-             --partial copies the others"
-        )));
+    if plan.is_dry_run {
+        let Copying { footprint, copied, info, .. } = copying;
+        let counts = snapshot::Counts { footprint, copied, refused, ..Default::default() };
+        return dry_run::report(&target, &counts, Some(&info), to);
     }
+    if plan.replaces {
+        check_complete(refused, plan)?;
+    }
+    let libraries = copying.libraries().map_err(nothing_done)?;
     target.begin(client, std::mem::take(&mut copying.footprint), 0)?;
     target.loading.run(client, config, |send| spool.replay(send).map(|()| 0))?;
+    let lacks_functions = copy_libraries(client, config, &libraries)?;
     let changes = copying.changes(source);
-    unless_enough(copying.report(&changes, output, out))?;
+    unless_enough(copying.report(&changes, to.output, to.out))?;
     complain(NOT_COPIED);
     if refused > 0 {
         complain(&format!("the copy lacks the {refused} keys that are named above"));
@@ -93,7 +101,9 @@ pub(super) fn import(
         complain(LOST_MASTER);
     }
     match changes {
-        Changes::Counted(0) if refused == 0 && !is_stale => return Ok(Exit::Done),
+        Changes::Counted(0) if refused == 0 && !is_stale && !lacks_functions => {
+            return Ok(Exit::Done);
+        }
         Changes::Counted(0) => {}
         Changes::Counted(changes) => complain(&format!(
             "Redis has counted {changes} changes during the copy, which may lack them. {IMPORT_AGAIN}"
@@ -103,6 +113,28 @@ pub(super) fn import(
         }
     }
     Ok(Exit::No)
+}
+
+/// Returns whether the cluster has refused any.
+fn copy_libraries(
+    client: &mut Client,
+    config: &ClientConfig,
+    libraries: &[Vec<u8>],
+) -> Result<bool, Trouble> {
+    let refused = session::Session::new(config).load_libraries(client, libraries);
+    let in_doubt =
+        |why| Trouble::Unknown(format!("{why}\nThe keys are imported, but perhaps no functions"));
+    Ok(refused.map_err(in_doubt)? > 0)
+}
+
+fn check_complete(refused: u64, plan: &ImportPlan) -> Result<(), Trouble> {
+    match refused > 0 && !plan.is_partial {
+        true => Err(Trouble::Input(format!(
+            "the cluster cannot take the {refused} keys that are named above: nothing was done; \
+             --partial copies the others"
+        ))),
+        false => Ok(()),
+    }
 }
 
 /// Redis may have lost keys, so that "nothing was done" would be wrong.
@@ -121,7 +153,7 @@ impl Copying {
     fn prepare(source: &RedisSource) -> Result<Self, Trouble> {
         let mut redis = RedisConnection::open(source).map_err(nothing_done)?;
         let info = Info::of(&mut redis).map_err(nothing_done)?;
-        info.check().map_err(|why| nothing_done(why.to_owned()))?;
+        info.check((7, 0)).map_err(nothing_done)?;
         let budget = Budget::of(&mut redis, &info).map_err(cluster_unchanged)?;
         let has_field_expiry = has_field_expiry(&mut redis).map_err(nothing_done)?;
         Ok(Copying {
@@ -141,7 +173,7 @@ impl Copying {
 
     fn read_all(&mut self, target: &Target) -> Result<Spool, String> {
         self.round.limits = target.capacity.limits;
-        let mut spool = Spool::new();
+        let mut spool = target.spool();
         let keep = &mut |step: Vec<u8>| spool.add(&step);
         let mut sink = RecordSink::open(target.loading, keep, self.round.limits, false)?;
         let databases: Vec<_> = self.info.databases().collect();
@@ -149,6 +181,16 @@ impl Copying {
         self.progress.end();
         copied.and_then(|()| self.check_evictions()).and_then(|()| sink.flush())?;
         Ok(spool)
+    }
+
+    /// The code of each library of functions, if Redis shows them.
+    fn libraries(&mut self) -> Result<Vec<Vec<u8>>, String> {
+        let reply = self.redis.ask(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
+        if let Reply::Error(error) = reply {
+            complain(&format!("not copied: Redis's functions, if it has any: {error}"));
+            return Ok(Vec::new());
+        }
+        reply.items()?.iter().map(|it| Ok(it.field("library_code")?.bytes()?.to_vec())).collect()
     }
 
     /// Whatever has filled Redis, more reading would cost more keys.

@@ -31,6 +31,9 @@ mod streams;
 mod strings;
 mod swap;
 
+#[cfg(feature = "server")]
+pub(in crate::kv) use dump::file as rdb;
+
 use super::args::Args;
 use super::context::{Context, Done};
 use super::{NameIndex, Row};

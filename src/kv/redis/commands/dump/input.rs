@@ -105,11 +105,31 @@ pub fn expanded_bytes(payload: &[u8]) -> u64 {
 pub struct Input<'a> {
     cx: &'a Context,
     rest: &'a [u8],
+    /// A string has announced more bytes than there are.
+    is_string_cut_short: bool,
 }
 
 impl<'a> Input<'a> {
     pub fn new(cx: &'a Context, rest: &'a [u8]) -> Self {
-        Input { cx, rest }
+        Input { cx, rest, is_string_cut_short: false }
+    }
+
+    /// The number of unread bytes.
+    #[cfg(feature = "server")]
+    pub fn left(&self) -> usize {
+        self.rest.len()
+    }
+
+    /// After an error: whether more bytes could have avoided it. Besides strings, nothing is longer than
+    /// the id of an entry.
+    #[cfg(feature = "server")]
+    pub fn may_be_cut_short(&self) -> bool {
+        self.is_string_cut_short || self.rest.len() < size_of::<u128>()
+    }
+
+    fn take_string(&mut self, length: usize, bytes_max: usize) -> Parsed<&'a [u8]> {
+        self.is_string_cut_short = length > self.rest.len() && length <= bytes_max;
+        take(&mut self.rest, length)
     }
 
     pub fn array<const N: usize>(&mut self) -> Parsed<[u8; N]> {
@@ -121,7 +141,7 @@ impl<'a> Input<'a> {
         length(&mut self.rest)
     }
 
-    fn size(&mut self) -> Parsed<usize> {
+    pub fn size(&mut self) -> Parsed<usize> {
         usize::try_from(self.length()?).map_err(|_| BAD_FORMAT)
     }
 
@@ -129,7 +149,7 @@ impl<'a> Input<'a> {
     fn string(&mut self, bytes_max: usize) -> Parsed<Vec<u8>> {
         let Some((&kind @ 0xC0..=COMPRESSED, rest)) = self.rest.split_first() else {
             let length = self.size()?;
-            return within(take(&mut self.rest, length)?.to_vec(), bytes_max);
+            return within(self.take_string(length, bytes_max)?.to_vec(), bytes_max);
         };
         self.rest = rest;
         if kind < COMPRESSED {
@@ -140,7 +160,7 @@ impl<'a> Input<'a> {
             return Err(TOO_LONG);
         }
         self.cx.add_work(length as u64);
-        decompress(take(&mut self.rest, compressed)?, length)
+        decompress(self.take_string(compressed, bytes_max)?, length)
     }
 
     pub fn element(&mut self) -> Parsed<Vec<u8>> {

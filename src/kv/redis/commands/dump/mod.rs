@@ -4,6 +4,8 @@
 //! all that (8). `DUMP` writes the plainest type and the oldest version that can hold the value.
 //! `RESTORE` also reads the packed types that Redis 5 to 8 and Valkey write.
 
+#[cfg(feature = "server")]
+pub(in crate::kv) mod file;
 mod input;
 mod libraries;
 mod output;
@@ -108,7 +110,8 @@ pub async fn dump(cx: &Context, mut args: Args<'_>) -> Done {
             9
         }
         Data::Collection(stream) if stream.key_type() == Type::Stream => {
-            streams::dump(cx, &mut out, stream).await
+            let kind = if stream.has_unowned() { STREAM_5 } else { STREAM_3 };
+            streams::dump(cx, &mut out, stream, kind).await
         }
         Data::Collection(collection) => dump_members(cx, &mut out, collection).await,
     };
@@ -192,7 +195,9 @@ pub async fn restore(cx: &Context, mut args: Args<'_>) -> Done {
     let time = u64::try_from(integer(time)?).map_err(|_| "ERR Invalid TTL value, must be >= 0")?;
     cx.step(4 * payload.len()).await;
     let value = checked(payload).ok_or("ERR DUMP payload version or checksum are wrong")?;
-    let data = read_value(cx, &mut Input::new(cx, value)).await?;
+    let input = &mut Input::new(cx, value);
+    let [kind] = input.array()?;
+    let data = read_value(cx, input, kind).await?;
     let at_ms = if time == 0 || is_absolute { time } else { time.saturating_add(cx.now_ms) };
     let is_empty = matches!(&data, Data::Collection(hash) if hash.is_empty());
     if !is_empty && (at_ms == 0 || at_ms > cx.now_ms) {
@@ -205,10 +210,10 @@ pub async fn restore(cx: &Context, mut args: Args<'_>) -> Done {
     Ok(cx.ok())
 }
 
-async fn read_value(cx: &Context, input: &mut Input<'_>) -> Parsed<Data> {
-    let [kind] = input.array()?;
-    let mut collection = cx.begin_collection(match kind {
-        STRING => return Ok(Data::String(input.element()?[..].into())),
+/// `None` for a string.
+fn layout_of(kind: u8) -> Parsed<Option<Layout>> {
+    Ok(Some(match kind {
+        STRING => return Ok(None),
         LIST | LIST_ZIPLISTS | LIST_LISTPACKS => Layout::List,
         SET | SET_INTSET | SET_LISTPACK => Layout::SmallSet,
         HASH | HASH_ZIPLIST | HASH_LISTPACK => Layout::SmallHash,
@@ -216,7 +221,14 @@ async fn read_value(cx: &Context, input: &mut Input<'_>) -> Parsed<Data> {
         SORTED_SET | SORTED_SET_ZIPLIST | SORTED_SET_LISTPACK => Layout::SortedSet,
         STREAM_1 | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5 => Layout::Stream,
         _ => return Err(BAD_FORMAT),
-    });
+    }))
+}
+
+async fn read_value(cx: &Context, input: &mut Input<'_>, kind: u8) -> Parsed<Data> {
+    let Some(layout) = layout_of(kind)? else {
+        return Ok(Data::String(input.element()?[..].into()));
+    };
+    let mut collection = cx.begin_collection(layout);
     match collection.layout() {
         Layout::Stream => streams::restore(cx, input, kind, &mut collection).await?,
         _ => read_members(cx, input, kind, &mut collection).await?,

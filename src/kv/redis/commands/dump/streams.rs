@@ -52,9 +52,8 @@ fn put_entry(node: &mut Listpack, (id, first): (EntryId, EntryId), entry: &[u8])
     node.number(4 + 2 * pairs as u64);
 }
 
-/// Returns the version of the format.
-pub async fn dump(cx: &Context, out: &mut Output<'_>, stream: &Collection) -> u16 {
-    let kind = if stream.has_unowned() { STREAM_5 } else { STREAM_3 };
+/// Returns the version of the format that a payload of this type needs at most.
+pub async fn dump(cx: &Context, out: &mut Output<'_>, stream: &Collection, kind: u8) -> u16 {
     out.bytes(&[kind]);
     let ranks = stream.entry_ranks();
     // The number of nodes comes before them, so a first pass finds their sizes.
@@ -88,12 +87,12 @@ pub async fn dump(cx: &Context, out: &mut Output<'_>, stream: &Collection) -> u1
     out.length(top.added).length(count as u64);
     for (name, group) in groups {
         put_id(out.string(name), group.last_delivered);
-        dump_group(cx, out.length(group.entries_read.unwrap_or(NONE)), stream, name).await;
+        dump_group(cx, out.length(group.entries_read.unwrap_or(NONE)), stream, name, kind).await;
         if kind == STREAM_5 {
             dump_unowned(cx, out, stream, name).await;
         }
     }
-    if kind == STREAM_3 {
+    if kind <= STREAM_3 {
         return 11;
     }
     for number in NO_PRODUCERS {
@@ -115,7 +114,13 @@ async fn dump_unowned(cx: &Context, out: &mut Output<'_>, stream: &Collection, g
     }
 }
 
-async fn dump_group(cx: &Context, out: &mut Output<'_>, stream: &Collection, group: &[u8]) {
+async fn dump_group(
+    cx: &Context,
+    out: &mut Output<'_>,
+    stream: &Collection,
+    group: &[u8],
+    kind: u8,
+) {
     let ranks = stream.pending_ranks(&PendingList::of_group(group));
     out.length(ranks.len() as u64);
     for (key, _) in stream.iter(ranks) {
@@ -130,7 +135,10 @@ async fn dump_group(cx: &Context, out: &mut Output<'_>, stream: &Collection, gro
     for (name, Consumer { seen_ms, active_ms }) in consumers {
         let active_ms = if active_ms == 0 { NONE } else { active_ms };
         let ranks = stream.pending_ranks(&PendingList::of_consumer(group, name));
-        out.string(name).bytes(&seen_ms.to_le_bytes()).bytes(&active_ms.to_le_bytes());
+        out.string(name).bytes(&seen_ms.to_le_bytes());
+        if kind >= STREAM_3 {
+            out.bytes(&active_ms.to_le_bytes());
+        }
         out.length(ranks.len() as u64);
         for (key, _) in stream.iter(ranks) {
             out.bytes(&EntryId::of_key(key).0.to_be_bytes());

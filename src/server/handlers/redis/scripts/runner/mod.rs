@@ -510,7 +510,7 @@ fn due_keys(attempt: &Attempt, runs: u32, node: &Node) -> Option<DueKeys> {
     if (attempt.effects.has_searched && node.has_due_keys()) || (runs > 3 && !due.is_empty()) {
         due.add(UsedKey::Any);
     }
-    Some(due).filter(|due| !due.is_empty())
+    Some(due).filter(|due| !due.is_empty() && !node.machine().is_expiry_suspended())
 }
 
 /// Whether one entry, or one read, cannot check all that the attempt has taken from unapplied entries.

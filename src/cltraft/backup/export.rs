@@ -1,0 +1,96 @@
+//! `cltraft export --rdb`: writes the state of one moment as a file that Redis and Valkey load. It
+//! fetches a snapshot as a backup does, and holds one key in memory at a time.
+
+use super::super::commands::{To, Trouble};
+use super::super::{Exit, complain, streams};
+use super::capacity::key_in_words;
+use super::{fetch, name_of, nonsense, refuse_existing, write_whole};
+use crate::client::Client;
+use crate::cltraft::command_line::backups::{ExportPlan, FileName};
+use crate::cltraft::command_line::units::format_bytes;
+use crate::json::Object;
+use crate::kv::{KeyStream, RdbFormat, RdbWriter};
+use crate::util::stamp::unix_ms;
+use std::io::{self, Write};
+
+const NO_FILE: &str = "nothing was exported";
+
+#[derive(Default)]
+struct Exported {
+    keys: u64,
+    keys_with_lease: u64,
+    bytes: u64,
+}
+
+pub fn export(client: &mut Client, plan: &ExportPlan, to: &mut To<'_>) -> Result<Exit, Trouble> {
+    let Exported { keys, keys_with_lease, bytes } = match &plan.file {
+        FileName::Standard => {
+            let written = write(client, plan.format, to.out).and_then(|exported| {
+                to.out.flush().and_then(|()| streams::await_reader_of_stdout())?;
+                Ok(exported)
+            });
+            // A reader that has exited is an error here, because it has half a file.
+            let failed =
+                |error: io::Error| format!("cannot write standard output: {error}; {NO_FILE}");
+            written.map_err(|trouble| match trouble {
+                Trouble::Output(error) => Trouble::Input(failed(error)),
+                other => other,
+            })?
+        }
+        FileName::Path(path) => {
+            refuse_existing(path, plan.force)?;
+            write_whole(path, NO_FILE, |mut file, _| write(client, plan.format, &mut file))?
+        }
+    };
+    let text = format!("{keys} keys exported, {}", format_bytes(bytes));
+    if plan.file == FileName::Standard {
+        complain(&text);
+    } else {
+        let name = name_of(&plan.file);
+        let object =
+            || Object::default().with("file", &name).with("keys", keys).with("bytes", bytes);
+        to.say(|| format!("{name}: {text}\n"), object)?;
+    }
+    if keys_with_lease > 0 {
+        complain(&format!(
+            "{keys_with_lease} keys have a lease, which Redis lacks: they expire after its time to live"
+        ));
+    }
+    Ok(Exit::Done)
+}
+
+fn write(client: &mut Client, format: RdbFormat, out: &mut dyn Write) -> Result<Exported, Trouble> {
+    let (source, now_ms) = (client.begin_backup()?, unix_ms());
+    let (mut keys, mut bytes, mut exported) =
+        (KeyStream::default(), Vec::new(), Exported::default());
+    let mut writer = RdbWriter::begin(format, &mut bytes);
+    fetch(client, &source, |piece| {
+        for mut saved in keys.feed(piece).map_err(|wrong| nonsense(&source, wrong.0))? {
+            if let Some(lease_ms) = saved.lease_ms {
+                saved.expires_at = now_ms.saturating_add(lease_ms);
+                exported.keys_with_lease += 1;
+            }
+            writer.add(&saved, &mut bytes).map_err(|what| {
+                let key = key_in_words(saved.db, &saved.key);
+                Trouble::Input(format!("{key} has {what}; {NO_FILE}"))
+            })?;
+            exported.keys += 1;
+        }
+        exported.bytes += bytes.len() as u64;
+        Ok(out.write_all(&std::mem::take(&mut bytes))?)
+    })?;
+    if keys.has_holds() {
+        return Err(Trouble::Input(format!(
+            "protected queues hold jobs for workers, which the file would lack: stop the workers, and \
+             wait until cltraft queues list shows none held; {NO_FILE}"
+        )));
+    }
+    keys.libraries().for_each(|code| writer.add_library(code, &mut bytes));
+    // Without its end, no server loads the file.
+    if keys.finish().map_err(|wrong| nonsense(&source, wrong.0))?.is_incomplete {
+        return Err(Trouble::Input(format!("a restore or an import has begun: {NO_FILE}")));
+    }
+    writer.end(&mut bytes);
+    out.write_all(&bytes)?;
+    Ok(Exported { bytes: exported.bytes + bytes.len() as u64, ..exported })
+}

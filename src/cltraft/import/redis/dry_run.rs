@@ -1,0 +1,62 @@
+//! `cltraft import --dry-run`: what would keep an application from moving.
+
+use super::super::Target;
+use super::info::Info;
+use super::snapshot::Counts;
+use crate::cltraft::Exit;
+use crate::cltraft::command_line::units::format_bytes;
+use crate::cltraft::commands::{To, Trouble};
+use crate::json::Object;
+use crate::lines::clean;
+use crate::protocol::acl::names_in;
+use std::collections::BTreeSet;
+
+/// Replicas send these, and so does the import itself.
+const OF_REPLICATION: [&str; 4] = ["psync", "sync", "replconf", "client|pause"];
+
+/// The commands that Redis has counted and raftkv lacks, with their calls. Redis 6.2 does not count
+/// subcommands.
+fn missing_commands(info: &Info) -> Vec<(&str, u64)> {
+    let ours: BTreeSet<String> = ["fast", "slow"].into_iter().flat_map(names_in).collect();
+    let is_missing =
+        |name: &str| !ours.contains(&name.to_ascii_lowercase()) && !OF_REPLICATION.contains(&name);
+    info.calls().filter(|(name, calls)| *calls > 0 && is_missing(name)).collect()
+}
+
+/// `info` is that of the source, unless it is a file.
+pub(super) fn report(
+    target: &Target,
+    Counts { footprint, copied, refused, .. }: &Counts,
+    info: Option<&Info>,
+    to: &mut To<'_>,
+) -> Result<Exit, Trouble> {
+    let (fit, bytes) = (target.capacity.check(footprint), footprint.store_bytes());
+    let (missing, limit) = (info.map(missing_commands), target.capacity.store_bytes_max());
+    let text = || {
+        let mut lines = vec![format!("{copied} keys can be imported, and {refused} cannot")];
+        lines.push(match (&fit, limit.map(format_bytes)) {
+            (Err(why), _) => why.clone(),
+            (Ok(()), Some(limit)) => format!("the data fit: {} of {limit}", format_bytes(bytes)),
+            (Ok(()), None) => format!("the data take {}; no limit is known", format_bytes(bytes)),
+        });
+        match missing.as_deref() {
+            None => {}
+            Some([]) => lines.push("raftkv has all commands that Redis has counted".to_owned()),
+            Some(missing) => lines.extend(missing.iter().map(|(name, calls)| {
+                let name = clean(&name.replace('|', " ").to_ascii_uppercase()).to_string();
+                format!("raftkv lacks {name}, of which Redis has counted {calls} calls")
+            })),
+        }
+        lines.join("\n") + "\nthis was a dry run: nothing was changed\n"
+    };
+    to.say(text, || {
+        let command = |(name, calls): &(&str, u64)| {
+            Object::default().with("command", *name).with("calls", *calls)
+        };
+        let object = Object::default().with("keys", *copied).with("refused", *refused);
+        let object = object.with("store_bytes", bytes).with("store_bytes_max", limit);
+        object.with("fits", fit.is_ok()).with_all("missing", missing.iter().flatten().map(command))
+    })?;
+    let lacks_nothing = *refused == 0 && missing.is_none_or(|it| it.is_empty());
+    Ok(if fit.is_ok() && lacks_nothing { Exit::Done } else { Exit::No })
+}

@@ -1,0 +1,423 @@
+//! Turns Redis's stream into batches of commands for the cluster. A batch never ends within a
+//! transaction or a script, whose effects Redis sends between `MULTI` and `EXEC`.
+//!
+//! Redis has already replaced what depends on chance or on its clock. But an expiry time may have passed
+//! before its command gets here, and that would remove a key which a later command keeps alive. So the
+//! key first gets one millisecond, and then its time if that is later. It stays either way, because
+//! nothing expires before the cut-over.
+
+use super::cut_over::CHANNEL;
+use crate::cltraft::complain;
+use crate::kv::redis::DATABASES;
+use crate::kv::{Limits, STEP_ANSWER_BYTES};
+use crate::protocol::redis::find;
+use crate::util::resp::{put_array, put_bulk};
+
+/// A batch takes no further transaction once it has so many bytes or commands.
+const FOLLOWED_BYTES_MAX: usize = 256 * 1024;
+const FOLLOWED_COMMANDS_MAX: usize = 2048;
+/// So many of the writes that are left out are named.
+const NAMED_WRITES_MAX: u64 = 100;
+const SHOWN_WORD_BYTES: usize = 100;
+/// The longest line with a length: a marker, digits and its end.
+const LENGTH_LINE_BYTES_MAX: usize = 24;
+
+const NOT_COMMANDS: &str = "Redis's stream has something else than commands";
+
+type Words<'a> = Vec<&'a [u8]>;
+
+/// Takes the number after `marker` from the front. `None`: its line is not complete.
+fn take_head(bytes: &mut &[u8], marker: u8) -> Result<Option<usize>, &'static str> {
+    let Some(end) = bytes.iter().take(LENGTH_LINE_BYTES_MAX).position(|byte| *byte == b'\n') else {
+        return if bytes.len() < LENGTH_LINE_BYTES_MAX { Ok(None) } else { Err(NOT_COMMANDS) };
+    };
+    let digits = bytes[..end].strip_prefix(&[marker]).and_then(|it| it.strip_suffix(b"\r"));
+    let number = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse::<u32>().ok());
+    *bytes = &bytes[end + 1..];
+    number.map(|number| Some(number as usize)).ok_or(NOT_COMMANDS)
+}
+
+/// The command at the front, and the bytes after it. `None`: it is not complete.
+fn next_command(mut bytes: &[u8]) -> Result<Option<(Words<'_>, &[u8])>, &'static str> {
+    let (Some(count), mut words) = (take_head(&mut bytes, b'*')?, Vec::new()) else {
+        return Ok(None);
+    };
+    for _ in 0..count {
+        let Some(length) = take_head(&mut bytes, b'$')? else { return Ok(None) };
+        let Some(word) = bytes.split_off(..length + 2) else { return Ok(None) };
+        words.push(word.strip_suffix(b"\r\n").ok_or(NOT_COMMANDS)?);
+    }
+    if words.is_empty() { Err(NOT_COMMANDS) } else { Ok(Some((words, bytes))) }
+}
+
+/// The name and the first argument, which is usually the key.
+fn in_words(words: &[&[u8]]) -> String {
+    let shown = |word: &&[u8]| word[..word.len().min(SHOWN_WORD_BYTES)].escape_ascii().to_string();
+    words.iter().take(2).map(shown).collect::<Vec<_>>().join(" ")
+}
+
+fn number(word: &[u8]) -> Option<usize> {
+    str::from_utf8(word).ok()?.parse().ok()
+}
+
+fn is(word: &[u8], names: &[&str]) -> bool {
+    names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// Commands in RESP, for one transaction of the cluster.
+#[derive(Default)]
+pub(in crate::cltraft::import::redis) struct Batch {
+    pub encoded: Vec<u8>,
+    pub commands: usize,
+    /// How many of Redis's writes they stand for.
+    pub writes: u64,
+    /// The arguments of each `FUNCTION`. No write in the stream depends on a function.
+    pub function_changes: Vec<Vec<Vec<u8>>>,
+    /// Where they end in Redis's stream.
+    pub end_offset: u64,
+}
+
+impl Batch {
+    pub fn command_in_words(&self, at: usize) -> String {
+        let next = |bytes| next_command(bytes).ok().flatten();
+        let mut commands = std::iter::successors(next(&self.encoded), |(_, rest)| next(rest));
+        commands.nth(at).map_or_else(String::new, |(words, _)| in_words(&words))
+    }
+
+    /// One command, which is these parts together.
+    fn push(&mut self, parts: &[&[&[u8]]]) {
+        put_array(&mut self.encoded, parts.iter().map(|part| part.len()).sum());
+        parts.iter().copied().flatten().for_each(|word| put_bulk(&mut self.encoded, word));
+        self.commands += 1;
+    }
+
+    fn append(&mut self, later: &mut Batch) {
+        self.encoded.append(&mut later.encoded);
+        self.function_changes.append(&mut later.function_changes);
+        self.commands += std::mem::take(&mut later.commands);
+        self.writes += std::mem::take(&mut later.writes);
+    }
+
+    /// `name` is in lower case.
+    fn push_write(&mut self, name: &[u8], words: &[&[u8]]) {
+        self.writes += 1;
+        match (name, words) {
+            (b"pexpireat" | b"expireat", [name, key, time, ..]) => {
+                // Redis sends it only if its condition has held.
+                self.push(&[&[b"PEXPIRE", key, b"1"]]);
+                self.push(&[&[name, key, time, b"GT"]]);
+            }
+            // A condition has held for a single field, but not necessarily for each of several.
+            (b"hpexpireat", [command, key, time, _, word, b"1", field])
+                if is(word, &["fields"]) =>
+            {
+                self.writes -= 1;
+                self.push_write(name, &[command, key, time, word, b"1", field]);
+            }
+            (b"hpexpireat", [name, key, time, fields @ ..])
+                if fields.first().is_some_and(|word| is(word, &["fields"])) =>
+            {
+                self.push(&[&[b"HPEXPIRE", key, b"1"], fields]);
+                self.push(&[&[name, key, time, b"GT"], fields]);
+            }
+            (b"restore", [name, key, time, payload, options @ ..])
+                if *time != b"0" && options.iter().any(|word| is(word, &["absttl"])) =>
+            {
+                self.push(&[&[name, key, b"1", payload, b"REPLACE"]]);
+                self.push(&[&[b"PEXPIREAT", key, time, b"GT"]]);
+            }
+            (b"set", [_, key, ..]) => {
+                if let Some((expire, time)) = self.push_with_short_life(words, 3) {
+                    self.push(&[&[expire, key, time, b"GT"]]);
+                }
+            }
+            (b"msetex", [_, count, pairs @ ..]) => {
+                let keys = number(count).unwrap_or(0).min(pairs.len() / 2);
+                if let Some((expire, time)) = self.push_with_short_life(words, 2 + 2 * keys) {
+                    for key in pairs.iter().step_by(2).take(keys) {
+                        self.push(&[&[expire, key, time, b"GT"]]);
+                    }
+                }
+            }
+            (b"hsetex", [_, key, rest @ ..]) => {
+                if let Some((expire, time)) = self.push_with_short_life(words, 2) {
+                    let mut after = rest.iter().copied().skip_while(|word| !is(word, &["fields"]));
+                    let count = after.nth(1).unwrap_or_default();
+                    let fields: Words<'_> = after.step_by(2).collect();
+                    self.push(&[
+                        &[&[b"H", expire].concat(), key, time, b"GT", b"FIELDS", count],
+                        &fields,
+                    ]);
+                }
+            }
+            (b"xadd" | b"xtrim", _) => self.push_without_limit(words),
+            _ => self.push(&[words]),
+        }
+    }
+
+    /// Replaces an absolute time among the options from `at` on. Returns the command that sets such a
+    /// time, and the time.
+    fn push_with_short_life<'a>(
+        &mut self,
+        words: &[&'a [u8]],
+        mut at: usize,
+    ) -> Option<(&'static [u8], &'a [u8])> {
+        while let Some([option, time, rest @ ..]) = words.get(at..)
+            && !is(option, &["fields"])
+        {
+            if is(option, &["pxat", "exat"]) {
+                self.push(&[&words[..at], &[b"PX", b"1"], rest]);
+                return Some((
+                    if is(option, &["pxat"]) { b"PEXPIREAT" } else { b"EXPIREAT" },
+                    time,
+                ));
+            }
+            at += if is(option, &["ifeq", "ifne", "ifdeq", "ifdne"]) { 2 } else { 1 };
+        }
+        self.push(&[words]);
+        None
+    }
+
+    /// Redis makes the threshold of a trim exact, and leaves in its `LIMIT`, which only a replica may
+    /// combine with that.
+    fn push_without_limit(&mut self, words: &[&[u8]]) {
+        let mut at = 2;
+        while let Some([option, next, rest @ ..]) = words.get(at..) {
+            if is(option, &["limit"]) {
+                return self.push(&[&words[..at], rest]);
+            } else if is(option, &["maxlen", "minid"]) {
+                at += if is(next, &["=", "~"]) { 3 } else { 2 };
+            } else if is(option, &["nomkstream", "keepref", "delref", "acked"]) {
+                at += 1;
+            } else {
+                break;
+            }
+        }
+        self.push(&[words]);
+    }
+}
+
+pub(super) struct Writes {
+    unread: Vec<u8>,
+    /// That of the last byte that was read, and of the last whole transaction.
+    offset: u64,
+    whole_offset: u64,
+    needs_bytes: bool,
+    /// The commands since the end of the last transaction.
+    unfinished: Batch,
+    is_in_transaction: bool,
+    /// The database of the next write, and the one that `unfinished` has selected.
+    db: usize,
+    first_db: Option<usize>,
+    selected: Option<usize>,
+    /// The message that ends this import.
+    name: Vec<u8>,
+    is_at_cut_over: bool,
+    is_partial: bool,
+    left_out: u64,
+    bytes_max: usize,
+    commands_max: usize,
+}
+
+impl Writes {
+    /// If it `is_partial`, it leaves out what the cluster cannot do, instead of failing.
+    pub fn new(offset: u64, name: &str, limits: &Limits, is_partial: bool) -> Self {
+        Writes {
+            unread: Vec::new(),
+            offset,
+            whole_offset: offset,
+            needs_bytes: true,
+            unfinished: Batch::default(),
+            is_in_transaction: false,
+            db: 0,
+            first_db: None,
+            selected: None,
+            name: name.into(),
+            is_at_cut_over: false,
+            is_partial,
+            left_out: 0,
+            // The rest is for the last transaction, and for what a node adds to each command.
+            bytes_max: FOLLOWED_BYTES_MAX.min(limits.command_bytes_max() / 8),
+            commands_max: FOLLOWED_COMMANDS_MAX
+                .min(limits.answer_bytes_max() / STEP_ANSWER_BYTES / 4),
+        }
+    }
+
+    /// Further bytes of the stream are appended to this.
+    pub fn unread(&mut self) -> &mut Vec<u8> {
+        &mut self.unread
+    }
+
+    pub fn needs_bytes(&self) -> bool {
+        self.needs_bytes
+    }
+
+    /// Whether the message of a cut-over has come, and no write after it.
+    pub fn is_at_cut_over(&self) -> bool {
+        self.is_at_cut_over && self.offset == self.whole_offset
+    }
+
+    pub fn left_out(&self) -> u64 {
+        self.left_out
+    }
+
+    pub fn leave_out(&mut self, why: String) -> Result<(), String> {
+        if !self.is_partial {
+            return Err(format!("{why}. With --partial, the import leaves out such writes"));
+        }
+        self.left_out += 1;
+        if self.left_out <= NAMED_WRITES_MAX {
+            complain(&format!("left out: {why}"));
+        }
+        Ok(())
+    }
+
+    /// The next whole transactions, which may be none.
+    pub fn take_batch(&mut self) -> Result<Batch, String> {
+        let mut unread = std::mem::take(&mut self.unread);
+        let (mut rest, mut batch, mut batch_db) = (&unread[..], Batch::default(), None);
+        self.needs_bytes = false;
+        while batch.encoded.len() < self.bytes_max && batch.commands < self.commands_max {
+            let Some((words, after)) = next_command(rest)? else {
+                self.needs_bytes = true;
+                break;
+            };
+            self.offset += (rest.len() - after.len()) as u64;
+            rest = after;
+            self.read(&words)?;
+            if !self.is_in_transaction {
+                if let Some(db) = self.first_db.take().filter(|db| Some(*db) != batch_db) {
+                    batch.push(&[&[b"SELECT", db.to_string().as_bytes()]]);
+                }
+                batch.append(&mut self.unfinished);
+                (batch_db, self.whole_offset) = (self.selected.take().or(batch_db), self.offset);
+            }
+        }
+        unread.drain(..unread.len() - rest.len());
+        self.unread = unread;
+        Ok(Batch { end_offset: self.whole_offset, ..batch })
+    }
+
+    fn read(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        let name = words[0].to_ascii_lowercase();
+        match (&name[..], &words[1..]) {
+            (b"multi", _) => self.is_in_transaction = true,
+            (b"exec", _) => self.is_in_transaction = false,
+            (b"select", [db]) => self.db = number(db).ok_or(NOT_COMMANDS)?,
+            (b"publish", [CHANNEL, message]) => self.is_at_cut_over |= *message == self.name,
+            // The subscribers are at Redis.
+            (b"ping" | b"replconf" | b"publish" | b"spublish" | b"script", _) => {}
+            (b"function", words) => {
+                self.is_at_cut_over = false;
+                self.unfinished.function_changes.push(words.iter().map(|it| it.to_vec()).collect());
+            }
+            _ => {
+                self.is_at_cut_over = false;
+                if find(&name).is_none() {
+                    return self.leave_out(format!(
+                        "Redis has run {}, which raftkv lacks",
+                        in_words(words)
+                    ));
+                }
+                let has_database = !matches!(&name[..], b"flushall" | b"swapdb");
+                if has_database && self.db >= DATABASES {
+                    let (command, db) = (in_words(words), self.db);
+                    return self.leave_out(format!("Redis has run {command} in database {db}"));
+                } else if has_database {
+                    self.select();
+                }
+                self.unfinished.push_write(&name, words);
+            }
+        }
+        Ok(())
+    }
+
+    /// The batch selects the first database of a transaction, if it has to.
+    fn select(&mut self) {
+        match self.selected.replace(self.db) {
+            None => self.first_db = Some(self.db),
+            Some(db) if db == self.db => {}
+            Some(_) => self.unfinished.push(&[&[b"SELECT", self.db.to_string().as_bytes()]]),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stream(lines: &str) -> Vec<u8> {
+        let mut batch = Batch::default();
+        for line in lines.split(", ") {
+            batch.push(&[&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()]);
+        }
+        batch.encoded
+    }
+
+    fn writes_of(lines: &str) -> Writes {
+        let mut writes = Writes::new(100, "me", &Limits::default(), false);
+        writes.unread().extend(stream(lines));
+        writes
+    }
+
+    #[test]
+    fn a_transaction_stays_whole_wherever_the_stream_is_cut() {
+        let (first, both) = ("SELECT 2, INCR a", "MULTI, INCR b, SELECT 3, INCR c, EXEC");
+        let (bytes, first_bytes) = (stream(&format!("{first}, {both}")), stream(first).len());
+        for cut in first_bytes..bytes.len() {
+            let mut writes = Writes::new(100, "me", &Limits::default(), false);
+            let batches = [&bytes[..cut], &bytes[cut..]].map(|piece| {
+                writes.unread().extend_from_slice(piece);
+                let batch = writes.take_batch().unwrap();
+                (batch.encoded, batch.end_offset as usize - 100)
+            });
+            let second = stream("SELECT 2, INCR b, SELECT 3, INCR c");
+            assert_eq!(batches, [(stream(first), first_bytes), (second, bytes.len())]);
+        }
+    }
+
+    #[test]
+    fn no_time_that_has_passed_removes_a_key() {
+        for (sent, applied) in [
+            ("SET pxat pxat IFEQ pxat PXAT 5", "SET pxat pxat IFEQ pxat PX 1, PEXPIREAT pxat 5 GT"),
+            ("PEXPIREAT a 5 LT", "PEXPIRE a 1, PEXPIREAT a 5 GT"),
+            ("RESTORE a 5 x ABSTTL", "RESTORE a 1 x REPLACE, PEXPIREAT a 5 GT"),
+            ("HPEXPIREAT a 5 FIELDS 1 f", "HPEXPIRE a 1 FIELDS 1 f, HPEXPIREAT a 5 GT FIELDS 1 f"),
+            (
+                "HPEXPIREAT a 5 NX FIELDS 1 f",
+                "HPEXPIRE a 1 FIELDS 1 f, HPEXPIREAT a 5 GT FIELDS 1 f",
+            ),
+            ("HSETEX a FIELDS 1 pxat 5", "HSETEX a FIELDS 1 pxat 5"),
+            (
+                "HSETEX a PXAT 5 FIELDS 1 f v",
+                "HSETEX a PX 1 FIELDS 1 f v, HPEXPIREAT a 5 GT FIELDS 1 f",
+            ),
+            ("MSETEX 1 a v PXAT 5", "MSETEX 1 a v PX 1, PEXPIREAT a 5 GT"),
+            ("XADD a MAXLEN = 3 LIMIT 9 1-1 limit 2", "XADD a MAXLEN = 3 1-1 limit 2"),
+            ("XADD a 1-1 limit 2", "XADD a 1-1 limit 2"),
+        ] {
+            let batch = writes_of(sent).take_batch().unwrap();
+            assert_eq!(batch.encoded, stream(&format!("SELECT 0, {applied}")), "{sent}");
+        }
+    }
+
+    #[test]
+    fn only_its_own_message_without_a_later_write_is_the_cut_over() {
+        for (lines, is_cut_over) in [
+            ("INCR a, MULTI, PUBLISH raftkv:cut-over me, EXEC, PING", true),
+            ("PUBLISH raftkv:cut-over another", false),
+            ("PUBLISH raftkv:cut-over me, INCR a", false),
+        ] {
+            let mut writes = writes_of(lines);
+            writes.take_batch().unwrap();
+            assert_eq!(writes.is_at_cut_over(), is_cut_over, "{lines}");
+        }
+    }
+
+    #[test]
+    fn a_write_that_the_cluster_cannot_do_ends_the_import() {
+        for lines in ["JSON.SET a $ 1", "SELECT 16, SET a 1"] {
+            assert!(writes_of(lines).take_batch().is_err_and(|why| why.contains("--partial")));
+        }
+    }
+}

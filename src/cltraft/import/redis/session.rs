@@ -1,0 +1,184 @@
+//! Sends Redis's commands to the cluster's leader, through failovers.
+//!
+//! A batch of writes is one transaction of a session, which executes it once however often it is sent.
+//! Changes of functions cannot be in a transaction, so they are sent in a form that may be repeated.
+
+use super::connection::{RedisConnection, Reply};
+use super::follow::writes::Batch;
+use crate::client::{Client, ClientConfig, parse_address};
+use crate::cltraft::command_line::import::Endpoint;
+use crate::cltraft::complain;
+use crate::kv::NO_LIBRARY;
+use std::thread;
+use std::time::Duration;
+
+/// A leader that is silent for so long may have been replaced.
+const LEADER_SILENCE_MAX: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// Errors after which another attempt may succeed.
+const PASSING: [&str; 3] = ["TRYAGAIN", "CLUSTERDOWN", "INDETERMINATE"];
+/// The reply to a retry. A session remembers only short replies.
+const WAS_EXECUTED: &str = "ERR this request was executed";
+
+enum Failure {
+    Passing(String),
+    Lasting(String),
+}
+
+/// The errors of a connection pass.
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Failure::Passing(why)
+    }
+}
+
+fn accepted(reply: Reply, what: impl FnOnce() -> String) -> Result<Reply, Failure> {
+    match reply {
+        Reply::Error(error) if PASSING.iter().any(|it| error.starts_with(it)) => Err(error.into()),
+        Reply::Error(error) => {
+            Err(Failure::Lasting(format!("the cluster refuses {}: {error}", what())))
+        }
+        reply => Ok(reply),
+    }
+}
+
+pub(super) struct Session {
+    config: ClientConfig,
+    leader: Option<RedisConnection>,
+    id: Option<Vec<u8>>,
+    sequence: u64,
+}
+
+impl Session {
+    pub fn new(config: &ClientConfig) -> Self {
+        Session { config: config.clone(), leader: None, id: None, sequence: 0 }
+    }
+
+    /// Returns a message for each command that has failed, while the others were done.
+    pub fn execute(&mut self, client: &mut Client, batch: &Batch) -> Result<Vec<String>, String> {
+        self.sequence += 1;
+        self.retry(client, |session, leader| session.attempt(leader, batch))
+    }
+
+    /// `words` follow `FUNCTION`. Returns a message if the cluster refuses the change.
+    pub fn change_functions(
+        &mut self,
+        client: &mut Client,
+        words: &[&[u8]],
+    ) -> Result<Option<String>, String> {
+        let is = |name: &[u8]| words.first().is_some_and(|word| word.eq_ignore_ascii_case(name));
+        let flushes = words.get(2).is_some_and(|word| word.eq_ignore_ascii_case(b"flush"));
+        let repeatable: &[&[u8]] = match words {
+            [_, .., code] if is(b"load") => &[b"LOAD", b"REPLACE", code],
+            [_, payload, ..] if is(b"restore") && !flushes => &[b"RESTORE", payload, b"REPLACE"],
+            _ => words,
+        };
+        self.retry(client, |_, leader| {
+            let reply = leader.ask(&[&[&b"FUNCTION"[..]], repeatable].concat())?;
+            match accepted(reply, || "a change of functions".to_owned()) {
+                Err(Failure::Lasting(why)) => {
+                    Ok(Some(why).filter(|why| !why.ends_with(NO_LIBRARY)))
+                }
+                changed => changed.map(|_| None),
+            }
+        })
+    }
+
+    /// Replaces the libraries of the same names. Returns how many the cluster has refused.
+    pub fn load_libraries(
+        &mut self,
+        client: &mut Client,
+        libraries: &[Vec<u8>],
+    ) -> Result<u64, String> {
+        let mut refused = 0;
+        for code in libraries {
+            if let Some(why) = self.change_functions(client, &[b"LOAD", code])? {
+                let first_line = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
+                complain(&format!(
+                    "cannot copy the library {:.100}: {why}",
+                    first_line.escape_ascii().to_string()
+                ));
+                refused += 1;
+            }
+        }
+        Ok(refused)
+    }
+
+    /// Only a connection that has worked is kept.
+    fn retry<T>(
+        &mut self,
+        client: &mut Client,
+        attempt: impl Fn(&mut Self, &mut RedisConnection) -> Result<T, Failure>,
+    ) -> Result<T, String> {
+        let mut told = String::new();
+        loop {
+            let leader = self.leader.take().map_or_else(|| self.connect(client), Ok);
+            match leader.and_then(|mut leader| Ok((attempt(self, &mut leader)?, leader))) {
+                Ok((result, leader)) => {
+                    self.leader = Some(leader);
+                    return Ok(result);
+                }
+                Err(Failure::Lasting(why)) => return Err(why),
+                Err(Failure::Passing(why)) if why == told => {}
+                Err(Failure::Passing(why)) => {
+                    complain(&format!("{why}; trying again"));
+                    told = why;
+                }
+            }
+            thread::sleep(RETRY_PAUSE);
+        }
+    }
+
+    fn connect(&self, client: &mut Client) -> Result<RedisConnection, Failure> {
+        client.digest().map_err(|error| Failure::Lasting(error.to_string()))?;
+        let (host, port) = parse_address(client.leader().expect("it has just answered"), None)?;
+        let ClientConfig { tls, user, .. } = &self.config;
+        let endpoint = Endpoint { host, port, has_tls: tls.is_some() };
+        let mut leader = RedisConnection::to("the leader", &endpoint, tls.as_deref())?;
+        leader.set_read_timeout(LEADER_SILENCE_MAX).map_err(|error| error.to_string())?;
+        if let Some((name, password)) = user {
+            let reply = leader.ask(&[b"AUTH", name.as_bytes(), password.as_bytes()])?;
+            accepted(reply, || "the login".to_owned())?;
+        }
+        Ok(leader)
+    }
+
+    fn attempt(
+        &mut self,
+        leader: &mut RedisConnection,
+        batch: &Batch,
+    ) -> Result<Vec<String>, Failure> {
+        let id = match &self.id {
+            Some(id) => id,
+            None => {
+                let id = accepted(leader.ask(&[b"SESSION", b"OPEN"])?, || "a session".to_owned())?;
+                self.id.insert(id.bytes()?.to_vec())
+            }
+        };
+        // If an overloaded node refused `MULTI` in a pipeline, it would execute the commands one by one.
+        accepted(leader.ask(&[b"MULTI"])?, || "MULTI".to_owned())?;
+        leader.send_encoded(&batch.encoded);
+        for at in 0..batch.commands {
+            accepted(leader.receive()?, || batch.command_in_words(at))?;
+        }
+        let errors =
+            match leader.ask(&[b"SESSION", id, self.sequence.to_string().as_bytes(), b"EXEC"])? {
+                Reply::Error(error) if error.starts_with(WAS_EXECUTED) => Vec::new(),
+                // Every command was queued, so the users have changed meanwhile.
+                Reply::Error(error) if error.starts_with("EXECABORT") => return Err(error.into()),
+                reply => {
+                    let replies = accepted(reply, || "a transaction of Redis's writes".to_owned())?;
+                    let failed = |(at, reply): (usize, &Reply)| match reply {
+                        Reply::Error(error) => Some(format!(
+                            "{} fails in the cluster: {error}",
+                            batch.command_in_words(at)
+                        )),
+                        _ => None,
+                    };
+                    replies.items()?.iter().enumerate().filter_map(failed).collect()
+                }
+            };
+        Ok(errors)
+    }
+}

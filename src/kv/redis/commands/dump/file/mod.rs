@@ -1,0 +1,83 @@
+//! Redis's RDB files, for `cltraft import` and `cltraft export`. Their values are those of `DUMP`.
+//!
+//! A file is a name with a version (9 bytes), records, the byte [`END`], and a CRC-64 of all that. A
+//! record begins with one of the opcodes below, or it is the type of a value, a key and the value. The
+//! expiry time of a key is a record before it.
+
+mod reader;
+mod writer;
+
+pub(crate) use reader::{RdbItem, RdbReader};
+pub(crate) use writer::{RdbFormat, RdbWriter};
+
+use crate::kv::LEVEL_8;
+use crate::kv::redis::context::Context;
+use crate::util::resp::Version;
+use std::cell::Cell;
+use std::pin::pin;
+use std::task::{self, Poll, Waker};
+
+const SLOT_SIZES: u8 = 244;
+const FUNCTIONS: u8 = 245;
+const MODULE_STATE: u8 = 247;
+const IDLE_TIME: u8 = 248;
+const FREQUENCY: u8 = 249;
+const PROPERTY: u8 = 250;
+const DATABASE_SIZES: u8 = 251;
+const EXPIRY_MS: u8 = 252;
+const EXPIRY_SECONDS: u8 = 253;
+const DATABASE: u8 = 254;
+const END: u8 = 255;
+
+/// The longest string that Redis takes by default.
+const RDB_STRING_BYTES_MAX: usize = 512 * 1024 * 1024;
+
+/// For the code of `DUMP` and `RESTORE` outside a node, where it never has to pause.
+fn detached_context(now_ms: u64) -> Context {
+    Context {
+        db: 0,
+        version: Version::Resp2,
+        now_ms,
+        value_bytes_max: RDB_STRING_BYTES_MAX,
+        is_read: false,
+        is_scripted: false,
+        agreed_level: LEVEL_8,
+        level: LEVEL_8,
+        seed: Cell::default(),
+        reply: Default::default(),
+        mailbox: Default::default(),
+        work: Cell::default(),
+        search_work: Cell::default(),
+        built_bytes: Cell::default(),
+        next_value_bytes: Cell::default(),
+        pause_at: Cell::new(u64::MAX),
+    }
+}
+
+fn complete<T>(work: impl Future<Output = T>) -> T {
+    match pin!(work).poll(&mut task::Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => result,
+        Poll::Pending => unreachable!("it looks at no key, and has no limit on its work"),
+    }
+}
+
+/// Reads a file in pieces of this length, and writes the keys that it has understood into a new one. The
+/// fuzzer enters here.
+pub fn rewrite_rdb(file: &[u8], piece_bytes: usize) -> Result<Vec<u8>, String> {
+    let (mut reader, mut out) = (RdbReader::new(0), Vec::new());
+    let mut writer = RdbWriter::begin(RdbFormat::Redis88, &mut out);
+    for piece in file.chunks(piece_bytes).chain([&[][..]]) {
+        reader.feed(piece);
+        while let Some(item) = reader.next_item()? {
+            match item {
+                RdbItem::Key(key) => {
+                    writer.add(&key, &mut out).expect("this format holds every key")
+                }
+                RdbItem::Library(code) => writer.add_library(&code, &mut out),
+                RdbItem::ModuleKey { .. } => {}
+            }
+        }
+    }
+    writer.end(&mut out);
+    Ok(out)
+}

@@ -1,0 +1,250 @@
+//! Reads an RDB file from pieces that are cut anywhere. It holds one key at a time.
+//!
+//! No record tells its length. So a record that is cut short is read again from its beginning, once
+//! there are twice as many bytes.
+
+use super::super::input::{BAD_FORMAT, Input, Parsed};
+use super::super::{STREAM_4, STREAM_5, VALKEY_HASH, VALKEY_VERSION, crc64, layout_of, read_value};
+use super::*;
+use crate::kv::{Data, Key, SavedKey};
+
+const NAME_BYTES: usize = 9;
+/// The oldest version with a checksum, which Redis 2.6 wrote.
+const VERSION_MIN: u16 = 5;
+const MODULE_VALUE: u8 = 7;
+/// A master that streams a file marks its end with so many hexadecimal digits. `redis-cli --rdb -`
+/// cannot remove them.
+const MARK_BYTES: usize = 40;
+/// How much of a key's name an error shows, in bytes.
+const SHOWN_NAME_BYTES: usize = 200;
+
+pub(crate) enum RdbItem {
+    Key(SavedKey),
+    /// A key whose type belongs to a module.
+    ModuleKey {
+        db: usize,
+        key: Key,
+    },
+    /// The code of a library of functions.
+    Library(Vec<u8>),
+}
+
+enum Record {
+    Item(RdbItem),
+    Database(usize),
+    Expiry(u64),
+    End {
+        checksum: u64,
+    },
+    /// Why this program cannot go on.
+    Unknown(String),
+    Ignored,
+}
+
+pub(crate) struct RdbReader {
+    cx: Context,
+    bytes: Vec<u8>,
+    /// How many of these bytes are read, and how many of the whole file.
+    read: usize,
+    offset: u64,
+    /// The next attempt waits for so many unread bytes.
+    awaited_bytes: usize,
+    has_all_bytes: bool,
+    crc: u64,
+    /// 0 until the name is read.
+    version: u16,
+    db: usize,
+    /// That of the next key.
+    expires_at: u64,
+    has_ended: bool,
+}
+
+impl RdbReader {
+    /// Fields of hashes that have expired by `now_ms` are left out.
+    pub fn new(now_ms: u64) -> Self {
+        RdbReader {
+            cx: detached_context(now_ms),
+            bytes: Vec::new(),
+            read: 0,
+            offset: 0,
+            awaited_bytes: NAME_BYTES,
+            has_all_bytes: false,
+            crc: 0,
+            version: 0,
+            db: 0,
+            expires_at: 0,
+            has_ended: false,
+        }
+    }
+
+    /// An empty piece is the end of the file.
+    pub fn feed(&mut self, piece: &[u8]) {
+        self.bytes.drain(..std::mem::take(&mut self.read));
+        self.bytes.extend_from_slice(piece);
+        self.has_all_bytes = piece.is_empty();
+    }
+
+    /// `None`: it needs the next piece, or the file has ended and is sound. An error completes a
+    /// sentence that begins with the name of the file.
+    pub fn next_item(&mut self) -> Result<Option<RdbItem>, String> {
+        loop {
+            let unread = &self.bytes[self.read..];
+            if self.has_ended {
+                return self.check_rest(unread).map(|()| None);
+            } else if unread.len() < self.awaited_bytes && !self.has_all_bytes {
+                return Ok(None);
+            } else if self.version == 0 {
+                self.version = version_of(unread)?;
+                self.consume(NAME_BYTES);
+                continue;
+            }
+            let mut input = Input::new(&self.cx, unread);
+            let record = self.read_record(&mut input);
+            let (bytes, may_be_cut_short) = (unread.len() - input.left(), input.may_be_cut_short());
+            self.cx.mailbox.take();
+            match record {
+                Err(_) if may_be_cut_short && !self.has_all_bytes => {
+                    self.awaited_bytes = 2 * unread.len() + 1;
+                }
+                Err(_) if may_be_cut_short => return Err(self.damaged("it ends too early")),
+                Err(_) => return Err(self.damaged("the record that begins there makes no sense")),
+                Ok(Record::Unknown(why)) => return Err(why),
+                Ok(Record::End { checksum }) => {
+                    // With `rdbchecksum no`, Redis writes 0.
+                    if checksum != 0 && checksum != crc64(self.crc, &[END]) {
+                        return Err("is damaged: its checksum is wrong".to_owned());
+                    }
+                    self.has_ended = true;
+                    self.consume(bytes);
+                }
+                Ok(record) => {
+                    self.consume(bytes);
+                    match record {
+                        Record::Database(db) => self.db = db,
+                        Record::Expiry(at_ms) => self.expires_at = at_ms,
+                        Record::Item(item) => {
+                            self.expires_at = 0;
+                            return Ok(Some(item));
+                        }
+                        _ => {}
+                    }
+                }
+            }
+        }
+    }
+
+    fn consume(&mut self, bytes: usize) {
+        self.crc = crc64(self.crc, &self.bytes[self.read..self.read + bytes]);
+        self.read += bytes;
+        self.offset += bytes as u64;
+        self.awaited_bytes = 0;
+    }
+
+    fn damaged(&self, what: &str) -> String {
+        format!("is damaged at byte {}: {what}", self.offset)
+    }
+
+    fn check_rest(&self, rest: &[u8]) -> Result<(), String> {
+        let has_length = match self.has_all_bytes {
+            true => matches!(rest.len(), 0 | MARK_BYTES),
+            false => rest.len() <= MARK_BYTES,
+        };
+        match has_length && rest.iter().all(u8::is_ascii_hexdigit) {
+            true => Ok(()),
+            false => Err(self.damaged("there are bytes after its end, as in an append-only file")),
+        }
+    }
+
+    fn read_record(&self, input: &mut Input<'_>) -> Parsed<Record> {
+        // A time before 1970 has passed, too.
+        let expiry = |at_ms: i64| Record::Expiry(at_ms.max(1) as u64);
+        let [kind] = input.array()?;
+        match kind {
+            END => return Ok(Record::End { checksum: u64::from_le_bytes(input.array()?) }),
+            DATABASE => return Ok(Record::Database(input.size()?)),
+            EXPIRY_MS => return Ok(expiry(i64::from_le_bytes(input.array()?))),
+            EXPIRY_SECONDS => {
+                return Ok(expiry(1000 * i64::from(i32::from_le_bytes(input.array()?))));
+            }
+            FUNCTIONS => return Ok(Record::Item(RdbItem::Library(input.element()?))),
+            PROPERTY => _ = (input.element()?, input.element()?),
+            FREQUENCY => _ = input.array::<1>()?,
+            IDLE_TIME => skip_numbers(input, 1)?,
+            DATABASE_SIZES => skip_numbers(input, 2)?,
+            SLOT_SIZES => skip_numbers(input, 3)?,
+            MODULE_STATE => skip_module(input)?,
+            0x80.. => {
+                let at = self.offset;
+                return Ok(Record::Unknown(format!(
+                    "has a record of the unknown kind {kind} at byte {at}: it is damaged, or too new"
+                )));
+            }
+            _ => return self.read_key(kind, input),
+        }
+        Ok(Record::Ignored)
+    }
+
+    fn read_key(&self, kind: u8, input: &mut Input<'_>) -> Parsed<Record> {
+        let (db, key) = (self.db, Key::from(&input.element()?[..]));
+        if kind == MODULE_VALUE {
+            return skip_module(input).map(|()| Record::Item(RdbItem::ModuleKey { db, key }));
+        }
+        if layout_of(kind).is_err() || (kind == VALKEY_HASH && self.version < VALKEY_VERSION) {
+            let (name, at) = (key[..key.len().min(SHOWN_NAME_BYTES)].escape_ascii(), self.offset);
+            return Ok(Record::Unknown(format!(
+                "has the key \"{name}\" of the unknown type {kind} at byte {at}, so the rest cannot be \
+                 read: delete that key in Redis, unless the file is damaged"
+            )));
+        }
+        let data: Data = complete(read_value(&self.cx, input, kind))?;
+        if matches!(kind, STREAM_4 | STREAM_5) {
+            skip_producers(input)?;
+        }
+        let expires_at = self.expires_at;
+        Ok(Record::Item(RdbItem::Key(SavedKey { db, key, data, expires_at, lease_ms: None })))
+    }
+}
+
+fn version_of(file: &[u8]) -> Result<u16, String> {
+    let name = file.get(..NAME_BYTES).unwrap_or_default();
+    let digits = name.strip_prefix(b"REDIS").or_else(|| name.strip_prefix(b"VALKEY"));
+    match digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok()) {
+        Some(version @ VERSION_MIN..) => Ok(version),
+        Some(version) => Err(format!("has version {version} of the RDB format, which is too old")),
+        None if file.starts_with(b"\x1f\x8b") => Err("is compressed: unpack it first".to_owned()),
+        None => Err("is no RDB file of Redis or Valkey".to_owned()),
+    }
+}
+
+fn skip_numbers(input: &mut Input<'_>, count: usize) -> Parsed<()> {
+    (0..count).try_for_each(|_| input.length().map(drop))
+}
+
+/// The id of a module, and then values that each begin with their kind, up to the kind 0.
+fn skip_module(input: &mut Input<'_>) -> Parsed<()> {
+    input.length()?;
+    loop {
+        match input.length()? {
+            0 => return Ok(()),
+            1 | 2 => _ = input.length()?,
+            3 => _ = input.array::<4>()?,
+            4 => _ = input.array::<8>()?,
+            5 => _ = input.element()?,
+            _ => return Err(BAD_FORMAT),
+        }
+    }
+}
+
+/// What a stream remembers of idempotent producers: two limits, the producers with the ids of their
+/// messages and entries, and two counts.
+fn skip_producers(input: &mut Input<'_>) -> Parsed<()> {
+    skip_numbers(input, 2)?;
+    for _ in 0..input.length()? {
+        input.element()?;
+        for _ in 0..input.length()? {
+            input.element()?;
+            skip_numbers(input, 2)?;
+        }
+    }
+    skip_numbers(input, 2)
+}
