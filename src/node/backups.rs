@@ -63,7 +63,13 @@ impl Node {
         self.backups.newest.map_or(0, |(position, _)| position.index)
     }
 
-    /// Whether a backup waits for a snapshot that is newer than the newest one.
+    /// Asks for a snapshot with all that is applied, unless there is one. Returns the last such entry.
+    pub(crate) fn want_snapshot(&mut self) -> Index {
+        self.backups.wanted = self.backups.wanted.max(self.machine.applied());
+        self.machine.applied()
+    }
+
+    /// Whether a backup or an operator waits for a snapshot that is newer than the newest one.
     pub(super) fn backup_wants_snapshot(&self) -> bool {
         self.backups.wanted > self.newest_snapshot()
     }

@@ -94,6 +94,19 @@ impl<D: Disk> Server<D> {
         }
     }
 
+    /// Goes on with what operators have asked for with Redis's commands.
+    pub(super) fn serve_operators(&mut self, now: Instant) {
+        let (node, storage) = (self.replica.node(), self.replica.storage());
+        for conn in self.handlers.serve_operators(node, &storage, &mut self.net, now) {
+            self.admission.note(conn);
+            self.close_if_done(conn);
+        }
+        // A second signal would end the node without a leadership transfer.
+        if std::mem::take(&mut self.handlers.redis.wants_shutdown) && self.stopping.is_none() {
+            ask_this_process_to_stop();
+        }
+    }
+
     /// A turn has ended.
     pub(super) fn turned(&mut self, began: Instant, ended: Instant) {
         self.look_for_stall(began, ended);
@@ -102,6 +115,8 @@ impl<D: Disk> Server<D> {
         }
         if ended >= self.next_look {
             self.next_look = ended + LOOK_EVERY;
+            // Every turn of a millisecond or more comes here.
+            self.handlers.redis.latency.note_turn(ended - began, self.records.turn_syncs);
             self.look_around(ended);
             self.close_greediest(ended);
         }

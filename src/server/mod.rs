@@ -247,6 +247,7 @@ impl<D: Disk> Server<D> {
         self.handlers.tick_waiters(self.replica.inputs(), now);
         self.handlers.settle_holds(self.replica.inputs(), &mut self.net, now);
         self.handlers.redis.blocking.tick(self.replica.node(), &self.net, now);
+        self.serve_operators(now);
         while let Some(conn) = self.handlers.access.penalties.next_ended(now) {
             self.admission.note(conn);
         }

@@ -3,7 +3,7 @@
 
 use super::reply::Format;
 use super::{
-    ClientCommand, CommandQuery, ConfigQuery, Edit, FunctionCommand, Greeting, PubSubQuery,
+    Admin, ClientCommand, CommandQuery, ConfigQuery, Edit, FunctionCommand, Greeting, PubSubQuery,
     RaftQuery, ScriptCall, ScriptQuery, SentinelQuery, Setting, Shape, SlowLogQuery, Subscribe,
 };
 use crate::kv::collections::Type;
@@ -72,6 +72,7 @@ pub(crate) enum Local {
     Hello(Greeting),
     Auth(Credentials),
     Acl(AclQuery),
+    Admin(Admin),
     Client(ClientCommand),
     /// `CLIENT UNBLOCK`
     Unblock {

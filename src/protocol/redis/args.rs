@@ -8,9 +8,9 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
 /// The beginnings of the names of commands that Redis has and raftkv does not, with what they are for.
-const UNSUPPORTED: [(&str, &str); 5] = [
+const UNSUPPORTED: [(&str, &str); 7] = [
     (
-        "module json. ft. bf. cf. cms. topk. tdigest. ts.",
+        "json. ft. bf. cf. cms. topk. tdigest. ts.",
         "modules, such as JSON, search, Bloom filters and time series",
     ),
     (
@@ -23,6 +23,8 @@ const UNSUPPORTED: [(&str, &str); 5] = [
          `cltraft member` adds a node",
     ),
     ("failover", "this failover; `RAFT TRANSFER` changes the leader"),
+    ("migrate", "MIGRATE; `DUMP` and `RESTORE` copy a key"),
+    ("debug", "DEBUG; `INFO`, `WHY` and `DIGEST` show the state of a node"),
     ("cluster asking", "cluster mode"),
 ];
 

@@ -21,6 +21,7 @@ pub enum Question<'a> {
         sections: &'a [String],
     },
     Why,
+    MemoryStats,
     Raft(RaftQuery),
     Config(&'a ConfigQuery),
     /// One of ZooKeeper's four-letter words, as a reply in RESP or as the text alone.

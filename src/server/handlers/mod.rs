@@ -194,8 +194,8 @@ impl Handler {
 
     /// Whether the client waits for changes or messages.
     pub fn has_listener(&self) -> bool {
-        let subscribes = matches!(self, Handler::Text(client) if !client.subscriptions.is_empty());
-        subscribes || self.has_stream()
+        matches!(self, Handler::Text(client) if client.is_monitor || !client.subscriptions.is_empty())
+            || self.has_stream()
     }
 
     /// Whether the next command would overtake an earlier one.
@@ -299,5 +299,6 @@ impl Handlers {
         self.streams.forget(conn);
         self.etcd.forget(conn);
         self.redis.forget(conn);
+        self.access.penalties.forget(conn);
     }
 }

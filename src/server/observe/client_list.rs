@@ -31,6 +31,7 @@ impl View<'_> {
         let queued = client.collected.queued();
         let marks = [
             (info.caching.is_some(), 't'),
+            (client.is_monitor, 'O'),
             (info.read_only, 'r'),
             (!subscriptions.is_empty(), 'P'),
             (queued.is_some(), 'x'),

@@ -10,7 +10,7 @@ use super::problems::Problem;
 use super::{log_lines, process};
 use crate::kv::parked_elements;
 use crate::lines::{self, clean};
-use crate::node::NoGrowth;
+use crate::node::{DiskSpace, NoGrowth};
 use crate::protocol::etcd::Method;
 use crate::protocol::redis::REDIS_VERSION;
 use crate::raft::{Member, NodeId, Role, number};
@@ -94,6 +94,7 @@ impl View<'_> {
     }
 
     fn clients_section(&self) -> Vec<(String, String)> {
+        let watches = || self.handlers.text_clients().map(|(_, client)| client.collected.watches());
         fields(&[
             ("connected_clients", &self.net.clients()),
             ("cluster_connections", &self.peers.peers_connected()),
@@ -111,6 +112,8 @@ impl View<'_> {
             ("change_streams", &self.handlers.streams.len()),
             ("pubsub_clients", &self.handlers.redis.pubsub().clients()),
             ("tracking_clients", &self.handlers.redis.tracking().clients()),
+            ("watching_clients", &watches().filter(|keys| *keys > 0).count()),
+            ("total_watched_keys", &watches().sum::<usize>()),
             ("etcd_watches", &self.handlers.etcd.watches().len()),
             ("etcd_watch_streams", &self.watch_streams()),
         ])
@@ -138,6 +141,7 @@ impl View<'_> {
             ("used_memory_peak_human", &human(peak)),
             ("used_memory_overhead", &(used - data)),
             ("used_memory_dataset", &data),
+            ("used_memory_scripts", &self.handlers.redis.script_bytes()),
             ("number_of_cached_scripts", &self.handlers.redis.cached_scripts()),
             ("number_of_functions", &self.node.machine().functions().count()),
             ("number_of_libraries", &self.node.machine().functions().libraries().len()),
@@ -148,6 +152,7 @@ impl View<'_> {
                 "mem_fragmentation_ratio",
                 &format_args!("{:.2}", resident as f64 / used.max(1) as f64),
             ),
+            ("mem_fragmentation_bytes", &(resident as usize).saturating_sub(used)),
             ("mem_clients_normal", &buffers.clients),
             ("mem_cluster_links", &buffers.peers),
             ("lazyfree_pending_objects", &store.garbage_items()),
@@ -207,9 +212,11 @@ impl View<'_> {
             ("rejected_connections", &self.handlers.counts.rejected),
             ("expired_keys", &self.node.tally().expired),
             ("evicted_keys", &self.node.evicted_keys()),
+            ("evicted_clients", &self.admission.memory.closed.count),
             ("keyspace_hits", &hits),
             ("keyspace_misses", &misses),
             ("total_error_replies", &errors),
+            ("client_output_buffer_limit_disconnections", &self.admission.backlog.closed.count),
             ("rejected_peer_messages", &self.peers.rejected),
             ("acl_access_denied_auth", &self.handlers.counts.wrong_passwords),
             ("acl_access_denied", &self.handlers.counts.denied),
@@ -301,14 +308,24 @@ impl View<'_> {
         let newest = storage.newest_snapshot;
         let snapshot_index = newest.map_or(0, |file| file.position.index);
         let is_taking_snapshot = u8::from(storage.is_taking_snapshot);
+        let saves = &self.handlers.redis.saves;
+        let status = |is_ok| if is_ok { "ok" } else { "err" };
+        let snapshot_status = status(storage.space == DiskSpace::Ok);
         let mut section = fields(&[
             // A node listens once it has its data.
             ("loading", &0),
+            ("async_loading", &0),
             ("rdb_changes_since_last_save", &(node.machine().applied() - snapshot_index)),
-            ("rdb_bgsave_in_progress", &is_taking_snapshot),
+            ("rdb_bgsave_in_progress", &(is_taking_snapshot | u8::from(saves.is_wanted()))),
+            ("rdb_last_save_time", &saves.last_at_s()),
+            ("rdb_last_bgsave_status", &snapshot_status),
+            ("rdb_saves", &saves.count()),
             // The log is shortened by snapshots, and never written anew.
             ("aof_enabled", &1),
             ("aof_rewrite_in_progress", &0),
+            ("aof_rewrite_scheduled", &0),
+            ("aof_last_bgrewrite_status", &snapshot_status),
+            ("aof_last_write_status", &status(!self.is_out_of_space())),
             ("aof_current_size", &storage.log_bytes),
             ("raft_log_bytes", &storage.log_bytes),
             ("raft_log_segments", &storage.segments),

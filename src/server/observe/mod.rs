@@ -13,6 +13,7 @@ mod http;
 mod info;
 pub mod log_lines;
 mod members;
+mod memory_stats;
 pub mod meters;
 mod metrics;
 pub mod page;
@@ -58,6 +59,8 @@ pub struct Records {
     pub level: CatchUp,
     pub failover_events: FailoverEvents,
     pub turns: SlowTurns,
+    /// The part of the last turn that went to syncs.
+    pub turn_syncs: Duration,
     pub slowest_flush: Duration,
     /// The slowest flush since the last look.
     slowest_lately: Duration,
@@ -101,6 +104,7 @@ impl Records {
             level: CatchUp::default(),
             failover_events: FailoverEvents::default(),
             turns: SlowTurns::new(),
+            turn_syncs: Duration::ZERO,
             slowest_flush: Duration::ZERO,
             slowest_lately: Duration::ZERO,
         }
@@ -115,6 +119,7 @@ impl Records {
     /// A turn is over. Returns a line for the log, if it was slow.
     pub fn turned(&mut self, whole: Duration, now: Instant) -> Option<String> {
         let turn = TurnTime { whole, disk: self.meters.syncs.borrow_mut().take_turn() };
+        self.turn_syncs = turn.disk.syncs;
         self.samples.turns.observe(whole);
         self.samples.unsynced.observe(turn.unsynced());
         self.turns.ended(turn, now)
@@ -159,6 +164,7 @@ impl About for Surroundings<'_> {
             Question::RawWord(word) => out.extend_from_slice(view.word(*word).as_bytes()),
             Question::Clients(clients) => text(&view.client_list(clients, moment)),
             Question::Client => text(&view.asking_client(moment)),
+            Question::MemoryStats => view.put_memory_stats(version, out),
             Question::Config(query) => view.put_settings(query, version, out),
             Question::Raft(query) => view.put_raft(*query, out, version),
             Question::Sentinel(query) => view.put_sentinel(query, version, out),

@@ -34,6 +34,7 @@ impl View<'_> {
             ("appendfsync", "always".to_string()),
             ("appendonly", "yes".to_string()),
             ("databases", DATABASES.to_string()),
+            (Setting::LATENCY_THRESHOLD, redis.latency.threshold_ms.to_string()),
             ("maxclients", self.config.connections_max.to_string()),
             ("maxmemory", self.config.store_bytes_max.unwrap_or(0).to_string()),
             ("maxmemory-policy", "noeviction".to_string()),

@@ -1,5 +1,6 @@
 //! Redis's protocol at real nodes.
 
+mod admin;
 mod bitmaps;
 mod blocking;
 mod changes;

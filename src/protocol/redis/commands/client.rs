@@ -1,5 +1,6 @@
 //! `CLIENT`: information about connections, and settings for them.
 
+use super::admin::{Admin, admin, pause};
 use super::connection::{client_name, plain_text};
 use super::prelude::*;
 use crate::kv::parse_integer;
@@ -11,7 +12,8 @@ pub(super) const FAMILY: Family =
 const ROWS: &[Row] = &[
     command("client", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("CLIENT subcommand [argument ...]", "the connections of clients to this node")
-        .differs("No `PAUSE`. `LIST`, `KILL` and `UNBLOCK` know the text clients of this node. \
+        .differs("`LIST`, `KILL`, `UNBLOCK` and `PAUSE` know the text clients of this node. So keys \
+            still change during a pause: at other nodes, by expiry, and for clients that were blocked. \
             `NO-EVICT` and `NO-TOUCH` change nothing. `TRACKING` \
             needs RESP3, and has no `BCAST` and no `REDIRECT`; of a script, it tracks the declared \
             keys. A name has up to 255 bytes.")
@@ -47,6 +49,8 @@ const CLIENT: &[Row] = &[
     command("client|no-touch", exactly(1), NoScript, "@slow @connection", &[],
         |args| client(ClientCommand::NoTouch(on_or_off(args)?)))
         .doc("CLIENT NO-TOUCH ON|OFF", "accepted, without effect"),
+    command("client|pause", between(1, 2), NoScript, "@admin @slow @dangerous @connection", &[], pause)
+        .doc("CLIENT PAUSE milliseconds [WRITE|ALL]", "let the commands of this node's clients wait"),
     command("client|reply", exactly(1), NoScript, "@slow @connection", &[], reply)
         .doc("CLIENT REPLY ON|OFF|SKIP", "which commands get a reply"),
     command("client|setinfo", exactly(2), NoScript, "@slow @connection", &[], set_info)
@@ -63,6 +67,9 @@ const CLIENT: &[Row] = &[
     command("client|unblock", between(1, 2), NoScript, "@admin @slow @dangerous @connection", &[],
         unblock)
         .doc("CLIENT UNBLOCK id [TIMEOUT|ERROR]", "end the blocking command of a client"),
+    command("client|unpause", exactly(0), NoScript, "@admin @slow @dangerous @connection", &[],
+        |_| admin(Admin::Unpause))
+        .doc("CLIENT UNPAUSE", "end a pause"),
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -304,6 +311,8 @@ pub const CLIENT_HELP: &[&str] = &[
     "    The connections of text clients to this node.",
     "NO-EVICT ON|OFF, NO-TOUCH ON|OFF",
     "    Taken, and without effect: no key is ever evicted.",
+    "PAUSE <milliseconds> [WRITE|ALL], UNPAUSE",
+    "    Let the commands of this node's clients wait, or go on.",
     "REPLY ON|OFF|SKIP",
     "    Which commands are answered.",
     "TRACKING ON|OFF [OPTIN|OPTOUT] [NOLOOP]",

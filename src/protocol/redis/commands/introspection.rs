@@ -14,7 +14,7 @@ pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[],
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
     command("command", at_least(0), NoScript, "@slow @connection", &[], all_info)
-        .doc("COMMAND [COUNT|DOCS|INFO|LIST|GETKEYS] [name ...]", "the list of commands")
+        .doc("COMMAND [COUNT|DOCS|INFO|LIST|GETKEYS|HELP] [name ...]", "the list of commands")
         .differs("`LIST` has no filter but `PATTERN`. Docs have a summary, a version and a group.")
         .with_subcommands(COMMAND),
     command("help", at_least(0), NoScript, "@slow @connection", &[],
@@ -33,6 +33,9 @@ const COMMAND: &[Row] = &[
         .doc("COMMAND DOCS [name ...]", "the summaries and groups of commands"),
     command("command|getkeys", at_least(1), NoScript, "@slow @connection", &[], getkeys)
         .doc("COMMAND GETKEYS command [argument ...]", "the keys among the arguments"),
+    command("command|help", exactly(0), NoScript, "@slow @connection", &[],
+        |_| local(Local::Subcommands("command")))
+        .doc("COMMAND HELP", "this list"),
     command("command|info", at_least(0), NoScript, "@slow @connection", &[], info)
         .doc("COMMAND INFO [name ...]", "the arities, flags and key positions of commands"),
     command("command|list", at_least(0), NoScript, "@slow @connection", &[], list)

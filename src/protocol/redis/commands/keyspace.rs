@@ -1,5 +1,6 @@
 //! Commands on keys that they name, whatever their type.
 
+use super::admin::{Admin, admin};
 use super::prelude::*;
 use super::strings::read_part;
 use crate::kv::{Blobs, ReadOp, USERS_LEVEL, WriteOp};
@@ -24,12 +25,11 @@ const ROWS: &[Row] = &[
     logged("copy").below_level_7(|args| invoke_or(args, copy)),
     logged("touch").below_level_7(exists),
     command("object", between(1, 2), Anywhere, "readonly @slow", &[key(1, Metadata)], object)
-        .doc("OBJECT ENCODING key", "what Redis would call the form of the value")
-        .differs("No other subcommands.")
+        .doc("OBJECT ENCODING key|HELP", "what Redis would call the form of the value")
         .with_subcommands(OBJECT),
-    command("memory", between(1, 4), Anywhere, "readonly @slow", &[key(1, Metadata)], unknown_subcommand)
-        .doc("MEMORY USAGE key [SAMPLES n]", "the bytes that a key and its value take")
-        .differs("An estimate; for short values about 10 % too high.")
+    command("memory", between(1, 4), Anywhere, "readonly @slow", &[key(1, Metadata)], memory)
+        .doc("MEMORY USAGE key [SAMPLES n]|STATS|HELP", "the bytes that a key takes, or this node")
+        .differs("`USAGE` is an estimate; for short values about 10 % too high.")
         .with_subcommands(MEMORY),
     command("stat", exactly(1), TopLevel, "readonly @keyspace @read @fast", &[key(0, Read)], stat)
         .doc("STAT key", "what the store knows of a key: revisions, version, lease, size")
@@ -42,10 +42,17 @@ const ROWS: &[Row] = &[
 #[rustfmt::skip]
 const OBJECT: &[Row] = &[
     logged("object|encoding").below_level_7(|args| invoke_or(args, object_encoding)),
+    command("object|help", exactly(0), NoScript, "@keyspace @slow", &[],
+        |_| local(Local::Subcommands("object")))
+        .doc("OBJECT HELP", "this list"),
 ];
 
 #[rustfmt::skip]
 const MEMORY: &[Row] = &[
+    command("memory|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("memory")))
+        .doc("MEMORY HELP", "this list"),
+    command("memory|stats", exactly(0), NoScript, "@slow", &[], |_| admin(Admin::MemoryStats))
+        .doc("MEMORY STATS", "what this node's memory is used for"),
     command("memory|usage", between(1, 3), Anywhere, "readonly @read @slow", &[key(0, Metadata)],
         memory_usage)
         .doc("MEMORY USAGE key [SAMPLES n]", "an estimate, in bytes"),
@@ -86,6 +93,19 @@ fn object(args: &mut Args<'_>) -> Parsed {
         true => wrong_number(&format!("object|{name}")),
         false => "ERR it is not known here when and how often keys are read".to_owned(),
     })
+}
+
+/// Says what replaces three of Redis's subcommands.
+fn memory(args: &mut Args<'_>) -> Parsed {
+    let advice = [
+        ("doctor", "WHY says whether memory is short"),
+        ("malloc-stats", "MEMORY STATS and INFO memory have the figures"),
+        ("purge", "a node returns free memory by itself"),
+    ];
+    let Some((name, advice)) = advice.into_iter().find(|(name, _)| args.accept(name)) else {
+        return unknown_subcommand(args);
+    };
+    Err(format!("ERR there is no MEMORY {} here: {advice}", name.to_ascii_uppercase()))
 }
 
 fn object_encoding(args: &mut Args<'_>) -> Parsed {

@@ -7,6 +7,7 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 pub(super) mod acl;
+pub(super) mod admin;
 pub(super) mod client;
 pub(super) mod cluster;
 pub(super) mod connection;
@@ -43,6 +44,7 @@ pub(super) const FAMILIES: &[Family] = &[
     client::FAMILY,
     server::FAMILY,
     queues::FAMILY,
+    admin::FAMILY,
     acl::FAMILY,
     cluster::FAMILY,
     introspection::FAMILY,

@@ -30,7 +30,7 @@ const ROWS: &[Row] = &[
         .doc("EVALSHA_RO hash keys [key ...] [argument ...]",
             "the same with a known script"),
     command("script", at_least(1), NoScript, "@slow @scripting", &[], unknown_subcommand)
-        .doc("SCRIPT LOAD script|EXISTS hash [hash ...]|FLUSH [ASYNC|SYNC]|KILL",
+        .doc("SCRIPT LOAD script|EXISTS hash [hash ...]|FLUSH [ASYNC|SYNC]|KILL|HELP",
             "the known scripts")
         .differs("`KILL` finds nothing to do: scripts have [a time limit](#scripts), and nobody can \
             ask meanwhile.")
@@ -45,6 +45,9 @@ const SCRIPT: &[Row] = &[
         .doc("SCRIPT EXISTS hash [hash ...]", "which of the scripts this node has cached"),
     command("script|flush", at_least(0), NoScript, "@slow @scripting", &[], flush)
         .doc("SCRIPT FLUSH [ASYNC|SYNC]", "forget all scripts, at every node"),
+    command("script|help", exactly(0), NoScript, "@slow @scripting", &[],
+        |_| local(Local::Subcommands("script")))
+        .doc("SCRIPT HELP", "this list"),
     command("script|kill", exactly(0), NoScript, "@slow @scripting", &[],
         |_| local(Local::Scripts(ScriptQuery::Kill)))
         .doc("SCRIPT KILL", "always an error, because no script runs for long"),

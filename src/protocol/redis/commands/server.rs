@@ -52,7 +52,8 @@ const ROWS: &[Row] = &[
         .doc("CONFIG GET|SET|RESETSTAT|HELP [argument ...]", "some settings, under Redis's names")
         .differs("`GET` has the settings that Redis's tools ask for; `timeout` is \
             `--client-idle-timeout`. `SET` takes [`notify-keyspace-events`](#notifications), and this \
-            node's `slowlog-log-slower-than` and `slowlog-max-len`. `RESETSTAT` leaves the metrics.")
+            node's `slowlog-log-slower-than`, `slowlog-max-len` and `latency-monitor-threshold`. \
+            `RESETSTAT` leaves the metrics.")
         .with_subcommands(CONFIG),
     command("slowlog", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("SLOWLOG GET|LEN|RESET|HELP [count]", "this node's newest slow commands")

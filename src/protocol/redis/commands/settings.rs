@@ -16,7 +16,7 @@ pub(super) const CONFIG: &[Row] = &[
         |_| local(Local::ResetStats))
         .doc("CONFIG RESETSTAT", "count commands, errors, hits and misses in INFO from 0"),
     command("config|set", at_least(2), NoScript, "@admin @slow @dangerous", &[], set)
-        .doc("CONFIG SET name value [name value ...]", "change notifications or the slow log"),
+        .doc("CONFIG SET name value [name value ...]", "change some settings"),
 ];
 
 #[rustfmt::skip]
@@ -40,12 +40,15 @@ pub(crate) enum Setting {
     /// In microseconds; -1: no command is logged.
     SlowerThan(i64),
     SlowEntriesMax(usize),
+    /// In milliseconds; 0: `LATENCY` records nothing.
+    LatencyThreshold(u64),
 }
 
 impl Setting {
     pub const NOTIFICATIONS: &str = "notify-keyspace-events";
     pub const SLOWER_THAN: &str = "slowlog-log-slower-than";
     pub const SLOW_ENTRIES_MAX: &str = "slowlog-max-len";
+    pub const LATENCY_THRESHOLD: &str = "latency-monitor-threshold";
     /// The settings that only `CONFIG GET` takes.
     pub const FIXED: [&str; 10] = [
         "appendfsync",
@@ -62,7 +65,12 @@ impl Setting {
 
     /// The name in lower case, if it is one of these.
     pub fn known_name(word: &[u8]) -> Option<&'static str> {
-        let names = [Self::NOTIFICATIONS, Self::SLOWER_THAN, Self::SLOW_ENTRIES_MAX];
+        let names = [
+            Self::NOTIFICATIONS,
+            Self::SLOWER_THAN,
+            Self::SLOW_ENTRIES_MAX,
+            Self::LATENCY_THRESHOLD,
+        ];
         names.into_iter().find(|name| word.eq_ignore_ascii_case(name.as_bytes()))
     }
 
@@ -75,6 +83,7 @@ impl Setting {
         match name {
             Self::NOTIFICATIONS => Notifications::parse(value).map(Setting::Notifications),
             Self::SLOWER_THAN => at_least(-1).map(Setting::SlowerThan),
+            Self::LATENCY_THRESHOLD => at_least(0).map(|ms| Setting::LatencyThreshold(ms as u64)),
             _ => at_least(0).map(|max| Setting::SlowEntriesMax(max as usize)),
         }
     }

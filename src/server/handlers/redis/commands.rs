@@ -120,6 +120,9 @@ impl RedisHandler {
         self.hold_pops(context, (&call, words.bytes), &mut action);
         let blocking = self.blocking_command(&call, &action);
         let logged = self.keep_order(context, &call, &action, blocking.is_some())?;
+        if context.shared.redis.oversight.is_active() {
+            self.oversee(context, &call, &action)?;
+        }
         if !self.collected.is_queueing() && context.admission.is_late() && may_be_shed(&action) {
             self.consume_command(context, words, Some(call.command));
             context.shared.counts.commands.of(call.row).rejected += 1;
@@ -290,6 +293,7 @@ impl RedisHandler {
             Local::Hello(greeting) => self.greet(context, greeting),
             Local::Auth(credentials) => self.authenticate(context, &credentials),
             Local::Acl(query) => self.answer_acl(context, query),
+            Local::Admin(command) => self.administer(context, command),
             Local::Client(command) => self.client_command(context, command),
             Local::Unblock { client, is_error } => self.unblock(context, client, is_error),
             Local::Scripts(query) => self.answer_about_scripts(context, query),

@@ -62,6 +62,7 @@ impl RedisHandler {
             && !self.collected.is_queueing()
             && self.context().is_none()
             && !context.admission.is_late()
+            && !context.shared.redis.oversight.sees_reads()
     }
 
     /// Takes the `GET`s at the front of the inbox, if there are several. Returns whether it has.

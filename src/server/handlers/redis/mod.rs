@@ -5,6 +5,7 @@
 //! one of the connection's [`slots`] for its reply. While it waits for the node, that slot holds all
 //! that is needed to turn the answer into the reply ([`pending`]).
 
+mod admin;
 pub mod blocking;
 pub mod clients;
 pub mod commands;
@@ -54,6 +55,8 @@ pub struct RedisHandler {
     pub consumer: held_pops::Consumer,
     /// The log index of its newest answered write.
     written: Index,
+    /// The same before the last barrier, which resets `written`.
+    written_earlier: Index,
     /// This node has just learned that all acknowledged writes are in the log up to this index.
     /// `Index::MAX`: it has asked in vain.
     caught_up: Option<Index>,
@@ -78,6 +81,7 @@ pub struct RedisHandler {
     aside: Option<Vec<u8>>,
     pub stream: Option<ChangeStream>,
     pub subscriptions: Subscriptions,
+    pub is_monitor: bool,
     unanswered: Unanswered,
     /// The newest command, unless it was refused. Its errors count as its failures.
     pub(crate) command: Option<&'static redis::Row>,
@@ -93,6 +97,7 @@ impl RedisHandler {
             has_popped: false,
             consumer: held_pops::Consumer::default(),
             written: 0,
+            written_earlier: 0,
             caught_up: None,
             loggable_reads: 0,
             scripts: ScriptPipeline::default(),
@@ -106,6 +111,7 @@ impl RedisHandler {
             aside: None,
             stream: None,
             subscriptions: Subscriptions::default(),
+            is_monitor: false,
             unanswered: Unanswered::default(),
             command: None,
         }
@@ -146,9 +152,9 @@ impl RedisHandler {
         self.stop_listening();
     }
 
-    /// Ends its change stream and its subscriptions.
+    /// Ends its change stream, its subscriptions and `MONITOR`.
     pub fn stop_listening(&mut self) {
-        self.stream = None;
+        (self.stream, self.is_monitor) = (None, false);
         self.subscriptions = Subscriptions::default();
     }
 

@@ -43,6 +43,8 @@ pub enum Pending {
     CatchUp,
     /// The barrier after `SCRIPT LOAD` or `SCRIPT FLUSH`. The reply is the same even if it fails.
     Shared(Vec<u8>),
+    /// `SAVE` or `WAITAOF`. It has no request, and waits for this node's disk.
+    Disk,
     Watch(Box<PendingWatch>),
     Exec(Box<PendingExec>),
     /// A script, or a transaction with scripts. It is sent again if the leader lacks a text.
@@ -87,6 +89,7 @@ impl Pending {
             | Pending::Format(_)
             | Pending::LoggedRead(_)
             | Pending::CatchUp
+            | Pending::Disk
             | Pending::Watch(_)
             | Pending::Edit(_)
             | Pending::Blocked { .. } => 0,
@@ -101,6 +104,7 @@ impl Pending {
             | Pending::Gets(_)
             | Pending::LoggedRead(_)
             | Pending::CatchUp
+            | Pending::Disk
             | Pending::Shared(_) => 0,
             Pending::Watch(watch) => watch.bytes(),
             Pending::Exec(exec) => exec.kept_bytes(),
@@ -173,6 +177,7 @@ impl RedisHandler {
                 let progress = editing.resume(&answer, form, &context.node.cluster_limits().limits);
                 self.proceed(context, Pending::Edit(editing), progress);
             }
+            Pending::Disk => unreachable!("it has no request"),
             Pending::Blocked { .. } => {
                 unreachable!("a waiter's requests name the waiter, not its slot")
             }

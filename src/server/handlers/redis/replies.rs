@@ -51,11 +51,12 @@ impl Context<'_> {
         self.said(client, reply)
     }
 
-    /// Ends the change stream and the subscriptions of a client.
+    /// Ends the change stream, the subscriptions and the `MONITOR` of a client.
     pub fn stop_listening(&mut self, client: &mut RedisHandler) {
         client.stop_listening();
         self.shared.streams.forget(self.conn);
         self.shared.redis.pubsub.forget(self.conn);
+        self.shared.redis.oversight.forget(self.conn);
     }
 
     /// Reads nothing more. The connection closes after the answers to what came before.

@@ -21,6 +21,7 @@ impl RedisHandler {
                 }
                 Setting::SlowerThan(micros) => state.slow_log.set_slower_than(micros),
                 Setting::SlowEntriesMax(entries) => state.slow_log.set_entries_max(entries),
+                Setting::LatencyThreshold(ms) => state.latency.threshold_ms = ms,
             }
         }
         context.say_ok(self)

@@ -158,7 +158,7 @@ impl SlowLog {
 }
 
 /// How many words at the beginning of a command cannot be a password.
-fn public_words(call: &Call<'_>) -> usize {
+pub(super) fn public_words(call: &Call<'_>) -> usize {
     let all = call.words.len();
     match call.command.name {
         "auth" => 1,

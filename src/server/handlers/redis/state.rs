@@ -1,5 +1,7 @@
 //! What all Redis clients share.
 
+use super::admin::oversight::Oversight;
+use super::admin::{Latency, Saves};
 use super::blocking::Blocking;
 use super::held_pops::HeldPops;
 use super::scripts::runner::ScriptRunner;
@@ -21,6 +23,11 @@ pub struct RedisState {
     pub(super) replay: Replay,
     pub(super) slow_log: SlowLog,
     pub(super) tracking: Tracking,
+    pub(super) oversight: Oversight,
+    pub saves: Saves,
+    pub latency: Latency,
+    /// A client has sent `SHUTDOWN`.
+    pub wants_shutdown: bool,
     pub scripts: Scripts,
     pub script_runner: ScriptRunner,
     /// The most unread bytes of a client that gets messages without asking.
@@ -40,6 +47,10 @@ impl RedisState {
             replay: Replay::default(),
             slow_log: SlowLog::default(),
             tracking: Tracking::new(kept),
+            oversight: Oversight::new(config.audit.is_some()),
+            saves: Saves::default(),
+            latency: Latency::default(),
+            wants_shutdown: false,
             scripts: Scripts::default(),
             script_runner: ScriptRunner::new(config),
             pushed_bytes_max: pubsub::UNREAD_OUTBOXES * config.client_outbox_bytes_max,
@@ -86,5 +97,7 @@ impl RedisState {
         self.blocking.forget(conn);
         self.pubsub.forget(conn);
         self.tracking.forget(conn);
+        self.oversight.forget(conn);
+        self.saves.forget(conn);
     }
 }

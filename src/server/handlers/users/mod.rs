@@ -263,9 +263,6 @@ impl RedisHandler {
             }
             return Err(error);
         }
-        if context.shared.access.audit.is_some() {
-            context.audit(self.info.login.name(), || acl::audited_call(call));
-        }
         self.context().map_or(Ok(()), |context| context.check_row(call.command))
     }
 

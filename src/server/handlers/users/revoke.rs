@@ -4,6 +4,7 @@
 
 use crate::kv::{User, Users};
 use crate::protocol::acl;
+use crate::protocol::redis::Call;
 use crate::server::handlers::{Handler, Handlers};
 
 const NO_LONGER: &str = "its user may no longer do what it does";
@@ -16,10 +17,7 @@ impl Handlers {
         }
         let lost = self.all.iter().filter_map(|(conn, handler)| {
             let (login, is_listening) = match handler {
-                Handler::Text(client) => (
-                    &client.info.login,
-                    client.stream.is_some() || !client.subscriptions.is_empty(),
-                ),
+                Handler::Text(client) => (&client.info.login, handler.has_listener()),
                 Handler::Binary(client) => (&client.login, client.stream.is_some()),
                 Handler::Etcd(client) if !client.may_go_on(conn, self.etcd.watches(), users) => {
                     return Some((conn, NO_LONGER));
@@ -43,7 +41,12 @@ impl Handlers {
     fn may_listen(&self, conn: crate::net::ConnId, handler: &Handler, user: &User) -> bool {
         let prefix = handler.stream_prefix();
         let may = |check: &dyn Fn(&User) -> bool| user.rule_sets().any(check);
-        prefix.is_none_or(|prefix| may(&|user| acl::check_changes(user, prefix).is_ok()))
+        let is_monitor = matches!(handler, Handler::Text(client) if client.is_monitor);
+        let may_monitor = |user: &User| {
+            Call::new(&[b"monitor"]).is_ok_and(|call| acl::admit_call(user, &call).is_ok())
+        };
+        (!is_monitor || may(&may_monitor))
+            && prefix.is_none_or(|prefix| may(&|user| acl::check_changes(user, prefix).is_ok()))
             && self.redis.pubsub().names(conn).all(|(name, is_pattern)| match is_pattern {
                 true => may(&|user| user.may_use_channel_pattern(name)),
                 false => may(&|user| user.may_use_channel(name)),

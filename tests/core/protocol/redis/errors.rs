@@ -69,11 +69,9 @@ fn an_unknown_subcommand_is_told_with_those_that_exist() {
         ("CLIENT FOO", "FOO", "Try CLIENT HELP."),
         ("PUBSUB FOO", "FOO", "Try PUBSUB HELP."),
         ("CONFIG REWRITE", "REWRITE", "Try CONFIG HELP."),
-        ("OBJECT HELP", "HELP", "There is only: OBJECT ENCODING key."),
+        ("OBJECT FOO", "FOO", "Try OBJECT HELP."),
         ("FUNCTION FOO", "FOO", "Try FUNCTION HELP."),
-        ("COMMAND FOO", "FOO", {
-            "There is only: COMMAND [COUNT|DOCS|INFO|LIST|GETKEYS] [name ...]."
-        }),
+        ("COMMAND FOO", "FOO", "Try COMMAND HELP."),
     ] {
         assert_eq!(error(line), format!("ERR unknown subcommand '{name}'. {advice}"), "{line}");
     }

@@ -2,7 +2,7 @@
 //! after `MULTI`.
 
 use crate::kv::redis::Db;
-use crate::kv::{CreationWatch, Machine, Request, StepBuffer, WatchedBuffer};
+use crate::kv::{CreationWatch, Machine, Request, StepBuffer, TransactionStep, WatchedBuffer};
 use crate::node::RequestKind;
 use crate::protocol::redis::{Action, Format, Local, ScriptCall};
 use crate::raft::Index;
@@ -122,6 +122,19 @@ impl Collected {
     /// Whether this node executes a queued command that has to follow the commands before `MULTI`.
     pub fn has_dependent_commands(&self) -> bool {
         self.queue.as_ref().is_some_and(|queue| queue.has_dependent_commands)
+    }
+
+    /// Whether `EXEC` may change a key or publish.
+    pub fn may_write(&self) -> bool {
+        let has_effect = |command: &Queued| match command {
+            Queued::Step(_) => false,
+            Queued::Local(local) => matches!(**local, Local::Publish { .. }),
+            Queued::Script(_, call) => call.may_write,
+        };
+        self.queue.as_ref().is_some_and(|queue| {
+            queue.steps.steps().iter().any(|step| !matches!(step, TransactionStep::Read(_)))
+                || queue.commands.iter().any(has_effect)
+        })
     }
 
     pub fn scripts(&self) -> impl Iterator<Item = &ScriptCall> {

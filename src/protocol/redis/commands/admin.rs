@@ -1,0 +1,184 @@
+//! What operators type. Each command concerns only the node that gets it.
+
+use super::prelude::*;
+use crate::kv::parse_integer;
+use std::time::Duration;
+
+pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    command("monitor", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::Monitor))
+        .doc("MONITOR", "receive the commands that this node's Redis clients send")
+        .differs("Not those at other nodes, in other protocols or in scripts. A queued command appears \
+            when it is queued, and [a long one](docs/limits.md#streams-and-subscriptions) is cut."),
+    command("save", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::Save))
+        .doc("SAVE", "write a snapshot at this node, and wait for it")
+        .differs("Other clients are served meanwhile. Writes are durable without it. There is no \
+            `dump.rdb` to copy: take a [backup](docs/backup.md)."),
+    command("bgsave", between(0, 1), TopLevel, "@admin @slow @dangerous", &[], bgsave)
+        .doc("BGSAVE [SCHEDULE]", "the same without waiting")
+        .differs("During a snapshot it is no error: another one follows if needed."),
+    command("bgrewriteaof", exactly(0), TopLevel, "@admin @slow @dangerous", &[],
+        |_| admin(Admin::BeginSave("Background append only file rewriting started")))
+        .doc("BGREWRITEAOF", "the same as BGSAVE, because snapshots shorten the log"),
+    command("lastsave", exactly(0), NoScript, "@admin @fast @dangerous", &[], |_| admin(Admin::LastSave))
+        .doc("LASTSAVE", "the time of this node's last snapshot, or of its start"),
+    command("waitaof", exactly(3), TopLevel, "@slow @connection", &[], waitaof)
+        .doc("WAITAOF local replicas milliseconds",
+            "whether this node has synced this connection's writes, and how many others have")
+        .differs("It waits only for this node's disk. The second number is that of `WAIT`."),
+    command("shutdown", at_least(0), TopLevel, "@admin @slow @dangerous", &[], shutdown)
+        .doc("SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]", "stop this node, as SIGTERM does")
+        .differs("The options change nothing, because the log has every write. It cannot be aborted."),
+    command("latency", at_least(1), NoScript, "@slow", &[], latency)
+        .doc("LATENCY LATEST|HISTORY|RESET|DOCTOR|HELP [event ...]", "when this node's turns took long")
+        .differs("Off until `CONFIG SET latency-monitor-threshold`. The events are `aof-fsync-always` \
+            for the syncs of a turn, and `command` for the rest of it.")
+        .with_subcommands(LATENCY),
+    command("module", at_least(1), NoScript, "@slow", &[], |_| Err(NO_MODULES.to_owned()))
+        .doc("MODULE LIST", "an empty list, because there are no modules")
+        .with_subcommands(MODULE),
+];
+
+#[rustfmt::skip]
+const LATENCY: &[Row] = &[
+    command("latency|doctor", exactly(0), NoScript, "@admin @slow @dangerous", &[],
+        |_| admin(Admin::Latency(LatencyQuery::Doctor)))
+        .doc("LATENCY DOCTOR", "the events in words"),
+    command("latency|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("latency")))
+        .doc("LATENCY HELP", "this list"),
+    command("latency|history", exactly(1), NoScript, "@admin @slow @dangerous", &[],
+        |args| admin(Admin::Latency(LatencyQuery::History(args.value()?.to_vec()))))
+        .doc("LATENCY HISTORY event", "the times and milliseconds of its newest samples"),
+    command("latency|latest", exactly(0), NoScript, "@admin @slow @dangerous", &[],
+        |_| admin(Admin::Latency(LatencyQuery::Latest)))
+        .doc("LATENCY LATEST", "the newest and the longest sample of each event"),
+    command("latency|reset", at_least(0), NoScript, "@admin @slow @dangerous", &[],
+        |args| admin(Admin::Latency(LatencyQuery::Reset(owned(args.rest())))))
+        .doc("LATENCY RESET [event ...]", "forget the samples of these events, or of all"),
+];
+
+#[rustfmt::skip]
+const MODULE: &[Row] = &[
+    command("module|list", exactly(0), NoScript, "@admin @slow @dangerous", &[],
+        |_| admin(Admin::Modules))
+        .doc("MODULE LIST", "an empty list"),
+];
+
+const NO_MODULES: &str =
+    "ERR raftkv does not support modules, such as JSON, search, Bloom filters and time series";
+
+/// No pause or wait is longer, so that its end can always be computed.
+const TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+
+#[derive(Debug)]
+pub(crate) enum Admin {
+    Monitor,
+    Pause {
+        time: Duration,
+        scope: PauseScope,
+    },
+    Unpause,
+    Save,
+    /// With the text of its reply.
+    BeginSave(&'static str),
+    LastSave,
+    /// `WAITAOF`. `None`: it waits for ever.
+    WaitForDisk {
+        timeout: Option<Duration>,
+    },
+    Shutdown,
+    Latency(LatencyQuery),
+    MemoryStats,
+    Modules,
+}
+
+/// Which commands wait during `CLIENT PAUSE`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PauseScope {
+    Writes,
+    All,
+}
+
+#[derive(Debug)]
+pub(crate) enum LatencyQuery {
+    Latest,
+    History(Vec<u8>),
+    /// Empty: all events.
+    Reset(Vec<Vec<u8>>),
+    Doctor,
+}
+
+pub(super) fn admin(command: Admin) -> Parsed {
+    local(Local::Admin(command))
+}
+
+fn milliseconds(word: &[u8]) -> Result<Duration, String> {
+    match parse_integer(word) {
+        Some(count @ 0..) => Ok(Duration::from_millis(count as u64).min(TIMEOUT_MAX)),
+        Some(_) => Err("ERR timeout is negative".to_owned()),
+        None => Err("ERR timeout is not an integer or out of range".to_owned()),
+    }
+}
+
+/// `CLIENT PAUSE`
+pub(super) fn pause(args: &mut Args<'_>) -> Parsed {
+    let time = args.value()?;
+    let scope = match args.option().as_deref() {
+        None | Some(b"all") => PauseScope::All,
+        Some(b"write") => PauseScope::Writes,
+        Some(_) => return Err("ERR CLIENT PAUSE mode must be WRITE or ALL".to_owned()),
+    };
+    admin(Admin::Pause { time: milliseconds(time)?, scope })
+}
+
+fn bgsave(args: &mut Args<'_>) -> Parsed {
+    args.accept("schedule");
+    args.end()?;
+    admin(Admin::BeginSave("Background saving started"))
+}
+
+fn waitaof(args: &mut Args<'_>) -> Parsed {
+    let [local, replicas, timeout] = args.take()?;
+    let needs_local = match integer(local)? {
+        count @ (0 | 1) => count == 1,
+        _ => return Err("ERR value is out of range, value must between 0 and 1".to_owned()),
+    };
+    if integer(replicas)? < 0 {
+        return Err("ERR value is out of range, must be positive".to_owned());
+    }
+    let timeout = Some(milliseconds(timeout)?).filter(|time| !time.is_zero());
+    admin(Admin::WaitForDisk { timeout: if needs_local { timeout } else { Some(Duration::ZERO) } })
+}
+
+fn shutdown(args: &mut Args<'_>) -> Parsed {
+    let (mut saves, mut saves_nothing) = (false, false);
+    while let Some(option) = args.option() {
+        match &*option {
+            b"save" => saves = true,
+            b"nosave" => saves_nothing = true,
+            b"now" | b"force" => {}
+            b"abort" if args.call.args.len() == 1 => {
+                return Err("ERR No shutdown in progress that could be aborted.".to_owned());
+            }
+            _ => return Err(syntax_error()),
+        }
+    }
+    if saves && saves_nothing { Err(syntax_error()) } else { admin(Admin::Shutdown) }
+}
+
+/// Says what replaces two of Redis's subcommands.
+fn latency(args: &mut Args<'_>) -> Parsed {
+    if args.accept("graph") {
+        return Err(
+            "ERR there is no LATENCY GRAPH here: LATENCY HISTORY has the samples".to_owned()
+        );
+    }
+    if args.accept("histogram") {
+        let error = "ERR there is no LATENCY HISTOGRAM here: /metrics has a histogram of all requests, \
+            and INFO commandstats the mean time of each command";
+        return Err(error.to_owned());
+    }
+    unknown_subcommand(args)
+}

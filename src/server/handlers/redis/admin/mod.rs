@@ -1,0 +1,81 @@
+//! What operators ask of one node: to show or pause commands, to write a snapshot, or to stop.
+//!
+//! None of it may slow down other commands. So a command only tests whether [`oversight`] is active,
+//! and everything that takes time goes on once per tick ([`Handlers::serve_operators`]).
+
+mod latency;
+mod monitor;
+pub(super) mod oversight;
+mod saves;
+
+pub use latency::Latency;
+pub use saves::Saves;
+
+use super::RedisHandler;
+use crate::net::{ConnId, Net};
+use crate::node::Node;
+use crate::protocol::redis::Admin;
+use crate::protocol::redis::resp::{put_array, put_simple};
+use crate::replica::Storage;
+use crate::server::admission::{Pause, Step};
+use crate::server::handlers::Handlers;
+use crate::server::handlers::context::{Context, Question};
+use log::info;
+use std::time::Instant;
+
+impl RedisHandler {
+    pub(super) fn administer(&mut self, context: &mut Context<'_>, command: Admin) -> Step {
+        let state = &mut context.shared.redis;
+        match command {
+            Admin::Monitor => self.begin_monitor(context),
+            Admin::Pause { time, scope } => {
+                state.oversight.pause(context.now + time, scope);
+                context.say_ok(self)
+            }
+            Admin::Unpause => {
+                state.oversight.end_pause_at(context.now);
+                context.say_ok(self)
+            }
+            Admin::Save => self.save(context),
+            Admin::BeginSave(reply) => {
+                state.saves.begin(context.node);
+                context.say(self, |out, _| put_simple(out, reply))
+            }
+            Admin::LastSave => {
+                let at_s = state.saves.last_at_s();
+                context.say_number(self, at_s as i64)
+            }
+            Admin::WaitForDisk { timeout } => self.wait_for_disk(context, timeout),
+            // As in Redis, the only reply is the end of the connection.
+            Admin::Shutdown => {
+                info!("{} has sent SHUTDOWN, which counts as SIGTERM", context.remote);
+                (state.wants_shutdown, self.is_blocked) = (true, true);
+                Err(Pause::Stalled)
+            }
+            Admin::Latency(query) => {
+                let reply = state.latency.answer(&query, self.version());
+                context.said(self, reply)
+            }
+            Admin::MemoryStats => context.say_about(self, &Question::MemoryStats),
+            Admin::Modules => context.say(self, |out, _| put_array(out, 0)),
+        }
+    }
+}
+
+impl Handlers {
+    /// Once per tick. Returns the connections that may go on.
+    pub fn serve_operators(
+        &mut self,
+        node: &Node,
+        storage: &Storage,
+        net: &mut Net,
+        now: Instant,
+    ) -> Vec<ConnId> {
+        self.feed_monitors(net);
+        let mut resumed = self.answer_savers(node, storage, net, now);
+        if self.redis.oversight.end_pause_if_due(now) {
+            resumed.extend(self.access.penalties.release());
+        }
+        resumed
+    }
+}

@@ -1,0 +1,112 @@
+//! `MONITOR`: a line for each command, in Redis's format. Lines are collected, and sent once per tick.
+
+use crate::net::{ConnId, Net};
+use crate::protocol::redis::Call;
+use crate::server::admission::Step;
+use crate::server::handlers::Handlers;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::RedisHandler;
+use crate::server::handlers::redis::clients::ClientInfo;
+use crate::server::handlers::redis::slow_log::public_words;
+use crate::util::stamp::unix_time;
+use std::collections::BTreeMap;
+use std::io::Write;
+
+/// Each monitor gets a copy of all lines in one turn.
+const MONITORS_MAX: usize = 16;
+/// The words of a command are cut where its line has this length.
+const MONITOR_LINE_BYTES_MAX: usize = 16 * 1024;
+/// If more comes within one tick, the monitors are closed, because their lines would have a gap.
+const MONITOR_BYTES_PER_TICK: usize = 8 * 1024 * 1024;
+
+#[derive(Debug, Default)]
+pub(super) struct Monitors {
+    /// Each with the place in `lines` at which it has begun.
+    clients: BTreeMap<ConnId, usize>,
+    lines: Vec<u8>,
+}
+
+impl Monitors {
+    pub fn is_empty(&self) -> bool {
+        self.clients.is_empty()
+    }
+
+    pub fn remove(&mut self, conn: ConnId) {
+        self.clients.remove(&conn);
+    }
+
+    /// As in Redis, administrative commands are left out.
+    pub fn note(&mut self, call: &Call<'_>, client: &ClientInfo) {
+        let is_full = self.lines.len() > MONITOR_BYTES_PER_TICK;
+        if self.is_empty() || is_full || call.row.categories.contains("admin") && !is_write(call) {
+            return;
+        }
+        let (out, time) = (&mut self.lines, unix_time());
+        let (seconds, micros) = (time.as_secs(), time.subsec_micros());
+        let end = out.len() + MONITOR_LINE_BYTES_MAX;
+        let _ = write!(out, "+{seconds}.{micros:06} [{} {}]", client.db, client.remote);
+        let public = public_words(call);
+        for (place, word) in call.words.iter().enumerate() {
+            if out.len() >= end {
+                let _ = write!(out, " \"... ({} more arguments)\"", call.words.len() - place);
+                break;
+            }
+            put_quoted(out, if place < public { word } else { b"(redacted)" }, end);
+        }
+        out.extend_from_slice(b"\r\n");
+    }
+}
+
+/// `FLUSHALL` and its relatives are `@admin` only here, and Redis shows them.
+fn is_write(call: &Call<'_>) -> bool {
+    call.row.categories.contains("write")
+}
+
+/// Appends a space and the word, as far as `out` stays shorter than `end`.
+fn put_quoted(out: &mut Vec<u8>, word: &[u8], end: usize) {
+    out.extend_from_slice(b" \"");
+    for (place, byte) in word.iter().enumerate() {
+        if out.len() >= end {
+            let _ = write!(out, "... ({} more bytes)", word.len() - place);
+            break;
+        }
+        match byte {
+            b'\'' => out.push(*byte),
+            0x07 => out.extend_from_slice(b"\\a"),
+            0x08 => out.extend_from_slice(b"\\b"),
+            _ => out.extend(byte.escape_ascii()),
+        }
+    }
+    out.push(b'"');
+}
+
+impl RedisHandler {
+    pub(super) fn begin_monitor(&mut self, context: &mut Context<'_>) -> Step {
+        let oversight = &mut context.shared.redis.oversight;
+        let Monitors { clients, lines } = &mut oversight.monitors;
+        if clients.len() >= MONITORS_MAX && !self.is_monitor {
+            let error =
+                format!("ERR this node has {MONITORS_MAX} monitors already; nothing was done");
+            return context.say_error(self, &error);
+        }
+        clients.entry(context.conn).or_insert(lines.len());
+        oversight.update();
+        self.is_monitor = true;
+        context.say_ok(self)
+    }
+}
+
+impl Handlers {
+    pub(super) fn feed_monitors(&mut self, net: &mut Net) {
+        let Monitors { clients, lines } = &mut self.redis.oversight.monitors;
+        let lines = std::mem::take(lines);
+        let take = |(conn, begin): (&ConnId, &mut usize)| (*conn, std::mem::take(begin));
+        for (conn, begin) in clients.iter_mut().map(take).collect::<Vec<_>>() {
+            if lines.len() > MONITOR_BYTES_PER_TICK {
+                self.unwanted.push((conn, "more commands come than a monitor can be sent"));
+            } else if begin < lines.len() {
+                self.push_to(conn, lines[begin..].to_vec(), net);
+            }
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Snapshots on request, and the clients that wait for this node's disk in `SAVE` or `WAITAOF`.
+
+use crate::net::{ConnId, Net};
+use crate::node::{DiskSpace, Node, RequestKind};
+use crate::protocol::redis::resp::{put_array, put_error, put_integer, put_simple};
+use crate::raft::Index;
+use crate::replica::Storage;
+use crate::server::admission::Step;
+use crate::server::handlers::Handlers;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::RedisHandler;
+use crate::server::handlers::redis::commands::sure_replicas;
+use crate::server::handlers::redis::pending::Pending;
+use crate::server::handlers::redis::slots::SlotId;
+use crate::util::stamp::unix_time;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+const NO_SPACE: &str =
+    "ERR the disk has no space for a snapshot; it is not done yet, and follows when there is some";
+
+#[derive(Debug)]
+pub struct Saves {
+    /// The entry that the next snapshot has to include.
+    wanted: Option<Index>,
+    /// The last entry of the newest snapshot. `None` before the first tick.
+    newest: Option<Index>,
+    last_at_s: u64,
+    count: u64,
+    waiters: BTreeMap<ConnId, Waiter>,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    slot: SlotId,
+    is_silent: bool,
+    awaited: Awaited,
+}
+
+#[derive(Debug)]
+enum Awaited {
+    Snapshot(Index),
+    Log { index: Index, until: Option<Instant> },
+}
+
+impl Default for Saves {
+    fn default() -> Self {
+        let last_at_s = unix_time().as_secs();
+        Saves { wanted: None, newest: None, last_at_s, count: 0, waiters: BTreeMap::new() }
+    }
+}
+
+impl Saves {
+    /// In seconds of Unix time. A request counts even if the newest snapshot lacked nothing, because
+    /// scripts wait for this time to change.
+    pub fn last_at_s(&self) -> u64 {
+        self.last_at_s
+    }
+
+    pub fn count(&self) -> u64 {
+        self.count
+    }
+
+    pub fn is_wanted(&self) -> bool {
+        self.wanted.is_some()
+    }
+
+    pub fn forget(&mut self, conn: ConnId) {
+        self.waiters.remove(&conn);
+    }
+
+    /// Returns the entry that the snapshot will include.
+    pub(super) fn begin(&mut self, node: &mut Node) -> Index {
+        *self.wanted.insert(node.want_snapshot())
+    }
+
+    fn look(&mut self, newest: Index) {
+        let is_new = self.newest.replace(newest).is_some_and(|before| before != newest);
+        if self.wanted.take_if(|wanted| *wanted <= newest).is_some() || is_new {
+            (self.last_at_s, self.count) = (unix_time().as_secs(), self.count + 1);
+        }
+    }
+}
+
+impl Awaited {
+    /// `None`: the client goes on waiting.
+    fn reply(&self, node: &Node, storage: &Storage, now: Instant) -> Option<Vec<u8>> {
+        let mut reply = Vec::new();
+        match *self {
+            Awaited::Snapshot(index) if index <= newest_snapshot(storage) => {
+                put_simple(&mut reply, "OK");
+            }
+            Awaited::Snapshot(_)
+                if storage.space == DiskSpace::Ok || storage.is_taking_snapshot =>
+            {
+                return None;
+            }
+            Awaited::Snapshot(_) => put_error(&mut reply, NO_SPACE),
+            Awaited::Log { index, until } => return log_reply(node, index, until, now),
+        }
+        Some(reply)
+    }
+}
+
+fn newest_snapshot(storage: &Storage) -> Index {
+    storage.newest_snapshot.map_or(0, |file| file.position.index)
+}
+
+fn log_reply(node: &Node, index: Index, until: Option<Instant>, now: Instant) -> Option<Vec<u8>> {
+    // Until an entry is applied, the disk may have another one in its place.
+    let is_synced = index <= node.raft().log().durable_index().min(node.machine().applied());
+    (is_synced || until.is_some_and(|until| until <= now)).then(|| {
+        let mut reply = Vec::new();
+        put_array(&mut reply, 2);
+        put_integer(&mut reply, is_synced.into());
+        put_integer(&mut reply, sure_replicas(node).into());
+        reply
+    })
+}
+
+impl RedisHandler {
+    pub(super) fn save(&mut self, context: &mut Context<'_>) -> Step {
+        let index = context.shared.redis.saves.begin(context.node);
+        self.wait_for(context, Awaited::Snapshot(index))
+    }
+
+    pub(super) fn wait_for_disk(
+        &mut self,
+        context: &mut Context<'_>,
+        timeout: Option<Duration>,
+    ) -> Step {
+        let index = self.written.max(self.written_earlier);
+        let until = timeout.map(|timeout| context.now + timeout);
+        match log_reply(context.node, index, until, context.now) {
+            Some(reply) => context.said(self, reply),
+            None => self.wait_for(context, Awaited::Log { index, until }),
+        }
+    }
+
+    fn wait_for(&mut self, context: &mut Context<'_>, awaited: Awaited) -> Step {
+        let slot = self.slots.push(Pending::Disk);
+        self.sequence.asked(RequestKind::Alone, None, 0);
+        let waiter = Waiter { slot, is_silent: context.is_silent, awaited };
+        context.shared.redis.saves.waiters.insert(context.conn, waiter);
+        Ok(())
+    }
+}
+
+impl Handlers {
+    /// Returns the connections that have got their replies.
+    pub(super) fn answer_savers(
+        &mut self,
+        node: &Node,
+        storage: &Storage,
+        net: &mut Net,
+        now: Instant,
+    ) -> Vec<ConnId> {
+        self.redis.saves.look(newest_snapshot(storage));
+        let mut answered = Vec::new();
+        for (conn, waiter) in std::mem::take(&mut self.redis.saves.waiters) {
+            let Some(reply) = waiter.awaited.reply(node, storage, now) else {
+                self.redis.saves.waiters.insert(conn, waiter);
+                continue;
+            };
+            if let Some((client, outbox)) = self.text_client(conn).zip(net.outbox(conn)) {
+                let reply = if waiter.is_silent { &[][..] } else { &reply };
+                client.slots.take(waiter.slot);
+                client.complete(waiter.slot, outbox, |out| out.extend_from_slice(reply));
+                answered.push(conn);
+            }
+        }
+        answered
+    }
+}
