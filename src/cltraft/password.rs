@@ -52,12 +52,19 @@ pub fn new(source: &NewPassword, user: &str) -> Result<Option<String>, String> {
         _ if io::stdin().is_terminal() => from_terminal(user)?,
         NewPassword::Ask | NewPassword::File(FileName::Standard) => from_pipe(io::stdin().lock())?,
     };
-    if password.len() < PASSWORD_CHARS_MIN {
-        return Err(format!(
-            "a password needs at least {PASSWORD_CHARS_MIN} characters; --generate-password makes one"
-        ));
+    if password.is_empty() {
+        return Err("the password is empty; --generate-password makes one".to_owned());
     }
     Ok(Some(password))
+}
+
+pub fn warn_if_short(password: &[u8]) {
+    if password.len() < PASSWORD_CHARS_MIN {
+        super::complain(&format!(
+            "warning: a password of fewer than {PASSWORD_CHARS_MIN} characters may be guessed; \
+             --generate-password makes a safe one"
+        ));
+    }
 }
 
 const NONE_IN_STDIN: &str =

@@ -90,6 +90,7 @@ impl<'a> Change<'a> {
         let password = password::new(source, self.name);
         let password = password.map_err(|why| Trouble::Input(format!("not done: {why}")))?;
         let Some(password) = password else { return Ok(self) };
+        password::warn_if_short(password.as_bytes());
         let rule = format!("#{}", hex(&hash_password(password.as_bytes())));
         self.generated = (*source == NewPassword::Generate).then_some(password);
         Ok(self.with_rule(rule.as_bytes()))

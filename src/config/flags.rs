@@ -1,5 +1,6 @@
 //! Every flag with name, default, help, and the place of its value.
 
+use super::Password;
 use super::habits::ALIASES;
 use super::parse::*;
 use crate::kv::Evictable;
@@ -25,6 +26,7 @@ pub struct Raw {
     pub tls_clients: Option<TlsMode>,
     pub tls_peers: Option<TlsMode>,
     pub local_admin: bool,
+    pub password: Option<Password>,
     pub audit: Option<PathBuf>,
     pub audit_writes: bool,
     pub listen: Option<SocketAddr>,
@@ -246,6 +248,13 @@ pub const FLAGS: &[Flag] = &[
         default: "",
         help: "the same for nodes, which then prove their names to each other",
         set: set!(tls_peers, |text| parse_tls_mode(text).map(Some)),
+    },
+    Flag {
+        name: "requirepass",
+        value: "PASSWORD",
+        default: "",
+        help: "gives the user default this password, at all nodes; its variable hides it from ps",
+        set: set!(password, |text| Ok::<_, String>(Password::of(text))),
     },
     Flag {
         name: "local-admin",

@@ -24,6 +24,7 @@ pub use parse::{parse_duration, parse_host_port, parse_size};
 pub use recover::RecoverRequest;
 pub(crate) use single::HTTP_PORT_OFFSET;
 pub use tls::TlsConfig;
+pub(crate) use tuning::Password;
 pub use tuning::Tuning;
 
 use crate::kv::{HistoryLimits, Limits};

@@ -3,8 +3,8 @@
 
 use super::typed::{self, Typed};
 use super::{UsageError, node_flags, unknown_flag};
-use crate::kv::Evictable;
-use crate::kv::Protected;
+use crate::kv::{Evictable, PasswordHash, Protected};
+use crate::protocol::acl::{PASSWORD_CHARS_MIN, hash_password};
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -14,6 +14,22 @@ pub struct Tuning {
     pub(crate) evictable: Evictable,
     pub(crate) stop_delay: Duration,
     pub(crate) protected_queues: Vec<Protected>,
+    pub(crate) password: Option<Password>,
+}
+
+/// What is kept of `--requirepass`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Password {
+    pub hash: PasswordHash,
+    pub is_short: bool,
+}
+
+impl Password {
+    /// As in Redis, an empty one is none.
+    pub(super) fn of(text: &str) -> Option<Password> {
+        let (hash, is_short) = (hash_password(text.as_bytes()), text.len() < PASSWORD_CHARS_MIN);
+        (!text.is_empty()).then_some(Password { hash, is_short })
+    }
 }
 
 impl Tuning {
@@ -29,6 +45,7 @@ impl Tuning {
                 evictable: raw.evictable,
                 stop_delay: raw.stop_delay,
                 protected_queues: raw.protect_queues,
+                password: raw.password,
             }),
             Typed::Help | Typed::Version => Ok(Tuning::default()),
         }

@@ -83,6 +83,9 @@ pub struct ConnId {
 }
 
 impl ConnId {
+    /// For a request that a node makes by itself.
+    pub(crate) const NONE: ConnId = ConnId { slot: u32::MAX, generation: 0 };
+
     fn token(self) -> Token {
         const { assert!(usize::BITS >= 64, "a token holds slot and generation") };
         Token((self.generation as usize) << 32 | self.slot as usize)

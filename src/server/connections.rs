@@ -218,6 +218,9 @@ impl<D: Disk> Server<D> {
                 let login = first_login(self.replica.node(), &self.net, conn);
                 let client = BinaryClient::new(&self.admission.memory.kept, login, version);
                 *handler = Handler::Binary(Box::new(client));
+                if self.handlers.lacks_required_password(self.replica.node()) {
+                    self.handlers.access.penalties.hold(conn);
+                }
             }
             Met::Peer(peer) => self.meet_peer(conn, handler, peer, now),
             Met::Unproved(peer, greetings) => {

@@ -94,10 +94,12 @@ impl<D: Disk> Server<D> {
         }
     }
 
-    /// Goes on with what operators have asked for with Redis's commands.
+    /// Goes on with what operators have asked for with Redis's commands and flags.
     pub(super) fn serve_operators(&mut self, now: Instant) {
+        let mut resumed = self.handlers.set_required_password(self.replica.inputs(), now);
         let (node, storage) = (self.replica.node(), self.replica.storage());
-        for conn in self.handlers.serve_operators(node, &storage, &mut self.net, now) {
+        resumed.extend(self.handlers.serve_operators(node, &storage, &mut self.net, now));
+        for conn in resumed {
             self.admission.note(conn);
             self.close_if_done(conn);
         }

@@ -29,12 +29,13 @@ mod publishing;
 mod signals;
 mod sockets;
 
-use crate::config::{Config, Tuning};
-use crate::kv::Answer;
+use crate::config::{Config, Password, Tuning};
+use crate::kv::{Answer, DEFAULT_USER};
 use crate::net::clock::since_boot;
 use crate::net::notify::notify;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
 use crate::node::{Outgoing, Ticket};
+use crate::protocol::acl::short_password_warning;
 use crate::replica::{Replica, Speech};
 use crate::util::stamp::unix_ms;
 use crate::wal::{Disk, Identity};
@@ -149,6 +150,12 @@ impl<D: Disk> Server<D> {
         self.replica.inputs().allow_eviction(tuning.evictable.clone());
         self.stop_delay = tuning.stop_delay;
         self.handlers.redis.held_pops.configure(tuning.protected_queues.clone());
+        if let Some(Password { hash, is_short }) = tuning.password {
+            if is_short {
+                warn!("--requirepass: {}", short_password_warning(DEFAULT_USER));
+            }
+            self.handlers.require_password(hash, Instant::now());
+        }
     }
 
     /// Runs until a signal asks it to stop.

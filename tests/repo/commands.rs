@@ -1,9 +1,10 @@
 //! The tables in `COMMANDS.md` are those of the code. `UPDATE=1 cargo test --test repo commands` writes them.
 
 use raftkv::config::{Config, Invocation};
+use raftkv::kv::Limits;
 use raftkv::protocol::acl::names_in;
-use raftkv::protocol::redis::markdown_table;
 use raftkv::protocol::redis::resp::ARGUMENTS_MAX;
+use raftkv::protocol::redis::{TextCommand, markdown_table, parse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::{env, fs};
 
@@ -54,6 +55,15 @@ fn the_page_has_the_tables_of_the_code() {
         assert_eq!(row, expected, "{advice}");
     }
     assert_eq!(page.len(), expected.len(), "{advice}");
+}
+
+#[test]
+fn an_acl_rule_may_name_every_command_of_redis() {
+    for name in REDIS_COMMANDS.lines().filter(|it| !it.starts_with('#')) {
+        let rule = format!("-{name}");
+        let parsed = parse(&[b"ACL", b"SETUSER", b"me", rule.as_bytes()], &Limits::default());
+        assert!(matches!(parsed, TextCommand::Ask { .. }), "{name}: {parsed:?}");
+    }
 }
 
 #[test]

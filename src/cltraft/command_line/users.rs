@@ -2,6 +2,7 @@
 
 use super::backups::{FileName, file_of};
 use super::typed::Given;
+use crate::cltraft::password::warn_if_short;
 use crate::kv::is_user_name;
 use crate::protocol::redis::checked_rule;
 
@@ -105,10 +106,10 @@ fn name(word: &[u8]) -> Result<String, String> {
 fn rules(words: &[&[u8]]) -> Result<Vec<Vec<u8>>, String> {
     let rules = words.iter().flat_map(|word| word.split(u8::is_ascii_whitespace));
     let checked = |rule: &[u8]| {
+        rule.strip_prefix(b">").into_iter().for_each(warn_if_short);
+        // A rule with a password is never refused, so the message repeats none.
         checked_rule(rule).map_err(|why| {
-            // The message must not repeat a password.
-            let shown = if b"<>".contains(&rule[0]) { &rule[..1] } else { rule };
-            format!("cannot use the rule '{}' ({why})", String::from_utf8_lossy(shown))
+            format!("cannot use the rule '{}' ({why})", String::from_utf8_lossy(rule))
         })
     };
     rules.filter(|rule| !rule.is_empty()).map(checked).collect()

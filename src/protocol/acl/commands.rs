@@ -1,9 +1,9 @@
 //! Credentials, and the replies of `ACL`. `redis/commands/acl.rs` parses the command.
 
-use crate::kv::{PasswordHash, User, Users};
+use crate::kv::{Command, DEFAULT_USER, PasswordHash, Request, User, Users, UsersChange, hex};
 use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_map, put_set};
 
-/// The shortest password that is taken: 128 random bits in base64.
+/// The shortest password that is taken without a warning: 128 random bits in base64.
 pub const PASSWORD_CHARS_MIN: usize = 22;
 
 /// What this node answers itself.
@@ -45,14 +45,29 @@ impl Credentials {
     }
 }
 
-/// What is kept of a password. It is random and long, so a fast hash is enough: there is nothing to
-/// guess.
+/// For a password with fewer than [`PASSWORD_CHARS_MIN`] characters.
+pub(crate) fn short_password_warning(user: &str) -> String {
+    format!(
+        "the new password of user {user} has fewer than {PASSWORD_CHARS_MIN} characters, so it may be \
+         guessed, also from a backup or a token; ACL GENPASS makes a safe one"
+    )
+}
+
+/// Redis's `requirepass`: `default` gets this password alone, or needs none.
+pub(crate) fn require_password(hash: Option<&PasswordHash>) -> Request {
+    let rules = hash.map_or("nopass".to_owned(), |hash| format!("resetpass #{}", hex(hash)));
+    let change = UsersChange::Set { name: DEFAULT_USER, rules: rules.as_bytes() };
+    Request::Write { command: Command::Users(change).to_bytes().into() }
+}
+
+/// What is kept of a password: the same hash as in Redis, so that its rules can be copied. It is fast,
+/// and protects only a password that is random and long.
 pub fn hash_password(password: &[u8]) -> PasswordHash {
     let digest = ring::digest::digest(&ring::digest::SHA256, password);
     digest.as_ref().try_into().expect("SHA-256 has this length")
 }
 
-/// The user with this password. Over HTTP, a password alone is enough, because it is long and random.
+/// The user with this password. Over HTTP, a long password needs no name.
 pub fn user_of<'a>(users: &'a Users, wanted: &Credentials) -> Option<(&'a str, &'a User)> {
     let mut named = users.iter().filter(|(name, _)| match &wanted.name {
         Some(wanted) => wanted == name,

@@ -10,6 +10,7 @@
 //!   operator can take these commands away.
 //! - `DIGEST` and `DBSIZE` tell whether something has changed, and no more.
 
+mod absent;
 mod commands;
 pub(super) mod guards;
 mod leases;
@@ -21,6 +22,7 @@ pub use commands::{
     ACL_HELP, AclQuery, Credentials, PASSWORD_CHARS_MIN, hash_password, put_rules, put_user,
     put_users, user_of,
 };
+pub(crate) use commands::{require_password, short_password_warning};
 pub(crate) use leases::LeaseUse;
 pub(super) use permissions::is_known;
 pub use permissions::{Audited, Denial, check_sets, names_in};

@@ -171,10 +171,11 @@ fn all_rows() -> impl Iterator<Item = &'static Row> {
 
 /// Whether a rule may have this name: `@category`, `command` or `command|subcommand`, in lower case.
 pub(crate) fn is_known(name: &str) -> bool {
-    match name.strip_prefix('@') {
-        Some(category) => category == "all" || CATEGORIES.contains(&category),
-        None => name == BACKUP.name || all_rows().any(|row| row.name == name),
-    }
+    super::absent::is_of_redis(name)
+        || match name.strip_prefix('@') {
+            Some(category) => category == "all" || CATEGORIES.contains(&category),
+            None => name == BACKUP.name || all_rows().any(|row| row.name == name),
+        }
 }
 
 /// The commands of a category, for `ACL CAT`.

@@ -3,7 +3,7 @@
 //! A token is the user's password, encrypted with a key that follows from the password's hash. A node
 //! decrypts it and compares hashes, so it is valid at every node until that password is removed. The
 //! cluster stores only the hash, so nothing that it shows or backs up is enough to make a token. A
-//! token alone does not give the password away either.
+//! token alone only lets its holder test guesses, and each costs more than with the hash.
 //!
 //! Nodes before protocol version 5 only know legacy tokens, which anybody can compute from the hash.
 

@@ -66,15 +66,19 @@ fn check_name(action: AuthAction, name: &str) -> Result<(), RpcStatus> {
     Err(refusal)
 }
 
+/// Whether the call gives a user a password that deserves a warning.
+pub(crate) fn sets_short_password(method: Method, request: &[u8]) -> bool {
+    let is_short = |fields: Plain<'_>| (1..PASSWORD_CHARS_MIN).contains(&fields.bytes[2].len());
+    matches!(method, Method::UserAdd | Method::UserChangePassword)
+        && Plain::read(request).is_ok_and(is_short)
+}
+
 /// The rule that gives a user this password, after a space.
 fn password_rule(password: &[u8]) -> Result<String, RpcStatus> {
-    let length = password.len();
-    if length < PASSWORD_CHARS_MIN {
-        return Err(RpcStatus::invalid(format!(
-            "a password of {length} characters can be guessed, and one needs {PASSWORD_CHARS_MIN}: \
-             nothing was done; take a random one, such as that of \"openssl rand -hex 16\", or let the \
-             user come with a certificate (--no-password)"
-        )));
+    if password.is_empty() {
+        let what = "the password is empty: nothing was done; take a random one, such as that of \
+            \"openssl rand -hex 16\", or let the user come with a certificate (--no-password)";
+        return Err(RpcStatus::invalid(what.to_owned()));
     }
     Ok(format!(" #{}", hex(&hash_password(password))))
 }

@@ -11,7 +11,8 @@ pub mod histogram;
 
 pub(crate) use body::BodyReader;
 
-use super::acl::Credentials;
+use super::acl::{Credentials, PASSWORD_CHARS_MIN};
+use crate::kv::DEFAULT_USER;
 use crate::util::base64;
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -484,7 +485,9 @@ pub fn authorization(value: &[u8]) -> Option<Credentials> {
     let space = value.iter().position(|byte| *byte == b' ')?;
     let (scheme, rest) = (&value[..space], value[space..].trim_ascii());
     if scheme.eq_ignore_ascii_case(b"bearer") {
-        return Some(Credentials::new(None, rest));
+        // Otherwise each guess of a short password would be tried for all users at once.
+        let name = (rest.len() < PASSWORD_CHARS_MIN).then_some(DEFAULT_USER.as_bytes());
+        return Some(Credentials::new(name, rest));
     }
     let pair = base64::decode(rest).filter(|_| scheme.eq_ignore_ascii_case(b"basic"))?;
     let colon = pair.iter().position(|byte| *byte == b':')?;

@@ -73,6 +73,14 @@ pub(crate) enum Local {
     Auth(Credentials),
     Acl(AclQuery),
     Admin(Admin),
+    /// A change of a user about which this node has more to do than to pass it on.
+    SetPassword {
+        request: Request,
+        /// The user, if its password is short enough for a warning.
+        short_for: Option<String>,
+        /// A connection that is `default` without a password stays logged in.
+        keeps_login: bool,
+    },
     Client(ClientCommand),
     /// `CLIENT UNBLOCK`
     Unblock {

@@ -426,6 +426,9 @@ fn text_command(call: &Call<'_>, limits: &Limits) -> TextCommand {
         Action::Local(Local::Reset) => TextCommand::Reset,
         Action::Local(Local::Hello(greeting)) => TextCommand::Hello(greeting),
         Action::Local(Local::Auth(credentials)) => TextCommand::Auth(credentials),
+        Action::Local(Local::SetPassword { request, .. }) => {
+            TextCommand::Ask { request, shape: Shape::Plain }
+        }
         Action::Local(Local::Acl(query)) => TextCommand::Acl(query),
         Action::Local(Local::Client(command)) => TextCommand::Client(command),
         Action::Local(Local::Unblock { .. }) => TextCommand::Client(super::ClientCommand::Unblock),

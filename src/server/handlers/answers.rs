@@ -34,6 +34,9 @@ impl Handlers {
                 let outbox_max = admission.unread_bytes_max();
                 self.answer_call(&asked, (call, about), answer, node, net, outbox_max);
             }
+            ReplyTo::RequiredPassword => {
+                self.required_password_answered(&answer, asked.recipient.arrived)
+            }
             ReplyTo::Withdrawal(id) => self.withdrawal_answered(id, answer, node),
         }
         asked.recipient

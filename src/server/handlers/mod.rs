@@ -114,6 +114,7 @@ impl Handler {
                     return Err(Pause::CloseAfterFlush);
                 }
                 *self = Handler::Etcd(Box::new(context.new_gateway_client()));
+                context.hold_until_password_is_set();
                 Ok(())
             }
             Handler::Http => context.receive_http(),
@@ -136,6 +137,7 @@ impl Handler {
                     return Err(Pause::Refused(refused));
                 }
                 *self = Handler::Text(Box::new(context.new_text_client()));
+                context.hold_until_password_is_set();
             }
             Sniffed::Http if context.encryption.is_err() => {
                 put_error(Status::UpgradeRequired, context.out);
@@ -148,6 +150,7 @@ impl Handler {
                     return Err(Pause::Close(refused.reason));
                 }
                 *self = Handler::Etcd(Box::new(context.new_grpc_client()));
+                context.hold_until_password_is_set();
             }
             Sniffed::Binary => {
                 context.consume(MAGIC.len());

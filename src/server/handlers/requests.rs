@@ -59,6 +59,8 @@ pub enum ReplyTo {
     Call(CallId, u64),
     /// Nobody: the node removes the key of a Lock or Campaign call that has ended.
     Withdrawal(usize),
+    /// Nobody: the node sets the password of `--requirepass`.
+    RequiredPassword,
     /// A blocking command. Its answer matters to other waiters even if its connection has ended.
     Waiter(WaiterId),
 }

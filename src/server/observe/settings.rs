@@ -1,8 +1,8 @@
 //! `CONFIG GET`: settings under the names of Redis, so that its tools find them.
 
 use super::View;
-use crate::kv::glob;
 use crate::kv::redis::DATABASES;
+use crate::kv::{DEFAULT_USER, glob};
 use crate::protocol::redis::resp::{Version, put_bulk, put_map};
 use crate::protocol::redis::{ConfigQuery, Setting};
 
@@ -30,6 +30,9 @@ impl View<'_> {
             patterns.iter().any(matches)
         };
         let redis = &self.handlers.redis;
+        // Only the hash of a password is known, so the setting is left out if there is one.
+        let default = self.node.machine().users().get(DEFAULT_USER);
+        let is_open = default.is_some_and(|user| user.needs_no_password());
         [
             ("appendfsync", "always".to_string()),
             ("appendonly", "yes".to_string()),
@@ -47,6 +50,7 @@ impl View<'_> {
             ("timeout", self.config.client_idle_timeout.as_secs_f64().ceil().to_string()),
         ]
         .into_iter()
+        .chain(is_open.then(|| (Setting::PASSWORD, String::new())))
         .filter(|(name, _)| is_wanted(name))
         .collect()
     }

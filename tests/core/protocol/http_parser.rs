@@ -83,8 +83,8 @@ fn a_client_says_who_it_is_with_a_password_or_a_token() {
     for (value, expected, token) in [
         (basic, credentials(Some("Aladdin"), "open sesame"), None),
         (&*basic.replace("Basic", "bAsic"), credentials(Some("Aladdin"), "open sesame"), None),
-        ("Bearer secret", credentials(None, "secret"), None),
-        ("bearer  secret", credentials(None, "secret"), None),
+        ("Bearer secret", credentials(Some("default"), "secret"), None),
+        ("bearer  0123456789abcdef012345", credentials(None, "0123456789abcdef012345"), None),
         ("Digest QWxhZGRpbjpvcGVuIHNlc2FtZQ==", None, None),
         ("Basic !", None, None),
         ("Basic QWxhZGRpbg==", None, None),

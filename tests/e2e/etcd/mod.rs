@@ -934,9 +934,12 @@ fn enable(cluster: &Cluster) {
 fn users_and_roles_of_etcds_clients_are_those_of_all_protocols() {
     let cluster = Cluster::start(3, &QUICK);
     cluster.await_leader();
-    let short = r#"{"name":"ann","password":"short"}"#;
-    let (status, said) = post(&cluster, 1, "/v3/auth/user/add", JSON, short);
-    assert!(status == 400 && said.contains("one needs 22") && said.contains("take"), "{said}");
+    let (status, said) = post(&cluster, 1, "/v3/auth/user/add", JSON, r#"{"name":"bob"}"#);
+    assert!(status == 400 && said.contains("is empty") && said.contains("take"), "{said}");
+    let short = r#"{"name":"bob","password":"short"}"#;
+    assert_eq!(post(&cluster, 1, "/v3/auth/user/add", JSON, short).0, 200);
+    cluster.await_log(1, "the new password of user bob has fewer than 22 characters");
+    assert_eq!(post(&cluster, 1, "/v3/auth/user/delete", JSON, r#"{"name":"bob"}"#).0, 200);
     enable(&cluster);
     let root = logged_in(&cluster, 2, "root");
     let (_, found) = post(&cluster, 1, "/v3/auth/role/get", &root, r#"{"role":"reader"}"#);

@@ -19,6 +19,7 @@ mod leases;
 mod levels;
 mod notifications;
 mod order;
+mod passwords;
 mod pipelines;
 mod script_collections;
 mod script_forwarding;

@@ -381,7 +381,6 @@ def ctl_check_perf(_):
     assert "Throughput" in printed and "ERROR" not in printed, printed[-500:]
 
 
-# raftkv keeps only a fast hash of a password, so short ones are refused.
 PASSWORD, NEW_PASSWORD = "0123456789abcdef0123456789abcdef", "fedcba9876543210fedcba9876543210"
 
 

@@ -111,17 +111,24 @@ fn log(args: &mut Args<'_>) -> Parsed {
 fn set_user(args: &mut Args<'_>) -> Parsed {
     let [name] = args.take()?;
     let name = user_name(name)?;
-    let mut words = Vec::new();
-    for rule in args.rest().iter().filter(|rule| !rule.is_empty()) {
+    let (rules, mut words) = (args.rest(), Vec::new());
+    let is_short =
+        |rule: &&[u8]| rule.strip_prefix(b">").is_some_and(|it| it.len() < PASSWORD_CHARS_MIN);
+    let has_short_password = rules.iter().any(is_short);
+    for rule in rules.iter().filter(|rule| !rule.is_empty()) {
         words.push(checked_rule(rule).map_err(|error| {
-            // The error must not repeat a password.
-            let shown = if b"<>".contains(&rule[0]) { &rule[..1] } else { rule };
-            let shown = String::from_utf8_lossy(shown);
+            // A rule with a password is never refused, so the error repeats none.
+            let shown = String::from_utf8_lossy(rule);
             format!("ERR Error in ACL SETUSER modifier '{shown}': {error}")
         })?);
     }
     let rules = words.join(&b' ');
-    propose(&Command::Users(UsersChange::Set { name, rules: &rules }))
+    let command = Command::Users(UsersChange::Set { name, rules: &rules });
+    if !has_short_password {
+        return propose(&command);
+    }
+    let (request, short_for) = (write_request(&command), Some(name.to_owned()));
+    local(Local::SetPassword { request, short_for, keeps_login: false })
 }
 
 fn user_name(name: &[u8]) -> Result<&str, String> {
@@ -135,11 +142,6 @@ pub(crate) fn checked_rule(rule: &[u8]) -> Result<Vec<u8>, String> {
         format!("{sign}{}", hex(&hash_password(password))).into_bytes()
     };
     match (rule, Rule::parse(rule)) {
-        ([b'>', password @ ..], _) if password.len() < PASSWORD_CHARS_MIN => Err(format!(
-            "a password of {} characters can be guessed, and one needs {PASSWORD_CHARS_MIN}: take one \
-             that ACL GENPASS makes",
-            password.len()
-        )),
         ([b'>', password @ ..], _) => Ok(hashed('#', password)),
         ([b'<', password @ ..], _) => Ok(hashed('!', password)),
         ([b'#' | b'!', ..], None) => {

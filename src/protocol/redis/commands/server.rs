@@ -51,7 +51,8 @@ const ROWS: &[Row] = &[
     command("config", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("CONFIG GET|SET|RESETSTAT|HELP [argument ...]", "some settings, under Redis's names")
         .differs("`GET` has the settings that Redis's tools ask for; `timeout` is \
-            `--client-idle-timeout`. `SET` takes [`notify-keyspace-events`](#notifications), and this \
+            `--client-idle-timeout`. `SET` takes [`notify-keyspace-events`](#notifications), \
+            [`requirepass`](docs/users.md#one-password-for-all), and this \
             node's `slowlog-log-slower-than`, `slowlog-max-len` and `latency-monitor-threshold`. \
             `RESETSTAT` leaves the metrics.")
         .with_subcommands(CONFIG),

@@ -2,7 +2,8 @@
 
 use super::prelude::*;
 use super::server::ConfigQuery;
-use crate::kv::parse_integer;
+use crate::kv::{DEFAULT_USER, parse_integer};
+use crate::protocol::acl::{PASSWORD_CHARS_MIN, hash_password, require_password};
 use crate::protocol::redis::Notifications;
 
 #[rustfmt::skip]
@@ -49,6 +50,8 @@ impl Setting {
     pub const SLOWER_THAN: &str = "slowlog-log-slower-than";
     pub const SLOW_ENTRIES_MAX: &str = "slowlog-max-len";
     pub const LATENCY_THRESHOLD: &str = "latency-monitor-threshold";
+    /// It is no [`Setting`] of this node, but a change of the user `default`.
+    pub const PASSWORD: &str = "requirepass";
     /// The settings that only `CONFIG GET` takes.
     pub const FIXED: [&str; 10] = [
         "appendfsync",
@@ -107,6 +110,12 @@ fn set(args: &mut Args<'_>) -> Parsed {
     if !words.len().is_multiple_of(2) {
         return Err(syntax_error());
     }
+    if words.iter().step_by(2).any(|name| name.eq_ignore_ascii_case(Setting::PASSWORD.as_bytes())) {
+        return match words {
+            [_, password] if !args.scope.is_queued => set_password(password),
+            _ => Err(set_failed(Setting::PASSWORD, "set it alone, and outside of MULTI")),
+        };
+    }
     let (mut names, mut settings) = (Vec::new(), Vec::new());
     for pair in words.chunks_exact(2) {
         let name = Setting::known_name(pair[0]).ok_or_else(|| {
@@ -126,6 +135,15 @@ fn set(args: &mut Args<'_>) -> Parsed {
         names.push(name);
     }
     local(Local::Configure(settings))
+}
+
+/// An empty password opens the cluster to everybody, as in Redis.
+fn set_password(password: &[u8]) -> Parsed {
+    let hash = (!password.is_empty()).then(|| hash_password(password));
+    let is_short = (1..PASSWORD_CHARS_MIN).contains(&password.len());
+    let short_for = is_short.then(|| DEFAULT_USER.to_owned());
+    let request = require_password(hash.as_ref());
+    local(Local::SetPassword { request, short_for, keeps_login: hash.is_some() })
 }
 
 fn get(args: &mut Args<'_>) -> Parsed {

@@ -117,6 +117,10 @@ impl Handlers {
             return Ok(AuthStep::Answer(answer));
         };
         self.access.audit_allowed(asker, || acl::audited_request(&change));
+        if auth::sets_short_password(method, message) {
+            let user = auth::requested_name(message).unwrap_or_default();
+            log::warn!("{}", acl::short_password_warning(user));
+        }
         Ok(AuthStep::Ask(change))
     }
 

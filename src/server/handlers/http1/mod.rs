@@ -22,6 +22,10 @@ impl Context<'_> {
     /// The whole response to a request for a page.
     pub fn answer_http(&mut self, request: &HttpRequest) -> Vec<u8> {
         let mut response = Vec::new();
+        if !request.is_probe() && self.shared.lacks_required_password(self.node) {
+            put_refusal(Status::Unavailable, request, &mut response);
+            return response;
+        }
         if let Some(route) = Route::of(&request.path) {
             let (status, content_type, body) = match read_data(self, route, request) {
                 Ok(json) => (Status::Ok, "application/json", json + "\n"),

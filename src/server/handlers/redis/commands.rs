@@ -8,6 +8,7 @@ use super::clients::CommandName;
 use super::pending::Pending;
 use crate::kv::{Answer, FailureCode, ReadOp, Request};
 use crate::node::{Node, RequestKind};
+use crate::protocol::acl::short_password_warning;
 use crate::protocol::redis::resp::{self, TextLimits, TextStep, Version};
 use crate::protocol::redis::{
     self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Row, Scope, Shape,
@@ -294,6 +295,13 @@ impl RedisHandler {
             Local::Auth(credentials) => self.authenticate(context, &credentials),
             Local::Acl(query) => self.answer_acl(context, query),
             Local::Admin(command) => self.administer(context, command),
+            Local::SetPassword { request, short_for, keeps_login } => {
+                short_for.inspect(|user| log::warn!("{}", short_password_warning(user)));
+                if keeps_login {
+                    self.info.login.keep(context.node.machine().users());
+                }
+                self.ask_store(context, request, Shape::Plain.into())
+            }
             Local::Client(command) => self.client_command(context, command),
             Local::Unblock { client, is_error } => self.unblock(context, client, is_error),
             Local::Scripts(query) => self.answer_about_scripts(context, query),

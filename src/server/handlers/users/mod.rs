@@ -6,6 +6,7 @@ pub mod denials;
 pub mod leases;
 pub mod penalties;
 mod queries;
+mod required;
 mod revoke;
 
 use super::context::Context;
@@ -28,6 +29,7 @@ pub struct Access {
     /// The version of the users that open connections were checked against.
     users_version: crate::raft::Index,
     pub penalties: penalties::Penalties,
+    required: Option<required::RequiredPassword>,
 }
 
 impl Access {
@@ -127,6 +129,13 @@ impl Login {
                 Login { named: Some(named), ..Login::default() }
             }
             Caller::Operator => Login::of_operator(),
+        }
+    }
+
+    /// It stays the user that it is now, even if that gets a password.
+    pub fn keep(&mut self, users: &Users) {
+        if let Some(user) = self.user(users) {
+            self.named = Some(NamedUser::new(self.name(), user));
         }
     }
 

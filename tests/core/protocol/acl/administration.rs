@@ -84,8 +84,6 @@ fn a_change_has_hashes_in_place_of_passwords_and_only_rules_that_mean_something(
     let unknown = "Unknown command or category name in ACL";
     let no_hash = "The password hash must be exactly 64 characters and contain only lowercase \
                    hexadecimal characters";
-    let too_short = "a password of 21 characters can be guessed, and one needs 22: take one that ACL \
-                     GENPASS makes";
     for (rule, expected) in [
         (&*format!(">{long}"), Ok(&*hash)),
         (&format!("<{long}"), Ok(&removed)),
@@ -98,16 +96,17 @@ fn a_change_has_hashes_in_place_of_passwords_and_only_rules_that_mean_something(
         ("+GET", Ok("+GET")),
         ("+client|list", Ok("+client|list")),
         ("+backup", Ok("+backup")),
-        ("+backup|all", Err((None, unknown))),
-        ("+get|all", Err((None, unknown))),
-        ("+client|foo", Err((None, unknown))),
-        ("+foo", Err((None, unknown))),
-        ("+@foo", Err((None, unknown))),
-        ("foo", Err((None, syntax))),
-        ("#12", Err((None, no_hash))),
-        ("!12", Err((None, no_hash))),
-        // Nobody may see a password in the error.
-        (&format!(">{short}"), Err((Some(">"), too_short))),
+        ("+slaveof", Ok("+slaveof")),
+        ("-@JSON", Ok("-@JSON")),
+        ("+backup|all", Err(unknown)),
+        ("+get|all", Err(unknown)),
+        ("+client|foo", Err(unknown)),
+        ("+foo", Err(unknown)),
+        ("+@foo", Err(unknown)),
+        ("foo", Err(syntax)),
+        ("#12", Err(no_hash)),
+        ("!12", Err(no_hash)),
+        (&format!(">{short}"), Ok(&password(short))),
     ] {
         let expected = match expected {
             Ok(rules) => {
@@ -115,10 +114,9 @@ fn a_change_has_hashes_in_place_of_passwords_and_only_rules_that_mean_something(
                 let command = Command::Users(change).to_bytes().into();
                 TextCommand::Ask { request: Request::Write { command }, shape: Shape::Plain }
             }
-            Err((shown, why)) => TextCommand::Error(format!(
-                "ERR Error in ACL SETUSER modifier '{}': {why}",
-                shown.unwrap_or(rule)
-            )),
+            Err(why) => {
+                TextCommand::Error(format!("ERR Error in ACL SETUSER modifier '{rule}': {why}"))
+            }
         };
         assert_eq!(parse(&format!("ACL SETUSER me {rule}")), expected, "{rule}");
     }

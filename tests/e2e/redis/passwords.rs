@@ -1,0 +1,63 @@
+//! Passwords as people have them with Redis: short ones, and `requirepass`.
+
+use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
+use crate::support::resp::Resp;
+use std::io::{Read, Write};
+
+const NO_AUTH: &str = "-NOAUTH Authentication required.";
+
+fn status_line(cluster: &Cluster, path: &str, headers: &str) -> String {
+    let (mut stream, mut response) = (cluster.connect(0), String::new());
+    let head =
+        format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n");
+    stream.write_all(head.as_bytes()).expect("the node reads");
+    stream.read_to_string(&mut response).expect("it answers");
+    response.lines().next().unwrap_or_default().to_owned()
+}
+
+#[test]
+fn short_passwords_work_with_a_warning() {
+    let cluster = Cluster::start(1, &QUICK);
+    cluster.await_leader();
+    let (mut operator, mut other) = (Resp::connect(&cluster, 0), Resp::connect(&cluster, 0));
+    operator.expect(&[
+        ("ACL SETUSER ann on >hers +info +slaveof -config|rewrite +json.get", "+OK"),
+        ("CONFIG GET requirepass", "[requirepass ]"),
+        ("CONFIG SET requirepass secret", "+OK"),
+        ("CONFIG GET requirepass", "[]"),
+        ("SET a 1", "+OK"),
+    ]);
+    other.expect(&[("GET a", NO_AUTH), ("AUTH ann hers", "+OK"), ("AUTH secret", "+OK")]);
+    cluster.await_log(0, "the new password of user ann has fewer than 22 characters");
+    cluster.await_log(0, "the new password of user default has fewer than 22 characters");
+    assert!(!cluster.log(0).contains("hers"));
+    let bearer =
+        |token| status_line(&cluster, "/metrics", &format!("Authorization: Bearer {token}\r\n"));
+    assert!(bearer("secret").contains(" 200 ") && bearer("hers").contains(" 401 "));
+    operator.send(&["CONFIG", "SET", "requirepass", ""]);
+    assert_eq!(operator.hear(), "+OK");
+    Resp::connect(&cluster, 0).expect(&[("GET a", "1")]);
+}
+
+#[test]
+fn a_node_with_requirepass_never_serves_a_client_without_it() {
+    let mut cluster = Cluster::stopped(2, &STEADY);
+    let start = |cluster: &mut Cluster, node, password: &str| {
+        let mut command = cluster.command(node);
+        command.env("RAFTKV_REQUIREPASS", password);
+        cluster.start_command(node, command);
+    };
+    start(&mut cluster, 0, "first");
+    cluster.await_log(0, "listens on");
+    let mut early = Resp::connect(&cluster, 0);
+    early.send_line("ACL WHOAMI");
+    assert!(status_line(&cluster, "/metrics", "").contains(" 503 "));
+    start(&mut cluster, 1, "first");
+    assert_eq!(early.hear(), NO_AUTH);
+    early.expect(&[("AUTH first", "+OK"), ("SET a 1", "+OK")]);
+    cluster.kill(1);
+    start(&mut cluster, 1, "second");
+    let log_in = |password| Resp::connect(&cluster, 0).ask(&format!("AUTH {password}"));
+    await_condition("the new flag holds at all nodes", || log_in("second") == "+OK");
+    assert!(log_in("first").starts_with("-WRONGPASS"));
+}
