@@ -6,7 +6,7 @@
 use super::peer::{self, NUMBER_MAX};
 use crate::kv::FeatureLevel;
 use crate::node::PeerMessage;
-use crate::protocol::redis::CHANNEL_BYTES_MAX;
+use crate::protocol::redis::shard_channels::is_too_long;
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
 use std::rc::Rc;
@@ -51,7 +51,7 @@ impl Publication {
         if after > NUMBER_MAX {
             return Err(Malformed("log index"));
         }
-        if channel.len() > CHANNEL_BYTES_MAX {
+        if is_too_long(channel) {
             return Err(Malformed("channel: too long"));
         }
         Ok(Some(Publication {

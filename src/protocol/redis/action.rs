@@ -73,14 +73,7 @@ pub(crate) enum Local {
     Auth(Credentials),
     Acl(AclQuery),
     Admin(Admin),
-    /// A change of a user about which this node has more to do than to pass it on.
-    SetPassword {
-        request: Request,
-        /// The user, if its password is short enough for a warning.
-        short_for: Option<String>,
-        /// A connection that is `default` without a password stays logged in.
-        keeps_login: bool,
-    },
+    SetPassword(PasswordChange),
     Client(ClientCommand),
     /// `CLIENT UNBLOCK`
     Unblock {
@@ -115,8 +108,21 @@ pub(crate) enum Local {
         message: Rc<[u8]>,
     },
     PubSub(PubSubQuery),
+    /// The same for shard channels. The names are those that clients use.
+    ShardSubscribe(Subscribe),
+    ShardPubSub(PubSubQuery),
     Sentinel(SentinelQuery),
     Role,
+}
+
+/// A change of a user about which this node has more to do than to pass it on.
+#[derive(Debug)]
+pub(crate) struct PasswordChange {
+    pub request: Request,
+    /// The user, if its password is short enough for a warning.
+    pub short_for: Option<String>,
+    /// A connection that is `default` without a password stays logged in.
+    pub keeps_login: bool,
 }
 
 /// The commands that ZooKeeper's tools send.

@@ -426,7 +426,7 @@ fn text_command(call: &Call<'_>, limits: &Limits) -> TextCommand {
         Action::Local(Local::Reset) => TextCommand::Reset,
         Action::Local(Local::Hello(greeting)) => TextCommand::Hello(greeting),
         Action::Local(Local::Auth(credentials)) => TextCommand::Auth(credentials),
-        Action::Local(Local::SetPassword { request, .. }) => {
+        Action::Local(Local::SetPassword(super::PasswordChange { request, .. })) => {
             TextCommand::Ask { request, shape: Shape::Plain }
         }
         Action::Local(Local::Acl(query)) => TextCommand::Acl(query),

@@ -26,9 +26,10 @@ mod reply;
 mod requests;
 pub mod resp;
 mod scope;
+pub(crate) mod shard_channels;
 pub(super) mod table;
 
-pub(crate) use action::{Action, FourLetterWord, Local, TransactionCommand};
+pub(crate) use action::{Action, FourLetterWord, Local, PasswordChange, TransactionCommand};
 pub(crate) use blocking::{BlockingCommand, Tried, Try};
 pub(crate) use commands::acl::checked_rule;
 pub(crate) use commands::admin::{Admin, LatencyQuery, PauseScope};

@@ -50,8 +50,8 @@ impl View<'_> {
         };
         let unread = self.net.outbox_len(conn) + client.held_bytes();
         format!(
-            "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub=0 \
-             multi={} watch={} qbuf={unserved} multi-mem={} omem={unread} tot-mem={} cmd={} \
+            "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db={} sub={} psub={} \
+             ssub={} multi={} watch={} qbuf={unserved} multi-mem={} omem={unread} tot-mem={} cmd={} \
              user={} redir={} resp={} lib-name={} lib-ver={}\n",
             info.id,
             info.remote,
@@ -62,6 +62,7 @@ impl View<'_> {
             info.db,
             subscriptions.channels,
             subscriptions.patterns,
+            subscriptions.shard_channels,
             queued.map_or(-1, |queued| queued as i64),
             client.collected.watches(),
             client.collected.kept_bytes(),

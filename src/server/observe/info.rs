@@ -200,6 +200,7 @@ impl View<'_> {
         let net = self.net;
         let [commands, received, sent] = self.records.meters.lately.per_second;
         let [requests, errors, hits, misses] = self.handlers.counts.since_reset();
+        let pubsub = self.handlers.redis.pubsub();
         let kib = |bytes: u64| format!("{:.2}", bytes as f64 / 1024.0);
         fields(&[
             ("total_connections_received", &net.accepted_ever()),
@@ -220,9 +221,10 @@ impl View<'_> {
             ("rejected_peer_messages", &self.peers.rejected),
             ("acl_access_denied_auth", &self.handlers.counts.wrong_passwords),
             ("acl_access_denied", &self.handlers.counts.denied),
-            ("pubsub_channels", &self.handlers.redis.pubsub().channels()),
-            ("pubsub_patterns", &self.handlers.redis.pubsub().patterns()),
-            ("pubsub_messages_dropped", &self.handlers.redis.pubsub().dropped()),
+            ("pubsub_channels", &(pubsub.channels() - pubsub.shard_channels())),
+            ("pubsubshard_channels", &pubsub.shard_channels()),
+            ("pubsub_patterns", &pubsub.patterns()),
+            ("pubsub_messages_dropped", &pubsub.dropped()),
             ("tracking_total_keys", &self.handlers.redis.tracking().keys()),
         ])
     }

@@ -9,6 +9,7 @@ use crate::node::{DiskSpace, PeerMessage};
 use crate::protocol::binary::loaded_script::{LOADED_SCRIPT_VERSION, LoadedScript};
 use crate::protocol::binary::publication::{PUBLICATION_VERSION, Publication};
 use crate::protocol::binary::{frame, peer};
+use crate::protocol::redis::shard_channels::shard_name;
 use crate::raft::{NodeId, number};
 use std::time::{Duration, Instant};
 
@@ -94,7 +95,9 @@ impl Peers {
     pub(crate) fn publish(&mut self, net: &mut Net, publication: &Publication, now: Instant) {
         let receivers: Vec<_> =
             self.peers.values().filter_map(|link| self.receiver(link)).collect();
-        for (id, version) in receivers {
+        let is_sharded = shard_name(&publication.channel).is_some();
+        let understands = |(_, version): &(_, _)| !is_sharded || *version >= PUBLICATION_VERSION;
+        for (id, version) in receivers.into_iter().filter(understands) {
             self.send_frame(
                 net,
                 id,

@@ -25,6 +25,7 @@ mod script_collections;
 mod script_forwarding;
 mod scripts;
 mod sentinel;
+mod shard_channels;
 mod sizes;
 mod statistics;
 mod times;

@@ -128,7 +128,7 @@ fn set_user(args: &mut Args<'_>) -> Parsed {
         return propose(&command);
     }
     let (request, short_for) = (write_request(&command), Some(name.to_owned()));
-    local(Local::SetPassword { request, short_for, keeps_login: false })
+    local(Local::SetPassword(PasswordChange { request, short_for, keeps_login: false }))
 }
 
 fn user_name(name: &[u8]) -> Result<&str, String> {

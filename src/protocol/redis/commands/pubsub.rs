@@ -2,6 +2,7 @@
 
 use super::prelude::*;
 use crate::protocol::acl::guards;
+use crate::protocol::redis::shard_channels::{shard_channel, shard_name};
 use crate::raft::Index;
 use std::rc::Rc;
 
@@ -38,9 +39,20 @@ const ROWS: &[Row] = &[
             `EXEC`. If a session repeats an `EXEC`, it publishes again. Clients cannot publish to \
             Sentinel's channels.")
         .guarded_by(guards::first_channel),
+    command("ssubscribe", at_least(1), TopLevel, "subscribed @pubsub @slow", &[],
+        |args| shard_subscribe(args, true))
+        .doc("SSUBSCRIBE channel [channel ...]", "receive the messages of these shard channels")
+        .guarded_by(guards::channels),
+    command("sunsubscribe", at_least(0), TopLevel, "subscribed @pubsub @slow", &[],
+        |args| shard_subscribe(args, false))
+        .doc("SUNSUBSCRIBE [channel ...]", "end all such subscriptions, or these"),
+    command("spublish", exactly(2), Anywhere, "@pubsub @fast", &[], shard_publish)
+        .doc("SPUBLISH channel message", "send a message to the subscribers of a shard channel")
+        .differs("As `PUBLISH`, because all nodes are one shard.")
+        .guarded_by(guards::first_channel),
     command("pubsub", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
-        .doc("PUBSUB CHANNELS|NUMSUB|NUMPAT|HELP [channel ...]", "the subscriptions at this node")
-        .differs("No `SHARDCHANNELS` and `SHARDNUMSUB`.")
+        .doc("PUBSUB CHANNELS|NUMSUB|NUMPAT|SHARDCHANNELS|SHARDNUMSUB|HELP [channel ...]",
+            "the subscriptions at this node")
         .with_subcommands(PUBSUB),
 ];
 
@@ -54,6 +66,12 @@ const PUBSUB: &[Row] = &[
     command("pubsub|numpat", exactly(0), NoScript, "@pubsub @slow", &[],
         |_| local(Local::PubSub(PubSubQuery::Patterns)))
         .doc("PUBSUB NUMPAT", "the number of subscribed patterns"),
+    command("pubsub|shardchannels", between(0, 1), NoScript, "@pubsub @slow", &[],
+        |args| local(Local::ShardPubSub(PubSubQuery::Channels(channel_names(args)?.pop()))))
+        .doc("PUBSUB SHARDCHANNELS [pattern]", "the shard channels that have subscribers"),
+    command("pubsub|shardnumsub", at_least(0), NoScript, "@pubsub @slow", &[],
+        |args| local(Local::ShardPubSub(PubSubQuery::Counts(owned(args.rest())))))
+        .doc("PUBSUB SHARDNUMSUB [channel ...]", "the number of subscribers of each shard channel"),
     command("pubsub|help", exactly(0), NoScript, "@slow", &[],
         |_| local(Local::PubSub(PubSubQuery::Help)))
         .doc("PUBSUB HELP", "the subcommands"),
@@ -110,6 +128,8 @@ pub const PUBSUB_HELP: &[&str] = &[
     "    The number of patterns that clients have subscribed to.",
     "NUMSUB [<channel> ...]",
     "    The number of subscribers of each channel, without those of patterns.",
+    "SHARDCHANNELS [<pattern>], SHARDNUMSUB [<channel> ...]",
+    "    The same for shard channels.",
 ];
 
 /// A channel and a message for it.
@@ -156,6 +176,17 @@ fn punsubscribe(args: &mut Args<'_>) -> Parsed {
     local(Local::Subscribe(Subscribe { by_pattern: true, wanted: false, names }))
 }
 
+fn shard_subscribe(args: &mut Args<'_>, wanted: bool) -> Parsed {
+    let names = channel_names(args)?;
+    local(Local::ShardSubscribe(Subscribe { by_pattern: false, wanted, names }))
+}
+
+fn shard_publish(args: &mut Args<'_>) -> Parsed {
+    let [name, message] = args.take()?;
+    check_channel(name)?;
+    local(Local::Publish { channel: shard_channel(name).into(), message: message.into() })
+}
+
 fn channel_names(args: &mut Args<'_>) -> Result<Vec<Vec<u8>>, String> {
     let names = args.rest();
     names.iter().try_for_each(|name| check_channel(name))?;
@@ -164,6 +195,9 @@ fn channel_names(args: &mut Args<'_>) -> Result<Vec<Vec<u8>>, String> {
 
 fn check_channel(name: &[u8]) -> Result<(), String> {
     match name.len() {
+        _ if shard_name(name).is_some() => {
+            Err("ERR no channel may begin with \\xffshard\\xff".into())
+        }
         0..=CHANNEL_BYTES_MAX => Ok(()),
         bytes => Err(format!("ERR channel of {bytes} bytes, the limit is {CHANNEL_BYTES_MAX}")),
     }

@@ -6,9 +6,9 @@
 use super::RedisHandler;
 use super::clients::CommandName;
 use super::pending::Pending;
+use super::subscriptions::ChannelKind::{Ordinary, Shard};
 use crate::kv::{Answer, FailureCode, ReadOp, Request};
 use crate::node::{Node, RequestKind};
-use crate::protocol::acl::short_password_warning;
 use crate::protocol::redis::resp::{self, TextLimits, TextStep, Version};
 use crate::protocol::redis::{
     self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Row, Scope, Shape,
@@ -239,7 +239,12 @@ impl RedisHandler {
         step
     }
 
-    fn ask_store(&mut self, context: &mut Context<'_>, request: Request, format: Format) -> Step {
+    pub(super) fn ask_store(
+        &mut self,
+        context: &mut Context<'_>,
+        request: Request,
+        format: Format,
+    ) -> Step {
         context.shared.requests.work += format.work() as u64;
         if self.info.read_only
             && let Some(answer) = read_locally(context, &request)
@@ -283,10 +288,7 @@ impl RedisHandler {
                 context.say_number(self, i64::from(replicas))
             }
             Local::Time => context.say(self, |out, _| put_time(out)),
-            Local::Help { topics } => match redis::help_on(&topics) {
-                Ok(text) => context.say(self, |out, version| resp::put_text(out, version, &text)),
-                Err(error) => context.say_error(self, &error),
-            },
+            Local::Help { topics } => self.help(context, &topics),
             Local::Commands(query) => {
                 context.say(self, |out, version| query.put_reply(out, version))
             }
@@ -295,13 +297,7 @@ impl RedisHandler {
             Local::Auth(credentials) => self.authenticate(context, &credentials),
             Local::Acl(query) => self.answer_acl(context, query),
             Local::Admin(command) => self.administer(context, command),
-            Local::SetPassword { request, short_for, keeps_login } => {
-                short_for.inspect(|user| log::warn!("{}", short_password_warning(user)));
-                if keeps_login {
-                    self.info.login.keep(context.node.machine().users());
-                }
-                self.ask_store(context, request, Shape::Plain.into())
-            }
+            Local::SetPassword(change) => self.set_password(context, change),
             Local::Client(command) => self.client_command(context, command),
             Local::Unblock { client, is_error } => self.unblock(context, client, is_error),
             Local::Scripts(query) => self.answer_about_scripts(context, query),
@@ -321,9 +317,11 @@ impl RedisHandler {
                 context.say_ok(self)
             }
             Local::Changes { prefix, from } => self.stream_to_text(context, prefix, from),
-            Local::Subscribe(command) => self.subscribe(context, command),
+            Local::Subscribe(command) => self.subscribe(context, Ordinary, command),
+            Local::ShardSubscribe(command) => self.subscribe(context, Shard, command),
             Local::Publish { channel, message } => self.publish(context, channel, message),
-            Local::PubSub(query) => self.ask_pubsub(context, &query),
+            Local::PubSub(query) => self.ask_pubsub(context, Ordinary, &query),
+            Local::ShardPubSub(query) => self.ask_pubsub(context, Shard, &query),
             Local::Raft(RaftQuery::Expect(id)) => self.expect_cluster(context, id),
             Local::Raft(query) => context.say_about(self, &Question::Raft(query)),
             Local::Info { sections } => {
@@ -346,6 +344,13 @@ impl RedisHandler {
                 let as_sentinel = self.info.asks_sentinel;
                 context.say_about(self, &Question::Role { as_sentinel })
             }
+        }
+    }
+
+    fn help(&mut self, context: &mut Context<'_>, topics: &[Vec<u8>]) -> Step {
+        match redis::help_on(topics) {
+            Ok(text) => context.say(self, |out, version| resp::put_text(out, version, &text)),
+            Err(error) => context.say_error(self, &error),
         }
     }
 

@@ -2,14 +2,29 @@
 //! with all members ([`SharedSetting`]).
 
 use super::{RedisHandler, RedisState};
+use crate::protocol::acl::short_password_warning;
 use crate::protocol::binary::setting::SharedSetting;
-use crate::protocol::redis::Setting;
+use crate::protocol::redis::{PasswordChange, Setting, Shape};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::util::stamp::unix_ms;
-use log::info;
+use log::{info, warn};
 
 impl RedisHandler {
+    pub(super) fn set_password(
+        &mut self,
+        context: &mut Context<'_>,
+        change: PasswordChange,
+    ) -> Step {
+        if let Some(user) = &change.short_for {
+            warn!("{}", short_password_warning(user));
+        }
+        if change.keeps_login {
+            self.info.login.keep(context.node.machine().users());
+        }
+        self.ask_store(context, change.request, Shape::Plain.into())
+    }
+
     pub fn configure(&mut self, context: &mut Context<'_>, settings: &[Setting]) -> Step {
         let state = &mut context.shared.redis;
         for setting in settings {

@@ -10,6 +10,9 @@ mod sequencer;
 use crate::kv::{KeyEvent, glob};
 use crate::net::ConnId;
 use crate::protocol::redis::resp::{self, Version};
+use crate::protocol::redis::shard_channels::{
+    SHARD_PREFIX, channel_name, shard_channel, shard_name,
+};
 use crate::protocol::redis::{Notifications, PUBSUB_HELP, PubSubQuery, Subscribe};
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
@@ -37,17 +40,36 @@ const POST_BYTES: usize = 128;
 /// A channel or a pattern.
 pub type Name = Rc<[u8]>;
 
+/// The two kinds of channels, which have separate names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChannelKind {
+    Ordinary,
+    Shard,
+}
+
+impl ChannelKind {
+    fn of(channel: &[u8]) -> Self {
+        if shard_name(channel).is_some() { ChannelKind::Shard } else { ChannelKind::Ordinary }
+    }
+
+    /// The channel of this kind that clients call so.
+    fn channel(self, name: &[u8]) -> Vec<u8> {
+        if self == ChannelKind::Shard { shard_channel(name) } else { name.to_vec() }
+    }
+}
+
 /// How much a connection has subscribed to.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Subscriptions {
     pub channels: usize,
     pub patterns: usize,
+    pub shard_channels: usize,
     kept_bytes: usize,
 }
 
 impl Subscriptions {
     pub fn is_empty(&self) -> bool {
-        self.channels + self.patterns == 0
+        self.channels + self.patterns + self.shard_channels == 0
     }
 
     /// What they take.
@@ -75,6 +97,8 @@ pub struct PubSub {
 struct Names {
     channels: BTreeSet<Name>,
     patterns: BTreeSet<Name>,
+    /// How many of the channels are shard channels.
+    shard_channels: usize,
     /// What both take.
     kept_bytes: usize,
 }
@@ -142,6 +166,12 @@ impl PubSub {
         self.channels.len()
     }
 
+    /// How many of them are shard channels.
+    pub fn shard_channels(&self) -> usize {
+        let from_prefix = self.channels.range(Name::from(SHARD_PREFIX)..);
+        from_prefix.take_while(|(channel, _)| shard_name(channel).is_some()).count()
+    }
+
     pub fn patterns(&self) -> usize {
         self.patterns.len()
     }
@@ -172,17 +202,18 @@ impl PubSub {
     pub fn subscriptions(&self, conn: ConnId) -> Subscriptions {
         let Some(names) = self.clients.get(&conn) else { return Subscriptions::default() };
         Subscriptions {
-            channels: names.channels.len(),
+            channels: names.channels.len() - names.shard_channels,
+            shard_channels: names.shard_channels,
             patterns: names.patterns.len(),
             kept_bytes: names.kept_bytes,
         }
     }
 
     /// What a connection has subscribed to, and whether each name is a pattern.
-    pub fn names(&self, conn: ConnId) -> impl Iterator<Item = (&Name, bool)> {
+    pub fn names(&self, conn: ConnId) -> impl Iterator<Item = (&[u8], bool)> {
         self.clients.get(&conn).into_iter().flat_map(|own| {
-            let channels = own.channels.iter().map(|name| (name, false));
-            channels.chain(own.patterns.iter().map(|name| (name, true)))
+            let channels = own.channels.iter().map(|name| (channel_name(name), false));
+            channels.chain(own.patterns.iter().map(|name| (&**name, true)))
         })
     }
 
@@ -190,21 +221,23 @@ impl PubSub {
     pub fn change(
         &mut self,
         conn: ConnId,
+        kind: ChannelKind,
         command: Subscribe,
         out: &mut Vec<u8>,
         version: Version,
     ) {
-        let verb = command.verb();
+        let verb =
+            format!("{}{}", if kind == ChannelKind::Shard { "s" } else { "" }, command.verb());
         let Subscribe { by_pattern, wanted, mut names } = command;
         let own = self.clients.entry(conn).or_default();
         let own_of_kind = if by_pattern { &own.patterns } else { &own.channels };
         let lets_go_of_all = !wanted && names.is_empty();
         if lets_go_of_all {
-            names = own_of_kind.iter().map(|name| name.to_vec()).collect();
+            let all = own_of_kind.iter().filter(|name| ChannelKind::of(name) == kind);
+            names = all.map(|name| channel_name(name).to_vec()).collect();
         }
         let new = names.iter().filter(|name| !own_of_kind.contains(name.as_slice()));
         let new: BTreeMap<_, _> = new.map(|name| (name, ())).collect();
-        let count = own.channels.len() + own.patterns.len();
         let error = if wanted && by_pattern {
             let new = new.keys().filter(|name| !self.patterns.contains_key(name.as_slice()));
             let bytes = self.patterns_bytes + new.map(|name| name.len()).sum::<usize>();
@@ -230,18 +263,22 @@ impl PubSub {
             resp::put_integer(out, count as i64);
         };
         if lets_go_of_all && names.is_empty() {
-            put(out, None, count);
+            put(out, None, self.count(conn, kind));
         }
         for name in names {
             match wanted {
-                true => self.join(conn, name.as_slice().into(), by_pattern),
-                false => self.part(conn, &name, by_pattern),
+                true => self.join(conn, kind.channel(&name).into(), by_pattern),
+                false => self.part(conn, &kind.channel(&name), by_pattern),
             }
-            let own = self.clients.get(&conn);
-            let count = own.map_or(0, |own| own.channels.len() + own.patterns.len());
-            put(out, Some(&name), count);
+            put(out, Some(&name), self.count(conn, kind));
         }
         self.forget_if_empty(conn);
+    }
+
+    /// The number in the replies to a connection's commands.
+    fn count(&self, conn: ConnId, kind: ChannelKind) -> usize {
+        let own = self.subscriptions(conn);
+        if kind == ChannelKind::Shard { own.shard_channels } else { own.channels + own.patterns }
     }
 
     fn forget_if_empty(&mut self, conn: ConnId) {
@@ -262,8 +299,10 @@ impl PubSub {
             self.patterns_bytes += name.len();
         }
         all.entry(Rc::clone(&name)).or_default().insert(conn);
-        let bytes = NAME_BYTES + name.len();
-        own.kept_bytes += if names.insert(name) { bytes } else { 0 };
+        if names.insert(Rc::clone(&name)) {
+            own.kept_bytes += NAME_BYTES + name.len();
+            own.shard_channels += usize::from(shard_name(&name).is_some());
+        }
     }
 
     fn part(&mut self, conn: ConnId, name: &[u8], by_pattern: bool) {
@@ -276,6 +315,7 @@ impl PubSub {
             return;
         }
         own.kept_bytes -= NAME_BYTES + name.len();
+        own.shard_channels -= usize::from(shard_name(name).is_some());
         leave(all, name, conn);
         if by_pattern && !all.contains_key(name) {
             self.patterns_bytes -= name.len();
@@ -286,7 +326,9 @@ impl PubSub {
     /// in Redis.
     pub fn receivers(&self, channel: &[u8]) -> Vec<Receiver> {
         let by_name = self.channels.get(channel).into_iter().flatten().map(|conn| (*conn, None));
-        let fitting = self.patterns.iter().filter(|(pattern, _)| glob::matches(pattern, channel));
+        let patterns =
+            shard_name(channel).is_none().then_some(&self.patterns).into_iter().flatten();
+        let fitting = patterns.filter(|(pattern, _)| glob::matches(pattern, channel));
         let by_pattern = fitting.flat_map(|(pattern, conns)| {
             conns.iter().map(|conn| (*conn, Some(Rc::clone(pattern))))
         });
@@ -367,13 +409,20 @@ impl PubSub {
         })
     }
 
-    pub fn put_reply(&self, query: &PubSubQuery, bytes_max: usize, out: &mut Vec<u8>) {
+    pub fn put_reply(
+        &self,
+        kind: ChannelKind,
+        query: &PubSubQuery,
+        bytes_max: usize,
+        out: &mut Vec<u8>,
+    ) {
         match query {
             PubSubQuery::Channels(pattern) => {
-                let fits = |name: &&Name| {
+                let fits = |name: &&[u8]| {
                     pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name))
                 };
-                let names: Vec<&Name> = self.channels.keys().filter(fits).collect();
+                let channels = self.channels.keys().filter(|it| ChannelKind::of(it) == kind);
+                let names: Vec<_> = channels.map(|it| channel_name(it)).filter(fits).collect();
                 if names.iter().map(|name| name.len()).sum::<usize>() > bytes_max {
                     let error =
                         "ERR the names would be longer than an answer may be: ask for fewer";
@@ -386,7 +435,7 @@ impl PubSub {
                 resp::put_array(out, 2 * names.len());
                 for name in names {
                     resp::put_bulk(out, name);
-                    let count = self.channels.get(name.as_slice()).map_or(0, BTreeSet::len);
+                    let count = self.channels.get(&*kind.channel(name)).map_or(0, BTreeSet::len);
                     resp::put_integer(out, count as i64);
                 }
             }
@@ -419,7 +468,13 @@ mod tests {
         let names = names.iter().map(|name| name.to_vec()).collect();
         let mut out = Vec::new();
         let command = Subscribe { by_pattern, wanted, names };
-        pubsub.change(ConnId::for_test(slot), command, &mut out, Version::Resp2);
+        pubsub.change(
+            ConnId::for_test(slot),
+            ChannelKind::Ordinary,
+            command,
+            &mut out,
+            Version::Resp2,
+        );
         String::from_utf8(out).expect("text")
     }
 

@@ -3,11 +3,12 @@
 //!
 //! If a message finds no room, its publisher gets an error. If it comes from another node, it is lost.
 
-use super::{DELIVERY_BYTES, Delivery, NAME_BYTES, Name, Post, Receiver};
+use super::{ChannelKind, DELIVERY_BYTES, Delivery, NAME_BYTES, Name, Post, Receiver};
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::{ConnId, Net};
 use crate::protocol::binary::publication::Publication;
 use crate::protocol::redis::resp::{self, Version};
+use crate::protocol::redis::shard_channels::shard_name;
 use crate::protocol::redis::{PubSubQuery, Published, Subscribe};
 use crate::raft::{Index, NodeId};
 use crate::server::admission::{Admission, Step};
@@ -50,7 +51,12 @@ impl RedisState {
 }
 
 impl RedisHandler {
-    pub fn subscribe(&mut self, context: &mut Context<'_>, command: Subscribe) -> Step {
+    pub fn subscribe(
+        &mut self,
+        context: &mut Context<'_>,
+        kind: ChannelKind,
+        command: Subscribe,
+    ) -> Step {
         let bytes = command.names.iter().map(|name| NAME_BYTES + name.len()).sum();
         if command.wanted
             && let Err(failure) = context.admission.may_keep(bytes)
@@ -58,17 +64,23 @@ impl RedisHandler {
             return context.say_failed(self, failure);
         }
         let mut reply = Vec::new();
-        context.shared.redis.pubsub.change(context.conn, command, &mut reply, self.version());
+        context.shared.redis.pubsub.change(context.conn, kind, command, &mut reply, self.version());
         self.subscriptions = context.shared.redis.pubsub.subscriptions(context.conn);
         // It is a message, so a client that wants no replies gets it as well.
         context.is_silent = false;
         context.say(self, |out, _| out.extend_from_slice(&reply))
     }
 
-    pub fn ask_pubsub(&mut self, context: &mut Context<'_>, query: &PubSubQuery) -> Step {
+    pub fn ask_pubsub(
+        &mut self,
+        context: &mut Context<'_>,
+        kind: ChannelKind,
+        query: &PubSubQuery,
+    ) -> Step {
         let mut reply = Vec::new();
         context.shared.requests.work += context.shared.redis.pubsub.channels() as u64;
         context.shared.redis.pubsub.put_reply(
+            kind,
             query,
             context.config.limits.answer_bytes_max(),
             &mut reply,
@@ -204,9 +216,10 @@ impl Handlers {
     ) {
         let Some(client) = self.text_client(conn) else { return };
         let (mut push, version) = (Vec::new(), client.version());
-        match &pattern {
-            None => put_push(&mut push, version, &[b"message", channel, message]),
-            Some(pattern) => {
+        match (&pattern, shard_name(channel)) {
+            (_, Some(name)) => put_push(&mut push, version, &[b"smessage", name, message]),
+            (None, None) => put_push(&mut push, version, &[b"message", channel, message]),
+            (Some(pattern), None) => {
                 put_push(&mut push, version, &[b"pmessage", pattern, channel, message]);
             }
         }
