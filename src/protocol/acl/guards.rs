@@ -38,3 +38,16 @@ pub(crate) fn changes(user: &User, args: &[&[u8]]) -> Result<(), Denial> {
     let prefix = args.chunks(2).rfind(is_prefix).and_then(|option| option.get(1));
     check_prefix(user, prefix.copied().unwrap_or_default())
 }
+
+/// `CLIENT TRACKING` with `BCAST` shows when any key with its prefixes changes, or any key at all.
+pub(crate) fn broadcast(user: &User, args: &[&[u8]]) -> Result<(), Denial> {
+    let (mut words, mut is_broadcast, mut has_prefix) = (args.iter(), false, false);
+    while let Some(word) = words.next() {
+        is_broadcast |= word.eq_ignore_ascii_case(b"bcast");
+        if word.eq_ignore_ascii_case(b"prefix") {
+            has_prefix = true;
+            check_prefix(user, words.next().copied().unwrap_or_default())?;
+        }
+    }
+    if is_broadcast && !has_prefix { all_keys(user) } else { Ok(()) }
+}

@@ -5,6 +5,7 @@ use super::reply::Format;
 use super::{
     Admin, ClientCommand, CommandQuery, ConfigQuery, Edit, FunctionCommand, Greeting, PubSubQuery,
     RaftQuery, ScriptCall, ScriptQuery, SentinelQuery, Setting, Shape, SlowLogQuery, Subscribe,
+    TrackingOptions,
 };
 use crate::kv::collections::Type;
 use crate::kv::redis::Db;
@@ -75,6 +76,8 @@ pub(crate) enum Local {
     Admin(Admin),
     SetPassword(PasswordChange),
     Client(ClientCommand),
+    /// `CLIENT TRACKING ON` with `BCAST` or `REDIRECT`.
+    Tracking(TrackingOptions),
     /// `CLIENT UNBLOCK`
     Unblock {
         client: i64,

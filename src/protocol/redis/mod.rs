@@ -33,6 +33,7 @@ pub(crate) use action::{Action, FourLetterWord, Local, PasswordChange, Transacti
 pub(crate) use blocking::{BlockingCommand, Tried, Try};
 pub(crate) use commands::acl::checked_rule;
 pub(crate) use commands::admin::{Admin, LatencyQuery, PauseScope};
+pub(crate) use commands::client::TrackingOptions;
 pub use commands::client::{CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies};
 pub use commands::cluster::{RaftQuery, SentinelQuery, raft_help};
 pub use commands::connection::Greeting;

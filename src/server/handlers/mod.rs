@@ -197,8 +197,7 @@ impl Handler {
 
     /// Whether the client waits for changes or messages.
     pub fn has_listener(&self) -> bool {
-        matches!(self, Handler::Text(client) if client.is_monitor || !client.subscriptions.is_empty())
-            || self.has_stream()
+        matches!(self, Handler::Text(client) if client.listens()) || self.has_stream()
     }
 
     /// Whether the next command would overtake an earlier one.

@@ -31,6 +31,7 @@ impl View<'_> {
         let queued = client.collected.queued();
         let marks = [
             (info.caching.is_some(), 't'),
+            (info.is_broadcast, 'B'),
             (client.is_monitor, 'O'),
             (info.read_only, 'r'),
             (!subscriptions.is_empty(), 'P'),
@@ -69,7 +70,7 @@ impl View<'_> {
             CONNECTION_BYTES + unserved + unread + client.kept_bytes(),
             clean(&info.command.to_string()),
             clean(info.login.name()),
-            if info.caching.is_some() { 0 } else { -1 },
+            self.handlers.redis.tracking().redirect_id(conn),
             if info.version == Version::Resp3 { 3 } else { 2 },
             info.library_name,
             info.library_version,

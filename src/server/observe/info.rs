@@ -226,6 +226,7 @@ impl View<'_> {
             ("pubsub_patterns", &pubsub.patterns()),
             ("pubsub_messages_dropped", &pubsub.dropped()),
             ("tracking_total_keys", &self.handlers.redis.tracking().keys()),
+            ("tracking_total_prefixes", &self.handlers.redis.tracking().prefixes.count()),
         ])
     }
 

@@ -29,5 +29,6 @@ mod shard_channels;
 mod sizes;
 mod statistics;
 mod times;
+mod tracking;
 mod users;
 mod watch;

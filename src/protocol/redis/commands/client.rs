@@ -4,6 +4,7 @@ use super::admin::{Admin, admin, pause};
 use super::connection::{client_name, plain_text};
 use super::prelude::*;
 use crate::kv::parse_integer;
+use crate::protocol::acl::guards;
 
 pub(super) const FAMILY: Family =
     Family { group: "connection", reported_flags: &["fast"], rows: ROWS };
@@ -14,9 +15,9 @@ const ROWS: &[Row] = &[
         .doc("CLIENT subcommand [argument ...]", "the connections of clients to this node")
         .differs("`LIST`, `KILL`, `UNBLOCK` and `PAUSE` know the text clients of this node. So keys \
             still change during a pause: at other nodes, by expiry, and for clients that were blocked. \
-            `NO-EVICT` and `NO-TOUCH` change nothing. `TRACKING` \
-            needs RESP3, and has no `BCAST` and no `REDIRECT`; of a script, it tracks the declared \
-            keys. A name has up to 255 bytes.")
+            `NO-EVICT`, `NO-TOUCH` and `NOLOOP` change nothing. `TRACKING` needs RESP3, or `REDIRECT` \
+            to a client of the same node; of a script, it tracks the declared keys. `BCAST` needs the \
+            permission to read its prefixes. A name has up to 255 bytes.")
         .with_subcommands(CLIENT),
 ];
 
@@ -29,7 +30,7 @@ const CLIENT: &[Row] = &[
         .doc("CLIENT GETNAME", "the name of this connection"),
     command("client|getredir", exactly(0), NoScript, "@slow @connection", &[],
         |_| client(ClientCommand::GetRedirection))
-        .doc("CLIENT GETREDIR", "0 if keys are tracked, else -1"),
+        .doc("CLIENT GETREDIR", "the client that is told of changes; 0: this one, -1: none"),
     command("client|help", exactly(0), NoScript, "@slow @connection", &[],
         |_| client(ClientCommand::Help))
         .doc("CLIENT HELP", "the subcommands"),
@@ -59,8 +60,9 @@ const CLIENT: &[Row] = &[
         |args| client(ClientCommand::SetName(client_name(args.value()?)?)))
         .doc("CLIENT SETNAME name", "name this connection"),
     command("client|tracking", at_least(1), NoScript, "@slow @connection", &[], tracking)
-        .doc("CLIENT TRACKING ON|OFF [OPTIN|OPTOUT] [NOLOOP]",
-            "get a message when a key changes that was read"),
+        .doc("CLIENT TRACKING ON|OFF [REDIRECT id] [BCAST [PREFIX prefix ...]|OPTIN|OPTOUT] [NOLOOP]",
+            "get a message when a key changes that was read, or that has a prefix")
+        .guarded_by(guards::broadcast),
     command("client|trackinginfo", exactly(0), NoScript, "@slow @connection", &[],
         |_| client(ClientCommand::TrackingInfo))
         .doc("CLIENT TRACKINGINFO", "what is tracked for this connection"),
@@ -139,6 +141,24 @@ pub enum Caching {
     /// All commands count, but not those after `CLIENT CACHING NO`.
     OptOut,
 }
+
+/// The arguments of `CLIENT TRACKING ON`.
+#[derive(Debug)]
+pub(crate) struct TrackingOptions {
+    pub caching: Caching,
+    /// With `BCAST` there is at least one, which may be empty.
+    pub prefixes: Vec<Vec<u8>>,
+    /// The id of the client that gets the messages.
+    pub redirect: Option<u64>,
+}
+
+impl From<Caching> for TrackingOptions {
+    fn from(caching: Caching) -> Self {
+        TrackingOptions { caching, prefixes: Vec::new(), redirect: None }
+    }
+}
+
+const TRACKED_PREFIX_BYTES_MAX: usize = 256;
 
 fn client(command: ClientCommand) -> Parsed {
     local(Local::Client(command))
@@ -252,31 +272,50 @@ fn client_kind(kind: &[u8]) -> Result<ClientKind, String> {
 
 fn tracking(args: &mut Args<'_>) -> Parsed {
     let is_on = on_or_off(args)?;
-    let mut caching = Caching::All;
+    let (mut options, mut is_broadcast) = (TrackingOptions::from(Caching::All), false);
     while let Some(option) = args.option() {
-        let chosen = match &*option {
-            b"optin" => Caching::OptIn,
-            b"optout" => Caching::OptOut,
+        match (&*option, options.caching) {
+            (b"optin", Caching::OptOut) | (b"optout", Caching::OptIn) => {
+                return Err("ERR You can't specify both OPTIN mode and OPTOUT mode".to_owned());
+            }
+            (b"optin", _) => options.caching = Caching::OptIn,
+            (b"optout", _) => options.caching = Caching::OptOut,
             // The client then is also told of its own changes, which does no harm.
-            b"noloop" => continue,
-            b"bcast" | b"prefix" => {
-                return Err("ERR there is no BCAST here: CHANGES tells of all keys, or of those \
-                            with a prefix"
-                    .to_owned());
+            (b"noloop", _) => {}
+            (b"bcast", _) => is_broadcast = true,
+            (b"prefix", _) => options.prefixes.push(prefix(args.value()?)?),
+            (b"redirect", _) if options.redirect.is_some() => {
+                return Err("ERR A client can only redirect to a single other client".to_owned());
             }
-            b"redirect" => {
-                return Err("ERR there is no REDIRECT here: HELLO 3 lets a connection be told \
-                            itself"
-                    .to_owned());
-            }
+            // No client has the id 0.
+            (b"redirect", _) => options.redirect = Some(args.integer()?.try_into().unwrap_or(0)),
             _ => return Err(syntax_error()),
-        };
-        if caching != Caching::All && caching != chosen {
-            return Err("ERR You can't specify both OPTIN mode and OPTOUT mode".to_owned());
         }
-        caching = chosen;
     }
-    client(ClientCommand::Tracking(is_on.then_some(caching)))
+    match (is_broadcast, options.prefixes.is_empty()) {
+        _ if !is_on => return client(ClientCommand::Tracking(None)),
+        (true, _) if options.caching != Caching::All => {
+            return Err("ERR OPTIN and OPTOUT are not compatible with BCAST".to_owned());
+        }
+        (false, false) => {
+            return Err("ERR PREFIX option requires BCAST mode to be enabled".to_owned());
+        }
+        (false, true) if options.redirect.is_none() => {
+            return client(ClientCommand::Tracking(Some(options.caching)));
+        }
+        (true, true) => options.prefixes.push(Vec::new()),
+        (true, false) | (false, true) => {}
+    }
+    local(Local::Tracking(options))
+}
+
+fn prefix(prefix: &[u8]) -> Result<Vec<u8>, String> {
+    match prefix.len() {
+        0..=TRACKED_PREFIX_BYTES_MAX => Ok(prefix.to_vec()),
+        bytes => {
+            Err(format!("ERR prefix of {bytes} bytes, the limit is {TRACKED_PREFIX_BYTES_MAX}"))
+        }
+    }
 }
 
 fn set_info(args: &mut Args<'_>) -> Parsed {
@@ -315,8 +354,8 @@ pub const CLIENT_HELP: &[&str] = &[
     "    Let the commands of this node's clients wait, or go on.",
     "REPLY ON|OFF|SKIP",
     "    Which commands are answered.",
-    "TRACKING ON|OFF [OPTIN|OPTOUT] [NOLOOP]",
-    "    Be told when keys change that were read (RESP3).",
+    "TRACKING ON|OFF [REDIRECT <id>] [BCAST [PREFIX <prefix> ...]] [OPTIN|OPTOUT] [NOLOOP]",
+    "    Be told when keys change that were read, or that have a prefix.",
     "UNBLOCK <id> [TIMEOUT|ERROR]",
     "    End the blocking command of a client of this node.",
 ];

@@ -41,6 +41,8 @@ pub struct ClientInfo {
     pub asks_sentinel: bool,
     /// Whether it is told when keys change that it has read.
     pub caching: Option<Caching>,
+    /// `BCAST`: it is told by prefixes instead.
+    pub is_broadcast: bool,
     replies: Replies,
     /// `CLIENT CACHING` was said for the next command.
     caching_differs: bool,
@@ -96,6 +98,7 @@ impl ClientInfo {
             login: Login::default(),
             asks_sentinel: false,
             caching: None,
+            is_broadcast: false,
             replies: Replies::On,
             caching_differs: false,
         }
@@ -138,10 +141,14 @@ impl ClientInfo {
     pub fn is_tracked(&self) -> bool {
         match self.caching {
             None => false,
-            Some(Caching::All) => true,
+            Some(Caching::All) => !self.is_broadcast,
             Some(Caching::OptIn) => self.caching_differs,
             Some(Caching::OptOut) => !self.caching_differs,
         }
+    }
+
+    pub fn end_tracking(&mut self) {
+        (self.caching, self.caching_differs, self.is_broadcast) = (None, false, false);
     }
 
     /// `CLIENT CACHING` is valid for one command, or one transaction.
@@ -221,47 +228,14 @@ impl RedisHandler {
                 // Only ON is answered.
                 context.is_silent = replies != Replies::On;
             }
-            ClientCommand::Tracking(wanted) => return self.set_tracking(context, wanted),
+            ClientCommand::Tracking(wanted) => {
+                return self.set_tracking(context, wanted.map(Into::into));
+            }
             ClientCommand::Cache(is_cached) => return self.set_caching(context, is_cached),
-            ClientCommand::TrackingInfo => {
-                let (caching, differs) = (info.caching, info.caching_differs);
-                return context
-                    .say(self, |out, version| put_tracking(out, version, caching, differs));
-            }
+            ClientCommand::TrackingInfo => return self.describe_tracking(context),
             ClientCommand::GetRedirection => {
-                let redirection = if info.caching.is_some() { 0 } else { -1 };
-                return context.say_number(self, redirection);
-            }
-        }
-        context.say_ok(self)
-    }
-
-    fn set_tracking(&mut self, context: &mut Context<'_>, wanted: Option<Caching>) -> Step {
-        let info = &mut self.info;
-        match (wanted, info.caching) {
-            (None, _) => {
-                (info.caching, info.caching_differs) = (None, false);
-                context.shared.redis.tracking.forget(context.conn);
-            }
-            (Some(_), _) if info.version == Version::Resp2 => {
-                let error =
-                    "ERR tracking needs RESP3, in which a client is told of changes: HELLO 3";
-                return context.say_error(self, error);
-            }
-            (Some(wanted), Some(caching))
-                if wanted != caching && wanted != Caching::All && caching != Caching::All =>
-            {
-                let error = "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this \
-                             client, and then re-enabling it with a different mode.";
-                return context.say_error(self, error);
-            }
-            (Some(wanted), _) => {
-                info.caching = Some(wanted);
-                context
-                    .shared
-                    .redis
-                    .tracking
-                    .insert(context.conn, context.node.machine().applied_revision());
+                let id = context.shared.redis.tracking.redirect_id(context.conn);
+                return context.say_number(self, id);
             }
         }
         context.say_ok(self)
@@ -302,23 +276,4 @@ impl RedisHandler {
         }
         count + usize::from(is_me)
     }
-}
-
-fn put_tracking(out: &mut Vec<u8>, version: Version, caching: Option<Caching>, differs: bool) {
-    let flags: &[&str] = match (caching, differs) {
-        (None, _) => &["off"],
-        (Some(Caching::All), _) => &["on"],
-        (Some(Caching::OptIn), false) => &["on", "optin"],
-        (Some(Caching::OptIn), true) => &["on", "optin", "caching-yes"],
-        (Some(Caching::OptOut), false) => &["on", "optout"],
-        (Some(Caching::OptOut), true) => &["on", "optout", "caching-no"],
-    };
-    resp::put_map(out, version, 3);
-    resp::put_bulk(out, b"flags");
-    resp::put_array(out, flags.len());
-    flags.iter().for_each(|flag| resp::put_bulk(out, flag.as_bytes()));
-    resp::put_bulk(out, b"redirect");
-    resp::put_integer(out, if caching.is_some() { 0 } else { -1 });
-    resp::put_bulk(out, b"prefixes");
-    resp::put_array(out, 0);
 }

@@ -299,6 +299,7 @@ impl RedisHandler {
             Local::Admin(command) => self.administer(context, command),
             Local::SetPassword(change) => self.set_password(context, change),
             Local::Client(command) => self.client_command(context, command),
+            Local::Tracking(options) => self.set_tracking(context, Some(options)),
             Local::Unblock { client, is_error } => self.unblock(context, client, is_error),
             Local::Scripts(query) => self.answer_about_scripts(context, query),
             Local::Queues => {

@@ -158,6 +158,11 @@ impl RedisHandler {
         self.subscriptions = Subscriptions::default();
     }
 
+    /// Whether it gets messages that do not follow from its own reads.
+    pub fn listens(&self) -> bool {
+        self.is_monitor || self.info.is_broadcast || !self.subscriptions.is_empty()
+    }
+
     /// Which commands are allowed, if not all are.
     pub fn context(&self) -> Option<redis::AllowedCommands> {
         if self.stream.is_some() {

@@ -47,6 +47,12 @@ impl Handlers {
         };
         (!is_monitor || may(&may_monitor))
             && prefix.is_none_or(|prefix| may(&|user| acl::check_changes(user, prefix).is_ok()))
+            && self
+                .redis
+                .tracking()
+                .prefixes
+                .of(conn)
+                .all(|it| may(&|user| user.may_read_prefix(it)))
             && self.redis.pubsub().names(conn).all(|(name, is_pattern)| match is_pattern {
                 true => may(&|user| user.may_use_channel_pattern(name)),
                 false => may(&|user| user.may_use_channel(name)),

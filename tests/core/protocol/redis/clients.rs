@@ -87,6 +87,9 @@ fn wrong_options_of_client_are_errors() {
         ("KILL MAXAGE soon", "ERR maxage is not an integer or out of range"),
         ("KILL MAXAGE -1", "ERR maxage should be greater than 0"),
         ("CACHING MAYBE", "ERR syntax error"),
+        ("TRACKING ON PREFIX a", "ERR PREFIX option requires BCAST mode to be enabled"),
+        ("TRACKING ON BCAST OPTIN", "ERR OPTIN and OPTOUT are not compatible with BCAST"),
+        ("TRACKING ON REDIRECT", "ERR syntax error"),
         ("TRACKING ON TWICE", "ERR syntax error"),
         ("TRACKING", "ERR wrong number of arguments for 'client|tracking' command"),
         ("ID 1", "ERR wrong number of arguments for 'client|id' command"),
@@ -98,13 +101,6 @@ fn wrong_options_of_client_are_errors() {
         }),
     ] {
         assert_eq!(error(&format!("CLIENT {line}")), expected, "{line}");
-    }
-    // Each says what to use in its place.
-    for (option, instead) in
-        [("BCAST", "CHANGES"), ("PREFIX a", "CHANGES"), ("REDIRECT 7", "HELLO 3")]
-    {
-        let error = error(&format!("CLIENT TRACKING ON {option}"));
-        assert!(error.starts_with("ERR there is no ") && error.contains(instead), "{error}");
     }
 }
 

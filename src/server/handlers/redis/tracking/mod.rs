@@ -3,14 +3,19 @@
 //!
 //! The node notes a key when a client asks for it. News of a change waits behind the answers to
 //! everything that the client has asked before. So a client never caches a value after it was told
-//! that the value is old.
+//! that the value is old. That holds with `REDIRECT` too, although the news takes another connection.
 
+mod commands;
+mod prefixes;
+
+use super::slots::SlotId;
 use crate::kv::{ChangeRef, EventClass, KeyEvent, Machine};
 use crate::net::{ConnId, Net};
 use crate::protocol::redis::resp::{self, Version};
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
 use crate::server::handlers::Handlers;
+use prefixes::Prefixes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -18,14 +23,29 @@ use std::rc::Rc;
 const TRACKED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// After more changes in one turn, all clients are told that everything is old.
 const TRACKED_CHANGES_PER_TURN: usize = 64 * 1024;
+/// The same after so many bytes of keys for `BCAST` in one turn. Each look-up counts as a reader.
+const BROADCAST_BYTES_PER_TURN: usize = 8 * 1024 * 1024;
 /// What a key takes besides its bytes, and for each client.
 const KEY_BYTES: usize = 96;
 const READER_BYTES: usize = 32;
 
+/// The channel on which a client gets the news in RESP2.
+const CHANNEL: &[u8] = b"__redis__:invalidate";
+
+/// The client that is told in place of another one.
+#[derive(Debug, Clone, Copy)]
+struct Redirect {
+    id: u64,
+    conn: ConnId,
+}
+
 #[derive(Debug, Default)]
 pub struct Tracking {
     /// The clients that want to be told.
-    clients: BTreeSet<ConnId>,
+    clients: BTreeMap<ConnId, Option<Redirect>>,
+    pub prefixes: Prefixes,
+    /// News for clients with `REDIRECT`. Each waits for its client's replies before a slot.
+    delayed: Vec<(ConnId, SlotId, Old)>,
     /// The clients that have read each key since it changed.
     readers: BTreeMap<Rc<[u8]>, BTreeSet<ConnId>>,
     kept: Charge,
@@ -50,17 +70,29 @@ impl Tracking {
         self.readers.len()
     }
 
+    fn redirect(&self, conn: ConnId) -> Option<Redirect> {
+        *self.clients.get(&conn)?
+    }
+
+    /// The id of the client that is told in its place. 0: it is told itself; -1: it tracks nothing.
+    pub fn redirect_id(&self, conn: ConnId) -> i64 {
+        self.clients.get(&conn).map_or(-1, |redirect| redirect.map_or(0, |it| it.id as i64))
+    }
+
     /// `applied`: the newest change, of which nobody is told.
-    pub fn insert(&mut self, conn: ConnId, applied: Index) {
+    fn insert(&mut self, conn: ConnId, redirect: Option<Redirect>, applied: Index) {
         if self.clients.is_empty() {
             self.told = applied;
         }
-        self.clients.insert(conn);
+        self.clients.insert(conn, redirect);
     }
 
     /// Its keys stay until they change.
     pub fn forget(&mut self, conn: ConnId) {
-        self.clients.remove(&conn);
+        if self.clients.remove(&conn).is_some() {
+            self.prefixes.forget(conn);
+            self.delayed.retain(|(client, ..)| *client != conn);
+        }
         if self.clients.is_empty() {
             self.forget_keys();
         }
@@ -104,7 +136,7 @@ impl Tracking {
     /// As in Redis, a change in any database makes the key old in all.
     /// `None`: nobody knows what the entries up to `applied` have done.
     pub fn note_events(&mut self, events: Option<&[KeyEvent]>, applied: Index) {
-        if self.readers.is_empty() {
+        if self.readers.is_empty() && self.prefixes.count() == 0 {
             return;
         }
         let Some(events) = events.filter(|events| events.len() <= TRACKED_CHANGES_PER_TURN) else {
@@ -117,6 +149,24 @@ impl Tracking {
                 self.old.entry(conn).or_default().push(event.key.to_vec());
             }
         }
+        if self.prefixes.count() > 0 {
+            self.broadcast(events);
+        }
+    }
+
+    fn broadcast(&mut self, events: &[KeyEvent]) {
+        let mut bytes = 0;
+        for key in events.iter().map(|event| &*event.key).collect::<BTreeSet<&[u8]>>() {
+            bytes += self.prefixes.lookups() * READER_BYTES;
+            let mut clients = self.prefixes.clients_for(key);
+            while bytes <= BROADCAST_BYTES_PER_TURN
+                && let Some(conn) = clients.next()
+            {
+                bytes += KEY_BYTES + key.len();
+                self.old.entry(conn).or_default().push(key.to_vec());
+            }
+        }
+        self.is_overflown |= bytes > BROADCAST_BYTES_PER_TURN;
     }
 
     /// What has become old since the last call, for each client.
@@ -147,7 +197,7 @@ impl Tracking {
 
     fn everything(&mut self) -> Vec<(ConnId, Old)> {
         self.forget_keys();
-        self.clients.iter().map(|conn| (*conn, Old::Everything)).collect()
+        self.clients.keys().map(|conn| (*conn, Old::Everything)).collect()
     }
 }
 
@@ -159,12 +209,14 @@ enum Old {
 }
 
 impl Old {
-    fn message(&self) -> Vec<u8> {
+    fn message(&self, version: Version) -> Vec<u8> {
         let mut message = Vec::new();
-        resp::put_push(&mut message, Version::Resp3, 2);
-        resp::put_bulk(&mut message, b"invalidate");
+        let head: &[&[u8]] =
+            if version == Version::Resp3 { &[b"invalidate"] } else { &[b"message", CHANNEL] };
+        resp::put_push(&mut message, version, head.len() + 1);
+        head.iter().for_each(|word| resp::put_bulk(&mut message, word));
         match self {
-            Old::Everything => resp::put_null(&mut message, Version::Resp3),
+            Old::Everything => resp::put_null(&mut message, version),
             Old::Keys(keys) => {
                 resp::put_array(&mut message, keys.len());
                 keys.iter().for_each(|key| resp::put_bulk(&mut message, key));
@@ -181,10 +233,40 @@ impl Handlers {
             return;
         }
         for (conn, old) in self.redis.tracking.take_old(machine) {
-            let version = self.text_client(conn).map(|client| client.version());
-            if version == Some(Version::Resp3) && self.redis.tracking.clients.contains(&conn) {
-                self.push_to(conn, old.message(), net);
+            let Some(&redirect) = self.redis.tracking.clients.get(&conn) else { continue };
+            let Some(client) = self.text_client(conn) else { continue };
+            if redirect.is_some() {
+                let slot = client.slots.next_id();
+                self.redis.tracking.delayed.push((conn, slot, old));
+            } else if client.version() == Version::Resp3 {
+                self.push_to(conn, old.message(Version::Resp3), net);
             }
+        }
+        for (conn, slot, old) in std::mem::take(&mut self.redis.tracking.delayed) {
+            let Some(client) = self.text_client(conn) else { continue };
+            // The reply to a blocking command may never come.
+            match client.slots.first_id() >= slot || client.slots.waiter().is_some() {
+                true => self.tell_redirected(conn, &old, net),
+                false => self.redis.tracking.delayed.push((conn, slot, old)),
+            }
+        }
+    }
+
+    fn tell_redirected(&mut self, conn: ConnId, old: &Old, net: &mut Net) {
+        let redirect = self.redis.tracking.redirect(conn);
+        // The client may have ended the redirection since.
+        let Redirect { id, conn: target } = redirect.unwrap_or(Redirect { id: 0, conn });
+        if let Some(client) = self.text_client(target) {
+            let version = client.version();
+            if version == Version::Resp3 || !client.subscriptions.is_empty() {
+                self.push_to(target, old.message(version), net);
+            }
+        } else if self.text_client(conn).is_some_and(|it| it.version() == Version::Resp3) {
+            let mut message = Vec::new();
+            resp::put_push(&mut message, Version::Resp3, 2);
+            resp::put_bulk(&mut message, b"tracking-redir-broken");
+            resp::put_integer(&mut message, id as i64);
+            self.push_to(conn, message, net);
         }
     }
 }

@@ -1,0 +1,101 @@
+//! `CLIENT TRACKING` and `CLIENT TRACKINGINFO`.
+
+use super::Redirect;
+use crate::protocol::redis::resp::{self, Version};
+use crate::protocol::redis::{Caching, TrackingOptions};
+use crate::server::admission::Step;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::RedisHandler;
+
+const NEEDS_RESP3: &str =
+    "ERR tracking needs RESP3, in which a client is told of changes: HELLO 3, or use REDIRECT";
+const NO_SUCH_CLIENT: &str = "ERR The client ID you want redirect to does not exist";
+
+fn cannot_switch(mode: &str) -> String {
+    format!(
+        "ERR You can't switch {mode} before disabling tracking for this client, and then re-enabling it \
+         with a different mode."
+    )
+}
+
+impl RedisHandler {
+    /// `None`: ends the tracking.
+    pub fn set_tracking(
+        &mut self,
+        context: &mut Context<'_>,
+        wanted: Option<TrackingOptions>,
+    ) -> Step {
+        let Some(options) = wanted else {
+            self.info.end_tracking();
+            context.shared.redis.tracking.forget(context.conn);
+            return context.say_ok(self);
+        };
+        match self.begin_tracking(context, &options) {
+            Ok(()) => context.say_ok(self),
+            Err(error) => context.say_error(self, &error),
+        }
+    }
+
+    fn begin_tracking(
+        &mut self,
+        context: &mut Context<'_>,
+        options: &TrackingOptions,
+    ) -> Result<(), String> {
+        let TrackingOptions { caching, prefixes, redirect } = options;
+        let (info, is_broadcast) = (&self.info, !prefixes.is_empty());
+        let find = |id: u64| {
+            let mut clients = context.shared.text_clients().chain([(context.conn, &*self)]);
+            let found = clients.find(|(_, client)| client.info.id == id);
+            found.map(|(conn, _)| Redirect { id, conn }).ok_or(NO_SUCH_CLIENT)
+        };
+        let redirect = redirect.map(find).transpose()?;
+        match (info.caching, caching) {
+            _ if info.version == Version::Resp2 && redirect.is_none() => {
+                return Err(NEEDS_RESP3.to_owned());
+            }
+            (Some(_), _) if info.is_broadcast != is_broadcast => {
+                return Err(cannot_switch("BCAST mode on/off"));
+            }
+            (Some(Caching::OptIn), Caching::OptOut) | (Some(Caching::OptOut), Caching::OptIn) => {
+                return Err(cannot_switch("OPTIN/OPTOUT mode"));
+            }
+            _ => {}
+        }
+        let tracking = &mut context.shared.redis.tracking;
+        // A repeated `BCAST` without `PREFIX` adds nothing.
+        if !(info.is_broadcast && *prefixes == [b""]) {
+            tracking.prefixes.add(context.conn, prefixes)?;
+        }
+        tracking.insert(context.conn, redirect, context.node.machine().applied_revision());
+        (self.info.caching, self.info.is_broadcast) = (Some(*caching), is_broadcast);
+        Ok(())
+    }
+
+    pub fn describe_tracking(&mut self, context: &mut Context<'_>) -> Step {
+        let (info, tracking) = (&self.info, &context.shared.redis.tracking);
+        let is_gone =
+            |it: Redirect| it.conn != context.conn && context.shared.all.get(&it.conn).is_none();
+        let is = |mode| info.caching == Some(mode);
+        let flags = [
+            (true, if info.caching.is_some() { "on" } else { "off" }),
+            (info.is_broadcast, "bcast"),
+            (is(Caching::OptIn), "optin"),
+            (is(Caching::OptIn) && info.is_tracked(), "caching-yes"),
+            (is(Caching::OptOut), "optout"),
+            (is(Caching::OptOut) && !info.is_tracked(), "caching-no"),
+            (tracking.redirect(context.conn).is_some_and(is_gone), "broken_redirect"),
+        ];
+        let flags: Vec<&str> = flags.iter().filter(|(is, _)| *is).map(|(_, flag)| *flag).collect();
+        let mut out = Vec::new();
+        resp::put_map(&mut out, info.version, 3);
+        resp::put_bulk(&mut out, b"flags");
+        resp::put_array(&mut out, flags.len());
+        flags.iter().for_each(|flag| resp::put_bulk(&mut out, flag.as_bytes()));
+        resp::put_bulk(&mut out, b"redirect");
+        resp::put_integer(&mut out, tracking.redirect_id(context.conn));
+        resp::put_bulk(&mut out, b"prefixes");
+        resp::put_array(&mut out, tracking.prefixes.of(context.conn).count());
+        tracking.prefixes.of(context.conn).for_each(|prefix| resp::put_bulk(&mut out, prefix));
+        context.said(self, out)
+    }
+}

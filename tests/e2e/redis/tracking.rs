@@ -1,0 +1,64 @@
+//! `CLIENT TRACKING` with `BCAST` and `REDIRECT`.
+
+use crate::support::processes::{Cluster, QUICK, await_condition};
+use crate::support::resp::Resp;
+
+fn one_node() -> (Cluster, Resp, Resp) {
+    let cluster = Cluster::start(1, &QUICK);
+    cluster.await_leader();
+    let (one, other) = (Resp::connect(&cluster, 0), Resp::connect(&cluster, 0));
+    (cluster, one, other)
+}
+
+#[test]
+fn a_broadcast_tells_of_every_change_below_prefixes_that_the_user_may_read() {
+    let (_cluster, mut cache, mut writer) = one_node();
+    writer.expect(&[("ACL SETUSER app on nopass ~a:* ~bb* ~other +@all", "+OK")]);
+    cache.ask("HELLO 3 AUTH app any");
+    cache.expect(&[
+        ("CLIENT TRACKING ON BCAST", "-NOPERM No permissions to access a key"),
+        ("CLIENT TRACKING ON BCAST PREFIX a: PREFIX bb", "+OK"),
+        ("CLIENT TRACKINGINFO", "{flags [on bcast] redirect :0 prefixes [a: bb]}"),
+        ("GET other", "(nil)"),
+    ]);
+    for (options, error) in [
+        ("BCAST PREFIX a:x", "-ERR Prefix 'a:x' overlaps with an existing prefix 'a:'."),
+        ("OPTIN", "-ERR You can't switch BCAST mode on/off"),
+    ] {
+        assert!(
+            cache.ask(&format!("CLIENT TRACKING ON {options}")).starts_with(error),
+            "{options}"
+        );
+    }
+    for (write, keys) in [
+        ("MSET other 1 a 1 a:1 1 bb 1", "[a:1 bb]"),
+        ("SET a:1 2", "[a:1]"),
+        ("RPUSH bbb 1", "[bbb]"),
+        ("FLUSHALL", "(nil)"),
+    ] {
+        writer.ask(write);
+        assert_eq!(cache.hear(), format!(">[invalidate {keys}]"), "{write}");
+    }
+    writer.expect(&[("ACL SETUSER app resetkeys ~a:*", "+OK")]);
+    assert!(cache.is_over());
+}
+
+#[test]
+fn a_redirect_sends_the_news_to_a_subscriber_until_that_has_gone() {
+    let (_cluster, mut cache, mut listener) = one_node();
+    let id = listener.ask("CLIENT ID")[1..].to_owned();
+    listener.ask("SUBSCRIBE __redis__:invalidate");
+    let missing = "-ERR The client ID you want redirect to does not exist";
+    cache.expect(&[
+        ("CLIENT TRACKING ON REDIRECT 999", missing),
+        (&format!("CLIENT TRACKING ON REDIRECT {id}"), "+OK"),
+        ("CLIENT GETREDIR", &format!(":{id}")),
+    ]);
+    assert_eq!(cache.pipeline(&["GET a", "SET a 1", "INCR b"]), ["(nil2)", "+OK", ":1"]);
+    assert_eq!(listener.hear(), "[message __redis__:invalidate [a]]");
+    drop(listener);
+    await_condition("it has gone", || cache.ask("CLIENT TRACKINGINFO").contains("broken_redirect"));
+    cache.ask("HELLO 3");
+    cache.expect(&[("GET a", "1"), ("SET a 2", "+OK")]);
+    assert_eq!(cache.hear(), format!(">[tracking-redir-broken :{id}]"));
+}
