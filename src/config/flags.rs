@@ -56,6 +56,7 @@ pub struct Raw {
     pub history_bytes: usize,
     pub history_time: Duration,
     pub notify_keyspace_events: Notifications,
+    pub is_cluster_mode: bool,
     pub memory_limit: Option<usize>,
     pub append_bytes_max: usize,
     pub inflight_messages_max: usize,
@@ -396,6 +397,13 @@ pub const FLAGS: &[Flag] = &[
         default: "",
         help: "keyspace notifications for Redis clients, in Redis's letters, such as KEA",
         set: set!(notify_keyspace_events, |text: &str| Notifications::parse(text.as_bytes())),
+    },
+    Flag {
+        name: "cluster-enabled",
+        value: "on/off",
+        default: "off",
+        help: "shows the nodes to clients of Redis Cluster as one shard",
+        set: set!(is_cluster_mode, parse_switch),
     },
     Flag {
         name: "memory-limit",

@@ -15,6 +15,7 @@ pub struct Tuning {
     pub(crate) stop_delay: Duration,
     pub(crate) protected_queues: Vec<Protected>,
     pub(crate) password: Option<Password>,
+    pub(crate) is_cluster_mode: bool,
 }
 
 /// What is kept of `--requirepass`.
@@ -46,6 +47,7 @@ impl Tuning {
                 stop_delay: raw.stop_delay,
                 protected_queues: raw.protect_queues,
                 password: raw.password,
+                is_cluster_mode: raw.is_cluster_mode,
             }),
             Typed::Help | Typed::Version => Ok(Tuning::default()),
         }

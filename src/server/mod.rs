@@ -150,6 +150,7 @@ impl<D: Disk> Server<D> {
         self.replica.inputs().allow_eviction(tuning.evictable.clone());
         self.stop_delay = tuning.stop_delay;
         self.handlers.redis.held_pops.configure(tuning.protected_queues.clone());
+        self.handlers.redis.is_cluster_mode = tuning.is_cluster_mode;
         if let Some(Password { hash, is_short }) = tuning.password {
             if is_short {
                 warn!("--requirepass: {}", short_password_warning(DEFAULT_USER));

@@ -3,9 +3,9 @@
 
 use super::reply::Format;
 use super::{
-    Admin, ClientCommand, CommandQuery, ConfigQuery, Edit, FunctionCommand, Greeting, PubSubQuery,
-    RaftQuery, ScriptCall, ScriptQuery, SentinelQuery, Setting, Shape, SlowLogQuery, Subscribe,
-    TrackingOptions,
+    Admin, ClientCommand, ClusterQuery, CommandQuery, ConfigQuery, Edit, FunctionCommand, Greeting,
+    PubSubQuery, RaftQuery, ScriptCall, ScriptQuery, SentinelQuery, Setting, Shape, SlowLogQuery,
+    Subscribe, TrackingOptions,
 };
 use crate::kv::collections::Type;
 use crate::kv::redis::Db;
@@ -116,6 +116,7 @@ pub(crate) enum Local {
     ShardPubSub(PubSubQuery),
     Sentinel(SentinelQuery),
     Role,
+    Cluster(ClusterQuery),
 }
 
 /// A change of a user about which this node has more to do than to pass it on.

@@ -8,7 +8,7 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
 /// The beginnings of the names of commands that Redis has and raftkv does not, with what they are for.
-const UNSUPPORTED: [(&str, &str); 7] = [
+const UNSUPPORTED: [(&str, &str); 6] = [
     (
         "json. ft. bf. cf. cms. topk. tdigest. ts.",
         "modules, such as JSON, search, Bloom filters and time series",
@@ -25,7 +25,6 @@ const UNSUPPORTED: [(&str, &str); 7] = [
     ("failover", "this failover; `RAFT TRANSFER` changes the leader"),
     ("migrate", "MIGRATE; `DUMP` and `RESTORE` copy a key"),
     ("debug", "DEBUG; `INFO`, `WHY` and `DIGEST` show the state of a node"),
-    ("cluster asking", "cluster mode"),
 ];
 
 /// The arguments that the handler has not read yet, and what else it may depend on.

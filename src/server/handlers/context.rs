@@ -9,7 +9,9 @@ use crate::node::Node;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::http1;
 use crate::protocol::redis::resp::Version;
-use crate::protocol::redis::{Clients, ConfigQuery, FourLetterWord, RaftQuery, SentinelQuery};
+use crate::protocol::redis::{
+    Clients, ClusterQuery, ConfigQuery, FourLetterWord, RaftQuery, SentinelQuery,
+};
 use crate::server::admission::{Admission, Load, Owed};
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -28,6 +30,7 @@ pub enum Question<'a> {
     Word(FourLetterWord),
     RawWord(FourLetterWord),
     Sentinel(&'a SentinelQuery),
+    Cluster(&'a ClusterQuery),
     /// `ROLE`, also of a client that takes this node for a sentinel.
     Role {
         as_sentinel: bool,

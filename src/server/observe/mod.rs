@@ -5,6 +5,7 @@
 
 pub mod alarms;
 mod client_list;
+mod cluster_mode;
 mod etcd_metrics;
 pub mod events;
 mod four_letter_words;
@@ -168,6 +169,7 @@ impl About for Surroundings<'_> {
             Question::Config(query) => view.put_settings(query, version, out),
             Question::Raft(query) => view.put_raft(*query, out, version),
             Question::Sentinel(query) => view.put_sentinel(query, version, out),
+            Question::Cluster(query) => view.put_cluster(query, version, out),
             Question::Role { as_sentinel: true } => view.put_sentinel_role(out),
             Question::Role { as_sentinel: false } => view.put_role(out),
             Question::Status(id) => {

@@ -24,7 +24,7 @@ pub struct MasterAddress {
 }
 
 impl MasterAddress {
-    fn of(member: &Member) -> Option<MasterAddress> {
+    pub(super) fn of(member: &Member) -> Option<MasterAddress> {
         let (host, port) = parse_host_port(&member.address).ok()?;
         Some(MasterAddress { host, port })
     }
@@ -187,7 +187,7 @@ impl View<'_> {
     }
 
     /// How far a member's log is known to be that of the leader; only the leader knows it of others.
-    fn offset_of(&self, id: NodeId, matches: &[(NodeId, Index)]) -> Index {
+    pub(super) fn offset_of(&self, id: NodeId, matches: &[(NodeId, Index)]) -> Index {
         let node = self.node;
         match matches.iter().find(|(peer, _)| *peer == id) {
             Some((_, index)) => *index,

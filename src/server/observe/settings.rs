@@ -36,6 +36,7 @@ impl View<'_> {
         [
             ("appendfsync", "always".to_string()),
             ("appendonly", "yes".to_string()),
+            ("cluster-enabled", if redis.is_cluster_mode { "yes" } else { "no" }.to_string()),
             ("databases", DATABASES.to_string()),
             (Setting::LATENCY_THRESHOLD, redis.latency.threshold_ms.to_string()),
             ("maxclients", self.config.connections_max.to_string()),

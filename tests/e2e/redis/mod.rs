@@ -5,6 +5,7 @@ mod bitmaps;
 mod blocking;
 mod changes;
 mod clients;
+mod cluster_mode;
 mod collections;
 mod commands;
 mod conditions;

@@ -152,13 +152,14 @@ impl Row {
         self.family().map(|it| it.group).or_else(logged).expect("every command has a group")
     }
 
-    /// Its entry in `COMMAND INFO`: name, arity, flags and key positions. The lists after them are
-    /// empty: categories, tips, key specs and subcommands.
+    /// Its entry in `COMMAND INFO`: name, arity, flags, key positions and subcommands. Cluster clients
+    /// find keys by them. The lists between are empty: categories, tips and key specs.
     pub fn put_info(&self, out: &mut Vec<u8>) {
         put_array(out, 10);
         put_bulk(out, self.name.as_bytes());
         // Redis counts the name, and a negative arity means that more arguments may follow.
-        let words_min = self.arity.min as i64 + 1;
+        let names = self.name.split('|').count() as i64;
+        let words_min = self.arity.min as i64 + names;
         put_integer(out, if self.arity.min == self.arity.max { words_min } else { -words_min });
         let mut flags: Vec<&str> = self.reported_flags().collect();
         flags.extend(self.family().map_or(&[][..], |family| family.reported_flags));
@@ -166,8 +167,11 @@ impl Row {
         put_array(out, flags.len());
         flags.iter().for_each(|flag| put_simple(out, flag));
         let (first, last, step) = reported_range(self.keys);
-        [first, last, step].into_iter().for_each(|number| put_integer(out, number));
-        (0..4).for_each(|_| put_array(out, 0));
+        let place = |place: i64| if place > 0 { place + names - 1 } else { place };
+        [place(first), place(last), step].into_iter().for_each(|number| put_integer(out, number));
+        (0..3).for_each(|_| put_array(out, 0));
+        put_array(out, self.subcommands.len());
+        self.subcommands.iter().for_each(|row| row.put_info(out));
     }
 
     /// Its entry in `COMMAND DOCS`.

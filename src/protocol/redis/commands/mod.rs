@@ -10,6 +10,7 @@ pub(super) mod acl;
 pub(super) mod admin;
 pub(super) mod client;
 pub(super) mod cluster;
+pub(super) mod cluster_mode;
 pub(super) mod connection;
 pub(super) mod expiry;
 pub(super) mod functions;
@@ -48,6 +49,7 @@ pub(super) const FAMILIES: &[Family] = &[
     acl::FAMILY,
     cluster::FAMILY,
     introspection::FAMILY,
+    cluster_mode::FAMILY,
 ];
 
 /// What rows and handlers are written with.

@@ -53,9 +53,10 @@ impl Setting {
     /// It is no [`Setting`] of this node, but a change of the user `default`.
     pub const PASSWORD: &str = "requirepass";
     /// The settings that only `CONFIG GET` takes.
-    pub const FIXED: [&str; 10] = [
+    pub const FIXED: [&str; 11] = [
         "appendfsync",
         "appendonly",
+        "cluster-enabled",
         "databases",
         "maxclients",
         "maxmemory",

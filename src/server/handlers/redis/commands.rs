@@ -341,6 +341,7 @@ impl RedisHandler {
             }
             Local::Word(word) => context.say_about(self, &Question::Word(word)),
             Local::Sentinel(query) => context.say_about(self, &Question::Sentinel(&query)),
+            Local::Cluster(query) => context.say_about(self, &Question::Cluster(&query)),
             Local::Role => {
                 let as_sentinel = self.info.asks_sentinel;
                 context.say_about(self, &Question::Role { as_sentinel })
@@ -393,6 +394,7 @@ impl RedisHandler {
         info.version = version.unwrap_or(info.version);
         info.name = name.unwrap_or_else(|| std::mem::take(&mut info.name));
         let id = info.id as i64;
+        let mode = context.shared.redis.mode();
         let leads = context.node.raft().is_leader();
         context.say(self, |out, version| {
             resp::put_map(out, version, 7);
@@ -404,7 +406,7 @@ impl RedisHandler {
             field("server", "redis");
             // Some libraries decide by its first number what they may send.
             field("version", redis::REDIS_VERSION);
-            field("mode", "standalone");
+            field("mode", mode);
             field("role", if leads { "master" } else { "replica" });
             resp::put_bulk(out, b"proto");
             resp::put_integer(out, if version == Version::Resp3 { 3 } else { 2 });

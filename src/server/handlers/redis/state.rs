@@ -28,6 +28,7 @@ pub struct RedisState {
     pub latency: Latency,
     /// A client has sent `SHUTDOWN`.
     pub wants_shutdown: bool,
+    pub is_cluster_mode: bool,
     pub scripts: Scripts,
     pub script_runner: ScriptRunner,
     /// The most unread bytes of a client that gets messages without asking.
@@ -51,11 +52,17 @@ impl RedisState {
             saves: Saves::default(),
             latency: Latency::default(),
             wants_shutdown: false,
+            is_cluster_mode: false,
             scripts: Scripts::default(),
             script_runner: ScriptRunner::new(config),
             pushed_bytes_max: pubsub::UNREAD_OUTBOXES * config.client_outbox_bytes_max,
             published: Vec::new(),
         }
+    }
+
+    /// As `HELLO` and `INFO` call it.
+    pub fn mode(&self) -> &'static str {
+        if self.is_cluster_mode { "cluster" } else { "standalone" }
     }
 
     pub fn pubsub(&self) -> &PubSub {

@@ -16,7 +16,7 @@ use crate::kv::{DEFAULT_USER, User, Users};
 use crate::node::Node;
 use crate::protocol::acl::{self, Credentials, Denial};
 use crate::protocol::binary::scripts::Caller;
-use crate::protocol::redis::{Call, Flag};
+use crate::protocol::redis::{CLUSTER_MODE_IS_OFF, Call, Flag};
 use crate::raft::Index;
 use crate::server::admission::Step;
 
@@ -266,6 +266,10 @@ impl RedisHandler {
         if let Err(refused) = checked {
             let error = refused.error(login.name());
             if let NotAllowed::Denied(denial) = refused {
+                // Some libraries ask this first, and give up at any other error.
+                if call.command.name == "cluster" && !context.shared.redis.is_cluster_mode {
+                    return Err(CLUSTER_MODE_IS_OFF.to_owned());
+                }
                 let place = if self.collected.is_queueing() { "multi" } else { "toplevel" };
                 let ClientInfo { login, id, .. } = &self.info;
                 context.note_denial(login.name(), Some(*id), &denial, place);
