@@ -6,10 +6,12 @@ use super::admission::greediest::Holder;
 use super::admission::memory::{CONNECTION_BYTES, OnlyStrangers};
 use super::handlers::Handler;
 use super::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
+use super::handlers::redis::Snapshots;
 use super::observe::View;
 use super::observe::events::EventKind;
 use super::observe::page::{Sample, Totals};
 use crate::net::{ConnId, ask_this_process_to_stop};
+use crate::node::DiskSpace;
 use crate::recover::while_running::{self, Decision};
 use crate::util::stamp::unix_ms;
 use crate::wal::Disk;
@@ -98,7 +100,11 @@ impl<D: Disk> Server<D> {
     pub(super) fn serve_operators(&mut self, now: Instant) {
         let mut resumed = self.handlers.set_required_password(self.replica.inputs(), now);
         let (node, storage) = (self.replica.node(), self.replica.storage());
-        resumed.extend(self.handlers.serve_operators(node, &storage, &mut self.net, now));
+        let snapshots = Snapshots {
+            newest: storage.newest_snapshot.map_or(0, |file| file.position.index),
+            lack_space: storage.space != DiskSpace::Ok && !storage.is_taking_snapshot,
+        };
+        resumed.extend(self.handlers.serve_operators(node, snapshots, &mut self.net, now));
         for conn in resumed {
             self.admission.note(conn);
             self.close_if_done(conn);

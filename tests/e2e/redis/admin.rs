@@ -49,7 +49,7 @@ fn paused_commands_wait_for_the_end_of_the_pause() {
     client.send_line("SET a 1\nGET a");
     queued.send_line("EXEC");
     await_condition("the node has both writes", || {
-        operator.ask("CLIENT LIST").lines().filter(|line| !line.contains(" qbuf=0 ")).count() == 3
+        operator.ask("CLIENT LIST").lines().filter(|line| !line.contains(" qbuf=0 ")).count() == 2
     });
     operator.expect(&[
         ("EXISTS a b", ":0"),

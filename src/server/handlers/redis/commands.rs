@@ -283,10 +283,7 @@ impl RedisHandler {
             }
             Local::Ping(message) => self.pong(context, message),
             Local::Echo(message) => context.say(self, |out, _| resp::put_bulk(out, &message)),
-            Local::Wait => {
-                let replicas = sure_replicas(context.node);
-                context.say_number(self, i64::from(replicas))
-            }
+            Local::Wait => context.say_number(self, sure_replicas(context.node).into()),
             Local::Time => context.say(self, |out, _| put_time(out)),
             Local::Help { topics } => self.help(context, &topics),
             Local::Commands(query) => {
@@ -335,10 +332,7 @@ impl RedisHandler {
                 context.shared.counts.reset_stats();
                 context.say_ok(self)
             }
-            Local::SlowLog(query) => {
-                let reply = context.shared.redis.slow_log.answer(query);
-                context.said(self, reply)
-            }
+            Local::SlowLog(query) => self.ask_slow_log(context, query),
             Local::Word(word) => context.say_about(self, &Question::Word(word)),
             Local::Sentinel(query) => context.say_about(self, &Question::Sentinel(&query)),
             Local::Cluster(query) => context.say_about(self, &Question::Cluster(&query)),

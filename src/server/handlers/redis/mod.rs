@@ -26,6 +26,7 @@ pub mod subscriptions;
 pub mod tracking;
 pub mod transactions;
 
+pub use admin::Snapshots;
 pub use state::RedisState;
 pub(crate) use subscriptions::pubsub::Outbound;
 

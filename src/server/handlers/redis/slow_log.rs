@@ -10,6 +10,7 @@ use super::RedisHandler;
 use super::clients::ClientInfo;
 use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
 use crate::protocol::redis::{Call, Flag, Setting, SlowLogQuery};
+use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::requests::{Recipient, ReplyTo};
 use crate::server::handlers::{Handler, Handlers};
@@ -264,6 +265,11 @@ impl Unanswered {
 }
 
 impl RedisHandler {
+    pub(super) fn ask_slow_log(&mut self, context: &mut Context<'_>, query: SlowLogQuery) -> Step {
+        let reply = context.shared.redis.slow_log.answer(query);
+        context.said(self, reply)
+    }
+
     /// This command was executed, or waits for its reply in this slot.
     #[inline]
     pub(super) fn time_command(&mut self, context: &mut Context<'_>, call: &Call<'_>, slot: u64) {

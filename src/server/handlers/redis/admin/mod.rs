@@ -9,14 +9,13 @@ pub(super) mod oversight;
 mod saves;
 
 pub use latency::Latency;
-pub use saves::Saves;
+pub use saves::{Saves, Snapshots};
 
 use super::RedisHandler;
 use crate::net::{ConnId, Net};
 use crate::node::Node;
 use crate::protocol::redis::Admin;
 use crate::protocol::redis::resp::{put_array, put_simple};
-use crate::replica::Storage;
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::Handlers;
 use crate::server::handlers::context::{Context, Question};
@@ -67,12 +66,12 @@ impl Handlers {
     pub fn serve_operators(
         &mut self,
         node: &Node,
-        storage: &Storage,
+        snapshots: Snapshots,
         net: &mut Net,
         now: Instant,
     ) -> Vec<ConnId> {
         self.feed_monitors(net);
-        let mut resumed = self.answer_savers(node, storage, net, now);
+        let mut resumed = self.answer_savers(node, snapshots, net, now);
         if self.redis.oversight.end_pause_if_due(now) {
             resumed.extend(self.access.penalties.release());
         }

@@ -1,10 +1,9 @@
 //! Snapshots on request, and the clients that wait for this node's disk in `SAVE` or `WAITAOF`.
 
 use crate::net::{ConnId, Net};
-use crate::node::{DiskSpace, Node, RequestKind};
+use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{put_array, put_error, put_integer, put_simple};
 use crate::raft::Index;
-use crate::replica::Storage;
 use crate::server::admission::Step;
 use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
@@ -18,6 +17,15 @@ use std::time::{Duration, Instant};
 
 const NO_SPACE: &str =
     "ERR the disk has no space for a snapshot; it is not done yet, and follows when there is some";
+
+/// The snapshots on this node's disk.
+#[derive(Debug, Clone, Copy)]
+pub struct Snapshots {
+    /// The last entry of the newest one, or 0.
+    pub newest: Index,
+    /// The next one waits for disk space.
+    pub lack_space: bool,
+}
 
 #[derive(Debug)]
 pub struct Saves {
@@ -84,26 +92,18 @@ impl Saves {
 
 impl Awaited {
     /// `None`: the client goes on waiting.
-    fn reply(&self, node: &Node, storage: &Storage, now: Instant) -> Option<Vec<u8>> {
+    fn reply(&self, node: &Node, snapshots: Snapshots, now: Instant) -> Option<Vec<u8>> {
         let mut reply = Vec::new();
         match *self {
-            Awaited::Snapshot(index) if index <= newest_snapshot(storage) => {
+            Awaited::Snapshot(index) if index <= snapshots.newest => {
                 put_simple(&mut reply, "OK");
             }
-            Awaited::Snapshot(_)
-                if storage.space == DiskSpace::Ok || storage.is_taking_snapshot =>
-            {
-                return None;
-            }
-            Awaited::Snapshot(_) => put_error(&mut reply, NO_SPACE),
+            Awaited::Snapshot(_) if snapshots.lack_space => put_error(&mut reply, NO_SPACE),
+            Awaited::Snapshot(_) => return None,
             Awaited::Log { index, until } => return log_reply(node, index, until, now),
         }
         Some(reply)
     }
-}
-
-fn newest_snapshot(storage: &Storage) -> Index {
-    storage.newest_snapshot.map_or(0, |file| file.position.index)
 }
 
 fn log_reply(node: &Node, index: Index, until: Option<Instant>, now: Instant) -> Option<Vec<u8>> {
@@ -151,14 +151,14 @@ impl Handlers {
     pub(super) fn answer_savers(
         &mut self,
         node: &Node,
-        storage: &Storage,
+        snapshots: Snapshots,
         net: &mut Net,
         now: Instant,
     ) -> Vec<ConnId> {
-        self.redis.saves.look(newest_snapshot(storage));
+        self.redis.saves.look(snapshots.newest);
         let mut answered = Vec::new();
         for (conn, waiter) in std::mem::take(&mut self.redis.saves.waiters) {
-            let Some(reply) = waiter.awaited.reply(node, storage, now) else {
+            let Some(reply) = waiter.awaited.reply(node, snapshots, now) else {
                 self.redis.saves.waiters.insert(conn, waiter);
                 continue;
             };
