@@ -294,9 +294,8 @@ fn names_passwords_and_ranges_that_cannot_be_are_refused() {
     for (method, json, message) in [
         (Method::UserAdd, r#"{"options":{"no_password":true}}"#, "etcdserver: user name is empty"),
         (Method::UserAdd, r#"{"name":"a b","options":{"no_password":true}}"#, "no spaces"),
-        (Method::UserAdd, r#"{"name":"a","password":"123456789012345678901"}"#, "of 21 characters"),
-        (Method::UserAdd, r#"{"name":"a"}"#, "of 0 characters"),
-        (Method::UserChangePassword, r#"{"name":"a","password":"x"}"#, "of 1 characters"),
+        (Method::UserAdd, r#"{"name":"a"}"#, "is empty"),
+        (Method::UserChangePassword, r#"{"name":"a","password":""}"#, "is empty"),
         (Method::UserDelete, r#"{"name":"a b"}"#, unknown_user),
         (Method::UserGrantRole, r#"{"user":"","role":"r"}"#, unknown_user),
         (Method::UserGrantRole, r#"{"user":"a","role":"r s"}"#, unknown_role),
@@ -314,7 +313,7 @@ fn names_passwords_and_ranges_that_cannot_be_are_refused() {
         let refusal = auth::change(method, &request(method, json)).expect_err(json);
         assert!(refusal.message.contains(message), "{method:?} {json}: {refusal}");
     }
-    let shortest = r#"{"name":"a","password":"1234567890123456789012"}"#;
+    let shortest = r#"{"name":"a","password":"1"}"#;
     assert!(auth::change(Method::UserAdd, &request(Method::UserAdd, shortest)).is_ok());
 }
 

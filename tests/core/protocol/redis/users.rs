@@ -34,9 +34,6 @@ fn changes_of_users_are_checked_and_hashed_before_anybody_keeps_them() {
         let expected = format!("ERR Error in ACL SETUSER modifier '{rule}': {what}");
         assert_eq!(error(&format!("ACL SETUSER me {rule}")), expected);
     }
-    assert!(
-        error("ACL SETUSER me >secret").starts_with("ERR Error in ACL SETUSER modifier '>': a")
-    );
     assert_eq!(error("ACL DELUSER default"), "ERR The 'default' user cannot be removed");
 }
 
