@@ -238,7 +238,11 @@ fn help_shows_only_the_commands_or_groups_that_it_is_asked_for() {
         ("lease", "LEASE LEASE LEASE LEASE LEASE"),
         ("client list", "CLIENT"),
         ("transactions", "MULTI EXEC DISCARD WATCH UNWATCH SESSION"),
-        ("@pubsub", "CHANGES SUBSCRIBE PSUBSCRIBE UNSUBSCRIBE PUNSUBSCRIBE PUBLISH PUBSUB"),
+        (
+            "@pubsub",
+            "CHANGES SUBSCRIBE PSUBSCRIBE UNSUBSCRIBE PUNSUBSCRIBE PUBLISH SSUBSCRIBE SUNSUBSCRIBE \
+             SPUBLISH PUBSUB",
+        ),
     ] {
         let help = client.ask(&format!("HELP {topics}"));
         let names: Vec<&str> = help.lines().map(|line| line.split(' ').next().unwrap()).collect();

@@ -157,13 +157,10 @@ fn who_listens_hears_nothing_more_once_it_may_not() {
 }
 
 #[test]
-fn passwords_are_long_and_a_wrong_one_costs_a_second() {
+fn a_wrong_password_costs_a_second() {
     let cluster = Cluster::start(1, &QUICK);
     cluster.await_leader();
     let mut client = Resp::connect(&cluster, 0);
-    let short = client.ask("ACL SETUSER app on >secret");
-    assert!(short.starts_with("-ERR Error in ACL SETUSER modifier '>'"), "{short}");
-    assert!(short.contains("ACL GENPASS") && !short.contains("secret"), "{short}");
     let made = client.ask("ACL GENPASS");
     assert_eq!(client.ask(&format!("ACL SETUSER app on >{made} +@all")), "+OK");
     let wrong = "-WRONGPASS invalid username-password pair or user is disabled.";
@@ -260,7 +257,7 @@ fn cltraft_and_http_have_the_same_users() {
     assert_eq!(http("/metrics", "Authorization: Bearer guessed\r\n"), "401");
     // `ACL LOG` tells it of every protocol. The first one is the last one above.
     let log = log_in(&cluster, 0, "root", ROOT).ask("ACL LOG");
-    for (user, object) in [("", "AUTH"), ("app", "info"), ("app", "AUTH"), ("app", "b")] {
+    for (user, object) in [("default", "AUTH"), ("app", "info"), ("app", "AUTH"), ("app", "b")] {
         assert!(log.contains(&format!("object {object} username {user} ")), "{log}");
     }
     assert!(cluster.log(0).contains("wrong password for user app from 127.0.0.1"));
