@@ -27,7 +27,7 @@ for the shell. One argument may have several. Put -- before an argument that beg
 A new user is on, and may do only what its rules allow.
 
 add and passwd prompt for the new password on a terminal, and else read it from standard input.
-It should have 22 characters. --user and --password-file say who runs the command.
+One under 22 characters gets a warning. --user and --password-file say who runs the command.
 
 At first, clients need not log in: they are the user 'default', which may do everything.
 'auth enable' turns that user off. It is refused unless another user may run all commands.
