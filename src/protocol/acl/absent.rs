@@ -4,7 +4,7 @@
 /// Commands of Redis and Valkey, with any subcommand.
 const COMMANDS: &str = "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems \
     arlen armget armset arnext arop arring arscan arseek arset cluster clusterscan commandlog \
-    debug failover fcall fcall_ro function hotkeys increx lolwut migrate module pfdebug pfselftest \
+    debug failover hotkeys increx lolwut migrate module pfdebug pfselftest \
     psync replconf replicaof restore-asking sentinel slaveof sync trimslots vadd vcard vdim vemb \
     vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord xnack";
 
