@@ -21,19 +21,19 @@ fn short_passwords_work_with_a_warning() {
     cluster.await_leader();
     let (mut operator, mut other) = (Resp::connect(&cluster, 0), Resp::connect(&cluster, 0));
     operator.expect(&[
-        ("ACL SETUSER ann on >hers +info +slaveof -config|rewrite +json.get", "+OK"),
+        ("ACL SETUSER ann on >hunter2 +info +slaveof -config|rewrite +json.get", "+OK"),
         ("CONFIG GET requirepass", "[requirepass ]"),
         ("CONFIG SET requirepass secret", "+OK"),
         ("CONFIG GET requirepass", "[]"),
         ("SET a 1", "+OK"),
     ]);
-    other.expect(&[("GET a", NO_AUTH), ("AUTH ann hers", "+OK"), ("AUTH secret", "+OK")]);
+    other.expect(&[("GET a", NO_AUTH), ("AUTH ann hunter2", "+OK"), ("AUTH secret", "+OK")]);
     cluster.await_log(0, "the new password of user ann has fewer than 22 characters");
     cluster.await_log(0, "the new password of user default has fewer than 22 characters");
-    assert!(!cluster.log(0).contains("hers"));
+    assert!(!cluster.log(0).contains("hunter2"));
     let bearer =
         |token| status_line(&cluster, "/metrics", &format!("Authorization: Bearer {token}\r\n"));
-    assert!(bearer("secret").contains(" 200 ") && bearer("hers").contains(" 401 "));
+    assert!(bearer("secret").contains(" 200 ") && bearer("hunter2").contains(" 401 "));
     operator.send(&["CONFIG", "SET", "requirepass", ""]);
     assert_eq!(operator.hear(), "+OK");
     Resp::connect(&cluster, 0).expect(&[("GET a", "1")]);
