@@ -310,10 +310,7 @@ impl RedisHandler {
                 context.say_ok(self)
             }
             Local::Reset => self.reset(context),
-            Local::Quit => {
-                context.leave(self);
-                context.say_ok(self)
-            }
+            Local::Quit => self.quit(context),
             Local::Changes { prefix, from } => self.stream_to_text(context, prefix, from),
             Local::Subscribe(command) => self.subscribe(context, Ordinary, command),
             Local::ShardSubscribe(command) => self.subscribe(context, Shard, command),
@@ -362,6 +359,11 @@ impl RedisHandler {
             None => resp::put_simple(out, "PONG"),
             Some(message) => resp::put_bulk(out, &message),
         })
+    }
+
+    fn quit(&mut self, context: &mut Context<'_>) -> Step {
+        context.leave(self);
+        context.say_ok(self)
     }
 
     fn reset(&mut self, context: &mut Context<'_>) -> Step {
