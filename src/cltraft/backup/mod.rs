@@ -7,6 +7,7 @@ mod file;
 mod first_folder;
 mod functions;
 pub(super) mod load;
+mod queues;
 pub(super) mod records;
 mod restore;
 mod rotation;

@@ -13,6 +13,7 @@ use super::capacity::Capacity;
 use super::checks::{check_fit, check_leases, check_users};
 use super::functions::{check_functions, restore_functions};
 use super::load::{KeySink, Loading, raise_revision, write};
+use super::queues::{check_queues, restore_queues};
 use super::records::{RecordSink, check_support};
 use super::window::Window;
 use super::{name_of, read};
@@ -23,7 +24,7 @@ use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::{
     Blobs, DEFAULT_USER, Destination, ExistingKeys, Expiry, Lease, LeaseId, Limits, LoadedKey,
-    LoadedLease, Machine, QueuesChange, READ_KEYS_MAX, Range, Refusal, Stay, Store, Users,
+    LoadedLease, Machine, READ_KEYS_MAX, Range, Refusal, Stay, Store, Users,
 };
 use crate::raft::Index;
 use crate::replica::INDEX_JUMP;
@@ -67,12 +68,7 @@ pub fn restore(
     check_users(client, &users)?;
     let functions = machine.functions().clone();
     check_functions(client, &functions, &capacity.limits)?;
-    if !queues.is_empty() {
-        let checked = client.change_state(QueuesChange::Protect(Vec::new()).to_bytes());
-        checked.map_err(|it| {
-            nothing_done(format!("the backup has protected queues, and {}", it.why()))
-        })?;
-    }
+    check_queues(client, &queues)?;
     let origin = match begin(client, &machine, old, before)? {
         Some(loading) => {
             before = 0;
@@ -103,13 +99,7 @@ pub fn restore(
         }
     };
     let after = client.digest().map_err(perhaps_done)?;
-    if !queues.is_empty() {
-        let refusal =
-            client.change_state(QueuesChange::Protect(queues).to_bytes()).map_err(perhaps_done)?;
-        refusal.map_or(Ok(()), |why| {
-            Err(Trouble::Unknown(format!("only the keys are restored: {why}")))
-        })?;
-    }
+    restore_queues(client, queues)?;
     restore_functions(client, &functions)?;
     restore_users(client, config, &users)?;
     unless_enough(report(file, (keys, digest), &after, output, out))?;

@@ -196,7 +196,8 @@ impl Queues {
                 let changed = added.into_iter().filter(is_new).count();
                 if patterns.len() > PROTECTED_PATTERNS_MAX {
                     return Outcome::reply(error_reply(&format!(
-                        "ERR at most {PROTECTED_PATTERNS_MAX} patterns can be protected; nothing was done"
+                        "ERR at most {PROTECTED_PATTERNS_MAX} patterns can be protected; \
+                         nothing was done"
                     )));
                 }
                 self.set_patterns(patterns);

@@ -349,6 +349,7 @@ impl Node {
 }
 
 fn overtaken() -> Answer {
-    let what = "leadership has changed, and the request has lost its place in the order; nothing was done, try again";
+    let what = "leadership has changed, and the request has lost its place in the order; \
+                nothing was done, try again";
     Answer::Failed(failure(FailureCode::NoLeader, what.to_string()))
 }

@@ -4,8 +4,6 @@
 /// Cases whose last reply differs, each with the words of COMMANDS.md that say why.
 pub const DIFFERENT: &[(&str, &str)] = &[
     ("GETEX a EX 0", "`GETEX` of a missing key accepts any time, as in Redis; Valkey does not."),
-    ("SETRANGE a 2000000 x", "values up to 1.5 MiB"),
-    ("SETBIT a 16000000 1", "values up to 1.5 MiB"),
     ("SET a 1; OBJECT REFCOUNT a", "No other subcommands."),
     ("SET a 1; MEMORY USAGE a", "An estimate"),
     ("MULTI; SCAN 0", "`SCAN` and commands about the whole connection cannot be queued."),
