@@ -25,8 +25,11 @@ pub(in crate::node) struct Forwarded {
     pub(super) trace: Trace,
     /// The leader may never answer, so only the log tells the outcome (`outcomes.rs`).
     pub(super) is_in_doubt: bool,
-    /// False if it could no longer take its place among its client's requests.
+    /// False if it has taken effect, or could no longer take its place among its client's requests.
     pub(super) may_repeat: bool,
+    /// The answer to a script, as the log has it. The leader's own answer is awaited while it may come,
+    /// because it follows the messages that the script has published.
+    pub(super) logged: Option<Box<Answer>>,
 }
 
 impl Forwarded {
@@ -119,6 +122,7 @@ impl Node {
             trace: if is_traced { Trace::Envelope } else { Trace::None },
             is_in_doubt: false,
             may_repeat: true,
+            logged: None,
             ticket,
             client,
             users,
@@ -260,7 +264,10 @@ impl Node {
 
     /// A forwarded request has its final answer.
     pub(in crate::node) fn end_forward(&mut self, id: u64, mut answer: Answer) {
-        let Some(forwarded) = self.take_forward_back(id) else { return };
+        let Some(mut forwarded) = self.take_forward_back(id) else { return };
+        if let (Answer::Failed(_), Some(logged)) = (&answer, forwarded.logged.take()) {
+            answer = *logged;
+        }
         let Forwards { by_id, long_outcomes, .. } = &mut self.forwards;
         long_outcomes.complete(&mut answer);
         long_outcomes.forget_before(by_id.first_key_value().map_or(u64::MAX, |(id, _)| *id));

@@ -137,6 +137,7 @@ impl Node {
             users,
             to: (self.raft.id(), term),
             may_repeat: true,
+            logged: None,
             request,
             deadline_ticks: self.now_ticks + timeout.saturating_sub(waited).max(timeout / 2),
             trace,
@@ -218,15 +219,17 @@ impl Node {
         if !self.forwards.by_id.get(&envelope.id).is_some_and(is_awaited) {
             return;
         }
-        let executed = match executed {
-            executed if envelope.reply.is_empty() => executed,
-            Some(Executed { outcome: Outcome::Transaction(Some(_)), index }) => {
-                envelope.script_outcome().ok().map(|outcome| Executed { index, outcome })
-            }
-            // The script has had no effect, and its leader may run it again.
-            _ => None,
-        };
-        self.complete_write(envelope.id, executed);
+        if envelope.reply.is_empty() {
+            return self.complete_write(envelope.id, executed);
+        }
+        // With any other outcome the script has had no effect, and its leader may run it again.
+        if let Some(Executed { outcome: Outcome::Transaction(Some(_)), index }) = executed
+            && let Ok(outcome) = envelope.script_outcome()
+            && let Some(script) = self.forwards.by_id.get_mut(&envelope.id)
+        {
+            let answer = Answer::Written { outcome, index, leader: number(script.to.0) };
+            (script.logged, script.may_repeat) = (Some(Box::new(answer)), false);
+        }
     }
 
     fn complete_write(&mut self, id: u64, executed: Option<Executed>) {

@@ -84,7 +84,7 @@ fn an_entry_that_is_not_understood_is_neither_accepted_nor_applied() {
             (replaced(sound.clone(), &level_8, &too_new), "too new"),
             (replaced(sound.clone(), &level_8, &[0, 0, 0]), "too low for its name"),
             (replaced(sound.clone(), &level_8, &[0, 0, 16, 7]), "level of a command"),
-            (replaced(sound, &level_8, &[0, 0, 48, 8]), "flags of a command"),
+            (replaced(sound, &level_8, &[0, 0, 80, 8]), "flags of a command"),
         ]);
     }
     for (bytes, why) in cases {

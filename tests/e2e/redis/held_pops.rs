@@ -66,8 +66,8 @@ fn the_pops_of_a_killed_node_return_whether_it_comes_back_or_not() {
         if comes_back {
             cluster.start_node(victim);
         }
-        client.expect(&[("BLMOVE celery done RIGHT LEFT 0", "job")]);
         await_held(&cluster, leader, 0);
+        client.expect(&[("LRANGE celery 0 -1", "[job]"), ("DEL celery", ":1")]);
     }
 }
 

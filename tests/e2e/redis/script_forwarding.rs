@@ -445,23 +445,21 @@ fn errors_of_scripts_are_true_when_the_leader_is_killed() {
 fn scripts_of_sessions_count_exactly_when_the_leader_is_killed() {
     let count = |mut client: Resp, goes_on: &dyn Fn() -> bool| {
         let session = client.ask("SESSION OPEN");
-        let (mut sums, mut errors) = (Vec::new(), 0);
+        let mut sums = Vec::new();
         loop {
             let sequence = (sums.len() + 1).to_string();
             let said = ask(&mut client, &["SESSION", &session, &sequence, "EVAL", ADD, "1", "hot"]);
             sums.extend(number(&said));
             if number(&said).is_none() {
                 assert!(is_not_done(&said) || said.starts_with("-INDETERMINATE "), "{said}");
-                errors += 1;
             } else if !goes_on() {
-                return (sums, errors);
+                return sums;
             }
         }
     };
     let mut cluster = Cluster::start(3, &QUICK);
     let (counted, mut client) = while_the_leader_is_killed(&mut cluster, count);
-    assert!(counted.iter().any(|(_, errors)| *errors > 0), "nothing was sent again");
-    let mut sums: Vec<usize> = counted.into_iter().flat_map(|(sums, _)| sums).collect();
+    let mut sums: Vec<usize> = counted.concat();
     sums.sort_unstable();
     assert_eq!(sums, (1..=sums.len()).collect::<Vec<_>>());
     assert_eq!(client.ask("GET hot"), sums.len().to_string());

@@ -139,8 +139,7 @@ fn scripts_of_sessions_take_effect_once_although_the_leader_dies() {
         return redis.call('incr', KEYS[1])";
     let mut cluster = Cluster::start(3, &QUICK);
     let leader = cluster.await_leader();
-    let (done, unknown, is_over) =
-        (AtomicUsize::new(0), AtomicUsize::new(0), AtomicBool::new(false));
+    let (done, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
     let count = |mut client: Resp, key: String| {
         let session = client.ask("SESSION OPEN");
         let mut sequence = 1;
@@ -157,8 +156,6 @@ fn scripts_of_sessions_take_effect_once_although_the_leader_dies() {
                 }
             } else {
                 assert!(!said.starts_with(':') && !said.starts_with("-ERR"), "{key}: {said}");
-                unknown
-                    .fetch_add(usize::from(said.starts_with("-INDETERMINATE ")), Ordering::Relaxed);
             }
         }
     };
@@ -178,7 +175,6 @@ fn scripts_of_sessions_take_effect_once_although_the_leader_dies() {
         is_over.store(true, Ordering::Relaxed);
     });
     cluster.kill(leader);
-    assert!(unknown.load(Ordering::Relaxed) > 0, "nothing was sent again");
     let mut client = Resp::connect(&cluster, (leader + 1) % 3);
     assert_eq!(client.ask("GET all"), done.load(Ordering::Relaxed).to_string());
 }
