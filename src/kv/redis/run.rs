@@ -253,7 +253,8 @@ impl Run {
     /// nothing.
     fn reserve_for_long_reply(&self) {
         let mut reply = self.context.reply.borrow_mut();
-        if reply.len() >= LONG_REPLY_BYTES {
+        // A reply that is much longer already has one long value, which must not be copied twice.
+        if (LONG_REPLY_BYTES..4 * LONG_REPLY_BYTES).contains(&reply.len()) {
             let missing = RESERVED_REPLY_BYTES_MAX.saturating_sub(reply.len());
             reply.reserve_exact(missing);
         }

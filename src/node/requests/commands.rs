@@ -39,6 +39,9 @@ impl Node {
         seed: u64,
     ) -> Wanted {
         let mut bounds = self.bounds_of_read(self.reads.commands.is_empty());
+        // The longest value waits for memory if that is taken now, instead of being refused.
+        let longest = self.config.limits.value_bytes_max as usize + SHORT_REPLY_BYTES;
+        bounds.reply_bytes = bounds.reply_bytes.max(longest);
         // The answer has to fit into a frame between nodes.
         if let Origin::Peer { .. } = origin {
             bounds.reply_bytes = bounds.reply_bytes.min(self.config.limits.answer_bytes_max());
