@@ -4,8 +4,8 @@
 /// Cases whose last reply differs, each with the words of COMMANDS.md that say why.
 pub const DIFFERENT: &[(&str, &str)] = &[
     ("GETEX a EX 0", "`GETEX` of a missing key accepts any time, as in Redis; Valkey does not."),
-    ("SET a 1; OBJECT REFCOUNT a", "No other subcommands."),
-    ("SET a 1; MEMORY USAGE a", "An estimate"),
+    ("SET a 1; OBJECT REFCOUNT a", "| subcommands of `OBJECT` | `FREQ`, `IDLETIME`, `REFCOUNT` |"),
+    ("SET a 1; MEMORY USAGE a", "`USAGE` is an estimate"),
     ("MULTI; SCAN 0", "`SCAN` and commands about the whole connection cannot be queued."),
     ("MULTI; LCS a b", "up to 1 MiB. Not in transactions."),
     ("MULTI; MULTI", "gets Redis's error, not Valkey's"),
