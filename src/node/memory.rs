@@ -166,7 +166,10 @@ impl Node {
     pub(super) fn reserve_memory(&self, bytes: usize) -> bool {
         let Some(memory) = &self.capacity.memory else { return true };
         let resident_bytes = memory.resident_bytes.get() + bytes;
-        let fits = resident_bytes <= memory.limit_bytes / 32 * 31;
+        // Beyond 15/16, the connections with the other replies would be closed. Only a store that takes
+        // most of the memory needs that space for a single reply.
+        let is_filled = self.machine.store().stored_bytes() > memory.limit_bytes / 2;
+        let fits = resident_bytes <= memory.limit_bytes / 32 * if is_filled { 31 } else { 30 };
         if fits {
             memory.resident_bytes.set(resident_bytes);
         }
