@@ -60,7 +60,7 @@ impl ProgressLine {
         }
         if self.drawn_at.unwrap_or(self.begun).elapsed() >= LOG_INTERVAL {
             self.drawn_at = Some(Instant::now());
-            lines::stderr().say(&format!("{done} of {}", amount(total)));
+            lines::stderr().say(&logged(done, total, amount));
         }
     }
 
@@ -81,6 +81,10 @@ impl ProgressLine {
     }
 }
 
+fn logged(done: u64, total: u64, amount: impl Fn(u64) -> String) -> String {
+    format!("{} of {}", amount(done), amount(total))
+}
+
 fn picture(done: u64, total: u64) -> String {
     let part = if total == 0 { 1.0 } else { (done as f64 / total as f64).min(1.0) };
     let filled = (part * BAR as f64) as usize;
@@ -90,6 +94,12 @@ fn picture(done: u64, total: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn both_numbers_of_a_logged_line_have_their_unit() {
+        let bytes = crate::cltraft::command_line::units::format_bytes;
+        assert_eq!(logged(3 << 19, 3 << 29, bytes), "1.5 MiB of 1.5 GiB");
+    }
 
     #[test]
     fn bars() {

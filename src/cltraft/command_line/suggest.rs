@@ -1,6 +1,7 @@
 //! Suggestions for commands and options that do not exist.
 
 use super::table;
+use crate::protocol::redis::{Row, find};
 use crate::util::suggest::closest;
 
 /// Options of etcdctl, redis-cli and kubectl, and what to write instead.
@@ -14,6 +15,9 @@ const FOREIGN_OPTIONS: &[(&[&str], &str)] = &[
     (&["print-value-only"], "--raw"),
 ];
 
+/// The ACL categories of the commands on collections.
+const TYPES: [&str; 5] = ["hash", "list", "set", "sortedset", "stream"];
+
 /// The message for a command that does not exist.
 pub fn unknown_command(name: &str) -> String {
     let lower = name.to_lowercase();
@@ -22,6 +26,13 @@ pub fn unknown_command(name: &str) -> String {
     }
     let synonym = table::commands().find(|known| known.synonyms.contains(&lower.as_str()));
     let names = table::commands().map(|known| known.name);
+    // `hget` is near `get`, which would not help.
+    let is_of_collections = |row: &Row| TYPES.iter().any(|it| row.categories.contains(it));
+    if synonym.is_none() && find(lower.as_bytes()).is_some_and(is_of_collections) {
+        return format!(
+            "there is no command '{lower}': cltraft knows only strings, so use redis-cli"
+        );
+    }
     let near = synonym.or_else(|| closest(&lower, names).and_then(table::find));
     let name: String = name.chars().filter(|c| !c.is_control()).take(40).collect();
     match near {
@@ -65,6 +76,7 @@ mod tests {
             let message = unknown_command(typed);
             assert!(message.contains(&format!("did you mean '{meant}'")), "{message}");
         }
+        assert!(["hget", "LRANGE"].iter().all(|it| unknown_command(it).contains("redis-cli")));
         assert!(!unknown_command("frobnicate").contains("did you mean"));
         assert!(!unknown_command("x").contains("did you mean"));
         assert!(!unknown_command("").contains("did you mean"));
