@@ -544,7 +544,14 @@ impl Machine {
         &self.queues
     }
 
-    /// For the state of a backup, whose connections have all ended.
+    /// For readers that keep an old version of the keys.
+    #[cfg(feature = "server")]
+    pub(super) fn store_to_read(&mut self) -> &mut Store {
+        &mut self.store
+    }
+
+    /// What `snapshot/returns.rs` does with a copy.
+    #[cfg(test)]
     pub(crate) fn give_back_all_holds(&mut self) {
         let holders: Vec<_> = self.queues.holds().map(|hold| hold.holder).collect();
         let at = EntryMoment { index: self.applied_revision(), now_ms: self.clock_ms };

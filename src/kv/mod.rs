@@ -126,7 +126,7 @@ pub use read::{Budget, RANGE_WORK_MAX, versions_not_counted};
 #[cfg(feature = "server")]
 pub use redis::rdb::rewrite_rdb;
 #[cfg(feature = "server")]
-pub(crate) use redis::rdb::{RdbFormat, RdbItem, RdbReader, RdbWriter};
+pub(crate) use redis::rdb::{RdbFormat, RdbItem, RdbReader, RdbStream, RdbWriter};
 pub use request::{
     Answer, BackupPart, BackupRequest, Failure, FailureCode, Found, FoundLease, KeyStat,
     LeaderHint, LeaseRequest, MemberRequest, Range, ReadOp, Request, STORE_IS_FULL,
@@ -136,7 +136,7 @@ pub(crate) use resumed::{AwaitedReply, SHORT_ANSWER_BYTES_MAX};
 pub use session::{Executed, SESSION_VALUE_BYTES_MAX, SESSIONS_MAX, Seen, Sessions};
 pub(crate) use snapshot::Downgrade;
 #[cfg(feature = "server")]
-pub(crate) use snapshot::keys::{KeyStream, SavedKey, SnapshotSummary};
+pub(crate) use snapshot::keys::{KeyStream, SavedKey, SavedState, SnapshotSummary};
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
 pub(crate) use stamp::Stamp;
 pub(crate) use store::{CreationWatch, Data, EventClass, Held, KeyEvent, Stored};

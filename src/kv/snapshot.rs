@@ -42,6 +42,10 @@
 mod downgrade;
 #[cfg(feature = "server")]
 pub(super) mod keys;
+#[cfg(feature = "server")]
+pub(super) mod moment;
+#[cfg(feature = "server")]
+mod returns;
 
 pub(crate) use downgrade::Downgrade;
 

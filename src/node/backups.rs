@@ -178,3 +178,16 @@ pub struct BackupTicket(Origin);
 fn gone(what: &str) -> Failure {
     failure(FailureCode::NotPossible, format!("{what}; begin the backup again"))
 }
+
+/// `SYNC` reads the keys from the memory, because Redis's format needs each collection as a whole.
+#[cfg(feature = "server")]
+impl Node {
+    pub(crate) fn begin_rdb(&mut self, has_keys: bool) -> crate::kv::RdbStream {
+        let now_ms = self.wall_ms();
+        crate::kv::RdbStream::begin(&mut self.machine, has_keys, now_ms)
+    }
+
+    pub(crate) fn end_rdb(&mut self, stream: crate::kv::RdbStream) {
+        stream.end(&mut self.machine);
+    }
+}

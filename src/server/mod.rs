@@ -211,6 +211,7 @@ impl<D: Disk> Server<D> {
             || self.handlers.etcd.has_work(self.replica.node())
             || self.handlers.redis.pubsub().has_work()
             || self.handlers.redis.blocking.has_work(self.replica.node())
+            || self.handlers.redis.rdb_transfers.has_work(&self.net)
             || self.admission.has_work()
             || self.handlers.redis.script_runner().has_work(self.replica.node(), &is_backlogged);
         let due = self.pacing.deadline(self.replica.node());
@@ -373,6 +374,10 @@ impl<D: Disk> Server<D> {
         let Server { handlers, replica, net, config, admission, .. } = self;
         let mut ended = handlers.feed_streams(replica.node(), net, config, now);
         ended.extend(handlers.continue_calls(replica.inputs(), net, admission, now));
+        for conn in handlers.send_rdb_files(replica.inputs(), net, now) {
+            admission.note(conn);
+            ended.push(conn);
+        }
         handlers.pass_on_key_events(replica.inputs());
         handlers.counts.looked_up(replica.inputs().take_lookups());
         handlers.tell_old_keys(replica.node().machine(), net);

@@ -9,7 +9,7 @@ use super::records::longest_record;
 use crate::client::{Client, ClientError, ErrorCause, is_denial};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::kv::collections::{Collection, SLOT_BYTES};
-use crate::kv::{FeatureLevel, ITEM_BYTES, LEASES_MAX, LeaseId, Limits};
+use crate::kv::{Data, FeatureLevel, ITEM_BYTES, LEASES_MAX, LeaseId, Limits, SavedKey};
 use std::collections::BTreeSet;
 
 /// What a snapshot has for a key and for an element, besides their own bytes.
@@ -32,11 +32,11 @@ pub(super) struct MergePeaks {
     pub writing_bytes: u64,
 }
 
-pub(super) fn stored_string_bytes(key: &[u8], value_bytes: usize) -> u64 {
+fn stored_string_bytes(key: &[u8], value_bytes: usize) -> u64 {
     (ITEM_BYTES + key.len() + value_bytes) as u64
 }
 
-pub(super) fn stored_collection_bytes(key: &[u8], collection: &Collection) -> u64 {
+fn stored_collection_bytes(key: &[u8], collection: &Collection) -> u64 {
     (SLOT_BYTES + key.len() + collection.memory_bytes()) as u64
 }
 
@@ -57,19 +57,59 @@ impl Footprint {
     }
 
     pub fn add_string(&mut self, key: &[u8], value: &[u8]) {
-        let bytes = key.len() + value.len();
-        self.store_bytes += stored_string_bytes(key, value.len());
-        self.snapshot_bytes += (SAVED_KEY_BYTES + bytes) as u64;
-        self.largest_write = self.largest_write.max((ITEM_BYTES + bytes) as u64);
+        self.add(KeyFootprint::of_string(key, value));
     }
 
     pub fn add_collection(&mut self, key: &[u8], collection: &Collection) {
-        self.store_bytes += stored_collection_bytes(key, collection);
-        self.snapshot_bytes += (SAVED_KEY_BYTES + key.len()) as u64;
+        self.add(KeyFootprint::of_collection(key, collection));
+    }
+
+    pub fn add(&mut self, key: KeyFootprint) {
+        self.store_bytes += key.store_bytes;
+        self.snapshot_bytes += key.snapshot_bytes;
+        self.largest_write = self.largest_write.max(key.largest_write.into());
+    }
+}
+
+/// The share of one key in a [`Footprint`].
+#[derive(Clone, Copy)]
+pub(in crate::cltraft) struct KeyFootprint {
+    pub store_bytes: u64,
+    snapshot_bytes: u64,
+    largest_write: u32,
+    pub is_string: bool,
+}
+
+impl KeyFootprint {
+    pub fn of(saved: &SavedKey) -> Self {
+        match &saved.data {
+            Data::String(value) => KeyFootprint::of_string(&saved.key, value),
+            Data::Collection(collection) => KeyFootprint::of_collection(&saved.key, collection),
+        }
+    }
+
+    fn of_string(key: &[u8], value: &[u8]) -> Self {
+        let store_bytes = stored_string_bytes(key, value.len());
+        KeyFootprint {
+            store_bytes,
+            snapshot_bytes: (SAVED_KEY_BYTES + key.len() + value.len()) as u64,
+            largest_write: u32::try_from(store_bytes).unwrap_or(u32::MAX),
+            is_string: true,
+        }
+    }
+
+    fn of_collection(key: &[u8], collection: &Collection) -> Self {
+        let (mut snapshot_bytes, mut largest_write) = (SAVED_KEY_BYTES + key.len(), 0);
         for (name, value) in collection.iter(0..collection.len()) {
             let bytes = name.len() + value.len();
-            self.snapshot_bytes += (SAVED_ELEMENT_BYTES + bytes) as u64;
-            self.largest_write = self.largest_write.max((ITEM_BYTES + key.len() + bytes) as u64);
+            snapshot_bytes += SAVED_ELEMENT_BYTES + bytes;
+            largest_write = largest_write.max(ITEM_BYTES + key.len() + bytes);
+        }
+        KeyFootprint {
+            store_bytes: stored_collection_bytes(key, collection),
+            snapshot_bytes: snapshot_bytes as u64,
+            largest_write: u32::try_from(largest_write).unwrap_or(u32::MAX),
+            is_string: false,
         }
     }
 }
@@ -202,6 +242,13 @@ impl Capacity {
             data.leases.extend(client.leases()?);
         }
         Ok(())
+    }
+
+    pub fn check_key(&self, SavedKey { db, key, data, .. }: &SavedKey) -> Result<(), String> {
+        match data {
+            Data::String(value) => self.check_string(*db, key, value),
+            Data::Collection(collection) => self.check_collection(*db, key, collection),
+        }
     }
 
     pub fn check_string(&self, db: usize, key: &[u8], value: &[u8]) -> Result<(), String> {

@@ -1,5 +1,6 @@
 //! `cltraft export --rdb`: writes the state of one moment as a file that Redis and Valkey load. It
-//! fetches a snapshot as a backup does, and holds one key in memory at a time.
+//! fetches a snapshot as a backup does, and holds one key in memory at a time. Jobs that protected
+//! queues hold for workers are back in their queues.
 
 use super::super::commands::{To, Trouble};
 use super::super::{Exit, complain, streams};
@@ -62,16 +63,15 @@ pub fn export(client: &mut Client, plan: &ExportPlan, to: &mut To<'_>) -> Result
 fn write(client: &mut Client, format: RdbFormat, out: &mut dyn Write) -> Result<Exported, Trouble> {
     let (source, now_ms) = (client.begin_backup()?, unix_ms());
     let (mut keys, mut bytes, mut exported) =
-        (KeyStream::default(), Vec::new(), Exported::default());
+        (KeyStream::returning_jobs(), Vec::new(), Exported::default());
     let mut writer = RdbWriter::begin(format, &mut bytes);
     fetch(client, &source, |piece| {
         for mut saved in keys.feed(piece).map_err(|wrong| nonsense(&source, wrong.0))? {
-            if let Some(lease_ms) = saved.lease_ms {
-                saved.expires_at = now_ms.saturating_add(lease_ms);
-                exported.keys_with_lease += 1;
-            }
-            writer.add(&saved, &mut bytes).map_err(|what| {
-                let key = key_in_words(saved.db, &saved.key);
+            exported.keys_with_lease += u64::from(saved.lease_ms.is_some());
+            saved.end_lease_from(now_ms);
+            let (db, key) = (saved.db, saved.key.clone());
+            writer.add(saved, &mut bytes).map_err(|what| {
+                let key = key_in_words(db, &key);
                 Trouble::Input(format!("{key} has {what}; {NO_FILE}"))
             })?;
             exported.keys += 1;
@@ -79,17 +79,12 @@ fn write(client: &mut Client, format: RdbFormat, out: &mut dyn Write) -> Result<
         exported.bytes += bytes.len() as u64;
         Ok(out.write_all(&std::mem::take(&mut bytes))?)
     })?;
-    if keys.has_holds() {
-        return Err(Trouble::Input(format!(
-            "protected queues hold jobs for workers, which the file would lack: stop the workers, and \
-             wait until cltraft queues list shows none held; {NO_FILE}"
-        )));
-    }
-    keys.libraries().for_each(|code| writer.add_library(code, &mut bytes));
+    let state = keys.finish().map_err(|wrong| nonsense(&source, wrong.0))?;
     // Without its end, no server loads the file.
-    if keys.finish().map_err(|wrong| nonsense(&source, wrong.0))?.is_incomplete {
+    if state.summary.is_incomplete {
         return Err(Trouble::Input(format!("a restore or an import has begun: {NO_FILE}")));
     }
+    state.functions.libraries().for_each(|library| writer.add_library(&library.code, &mut bytes));
     writer.end(&mut bytes);
     out.write_all(&bytes)?;
     Ok(Exported { bytes: exported.bytes + bytes.len() as u64, ..exported })

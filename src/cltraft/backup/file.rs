@@ -1,6 +1,6 @@
 //! Reads and writes the file of a backup. `protocol/binary/backup.rs` has its format.
 
-use crate::kv::{KeyStream, Loader, Machine, SnapshotSummary};
+use crate::kv::{KeyStream, Loader, Machine, SavedKey, SavedState, SnapshotSummary};
 use crate::protocol::binary::backup::{
     BackupFile, BackupHeader, END, MAGIC, PLAIN, SEALED, SNAPSHOT, Seal, read_end,
 };
@@ -74,7 +74,7 @@ impl Contents for SnapshotSummary {
     }
 
     fn finish(keys: KeyStream) -> Result<Self, Malformed> {
-        keys.finish()
+        keys.finish().map(|state| state.summary)
     }
 
     fn summary(&self) -> SnapshotSummary {
@@ -83,33 +83,34 @@ impl Contents for SnapshotSummary {
 }
 
 /// Writes a backup. It also reads the snapshot, so every backup was read once.
-pub struct BackupWriter<W, C: Contents> {
+pub struct BackupWriter<W> {
     out: W,
-    loader: C::Loader,
+    keys: KeyStream,
     file: BackupFile,
 }
 
-impl<W: Write, C: Contents> BackupWriter<W, C> {
+impl<W: Write> BackupWriter<W> {
     pub fn begin(mut out: W, header: &BackupHeader) -> io::Result<Self> {
         let mut bytes = Vec::new();
         let file = BackupFile::begin(PLAIN, header, &mut bytes);
         out.write_all(&bytes)?;
-        Ok(BackupWriter { out, loader: C::Loader::default(), file })
+        Ok(BackupWriter { out, keys: KeyStream::default(), file })
     }
 
-    /// Adds the next bytes of the snapshot. The inner error means that they make no sense.
-    pub fn add(&mut self, piece: &[u8]) -> io::Result<Result<(), Malformed>> {
+    /// Adds the next bytes of the snapshot, and returns the keys that end in them. The inner error means
+    /// that the bytes make no sense.
+    pub fn add(&mut self, piece: &[u8]) -> io::Result<Result<Vec<SavedKey>, Malformed>> {
         let mut block = Vec::new();
         self.file.add(piece, &mut block);
         self.out.write_all(&block)?;
-        Ok(C::feed(&mut self.loader, piece))
+        Ok(self.keys.feed(piece))
     }
 
-    pub fn end(mut self) -> io::Result<(W, Result<C, Malformed>)> {
+    pub fn end(mut self) -> io::Result<Result<SnapshotSummary, Malformed>> {
         let mut block = Vec::new();
         self.file.end(&mut block);
         self.out.write_all(&block)?;
-        Ok((self.out, C::finish(self.loader)))
+        Ok(SnapshotSummary::finish(self.keys))
     }
 }
 
@@ -119,39 +120,75 @@ pub fn read<C: Contents>(
     source: &mut dyn Read,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<(BackupHeader, C), BadFile> {
-    let mut blocks = Blocks { source, inbox: Vec::new(), read: 0, offset: 0, seal: None };
-    blocks.magic()?;
-    let first = blocks.next()?;
-    let header = BackupHeader::read(&first).map_err(|wrong| blocks.damaged(wrong.0))?;
-    let (mut loader, mut hash, mut bytes) = (C::Loader::default(), Xxh3::new(), 0);
-    loop {
-        let block = blocks.next()?;
-        match block.split_first() {
+    let (mut reader, mut loader) = (BackupReader::begin(source)?, C::Loader::default());
+    while let Some(piece) = reader.next_piece()? {
+        C::feed(&mut loader, &piece).map_err(|malformed| reader.damaged(malformed))?;
+        progress(reader.bytes, reader.header.bytes);
+    }
+    let contents = C::finish(loader).map_err(|malformed| reader.damaged(malformed))?;
+    reader.check_index(&contents.summary())?;
+    Ok((reader.header, contents))
+}
+
+/// Takes the snapshot out of a file, piece by piece.
+pub struct BackupReader<'a> {
+    blocks: Blocks<'a>,
+    pub header: BackupHeader,
+    hash: Xxh3,
+    /// How much of the snapshot was read.
+    pub bytes: u64,
+}
+
+impl<'a> BackupReader<'a> {
+    pub fn begin(source: &'a mut dyn Read) -> Result<Self, BadFile> {
+        let mut blocks = Blocks { source, inbox: Vec::new(), read: 0, offset: 0, seal: None };
+        blocks.magic()?;
+        let first = blocks.next()?;
+        let header = BackupHeader::read(&first).map_err(|wrong| blocks.damaged(wrong.0))?;
+        Ok(BackupReader { blocks, header, hash: Xxh3::new(), bytes: 0 })
+    }
+
+    /// `None`: the file has ended, and all its checksums are right.
+    pub fn next_piece(&mut self) -> Result<Option<Vec<u8>>, BadFile> {
+        let BackupReader { blocks, header, hash, bytes } = self;
+        match blocks.next()?.split_first() {
             Some((&SNAPSHOT, piece)) => {
-                bytes += piece.len() as u64;
-                if bytes > header.bytes {
+                *bytes += piece.len() as u64;
+                if *bytes > header.bytes {
                     return Err(blocks.damaged("the snapshot is longer than its header says"));
                 }
                 hash.update(piece);
-                C::feed(&mut loader, piece).map_err(|malformed| blocks.damaged(malformed.0))?;
-                progress(bytes, header.bytes);
+                Ok(Some(piece.to_vec()))
             }
             Some((&END, end)) => {
-                if read_end(end) != Ok((bytes, hash.digest())) || bytes != header.bytes {
+                if read_end(end) != Ok((*bytes, hash.digest())) || *bytes != header.bytes {
                     return Err(blocks.damaged("the snapshot is not the one that was written"));
                 }
-                break;
+                blocks.check_seal()?;
+                blocks.nothing_more().map(|()| None)
             }
-            _ => return Err(blocks.damaged("a block of an unknown kind")),
+            _ => Err(blocks.damaged("a block of an unknown kind")),
         }
     }
-    blocks.check_seal()?;
-    blocks.nothing_more()?;
-    let contents = C::finish(loader).map_err(|malformed| blocks.damaged(malformed.0))?;
-    if contents.summary().applied != header.index {
-        return Err(blocks.damaged("the snapshot is of another index than its header says"));
+
+    pub fn damaged(&self, malformed: Malformed) -> BadFile {
+        self.blocks.damaged(malformed.0)
     }
-    Ok((header, contents))
+
+    /// After the last piece has gone to `keys`.
+    pub fn finish(&self, keys: KeyStream) -> Result<SavedState, BadFile> {
+        let state = keys.finish().map_err(|malformed| self.damaged(malformed))?;
+        self.check_index(&state.summary).map(|()| state)
+    }
+
+    fn check_index(&self, summary: &SnapshotSummary) -> Result<(), BadFile> {
+        match summary.applied == self.header.index {
+            true => Ok(()),
+            false => {
+                Err(self.blocks.damaged("the snapshot is of another index than its header says"))
+            }
+        }
+    }
 }
 
 struct Blocks<'a> {

@@ -11,6 +11,7 @@ mod queues;
 pub(super) mod records;
 mod restore;
 mod rotation;
+mod source;
 mod window;
 
 use super::commands::Trouble;
@@ -21,7 +22,7 @@ use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::backups::FileName;
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
-use crate::kv::SnapshotSummary;
+use crate::kv::{SavedKey, SnapshotSummary};
 use crate::protocol::binary::backup::BackupHeader;
 use crate::util::stamp::unix_time;
 use file::{BackupWriter, Contents};
@@ -34,6 +35,8 @@ pub use export::export;
 pub use first_folder::restore_first_folder;
 pub use restore::restore;
 pub use rotation::backup_and_keep;
+
+const LACKS_KEYS: &str = "was made during a restore or an import, and lacks keys";
 
 /// Takes a backup while the cluster serves.
 pub fn backup(
@@ -49,7 +52,7 @@ pub fn backup(
             let trouble = |error: io::Error| {
                 Trouble::Input(format!("cannot write standard output: {error}; no backup was made"))
             };
-            let (header, summary, _) = take(client, &mut *out).map_err(|error| match error {
+            let (header, summary) = take(client, &mut *out, drop).map_err(|error| match error {
                 Trouble::Output(error) => trouble(error),
                 other => other,
             })?;
@@ -116,7 +119,7 @@ fn to_file(
     read_again: bool,
 ) -> Result<(BackupHeader, SnapshotSummary), Trouble> {
     write_whole(path, "no backup was made", |file, temporary| {
-        let (header, summary, _) = take(client, file)?;
+        let (header, summary) = take(client, file, drop)?;
         if !read_again {
             return Ok((header, summary));
         }
@@ -150,27 +153,32 @@ fn fetch(
     fetched
 }
 
-fn take<C: Contents, W: Write>(
+/// Writes a backup to `out`, and shows each of its keys to `visit`.
+fn take(
     client: &mut Client,
-    out: W,
-) -> Result<(BackupHeader, C, W), Trouble> {
+    out: impl Write,
+    mut visit: impl FnMut(SavedKey),
+) -> Result<(BackupHeader, SnapshotSummary), Trouble> {
     let source: BackupSource = client.begin_backup()?;
     let taken_at = unix_time().as_secs();
     let BackupSource { cluster_id, index, term, bytes, .. } = source;
     let header = BackupHeader { cluster_id, index, term, taken_at, bytes };
-    let mut writer = BackupWriter::<W, C>::begin(out, &header)?;
-    fetch(client, &source, |piece| writer.add(piece)?.map_err(|wrong| nonsense(&source, wrong.0)))?;
-    let (out, contents) = writer.end()?;
-    let contents = contents.map_err(|malformed| nonsense(&source, malformed.0))?;
-    if contents.summary().applied != index {
+    let mut writer = BackupWriter::begin(out, &header)?;
+    fetch(client, &source, |piece| {
+        let keys = writer.add(piece)?.map_err(|wrong| nonsense(&source, wrong.0))?;
+        keys.into_iter().for_each(&mut visit);
+        Ok(())
+    })?;
+    let summary = writer.end()?.map_err(|malformed| nonsense(&source, malformed.0))?;
+    if summary.applied != index {
         return Err(nonsense(&source, "it is of another index"));
     }
-    if contents.summary().is_incomplete {
+    if summary.is_incomplete {
         return Err(Trouble::Input(
             "a restore or an import has begun: no backup was made".to_owned(),
         ));
     }
-    Ok((header, contents, out))
+    Ok((header, summary))
 }
 
 /// The bytes of a file, and their number unless it is a pipe.
@@ -191,9 +199,7 @@ fn read<C: Contents>(file: &FileName) -> Result<(BackupHeader, C), Trouble> {
     progress.end();
     let not_done = |what: &dyn Display| Trouble::Input(format!("{name} {what}; nothing was done"));
     match result {
-        Ok((_, contents)) if contents.summary().is_incomplete => {
-            Err(not_done(&"was made during a restore or an import, and lacks keys"))
-        }
+        Ok((_, contents)) if contents.summary().is_incomplete => Err(not_done(&LACKS_KEYS)),
         result => result.map_err(|bad| not_done(&bad)),
     }
 }

@@ -5,7 +5,8 @@ use super::super::commands::Trouble;
 use super::load::{Loading, SendStep};
 use crate::client::{Client, ClientError, ErrorCause, is_denial};
 use crate::kv::collections::Collection;
-use crate::kv::{Destination, LOADED_RECORDS_MAX, Limits, Load, LoadStep, Record};
+use crate::kv::redis::Db;
+use crate::kv::{Data, Destination, LOADED_RECORDS_MAX, Limits, Load, LoadStep, Record, SavedKey};
 
 /// The size of one entry, in bytes, unless the limits of the cluster are lower. A longer record goes
 /// alone.
@@ -25,6 +26,11 @@ pub(in crate::cltraft) fn check_support(client: &mut Client, need: &str) -> Resu
         }
         Err(error) => Err(Trouble::Input(format!("{error}; nothing was done"))),
     }
+}
+
+/// Only the strings of database 0 have revisions to keep, and other ways into a cluster.
+pub(super) fn is_record(saved: &SavedKey) -> bool {
+    saved.db > 0 || matches!(saved.data, Data::Collection(_))
 }
 
 fn part_bytes(limits: &Limits) -> usize {
@@ -60,6 +66,15 @@ impl<'a> RecordSink<'a> {
     ) -> Result<Self, String> {
         send(Load { id, step: LoadStep::Open }.to_bytes())?;
         Ok(RecordSink { send, id, overwrites, limits, sequence: 0, batch: Vec::new(), records: 0 })
+    }
+
+    pub fn add_key(&mut self, saved: &SavedKey) -> Result<(), String> {
+        let destination =
+            Destination { db: saved.db as Db, key: &saved.key, expires_at: saved.expires_at };
+        match &saved.data {
+            Data::String(value) => self.add_string(destination, value),
+            Data::Collection(collection) => self.add_collection(destination, collection),
+        }
     }
 
     pub fn add_string(&mut self, destination: Destination<'_>, value: &[u8]) -> Result<(), String> {

@@ -4,33 +4,36 @@
 //! Keys keep their revisions and versions ([`super::load`]). They become new writes instead if they are
 //! merged with the keys of a cluster, or if the cluster is too old for a load. Collections and
 //! the keys of other databases have no revisions to keep ([`super::records`]).
+//!
+//! It holds one key of the backup in memory at a time ([`super::source`]).
 
 use super::super::commands::{Trouble, nothing_done, unless_enough};
-use super::super::progress::ProgressLine;
 use super::super::table::cell;
 use super::super::{Exit, complain};
 use super::capacity::Capacity;
 use super::checks::{check_fit, check_leases, check_users};
 use super::functions::{check_functions, restore_functions};
-use super::load::{KeySink, Loading, raise_revision, write};
+use super::load::{KeySink, Loading, SendStep, raise_revision, write};
+use super::name_of;
 use super::queues::{check_queues, restore_queues};
-use super::records::{RecordSink, check_support};
+use super::records::{RecordSink, check_support, is_record};
+use super::source::VerifiedBackup;
 use super::window::Window;
-use super::{name_of, read};
 use crate::client::{Client, ClientConfig, ClientError, Digest, ErrorCause, Written, is_denial};
 use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::backups::{FileName, OldKeys};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::{
-    Blobs, DEFAULT_USER, Destination, ExistingKeys, Expiry, Lease, LeaseId, Limits, LoadedKey,
-    LoadedLease, Machine, READ_KEYS_MAX, Range, Refusal, Stay, Store, Users,
+    Blobs, DEFAULT_USER, Data, ExistingKeys, Expiry, KeyStat, Lease, LeaseId, Leases, Limits,
+    LoadedKey, LoadedLease, READ_KEYS_MAX, Range, Refusal, SavedKey, SavedState, Stay, Users,
 };
 use crate::raft::Index;
 use crate::replica::INDEX_JUMP;
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::sync_channel;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -43,8 +46,6 @@ const BATCH_KEYS_MAX: usize = 1024;
 const WRITERS: usize = 4;
 /// Keys that a message names.
 const TOLD_KEYS_MAX: usize = 5;
-/// Interval between two updates of the progress.
-const LOOK: Duration = Duration::from_millis(50);
 
 pub fn restore(
     client: &mut Client,
@@ -53,55 +54,49 @@ pub fn restore(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<Exit, Trouble> {
-    let (_, mut machine) = read::<Machine>(file)?;
-    machine.give_back_all_holds();
-    let queues: Vec<_> = machine.queues().patterns().collect();
+    let (mut expiring, mut has_records) = (0, false);
+    let (mut backup, state) = VerifiedBackup::open(file, &mut |saved| {
+        expiring += usize::from(expires(&saved));
+        has_records |= is_record(&saved);
+        Ok(())
+    })?;
+    let SavedState { keys, digest, ref users, ref leases, ref functions, .. } = state;
     let mut before = client.digest()?.keys;
-    let (keys, digest) = (machine.store().total_keys() as u64, machine.store().digest());
-    let (expiring, users) = (expiring_keys(machine.store()), machine.users().clone());
-    let has_redis_data = keys > machine.store().len() as u64;
-    if has_redis_data {
+    if has_records {
         check_support(client, "the backup has collections, or keys outside database 0")?;
     }
     let capacity = Capacity::of(client)?;
-    check_fit(client, &capacity, machine.store(), old)?;
-    check_users(client, &users)?;
-    let functions = machine.functions().clone();
-    check_functions(client, &functions, &capacity.limits)?;
-    check_queues(client, &queues)?;
-    let origin = match begin(client, &machine, old, before)? {
+    check_fit(client, &capacity, (&mut backup, leases), old)?;
+    check_users(client, users)?;
+    check_functions(client, functions, &capacity.limits)?;
+    check_queues(client, &state.protected)?;
+    let record_limits = has_records.then_some(capacity.limits);
+    let origin = match begin(client, &state, old, before)? {
         Some(loading) => {
             before = 0;
             loading.run(client, config, |send| {
-                fill(&mut KeySink::new(loading, send), &machine)?;
-                if has_redis_data {
-                    let mut sink = RecordSink::open(loading, send, capacity.limits, false)?;
-                    fill_records(&mut sink, machine.store())?;
-                }
-                Ok(0)
+                fill(loading, send, (&mut backup, leases), record_limits).map(|()| 0)
             })?;
-            Origin::UpTo(machine.applied_revision())
+            Origin::UpTo(state.revision)
         }
         None => {
             if old == OldKeys::Replace {
                 remove_all(client)?;
                 before = 0;
             }
-            let batches = batches(machine.store());
-            for (id, lease) in machine.store().leases().iter() {
+            for (id, lease) in leases.iter() {
                 restore_lease(client, id, lease)?;
             }
-            if has_redis_data {
-                merge_records(client, machine.store(), capacity.limits)?;
+            if let Some(limits) = record_limits {
+                merge_records(client, &mut backup, limits)?;
             }
-            drop(machine);
-            Origin::Entries(write_all(config, &batches, old)?)
+            Origin::Entries(write_all(config, &mut backup, old)?)
         }
     };
     let after = client.digest().map_err(perhaps_done)?;
-    restore_queues(client, queues)?;
-    restore_functions(client, &functions)?;
-    restore_users(client, config, &users)?;
+    restore_queues(client, state.protected)?;
+    restore_functions(client, functions)?;
+    restore_users(client, config, users)?;
     unless_enough(report(file, (keys, digest), &after, output, out))?;
     if after.digest == digest {
         return Ok(Exit::Done);
@@ -143,9 +138,9 @@ fn report(
     out.flush()
 }
 
-/// How many keys expire, or have a field that does.
-fn expiring_keys(store: &Store) -> usize {
-    store.databases().map(|(_, it)| it.expiring() + it.collections().due_keys()).sum()
+/// Whether the key expires, or has a field that does.
+fn expires(saved: &SavedKey) -> bool {
+    saved.expires_at > 0 || matches!(&saved.data, Data::Collection(it) if it.first_due().is_some())
 }
 
 /// The revisions that restored keys have.
@@ -157,13 +152,13 @@ enum Origin {
 /// `None`: the keys become new writes. `keys`: how many the cluster has.
 fn begin(
     client: &mut Client,
-    backup: &Machine,
+    backup: &SavedState,
     old: OldKeys,
     keys: u64,
 ) -> Result<Option<Loading>, Trouble> {
     // Another cluster may have gone on after its backup, and handed out higher fencing tokens.
-    let is_same_cluster = client.founded_as() == Some(backup.membership().cluster_id);
-    let above = backup.applied_revision() + if is_same_cluster { 0 } else { INDEX_JUMP };
+    let is_same_cluster = client.founded_as() == Some(backup.summary.cluster_id);
+    let above = backup.revision + if is_same_cluster { 0 } else { INDEX_JUMP };
     let existing = match old {
         OldKeys::Refuse => ExistingKeys::Refuse,
         OldKeys::Merge => ExistingKeys::Resume,
@@ -188,7 +183,7 @@ fn begin(
             if is_denial(&why) && old == OldKeys::Replace {
                 return Err(nothing_done(why));
             }
-            check_leases(client, backup.store())?;
+            check_leases(client, &backup.leases)?;
             complain(&format!(
                 "the keys get new revisions and versions, and fencing tokens may go back. Keeping them \
                  needs feature level 6, and {why}"
@@ -199,60 +194,58 @@ fn begin(
     Ok(None)
 }
 
-/// Each lease gets its whole time.
-fn fill(sink: &mut KeySink<'_>, backup: &Machine) -> Result<(), String> {
-    let store = backup.store();
-    for (id, Lease { ttl_ms, .. }) in store.leases().iter() {
-        sink.add_lease(LoadedLease { id, ttl_ms, left_ms: ttl_ms })?;
+/// Each lease gets its whole time. `record_limits` are there if the backup has records.
+fn fill(
+    loading: Loading,
+    send: SendStep<'_>,
+    (backup, leases): (&mut VerifiedBackup, &Leases),
+    record_limits: Option<Limits>,
+) -> Result<(), String> {
+    let send = &RefCell::new(send);
+    let [send_strings, send_records] = &mut [|step| send.borrow_mut()(step); 2];
+    let mut strings = KeySink::new(loading, send_strings);
+    for (id, Lease { ttl_ms, .. }) in leases.iter() {
+        strings.add_lease(LoadedLease { id, ttl_ms, left_ms: ttl_ms })?;
     }
-    let (mut progress, mut bytes) = (ProgressLine::on_stderr(), 0);
-    let filled = store.range(b"", None).try_for_each(|(key, value)| {
-        let stat = store.stat(key).expect("the key exists");
-        let (created, modified) = (stat.create_revision, stat.mod_revision);
-        bytes += (key.len() + value.len()) as u64;
-        progress.bar(bytes, store.bytes() as u64, format_bytes);
-        sink.add_key(&LoadedKey {
-            key,
+    strings.flush()?;
+    let mut records = match record_limits {
+        Some(limits) => Some(RecordSink::open(loading, send_records, limits, false)?),
+        None => None,
+    };
+    backup.for_each_key(&mut |saved| match (plain_string(&saved), &mut records) {
+        (Some((value, stat)), _) => strings.add_key(&LoadedKey {
+            key: &saved.key,
             value,
-            created,
-            modified,
+            created: stat.create_revision,
+            modified: stat.mod_revision,
             version: stat.version,
             stay: stat.stay,
-        })
-    });
-    progress.end();
-    filled.and_then(|()| sink.flush())
+        }),
+        (None, Some(records)) => records.add_key(&saved),
+        (None, None) => Err("the backup has changed during the restore".to_owned()),
+    })?;
+    strings.flush()?;
+    records.map_or(Ok(()), |mut records| records.flush())
 }
 
-/// Everything besides the strings of database 0.
-fn fill_records(sink: &mut RecordSink<'_>, backup: &Store) -> Result<(), String> {
-    let (mut progress, mut done) = (ProgressLine::on_stderr(), 0);
-    let total = (backup.total_keys() - backup.len()) as u64;
-    let mut count = || {
-        done += 1;
-        progress.bar(done, total, |keys| format!("{keys} keys"));
-    };
-    let filled = backup.databases().try_for_each(|(db, store)| {
-        for slot in store.collections().iter(0..usize::MAX) {
-            count();
-            let destination = Destination { db, key: &slot.key, expires_at: slot.expires_at };
-            sink.add_collection(destination, &slot.collection)?;
-        }
-        store.range(b"", None).take_while(|_| db > 0).try_for_each(|(key, value)| {
-            count();
-            let expires_at = store.item(key).map_or(0, |item| item.stay.expires_at());
-            sink.add_string(Destination { db, key, expires_at }, value)
-        })
-    });
-    progress.end();
-    filled.and_then(|()| sink.flush())
+/// The value and the revisions of a key that is no record.
+fn plain_string(saved: &SavedKey) -> Option<(&[u8], &KeyStat)> {
+    match (&saved.data, &saved.stat) {
+        (Data::String(value), Some(stat)) if !is_record(saved) => Some((value, stat)),
+        _ => None,
+    }
 }
 
 /// The cluster is not marked as incomplete meanwhile, and each key is replaced in one moment.
-fn merge_records(client: &mut Client, backup: &Store, limits: Limits) -> Result<(), Trouble> {
+fn merge_records(
+    client: &mut Client,
+    backup: &mut VerifiedBackup,
+    limits: Limits,
+) -> Result<(), Trouble> {
     let send = &mut |command| write(client, command);
     let merged = RecordSink::open(Loading::new(), send, limits, true).and_then(|mut sink| {
-        let filled = fill_records(&mut sink, backup);
+        let add = &mut |saved| if is_record(&saved) { sink.add_key(&saved) } else { Ok(()) };
+        let filled = backup.for_each_key(add).and_then(|()| sink.flush());
         filled.and(sink.close())
     });
     merged.map_err(|why| {
@@ -383,83 +376,86 @@ impl KeyBatch {
     }
 }
 
-fn batches(store: &Store) -> Vec<KeyBatch> {
-    let mut batches = Vec::new();
-    let mut items: Vec<&[u8]> = Vec::new();
-    let mut bytes = 0;
-    let close = |items: &mut Vec<&[u8]>, bytes: &mut usize| {
-        let write = OneWrite::Many(Blobs::to_bytes(items.drain(..)));
+/// Passes on the strings of database 0 as writes.
+fn for_each_batch(
+    backup: &mut VerifiedBackup,
+    send: &mut dyn FnMut(KeyBatch) -> Result<(), String>,
+) -> Result<(), String> {
+    let (mut items, mut bytes) = (Vec::<Vec<u8>>::new(), 0);
+    let close = |items: &mut Vec<Vec<u8>>, bytes: &mut usize| {
+        let write =
+            OneWrite::Many(Blobs::to_bytes(std::mem::take(items).iter().map(Vec::as_slice)));
         KeyBatch { write, bytes: std::mem::take(bytes) }
     };
-    for (key, value) in store.range(b"", None) {
+    backup.for_each_key(&mut |saved| {
+        let Some((value, &KeyStat { stay, .. })) = plain_string(&saved) else { return Ok(()) };
+        let (key, value) = (saved.key.to_vec(), value.to_vec());
         let pair = key.len() + value.len();
-        let stay = store.item(key).map_or(Stay::FOREVER, |item| item.stay);
         if stay != Stay::FOREVER {
-            let (key, value) = (key.to_vec(), value.to_vec());
-            batches.push(KeyBatch { write: OneWrite::Until { key, value, stay }, bytes: pair });
-            continue;
+            return send(KeyBatch { write: OneWrite::Until { key, value, stay }, bytes: pair });
         }
         let is_full = bytes + pair > BATCH_BYTES_MAX || items.len() >= 2 * BATCH_KEYS_MAX;
         if is_full && !items.is_empty() {
-            batches.push(close(&mut items, &mut bytes));
+            send(close(&mut items, &mut bytes))?;
         }
-        items.extend([&key[..], &value[..]]);
+        items.extend([key, value]);
         bytes += pair;
-    }
-    if !items.is_empty() {
-        batches.push(close(&mut items, &mut bytes));
-    }
-    batches
+        Ok(())
+    })?;
+    if items.is_empty() { Ok(()) } else { send(close(&mut items, &mut bytes)) }
+}
+
+/// What the writers have achieved.
+#[derive(Default)]
+struct Writes {
+    indexes: BTreeSet<Index>,
+    bytes: u64,
+    error: Option<ClientError>,
 }
 
 /// Returns the log indexes of the writes.
 fn write_all(
     config: &ClientConfig,
-    batches: &[KeyBatch],
+    backup: &mut VerifiedBackup,
     old: OldKeys,
-) -> Result<BTreeSet<Index>, ClientError> {
-    let total: u64 = batches.iter().map(|batch| batch.bytes as u64).sum();
-    let (next, done, failed) = (AtomicUsize::new(0), AtomicU64::new(0), AtomicBool::new(false));
-    let (error, written) = (Mutex::new(None), Mutex::new(BTreeSet::new()));
-    let window = Window::default();
-    thread::scope(|scope| {
-        let writers: Vec<_> = (0..WRITERS.min(batches.len()))
-            .map(|_| {
-                scope.spawn(|| {
-                    let config = ClientConfig { seed: fastrand::u64(..), ..config.clone() };
-                    let mut client = Client::new(config);
-                    while !failed.load(Ordering::Relaxed)
-                        && let Some(batch) = batches.get(next.fetch_add(1, Ordering::Relaxed))
-                    {
-                        match window.admit(batch.bytes, || batch.carry_out(&mut client)) {
-                            Err(trouble) => {
-                                unlocked(&error).get_or_insert(trouble);
-                                failed.store(true, Ordering::Relaxed);
-                            }
-                            Ok(done_at) => {
-                                unlocked(&written).insert(done_at.index);
-                                done.fetch_add(batch.bytes as u64, Ordering::Relaxed);
-                            }
-                        }
-                    }
-                })
-            })
-            .collect();
-        let mut progress = ProgressLine::on_stderr();
-        while writers.iter().any(|writer| !writer.is_finished()) {
-            progress.bar(done.load(Ordering::Relaxed), total, format_bytes);
-            thread::sleep(LOOK);
+) -> Result<BTreeSet<Index>, Trouble> {
+    let (sender, receiver) = sync_channel::<KeyBatch>(0);
+    let (receiver, writes) = (Mutex::new(receiver), Mutex::new(Writes::default()));
+    let (window, has_failed) = (Window::default(), || unlocked(&writes).error.is_some());
+    // After a failure, the writers only take what is sent, so that the sender never waits in vain.
+    let write_batches = || {
+        let mut client = Client::new(ClientConfig { seed: fastrand::u64(..), ..config.clone() });
+        let next = || unlocked(&receiver).recv().ok();
+        for batch in std::iter::from_fn(next).filter(|_| !has_failed()) {
+            let written = window.admit(batch.bytes, || batch.carry_out(&mut client));
+            let mut writes = unlocked(&writes);
+            match written {
+                Ok(written) => {
+                    writes.indexes.insert(written.index);
+                    writes.bytes += batch.bytes as u64;
+                }
+                Err(error) => _ = writes.error.get_or_insert(error),
+            }
         }
-        progress.end();
+    };
+    let read = thread::scope(|scope| {
+        (0..WRITERS).for_each(|_| drop(scope.spawn(write_batches)));
+        let sender = sender;
+        for_each_batch(backup, &mut |batch| match has_failed() || sender.send(batch).is_err() {
+            true => Err("a write has failed".to_owned()),
+            false => Ok(()),
+        })
     });
-    if let Some(error) = unlocked(&error).take() {
-        let done = format_bytes(done.load(Ordering::Relaxed));
-        let again = if old == OldKeys::Replace { "--replace" } else { "--merge" };
-        complain(&format!("{done} were restored before it failed; run it again with {again}"));
-        return Err(perhaps_done(error));
-    }
-    let written = std::mem::take(&mut *unlocked(&written));
-    Ok(written)
+    let Writes { indexes, bytes, error } = std::mem::take(&mut *unlocked(&writes));
+    let trouble = match (error, read) {
+        (None, Ok(())) => return Ok(indexes),
+        (Some(error), _) => perhaps_done(error).into(),
+        (None, Err(why)) => Trouble::Unknown(why),
+    };
+    let again = if old == OldKeys::Replace { "--replace" } else { "--merge" };
+    let done = format_bytes(bytes);
+    complain(&format!("{done} were restored before it failed; run it again with {again}"));
+    Err(trouble)
 }
 
 fn unlocked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -7,7 +7,7 @@ mod etcd;
 mod grpc;
 mod redis;
 mod socket;
-mod spool;
+pub(super) mod spool;
 
 use super::backup::capacity::{Capacity, Footprint};
 use super::backup::load::{KeySink, Loading};

@@ -52,7 +52,7 @@ impl Keyed for Slot {
 }
 
 impl Slot {
-    fn digest(&self) -> u64 {
+    pub(super) fn digest(&self) -> u64 {
         let of_elements = self.collection.digest().wrapping_add(self.collection.layout() as u64);
         let of_key = xxh3_64_with_seed(&self.key, of_elements);
         xxh3_64_with_seed(&self.expires_at.to_be_bytes(), of_key)
@@ -107,11 +107,6 @@ impl Collections {
     /// How many keys expire, and the sum of their times.
     pub fn expiring(&self) -> (usize, u128) {
         self.expiring
-    }
-
-    /// How many keys expire, or have a field that does.
-    pub fn due_keys(&self) -> usize {
-        self.due.len()
     }
 
     #[inline]

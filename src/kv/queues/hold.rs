@@ -68,7 +68,7 @@ pub(crate) struct HeldPop {
     pub key: Box<[u8]>,
     place: Place,
     /// The list that the element was moved to. It returns only if it is still there.
-    moved_to: Option<Box<[u8]>>,
+    pub moved_to: Option<Box<[u8]>>,
     /// How often its elements have returned before.
     pub(super) returns: u8,
     /// In the order of the reply. A member of a sorted set is followed by its score.

@@ -1,16 +1,19 @@
-//! Reads a snapshot key by key, and keeps none of them. So it needs only the memory of the largest key.
+//! Reads a snapshot key by key, so it needs only the memory of the largest key.
 //!
 //! It checks the form of every key, their order, their number and the digest. Unlike a
 //! [`super::Loader`], it cannot notice a name that is both a string and a collection.
 
+use super::returns::Returns;
 use super::{HEAD_BYTES_MAX, Head, Incomplete, next_item, read_head};
 use crate::kv::blobs::next_field;
-use crate::kv::collections::{CollectionLoader, Collections};
+use crate::kv::collections::{CollectionLoader, Collections, Slot};
 use crate::kv::history::HistoryLoader;
 use crate::kv::level::members_count_versions;
 use crate::kv::redis::{DATABASES, Db};
 use crate::kv::store::databases::digest_of_database;
-use crate::kv::{Data, Key, LARGE_LEVEL, Store};
+use crate::kv::{
+    Data, EntryMoment, Functions, Key, KeyStat, LARGE_LEVEL, Leases, Protected, Store, Users,
+};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader};
 use std::collections::VecDeque;
@@ -24,6 +27,63 @@ pub(crate) struct SavedKey {
     pub expires_at: u64,
     /// The time to live of its lease, if it has one.
     pub lease_ms: Option<u64>,
+    /// Of a string in a snapshot: its revisions, and its lease.
+    pub stat: Option<KeyStat>,
+}
+
+impl SavedKey {
+    pub fn new(db: usize, key: Key, data: Data, expires_at: u64) -> Self {
+        SavedKey { db, key, data, expires_at, lease_ms: None, stat: None }
+    }
+
+    pub(super) fn of_slot(db: usize, slot: &Slot) -> Self {
+        let data = Data::Collection(slot.collection.clone());
+        SavedKey::new(db, slot.key.clone(), data, slot.expires_at)
+    }
+
+    /// Redis has no leases, so a key with one expires after the lease's time to live.
+    pub fn end_lease_from(&mut self, now_ms: u64) {
+        self.expires_at = self.lease_ms.map_or(self.expires_at, |ms| now_ms.saturating_add(ms));
+    }
+
+    fn digest_of_collection(&self) -> Option<u64> {
+        let Data::Collection(collection) = &self.data else { return None };
+        let (key, collection) = (self.key.clone(), collection.clone());
+        Some(Slot { key, collection, modified: 0, expires_at: self.expires_at }.digest())
+    }
+}
+
+/// What a snapshot has besides its keys.
+pub(crate) struct SavedState {
+    /// With the held jobs in their queues, if the stream has returned them.
+    pub keys: u64,
+    pub digest: u64,
+    pub summary: SnapshotSummary,
+    pub revision: Index,
+    pub users: Users,
+    pub leases: Leases,
+    pub functions: Functions,
+    pub protected: Vec<Protected>,
+}
+
+/// For each database, the number of its keys and the sum of their digests.
+#[derive(Default)]
+struct Sums([(u64, u64); DATABASES]);
+
+impl Sums {
+    fn add(&mut self, db: usize, digest: u64) {
+        self.0[db] = (self.0[db].0 + 1, self.0[db].1.wrapping_add(digest));
+    }
+
+    fn keys(&self) -> u64 {
+        self.0.iter().map(|(keys, _)| keys).sum()
+    }
+
+    fn digest(&self) -> u64 {
+        let others = self.0.iter().enumerate().skip(1).filter(|(_, (keys, _))| *keys > 0);
+        let others = others.map(|(db, (_, sum))| digest_of_database(db as Db, *sum));
+        others.fold(self.0[0].1, u64::wrapping_add)
+    }
 }
 
 /// What a whole snapshot holds.
@@ -61,8 +121,12 @@ pub(crate) struct KeyStream {
     last: Option<Key>,
     collections: CollectionLoader,
     history: HistoryLoader,
-    /// For each database, the number of its keys and the sum of their digests.
-    sums: [(u64, u64); DATABASES],
+    /// Of the keys in the snapshot, and of those that were passed on.
+    read: Sums,
+    passed: Sums,
+    returns_jobs: bool,
+    /// Until the last key is read.
+    returns: Option<Returns>,
 }
 
 fn sections_of(head: &Head) -> VecDeque<Section> {
@@ -78,6 +142,11 @@ fn sections_of(head: &Head) -> VecDeque<Section> {
 }
 
 impl KeyStream {
+    /// Held jobs return to their queues. Those queues stay in memory until the last key is read.
+    pub fn returning_jobs() -> Self {
+        KeyStream { returns_jobs: true, ..KeyStream::default() }
+    }
+
     /// Takes the next piece, and returns the keys that end in it.
     pub fn feed(&mut self, piece: &[u8]) -> Result<Vec<SavedKey>, Malformed> {
         let mut unread = std::mem::take(&mut self.unread);
@@ -118,9 +187,21 @@ impl KeyStream {
             return Ok(false);
         };
         let Section { db, kind, left } = *section;
+        if std::mem::take(&mut self.returns_jobs) {
+            let (index, now_ms) = (head.figures.applied_revision(), head.figures.clock_ms);
+            let at = EntryMoment { index, now_ms };
+            self.returns = Some(Returns::new(&head.queues, head.membership.level, at));
+        }
         if left == 0 {
             self.sections.pop_front();
             self.last = None;
+            // A string of database 0 may be in the way of a job, and these strings come last.
+            if let Some(returns) = self.returns.take_if(|_| self.sections.is_empty()) {
+                for saved in returns.finish() {
+                    self.passed.add(saved.db, saved.digest_of_collection().unwrap_or_default());
+                    keys.push(saved);
+                }
+            }
             return Ok(true);
         }
         let (saved, digest) = if kind == SectionKind::Strings {
@@ -133,55 +214,50 @@ impl KeyStream {
             }
             *rest = after;
             let (digest, expires_at) = (item.digest(), item.expires_at());
+            let stat = Some(item.stat(has_versions.then_some(0)));
             let data = Data::String(item.value);
-            (SavedKey { db, key: key.into(), data, expires_at, lease_ms }, digest)
+            (SavedKey { db, key: key.into(), data, expires_at, lease_ms, stat }, digest)
         } else {
             let mut one = Collections::default();
             self.collections.feed(rest, &mut one, 1)?;
-            let Some(slot) = one.iter(0..1).next().cloned() else { return Ok(false) };
-            let (data, expires_at) = (Data::Collection(slot.collection), slot.expires_at);
-            (SavedKey { db, key: slot.key, data, expires_at, lease_ms: None }, one.digest())
+            let Some(slot) = one.iter(0..1).next() else { return Ok(false) };
+            (SavedKey::of_slot(db, slot), one.digest())
         };
         section.left -= 1;
         if self.last.replace(saved.key.clone()).is_some_and(|last| *last >= *saved.key) {
             return Err(Malformed("snapshot: order of keys"));
         }
         if kind != SectionKind::Unfinished {
-            let (count, sum) = self.sums[db];
-            self.sums[db] = (count + 1, sum.wrapping_add(digest));
-            keys.push(saved);
+            self.read.add(db, digest);
+            if !self.returns.as_mut().is_some_and(|returns| returns.withholds(&saved)) {
+                self.passed.add(db, digest);
+                keys.push(saved);
+            }
         }
         Ok(true)
     }
 
-    /// The code of each library of functions.
-    pub fn libraries(&self) -> impl Iterator<Item = &[u8]> {
-        self.head.iter().flat_map(|head| head.functions.libraries()).map(|it| &it.code[..])
-    }
-
-    /// Whether elements of protected queues are held for clients, and so are in no key.
-    pub fn has_holds(&self) -> bool {
-        self.head.as_ref().is_some_and(|head| head.queues.holds().next().is_some())
-    }
-
     /// After the last piece.
-    pub fn finish(self) -> Result<SnapshotSummary, Malformed> {
-        let Head { figures, membership, .. } = self.head.ok_or(Malformed("snapshot: no head"))?;
+    pub fn finish(self) -> Result<SavedState, Malformed> {
+        let Head { figures, membership, users, leases, functions, queues, .. } =
+            self.head.ok_or(Malformed("snapshot: no head"))?;
         if !self.unread.is_empty() || !self.sections.is_empty() {
             return Err(Malformed("snapshot: number of keys"));
         }
-        let others = self.sums.iter().enumerate().skip(1).filter(|(_, (keys, _))| *keys > 0);
-        let others = others.map(|(db, (_, sum))| digest_of_database(db as Db, *sum));
-        if others.fold(self.sums[0].1, u64::wrapping_add) != figures.digest {
+        if self.read.digest() != figures.digest {
             return Err(Malformed("snapshot: digest"));
         }
-        self.history.finish(figures.applied_revision())?;
-        Ok(SnapshotSummary {
-            keys: self.sums.iter().map(|(keys, _)| keys).sum(),
+        let revision = figures.applied_revision();
+        self.history.finish(revision)?;
+        let summary = SnapshotSummary {
+            keys: self.read.keys(),
             digest: figures.digest,
             applied: figures.applied,
             cluster_id: membership.cluster_id,
             is_incomplete: figures.loads.is_incomplete(),
-        })
+        };
+        let (keys, digest) = (self.passed.keys(), self.passed.digest());
+        let protected = queues.patterns().collect();
+        Ok(SavedState { keys, digest, summary, revision, users, leases, functions, protected })
     }
 }

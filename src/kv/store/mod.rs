@@ -655,6 +655,7 @@ impl Store {
     pub(super) fn free_some(&mut self, budget: FreeBudget) {
         for other in &mut self.others.0 {
             self.garbage.append(std::mem::take(&mut other.garbage));
+            other.views.free_some(budget);
         }
         self.garbage.free_some(budget);
         self.history.maintain(self.revisions.oldest, self.stored_bytes());

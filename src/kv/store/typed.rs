@@ -176,4 +176,10 @@ impl Store {
     pub(crate) fn discard_collection(&mut self, collection: Collection) {
         self.garbage.collections.add(collection);
     }
+
+    /// The same for an old version of all collections of a database.
+    #[cfg(feature = "server")]
+    pub(in crate::kv) fn discard_collections(&mut self, collections: Collections) {
+        self.garbage.collections.add_all(collections);
+    }
 }

@@ -9,6 +9,7 @@ mod first_minutes;
 mod locks;
 mod moving;
 mod port;
+mod rdb_transfers;
 mod refusals;
 mod run_sh;
 mod users;

@@ -6,14 +6,14 @@ use crate::support::resp::Resp;
 use std::fs;
 use std::process::Command;
 
-fn started(flags: &[&str]) -> Cluster {
+pub fn started(flags: &[&str]) -> Cluster {
     let cluster = Cluster::start(1, &[&STEADY, flags].concat());
     cluster.await_leader();
     cluster
 }
 
 /// Runs cltraft beside the data directory, and expects its status and parts of what it says.
-fn expect(cluster: &Cluster, line: &str, status: i32, parts: &[&str]) -> String {
+pub fn expect(cluster: &Cluster, line: &str, status: i32, parts: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
     command.env_clear().env("RAFTKV_SERVERS", format!("redis://{}/0", cluster.address(0)));
     let (code, output, errors) =

@@ -5,7 +5,7 @@ use super::super::Target;
 use super::super::spool::Spool;
 use super::{NOT_COPIED, check_complete, copy_libraries, dry_run};
 use crate::client::{Client, ClientConfig};
-use crate::cltraft::backup::capacity::{Footprint, key_in_words};
+use crate::cltraft::backup::capacity::{Footprint, KeyFootprint, key_in_words};
 use crate::cltraft::backup::records::RecordSink;
 use crate::cltraft::backup::{name_of, open};
 use crate::cltraft::command_line::backups::FileName;
@@ -15,8 +15,8 @@ use crate::cltraft::commands::{To, Trouble, nothing_done};
 use crate::cltraft::progress::ProgressLine;
 use crate::cltraft::{Exit, complain};
 use crate::json::Object;
-use crate::kv::redis::{DATABASES, Db};
-use crate::kv::{Data, Destination, RdbItem, RdbReader, SavedKey};
+use crate::kv::redis::DATABASES;
+use crate::kv::{Data, RdbItem, RdbReader, SavedKey};
 use crate::util::stamp::unix_ms;
 use std::io::{ErrorKind, Read};
 
@@ -133,36 +133,25 @@ impl Reading<'_> {
         }
     }
 
-    fn keep(&mut self, SavedKey { db, key, data, expires_at, .. }: SavedKey) -> Result<(), String> {
-        let has_no_fields = matches!(&data, Data::Collection(hash) if hash.is_empty());
-        if has_no_fields || (1..=self.now_ms).contains(&expires_at) {
+    fn keep(&mut self, saved: SavedKey) -> Result<(), String> {
+        let has_no_fields = matches!(&saved.data, Data::Collection(hash) if hash.is_empty());
+        if has_no_fields || (1..=self.now_ms).contains(&saved.expires_at) {
             self.counts.expired += 1;
             return Ok(());
         }
-        let checked = match &data {
-            _ if db >= DATABASES => {
-                let (key, last) = (key_in_words(db, &key), DATABASES - 1);
-                Err(format!("cannot copy {key}: the last database is {last}"))
-            }
-            Data::String(value) => self.target.capacity.check_string(db, &key, value),
-            Data::Collection(it) => self.target.capacity.check_collection(db, &key, it),
+        let checked = if saved.db >= DATABASES {
+            let (key, last) = (key_in_words(saved.db, &saved.key), DATABASES - 1);
+            Err(format!("cannot copy {key}: the last database is {last}"))
+        } else {
+            self.target.capacity.check_key(&saved)
         };
         if let Err(why) = checked {
             self.refuse(&why);
             return Ok(());
         }
         self.counts.copied += 1;
-        let destination = Destination { db: db as Db, key: &key, expires_at };
-        match &data {
-            Data::String(value) => {
-                self.counts.footprint.add_string(&key, value);
-                self.sink.add_string(destination, value)
-            }
-            Data::Collection(collection) => {
-                self.counts.footprint.add_collection(&key, collection);
-                self.sink.add_collection(destination, collection)
-            }
-        }
+        self.counts.footprint.add(KeyFootprint::of(&saved));
+        self.sink.add_key(&saved)
     }
 
     fn refuse(&mut self, why: &str) {

@@ -2,6 +2,7 @@
 
 use super::prelude::*;
 use crate::kv::parse_integer;
+use crate::protocol::acl::guards;
 use std::time::Duration;
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
@@ -15,7 +16,7 @@ const ROWS: &[Row] = &[
     command("save", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::Save))
         .doc("SAVE", "write a snapshot at this node, and wait for it")
         .differs("Other clients are served meanwhile. Writes are durable without it. There is no \
-            `dump.rdb` to copy: take a [backup](docs/backup.md)."),
+            `dump.rdb` to copy: take a [backup](docs/backup.md), or run `redis-cli --rdb`."),
     command("bgsave", between(0, 1), TopLevel, "@admin @slow @dangerous", &[], bgsave)
         .doc("BGSAVE [SCHEDULE]", "the same without waiting")
         .differs("During a snapshot it is no error: another one follows if needed."),
@@ -24,6 +25,14 @@ const ROWS: &[Row] = &[
         .doc("BGREWRITEAOF", "the same as BGSAVE, because snapshots shorten the log"),
     command("lastsave", exactly(0), NoScript, "@admin @fast @dangerous", &[], |_| admin(Admin::LastSave))
         .doc("LASTSAVE", "the time of this node's last snapshot, or of its start"),
+    command("replconf", at_least(0), TopLevel, "@admin @slow @dangerous", &[], replconf)
+        .doc("REPLCONF option value [option value ...]", "say what SYNC is to send")
+        .differs("Only `capa`, `rdb-only` and `rdb-filter-only functions`, which `redis-cli` sends."),
+    command("sync", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::SendRdb))
+        .doc("SYNC", "receive an RDB file with the keys of one moment")
+        .differs("Only for [`redis-cli --rdb`](docs/move-from-redis.md#with-redis-cli), so no writes \
+            follow the file. The user must be allowed to read all keys.")
+        .guarded_by(|user, _| guards::all_keys(user)),
     command("waitaof", exactly(3), TopLevel, "@slow @connection", &[], waitaof)
         .doc("WAITAOF local replicas milliseconds",
             "whether this node has synced this connection's writes, and how many others have")
@@ -66,6 +75,9 @@ const MODULE: &[Row] = &[
         .doc("MODULE LIST", "an empty list"),
 ];
 
+pub(crate) const NO_REPLICAS: &str = "ERR raftkv has no replicas of Redis: nothing was done. It sends \
+    an RDB file to `redis-cli --rdb` of Redis 6.2 or later, and `cltraft member` adds a node";
+
 const NO_MODULES: &str =
     "ERR raftkv does not support modules, such as JSON, search, Bloom filters and time series";
 
@@ -92,6 +104,18 @@ pub(crate) enum Admin {
     Latency(LatencyQuery),
     MemoryStats,
     Modules,
+    /// `REPLCONF`
+    ChooseRdb(Vec<RdbOption>),
+    SendRdb,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum RdbOption {
+    /// The client takes a file whose length is unknown, and that ends with a mark.
+    EndMark,
+    /// Whether the client wants no writes after the file.
+    FileOnly(bool),
+    FunctionsOnly,
 }
 
 /// Which commands wait during `CLIENT PAUSE`.
@@ -150,6 +174,22 @@ fn waitaof(args: &mut Args<'_>) -> Parsed {
     }
     let timeout = Some(milliseconds(timeout)?).filter(|time| !time.is_zero());
     admin(Admin::WaitForDisk { timeout: if needs_local { timeout } else { Some(Duration::ZERO) } })
+}
+
+fn replconf(args: &mut Args<'_>) -> Parsed {
+    let mut options = Vec::new();
+    while let Some(option) = args.option() {
+        match (&*option, &args.value()?.to_ascii_lowercase()[..]) {
+            (b"capa", b"eof") => options.push(RdbOption::EndMark),
+            (b"capa", _) => {}
+            (b"rdb-only", value @ (b"0" | b"1")) => {
+                options.push(RdbOption::FileOnly(value == b"1"))
+            }
+            (b"rdb-filter-only", b"functions") => options.push(RdbOption::FunctionsOnly),
+            _ => return Err(NO_REPLICAS.to_owned()),
+        }
+    }
+    admin(Admin::ChooseRdb(options))
 }
 
 fn shutdown(args: &mut Args<'_>) -> Parsed {

@@ -83,6 +83,7 @@ pub struct RedisHandler {
     pub stream: Option<ChangeStream>,
     pub subscriptions: Subscriptions,
     pub is_monitor: bool,
+    rdb_options: admin::RdbOptions,
     unanswered: Unanswered,
     /// The newest command, unless it was refused. Its errors count as its failures.
     pub(crate) command: Option<&'static redis::Row>,
@@ -113,6 +114,7 @@ impl RedisHandler {
             stream: None,
             subscriptions: Subscriptions::default(),
             is_monitor: false,
+            rdb_options: admin::RdbOptions::default(),
             unanswered: Unanswered::default(),
             command: None,
         }

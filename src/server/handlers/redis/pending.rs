@@ -45,6 +45,8 @@ pub enum Pending {
     Shared(Vec<u8>),
     /// `SAVE` or `WAITAOF`. It has no request, and waits for this node's disk.
     Disk,
+    /// `SYNC`. After the answer to its barrier, it keeps its slot until the file is sent.
+    Rdb,
     Watch(Box<PendingWatch>),
     Exec(Box<PendingExec>),
     /// A script, or a transaction with scripts. It is sent again if the leader lacks a text.
@@ -90,6 +92,7 @@ impl Pending {
             | Pending::LoggedRead(_)
             | Pending::CatchUp
             | Pending::Disk
+            | Pending::Rdb
             | Pending::Watch(_)
             | Pending::Edit(_)
             | Pending::Blocked { .. } => 0,
@@ -105,6 +108,7 @@ impl Pending {
             | Pending::LoggedRead(_)
             | Pending::CatchUp
             | Pending::Disk
+            | Pending::Rdb
             | Pending::Shared(_) => 0,
             Pending::Watch(watch) => watch.bytes(),
             Pending::Exec(exec) => exec.kept_bytes(),
@@ -177,6 +181,10 @@ impl RedisHandler {
                 let progress = editing.resume(&answer, form, &context.node.cluster_limits().limits);
                 self.proceed(context, Pending::Edit(editing), progress);
             }
+            Pending::Rdb => match self.begin_rdb(context, &answer, form) {
+                Ok(()) => self.slots.put_back(context.slot, Pending::Rdb),
+                Err(reply) => self.send_reply(context, reply),
+            },
             Pending::Disk => unreachable!("it has no request"),
             Pending::Blocked { .. } => {
                 unreachable!("a waiter's requests name the waiter, not its slot")

@@ -1,7 +1,7 @@
 //! What all Redis clients share.
 
 use super::admin::oversight::Oversight;
-use super::admin::{Latency, Saves};
+use super::admin::{Latency, RdbTransfers, Saves};
 use super::blocking::Blocking;
 use super::held_pops::HeldPops;
 use super::scripts::runner::ScriptRunner;
@@ -25,6 +25,7 @@ pub struct RedisState {
     pub(super) tracking: Tracking,
     pub(super) oversight: Oversight,
     pub saves: Saves,
+    pub rdb_transfers: RdbTransfers,
     pub latency: Latency,
     /// A client has sent `SHUTDOWN`.
     pub wants_shutdown: bool,
@@ -50,6 +51,7 @@ impl RedisState {
             tracking: Tracking::new(kept),
             oversight: Oversight::new(config.audit.is_some()),
             saves: Saves::default(),
+            rdb_transfers: RdbTransfers::default(),
             latency: Latency::default(),
             wants_shutdown: false,
             is_cluster_mode: false,
@@ -106,5 +108,6 @@ impl RedisState {
         self.tracking.forget(conn);
         self.oversight.forget(conn);
         self.saves.forget(conn);
+        self.rdb_transfers.forget(conn);
     }
 }

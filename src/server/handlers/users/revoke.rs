@@ -17,7 +17,10 @@ impl Handlers {
         }
         let lost = self.all.iter().filter_map(|(conn, handler)| {
             let (login, is_listening) = match handler {
-                Handler::Text(client) => (&client.info.login, handler.has_listener()),
+                Handler::Text(client) => (
+                    &client.info.login,
+                    handler.has_listener() || self.redis.rdb_transfers.has(conn),
+                ),
                 Handler::Binary(client) => (&client.login, client.stream.is_some()),
                 Handler::Etcd(client) if !client.may_go_on(conn, self.etcd.watches(), users) => {
                     return Some((conn, NO_LONGER));
@@ -42,10 +45,11 @@ impl Handlers {
         let prefix = handler.stream_prefix();
         let may = |check: &dyn Fn(&User) -> bool| user.rule_sets().any(check);
         let is_monitor = matches!(handler, Handler::Text(client) if client.is_monitor);
-        let may_monitor = |user: &User| {
-            Call::new(&[b"monitor"]).is_ok_and(|call| acl::admit_call(user, &call).is_ok())
+        let may_call = |name: &[u8]| {
+            may(&|user| Call::new(&[name]).is_ok_and(|call| acl::admit_call(user, &call).is_ok()))
         };
-        (!is_monitor || may(&may_monitor))
+        (!is_monitor || may_call(b"monitor"))
+            && (!self.redis.rdb_transfers.has(conn) || may_call(b"sync"))
             && prefix.is_none_or(|prefix| may(&|user| acl::check_changes(user, prefix).is_ok()))
             && self
                 .redis

@@ -106,7 +106,7 @@ pub async fn dump(cx: &Context, mut args: Args<'_>) -> Done {
     let version = match &data {
         Data::String(value) => {
             cx.step(4 * value.len()).await;
-            out.bytes(&[STRING]).string(value);
+            out.kind(STRING).string(value);
             9
         }
         Data::Collection(stream) if stream.key_type() == Type::Stream => {
@@ -123,11 +123,11 @@ async fn dump_members(cx: &Context, out: &mut Output<'_>, collection: &Collectio
     let (key_type, count) = (collection.key_type(), collection.cardinality());
     let first_due = collection.first_due().map(|(at_ms, _)| at_ms);
     match (key_type, first_due) {
-        (_, Some(at_ms)) => out.bytes(&[EXPIRING_HASH]).bytes(&at_ms.to_le_bytes()),
-        (Type::Hash, _) => out.bytes(&[HASH]),
-        (Type::Set, _) => out.bytes(&[SET]),
-        (Type::SortedSet, _) => out.bytes(&[SORTED_SET]),
-        _ => out.bytes(&[LIST]),
+        (_, Some(at_ms)) => out.kind(EXPIRING_HASH).bytes(&at_ms.to_le_bytes()),
+        (Type::Hash, _) => out.kind(HASH),
+        (Type::Set, _) => out.kind(SET),
+        (Type::SortedSet, _) => out.kind(SORTED_SET),
+        _ => out.kind(LIST),
     };
     out.length(count as u64);
     if matches!(key_type, Type::Hash | Type::Set) {
@@ -136,18 +136,21 @@ async fn dump_members(cx: &Context, out: &mut Output<'_>, collection: &Collectio
                 let later = |at_ms: u64| at_ms.saturating_sub(first).saturating_add(1);
                 out.length(collection.field_deadline(field).map_or(0, later));
             }
-            out.string(field);
+            out.long_string(field).await;
             if key_type == Type::Hash {
-                out.string(value);
+                out.long_string(value).await;
             }
             cx.step(4 * (field.len() + value.len())).await;
         }
     } else {
         for element @ (key, value) in collection.iter(0..count) {
-            match scored(element) {
-                _ if key_type == Type::List => out.string(value),
-                (member, score) => out.string(member).bytes(&score.to_le_bytes()),
-            };
+            if key_type == Type::List {
+                out.long_string(value).await;
+            } else {
+                let (member, score) = scored(element);
+                out.long_string(member).await;
+                out.bytes(&score.to_le_bytes());
+            }
             cx.step(4 * (key.len() + value.len())).await;
         }
     }

@@ -20,22 +20,57 @@ pub fn crc64(crc: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(crc, |crc, byte| CRC_TABLE[usize::from(crc as u8 ^ byte)] ^ (crc >> 8))
 }
 
+/// A long string may pause after so many bytes.
+const PART_BYTES: usize = 64 * 1024;
+
 pub struct Output<'a> {
     cx: &'a Context,
     begin: usize,
     crc: u64,
+    /// In a file, the key of the value. The file has one checksum for all its bytes.
+    key: Option<&'a [u8]>,
 }
 
 impl<'a> Output<'a> {
     pub fn new(cx: &'a Context) -> Self {
-        Output { cx, begin: cx.mark(), crc: 0 }
+        Output { cx, begin: cx.mark(), crc: 0, key: None }
+    }
+
+    #[cfg(feature = "server")]
+    pub fn in_file(cx: &'a Context, key: &'a [u8]) -> Self {
+        Output { key: Some(key), ..Output::new(cx) }
     }
 
     #[inline(never)]
     pub fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
-        self.crc = crc64(self.crc, bytes);
+        if self.key.is_none() {
+            self.crc = crc64(self.crc, bytes);
+        }
         self.cx.raw(bytes);
         self
+    }
+
+    /// Begins a value with its type. A file has the key between them.
+    pub fn kind(&mut self, kind: u8) -> &mut Self {
+        self.bytes(&[kind]);
+        if let Some(key) = self.key {
+            self.string(key);
+        }
+        self
+    }
+
+    /// A file is sent while it is written, so it never has all of a long value in memory.
+    async fn in_parts(&mut self, mut bytes: &[u8]) {
+        while self.key.is_some()
+            && let Some(part) = bytes.split_off(..PART_BYTES)
+        {
+            self.bytes(part).cx.step(4 * PART_BYTES).await;
+        }
+        self.bytes(bytes);
+    }
+
+    pub async fn long_string(&mut self, bytes: &[u8]) {
+        self.length(bytes.len() as u64).in_parts(bytes).await;
     }
 
     #[inline(never)]
@@ -52,12 +87,13 @@ impl<'a> Output<'a> {
         self.length(bytes.len() as u64).bytes(bytes)
     }
 
-    pub fn listpack(&mut self, listpack: &Listpack) {
+    pub async fn listpack(&mut self, listpack: &Listpack) {
         let bytes = LISTPACK_HEAD_BYTES + listpack.bytes.len() + 1;
         // The highest count means that a reader has to count.
         let count = u16::try_from(listpack.count).unwrap_or(u16::MAX);
         self.length(bytes as u64).bytes(&(bytes as u32).to_le_bytes()).bytes(&count.to_le_bytes());
-        self.bytes(&listpack.bytes).bytes(&[END]);
+        self.in_parts(&listpack.bytes).await;
+        self.bytes(&[END]);
     }
 
     pub fn finish(mut self, version: u16) -> Replied {

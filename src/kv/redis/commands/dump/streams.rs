@@ -54,7 +54,7 @@ fn put_entry(node: &mut Listpack, (id, first): (EntryId, EntryId), entry: &[u8])
 
 /// Returns the version of the format that a payload of this type needs at most.
 pub async fn dump(cx: &Context, out: &mut Output<'_>, stream: &Collection, kind: u8) -> u16 {
-    out.bytes(&[kind]);
+    out.kind(kind);
     let ranks = stream.entry_ranks();
     // The number of nodes comes before them, so a first pass finds their sizes.
     let (mut sizes, mut bytes) = (Vec::<u8>::new(), 0);
@@ -77,7 +77,7 @@ pub async fn dump(cx: &Context, out: &mut Output<'_>, stream: &Collection, kind:
         for (key, entry) in stream.iter(rank..rank + size) {
             put_entry(&mut node, (EntryId::of_key(key), first), entry);
         }
-        out.string(&first.0.to_be_bytes()).listpack(&node);
+        out.string(&first.0.to_be_bytes()).listpack(&node).await;
         cx.step(16 * node.bytes.len()).await;
         rank += size;
     }

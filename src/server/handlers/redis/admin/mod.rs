@@ -6,9 +6,11 @@
 mod latency;
 mod monitor;
 pub(super) mod oversight;
+mod rdb;
 mod saves;
 
 pub use latency::Latency;
+pub use rdb::{RdbOptions, RdbTransfers};
 pub use saves::{Saves, Snapshots};
 
 use super::RedisHandler;
@@ -56,6 +58,11 @@ impl RedisHandler {
                 context.said(self, reply)
             }
             Admin::MemoryStats => context.say_about(self, &Question::MemoryStats),
+            Admin::ChooseRdb(options) => {
+                options.into_iter().for_each(|option| self.rdb_options.set(option));
+                context.say_ok(self)
+            }
+            Admin::SendRdb => self.ask_for_rdb(context),
             Admin::Modules => context.say(self, |out, _| put_array(out, 0)),
         }
     }

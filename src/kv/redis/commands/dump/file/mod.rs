@@ -1,13 +1,16 @@
-//! Redis's RDB files, for `cltraft import` and `cltraft export`. Their values are those of `DUMP`.
+//! Redis's RDB files, for `cltraft import`, `cltraft export` and `SYNC`. Their values are those of
+//! `DUMP`.
 //!
 //! A file is a name with a version (9 bytes), records, the byte [`END`], and a CRC-64 of all that. A
 //! record begins with one of the opcodes below, or it is the type of a value, a key and the value. The
 //! expiry time of a key is a record before it.
 
 mod reader;
+mod stream;
 mod writer;
 
 pub(crate) use reader::{RdbItem, RdbReader};
+pub(crate) use stream::RdbStream;
 pub(crate) use writer::{RdbFormat, RdbWriter};
 
 use crate::kv::LEVEL_8;
@@ -71,7 +74,7 @@ pub fn rewrite_rdb(file: &[u8], piece_bytes: usize) -> Result<Vec<u8>, String> {
         while let Some(item) = reader.next_item()? {
             match item {
                 RdbItem::Key(key) => {
-                    writer.add(&key, &mut out).expect("this format holds every key")
+                    writer.add(key, &mut out).expect("this format holds every key")
                 }
                 RdbItem::Library(code) => writer.add_library(&code, &mut out),
                 RdbItem::ModuleKey { .. } => {}

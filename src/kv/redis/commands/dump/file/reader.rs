@@ -201,7 +201,7 @@ impl RdbReader {
             skip_producers(input)?;
         }
         let expires_at = self.expires_at;
-        Ok(Record::Item(RdbItem::Key(SavedKey { db, key, data, expires_at, lease_ms: None })))
+        Ok(Record::Item(RdbItem::Key(SavedKey::new(db, key, data, expires_at))))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Writes an RDB file, one key at a time.
+//! Writes an RDB file, one key at a time, and a large key in several steps.
 
 use super::super::output::Output;
 use super::super::{
@@ -7,6 +7,11 @@ use super::super::{
 use super::*;
 use crate::kv::collections::{Collection, Type};
 use crate::kv::{Data, SavedKey};
+use std::pin::Pin;
+use std::rc::Rc;
+
+/// The work of one step. It writes about as many bytes at most.
+const STEP_WORK: u64 = 128 * 1024;
 
 /// The oldest server that is to load a file. Redis and Valkey have parted after Redis 7.2.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,11 +26,38 @@ pub(crate) enum RdbFormat {
     Valkey9,
 }
 
+impl RdbFormat {
+    /// The oldest format of Redis that holds this collection.
+    pub(super) fn needed_for(collection: &Collection) -> Self {
+        if collection.key_type() == Type::Stream && collection.has_unowned() {
+            RdbFormat::Redis88
+        } else if collection.first_due().is_some() {
+            RdbFormat::Redis74
+        } else {
+            RdbFormat::Redis70
+        }
+    }
+
+    fn check(self, collection: &Collection) -> Result<(), &'static str> {
+        match RdbFormat::needed_for(collection) {
+            RdbFormat::Redis88 if self != RdbFormat::Redis88 => {
+                Err("pending entries without an owner, which need --for redis-8.8")
+            }
+            RdbFormat::Redis74 if self == RdbFormat::Redis70 => {
+                Err("fields that expire, which need --for redis-7.4 or --for valkey-9")
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 pub(crate) struct RdbWriter {
-    cx: Context,
+    cx: Rc<Context>,
     format: RdbFormat,
     crc: u64,
     db: Option<usize>,
+    /// The key that is being written.
+    unfinished: Option<Pin<Box<dyn Future<Output = ()>>>>,
 }
 
 impl RdbWriter {
@@ -37,72 +69,81 @@ impl RdbWriter {
             RdbFormat::Valkey9 => b"VALKEY080",
         };
         out.extend_from_slice(name);
-        RdbWriter { cx: detached_context(0), format, crc: crc64(0, name), db: None }
+        let cx = Rc::new(detached_context(0));
+        RdbWriter { cx, format, crc: crc64(0, name), db: None, unfinished: None }
     }
 
     /// The error says what the key has that the format lacks.
-    pub fn add(&mut self, saved: &SavedKey, out: &mut Vec<u8>) -> Result<(), &'static str> {
-        let cx = &self.cx;
-        match &saved.data {
-            Data::String(value) => _ = Output::new(cx).bytes(&[STRING]).string(value),
-            // The fields of a hash have expired, or a stream was restored from wrong elements.
-            Data::Collection(collection) if collection.is_empty() => return Ok(()),
-            Data::Collection(collection) => self.put_collection(collection)?,
-        }
-        // A payload has its type before its value, and a file has the key between them.
-        let (payload, head) = (cx.reply.take(), &mut Output::new(cx));
-        if self.db.replace(saved.db) != Some(saved.db) {
-            head.bytes(&[DATABASE]).length(saved.db as u64);
-        }
-        if saved.expires_at > 0 {
-            head.bytes(&[EXPIRY_MS]).bytes(&saved.expires_at.min(i64::MAX as u64).to_le_bytes());
-        }
-        head.bytes(&payload[..1]).string(&saved.key);
-        for part in [&cx.reply.take(), &payload[1..]] {
-            self.crc = crc64(self.crc, part);
-            out.extend_from_slice(part);
-        }
+    pub fn add(&mut self, saved: SavedKey, out: &mut Vec<u8>) -> Result<(), &'static str> {
+        self.begin_key(saved)?;
+        while !self.go_on(out) {}
         Ok(())
     }
 
-    fn put_collection(&self, collection: &Collection) -> Result<(), &'static str> {
-        let (cx, out) = (&self.cx, &mut Output::new(&self.cx));
-        let is_stream = collection.key_type() == Type::Stream;
-        match self.format {
-            RdbFormat::Redis88 if is_stream && collection.has_unowned() => {
-                complete(streams::dump(cx, out, collection, STREAM_5));
-            }
-            _ if is_stream && collection.has_unowned() => {
-                return Err("pending entries without an owner, which need --for redis-8.8");
-            }
-            RdbFormat::Redis70 if is_stream => {
-                _ = complete(streams::dump(cx, out, collection, STREAM_2))
-            }
-            _ if is_stream => _ = complete(streams::dump(cx, out, collection, STREAM_3)),
-            RdbFormat::Redis70 if collection.first_due().is_some() => {
-                return Err("fields that expire, which need --for redis-7.4 or --for valkey-9");
-            }
-            RdbFormat::Valkey9 if collection.first_due().is_some() => {
-                out.bytes(&[VALKEY_HASH]).length(collection.cardinality() as u64);
-                for (field, value) in collection.fields(0..collection.cardinality()) {
-                    let at_ms = collection.field_deadline(field).map_or(-1, |at_ms| at_ms as i64);
-                    out.string(field).string(value).bytes(&at_ms.to_le_bytes());
-                }
-            }
-            _ => _ = complete(dump_members(cx, out, collection)),
+    /// The same in steps: [`RdbWriter::go_on`] writes the key.
+    pub fn begin_key(&mut self, saved: SavedKey) -> Result<(), &'static str> {
+        match &saved.data {
+            Data::String(_) => {}
+            // The fields of a hash have expired, or a stream was restored from wrong elements.
+            Data::Collection(collection) if collection.is_empty() => return Ok(()),
+            Data::Collection(collection) => self.format.check(collection)?,
         }
+        let (cx, format) = (self.cx.clone(), self.format);
+        let selects = self.db.replace(saved.db) != Some(saved.db);
+        self.unfinished = Some(Box::pin(async move {
+            let out = &mut Output::in_file(&cx, &saved.key);
+            if selects {
+                out.bytes(&[DATABASE]).length(saved.db as u64);
+            }
+            if saved.expires_at > 0 {
+                out.bytes(&[EXPIRY_MS]).bytes(&saved.expires_at.min(i64::MAX as u64).to_le_bytes());
+            }
+            match &saved.data {
+                Data::String(value) => out.kind(STRING).long_string(value).await,
+                Data::Collection(collection) => put_collection(&cx, out, collection, format).await,
+            }
+        }));
         Ok(())
+    }
+
+    /// Takes one step. Returns whether the key is whole.
+    pub fn go_on(&mut self, out: &mut Vec<u8>) -> bool {
+        self.cx.work.set(0);
+        self.cx.pause_at.set(STEP_WORK);
+        let waker = &mut task::Context::from_waker(Waker::noop());
+        self.unfinished.take_if(|key| key.as_mut().poll(waker).is_ready());
+        self.pass_on(out);
+        self.unfinished.is_none()
+    }
+
+    fn pass_on(&mut self, out: &mut Vec<u8>) {
+        let mut written = self.cx.reply.borrow_mut();
+        self.crc = crc64(self.crc, &written);
+        out.append(&mut written);
     }
 
     pub fn add_library(&mut self, code: &[u8], out: &mut Vec<u8>) {
-        Output::new(&self.cx).bytes(&[FUNCTIONS]).string(code);
-        let record = self.cx.reply.take();
-        self.crc = crc64(self.crc, &record);
-        out.extend(record);
+        Output::in_file(&self.cx, b"").bytes(&[FUNCTIONS]).string(code);
+        self.pass_on(out);
     }
 
-    pub fn end(self, out: &mut Vec<u8>) {
+    pub fn end(&self, out: &mut Vec<u8>) {
         out.push(END);
         out.extend_from_slice(&crc64(self.crc, &[END]).to_le_bytes());
+    }
+}
+
+async fn put_collection(cx: &Context, out: &mut Output<'_>, it: &Collection, format: RdbFormat) {
+    if it.key_type() == Type::Stream {
+        let usual = if format == RdbFormat::Redis70 { STREAM_2 } else { STREAM_3 };
+        streams::dump(cx, out, it, if it.has_unowned() { STREAM_5 } else { usual }).await;
+    } else if format == RdbFormat::Valkey9 && it.first_due().is_some() {
+        out.kind(VALKEY_HASH).length(it.cardinality() as u64);
+        for (field, value) in it.fields(0..it.cardinality()) {
+            let at_ms = it.field_deadline(field).map_or(-1, |at_ms| at_ms as i64);
+            out.string(field).string(value).bytes(&at_ms.to_le_bytes());
+        }
+    } else {
+        dump_members(cx, out, it).await;
     }
 }

@@ -1,0 +1,104 @@
+//! A backup that a restore reads several times, one key at a time: to verify it, to see whether its keys
+//! fit, and to send them. A pipe can be read only once, so its bytes go into a temporary file first.
+
+use super::super::commands::Trouble;
+use super::super::import::spool::{in_words, temporary_storage};
+use super::super::progress::ProgressLine;
+use super::file::{BackupReader, BadFile};
+use super::{LACKS_KEYS, name_of, open};
+use crate::cltraft::command_line::backups::FileName;
+use crate::cltraft::command_line::units::format_bytes;
+use crate::kv::{KeyStream, SavedKey, SavedState};
+use crate::protocol::binary::backup::BackupHeader;
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Seek, Write};
+
+const COPIED_BYTES: usize = 256 * 1024;
+
+trait Rereadable: Read + Seek {}
+impl<R: Read + Seek> Rereadable for R {}
+
+pub(super) struct VerifiedBackup {
+    /// It stays open, so it does not matter what happens to its name.
+    file: Box<dyn Rereadable>,
+    name: String,
+    header: Option<BackupHeader>,
+}
+
+pub(super) type Visit<'a> = &'a mut dyn FnMut(SavedKey) -> Result<(), String>;
+
+impl VerifiedBackup {
+    /// Reads all of the file. Jobs that protected queues held are back in their queues.
+    pub fn open(file: &FileName, visit: Visit<'_>) -> Result<(Self, SavedState), Trouble> {
+        let not_done = |why| Trouble::Input(format!("{why}; nothing was done"));
+        let name = name_of(file);
+        let regular = match file {
+            FileName::Path(path) if path.is_file() => File::open(path).ok(),
+            _ => None,
+        };
+        let file: Box<dyn Rereadable> = match regular {
+            Some(file) => Box::new(file),
+            None => copy_of(&mut open(file)?.0, &name).map_err(not_done)?,
+        };
+        let mut backup = VerifiedBackup { file, name, header: None };
+        let state = backup.read(visit).map_err(not_done)?;
+        match state.summary.is_incomplete {
+            true => Err(not_done(format!("{} {LACKS_KEYS}", backup.name))),
+            false => Ok((backup, state)),
+        }
+    }
+
+    /// Reads the file again, and shows the progress.
+    pub fn for_each_key(&mut self, visit: Visit<'_>) -> Result<(), String> {
+        self.read(visit).map(drop)
+    }
+
+    fn read(&mut self, visit: Visit<'_>) -> Result<SavedState, String> {
+        let mut progress = ProgressLine::on_stderr();
+        let state = self.read_with(&mut progress, visit);
+        progress.end();
+        state
+    }
+
+    fn read_with(
+        &mut self,
+        progress: &mut ProgressLine,
+        visit: Visit<'_>,
+    ) -> Result<SavedState, String> {
+        let bad = |bad: BadFile| format!("{} {bad}", self.name);
+        self.file.rewind().map_err(BadFile::Io).map_err(bad)?;
+        let mut reader = BackupReader::begin(&mut self.file).map_err(bad)?;
+        if *self.header.get_or_insert_with(|| reader.header.clone()) != reader.header {
+            return Err(format!("{} was overwritten during the restore", self.name));
+        }
+        let mut keys = KeyStream::returning_jobs();
+        while let Some(piece) = reader.next_piece().map_err(bad)? {
+            let ended = keys.feed(&piece).map_err(|malformed| bad(reader.damaged(malformed)))?;
+            ended.into_iter().try_for_each(&mut *visit)?;
+            progress.bar(reader.bytes, reader.header.bytes, format_bytes);
+        }
+        reader.finish(keys).map_err(bad)
+    }
+}
+
+fn copy_of(pipe: &mut dyn Read, name: &str) -> Result<Box<dyn Rereadable>, String> {
+    let (mut copy, mut piece) = (temporary_storage(), vec![0; COPIED_BYTES]);
+    let (mut progress, mut bytes) = (ProgressLine::on_stderr(), 0);
+    let copied = loop {
+        let written: io::Result<()> = match pipe.read(&mut piece) {
+            Ok(0) => break Ok(()),
+            Ok(read) => {
+                bytes += read as u64;
+                copy.write_all(&piece[..read])
+            }
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+            Err(error) => break Err(format!("{name} {}", BadFile::Io(error))),
+        };
+        if let Err(error) = written {
+            break Err(in_words(error));
+        }
+        progress.line_or_log(|| format!("{} read", format_bytes(bytes)));
+    };
+    progress.end();
+    copied.map(|()| Box::new(copy) as _)
+}

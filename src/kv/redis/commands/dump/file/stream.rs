@@ -1,0 +1,83 @@
+//! The RDB file of a running store, a bounded piece at a time.
+//!
+//! The file begins with its version, and old servers refuse a new one. So the stream first looks at all
+//! collections, and takes the oldest format that holds them.
+
+use super::{RdbFormat, RdbWriter};
+use crate::kv::snapshot::moment::{KeysOfMoment, MomentIsLost};
+use crate::kv::{Library, Machine, Store};
+use std::rc::Rc;
+
+/// A piece ends once it has so many bytes, or after so many keys.
+const RDB_PIECE_BYTES: usize = 128 * 1024;
+const RDB_PIECE_KEYS: usize = 512;
+
+pub(crate) struct RdbStream {
+    /// `None` until the format is known.
+    writer: Option<RdbWriter>,
+    keys: KeysOfMoment,
+    libraries: Vec<Rc<Library>>,
+    format: RdbFormat,
+    /// How many collections the format is known to hold.
+    surveyed: usize,
+    /// A lease's time to live counts from here, in milliseconds of Unix time.
+    now_ms: u64,
+}
+
+impl RdbStream {
+    /// Of the present state. Without `has_keys`, the file has only the functions.
+    pub fn begin(machine: &mut Machine, has_keys: bool, now_ms: u64) -> Self {
+        RdbStream {
+            writer: None,
+            keys: if has_keys { KeysOfMoment::of(machine) } else { KeysOfMoment::default() },
+            libraries: machine.functions().libraries().cloned().collect(),
+            format: RdbFormat::Redis70,
+            surveyed: 0,
+            now_ms,
+        }
+    }
+
+    /// Appends the next piece, which may be empty. Returns whether the file is whole.
+    pub fn go_on(&mut self, store: &Store, out: &mut Vec<u8>) -> Result<bool, MomentIsLost> {
+        let Some(writer) = &mut self.writer else {
+            self.survey(out);
+            return Ok(false);
+        };
+        let end = out.len() + RDB_PIECE_BYTES;
+        for _ in 0..RDB_PIECE_KEYS {
+            if !writer.go_on(out) || out.len() >= end {
+                break;
+            } else if let Some(library) = self.libraries.pop() {
+                writer.add_library(&library.code, out);
+            } else if self.keys.is_at_end() {
+                writer.end(out);
+                return Ok(true);
+            } else if let Some(mut key) = self.keys.next(store)? {
+                key.end_lease_from(self.now_ms);
+                writer.begin_key(key).expect("the format holds every key");
+            }
+        }
+        Ok(false)
+    }
+
+    fn survey(&mut self, out: &mut Vec<u8>) {
+        let before = self.surveyed;
+        for collection in self.keys.collections_from(before).take(4 * RDB_PIECE_KEYS) {
+            self.surveyed += 1;
+            match RdbFormat::needed_for(collection) {
+                RdbFormat::Redis70 => {}
+                _ if self.format == RdbFormat::Redis88 => {}
+                needed => self.format = needed,
+            }
+        }
+        if self.surveyed == before {
+            self.writer = Some(RdbWriter::begin(self.format, out));
+        }
+    }
+
+    /// Leaves what only this stream has kept to the store, which frees it over several turns.
+    pub fn end(self, machine: &mut Machine) {
+        drop(self.writer);
+        self.keys.end(machine);
+    }
+}

@@ -1,0 +1,209 @@
+//! `SYNC`, as `redis-cli --rdb` uses it: the reply is an RDB file, and no writes follow it.
+//!
+//! A barrier comes first, so the file has every acknowledged write. Each turn then adds one piece, if
+//! the client has read the earlier ones. The length is unknown, so the file stands between two random
+//! marks. A transfer that fails ends its connection without the second one.
+
+use crate::kv::{Answer, RdbStream, Request};
+use crate::net::{ConnId, Net};
+use crate::node::{Node, RequestKind};
+use crate::protocol::redis::resp::put_error;
+use crate::protocol::redis::{NO_REPLICAS, RdbOption, Reply, answer_to_resp};
+use crate::server::admission::Step;
+use crate::server::handlers::Handlers;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::RedisHandler;
+use crate::server::handlers::redis::pending::{AnswerContext, Pending};
+use crate::server::handlers::redis::slots::SlotId;
+use log::warn;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+const RDB_TRANSFERS_MAX: usize = 4;
+/// The next piece waits while a client has more than this to read.
+const RDB_UNREAD_BYTES_MAX: usize = 256 * 1024;
+/// A transfer keeps old values, so it ends if its client takes no piece in this time.
+const RDB_SILENT_TIMEOUT: Duration = Duration::from_secs(60);
+const MARK_BYTES: usize = 40;
+
+const INCOMPLETE: &str =
+    "ERR a restore or an import has begun, so the file would lack keys; not done";
+
+/// What a client has said with `REPLCONF`.
+#[derive(Debug, Default, Clone, Copy)]
+pub struct RdbOptions {
+    takes_end_mark: bool,
+    wants_file_only: bool,
+    wants_functions_only: bool,
+}
+
+impl RdbOptions {
+    pub(super) fn set(&mut self, option: RdbOption) {
+        match option {
+            RdbOption::EndMark => self.takes_end_mark = true,
+            RdbOption::FileOnly(is_wanted) => self.wants_file_only = is_wanted,
+            RdbOption::FunctionsOnly => self.wants_functions_only = true,
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct RdbTransfers {
+    running: BTreeMap<ConnId, Transfer>,
+    /// The node has yet to free what these have kept.
+    ended: Vec<RdbStream>,
+}
+
+struct Transfer {
+    slot: SlotId,
+    has_keys: bool,
+    mark: [u8; MARK_BYTES],
+    /// `None` until the node is between two entries.
+    stream: Option<RdbStream>,
+    /// When the stream began.
+    free_memory_bytes: usize,
+    moved_at: Option<Instant>,
+}
+
+enum Progress {
+    Unfinished,
+    /// With the last bytes of the reply.
+    Finished(Vec<u8>),
+    /// Why.
+    Broken(&'static str),
+}
+
+impl RdbTransfers {
+    pub fn has(&self, conn: ConnId) -> bool {
+        self.running.contains_key(&conn)
+    }
+
+    pub fn has_work(&self, net: &Net) -> bool {
+        self.running.keys().any(|conn| net.outbox_len(*conn) <= RDB_UNREAD_BYTES_MAX)
+    }
+
+    pub fn forget(&mut self, conn: ConnId) {
+        self.ended.extend(self.running.remove(&conn).and_then(|transfer| transfer.stream));
+    }
+}
+
+impl Transfer {
+    fn go_on(
+        &mut self,
+        node: &mut Node,
+        outbox: &mut Vec<u8>,
+        unread: usize,
+        now: Instant,
+    ) -> Progress {
+        // A node that is short of memory refuses writes. One that was so before may still be copied.
+        let has_used_up_memory = node.free_memory_bytes() <= self.free_memory_bytes / 2;
+        if self.stream.is_some() && node.is_short_of_memory() && has_used_up_memory {
+            return Progress::Broken("this node has no memory left to keep old values for it");
+        }
+        if unread > RDB_UNREAD_BYTES_MAX {
+            return match now > *self.moved_at.get_or_insert(now) + RDB_SILENT_TIMEOUT {
+                true => Progress::Broken("its client has stopped reading"),
+                false => Progress::Unfinished,
+            };
+        }
+        self.moved_at = Some(now);
+        let Some(stream) = &mut self.stream else { return self.begin(node, outbox) };
+        match stream.go_on(node.machine().store(), outbox) {
+            Ok(true) => Progress::Finished(self.mark.to_vec()),
+            Ok(false) => Progress::Unfinished,
+            Err(_) => Progress::Broken("a database was emptied, or too many keys have changed"),
+        }
+    }
+
+    fn begin(&mut self, node: &mut Node, outbox: &mut Vec<u8>) -> Progress {
+        if node.machine().is_applying() {
+            return Progress::Unfinished;
+        }
+        if node.machine().is_incomplete() {
+            return Progress::Finished(error(INCOMPLETE));
+        }
+        self.free_memory_bytes = node.free_memory_bytes();
+        self.stream = Some(node.begin_rdb(self.has_keys));
+        outbox.extend([b"$EOF:", &self.mark[..], b"\r\n"].concat());
+        Progress::Unfinished
+    }
+}
+
+fn error(text: &str) -> Vec<u8> {
+    let mut reply = Vec::new();
+    put_error(&mut reply, text);
+    reply
+}
+
+impl RedisHandler {
+    pub(super) fn ask_for_rdb(&mut self, context: &mut Context<'_>) -> Step {
+        // A replica would replace its keys with the file, and then wait for writes in vain.
+        if !self.rdb_options.takes_end_mark || !self.rdb_options.wants_file_only {
+            return context.say_error(self, NO_REPLICAS);
+        }
+        if !context.is_silent {
+            self.submit(context, Pending::Rdb, RequestKind::Alone, Request::barrier());
+        }
+        Ok(())
+    }
+
+    /// Takes the answer to the barrier. The error is the reply.
+    pub(in crate::server::handlers::redis) fn begin_rdb(
+        &self,
+        context: &mut AnswerContext<'_>,
+        answer: &Answer,
+        form: Reply,
+    ) -> Result<(), Vec<u8>> {
+        let running = &mut context.redis.rdb_transfers.running;
+        if matches!(answer, Answer::Failed(_)) {
+            let mut reply = Vec::new();
+            answer_to_resp(answer, form, &mut reply);
+            return Err(reply);
+        }
+        if running.len() >= RDB_TRANSFERS_MAX {
+            return Err(error(&format!(
+                "ERR this node sends {RDB_TRANSFERS_MAX} RDB files already; not done, try again later"
+            )));
+        }
+        let (slot, has_keys) = (context.slot, !self.rdb_options.wants_functions_only);
+        let mark = std::array::from_fn(|_| fastrand::digit(16) as u8);
+        let transfer =
+            Transfer { slot, has_keys, mark, stream: None, free_memory_bytes: 0, moved_at: None };
+        running.insert(context.asked.recipient.conn, transfer);
+        Ok(())
+    }
+}
+
+impl Handlers {
+    /// Once a turn. Returns the connections that have got all of their reply.
+    pub fn send_rdb_files(&mut self, node: &mut Node, net: &mut Net, now: Instant) -> Vec<ConnId> {
+        let mut answered = Vec::new();
+        for conn in self.redis.rdb_transfers.running.keys().copied().collect::<Vec<_>>() {
+            let transfer =
+                self.redis.rdb_transfers.running.get_mut(&conn).expect("it was just listed");
+            let unread = net.outbox_len(conn);
+            let Some(outbox) = net.outbox(conn) else {
+                self.redis.rdb_transfers.forget(conn);
+                continue;
+            };
+            let slot = transfer.slot;
+            match transfer.go_on(node, outbox, unread, now) {
+                Progress::Unfinished => continue,
+                Progress::Finished(end) => {
+                    if let Some(client) = self.text_client(conn) {
+                        client.slots.take(slot);
+                        client.complete(slot, outbox, |out| out.extend(end));
+                        answered.push(conn);
+                    }
+                }
+                Progress::Broken(why) => {
+                    warn!("the RDB file for {conn} is not whole: {why}");
+                    self.unwanted.push((conn, why));
+                }
+            }
+            self.redis.rdb_transfers.forget(conn);
+        }
+        self.redis.rdb_transfers.ended.drain(..).for_each(|stream| node.end_rdb(stream));
+        answered
+    }
+}
