@@ -35,7 +35,10 @@ pub(crate) enum Source {
 pub(crate) enum RedisStep {
     Copy,
     Follow,
-    CutOver,
+    /// If it `is_forced`, running workers do not keep it from pausing Redis.
+    CutOver {
+        is_forced: bool,
+    },
 }
 
 #[derive(Debug)]
@@ -87,6 +90,9 @@ pub(super) fn import(
         if given.has(&option) && !given.has(&format!("from-{store}")) {
             return Err(format!("takes --{option} only with --from-{store}"));
         }
+    }
+    if given.has("force") && !given.has("cut-over") {
+        return Err("takes --force only with --cut-over".to_owned());
     }
     let of_redis = ["partial", "dry-run"].into_iter().find(|option| given.has(option));
     if let Some(option) = of_redis.filter(|_| given.has("from-etcd")) {
@@ -156,7 +162,9 @@ fn redis_source(
     let step = match (given.has("follow"), given.has("cut-over")) {
         (false, false) => RedisStep::Copy,
         (true, false) => RedisStep::Follow,
-        (false, true) if !given.has("dry-run") => RedisStep::CutOver,
+        (false, true) if !given.has("dry-run") => {
+            RedisStep::CutOver { is_forced: given.has("force") }
+        }
         _ => return Err("takes --cut-over without --follow and --dry-run".to_owned()),
     };
     let endpoint = Endpoint { host: url.host, port: url.port, has_tls: url.has_tls };

@@ -73,7 +73,9 @@ pub fn import(
         Source::Redis(source) => match source.step {
             RedisStep::Copy => redis::import(client, config, (source, plan), to),
             RedisStep::Follow => redis::follow::follow(client, config, (source, plan), to),
-            RedisStep::CutOver => redis::follow::cut_over(client, config, source, to),
+            RedisStep::CutOver { is_forced } => {
+                redis::follow::cut_over(client, config, (source, is_forced), to)
+            }
         },
     }?;
     unless_enough(to.out.flush())?;

@@ -17,6 +17,7 @@ use std::thread;
 const PAGE: &str = include_str!("../../../docs/move-from-redis.md");
 /// The address of Redis on that page.
 const URL: &str = "redis://10.0.1.1:6379";
+const NODE_URL: &str = "redis://10.0.0.1:6000";
 const FOLLOW: &str = "cltraft import --from-redis $REDIS_URL --follow";
 const CUT_OVER: &str = "cltraft import --from-redis $REDIS_URL --cut-over --timeout 30s";
 
@@ -87,6 +88,7 @@ impl Move {
         let servers: Vec<_> = (0..self.cluster.size()).map(|it| self.cluster.address(it)).collect();
         let mut shell = Command::new("bash");
         let line = line.replace("cltraft ", "\"$CLTRAFT\" ").replace(URL, "$REDIS_URL");
+        let line = line.replace(NODE_URL, &format!("redis://{}", servers[0]));
         assert!(!line.contains("10.0."), "no test leaves this machine: {line}");
         shell.args(["-c", &format!("exec {line}")]).current_dir(&self.directory);
         shell
@@ -175,7 +177,7 @@ fn the_commands_of_the_page_move_there_and_back() {
                 compared += 1;
             }
         }
-        assert_eq!(compared, 3);
+        assert_eq!(compared, 4);
     }
 }
 
@@ -218,6 +220,30 @@ fn each_write_arrives_once_through_a_failover_and_a_lost_link() {
     follower.expect_exit(0);
     assert!(follower.said().contains("goes on where it was lost"), "{}", follower.said());
     await_condition("the last write, and no more", || counted() == written.load(Ordering::SeqCst));
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn no_cut_over_takes_redis_from_a_sidekiq_that_runs_jobs() {
+    let moving = Move::new(&programs()[1], Cluster::start(1, &STEADY));
+    let mut redis = moving.redis();
+    for line in ["SET processes 1", "SELECT 2", "SADD processes host:1 expired"] {
+        succeed(&mut redis, line);
+    }
+    let mut follower = moving.follow();
+    for state in ["quiet false busy 0", "quiet true busy 2"] {
+        succeed(&mut redis, &format!("HSET host:1 {state}"));
+        moving.expect(CUT_OVER, 3, "1, such as host:1");
+    }
+    succeed(&mut redis, "HSET host:1 busy 0");
+    moving.expect(CUT_OVER, 0, "has all writes");
+    follower.expect_exit(0);
+
+    succeed(&mut redis, "CLIENT UNPAUSE");
+    succeed(&mut redis, "HSET host:1 busy 1");
+    let follower = moving.spawn(&format!("{FOLLOW} --replace"));
+    follower.await_words("caught up");
+    moving.expect(&format!("{CUT_OVER} --force"), 0, "has all writes");
 }
 
 #[test]

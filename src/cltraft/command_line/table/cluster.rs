@@ -138,7 +138,7 @@ pub const BACKUP: CommandRow = CommandRow {
 Writes all keys and values of one moment to FILE, while the cluster serves. It has every write
 that was acknowledged before the command began. The leader takes a snapshot, and sends it in
 pieces. FILE gets its name only after all of it was checked and is on disk. '-' as FILE is
-standard output. The command needs as much memory as the state. --timeout is for each piece.
+standard output. The command needs the memory of the largest key. --timeout is for each piece.
 
 If the server stops, or has taken newer snapshots, nothing is written (exit status 3). Begin
 again.
@@ -262,6 +262,7 @@ pub(crate) const IMPORT: CommandRow = CommandRow {
         option("from-redis", "ADDRESS", "HOST[:PORT] or redis://... of Redis or Valkey"),
         option("follow", "", "act as a replica of Redis, and apply its writes until --cut-over"),
         option("cut-over", "", "pause Redis's writers, and end the import that follows it"),
+        option("force", "", "with --cut-over: even if Sidekiq may lose running jobs"),
         option(
             "redis-cacert",
             "FILE",
@@ -289,7 +290,8 @@ copied. Neither are users, roles and older revisions. It keeps the copy in a tem
 With --follow, Redis's clients go on. The import loads a snapshot, applies every later write,
 and shows its lag. To end it, run the same command with --cut-over in place of --follow. That
 pauses Redis's writers for 24 hours, and exits with 0 when the cluster has their last write.
-Until then, no key expires in the cluster, and no other client may write to it.
+Until then, no key expires in the cluster, and no other client may write to it. A job that runs
+at the cut-over cannot return to its queue, so --cut-over refuses until Sidekiq is quiet.
 
 Without --replace, a cluster with keys is refused. Until the end, the cluster is marked as
 incomplete, and refuses etcd's clients. After an interruption, run the command again.

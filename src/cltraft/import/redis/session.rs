@@ -105,6 +105,20 @@ impl Session {
         Ok(refused)
     }
 
+    /// Reads from the leader, in one attempt.
+    pub fn read<T>(
+        &self,
+        client: &mut Client,
+        read: impl FnOnce(&mut RedisConnection) -> Result<T, String>,
+    ) -> Result<T, String> {
+        match self.connect(client) {
+            Ok(mut leader) => {
+                read(&mut leader).map_err(|why| format!("cannot read the cluster: {why}"))
+            }
+            Err(Failure::Passing(why) | Failure::Lasting(why)) => Err(why),
+        }
+    }
+
     /// Only a connection that has worked is kept.
     fn retry<T>(
         &mut self,

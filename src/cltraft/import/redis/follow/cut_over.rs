@@ -6,6 +6,7 @@
 
 use super::super::connection::{RedisConnection, Reply};
 use super::super::info::Info;
+use super::workers::check_workers;
 use super::{CAUGHT_UP_LAG, master_info, replica_name};
 use crate::client::{Client, ClientConfig};
 use crate::cltraft::command_line::import::RedisSource;
@@ -28,7 +29,7 @@ const IN_DOUBT: &str = "Redis's writers may be paused. The cut-over is done if t
 pub(in crate::cltraft::import) fn cut_over(
     client: &mut Client,
     config: &ClientConfig,
-    source: &RedisSource,
+    (source, is_forced): (&RedisSource, bool),
     to: &mut To<'_>,
 ) -> Result<Exit, Trouble> {
     let is_over = |since: Instant| config.total_timeout.is_some_and(|it| since.elapsed() > it);
@@ -38,6 +39,9 @@ pub(in crate::cltraft::import) fn cut_over(
     let (name, began) = (replica_name(client), Instant::now());
     let mut redis = RedisConnection::open(source).map_err(nothing_done)?;
     await_short_lag(&mut redis, &name, &|| is_over(began)).map_err(nothing_done)?;
+    if !is_forced {
+        check_workers(client, config).map_err(nothing_done)?;
+    }
     let paused_at = Instant::now();
     pause(&mut redis, &name)?;
     while !is_complete(client).map_err(|error| in_doubt(&error.to_string()))? {

@@ -12,6 +12,7 @@
 mod backlog;
 mod cut_over;
 mod link;
+mod workers;
 pub(super) mod writes;
 
 pub(in crate::cltraft::import) use cut_over::cut_over;
