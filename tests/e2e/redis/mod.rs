@@ -31,5 +31,6 @@ mod sizes;
 mod statistics;
 mod times;
 mod tracking;
+mod trimming;
 mod users;
 mod watch;

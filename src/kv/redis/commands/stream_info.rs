@@ -3,7 +3,7 @@
 use super::groups::{first_entry, lag, no_such_group, wrong_subcommand};
 use super::prelude::*;
 use super::stream_ids::{count_or_all, put_entries, put_entry, put_id};
-use super::streams::NODE_ENTRIES;
+use super::streams::node_starts;
 use crate::kv::collections::{EntryId, Group, PendingList};
 
 #[rustfmt::skip]
@@ -22,6 +22,8 @@ pub const ROWS: &[Row] = &[
 
 /// How many entries `FULL` shows by default.
 const FULL_COUNT: i64 = 10;
+/// The number of nodes is estimated from so many of the oldest entries.
+const SAMPLED_ENTRIES: usize = 1000;
 
 async fn existing(cx: &Context, key: &[u8]) -> Result<Collection, String> {
     let stream = cx.read(key, Type::Stream).await?;
@@ -55,8 +57,10 @@ pub async fn stream(cx: &Context, mut args: Args<'_>) -> Done {
     cx.map(if full_count.is_some() { 9 } else { 10 });
     cx.name("length").count(entries.len());
     // Libraries expect these two. They are about what Redis would have.
-    cx.name("radix-tree-keys").count(entries.len().div_ceil(NODE_ENTRIES));
-    cx.name("radix-tree-nodes").count(entries.len().div_ceil(NODE_ENTRIES) + 1);
+    let sampled = entries.len().min(SAMPLED_ENTRIES);
+    let nodes = (node_starts(&stream, 0..sampled).count() * entries.len()).div_ceil(sampled.max(1));
+    cx.name("radix-tree-keys").count(nodes);
+    cx.name("radix-tree-nodes").count(nodes + 1);
     put_id(cx.name("last-generated-id"), top.last);
     put_id(cx.name("max-deleted-entry-id"), top.highest_deleted);
     cx.name("entries-added").integer(top.added as i64);

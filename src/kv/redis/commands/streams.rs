@@ -6,6 +6,7 @@ use super::references::{Groups, Policy};
 use super::stream_ids::{put_id, split_id, strict_id};
 use crate::kv::collections::{EntryId, Top};
 use crate::util::resp::{put_array, put_bulk};
+use std::ops::Range;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -22,8 +23,8 @@ pub const ROWS: &[Row] = &[
         .needs_level_if(LEVEL_8, has_policy)
         .doc("XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT n] [KEEPREF|DELREF|ACKED]",
             "remove the oldest entries: how many")
-        .differs("`~` removes entries in blocks of 100, except with `ACKED`. The last three options \
-            need feature level 8."),
+        .differs("`~` removes whole blocks of up to 100 entries or about 4 KiB. With `DELREF` or \
+            `ACKED` it is exact, as in Redis 8.6. The last three options need feature level 8."),
     command("xdel", at_least(2), "write fast @write @stream @fast", &[key(0, Write)], run!(xdel))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .doc("XDEL key id [id ...]", "remove entries: how many there were"),
@@ -39,6 +40,10 @@ pub const ROWS: &[Row] = &[
 
 /// With `~`, Redis removes only whole nodes of this many entries, and by default a hundred of them.
 pub const NODE_ENTRIES: usize = 100;
+/// A node also ends before the entry that would make it longer than this.
+const NODE_BYTES: usize = 4096;
+/// An entry with one field is about this much longer here than in a node of Redis.
+const FRAMING_BYTES: usize = 7;
 const TRIMMED_MAX: usize = 100 * NODE_ENTRIES;
 
 const ID_TOO_SMALL: &str =
@@ -66,6 +71,37 @@ enum NewId {
     Any,
     InMillisecond(u64),
     Exactly(EntryId),
+}
+
+/// How many entries before this one of the stream's are in the same hundred of all that were ever added.
+fn place_in_node(stream: &Collection, entry: usize) -> usize {
+    let gone = (stream.top().added as usize).saturating_sub(stream.entry_ranks().len());
+    (gone % NODE_ENTRIES + entry) % NODE_ENTRIES
+}
+
+/// The entries in the range that would begin a node, given that its first one does. The oldest entry is
+/// number 0. Streams have no nodes here, so this follows from the entries alone.
+pub fn node_starts(stream: &Collection, entries: Range<usize>) -> impl Iterator<Item = usize> {
+    let (first, start) = (stream.entry_ranks().start, entries.start);
+    let (place, mut node_bytes) = (place_in_node(stream, start), 0);
+    let found = stream.iter(first + start..first + entries.end).enumerate();
+    found.filter_map(move |(passed, (_, fields))| {
+        let bytes = fields.len().saturating_sub(FRAMING_BYTES);
+        let is_start = passed == 0
+            || (place + passed).is_multiple_of(NODE_ENTRIES)
+            || node_bytes + bytes > NODE_BYTES;
+        node_bytes = if is_start { bytes } else { node_bytes + bytes };
+        is_start.then_some(start + passed)
+    })
+}
+
+/// How many of the oldest `count` entries are in whole nodes. The stream has more entries than that.
+fn in_whole_nodes(cx: &Context, stream: &Collection, count: usize) -> usize {
+    let by_number = count.saturating_sub(place_in_node(stream, count));
+    if cx.agreed_level < LEVEL_8 || by_number == count {
+        return by_number;
+    }
+    node_starts(stream, by_number..count + 1).last().unwrap_or(by_number)
 }
 
 fn not_negative(text: &[u8], name: &str) -> Result<usize, String> {
@@ -181,9 +217,8 @@ impl Options {
         if self.is_approximate {
             count = count.min(self.limit());
             // Neither the first node nor the last one need be full.
-            let gone = (stream.top().added as usize).saturating_sub(all.len());
-            if count < all.len() {
-                count = count.saturating_sub((gone % NODE_ENTRIES + count) % NODE_ENTRIES);
+            if count < all.len() && self.policy != Some(Policy::DeleteReferences) {
+                count = in_whole_nodes(cx, stream, count);
             }
         }
         let mut first = all.start;
