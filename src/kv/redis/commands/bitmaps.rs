@@ -1,8 +1,9 @@
 //! Commands that use a string as an array of bits. The first bit of a byte is its highest.
 
 use super::prelude::*;
-use super::strings::{lengthened, set, string};
+use super::strings::{lengthened, set, set_shared, string};
 use crate::kv::{KeyAccess, Stay, Value, parse_integer};
+use std::rc::Rc;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -197,7 +198,7 @@ async fn bitfield(cx: &Context, mut args: Args<'_>, may_write: bool) -> Done {
         let result = match &mut copy {
             Some(value) => {
                 let before = field.get(value);
-                let result = execute(value, field, operation);
+                let result = execute(Rc::make_mut(value), field, operation);
                 is_changed |= field.get(value) != before;
                 result
             }
@@ -207,7 +208,7 @@ async fn bitfield(cx: &Context, mut args: Args<'_>, may_write: bool) -> Done {
         cx.step(0).await;
     }
     if let Some(value) = copy.filter(|_| is_changed) {
-        set(cx, key, (&value, stay), "setbit");
+        set_shared(cx, key, (value, stay), "setbit");
     }
     Ok(Replied)
 }

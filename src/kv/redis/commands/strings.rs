@@ -3,6 +3,7 @@
 use super::prelude::*;
 use crate::kv::redis::WRONG_TYPE;
 use crate::kv::{ReadOp, Stay, Value, parse_integer};
+use std::rc::Rc;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -21,7 +22,8 @@ pub const ROWS: &[Row] = &[
     command("setbit", exactly(3), "write denyoom @write @bitmap @slow", &[key(0, ReadWrite)],
         run!(setbit))
         .writes(LEVEL_7, Growth::Estimate(bit_end), Undo::Never, NewExpiry::None)
-        .doc("SETBIT key offset 0|1", "write one bit of the value, the old one"),
+        .doc("SETBIT key offset 0|1", "write one bit of the value, the old one")
+        .differs("It [copies the value](#bitmaps), as `SETRANGE` and `BITFIELD` do."),
     command("incrbyfloat", exactly(2), "write denyoom @write @string @fast", &[key(0, ReadWrite)],
         run!(incrbyfloat))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
@@ -55,19 +57,27 @@ pub async fn string(cx: &Context, key: &[u8]) -> Result<(Option<Value>, Stay), S
 }
 
 pub fn set(cx: &Context, key: &[u8], (value, stay): (&[u8], Stay), event: &'static str) {
+    set_shared(cx, key, (value.into(), stay), event);
+}
+
+/// The same without a copy.
+pub fn set_shared(cx: &Context, key: &[u8], (value, stay): (Rc<[u8]>, Stay), event: &'static str) {
     cx.add_work(value.len() as u64);
     cx.set(key, Stored { data: Data::String(value.into()), stay }, event);
 }
 
-/// A copy of the value, with zeros at its end if it is shorter than this.
-pub async fn lengthened(cx: &Context, value: &[u8], bytes: usize) -> Result<Vec<u8>, String> {
+/// A copy of the value, with zeros at its end if it is shorter than this. It has the form that the store
+/// keeps, because each copy of a large bitmap costs a millisecond per megabyte.
+pub async fn lengthened(cx: &Context, value: &[u8], bytes: usize) -> Result<Rc<[u8]>, String> {
     if bytes > cx.value_bytes_max {
         return Err(TOO_LONG.to_owned());
     }
     cx.build_value(value.len().max(bytes)).await;
-    let mut copy = Vec::with_capacity(value.len().max(bytes));
-    copy.extend_from_slice(value);
-    copy.resize(value.len().max(bytes), 0);
+    if bytes <= value.len() {
+        return Ok(value.into());
+    }
+    let mut copy: Rc<[u8]> = std::iter::repeat_n(0, bytes).collect();
+    Rc::make_mut(&mut copy)[..value.len()].copy_from_slice(value);
     Ok(copy)
 }
 
@@ -108,9 +118,10 @@ pub async fn setrange(cx: &Context, mut args: Args<'_>) -> Done {
     }
     let end = offset.saturating_add(bytes.len());
     let mut value = lengthened(cx, value, end).await?;
-    value[offset..end].copy_from_slice(bytes);
-    set(cx, key, (&value, stay), "setrange");
-    Ok(cx.count(value.len()))
+    Rc::make_mut(&mut value)[offset..end].copy_from_slice(bytes);
+    let length = value.len();
+    set_shared(cx, key, (value, stay), "setrange");
+    Ok(cx.count(length))
 }
 
 pub async fn setbit(cx: &Context, mut args: Args<'_>) -> Done {
@@ -130,8 +141,8 @@ pub async fn setbit(cx: &Context, mut args: Args<'_>) -> Done {
     // As in Redis, a bit that has this value already is no change for `WATCH`.
     if old_bit != Some(bit) {
         let mut value = lengthened(cx, old, at + 1).await?;
-        value[at] = value[at] & !mask | bit;
-        set(cx, key, (&value, stay), "setbit");
+        Rc::make_mut(&mut value)[at] = value[at] & !mask | bit;
+        set_shared(cx, key, (value, stay), "setbit");
     }
     Ok(cx.flag(old_bit.is_some_and(|bit| bit != 0)))
 }
