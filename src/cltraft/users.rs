@@ -6,7 +6,7 @@ use super::table::{aligned, cell, line};
 use super::{Exit, complain, password};
 use crate::client::{Client, ErrorCause};
 use crate::json::Object;
-use crate::kv::{AuthAction, AuthChange, DEFAULT_USER, Refusal, UserError, hex};
+use crate::kv::{AuthAction, AuthChange, DEFAULT_USER, Refusal, UserError, hex, rule_words};
 use crate::lines::clean;
 use crate::protocol::acl::hash_password;
 use crate::protocol::redis::user_error;
@@ -144,17 +144,19 @@ struct ListedUser {
 
 impl ListedUser {
     fn parse(line: &str) -> Self {
-        let mut words = line.split(' ').skip(1);
-        let name = words.next().unwrap_or_default().to_owned();
+        let mut parts = line.splitn(3, ' ').skip(1);
+        let name = parts.next().unwrap_or_default().to_owned();
+        let words =
+            rule_words(parts.next().unwrap_or_default().as_bytes()).map(String::from_utf8_lossy);
         let mut user =
             ListedUser { name, is_on: false, nopass: false, passwords: 0, rules: vec![] };
         for word in words {
-            match word {
+            match &*word {
                 "on" | "off" => user.is_on = word == "on",
                 "nopass" => user.nopass = true,
                 "resetchannels" => {}
                 _ if word.starts_with('#') => user.passwords += 1,
-                _ => user.rules.push(word.to_owned()),
+                _ => user.rules.push(word.into_owned()),
             }
         }
         user

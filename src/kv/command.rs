@@ -475,13 +475,18 @@ impl<'a> Command<'a> {
         if Load::is_one(bytes) {
             return Load::level(bytes);
         }
-        let Some(Traits { level: of_opcode, .. }) = traits(bytes) else {
+        let Some(Traits { level: of_opcode, family, .. }) = traits(bytes) else {
             let of_envelope = |it: Envelope<'_>| Command::level(it.command).max(LEVEL_8);
             let envelope = Envelope::of(bytes).filter(|it| !Envelope::is_one(it.command));
             return envelope.map_or(NEWEST_LEVEL, of_envelope);
         };
         if of_opcode >= COLLECTIONS_LEVEL {
             return of_opcode.max(level_of_logged_commands(bytes));
+        }
+        if family == Family::Users
+            && matches!(Command::decode(bytes), Ok(Command::Users(it)) if it.has_selector())
+        {
+            return LEVEL_8;
         }
         let of_flags = if first & NAMES_LEASE != 0 { USERS_LEVEL } else { FIRST_LEVEL };
         let may_name_lease = of_flags == USERS_LEVEL || *first == Opcode::GrantLease as u8;

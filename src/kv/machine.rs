@@ -521,7 +521,7 @@ impl Machine {
 
     /// The oldest version of the protocol whose nodes can read this state.
     pub fn level(&self) -> FeatureLevel {
-        if !self.functions.is_empty() || !self.queues.is_empty() {
+        if !self.functions.is_empty() || !self.queues.is_empty() || self.users.have_selectors() {
             return LEVEL_8.max(self.membership.level);
         }
         if self.membership.level >= COLLECTIONS_LEVEL || self.store.has_redis_data() {

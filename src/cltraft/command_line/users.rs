@@ -4,7 +4,7 @@ use super::backups::{FileName, file_of};
 use super::typed::Given;
 use crate::cltraft::password::warn_if_short;
 use crate::kv::is_user_name;
-use crate::protocol::redis::checked_rule;
+use crate::protocol::redis::{checked_rule, joined_selectors, shown_rule};
 
 /// The options that say where a new password comes from.
 const PASSWORD_OPTIONS: [&str; 3] = ["new-password-file", "generate-password", "no-password"];
@@ -104,15 +104,14 @@ fn name(word: &[u8]) -> Result<String, String> {
 
 /// One argument may have several rules, so that one pair of quotes is enough for the shell.
 fn rules(words: &[&[u8]]) -> Result<Vec<Vec<u8>>, String> {
-    let rules = words.iter().flat_map(|word| word.split(u8::is_ascii_whitespace));
-    let checked = |rule: &[u8]| {
+    let words: Vec<_> = words.iter().flat_map(|word| word.split(u8::is_ascii_whitespace)).collect();
+    let checked = |rule: &Vec<u8>| {
         rule.strip_prefix(b">").into_iter().for_each(warn_if_short);
-        // A rule with a password is never refused, so the message repeats none.
-        checked_rule(rule).map_err(|why| {
-            format!("cannot use the rule '{}' ({why})", String::from_utf8_lossy(rule))
-        })
+        checked_rule(rule)
+            .map_err(|why| format!("cannot use the rule '{}' ({why})", shown_rule(rule)))
     };
-    rules.filter(|rule| !rule.is_empty()).map(checked).collect()
+    let rules = joined_selectors(&words).map_err(|_| "has a selector without its ')'")?;
+    rules.iter().map(checked).collect()
 }
 
 fn new_password(given: &Given) -> Result<NewPassword, String> {

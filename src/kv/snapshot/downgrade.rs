@@ -115,6 +115,9 @@ impl Downgrade {
         if !head.functions.is_empty() {
             return Err("functions");
         }
+        if head.users.have_selectors() {
+            return Err("users with selectors");
+        }
         if !head.queues.is_empty() || head.missing_holds > 0 {
             return Err("protected queues");
         }

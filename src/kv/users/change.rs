@@ -1,6 +1,9 @@
 //! Changes of users in log entries, and their encoding. An entry has hashes in place of passwords.
 
-use super::{AuthChange, Rule, USER_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX, Users};
+use super::{
+    AuthAction, AuthChange, Rule, USER_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX, Users,
+    rule_words, selector_rules,
+};
 use crate::kv::opcode::Opcode;
 use crate::kv::{Outcome, Refusal};
 use crate::raft::Index;
@@ -61,6 +64,18 @@ impl<'a> UsersChange<'a> {
         }
     }
 
+    /// Then it needs feature level 8.
+    pub(in crate::kv) fn has_selector(&self) -> bool {
+        use AuthAction::{AddUser, ChangeUser};
+        match *self {
+            UsersChange::Set { rules, .. }
+            | UsersChange::Auth(AuthChange {
+                action: AddUser | ChangeUser, value: rules, ..
+            }) => rule_words(rules).any(|word| word.starts_with(b"(")),
+            UsersChange::Delete { .. } | UsersChange::Auth(_) => false,
+        }
+    }
+
     /// In bytes, for the estimate of the work.
     pub(in crate::kv) fn bytes(&self) -> usize {
         match self {
@@ -95,9 +110,8 @@ pub(super) fn read_name(name: &str) -> Result<&str, Malformed> {
 }
 
 pub(super) fn read_rules(line: &[u8]) -> Result<&[u8], Malformed> {
-    let are_rules =
-        line.is_empty() || line.split(|byte| *byte == b' ').all(|word| Rule::parse(word).is_some());
-    if are_rules && line.len() <= CHANGE_BYTES_MAX {
+    let is_valid = |word| Rule::parse(word).is_some() || selector_rules(word).is_some();
+    if line.len() <= CHANGE_BYTES_MAX && rule_words(line).all(is_valid) {
         Ok(line)
     } else {
         Err(Malformed("rules of a user"))

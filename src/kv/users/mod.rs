@@ -19,6 +19,7 @@ pub use auth::{AuthAction, AuthChange};
 pub use change::{UsersChange, is_user_name};
 pub use role::{Permission, UserRole};
 pub use rule::{KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Rule, hex};
+pub(crate) use rule::{rule_words, selector_rules};
 pub use user::User;
 
 use role::ROOT;
@@ -106,6 +107,11 @@ impl Users {
         self.version() == 0
     }
 
+    /// Only nodes of feature level 8 can read such users.
+    pub(crate) fn have_selectors(&self) -> bool {
+        self.by_name.values().any(|user| !user.selectors().is_empty())
+    }
+
     pub(super) fn digest(&self) -> u64 {
         self.digest
     }
@@ -127,7 +133,9 @@ impl Users {
     }
 
     fn apply(&self, user: &mut User, rules: &[u8]) -> Result<(), UserError> {
-        for rule in Rule::all(rules) {
+        for word in rule_words(rules) {
+            user.apply_selector(word)?;
+            let Some(rule) = Rule::parse(word) else { continue };
             match rule {
                 Rule::Role { is_granted: true, name } => {
                     // etcd grants this one before anybody has made it.

@@ -1,5 +1,5 @@
 //! One rule of a user, in Redis's words: `on`, `~app:*`, `+get`, `#` and the hash of a password. Roles
-//! have a word of their own: `+role:reader`.
+//! have a word of their own: `+role:reader`. A selector is several rules in parentheses.
 
 use super::is_user_name;
 
@@ -77,10 +77,42 @@ const WORDS: [(&str, Rule<'static>); 13] = [
     ("allcommands", Rule::Commands { are_allowed: true, name: "@all" }),
     ("nocommands", Rule::Commands { are_allowed: false, name: "@all" }),
     ("reset", Rule::Reset),
-    // Nothing here has to be sanitized, and there are no selectors.
+    // Nothing here has to be sanitized.
     ("sanitize-payload", Rule::Nothing),
-    ("clearselectors", Rule::Nothing),
+    // The released enum cannot have a variant for it, so `User::apply_selector` looks at the word.
+    (CLEAR_SELECTORS, Rule::Nothing),
 ];
+
+pub(super) const CLEAR_SELECTORS: &str = "clearselectors";
+
+/// The words of a line. A selector is one, from its `(` to the first word that ends with `)`.
+pub(crate) fn rule_words(mut line: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut has_ended = line.is_empty();
+    std::iter::from_fn(move || {
+        if has_ended {
+            return None;
+        }
+        let is_end = |at: &usize| line[*at] == b' ' && (line[0] != b'(' || line[at - 1] == b')');
+        let end = (0..line.len()).find(is_end);
+        let word = &line[..end.unwrap_or(line.len())];
+        (line, has_ended) = (&line[end.map_or(line.len(), |end| end + 1)..], end.is_none());
+        Some(word)
+    })
+}
+
+/// The rules between the parentheses. `None`: the word is no valid selector. No rule in it ends with a
+/// parenthesis, which would end the selector when its user is read from a snapshot.
+pub(crate) fn selector_rules(word: &[u8]) -> Option<Vec<Rule<'_>>> {
+    let inner = word.strip_prefix(b"(")?.strip_suffix(b")")?;
+    let is_allowed = |rule: &Rule<'_>| {
+        use Rule::{Channels, Commands, Keys, ResetChannels, ResetKeys};
+        matches!(rule, Keys { .. } | ResetKeys | Channels(_) | ResetChannels | Commands { .. })
+    };
+    let words = inner.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
+    words
+        .map(|word| Rule::parse(word).filter(|it| is_allowed(it) && !word.ends_with(b")")))
+        .collect()
+}
 
 impl<'a> Rule<'a> {
     /// `None`: it is no rule. A rule has no space, so that a line can have several.
@@ -114,7 +146,7 @@ impl<'a> Rule<'a> {
         }
     }
 
-    /// The rules of a line, which was checked before.
+    /// The rules of a line without selectors.
     pub(super) fn all(line: &'a [u8]) -> impl Iterator<Item = Self> {
         line.split(|byte| *byte == b' ').filter_map(Rule::parse)
     }

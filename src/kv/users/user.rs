@@ -2,7 +2,7 @@
 
 use super::UserError;
 use super::role::{ROOT, UserRole, allow_range};
-use super::rule::{KeyAccess, PasswordHash, Rule, hex};
+use super::rule::{CLEAR_SELECTORS, KeyAccess, PasswordHash, Rule, hex, selector_rules};
 use crate::kv::glob;
 use crate::raft::Index;
 use std::collections::BTreeMap;
@@ -36,6 +36,8 @@ pub struct User {
     may_run_others: bool,
     /// Commands and categories, and whether each is allowed. The last rule that fits a command counts.
     commands: Vec<(bool, Box<str>)>,
+    /// Further sets of rules, each as those of another user.
+    selectors: Vec<User>,
     /// By name.
     roles: BTreeMap<Box<str>, Rc<UserRole>>,
     /// What the roles allow, as the rules of another user.
@@ -55,6 +57,7 @@ impl User {
             channels: Vec::new(),
             may_run_others: false,
             commands: Vec::new(),
+            selectors: Vec::new(),
             roles: BTreeMap::new(),
             by_roles: None,
             ranges: Vec::new(),
@@ -94,9 +97,14 @@ impl User {
         self.passwords.iter().fold(false, |has, known| has | !differs(known))
     }
 
-    /// Its own rules, and what its roles allow. A request is allowed if one of them allows all of it.
+    /// Its own rules, its selectors, and what its roles allow. A request is allowed if one of them
+    /// allows all of it.
     pub fn rule_sets(&self) -> impl Iterator<Item = &User> {
-        iter::once(self).chain(self.by_roles.as_deref())
+        iter::once(self).chain(&self.selectors).chain(self.by_roles.as_deref())
+    }
+
+    pub(crate) fn selectors(&self) -> &[User] {
+        &self.selectors
     }
 
     /// Whether every command is allowed, with every key and channel.
@@ -246,6 +254,18 @@ impl User {
         Ok(())
     }
 
+    /// Adds a selector, or removes all. Other words change nothing.
+    pub(super) fn apply_selector(&mut self, word: &[u8]) -> Result<(), UserError> {
+        if word.eq_ignore_ascii_case(CLEAR_SELECTORS.as_bytes()) {
+            self.selectors.clear();
+        } else if let Some(rules) = selector_rules(word) {
+            let mut selector = User::new(0);
+            rules.into_iter().try_for_each(|rule| selector.apply(rule))?;
+            self.selectors.push(selector);
+        }
+        Ok(())
+    }
+
     fn add_keys(&mut self, access: KeyAccess, pattern: &[u8]) -> Result<(), UserError> {
         let known = self.keys.iter().position(|known| *known.1 == *pattern);
         let access = known.map_or(access, |at| self.keys[at].0.and(access));
@@ -300,13 +320,18 @@ impl User {
             line.extend_from_slice(b" #");
             line.extend_from_slice(password.as_bytes());
         }
-        for part in [self.key_rules(), self.channel_rules(), self.command_rules().into_bytes()] {
-            if !part.is_empty() {
-                line.push(b' ');
-                line.extend(part);
-            }
+        line.push(b' ');
+        line.extend(self.permissions());
+        for selector in &self.selectors {
+            line.extend([b" (", &selector.permissions()[..], b")"].concat());
         }
         line
+    }
+
+    /// The rules for keys, channels and commands.
+    fn permissions(&self) -> Vec<u8> {
+        let parts = [self.key_rules(), self.channel_rules(), self.command_rules().into_bytes()];
+        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(&b' ')
     }
 
     /// In hexadecimal.

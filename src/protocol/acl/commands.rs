@@ -102,6 +102,17 @@ pub fn put_user(out: &mut Vec<u8>, version: Version, user: &User) {
     put_bulk(out, b"passwords");
     put_array(out, user.passwords().count());
     user.passwords().for_each(|password| put_bulk(out, password.as_bytes()));
+    put_permissions(out, user);
+    put_bulk(out, b"selectors");
+    put_array(out, user.selectors().len());
+    for selector in user.selectors() {
+        put_map(out, version, 3);
+        put_permissions(out, selector);
+    }
+}
+
+/// Three fields.
+fn put_permissions(out: &mut Vec<u8>, user: &User) {
     let fields = [
         ("commands", user.command_rules().into_bytes()),
         ("keys", user.key_rules()),
@@ -111,8 +122,6 @@ pub fn put_user(out: &mut Vec<u8>, version: Version, user: &User) {
         put_bulk(out, name.as_bytes());
         put_bulk(out, &rules);
     }
-    put_bulk(out, b"selectors");
-    put_array(out, 0);
 }
 
 /// The reply to `ACL HELP`.

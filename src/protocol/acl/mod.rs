@@ -26,7 +26,7 @@ pub(crate) use commands::{require_password, short_password_warning};
 pub(crate) use leases::LeaseUse;
 pub(super) use permissions::is_known;
 pub use permissions::{Audited, Denial, check_sets, names_in};
-pub(crate) use permissions::{admit_call, audited_call, check_call};
+pub(crate) use permissions::{admit_call, audited_call, check_call, has_first_argument};
 pub(crate) use requests::{admit_request, check_leader_change, check_lock};
 pub use requests::{
     audited_request, check_changes, check_lease_end, check_leased, check_request, check_status,

@@ -83,7 +83,16 @@ impl Subject {
     }
 
     pub(super) fn check(&self, user: &User) -> Result<(), Denial> {
-        let may_run = user.may_run(|rule| self.matches(rule));
+        self.check_with(user, None)
+    }
+
+    /// A rule may also allow a command with one first argument, as in `+select|0`.
+    fn check_with(&self, user: &User, first: Option<&[u8]>) -> Result<(), Denial> {
+        let names_first = |rule: &str| {
+            let argument = rule.strip_prefix(self.name).and_then(|rest| rest.strip_prefix('|'));
+            argument.zip(first).is_some_and(|(it, first)| first.eq_ignore_ascii_case(it.as_bytes()))
+        };
+        let may_run = user.may_run(|rule| self.matches(rule) || names_first(rule));
         if may_run { Ok(()) } else { Err(Denial::Command(self.name.to_owned())) }
     }
 
@@ -100,14 +109,16 @@ impl Subject {
 
 /// Whether one of the user's sets of rules allows something. The other functions here look at one.
 pub fn check_sets(user: &User, check: impl Fn(&User) -> Result<(), Denial>) -> Result<(), Denial> {
-    let mut checked = Ok(());
+    let mut denied = None;
     for rules in user.rule_sets() {
-        checked = check(rules);
-        if checked.is_ok() {
-            break;
+        match (check(rules), &denied) {
+            (Ok(()), _) => return Ok(()),
+            // The user may run the command, so the key or the channel is what is wrong.
+            (Err(Denial::Command(_)), Some(_)) => {}
+            (Err(denial), _) => denied = Some(denial),
         }
     }
-    checked
+    denied.map_or(Ok(()), Err)
 }
 
 /// Whether the user may run the command. The caller goes on to check the keys of leases
@@ -118,7 +129,7 @@ pub(crate) fn admit_call(user: &User, call: &Call<'_>) -> Result<(), Denial> {
         let is_bare = call.args.is_empty() && call.row.arity.allows(0);
         return if is_bare { Ok(()) } else { Err(Denial::Command(call.row.name.to_owned())) };
     }
-    Subject::of(call.row).check(user)?;
+    Subject::of(call.row).check_with(user, call.args.first().copied())?;
     for (key, access) in call.keys_with_access() {
         if access.is_some_and(|access| !user.may_use_key(key, access)) {
             return Err(Denial::Key(key.to_vec()));
@@ -176,6 +187,13 @@ pub(crate) fn is_known(name: &str) -> bool {
             Some(category) => category == "all" || CATEGORIES.contains(&category),
             None => name == BACKUP.name || all_rows().any(|row| row.name == name),
         }
+}
+
+/// Whether the name is a command without subcommands, a bar, and a first argument.
+pub(crate) fn has_first_argument(name: &str) -> bool {
+    let Some((command, first)) = name.split_once('|') else { return false };
+    let is_plain = |row: &Row| row.name == command && row.subcommands.is_empty();
+    !first.is_empty() && !first.contains('|') && rows().any(is_plain)
 }
 
 /// The commands of a category, for `ACL CAT`.

@@ -75,11 +75,15 @@ pub(crate) fn shared(args: &[&[u8]]) -> Vec<Rc<[u8]>> {
 pub(crate) fn unknown_subcommand<T>(args: &mut Args<'_>) -> Result<T, String> {
     let [word] = args.take()?;
     let row = table::find(args.name.as_bytes()).expect("only a command has subcommands");
+    Err(no_such_subcommand(row, word))
+}
+
+pub(super) fn no_such_subcommand(row: &table::Row, word: &[u8]) -> String {
     let advice = match row.subcommand(b"help") {
         Some(_) => format!("Try {} HELP", row.name.to_ascii_uppercase()),
         None => format!("There is only: {}", row.usage),
     };
-    Err(format!("ERR unknown subcommand '{}'. {advice}.", start_of(word, SHOWN_BYTES_MAX)))
+    format!("ERR unknown subcommand '{}'. {advice}.", start_of(word, SHOWN_BYTES_MAX))
 }
 
 pub(super) fn unknown_command(name: &[u8], args: &[&[u8]]) -> String {

@@ -7,7 +7,7 @@
 //! compile.
 
 use super::action::{Action, Local, Parsed};
-use super::args::{Args, unknown_command, wrong_number};
+use super::args::{Args, no_such_subcommand, unknown_command, wrong_number};
 use super::commands::FAMILIES;
 use super::logged::LOGGED;
 use super::resp::ARGUMENTS_MAX;
@@ -221,6 +221,12 @@ impl<'a> Call<'a> {
         let is_unknown =
             !self.row.subcommands.is_empty() && error.starts_with("ERR unknown subcommand");
         (is_unknown || !self.row.arity.allows(self.args.len())).then_some(error)
+    }
+
+    /// The error, if the command has subcommands and its first argument is none of them.
+    pub fn unknown_subcommand(&self) -> Option<String> {
+        let word = self.args.first().filter(|_| !self.row.subcommands.is_empty())?;
+        Some(no_such_subcommand(self.row, word))
     }
 
     /// See [`Flag::WholeStore`].

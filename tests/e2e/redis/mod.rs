@@ -25,6 +25,7 @@ mod pipelines;
 mod script_collections;
 mod script_forwarding;
 mod scripts;
+mod selectors;
 mod sentinel;
 mod shard_channels;
 mod sizes;

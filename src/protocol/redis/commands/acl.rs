@@ -1,8 +1,12 @@
 //! `ACL`. Passwords are hashed here, before anybody keeps them.
 
 use super::prelude::*;
-use crate::kv::{Command, DEFAULT_USER, Rule, USERS_LEVEL, UsersChange, hex, is_user_name};
-use crate::protocol::acl::{AclQuery, PASSWORD_CHARS_MIN, hash_password, is_known, names_in};
+use crate::kv::{
+    Command, DEFAULT_USER, Rule, USERS_LEVEL, UsersChange, hex, is_user_name, selector_rules,
+};
+use crate::protocol::acl::{
+    AclQuery, PASSWORD_CHARS_MIN, has_first_argument, hash_password, is_known, names_in,
+};
 use crate::protocol::redis::table::CATEGORIES;
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
@@ -115,10 +119,9 @@ fn set_user(args: &mut Args<'_>) -> Parsed {
     let is_short =
         |rule: &&[u8]| rule.strip_prefix(b">").is_some_and(|it| it.len() < PASSWORD_CHARS_MIN);
     let has_short_password = rules.iter().any(is_short);
-    for rule in rules.iter().filter(|rule| !rule.is_empty()) {
+    for rule in &joined_selectors(rules)? {
         words.push(checked_rule(rule).map_err(|error| {
-            // A rule with a password is never refused, so the error repeats none.
-            let shown = String::from_utf8_lossy(rule);
+            let shown = shown_rule(rule);
             format!("ERR Error in ACL SETUSER modifier '{shown}': {error}")
         })?);
     }
@@ -131,9 +134,45 @@ fn set_user(args: &mut Args<'_>) -> Parsed {
     local(Local::SetPassword(PasswordChange { request, short_for, keeps_login: false }))
 }
 
+/// The rules that are not empty. A selector may come as several arguments, and becomes one rule.
+pub(crate) fn joined_selectors(arguments: &[&[u8]]) -> Result<Vec<Vec<u8>>, String> {
+    let (mut rest, mut rules) = (arguments.iter().filter(|it| !it.is_empty()), Vec::new());
+    while let Some(first) = rest.next() {
+        let mut rule = first.to_vec();
+        while rule.starts_with(b"(") && !rule.ends_with(b")") {
+            let unmatched = || {
+                let first = shown_rule(first);
+                format!("ERR Unmatched parenthesis in acl selector starting at '{first}'.")
+            };
+            rule.push(b' ');
+            rule.extend_from_slice(rest.next().ok_or_else(unmatched)?);
+        }
+        rules.push(rule);
+    }
+    Ok(rules)
+}
+
 fn user_name(name: &[u8]) -> Result<&str, String> {
     let name = std::str::from_utf8(name).ok().filter(|name| is_user_name(name));
     name.ok_or("ERR Usernames can't contain spaces or null characters".to_owned())
+}
+
+/// A refused rule for its error. Only a selector can be refused for a password, which is left out.
+pub(crate) fn shown_rule(rule: &[u8]) -> String {
+    let is_password = |at: &usize| b"><".contains(&rule[*at]) && b"( ".contains(&rule[at - 1]);
+    match (1..rule.len()).find(is_password) {
+        Some(at) => format!("{}...", text(&rule[..=at])),
+        None => text(rule),
+    }
+}
+
+fn check_name(rule: &Rule<'_>) -> Result<(), String> {
+    let Rule::Commands { are_allowed, name } = *rule else { return Ok(()) };
+    let name = name.to_ascii_lowercase();
+    if is_known(&name) || are_allowed && has_first_argument(&name) {
+        return Ok(());
+    }
+    Err("Unknown command or category name in ACL".to_owned())
 }
 
 /// A rule as the log has it.
@@ -149,11 +188,15 @@ pub(crate) fn checked_rule(rule: &[u8]) -> Result<Vec<u8>, String> {
                                           only lowercase hexadecimal characters"
                 .to_owned())
         }
-        ([b'(', ..], _) => Err("there are no selectors here: make another user".to_owned()),
-        (_, Some(Rule::Commands { name, .. })) if !is_known(&name.to_ascii_lowercase()) => {
-            Err("Unknown command or category name in ACL".to_owned())
+        ([b'(', ..], _) => {
+            selector_rules(rule).ok_or("Syntax error")?.iter().try_for_each(check_name)?;
+            Ok(rule.to_vec())
         }
-        (_, Some(_)) => Ok(rule.to_vec()),
+        (_, Some(parsed)) => check_name(&parsed).map(|()| rule.to_vec()),
+        // Older nodes know only its opposite, and neither has an effect.
+        _ if rule.eq_ignore_ascii_case(b"skip-sanitize-payload") => {
+            Ok(b"sanitize-payload".to_vec())
+        }
         (_, None) => Err("Syntax error".to_owned()),
     }
 }

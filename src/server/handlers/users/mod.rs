@@ -270,6 +270,10 @@ impl RedisHandler {
                 if call.command.name == "cluster" && !context.shared.redis.is_cluster_mode {
                     return Err(CLUSTER_MODE_IS_OFF.to_owned());
                 }
+                // Libraries try newer subcommands on each connection, which would fill `ACL LOG`.
+                if let Some(error) = call.unknown_subcommand() {
+                    return Err(error);
+                }
                 let place = if self.collected.is_queueing() { "multi" } else { "toplevel" };
                 let ClientInfo { login, id, .. } = &self.info;
                 context.note_denial(login.name(), Some(*id), &denial, place);

@@ -99,7 +99,7 @@ fn a_change_has_hashes_in_place_of_passwords_and_only_rules_that_mean_something(
         ("+slaveof", Ok("+slaveof")),
         ("-@JSON", Ok("-@JSON")),
         ("+backup|all", Err(unknown)),
-        ("+get|all", Err(unknown)),
+        ("-get|all", Err(unknown)),
         ("+client|foo", Err(unknown)),
         ("+foo", Err(unknown)),
         ("+@foo", Err(unknown)),

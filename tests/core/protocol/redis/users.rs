@@ -29,11 +29,18 @@ fn changes_of_users_are_checked_and_hashed_before_anybody_keeps_them() {
         ("-@foo", "Unknown command or category name in ACL"),
         ("+client|foo", "Unknown command or category name in ACL"),
         ("hey", "Syntax error"),
-        ("(~a", "there are no selectors here: make another user"),
+        ("-select|0", "Unknown command or category name in ACL"),
+        ("(on)", "Syntax error"),
+        ("(~a))", "Syntax error"),
+        ("(+foo)", "Unknown command or category name in ACL"),
     ] {
         let expected = format!("ERR Error in ACL SETUSER modifier '{rule}': {what}");
         assert_eq!(error(&format!("ACL SETUSER me {rule}")), expected);
     }
+    let unmatched = "ERR Unmatched parenthesis in acl selector starting at '(~a'.";
+    assert_eq!(error("ACL SETUSER me (~a +get"), unmatched);
+    let without_password = "ERR Error in ACL SETUSER modifier '(~a >...': Syntax error";
+    assert_eq!(error("ACL SETUSER me (~a >secret)"), without_password);
     assert_eq!(error("ACL DELUSER default"), "ERR The 'default' user cannot be removed");
 }
 
