@@ -416,7 +416,7 @@ impl<D: Disk> Server<D> {
     }
 
     /// Closes a connection once its outbox is sent.
-    fn let_go(&mut self, conn: ConnId) {
+    pub(super) fn let_go(&mut self, conn: ConnId) {
         self.forget(conn);
         self.net.close_after_flush(conn);
     }

@@ -153,7 +153,12 @@ impl<D: Disk> Server<D> {
             if is_late || (pauses && !has_unread && !client.collected.is_queueing()) {
                 client.leave();
             }
-            self.close_if_done(conn);
+            // After `SHUTDOWN` or during `CLIENT PAUSE` it is stalled, and would stay so until the end.
+            let is_done = |client: &Handler| client.is_leaving() && !client.owes_answers();
+            match self.handlers.all.get(&conn).is_some_and(is_done) {
+                true => self.let_go(conn),
+                false => self.close_if_done(conn),
+            }
             are_closed &= self.handlers.all.get(&conn).is_none();
         }
         self.push();
