@@ -39,6 +39,8 @@ pub(crate) trait CallHost {
     /// Only asks. A refusal is not logged.
     fn is_permitted(&mut self, call: &Call<'_>) -> bool;
     fn listeners(&mut self, channel: &[u8]) -> usize;
+    /// The script is about to execute the command in this database.
+    fn observe(&mut self, _: &Call<'_>, _: Db) {}
     /// The libraries for `FCALL`.
     fn functions(&self) -> Option<&Functions> {
         None
@@ -95,6 +97,7 @@ impl Commands<'_, '_> {
     fn try_execute(&mut self, words: &[&[u8]], version: Version) -> Result<Vec<u8>, String> {
         let call = Call::new(words).map_err(|error| in_words_of_scripts(words, error))?;
         self.host.permit(&call)?;
+        self.host.observe(&call, self.db);
         let scope =
             Scope { db: self.db, version, support: self.scratch.support(), ..Scope::default() };
         let action = call.action_in(scope, &self.scratch.setting.limits);

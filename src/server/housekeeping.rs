@@ -165,8 +165,8 @@ impl<D: Disk> Server<D> {
     /// Closes clients that do not finish a request, or ask nothing for `--client-idle-timeout`. A client
     /// that has to wait for this node is not silent.
     fn close_silent(&mut self, now: Instant) {
-        let Server { config, net, handlers, .. } = self;
-        let idle_timeout = Some(config.client_idle_timeout).filter(|timeout| !timeout.is_zero());
+        let Server { net, handlers, .. } = self;
+        let idle_timeout = Some(handlers.redis.idle_timeout).filter(|timeout| !timeout.is_zero());
         let reason = |(conn, handler): (ConnId, &Handler)| {
             let awaits_body = matches!(handler, Handler::Etcd(client) if client.awaits_body());
             let silence = net.silence(conn).filter(|_| awaits_body || handler.has_answered())?;

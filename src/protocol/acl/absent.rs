@@ -4,13 +4,13 @@
 /// Commands of Redis and Valkey, with any subcommand.
 const COMMANDS: &str = "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems \
     arlen armget armset arnext arop arring arscan arseek arset cluster clusterscan commandlog \
-    debug failover hotkeys increx lolwut migrate module pfdebug pfselftest \
+    debug failover hotkeys increx migrate module pfdebug pfselftest \
     psync replicaof restore-asking sentinel slaveof trimslots vadd vcard vdim vemb \
     vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord xnack";
 
 const SUBCOMMANDS: &str = "acl|load acl|save client|capa client|import-source \
     command|getkeysandflags config|rewrite latency|graph latency|histogram memory|doctor \
-    memory|malloc-stats memory|purge object|freq object|idletime object|refcount script|debug \
+    memory|purge object|freq object|idletime object|refcount script|debug \
     script|show";
 
 /// What the commands of Redis's modules have before their dot.

@@ -86,8 +86,10 @@ pub fn markdown_table() -> String {
 /// The reply to the subcommand `HELP` of this command.
 pub(crate) fn put_subcommands(out: &mut Vec<u8>, name: &str) {
     let rows = super::find(name.as_bytes()).map_or(&[][..], |row| row.subcommands);
-    let title = format!("{} <subcommand> [<arg> ...]. Subcommands are:", name.to_ascii_uppercase());
+    let start = format!("{} ", name.to_ascii_uppercase());
+    let title = format!("{start}<subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
+    let usage = |row: &Row| row.usage.strip_prefix(&start).unwrap_or(row.usage);
     let summaries: Vec<String> = rows.iter().map(|row| format!("    {}", row.summary)).collect();
-    let lines = rows.iter().zip(&summaries).flat_map(|(row, summary)| [row.usage, summary]);
+    let lines = rows.iter().zip(&summaries).flat_map(|(row, summary)| [usage(row), summary]);
     super::resp::put_lines(out, &std::iter::once(&*title).chain(lines).collect::<Vec<_>>());
 }

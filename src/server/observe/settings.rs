@@ -33,26 +33,25 @@ impl View<'_> {
         // Only the hash of a password is known, so the setting is left out if there is one.
         let default = self.node.machine().users().get(DEFAULT_USER);
         let is_open = default.is_some_and(|user| user.needs_no_password());
-        [
-            ("appendfsync", "always".to_string()),
-            ("appendonly", "yes".to_string()),
+        let mut settings: Vec<_> = [
             ("cluster-enabled", if redis.is_cluster_mode { "yes" } else { "no" }.to_string()),
             ("databases", DATABASES.to_string()),
             (Setting::LATENCY_THRESHOLD, redis.latency.threshold_ms.to_string()),
             ("maxclients", self.config.connections_max.to_string()),
             ("maxmemory", self.config.store_bytes_max.unwrap_or(0).to_string()),
-            ("maxmemory-policy", "noeviction".to_string()),
             (Setting::NOTIFICATIONS, redis.setting().notifications.to_string()),
             ("port", self.net.local_addr().port().to_string()),
             ("proto-max-bulk-len", self.config.limits.value_bytes_max.to_string()),
-            ("save", String::new()),
             (Setting::SLOWER_THAN, redis.slow_log().slower_than().to_string()),
             (Setting::SLOW_ENTRIES_MAX, redis.slow_log().entries_max().to_string()),
-            ("timeout", self.config.client_idle_timeout.as_secs_f64().ceil().to_string()),
+            (Setting::IDLE_TIMEOUT, redis.idle_timeout.as_secs_f64().ceil().to_string()),
         ]
         .into_iter()
+        .chain(Setting::CONSTANT.map(|(name, value)| (name, value.to_owned())))
         .chain(is_open.then(|| (Setting::PASSWORD, String::new())))
         .filter(|(name, _)| is_wanted(name))
-        .collect()
+        .collect();
+        settings.sort();
+        settings
     }
 }

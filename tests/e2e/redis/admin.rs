@@ -107,3 +107,59 @@ fn a_long_turn_is_a_latency_event_and_memory_has_its_figures() {
         assert!(client.ask(&format!("{name} HELP")).starts_with(&format!("[+{name} <subcommand>")));
     }
 }
+
+#[test]
+fn a_monitor_at_the_leader_sees_the_commands_of_scripts() {
+    let (_cluster, mut monitor, mut client) = one_node();
+    monitor.expect(&[("MONITOR", "+OK")]);
+    client.expect(&[("EVAL redis.call('select',3);return(redis.call('incr','a')) 0", ":1")]);
+    assert!(monitor.hear().contains(r#"] "EVAL" "#));
+    assert!(monitor.hear().ends_with(r#" [0 lua] "select" "3""#));
+    assert!(monitor.hear().ends_with(r#" [3 lua] "incr" "a""#));
+}
+
+#[test]
+fn config_set_takes_the_idle_timeout_and_values_in_force() {
+    let (_cluster, mut operator, mut idle) = one_node();
+    let refused = "-ERR CONFIG SET failed (possibly related to argument 'maxmemory-policy') - can't set \
+        immutable config: restart one node at a time with --evictable";
+    idle.expect(&[("PING", "+PONG")]);
+    operator.expect(&[
+        ("CONFIG SET maxmemory-policy noeviction appendonly yes timeout 70", "+OK"),
+        ("CONFIG SET timeout 5 maxmemory-policy allkeys-lru", refused),
+        ("CONFIG GET timeout hash-max-*", "[hash-max-listpack-entries 128 timeout 70]"),
+        ("CONFIG SET timeout 1", "+OK"),
+    ]);
+    assert!(idle.is_over());
+}
+
+#[test]
+fn mistakes_get_the_errors_of_redis() {
+    let (_cluster, mut client, _) = one_node();
+    let aborted =
+        "-EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command";
+    client.expect(&[
+        ("CLIENT KILL USER nobody", "-ERR No such user 'nobody'"),
+        ("MULTI", "+OK"),
+        ("SET a 1", "+QUEUED"),
+        ("EXEC now", aborted),
+        ("EXISTS a", ":0"),
+    ]);
+    assert!(client.ask("LOLWUT").starts_with("raftkv "));
+    assert!(client.ask("MEMORY MALLOC-STATS").contains("used_memory_rss:"));
+}
+
+/// A node waits for its clients for up to four election timeouts, which is longer than this test does.
+#[test]
+fn neither_the_client_of_shutdown_nor_a_paused_one_delays_the_stop() {
+    let mut cluster = Cluster::start(1, &["--election", "60s"]);
+    cluster.await_leader();
+    let (mut operator, mut paused) = (Resp::connect(&cluster, 0), Resp::connect(&cluster, 0));
+    operator.expect(&[("CLIENT PAUSE 600000 WRITE", "+OK")]);
+    paused.send_line("SET a 1");
+    await_condition("the node has the write", || {
+        operator.ask("CLIENT LIST").lines().any(|line| !line.contains(" qbuf=0 "))
+    });
+    operator.send_line("SHUTDOWN");
+    assert!(operator.is_over() && paused.is_over() && cluster.await_exit(0).success());
+}

@@ -99,7 +99,10 @@ fn command_finds_the_keys_of_commands_on_collections() {
         ("COMMAND GETKEYS XREADGROUP GROUP g c COUNT 1 STREAMS a b > >", "[a b]"),
         ("COMMAND GETKEYS XGROUP CREATE s g 0", "[s]"),
         ("COMMAND GETKEYS SORT a STORE d", "[a d]"),
-        ("COMMAND INFO hset", "[[hset :-4 [+write +denyoom +fast] :1 :1 :1 [] [] [] []]]"),
+        (
+            "COMMAND INFO hset",
+            "[[hset :-4 [+write +denyoom +fast] :1 :1 :1 [+@write +@hash +@fast] [] [] []]]",
+        ),
     ]);
 }
 

@@ -208,7 +208,6 @@ fn a_transaction_with_an_unknown_command_does_nothing() {
     for (wrong, error) in [
         ("NOSUCH a", "-ERR unknown command 'NOSUCH', with args beginning with: 'a' "),
         ("SET a", "-ERR wrong number of arguments for 'set' command"),
-        ("EXEC now", "-ERR wrong number of arguments for 'exec' command"),
         ("HELLO 3", not_allowed),
         ("SCAN 0", not_allowed),
         ("SESSION 1 1 SET a 1", not_allowed),

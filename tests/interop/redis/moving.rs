@@ -302,6 +302,6 @@ fn a_gap_means_a_new_copy_and_a_foreign_write_means_no_cut_over() {
         follower.said()
     );
     moving.expect(&format!("{FOLLOW} --replace --dry-run"), 0, "1 keys can be imported");
-    succeed(&mut redis, "LOLWUT");
-    moving.expect(&format!("{FOLLOW} --replace --dry-run"), 1, "raftkv lacks LOLWUT");
+    succeed(&mut redis, "PFSELFTEST");
+    moving.expect(&format!("{FOLLOW} --replace --dry-run"), 1, "raftkv lacks PFSELFTEST");
 }

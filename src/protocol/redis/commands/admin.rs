@@ -3,6 +3,7 @@
 use super::prelude::*;
 use crate::kv::parse_integer;
 use crate::protocol::acl::guards;
+use crate::protocol::redis::REDIS_VERSION;
 use std::time::Duration;
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
@@ -11,7 +12,8 @@ pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[],
 const ROWS: &[Row] = &[
     command("monitor", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::Monitor))
         .doc("MONITOR", "receive the commands that this node's Redis clients send")
-        .differs("Not those at other nodes, in other protocols or in scripts. A queued command appears \
+        .differs("Not those at other nodes or in other protocols. The commands of all scripts appear \
+            at the leader. A queued command appears \
             when it is queued, and [a long one](docs/limits.md#streams-and-subscriptions) is cut."),
     command("save", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::Save))
         .doc("SAVE", "write a snapshot at this node, and wait for it")
@@ -46,8 +48,11 @@ const ROWS: &[Row] = &[
             for the syncs of a turn, and `command` for the rest of it.")
         .with_subcommands(LATENCY),
     command("module", at_least(1), NoScript, "@slow", &[], |_| Err(NO_MODULES.to_owned()))
-        .doc("MODULE LIST", "an empty list, because there are no modules")
+        .doc("MODULE LIST|HELP", "an empty list, because there are no modules")
         .with_subcommands(MODULE),
+    command("lolwut", at_least(0), NoScript, "readonly @read @fast", &[], lolwut)
+        .doc("LOLWUT [argument ...]", "the version of this node")
+        .differs("There is no art."),
 ];
 
 #[rustfmt::skip]
@@ -70,6 +75,8 @@ const LATENCY: &[Row] = &[
 
 #[rustfmt::skip]
 const MODULE: &[Row] = &[
+    command("module|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("module")))
+        .doc("MODULE HELP", "this list"),
     command("module|list", exactly(0), NoScript, "@admin @slow @dangerous", &[],
         |_| admin(Admin::Modules))
         .doc("MODULE LIST", "an empty list"),
@@ -155,6 +162,11 @@ pub(super) fn pause(args: &mut Args<'_>) -> Parsed {
         Some(_) => return Err("ERR CLIENT PAUSE mode must be WRITE or ALL".to_owned()),
     };
     admin(Admin::Pause { time: milliseconds(time)?, scope })
+}
+
+fn lolwut(_: &mut Args<'_>) -> Parsed {
+    let text = format!("raftkv {}, Redis ver. {REDIS_VERSION}\n", env!("CARGO_PKG_VERSION"));
+    local(Local::Echo(text.into_bytes()))
 }
 
 fn bgsave(args: &mut Args<'_>) -> Parsed {

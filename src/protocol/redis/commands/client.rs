@@ -349,7 +349,7 @@ pub const CLIENT_HELP: &[&str] = &[
     "LIST [TYPE NORMAL|PUBSUB] [ID <id> ...]",
     "    The connections of text clients to this node.",
     "NO-EVICT ON|OFF, NO-TOUCH ON|OFF",
-    "    Taken, and without effect: no key is ever evicted.",
+    "    Accepted, without effect: no client is evicted, and reads do not count for eviction.",
     "PAUSE <milliseconds> [WRITE|ALL], UNPAUSE",
     "    Let the commands of this node's clients wait, or go on.",
     "REPLY ON|OFF|SKIP",

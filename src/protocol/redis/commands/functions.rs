@@ -26,7 +26,7 @@ const ROWS: &[Row] = &[
     command("fcall", at_least(2), NoScript, "may_write @slow @scripting", &[counted(1, Declared)],
         |args| fcall(args, true))
         .doc("FCALL function keys [key ...] [argument ...]", "run a function, as a script is run"),
-    command("fcall_ro", at_least(2), NoScript, "@slow @scripting", &[counted(1, Declared)],
+    command("fcall_ro", at_least(2), NoScript, "readonly @slow @scripting", &[counted(1, Declared)],
         |args| fcall(args, false))
         .doc("FCALL_RO function keys [key ...] [argument ...]", "run one that has the flag no-writes"),
     command("function", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
@@ -39,7 +39,7 @@ const ROWS: &[Row] = &[
 #[rustfmt::skip]
 const FUNCTION: &[Row] = &[
     command("function|load", at_least(1), TopLevel, "write @write @slow @scripting", &[], load)
-        .doc("FUNCTION LOAD [REPLACE] code", "store a library at all nodes: its name")
+        .doc("FUNCTION LOAD [REPLACE] <FUNCTION CODE>", "store a library at all nodes: its name")
         .needs_level(LEVEL_8),
     command("function|delete", exactly(1), TopLevel, "write @write @slow @scripting", &[], delete)
         .doc("FUNCTION DELETE library", "remove a library")
@@ -55,7 +55,8 @@ const FUNCTION: &[Row] = &[
         |_| query(FunctionQuery::Dump))
         .doc("FUNCTION DUMP", "all libraries in Redis's serialization format"),
     command("function|restore", at_least(1), TopLevel, "write @write @slow @scripting", &[], restore)
-        .doc("FUNCTION RESTORE payload [APPEND|REPLACE|FLUSH]", "store what FUNCTION DUMP has returned")
+        .doc("FUNCTION RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
+            "store what FUNCTION DUMP has returned")
         .needs_level(LEVEL_8),
     command("function|kill", exactly(0), NoScript, "@slow @scripting", &[],
         |_| local(Local::Scripts(super::scripting::ScriptQuery::Kill)))

@@ -3,11 +3,12 @@
 use super::FAMILIES;
 use super::prelude::*;
 use crate::kv::glob;
+use crate::protocol::acl::names_in;
 use crate::protocol::redis::logged::LOGGED;
 use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_integer, put_map, put_null, put_simple,
 };
-use crate::protocol::redis::table::{find, names};
+use crate::protocol::redis::table::{CATEGORIES, find, names, rows};
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
 
@@ -15,7 +16,7 @@ pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[],
 const ROWS: &[Row] = &[
     command("command", at_least(0), NoScript, "@slow @connection", &[], all_info)
         .doc("COMMAND [COUNT|DOCS|INFO|LIST|GETKEYS|HELP] [name ...]", "the list of commands")
-        .differs("`LIST` has no filter but `PATTERN`. Docs have a summary, a version and a group.")
+        .differs("`INFO` has no tips and no key specs. Docs have a summary, a version and a group.")
         .with_subcommands(COMMAND),
     command("help", at_least(0), NoScript, "@slow @connection", &[],
         |args| local(Local::Help { topics: owned(args.rest()) }))
@@ -39,7 +40,8 @@ const COMMAND: &[Row] = &[
     command("command|info", at_least(0), NoScript, "@slow @connection", &[], info)
         .doc("COMMAND INFO [name ...]", "the arities, flags and key positions of commands"),
     command("command|list", at_least(0), NoScript, "@slow @connection", &[], list)
-        .doc("COMMAND LIST [FILTERBY PATTERN pattern]", "the names of commands"),
+        .doc("COMMAND LIST [FILTERBY PATTERN pattern|ACLCAT category|MODULE name]",
+            "the names of commands and subcommands"),
 ];
 
 /// What `COMMAND` asks for. `None` stands for an unknown command.
@@ -83,12 +85,20 @@ fn list(args: &mut Args<'_>) -> Parsed {
     if args.is_empty() {
         return query(CommandQuery::List(None));
     }
-    if !(args.accept("filterby") && args.accept("pattern")) {
+    let (true, &[filter, value]) = (args.accept("filterby"), args.rest()) else {
         return Err(syntax_error());
-    }
-    let pattern = args.value()?.to_ascii_lowercase();
-    args.end()?;
-    query(CommandQuery::List(Some(pattern)))
+    };
+    let value = value.to_ascii_lowercase();
+    // `Keys` is any list of strings, and the released enum cannot have another variant for one.
+    query(match &*Keyword::new(filter) {
+        b"pattern" => CommandQuery::List(Some(value)),
+        b"aclcat" => {
+            let names = names_in(&String::from_utf8_lossy(&value));
+            CommandQuery::Keys(names.into_iter().map(String::into_bytes).collect())
+        }
+        b"module" => CommandQuery::Keys(Vec::new()),
+        _ => return Err(syntax_error()),
+    })
 }
 
 fn getkeys(args: &mut Args<'_>) -> Parsed {
@@ -112,7 +122,8 @@ impl CommandQuery {
                 let matches = |name: &&str| {
                     pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name.as_bytes()))
                 };
-                let names: Vec<&str> = names().filter(matches).collect();
+                let all = rows().flat_map(|row| [row].into_iter().chain(row.subcommands));
+                let names: Vec<&str> = all.map(|row| row.name).filter(matches).collect();
                 put_array(out, names.len());
                 names.iter().for_each(|name| put_bulk(out, name.as_bytes()));
             }
@@ -152,8 +163,8 @@ impl Row {
         self.family().map(|it| it.group).or_else(logged).expect("every command has a group")
     }
 
-    /// Its entry in `COMMAND INFO`: name, arity, flags, key positions and subcommands. Cluster clients
-    /// find keys by them. The lists between are empty: categories, tips and key specs.
+    /// Its entry in `COMMAND INFO`: name, arity, flags, key positions, categories and subcommands.
+    /// Cluster clients find keys by them. The lists of tips and of key specs are empty.
     pub fn put_info(&self, out: &mut Vec<u8>) {
         put_array(out, 10);
         put_bulk(out, self.name.as_bytes());
@@ -169,7 +180,10 @@ impl Row {
         let (first, last, step) = reported_range(self.keys);
         let place = |place: i64| if place > 0 { place + names - 1 } else { place };
         [place(first), place(last), step].into_iter().for_each(|number| put_integer(out, number));
-        (0..3).for_each(|_| put_array(out, 0));
+        let categories = || CATEGORIES.into_iter().filter(|name| self.categories.contains(name));
+        put_array(out, categories().count());
+        categories().for_each(|name| put_simple(out, &format!("@{name}")));
+        (0..2).for_each(|_| put_array(out, 0));
         put_array(out, self.subcommands.len());
         self.subcommands.iter().for_each(|row| row.put_info(out));
     }

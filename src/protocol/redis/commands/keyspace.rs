@@ -28,8 +28,10 @@ const ROWS: &[Row] = &[
         .doc("OBJECT ENCODING key|HELP", "what Redis would call the form of the value")
         .with_subcommands(OBJECT),
     command("memory", between(1, 4), Anywhere, "readonly @slow", &[key(1, Metadata)], memory)
-        .doc("MEMORY USAGE key [SAMPLES n]|STATS|HELP", "the bytes that a key takes, or this node")
-        .differs("`USAGE` is an estimate; for short values about 10 % too high.")
+        .doc("MEMORY USAGE key [SAMPLES n]|STATS|MALLOC-STATS|HELP",
+            "the bytes that a key takes, or this node")
+        .differs("`USAGE` is an estimate; for short values about 10 % too high. `MALLOC-STATS` is \
+            `INFO memory`.")
         .with_subcommands(MEMORY),
     command("stat", exactly(1), TopLevel, "readonly @keyspace @read @fast", &[key(0, Read)], stat)
         .doc("STAT key", "what the store knows of a key: revisions, version, lease, size")
@@ -51,6 +53,9 @@ const OBJECT: &[Row] = &[
 const MEMORY: &[Row] = &[
     command("memory|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("memory")))
         .doc("MEMORY HELP", "this list"),
+    command("memory|malloc-stats", exactly(0), NoScript, "@slow", &[],
+        |_| local(Local::Info { sections: vec!["memory".to_owned()] }))
+        .doc("MEMORY MALLOC-STATS", "the section Memory of INFO"),
     command("memory|stats", exactly(0), NoScript, "@slow", &[], |_| admin(Admin::MemoryStats))
         .doc("MEMORY STATS", "what this node's memory is used for"),
     command("memory|usage", between(1, 3), Anywhere, "readonly @read @slow", &[key(0, Metadata)],
@@ -95,11 +100,10 @@ fn object(args: &mut Args<'_>) -> Parsed {
     })
 }
 
-/// Says what replaces three of Redis's subcommands.
+/// Says what replaces two of Redis's subcommands.
 fn memory(args: &mut Args<'_>) -> Parsed {
     let advice = [
         ("doctor", "WHY says whether memory is short"),
-        ("malloc-stats", "MEMORY STATS and INFO memory have the figures"),
         ("purge", "a node returns free memory by itself"),
     ];
     let Some((name, advice)) = advice.into_iter().find(|(name, _)| args.accept(name)) else {

@@ -121,15 +121,20 @@ pub enum PubSubQuery {
 
 /// The reply to `PUBSUB HELP`.
 pub const PUBSUB_HELP: &[&str] = &[
-    "PUBSUB <subcommand> [<arg> ...]. What there is at this node. Subcommands are:",
+    "PUBSUB <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "CHANNELS [<pattern>]",
-    "    The channels with subscribers, or those of them that fit.",
+    "    Return the currently active channels matching a <pattern> (default: '*').",
     "NUMPAT",
-    "    The number of patterns that clients have subscribed to.",
+    "    Return number of subscriptions to patterns.",
     "NUMSUB [<channel> ...]",
-    "    The number of subscribers of each channel, without those of patterns.",
-    "SHARDCHANNELS [<pattern>], SHARDNUMSUB [<channel> ...]",
-    "    The same for shard channels.",
+    "    Return the number of subscribers for the specified channels, excluding",
+    "    pattern subscriptions(default: no channels).",
+    "SHARDCHANNELS [<pattern>]",
+    "    Return the currently active shard level channels matching a <pattern> (default: '*').",
+    "SHARDNUMSUB [<shardchannel> ...]",
+    "    Return the number of subscribers for the specified shard level channel(s)",
+    "HELP",
+    "    Print this help.",
 ];
 
 /// A channel and a message for it.

@@ -22,10 +22,10 @@ const ROWS: &[Row] = &[
             "the same with a known script")
         .differs("Every node knows a script of `SCRIPT LOAD`, until `SCRIPT FLUSH` or until all nodes \
             are down at once. Only its own node knows one of `EVAL`."),
-    command("eval_ro", at_least(2), NoScript, "@slow @scripting", &[counted(1, Declared)],
+    command("eval_ro", at_least(2), NoScript, "readonly @slow @scripting", &[counted(1, Declared)],
         |args| eval(args, by_text, false))
         .doc("EVAL_RO script keys [key ...] [argument ...]", "run a script that writes nothing"),
-    command("evalsha_ro", at_least(2), NoScript, "@slow @scripting", &[counted(1, Declared)],
+    command("evalsha_ro", at_least(2), NoScript, "readonly @slow @scripting", &[counted(1, Declared)],
         |args| eval(args, by_hash, false))
         .doc("EVALSHA_RO hash keys [key ...] [argument ...]",
             "the same with a known script"),

@@ -1,7 +1,7 @@
 //! Commands about the whole store, and about this node.
 
 use super::prelude::*;
-use super::settings::{CONFIG, SLOWLOG};
+use super::settings::{CONFIG, SLOWLOG, config};
 use crate::kv::redis::flush_all;
 use crate::kv::{ReadOp, Request, WriteOp, parse_integer};
 use crate::protocol::redis::Support;
@@ -17,8 +17,7 @@ const ROWS: &[Row] = &[
         .differs("One log entry. Memory is freed in the background, with either word."),
     command("flushdb", at_least(0), Anywhere, "@keyspace @write @admin @slow @dangerous", &[], flush)
         .doc("FLUSHDB [ASYNC|SYNC]", "remove the keys of this database"),
-    command("dbsize", exactly(0), Anywhere, "@keyspace @read @fast", &[],
-        dbsize)
+    command("dbsize", exactly(0), Anywhere, "readonly @keyspace @read @fast", &[], dbsize)
         .doc("DBSIZE", "how many keys this database has")
         .differs("Linearizable, like all reads."),
     command("digest", between(0, 1), Anywhere, "whole_store @keyspace @read @slow", &[key(0, Read)],
@@ -48,12 +47,14 @@ const ROWS: &[Row] = &[
             of three nodes, or two of five. More nodes may have them."),
     command("time", exactly(0), Anywhere, "@fast", &[], |_| local(Local::Time))
         .doc("TIME", "this node's clock: seconds, microseconds"),
-    command("config", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
+    command("config", at_least(1), NoScript, "@slow", &[], config)
         .doc("CONFIG GET|SET|RESETSTAT|HELP [argument ...]", "some settings, under Redis's names")
         .differs("`GET` has the settings that Redis's tools ask for; `timeout` is \
             `--client-idle-timeout`. `SET` takes [`notify-keyspace-events`](#notifications), \
             [`requirepass`](docs/users.md#one-password-for-all), and this \
-            node's `slowlog-log-slower-than`, `slowlog-max-len` and `latency-monitor-threshold`. \
+            node's `timeout`, `slowlog-log-slower-than`, `slowlog-max-len` and \
+            `latency-monitor-threshold`. It accepts the value in force of `maxmemory-policy`, \
+            `appendonly`, `appendfsync` and `save`. \
             `RESETSTAT` leaves the metrics.")
         .with_subcommands(CONFIG),
     command("slowlog", at_least(1), NoScript, "@slow", &[], unknown_subcommand)

@@ -43,6 +43,8 @@ pub(crate) enum Setting {
     SlowEntriesMax(usize),
     /// In milliseconds; 0: `LATENCY` records nothing.
     LatencyThreshold(u64),
+    /// In seconds; 0: idle clients stay.
+    IdleTimeout(u64),
 }
 
 impl Setting {
@@ -52,19 +54,26 @@ impl Setting {
     pub const LATENCY_THRESHOLD: &str = "latency-monitor-threshold";
     /// It is no [`Setting`] of this node, but a change of the user `default`.
     pub const PASSWORD: &str = "requirepass";
-    /// The settings that only `CONFIG GET` takes.
-    pub const FIXED: [&str; 11] = [
-        "appendfsync",
-        "appendonly",
-        "cluster-enabled",
-        "databases",
-        "maxclients",
-        "maxmemory",
-        "maxmemory-policy",
-        "port",
-        "proto-max-bulk-len",
-        "save",
-        "timeout",
+    pub const IDLE_TIMEOUT: &str = "timeout";
+    /// The settings that are the same at every node. `CONFIG SET` accepts only this value.
+    pub const CONSTANT: [(&str, &str); 8] = [
+        ("appendfsync", "always"),
+        ("appendonly", "yes"),
+        ("hash-max-listpack-entries", "128"),
+        ("maxmemory-policy", "noeviction"),
+        ("save", ""),
+        ("set-max-listpack-entries", "128"),
+        ("stream-node-max-bytes", "4096"),
+        ("stream-node-max-entries", "100"),
+    ];
+    /// The settings that `CONFIG SET` cannot change, each with the flag that takes its place.
+    const OF_FLAGS: [(&str, &str); 6] = [
+        ("cluster-enabled", "--cluster-enabled"),
+        ("maxclients", "--connections-max"),
+        ("maxmemory", "--maxmemory"),
+        ("maxmemory-policy", "--evictable"),
+        ("port", "--port"),
+        ("proto-max-bulk-len", "--value-bytes-max"),
     ];
 
     /// The name in lower case, if it is one of these.
@@ -74,6 +83,7 @@ impl Setting {
             Self::SLOWER_THAN,
             Self::SLOW_ENTRIES_MAX,
             Self::LATENCY_THRESHOLD,
+            Self::IDLE_TIMEOUT,
         ];
         names.into_iter().find(|name| word.eq_ignore_ascii_case(name.as_bytes()))
     }
@@ -88,6 +98,7 @@ impl Setting {
             Self::NOTIFICATIONS => Notifications::parse(value).map(Setting::Notifications),
             Self::SLOWER_THAN => at_least(-1).map(Setting::SlowerThan),
             Self::LATENCY_THRESHOLD => at_least(0).map(|ms| Setting::LatencyThreshold(ms as u64)),
+            Self::IDLE_TIMEOUT => at_least(0).map(|seconds| Setting::IdleTimeout(seconds as u64)),
             _ => at_least(0).map(|max| Setting::SlowEntriesMax(max as usize)),
         }
     }
@@ -105,6 +116,27 @@ fn set_failed(name: &str, why: &str) -> String {
     format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {why}")
 }
 
+fn cannot_set(name: &[u8]) -> String {
+    const IMMUTABLE: &str = "can't set immutable config";
+    let name = start_of(name, SHOWN_BYTES_MAX);
+    let is_named = |(known, _): &(&str, &str)| name.eq_ignore_ascii_case(known);
+    if let Some((_, flag)) = Setting::OF_FLAGS.into_iter().find(is_named) {
+        set_failed(&name, &format!("{IMMUTABLE}: restart one node at a time with {flag}"))
+    } else if Setting::CONSTANT.iter().any(is_named) || name.eq_ignore_ascii_case("databases") {
+        set_failed(&name, IMMUTABLE)
+    } else {
+        format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'")
+    }
+}
+
+/// Says what replaces `CONFIG REWRITE`.
+pub(super) fn config(args: &mut Args<'_>) -> Parsed {
+    if !args.accept("rewrite") {
+        return unknown_subcommand(args);
+    }
+    Err("ERR The server is running without a config file: change its flags or variables".to_owned())
+}
+
 /// As in Redis, either all settings are changed or none.
 fn set(args: &mut Args<'_>) -> Parsed {
     let words = args.rest();
@@ -119,15 +151,14 @@ fn set(args: &mut Args<'_>) -> Parsed {
     }
     let (mut names, mut settings) = (Vec::new(), Vec::new());
     for pair in words.chunks_exact(2) {
-        let name = Setting::known_name(pair[0]).ok_or_else(|| {
-            let name = start_of(pair[0], SHOWN_BYTES_MAX);
-            match Setting::FIXED.iter().any(|fixed| name.eq_ignore_ascii_case(fixed)) {
-                true => set_failed(&name, "can't set immutable config"),
-                false => {
-                    format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'")
-                }
-            }
-        })?;
+        let is_in_force = |(name, value): &(&str, &str)| {
+            pair[0].eq_ignore_ascii_case(name.as_bytes())
+                && pair[1].eq_ignore_ascii_case(value.as_bytes())
+        };
+        if Setting::CONSTANT.iter().any(is_in_force) {
+            continue;
+        }
+        let name = Setting::known_name(pair[0]).ok_or_else(|| cannot_set(pair[0]))?;
         let setting = match names.contains(&name) {
             true => Err("duplicate parameter".to_owned()),
             false => Setting::parse(name, pair[1]),

@@ -21,8 +21,7 @@ const ROWS: &[Row] = &[
         .doc("EXEC", "execute all queued commands as one")
         .differs("One log entry, even if there are only reads. If the replies of commands on \
             strings are longer than the longest key and value together, nothing is done. Commands \
-            about the connection (`SELECT`) are done even if a watched key has changed. With \
-            arguments, it fails and does not end the transaction."),
+            about the connection (`SELECT`) are done even if a watched key has changed."),
     command("discard", exactly(0), TopLevel, "@fast @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Discard)))
         .doc("DISCARD", "forget queued commands and watched keys"),

@@ -197,6 +197,10 @@ impl RedisHandler {
                 return context.say_about(self, &Question::Clients(&clients));
             }
             ClientCommand::Kill(clients) => {
+                let users = context.node.machine().users();
+                if let Some(name) = clients.user.as_ref().filter(|name| users.get(name).is_none()) {
+                    return context.say_error(self, &format!("ERR No such user '{name}'"));
+                }
                 let closed = self.kill(context, &clients);
                 return context.say_number(self, closed as i64);
             }

@@ -185,6 +185,13 @@ impl RedisHandler {
         if let Some(error) = is_first.then(|| redis::other_protocol(&words.args)).flatten() {
             return context.last_words(self, &error);
         }
+        // As in Redis, a refused `EXEC` ends the transaction. Otherwise later commands would be queued.
+        if words.args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"exec")) {
+            self.collected.forget();
+            let why = error.strip_prefix("ERR ").unwrap_or(error);
+            let error = format!("EXECABORT Transaction discarded because of: {why}");
+            return context.say_error(self, &error);
+        }
         self.collected.fail();
         context.say_error(self, error)
     }

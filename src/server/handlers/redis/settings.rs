@@ -9,6 +9,7 @@ use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::util::stamp::unix_ms;
 use log::{info, warn};
+use std::time::Duration;
 
 impl RedisHandler {
     pub(super) fn set_password(
@@ -37,6 +38,7 @@ impl RedisHandler {
                 Setting::SlowerThan(micros) => state.slow_log.set_slower_than(micros),
                 Setting::SlowEntriesMax(entries) => state.slow_log.set_entries_max(entries),
                 Setting::LatencyThreshold(ms) => state.latency.threshold_ms = ms,
+                Setting::IdleTimeout(seconds) => state.idle_timeout = Duration::from_secs(seconds),
             }
         }
         context.say_ok(self)

@@ -14,6 +14,7 @@ use crate::net::ConnId;
 use crate::protocol::binary::setting::SharedSetting;
 use crate::script::Scripts;
 use crate::server::admission::memory::Total;
+use std::time::Duration;
 
 pub struct RedisState {
     pub blocking: Blocking,
@@ -30,6 +31,8 @@ pub struct RedisState {
     /// A client has sent `SHUTDOWN`.
     pub wants_shutdown: bool,
     pub is_cluster_mode: bool,
+    /// `--client-idle-timeout`, until `CONFIG SET timeout` changes it.
+    pub idle_timeout: Duration,
     pub scripts: Scripts,
     pub script_runner: ScriptRunner,
     /// The most unread bytes of a client that gets messages without asking.
@@ -55,6 +58,7 @@ impl RedisState {
             latency: Latency::default(),
             wants_shutdown: false,
             is_cluster_mode: false,
+            idle_timeout: config.client_idle_timeout,
             scripts: Scripts::default(),
             script_runner: ScriptRunner::new(config),
             pushed_bytes_max: pubsub::UNREAD_OUTBOXES * config.client_outbox_bytes_max,

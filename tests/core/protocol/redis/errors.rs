@@ -68,7 +68,7 @@ fn an_unknown_subcommand_is_told_with_those_that_exist() {
     for (line, name, advice) in [
         ("CLIENT FOO", "FOO", "Try CLIENT HELP."),
         ("PUBSUB FOO", "FOO", "Try PUBSUB HELP."),
-        ("CONFIG REWRITE", "REWRITE", "Try CONFIG HELP."),
+        ("CONFIG FOO", "FOO", "Try CONFIG HELP."),
         ("OBJECT FOO", "FOO", "Try OBJECT HELP."),
         ("FUNCTION FOO", "FOO", "Try FUNCTION HELP."),
         ("COMMAND FOO", "FOO", "Try COMMAND HELP."),

@@ -40,15 +40,18 @@ fn clients_learn_how_many_arguments_a_command_has_and_which_are_keys() {
         ("expire", -3, "*2 +write +fast", ":1 :1 :1"),
         ("rename", 3, "*2 +write +fast", ":1 :2 :1"),
         ("watch", -2, "*0", ":1 :-1 :1"),
-        ("dbsize", 1, "*0", ":0 :0 :0"),
+        ("dbsize", 1, "*1 +readonly", ":0 :0 :0"),
         ("eval", -3, "*2 +noscript +movablekeys", ":0 :0 :0"),
+        ("eval_ro", -3, "*3 +readonly +noscript +movablekeys", ":0 :0 :0"),
         ("ping", -1, "*1 +fast", ":0 :0 :0"),
         ("publish", 3, "*4 +pubsub +noscript +loading +stale", ":0 :0 :0"),
     ] {
         let head = format!("*10 ${} {name} :{arity}", name.len());
-        let expected = format!("*1 {head} {flags} {keys} *0 *0 *0 *0");
-        assert_eq!(replies(&format!("COMMAND INFO {name}")), [expected.clone(), expected]);
+        let [two, three] = replies(&format!("COMMAND INFO {name}"));
+        assert!(two == three && two.starts_with(&format!("*1 {head} {flags} {keys} *")), "{two}");
     }
+    let [get, _] = replies("COMMAND INFO get");
+    assert!(get.ends_with(":1 *3 +@read +@string +@fast *0 *0 *0"), "{get}");
 }
 
 #[test]
@@ -59,7 +62,11 @@ fn clients_ask_about_all_commands_or_about_some() {
     assert_eq!(replies("COMMAND COUNT"), both(&format!(":{all}")));
     assert_eq!(replies("COMMAND INFO nothing"), ["*1 *-1", "*1 _"]);
     assert_eq!(replies("COMMAND LIST FILTERBY PATTERN *GETE?"), both("*2 $5 getex $6 hgetex"));
-    for line in ["COMMAND", "COMMAND INFO", "COMMAND LIST"] {
+    assert_eq!(replies("COMMAND LIST FILTERBY PATTERN *|no-e*"), both("*1 $15 client|no-evict"));
+    let sketches = "*3 $5 pfadd $7 pfcount $7 pfmerge";
+    assert_eq!(replies("COMMAND LIST FILTERBY ACLCAT HyperLogLog"), both(sketches));
+    assert_eq!(replies("COMMAND LIST FILTERBY MODULE json"), both("*0"));
+    for line in ["COMMAND", "COMMAND INFO"] {
         let [reply, _] = replies(line);
         assert!(reply.starts_with(&format!("*{all} ")), "{line}");
     }
@@ -101,7 +108,7 @@ fn the_keys_among_the_words_of_a_command_are_found() {
         ("GETKEYS GET", "ERR Invalid number of arguments specified for command"),
         ("GETKEYS PING", "ERR The command has no key arguments"),
         ("COUNT x", "ERR wrong number of arguments for 'command|count' command"),
-        ("LIST FILTERBY MODULE x", "ERR syntax error"),
+        ("LIST FILTERBY NAME x", "ERR syntax error"),
         ("LIST SORTBY PATTERN x", "ERR syntax error"),
     ] {
         assert_eq!(error(&format!("COMMAND {line}")), expected, "{line}");

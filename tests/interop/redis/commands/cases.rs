@@ -10,7 +10,6 @@ pub const DIFFERENT: &[(&str, &str)] = &[
     ("MULTI; LCS a b", "up to 1 MiB. Not in transactions."),
     ("MULTI; MULTI", "gets Redis's error, not Valkey's"),
     ("MULTI; WATCH a", "gets Redis's error, not Valkey's"),
-    ("MULTI; EXEC x", "With arguments, it fails and does not end the transaction."),
     ("BITCOUNT a 1", "`first` needs `last`, as in Redis; Valkey does without."),
 ];
 
@@ -18,6 +17,7 @@ pub const DIFFERENT: &[(&str, &str)] = &[
 pub const SAME: &str = r#"
 GET; GET a b; SET a; get a; sEt a 1; GET a
 NOSUCH; NOSUCH a b
+EXEC x; MULTI; SET a 1; EXEC x; GET a
 WATCH a; SET a 1; DEL a; MULTI; EXEC
 PING; PING a; PING a b; ECHO ""; ECHO; SELECT 0; SELECT x
 SET "" ""; GET ""; STRLEN ""; EXISTS "" ""; APPEND b ""; EXISTS b

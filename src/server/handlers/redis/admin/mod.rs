@@ -10,6 +10,7 @@ mod rdb;
 mod saves;
 
 pub use latency::Latency;
+pub use monitor::Monitors;
 pub use rdb::{RdbOptions, RdbTransfers};
 pub use saves::{Saves, Snapshots};
 

@@ -1,15 +1,16 @@
 //! `MONITOR`: a line for each command, in Redis's format. Lines are collected, and sent once per tick.
 
+use crate::kv::redis::Db;
 use crate::net::{ConnId, Net};
 use crate::protocol::redis::Call;
 use crate::server::admission::Step;
 use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::clients::ClientInfo;
 use crate::server::handlers::redis::slow_log::public_words;
 use crate::util::stamp::unix_time;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::io::Write;
 
 /// Each monitor gets a copy of all lines in one turn.
@@ -20,7 +21,7 @@ const MONITOR_LINE_BYTES_MAX: usize = 16 * 1024;
 const MONITOR_BYTES_PER_TICK: usize = 8 * 1024 * 1024;
 
 #[derive(Debug, Default)]
-pub(super) struct Monitors {
+pub struct Monitors {
     /// Each with the place in `lines` at which it has begun.
     clients: BTreeMap<ConnId, usize>,
     lines: Vec<u8>,
@@ -35,8 +36,8 @@ impl Monitors {
         self.clients.remove(&conn);
     }
 
-    /// As in Redis, administrative commands are left out.
-    pub fn note(&mut self, call: &Call<'_>, client: &ClientInfo) {
+    /// `source` is the client's address, or `lua`. As in Redis, administrative commands are left out.
+    pub fn note(&mut self, call: &Call<'_>, db: Db, source: &dyn Display) {
         let is_full = self.lines.len() > MONITOR_BYTES_PER_TICK;
         if self.is_empty() || is_full || call.row.categories.contains("admin") && !is_write(call) {
             return;
@@ -44,7 +45,7 @@ impl Monitors {
         let (out, time) = (&mut self.lines, unix_time());
         let (seconds, micros) = (time.as_secs(), time.subsec_micros());
         let end = out.len() + MONITOR_LINE_BYTES_MAX;
-        let _ = write!(out, "+{seconds}.{micros:06} [{} {}]", client.db, client.remote);
+        let _ = write!(out, "+{seconds}.{micros:06} [{db} {source}]");
         let public = public_words(call);
         for (place, word) in call.words.iter().enumerate() {
             if out.len() >= end {

@@ -14,7 +14,7 @@ pub struct Oversight {
     /// Whether any of the fields below wants to see commands.
     is_active: bool,
     is_audited: bool,
-    pub(super) monitors: Monitors,
+    pub monitors: Monitors,
     pause: Option<(Instant, PauseScope)>,
 }
 
@@ -76,7 +76,7 @@ impl RedisHandler {
             return Err(Pause::Stalled);
         }
         context.audit(self.info.login.name(), || acl::audited_call(call));
-        context.shared.redis.oversight.monitors.note(call, &self.info);
+        context.shared.redis.oversight.monitors.note(call, self.info.db, &self.info.remote);
         Ok(())
     }
 

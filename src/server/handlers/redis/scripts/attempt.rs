@@ -1,7 +1,7 @@
 //! One run of a script on this node's state, and what has to happen before its reply counts.
 
 use super::transaction;
-use crate::kv::redis::{MAY_BE_LOWERED, RedisOp, Writing};
+use crate::kv::redis::{Db, MAY_BE_LOWERED, RedisOp, Writing};
 use crate::kv::{
     Command, Found, Functions, Held, Outcome, Request, SESSION_VALUE_BYTES_MAX, StepBuffer,
     StepOutcome, Store, Users, WatchedBuffer,
@@ -16,6 +16,7 @@ use crate::script::{
     Arguments, CallHost, Effects, KnownKeys, Pulse, Scratch, Script, Scripts, Seen, Setting,
     Unapplied, convert_reply,
 };
+use crate::server::handlers::redis::admin::Monitors;
 use crate::server::handlers::redis::commands::sure_replicas;
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::server::handlers::users::leases::lease_error;
@@ -61,6 +62,7 @@ pub struct Site<'a> {
     pub unapplied: Option<&'a Unapplied>,
     pub scripts: &'a mut Scripts,
     pub pubsub: &'a PubSub,
+    pub monitors: &'a mut Monitors,
     /// Empty between attempts.
     pub scratch: &'a mut Store,
     /// It differs for each attempt.
@@ -78,6 +80,7 @@ struct NodeHost<'a> {
     users: &'a Users,
     login: Login,
     pubsub: &'a PubSub,
+    monitors: &'a mut Monitors,
     denials: Vec<Denial>,
     node: &'a Node,
 }
@@ -108,6 +111,12 @@ impl CallHost for NodeHost<'_> {
         Err(error)
     }
 
+    fn observe(&mut self, call: &redis::Call<'_>, db: Db) {
+        if !self.monitors.is_empty() {
+            self.monitors.note(call, db, &"lua");
+        }
+    }
+
     fn listeners(&mut self, channel: &[u8]) -> usize {
         self.pubsub.receivers(channel).len()
     }
@@ -136,7 +145,7 @@ impl Attempt {
     /// Runs the call on the applied state and what is unapplied. `None`: this node lacks the text of a
     /// script.
     pub fn run(call: &Call<'_>, site: Site<'_>) -> Option<Attempt> {
-        let Site { node, unapplied, scripts, pubsub, scratch, seed, time, pulse } = site;
+        let Site { node, unapplied, scripts, pubsub, monitors, scratch, seed, time, pulse } = site;
         // The entry gets the same time, so keys expire there as they did here.
         let (limits, now_ms) = (node.cluster_limits().limits, node.now_ms());
         let support = if node.may_have_collections() { Support::InUse } else { Support::Unused };
@@ -149,7 +158,7 @@ impl Attempt {
         let setting =
             Setting { limits, now_ms, seed, support, may_search, is_full, time, memory_bytes };
         let (users, login) = (node.machine().users(), Login::of_caller(&call.caller));
-        let mut host = NodeHost { users, login, pubsub, denials: Vec::new(), node };
+        let mut host = NodeHost { users, login, pubsub, monitors, denials: Vec::new(), node };
         let known = KnownKeys::All { store: node.machine().store(), unapplied };
         // Nothing is adopted before all scripts are found, so an early return leaves the scratch empty.
         let mut scratch = Scratch::new(setting, known, scratch, pulse);

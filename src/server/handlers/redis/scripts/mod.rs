@@ -230,10 +230,16 @@ impl Handlers {
         pulse: Pulse<'_>,
         admission: &mut Admission,
     ) {
-        let super::RedisState { script_runner, scripts, pubsub, .. } = &mut self.redis;
-        let excused = script_runner.excused();
-        let published =
-            script_runner.run(&mut RunnerContext { node, scripts, pubsub, is_backlogged, pulse });
+        let super::RedisState { script_runner, scripts, pubsub, oversight, .. } = &mut self.redis;
+        let (excused, monitors) = (script_runner.excused(), &mut oversight.monitors);
+        let published = script_runner.run(&mut RunnerContext {
+            node,
+            scripts,
+            pubsub,
+            monitors,
+            is_backlogged,
+            pulse,
+        });
         if script_runner.excused() > excused {
             admission.excuse_delay();
         }

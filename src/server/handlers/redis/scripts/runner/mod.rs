@@ -28,6 +28,7 @@ use crate::protocol::binary::scripts::{Call, UNKNOWN_SCRIPT, to_outcome};
 use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
 use crate::raft::{Index, NodeId, Term, number};
 use crate::script::{Effects, PULSE_EVERY, Pulse, Scripts, Seen, Unapplied};
+use crate::server::handlers::redis::admin::Monitors;
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::util::stamp::{unix_ms, unix_time};
 use older_leader::CatchUp;
@@ -52,6 +53,7 @@ pub struct RunnerContext<'a> {
     pub node: &'a mut Node,
     pub scripts: &'a mut Scripts,
     pub pubsub: &'a PubSub,
+    pub monitors: &'a mut Monitors,
     /// Whether so many answers wait for a peer that its scripts have to wait.
     pub is_backlogged: &'a dyn Fn(NodeId) -> bool,
     pub pulse: Pulse<'a>,
@@ -481,8 +483,8 @@ impl ScriptRunner {
         let seed = self.next_ticket().rotate_left(32) ^ node.now_ms();
         let unapplied = matches!(self.site, ScriptSite::Leader(_)).then_some(&self.unapplied);
         let (scripts, pubsub, scratch) = (&mut *context.scripts, context.pubsub, &mut self.scratch);
-        let (time, pulse) = (self.time_max, context.pulse);
-        let site = Site { node, unapplied, scripts, pubsub, scratch, seed, time, pulse };
+        let (time, pulse, monitors) = (self.time_max, context.pulse, &mut *context.monitors);
+        let site = Site { node, unapplied, scripts, pubsub, monitors, scratch, seed, time, pulse };
         let answer = match Call::decode(bytes) {
             Ok(call) => match Attempt::run(&call, site) {
                 Some(attempt) => return Some((job, call, attempt)),
