@@ -47,6 +47,18 @@ fn protected() -> Machine {
     machine
 }
 
+fn finish_and_load_snapshot(machine: &mut Machine) -> (Vec<u8>, Machine) {
+    let (mut snapshot, mut loader) = (Vec::new(), Loader::default());
+    loop {
+        let (piece, is_last) = machine.snapshot_piece(1);
+        snapshot.extend(piece);
+        if is_last {
+            snapshot.chunks(1).for_each(|piece| loader.feed(piece).unwrap());
+            return (snapshot, loader.finish().unwrap());
+        }
+    }
+}
+
 #[test]
 fn every_pop_returns_its_elements_to_where_they_were() {
     let lists = "lpop q;rpop q;lpop q 2;rpop q 9;blpop x q 0;brpop x q 0;lmpop 2 left q RIGHT count 2;\
@@ -133,16 +145,7 @@ fn a_snapshot_has_the_holds_of_its_moment() {
         (machine.queues().clone(), machine.digest(), machine.snapshot_bytes());
     machine.begin_snapshot();
     give_back(machine, &[holder(1, 1)]);
-    let mut snapshot = Vec::new();
-    while let (piece, is_last) = machine.snapshot_piece(1)
-        && {
-            snapshot.extend(piece);
-            !is_last
-        }
-    {}
-    let mut loader = Loader::default();
-    snapshot.chunks(1).for_each(|piece| loader.feed(piece).unwrap());
-    let mut loaded = loader.finish().unwrap();
+    let (snapshot, mut loaded) = finish_and_load_snapshot(machine);
     assert_eq!((loaded.queues(), loaded.digest(), loaded.level()), (&queues, digest, LEVEL_8));
     assert!(snapshot.len() <= bytes_max);
     let converted = Downgrade::new(7, snapshot.len() as u64).feed(&snapshot, &mut Vec::new());
@@ -159,4 +162,53 @@ fn a_moved_element_does_not_return_once_its_worker_has_removed_it() {
     run(machine, "lrem working 1 a");
     assert_eq!(give_back(machine, &[holder(1, 1)]), ":1");
     assert_eq!((run(machine, "llen q"), machine.queues().held_elements()), (":0".into(), 0));
+}
+
+/// Connections pop, confirm and end at random, entries are repeated, and the node restarts from snapshots.
+#[test]
+fn in_random_histories_each_element_is_confirmed_once_or_still_there() {
+    const POPS: [&str; 5] =
+        ["lpop q1", "rpop q2 2", "brpop q1 q2 0", "blpop q2 q1 0", "lmpop 2 q1 q2 left count 3"];
+    for seed in 0..200 {
+        let (mut rng, mut machine) = (fastrand::Rng::with_seed(seed), protected());
+        let (mut pushed, mut confirmed) = (Vec::new(), Vec::new());
+        // Each connection has its number, the number of its last pop, and its unconfirmed pops.
+        let mut connections = [1, 2, 3].map(|number| (number, 0, Vec::<(u64, String)>::new()));
+        for step in 0..200 {
+            let (number, pops, open) = &mut connections[rng.usize(..3)];
+            let arrived = open.drain(..rng.usize(..=open.len())).collect::<Vec<_>>();
+            let holders = |pops: &[(u64, String)]| {
+                pops.iter().map(|(pop, _)| holder(*number, *pop)).collect::<Vec<_>>()
+            };
+            if rng.bool() {
+                let up_to = arrived.last().map_or(0, |(pop, _)| *pop);
+                *pops += 1;
+                let line = POPS[rng.usize(..POPS.len())];
+                open.push((*pops, pop(&mut machine, line, holder(*number, *pops), up_to)));
+            } else {
+                let has_ended = rng.bool();
+                let returned = if has_ended { holders(&std::mem::take(open)) } else { Vec::new() };
+                let change = QueuesChange::Settle { confirmed: holders(&arrived), returned };
+                (0..rng.u32(1..3)).for_each(|_| drop(apply(&mut machine, change.to_bytes())));
+                *number += if has_ended { 3 } else { 0 };
+            }
+            confirmed.extend(arrived.into_iter().map(|(_, reply)| reply));
+            if rng.bool() {
+                pushed.push(format!("job{step}"));
+                run(&mut machine, &format!("rpush q{} job{step}", rng.u32(1..3)));
+            }
+            if rng.u32(..20) == 0 {
+                machine.begin_snapshot();
+                machine = finish_and_load_snapshot(&mut machine).1;
+            }
+        }
+        machine.give_back_all_holds();
+        let lists = ["q1", "q2", "raftkv:parked:q1", "raftkv:parked:q2"];
+        confirmed.extend(lists.map(|list| run(&mut machine, &format!("lrange {list} 0 -1"))));
+        let words = confirmed.iter().flat_map(|reply| reply.split(' '));
+        let mut found: Vec<_> = words.filter(|word| word.starts_with("job")).collect();
+        found.sort_unstable();
+        pushed.sort_unstable();
+        assert_eq!(found, pushed, "seed {seed}");
+    }
 }
