@@ -229,6 +229,8 @@ pub struct Loader {
     /// How many of the databases in the head are read.
     databases: usize,
     history: HistoryLoader,
+    /// Nobody waits for a turn, so the end may take long.
+    is_at_once: bool,
 }
 
 #[derive(Debug)]
@@ -270,6 +272,11 @@ impl Loader {
         Loader { history: HistoryLoader::within(limits), ..Loader::default() }
     }
 
+    /// For a node that does not serve yet. It takes less time in all, but more in [`Loader::finish`].
+    pub(crate) fn at_once(self) -> Self {
+        Loader { is_at_once: true, ..self }
+    }
+
     /// Whether only the history can follow.
     fn is_past_keys(&self) -> bool {
         self.head.as_ref().is_some_and(|head| {
@@ -303,7 +310,9 @@ impl Loader {
         let mut rest = &unread[..];
         if self.feed_databases(&mut rest)? {
             let applied = self.applied_revision();
-            while !self.is_past_keys() && load_item(&mut rest, &mut self.store, applied)? {}
+            while !self.is_past_keys()
+                && load_item(&mut rest, &mut self.store, applied, self.is_at_once)?
+            {}
             if self.is_past_keys() {
                 rest = self.history.feed(rest, &self.store)?;
             }
@@ -338,7 +347,7 @@ impl Loader {
                 return Ok(false);
             }
             while self.databases > 0 && (store.len() as u64) < strings {
-                if !load_item(rest, store, applied)? {
+                if !load_item(rest, store, applied, self.is_at_once)? {
                     return Ok(false);
                 }
             }
@@ -348,7 +357,7 @@ impl Loader {
     }
 
     /// After the last piece.
-    pub fn finish(self) -> Result<Machine, Malformed> {
+    pub fn finish(mut self) -> Result<Machine, Malformed> {
         let head = self.head.ok_or(Malformed("snapshot: no head"))?;
         if !self.unread.is_empty()
             || head.missing_holds > 0
@@ -359,6 +368,9 @@ impl Loader {
         }
         if self.store.digest() != head.figures.digest {
             return Err(Malformed("snapshot: digest"));
+        }
+        if self.is_at_once {
+            self.store.sort_by_hash();
         }
         let Head {
             figures: Figures { applied, clock_ms, loads, .. },
@@ -455,7 +467,12 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
 }
 
 /// Moves the string at the front of `bytes` into the store. Returns false if it is not complete yet.
-fn load_item(bytes: &mut &[u8], store: &mut Store, applied: Index) -> Result<bool, Malformed> {
+fn load_item(
+    bytes: &mut &[u8],
+    store: &mut Store,
+    applied: Index,
+    is_at_once: bool,
+) -> Result<bool, Malformed> {
     let Some((key, item, after)) = next_item(bytes, store.counts_versions())? else {
         return Ok(false);
     };
@@ -469,7 +486,7 @@ fn load_item(bytes: &mut &[u8], store: &mut Store, applied: Index) -> Result<boo
     if store.collection(key).is_some() {
         return Err(Malformed("snapshot: a key of two types"));
     }
-    store.load(key, item)?;
+    store.load(key, item, !is_at_once)?;
     *bytes = after;
     Ok(true)
 }

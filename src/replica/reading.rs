@@ -113,9 +113,9 @@ pub(crate) fn load<D: Disk>(
     wal: &mut Wal<D>,
     file: &SnapshotFile,
     piece_bytes: usize,
-    mut loader: Loader,
+    loader: Loader,
 ) -> Result<Machine, WalError> {
-    let mut offset = 0;
+    let (mut loader, mut offset) = (loader.at_once(), 0);
     while offset < file.payload_bytes {
         let piece = wal.read_snapshot(file.position, offset, piece_bytes)?;
         offset += piece.len() as u64;

@@ -144,7 +144,11 @@ impl Contents {
             self.slots.get(*place as usize).is_some_and(|slot| *slot.key == *key)
         };
         let hinted = self.hints.places(hash).find(is_there);
-        hinted.or_else(|| self.order.get(key))
+        if hinted.is_some() || self.hints.is_complete(hash, self.slots.len()) {
+            debug_assert!(hinted.is_some() || self.order.get(key).is_none(), "a hint is missing");
+            return hinted;
+        }
+        self.order.get(key)
     }
 
     /// Prefetches these keys and their values into the cache. It reads all of them at the same time.
@@ -281,18 +285,35 @@ impl Contents {
     /// Adds an item under a new key.
     fn add(&mut self, key: &[u8], hash: u64, item: Item) {
         self.hints.add(hash, self.slots.len() as ItemPlace);
+        self.by_hash.insert((scan_hash(key), self.slots.len() as ItemPlace));
         self.push(key, item);
         self.fit_hints();
     }
 
     /// The same, but without the table of hints, which gets it later, so that a start need not wait.
-    pub fn push(&mut self, key: &[u8], item: Item) {
+    /// Unless it `is_scanned`, [`Contents::sort_by_hash`] must follow.
+    pub fn load(&mut self, key: &[u8], item: Item, is_scanned: bool) {
+        self.hints.lack_from(self.slots.len());
+        if is_scanned {
+            self.by_hash.insert((scan_hash(key), self.slots.len() as ItemPlace));
+        }
+        self.push(key, item);
+    }
+
+    /// Makes the order of `SCAN` at once. Entering the keys one by one misses the cache for each.
+    pub fn sort_by_hash(&mut self) {
+        let entry = |place: usize| (scan_hash(&self.slots[place].key), place as ItemPlace);
+        let mut entries: Vec<_> = (0..self.slots.len()).map(entry).collect();
+        entries.sort_unstable();
+        self.by_hash = entries.into_iter().collect();
+    }
+
+    fn push(&mut self, key: &[u8], item: Item) {
         let stay = item.stay;
         self.digest = self.digest.wrapping_add(item.digest());
         self.bytes += key.len() + item.value.len();
         let slot = Slot { key: key.into(), item };
         self.order.add(slot.key.clone(), self.slots.len() as ItemPlace);
-        self.by_hash.insert((scan_hash(key), self.slots.len() as ItemPlace));
         self.slots.push(slot);
         self.reschedule(key, Stay::FOREVER, stay);
     }
@@ -464,5 +485,27 @@ mod tests {
         }
         let has_hint = |key: &&[u8; 4]| contents.hints.places(hash_of(*key)).next().is_some();
         assert!(keys.iter().filter(has_hint).count() > 950);
+    }
+
+    #[test]
+    fn a_key_is_found_if_and_only_if_it_exists_while_the_hints_grow_overflow_and_shrink() {
+        let (mut contents, mut model) = (Contents::default(), BTreeSet::new());
+        let mut rng = fastrand::Rng::with_seed(1);
+        // These keys all have one bucket while the table is small.
+        let keys = (0..u32::MAX).map(u32::to_be_bytes);
+        let colliding = keys.clone().filter(|key| hash_of(key).is_multiple_of(64)).take(600);
+        let keys: Vec<_> = colliding.chain(keys.take(1400)).collect();
+        for step in 0..200_000 {
+            let key = &keys[rng.usize(..keys.len())];
+            assert_eq!(contents.get(key).is_some(), model.contains(key), "step {step}");
+            let item = Item::new(key, Value::from([]), 1, Stay::FOREVER);
+            if rng.u32(..100) >= [90, 2, 50, 0][step / 10_000 % 4] {
+                assert_eq!(contents.remove(key).is_some(), model.remove(key));
+            } else if model.insert(*key) && step % 50 == 0 {
+                contents.load(key, item, true);
+            } else {
+                contents.insert(key, item);
+            }
+        }
     }
 }

@@ -2,8 +2,8 @@
 //! The ordered map takes half a dozen, and each must wait for the one before.
 //!
 //! A hint may be missing or wrong. So the caller compares the key, and asks the map if no hint leads to
-//! it. That keeps the table simple:
-//! - a full bucket leaves a key out;
+//! it, unless the bucket is known to be complete. That keeps the table simple:
+//! - a full bucket leaves a key out, and counts it;
 //! - a table that has become too small is replaced by an empty one, which fills up again step by step;
 //! - colliding keys cannot be used as an attack, because a lookup is never slower than the map.
 
@@ -34,6 +34,8 @@ type Hint = u64;
 pub(super) struct Hints {
     /// Their number is 0 or a power of two.
     buckets: Vec<[Hint; BUCKET_HINTS]>,
+    /// For each bucket, at least the number of items that it has left out. The highest count never falls.
+    left_out: Vec<u8>,
     /// Items up to this place have been entered since the table grew, unless their bucket was full.
     filled: usize,
     /// The part of the next table that is cleared.
@@ -64,21 +66,41 @@ impl Hints {
         bucket.map_or(0, |bucket| bucket[0] ^ bucket[BUCKET_HINTS - 1])
     }
 
+    /// Whether every one of these `keys` that belongs to the bucket of this hash has a hint.
+    pub fn is_complete(&self, hash: u64, keys: usize) -> bool {
+        self.filled >= keys && self.left_out.get(self.bucket(hash)) == Some(&0)
+    }
+
+    /// Items from this place on may lack their hints.
+    pub fn lack_from(&mut self, place: usize) {
+        self.filled = self.filled.min(place);
+    }
+
     pub fn add(&mut self, hash: u64, place: ItemPlace) {
-        self.replace(hash, 0, hint(hash, place));
+        if let Some(count) = self.replace(hash, 0, hint(hash, place)) {
+            *count = count.saturating_add(1);
+        }
     }
 
     pub fn remove(&mut self, hash: u64, place: ItemPlace) {
-        self.replace(hash, hint(hash, place), 0);
+        // An item that is not entered yet may not have been counted.
+        let is_counted = (place as usize) < self.filled;
+        if let Some(count) = self.replace(hash, hint(hash, place), 0)
+            && is_counted
+            && *count < u8::MAX
+        {
+            *count -= 1;
+        }
     }
 
-    /// Replaces a hint, if it is there.
-    fn replace(&mut self, hash: u64, old: Hint, new: Hint) {
+    /// Replaces a hint. If it is not there, returns how many items its bucket has left out.
+    fn replace(&mut self, hash: u64, old: Hint, new: Hint) -> Option<&mut u8> {
         let at = self.bucket(hash);
-        let mut hints = self.buckets.get_mut(at).into_iter().flatten();
-        if let Some(hint) = hints.find(|hint| **hint == old) {
-            *hint = new;
-        }
+        let Some(hint) = self.buckets.get_mut(at)?.iter_mut().find(|hint| **hint == old) else {
+            return Some(&mut self.left_out[at]);
+        };
+        *hint = new;
+        None
     }
 
     /// Replaces the table if it is too small or much too large for `keys` keys, and enters some more of
@@ -103,6 +125,7 @@ impl Hints {
         self.next.resize(count.min(self.next.len() + more), [0; BUCKET_HINTS]);
         if self.next.len() == count {
             (self.buckets, self.filled) = (std::mem::take(&mut self.next), 0);
+            self.left_out = vec![0; count];
         }
     }
 

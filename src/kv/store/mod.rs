@@ -377,12 +377,18 @@ impl Store {
         is_all
     }
 
-    /// Adds an item of a snapshot. Keys must rise.
-    pub(super) fn load(&mut self, key: &[u8], item: Item) -> Result<(), Malformed> {
+    /// Adds an item of a snapshot. Keys must rise. Unless it `is_scanned`, [`Store::sort_by_hash`] must
+    /// follow.
+    pub(super) fn load(
+        &mut self,
+        key: &[u8],
+        item: Item,
+        is_scanned: bool,
+    ) -> Result<(), Malformed> {
         if self.contents.last_key().is_some_and(|last| **last >= *key) {
             return Err(Malformed("snapshot: order of keys"));
         }
-        self.contents.push(key, item);
+        self.contents.load(key, item, is_scanned);
         Ok(())
     }
 

@@ -55,6 +55,12 @@ impl Store {
         Names { strings: self.contents.order().clone(), collections: self.collections.clone() }
     }
 
+    /// Makes the order of `SCAN` for the strings of all databases, in one step.
+    pub(in crate::kv) fn sort_by_hash(&mut self) {
+        self.contents.sort_by_hash();
+        self.others.0.iter_mut().for_each(Store::sort_by_hash);
+    }
+
     /// The ranks of the strings from `start` on and before `end`.
     pub(crate) fn string_ranks(&self, start: &[u8], end: Option<&[u8]>) -> std::ops::Range<usize> {
         self.contents.order().ranks(start, end)
