@@ -72,10 +72,23 @@ pub(super) struct Tree<T> {
 }
 
 /// Only the root may be empty.
-#[derive(Clone)]
 enum Node<T> {
     Leaf(Vec<T>),
     Inner(Vec<Child<T>>),
+}
+
+/// A node is copied in order to change it, so a leaf gets a spare place.
+impl<T: Clone> Clone for Node<T> {
+    fn clone(&self) -> Self {
+        match self {
+            Node::Leaf(items) => {
+                let mut copy = Vec::with_capacity(WIDTH.min(items.len() + 1));
+                copy.extend_from_slice(items);
+                Node::Leaf(copy)
+            }
+            Node::Inner(children) => Node::Inner(children.clone()),
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -379,7 +392,10 @@ impl<T> Remains<T> {
     pub fn free_node(&mut self) -> Option<Vec<T>> {
         match Rc::into_inner(self.0.pop()?) {
             Some(Node::Leaf(items)) => return Some(items),
-            Some(Node::Inner(children)) => self.0.extend(children.into_iter().map(|it| it.node)),
+            Some(Node::Inner(children)) => {
+                let nodes = children.into_iter().map(|it| it.node);
+                self.0.extend(nodes.filter(|node| Rc::strong_count(node) == 1));
+            }
             None => {}
         }
         Some(Vec::new())

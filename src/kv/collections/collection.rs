@@ -4,7 +4,7 @@
 //! and the accounting of memory know nothing about types. A small collection is packed into one
 //! allocation, and a larger one is a tree. Which of the two a node uses is not part of the state.
 
-use super::element::Element;
+use super::element::{Element, joined};
 use crate::kv::tree::{self, Tree};
 use std::fmt;
 use std::ops::Range;
@@ -317,16 +317,18 @@ fn splice_packed(
     let (key, value) = new.unwrap_or_default();
     let lengths = [u8::try_from(key.len()).ok()?, u8::try_from(value.len()).ok()?];
     let lengths = if new.is_some() { &lengths[..] } else { &[] };
-    let mut packed = [before, lengths, key, value, after].concat();
+    let parts = [before, lengths, key, value, after];
     let count = usize::from(bytes[1]) + usize::from(new.is_some()) - usize::from(old.is_some());
-    if count > PACKED_ELEMENTS_MAX || packed.len() > PACKED_BYTES_MAX {
+    if count > PACKED_ELEMENTS_MAX
+        || parts.iter().map(|it| it.len()).sum::<usize>() > PACKED_BYTES_MAX
+    {
         return None;
     }
     let digest = super::number_at(bytes, 2).wrapping_add(new.map_or(0, hash_of));
     let digest = digest.wrapping_sub(old.map_or(0, hash_of));
-    packed[1] = count as u8;
-    packed[2..HEAD_BYTES].copy_from_slice(&digest.to_be_bytes());
-    Some(packed.into())
+    let mut head = [bytes[0], count as u8, 0, 0, 0, 0, 0, 0, 0, 0];
+    head[2..].copy_from_slice(&digest.to_be_bytes());
+    Some(joined([&head, &before[HEAD_BYTES..], lengths, key, value, after]))
 }
 
 impl Large {

@@ -27,6 +27,19 @@ pub(super) enum Element {
     },
 }
 
+/// The parts one after the other. Unlike `concat` and `into`, it allocates once.
+#[inline]
+pub(super) fn joined<const N: usize>(parts: [&[u8]; N]) -> Rc<[u8]> {
+    let mut all: Rc<[u8]> = std::iter::repeat_n(0, parts.iter().map(|it| it.len()).sum()).collect();
+    let mut rest = Rc::get_mut(&mut all).expect("it is new");
+    for part in parts {
+        let place;
+        (place, rest) = rest.split_at_mut(part.len());
+        place.copy_from_slice(part);
+    }
+    all
+}
+
 impl Element {
     pub fn new(key: &[u8], value: &[u8]) -> Self {
         let len = key.len() + value.len();
@@ -38,7 +51,7 @@ impl Element {
         }
         let mut head = [0; HEAD_BYTES];
         head.iter_mut().zip(key).for_each(|(to, byte)| *to = *byte);
-        let bytes = if key.is_empty() { value.into() } else { [key, value].concat().into() };
+        let bytes = if key.is_empty() { value.into() } else { joined([key, value]) };
         Element::Shared { key_len: key.len() as u32, head, bytes }
     }
 

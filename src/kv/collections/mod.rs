@@ -165,6 +165,29 @@ impl Collections {
         old.map(|old| old.collection)
     }
 
+    /// Returns the collection of a key, and its expiry time. If `takes` says so, an empty collection
+    /// stands in for it.
+    pub(super) fn lend(
+        &mut self,
+        key: &[u8],
+        takes: impl FnOnce(&Collection) -> bool,
+    ) -> Option<(Collection, u64)> {
+        let (rank, slot) = self.slots.search(key).ok()?;
+        if !takes(&slot.collection) {
+            return Some((slot.collection.clone(), slot.expires_at));
+        }
+        let slot = self.slots.get_mut(rank);
+        let (digest, due_at) = (slot.digest(), slot.due_at());
+        let empty = Collection::new(slot.collection.layout());
+        let lent = std::mem::replace(&mut slot.collection, empty);
+        self.digest = self.digest.wrapping_sub(digest).wrapping_add(slot.digest());
+        self.memory_bytes =
+            self.memory_bytes - lent.memory_bytes() + slot.collection.memory_bytes();
+        let (expires_at, now_due_at) = (slot.expires_at, slot.due_at());
+        self.reschedule(key, due_at, now_due_at);
+        Some((lent, expires_at))
+    }
+
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<Collection> {
         let (rank, _) = self.slots.search(key).ok()?;
         let old = self.slots.remove(rank);

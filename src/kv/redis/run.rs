@@ -267,8 +267,9 @@ impl Run {
             if let Some(excess) = self.excess().filter(|_| !self.has_written) {
                 return Err(excess);
             }
-            let changes = std::mem::take(&mut self.context.mailbox.borrow_mut().changes);
-            changes.into_iter().try_for_each(|change| self.change(keyspace, change))?;
+            let mut changes = std::mem::take(&mut self.context.mailbox.borrow_mut().changes);
+            changes.drain(..).try_for_each(|change| self.change(keyspace, change))?;
+            self.context.mailbox.borrow_mut().changes = changes;
             if let Poll::Ready(done) = polled {
                 return done.map(|_| Poll::Ready(()));
             }

@@ -58,6 +58,10 @@ impl Store {
             let data = Data::Collection(collection.clone());
             return Some(Stored { data, stay: Stay::until(*expires_at) });
         }
+        self.stored_string(key)
+    }
+
+    fn stored_string(&self, key: &[u8]) -> Option<Stored> {
         self.item(key)
             .map(|item| Stored { data: Data::String(item.value.clone()), stay: item.stay })
     }
@@ -84,14 +88,11 @@ impl Store {
     /// it while a command changes it. [`Store::set_stored`] or [`Store::take_back`] must follow in the
     /// same entry, or the key must be removed.
     pub(in crate::kv) fn lend(&mut self, key: &[u8], key_type: Type) -> Option<Stored> {
-        let stored = self.stored(key)?;
-        if let Data::Collection(collection) = &stored.data
-            && collection.is_tree()
-            && collection.key_type() == key_type
-        {
-            self.take_back(key, Collection::new(collection.layout()));
-        }
-        Some(stored)
+        let takes = |it: &Collection| it.is_tree() && it.key_type() == key_type;
+        let Some((collection, expires_at)) = self.collections.lend(key, takes) else {
+            return self.stored_string(key);
+        };
+        Some(Stored { data: Data::Collection(collection), stay: Stay::until(expires_at) })
     }
 
     /// Exchanges the collection of a key. That does not count as a change.

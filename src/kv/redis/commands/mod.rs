@@ -113,6 +113,8 @@ pub(crate) const fn row_named(name: &str) -> &'static Row {
 
 /// `words` are those of an [`super::Invocation`].
 pub(super) async fn execute(context: Rc<Context>, row: &'static Row, words: Vec<u8>) -> Done {
-    let words: Vec<&[u8]> = Blobs::new(&words).map_err(|it| format!("ERR {it}"))?.iter().collect();
+    let encoded = Blobs::new(&words).map_err(|it| format!("ERR {it}"))?;
+    let mut words = Vec::with_capacity(encoded.count());
+    words.extend(encoded.iter());
     (row.function)(&context, Args::new(row.signature.name, &words[1..])).await
 }
