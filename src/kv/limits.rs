@@ -1,7 +1,7 @@
 //! The limits on keys, values and requests.
 
 use super::etcd::{ETCD_ANSWER_BYTES_MAX, EtcdError, check_range, check_txn};
-use super::op::{Op, Ops, Step};
+use super::op::{Longest, Op, Ops, Step};
 use super::{
     Command, Failure, FailureCode, FunctionsChange, LeaseRequest, Load, QueuesChange, Range,
     ReadOp, Request, STEPS_MAX, Transaction, WATCHED_KEYS_MAX, WriteOp,
@@ -202,7 +202,13 @@ impl Limits {
 
     fn check_write(&self, op: &WriteOp<'_>, counts: Counts) -> Result<(), Failure> {
         let ops = op.ops();
-        let longest = ops.longest();
+        let (mut longest, mut reads) = (Longest::default(), Ok(()));
+        ops.for_each_step(|step| {
+            longest.include(step.op.longest());
+            if reads.is_ok() {
+                reads = self.check_read(step, counts);
+            }
+        });
         within("key", longest.key_bytes, self.key_bytes_max)?;
         within("value", longest.value_bytes, self.value_bytes_max)?;
         match ops {
@@ -211,7 +217,9 @@ impl Limits {
                 Err(refused(FailureCode::Malformed, what))
             }
             Ops::One(_) => Ok(()),
-            Ops::Transaction(transaction) => self.check_transaction(&transaction, counts),
+            Ops::Transaction(transaction) => {
+                self.check_transaction(&transaction, counts).and(reads)
+            }
         }
     }
 
@@ -224,8 +232,7 @@ impl Limits {
         counts.check("watched keys", watched.count(), WATCHED_KEYS_MAX)?;
         counts.check("steps of a transaction", steps.count(), STEPS_MAX)?;
         let answer_bytes = reply.map_or(0, <[u8]>::len).max(*answer_bytes_max as usize);
-        few("bytes of answers", answer_bytes, self.answer_bytes_max())?;
-        transaction.try_for_each_step(|step| self.check_read(step, counts))
+        few("bytes of answers", answer_bytes, self.answer_bytes_max())
     }
 
     /// Passes any step that is not a typed read.

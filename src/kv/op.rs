@@ -376,7 +376,7 @@ impl<'a> Op<'a> {
 
 impl Longest {
     #[inline]
-    fn include(&mut self, other: Longest) {
+    pub(super) fn include(&mut self, other: Longest) {
         self.key_bytes = self.key_bytes.max(other.key_bytes);
         self.value_bytes = self.value_bytes.max(other.value_bytes);
     }

@@ -1,6 +1,6 @@
 //! `string.format`. Lua's own can build megabytes in one call that nothing interrupts.
 
-use super::native::Call;
+use super::native::{BUILT_CAPACITY_BYTES, Call};
 use super::numbers::{truncate, truncate_unsigned, unsigned};
 use mlua::{Result, Value};
 
@@ -20,7 +20,8 @@ struct Directive<'a> {
 pub fn format(call: &Call<'_>) -> Result<Value> {
     let template = call.text(1)?;
     let template = template.as_bytes();
-    let (mut rest, mut out, mut place) = (&template[..], Vec::new(), 1);
+    let (mut rest, mut out, mut place) =
+        (&template[..], Vec::with_capacity(BUILT_CAPACITY_BYTES), 1);
     while let Some(percent) = memchr::memchr(b'%', rest) {
         call.append(&mut out, &rest[..percent])?;
         rest = &rest[percent + 1..];
@@ -57,8 +58,12 @@ fn put_item(
             if directive.precision.is_none() && text.len() >= LONG_STRING {
                 return call.append(out, &text);
             }
-            let shown = text.len().min(directive.precision.unwrap_or(LONG_STRING));
-            directive.pad("", before_zero(&text[..shown]), false)
+            let shown =
+                before_zero(&text[..text.len().min(directive.precision.unwrap_or(LONG_STRING))]);
+            if shown.len() >= directive.width {
+                return call.append(out, shown);
+            }
+            directive.pad("", shown, false)
         }
         Some(b'c') => directive.pad("", &[call.int(place)? as u8], false),
         Some(letter @ (b'd' | b'i' | b'o' | b'u' | b'x' | b'X')) => {

@@ -17,8 +17,7 @@ use super::{Arguments, SCRIPT_MEMORY_MAX, SCRIPT_TIME_MAX, Script};
 use crate::protocol::redis::resp::{Version, error_reply, put_error};
 use mlua::state::{GcIncParams, GcMode};
 use mlua::{
-    Function, LightUserData, Lua, LuaOptions, LuaString, MultiValue, RegistryKey, StdLib, Table,
-    Value,
+    Function, LightUserData, Lua, LuaOptions, MultiValue, RegistryKey, StdLib, Table, Value,
 };
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -28,8 +27,9 @@ use std::time::Duration;
 const TIDY_BYTES: usize = 2 * 1024 * 1024;
 /// What the compiled scripts may take together.
 const COMPILED_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// How much memory scripts use, in percent of what is not garbage, before garbage is looked for.
-const GARBAGE_PERCENT: i32 = 1000;
+/// How much memory scripts use, in percent of what is not garbage, before garbage is looked for. With
+/// more, the collector runs less often, but new objects miss the cache.
+const GARBAGE_PERCENT: i32 = 300;
 /// The compiler gets a script in pieces of this size, and the clock is read before each. It needs
 /// quadratic time for some texts, such as a long chain of `or`.
 const PIECE_BYTES: usize = 512;
@@ -56,20 +56,18 @@ pub struct Interpreter {
     load: Function,
     /// Takes a script and an error handler, and returns the first two results of `xpcall`.
     xpcall: Function,
-    /// The same for the callback of a function, with its keys and arguments.
-    xpcall_function: Function,
+    /// The same for a script and for the callback of a function, with `redis.call`, keys and arguments.
+    run_script: Function,
+    run_function: Function,
     /// The error handler of every script. It notes the line in `failed_at`.
     note_line: Function,
     failed_at: Rc<Cell<Option<usize>>>,
-    /// The global variables as scripts see them, and the writable tables behind that and `redis`.
+    /// The global variables as scripts see them, and the writable table behind that.
     environment: Table,
     globals: Table,
-    redis: Table,
-    /// What takes the place of these two while a library of functions is loaded.
+    /// What takes the place of that table and of `redis` while a library of functions is loaded.
     loading_globals: Table,
     loading_redis: Table,
-    /// The names of what is set for each script: `KEYS`, `ARGV` and `call`.
-    names: [LuaString; 3],
     /// The buffer for the commands of scripts.
     words: RefCell<Words>,
     /// The memory in use after garbage was last removed.
@@ -86,8 +84,15 @@ impl Interpreter {
         let ours = |code: &str| lua.load(code).set_name(SANDBOX_SOURCE).into_function();
         let natives = library::natives(&lua, &meter, &settings)?;
         let arguments = (natives, ours(include_str!("tables.lua"))?, PROTECTED, CHECKED);
-        let (xpcall, xpcall_function, environment, globals, redis, loading_globals, loading_redis) =
-            ours(include_str!("prelude.lua"))?.call(arguments)?;
+        let (
+            xpcall,
+            run_script,
+            run_function,
+            environment,
+            globals,
+            loading_globals,
+            loading_redis,
+        ) = ours(include_str!("prelude.lua"))?.call(arguments)?;
         let failed_at = Rc::new(Cell::new(None));
         let (line, counter) = (Rc::clone(&failed_at), Rc::clone(&meter));
         let note_line = lua.create_function(move |lua, error: Value| {
@@ -97,23 +102,21 @@ impl Interpreter {
             }
             Ok(error)
         })?;
-        let name = |name: &str| lua.create_string(name);
         Ok(Interpreter {
             load: lua.globals().get("load")?,
             live_bytes: Cell::new(lua.used_memory()),
             runs: Cell::new(0),
-            names: [name("KEYS")?, name("ARGV")?, name("call")?],
             words: RefCell::default(),
             lua,
             meter,
             settings,
             xpcall,
-            xpcall_function,
+            run_script,
+            run_function,
             note_line,
             failed_at,
             environment,
             globals,
-            redis,
             loading_globals,
             loading_redis,
         })
@@ -277,7 +280,6 @@ impl Interpreter {
         let (keys, arguments) = (inputs.keys.iter().copied(), inputs.arguments.iter().copied());
         let lengths = keys.clone().chain(arguments.clone()).map(<[u8]>::len);
         let longest = lengths.fold(script.text.len(), usize::max);
-        let [keys_name, arguments_name, call_name] = &self.names;
         let is_function = script.function_name().is_some();
         let result = lua.scope(|scope| {
             let send = scope.create_function(move |lua, mut arguments: MultiValue| {
@@ -303,20 +305,11 @@ impl Interpreter {
                 let call = Call { lua, meter: &self.meter, arguments };
                 self.command(&call, &mut commands.borrow_mut(), kind)
             })?;
-            self.redis.raw_set(call_name, &send)?;
-            self.meter.set_clock(clock, Some(send));
+            self.meter.set_clock(clock, Some(send.clone()));
             let (keys, arguments) = (self.list(keys)?, self.list(arguments)?);
-            let result = if is_function {
-                self.globals.raw_set(keys_name, Value::Nil)?;
-                self.globals.raw_set(arguments_name, Value::Nil)?;
-                self.meter.start(lua, memory_bytes, longest)?;
-                self.xpcall_function.call((function, &self.note_line, keys, arguments))
-            } else {
-                self.globals.raw_set(keys_name, keys)?;
-                self.globals.raw_set(arguments_name, arguments)?;
-                self.meter.start(lua, memory_bytes, longest)?;
-                self.xpcall.call((function, &self.note_line))
-            };
+            let run = if is_function { &self.run_function } else { &self.run_script };
+            self.meter.start(lua, memory_bytes, longest)?;
+            let result = run.call((function, &self.note_line, &send, keys, arguments));
             Meter::lift_memory_limit(lua);
             match result? {
                 (true, value) => write(&value).map(|()| None),
@@ -324,8 +317,11 @@ impl Interpreter {
             }
         });
         self.meter.end_pulse();
-        self.globals.raw_set(keys_name, false)?;
-        self.globals.raw_set(arguments_name, false)?;
+        if result.is_err() {
+            // The hook may have ended it before it could do so itself.
+            self.globals.raw_set("KEYS", false)?;
+            self.globals.raw_set("ARGV", false)?;
+        }
         result
     }
 

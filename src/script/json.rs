@@ -3,7 +3,9 @@
 
 use super::SCRIPT_NESTING_MAX;
 use super::json_options::{InvalidNumbers, JsonOptions};
-use super::native::{Call, DECODED_BYTES_PER_BYTE, VALUE_WORK, as_number, type_name};
+use super::native::{
+    BUILT_CAPACITY_BYTES, Call, DECODED_BYTES_PER_BYTE, Made, VALUE_WORK, as_number, type_name,
+};
 use super::numbers::{lua_text, rounded_text};
 use mlua::{Error, Result, Table, Value};
 
@@ -12,7 +14,7 @@ const ESCAPED: &[u8] = b"\"\\/\x08\x0c\n\r\t";
 const ESCAPES: &[u8] = b"\"\\/bfnrt";
 
 pub fn encode(call: &Call<'_>, options: JsonOptions) -> Result<Value> {
-    let mut encoder = Encoder { call, options, out: Vec::new() };
+    let mut encoder = Encoder { call, options, out: Vec::with_capacity(BUILT_CAPACITY_BYTES) };
     encoder.value(only_argument(call)?, 1)?;
     call.string(&encoder.out)
 }
@@ -29,7 +31,7 @@ pub fn decode(call: &Call<'_>, options: JsonOptions) -> Result<Value> {
     let bytes = text.len() * DECODED_BYTES_PER_BYTE;
     let value = call.meter.with_space(call.lua, bytes, || decoder.value(first, 1))?;
     match decoder.token()? {
-        Token::End => Ok(value),
+        Token::End => call.value(value),
         other => Err(decoder.unexpected("the end", &other)),
     }
 }
@@ -43,6 +45,8 @@ fn is_too_deep(depth: usize, chosen_max: i32) -> bool {
     depth > SCRIPT_NESTING_MAX.min(chosen_max as usize)
 }
 
+type Pair = Result<(Value, Value)>;
+
 struct Encoder<'a> {
     call: &'a Call<'a>,
     options: JsonOptions,
@@ -50,6 +54,7 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
+    #[inline]
     fn put(&mut self, bytes: &[u8]) -> Result<()> {
         self.call.append(&mut self.out, bytes)
     }
@@ -68,10 +73,7 @@ impl Encoder<'_> {
             (Value::Table(_), _) if is_too_deep(depth, self.options.encode_depth_max) => {
                 Err(self.call.error(format!("Cannot serialise, excessive nesting ({depth})")))
             }
-            (Value::Table(table), _) => match self.array_length(table)? {
-                0 => self.object(table, depth),
-                length => self.array(table, length, depth),
-            },
+            (Value::Table(table), _) => self.table(table, depth),
             _ => Err(self.refuse(value, "type not supported")),
         }
     }
@@ -89,10 +91,24 @@ impl Encoder<'_> {
         })
     }
 
+    fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+        let mut pairs = table.pairs::<Value, Value>();
+        let first = pairs.next();
+        let is_object = matches!(first, None | Some(Ok((Value::String(_), _))));
+        let pairs = first.into_iter().chain(pairs);
+        if is_object {
+            return self.object(pairs, depth);
+        }
+        match self.array_length(pairs)? {
+            0 => self.object(table.pairs(), depth),
+            length => self.array(table, length, depth),
+        }
+    }
+
     /// 0 if the table is an object.
-    fn array_length(&self, table: &Table) -> Result<usize> {
+    fn array_length(&self, pairs: impl Iterator<Item = Pair>) -> Result<usize> {
         let (mut count, mut last) = (0.0, 0.0_f64);
-        for pair in table.pairs::<Value, Value>() {
+        for pair in pairs {
             self.call.spend(VALUE_WORK)?;
             match as_number(&pair?.0) {
                 Some(index) if index >= 1.0 && index.fract() == 0.0 => last = last.max(index),
@@ -116,11 +132,11 @@ impl Encoder<'_> {
         self.put(b"]")
     }
 
-    fn object(&mut self, table: &Table, depth: usize) -> Result<()> {
+    fn object(&mut self, pairs: impl Iterator<Item = Pair>, depth: usize) -> Result<()> {
         // A table that was emptied can still have a million slots to walk through.
         self.call.meter.check_time()?;
         self.put(b"{")?;
-        for (place, pair) in table.pairs::<Value, Value>().enumerate() {
+        for (place, pair) in pairs.enumerate() {
             let (key, value) = pair?;
             self.put(if place == 0 { b"" } else { b"," })?;
             match (&key, as_number(&key)) {
@@ -151,9 +167,10 @@ impl Encoder<'_> {
     }
 }
 
-enum Token {
+enum Token<'a> {
     /// A bracket, a comma or a colon.
     Mark(u8),
+    String(Made<'a>),
     Scalar(Value),
     End,
     Invalid(&'static str),
@@ -167,8 +184,8 @@ struct Decoder<'a> {
     token_start: usize,
 }
 
-impl Decoder<'_> {
-    fn unexpected(&self, expected: &str, token: &Token) -> Error {
+impl<'a> Decoder<'a> {
+    fn unexpected(&self, expected: &str, token: &Token<'_>) -> Error {
         let found = match token {
             Token::Mark(b'{') => "T_OBJ_BEGIN",
             Token::Mark(b'}') => "T_OBJ_END",
@@ -176,7 +193,7 @@ impl Decoder<'_> {
             Token::Mark(b']') => "T_ARR_END",
             Token::Mark(b':') => "T_COLON",
             Token::Mark(_) => "T_COMMA",
-            Token::Scalar(Value::String(_)) => "T_STRING",
+            Token::String(_) => "T_STRING",
             Token::Scalar(Value::Number(_)) => "T_NUMBER",
             Token::Scalar(Value::Boolean(_)) => "T_BOOLEAN",
             Token::Scalar(_) => "T_NULL",
@@ -187,9 +204,10 @@ impl Decoder<'_> {
         self.call.error(format!("Expected {expected} but found {found} at character {place}"))
     }
 
-    fn value(&mut self, first: Token, depth: usize) -> Result<Value> {
+    fn value(&mut self, first: Token<'a>, depth: usize) -> Result<Made<'a>> {
         let (closing, expected) = match first {
-            Token::Scalar(value) => return Ok(value),
+            Token::String(text) => return Ok(text),
+            Token::Scalar(value) => return Ok(Made::Value(value)),
             Token::Mark(b'[') => (b']', "comma or array end"),
             Token::Mark(b'{') => (b'}', "comma or object end"),
             other => return Err(self.unexpected("value", &other)),
@@ -202,29 +220,29 @@ impl Decoder<'_> {
         let table = self.call.lua.create_table()?;
         let mut token = self.token()?;
         if matches!(token, Token::Mark(mark) if mark == closing) {
-            return Ok(Value::Table(table));
+            return Ok(Made::Value(Value::Table(table)));
         }
         for index in 1.. {
             let key = match closing {
-                b']' => Value::Integer(index),
+                b']' => Made::Value(Value::Integer(index)),
                 _ => self.key(&mut token)?,
             };
-            table.raw_set(key, self.value(token, depth + 1)?)?;
+            self.call.set(&table, key, self.value(token, depth + 1)?)?;
             match self.token()? {
                 Token::Mark(b',') => token = self.token()?,
                 Token::Mark(mark) if mark == closing => break,
                 other => return Err(self.unexpected(expected, &other)),
             }
         }
-        Ok(Value::Table(table))
+        Ok(Made::Value(Value::Table(table)))
     }
 
     /// Takes the key in `token` and its colon, and leaves the first token of the value there.
-    fn key(&mut self, token: &mut Token) -> Result<Value> {
-        let Token::Scalar(key @ Value::String(_)) = token else {
-            return Err(self.unexpected("object key string", token));
+    fn key(&mut self, token: &mut Token<'a>) -> Result<Made<'a>> {
+        let key = match std::mem::replace(token, Token::End) {
+            Token::String(key) => key,
+            other => return Err(self.unexpected("object key string", &other)),
         };
-        let key = key.clone();
         match self.token()? {
             Token::Mark(b':') => *token = self.token()?,
             other => return Err(self.unexpected("colon", &other)),
@@ -232,7 +250,7 @@ impl Decoder<'_> {
         Ok(key)
     }
 
-    fn token(&mut self) -> Result<Token> {
+    fn token(&mut self) -> Result<Token<'a>> {
         let is_blank = |byte: &&u8| matches!(byte, b' ' | b'\t' | b'\n' | b'\r');
         let blanks = self.text[self.at..].iter().take_while(is_blank).count();
         self.call.spend(VALUE_WORK + blanks)?;
@@ -261,18 +279,22 @@ impl Decoder<'_> {
         Ok(token)
     }
 
-    fn string(&mut self) -> Result<Token> {
+    fn string(&mut self) -> Result<Token<'a>> {
         let mut out = Vec::new();
         self.at += 1;
         let why = loop {
             let rest = &self.text[self.at..];
             let plain = memchr::memchr3(b'"', b'\\', 0, rest).unwrap_or(rest.len());
+            if out.is_empty() && rest.get(plain) == Some(&b'"') {
+                self.at += plain + 1;
+                return self.call.lazy_string(&rest[..plain]).map(Token::String);
+            }
             self.call.append(&mut out, &rest[..plain])?;
             self.at += plain;
             self.at += match &rest[plain..] {
                 [b'"', ..] => {
                     self.at += 1;
-                    return Ok(Token::Scalar(self.call.string(&out)?));
+                    return Ok(Token::String(Made::Value(self.call.string(&out)?)));
                 }
                 escape @ [b'\\', b'u', ..] => {
                     let Some(letter) = unicode(escape) else { break "invalid unicode escape code" };

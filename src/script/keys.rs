@@ -9,7 +9,7 @@ use crate::kv::{
     Budget, Failure, Found, Held, ITEM_BYTES, Item, Key, Range, ReadOp, Store, Value, merged,
 };
 use crate::raft::Index;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
 /// No log gets so far.
@@ -82,7 +82,9 @@ pub(super) struct Keys<'a> {
     pub is_read: bool,
     seen: Vec<Seen>,
     /// The places of those after the first [`FEW_KEYS`].
-    places: BTreeMap<(Db, Key), usize>,
+    places: HashMap<(Db, Key), usize>,
+    /// The place of the key that was used last. A command asks for its key several times.
+    recent: usize,
     /// The memory of `seen`, and the most that it may take together with the effects.
     seen_bytes: usize,
     memory_bytes: usize,
@@ -116,7 +118,8 @@ impl<'a> Keys<'a> {
             index: SCRATCH_INDEX,
             is_read: false,
             seen: Vec::new(),
-            places: BTreeMap::new(),
+            places: HashMap::new(),
+            recent: 0,
             seen_bytes: 0,
             memory_bytes,
             touched: Vec::new(),
@@ -198,10 +201,15 @@ impl<'a> Keys<'a> {
 
     /// Adopts a key before its first use. Returns its place.
     pub fn see(&mut self, db: Db, key: &[u8]) -> Result<usize, String> {
+        if self.seen.get(self.recent).is_some_and(|seen| seen.db == db && *seen.key == *key) {
+            return Ok(self.recent);
+        }
         if let Some(place) = self.place(db, key) {
+            self.recent = place;
             return Ok(place);
         }
         let place = self.seen.len();
+        self.recent = place;
         self.check_memory(KEY_BYTES + key.len())?;
         let (held, is_unapplied) = self.look_up(db, key)?;
         let (key, version, is_due) = (Key::from(key), held.modified(), held.is_due(self.now_ms));

@@ -41,6 +41,8 @@ pub struct Meter {
     memory: Cell<usize>,
     collect_at: Cell<usize>,
     memory_max: Cell<usize>,
+    /// [`Meter::with_space`] has lifted the limit.
+    has_space: Cell<bool>,
     /// The longest string that a library function builds.
     string_bytes_max: Cell<usize>,
     /// What the errors since the last collection hold, also those of earlier scripts.
@@ -58,6 +60,7 @@ impl Meter {
             memory: Cell::new(0),
             collect_at: Cell::new(0),
             memory_max: Cell::new(0),
+            has_space: Cell::new(false),
             error_bytes: Cell::new(0),
         })
     }
@@ -100,11 +103,13 @@ impl Meter {
         bytes: usize,
         make: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
-        if lua.used_memory() + bytes > self.memory_max.get() {
+        if self.has_space.get() || lua.used_memory() + bytes > self.memory_max.get() {
             return make();
         }
         let limit = lua.set_memory_limit(0)?;
+        self.has_space.set(true);
         let made = make();
+        self.has_space.set(false);
         lua.set_memory_limit(limit)?;
         made
     }

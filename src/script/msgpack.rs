@@ -3,7 +3,9 @@
 //! are unknown.
 
 use super::SCRIPT_NESTING_MAX;
-use super::native::{Call, DECODED_BYTES_PER_BYTE, RESULTS_MAX, VALUE_WORK, as_number};
+use super::native::{
+    BUILT_CAPACITY_BYTES, Call, DECODED_BYTES_PER_BYTE, Made, RESULTS_MAX, VALUE_WORK, as_number,
+};
 use super::numbers::truncate;
 use mlua::{Error, MultiValue, Result, Table, Value};
 
@@ -35,7 +37,7 @@ pub fn pack(call: &Call<'_>) -> Result<Value> {
     if call.arguments.is_empty() {
         return Err(call.bad_argument(0, "MessagePack pack needs input."));
     }
-    let mut packer = Packer { call, out: Vec::new() };
+    let mut packer = Packer { call, out: Vec::with_capacity(BUILT_CAPACITY_BYTES) };
     call.arguments.iter().try_for_each(|value| packer.value(value, 0))?;
     call.string(&packer.out)
 }
@@ -80,7 +82,7 @@ fn unpack_some(call: &Call<'_>, limit: i64, offset: i64) -> Result<MultiValue> {
                     use unpack_one or unpack_limit instead.)",
                 ));
             }
-            values.push_back(unpacker.value(1)?);
+            values.push_back(call.value(unpacker.value(1)?)?);
         }
         Ok(())
     })?;
@@ -151,27 +153,50 @@ impl Packer<'_> {
     fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
         // A table that was emptied can still have a million slots to walk through.
         self.call.meter.check_time()?;
+        let mut pairs = table.pairs::<Value, Value>();
+        let first = pairs.next().transpose()?;
+        if let Some(first @ (Value::String(_), _)) = first {
+            return self.map(std::iter::once(Ok(first)).chain(pairs), depth);
+        }
         let (mut count, mut last) = (0, 0.0_f64);
-        for pair in table.pairs::<Value, Value>() {
+        for pair in first.map(Ok).into_iter().chain(pairs) {
             self.call.spend(VALUE_WORK)?;
             let index = as_number(&pair?.0).filter(|index| *index >= 1.0 && index.fract() == 0.0);
             (count, last) = (count + 1, last.max(index.unwrap_or(f64::INFINITY)));
         }
-        let is_array = last == count as f64;
-        let (short, long) = if is_array { (SHORT_ARRAY, ARRAY_16) } else { (SHORT_MAP, MAP_16) };
+        if last != count as f64 {
+            return self.map(table.pairs(), depth);
+        }
         match count {
-            ..16 => self.put(short | count as u8, 0, 0)?,
-            _ => self.put_unsigned(long, 2, count)?,
+            ..16 => self.put(SHORT_ARRAY | count as u8, 0, 0)?,
+            _ => self.put_unsigned(ARRAY_16, 2, count)?,
         }
-        if is_array {
-            return (1..=count).try_for_each(|index| self.value(&table.raw_get(index)?, depth));
-        }
-        for pair in table.pairs::<Value, Value>() {
+        (1..=count).try_for_each(|index| self.value(&table.raw_get(index)?, depth))
+    }
+
+    /// Passes over the pairs once, and puts their number in front of them afterwards.
+    fn map(
+        &mut self,
+        pairs: impl Iterator<Item = Result<(Value, Value)>>,
+        depth: usize,
+    ) -> Result<()> {
+        let (start, mut count) = (self.out.len(), 0);
+        self.put(SHORT_MAP, 0, 0)?;
+        for pair in pairs {
             let (key, value) = pair?;
             self.value(&key, depth)?;
             self.value(&value, depth)?;
+            count += 1;
         }
-        Ok(())
+        if count < 16 {
+            self.out[start] |= count as u8;
+            return Ok(());
+        }
+        let end = self.out.len();
+        self.put_unsigned(MAP_16, 2, count)?;
+        let head = self.out.split_off(end);
+        self.out.splice(start..=start, head);
+        self.call.spend(end - start)
     }
 }
 
@@ -191,7 +216,7 @@ impl<'a> Unpacker<'a> {
         Ok(self.take(width)?.iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte)))
     }
 
-    fn value(&mut self, depth: usize) -> Result<Value> {
+    fn value(&mut self, depth: usize) -> Result<Made<'a>> {
         self.call.spend(VALUE_WORK)?;
         let marker = self.take(1)?[0];
         let length = match marker {
@@ -201,13 +226,15 @@ impl<'a> Unpacker<'a> {
             ARRAY_16..0xe0 => self.bits(2 << (marker & 1))? as usize,
             _ => 0,
         };
-        Ok(match marker {
+        Ok(Made::Value(match marker {
             ..SHORT_MAP | 0xe0.. => Value::Number(f64::from(marker as i8)),
             SHORT_MAP..SHORT_ARRAY | MAP_16..0xe0 => Value::Table(self.map(length, depth)?),
             SHORT_ARRAY..SHORT_STRING | ARRAY_16..MAP_16 => {
                 Value::Table(self.array(length, depth)?)
             }
-            SHORT_STRING..NIL | STRING_8..ARRAY_16 => self.call.string(self.take(length)?)?,
+            SHORT_STRING..NIL | STRING_8..ARRAY_16 => {
+                return self.call.lazy_string(self.take(length)?);
+            }
             NIL => Value::Nil,
             FALSE | TRUE => Value::Boolean(marker == TRUE),
             FLOAT_32 => Value::Number(f32::from_bits(self.bits(4)? as u32).into()),
@@ -220,7 +247,7 @@ impl<'a> Unpacker<'a> {
                 Value::Number(((self.bits(width)? as i64) << unused >> unused) as f64)
             }
             _ => return Err(self.call.error("Bad data format in input.")),
-        })
+        }))
     }
 
     fn table(&self, pairs: usize, depth: usize) -> Result<Table> {
@@ -235,7 +262,8 @@ impl<'a> Unpacker<'a> {
     fn array(&mut self, length: usize, depth: usize) -> Result<Table> {
         let table = self.table(0, depth)?;
         for index in 1..=length {
-            table.raw_set(index, self.value(depth + 1)?)?;
+            let key = Made::Value(Value::Integer(index as i64));
+            self.call.set(&table, key, self.value(depth + 1)?)?;
         }
         Ok(table)
     }
@@ -246,11 +274,11 @@ impl<'a> Unpacker<'a> {
         let table = self.table(if is_large { possible } else { 0 }, depth)?;
         for place in 0..pairs {
             match (self.value(depth + 1)?, self.value(depth + 1)?) {
-                (Value::Nil, _) => return Err(Error::runtime("table index is nil")),
-                (Value::Number(key), _) if key.is_nan() => {
+                (Made::Value(Value::Nil), _) => return Err(Error::runtime("table index is nil")),
+                (Made::Value(Value::Number(key)), _) if key.is_nan() => {
                     return Err(Error::runtime("table index is NaN"));
                 }
-                (key, value) if place < possible => table.raw_set(key, value)?,
+                (key, value) if place < possible => self.call.set(&table, key, value)?,
                 // The maps claim more than the input holds, so an error is still to come.
                 _ => {}
             }

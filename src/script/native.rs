@@ -25,6 +25,10 @@ pub const VALUE_WORK: usize = 64;
 pub const DECODED_BYTES_PER_BYTE: usize = 160;
 /// What a string takes in the interpreter besides its bytes, at most.
 const STRING_HEAD_BYTES: usize = 64;
+/// For a longer string, checking its UTF-8 costs more than a handle.
+const LAZY_BYTES_MAX: usize = 256;
+/// The initial capacity of a string that a library function builds, in bytes.
+pub const BUILT_CAPACITY_BYTES: usize = 128;
 /// The results of one call. Lua's stack holds 8000 values, of which mlua needs some.
 pub const RESULTS_MAX: usize = 7900;
 
@@ -33,6 +37,13 @@ pub struct Call<'a> {
     pub lua: &'a Lua,
     pub meter: &'a Rc<Meter>,
     pub arguments: MultiValue,
+}
+
+/// What a decoder has read.
+pub enum Made<'a> {
+    /// A string that is not in the interpreter yet.
+    Text(&'a str),
+    Value(Value),
 }
 
 /// Makes a function for scripts.
@@ -98,6 +109,7 @@ impl Call<'_> {
         self.get(place).and_then(Value::as_table).ok_or_else(|| self.wrong_type(place, "table"))
     }
 
+    #[inline]
     pub fn spend(&self, work: usize) -> Result<()> {
         self.meter.spend(self.lua, work)
     }
@@ -110,13 +122,40 @@ impl Call<'_> {
         Ok(Value::String(text))
     }
 
+    /// Sets a field. A text in UTF-8 goes straight into the table, without a handle of mlua's.
+    pub fn set(&self, table: &Table, key: Made<'_>, value: Made<'_>) -> Result<()> {
+        match (key, value) {
+            (Made::Text(key), Made::Text(value)) => table.raw_set(key, value),
+            (Made::Text(key), Made::Value(value)) => table.raw_set(key, value),
+            (Made::Value(key), Made::Text(value)) => table.raw_set(key, value),
+            (Made::Value(key), Made::Value(value)) => table.raw_set(key, value),
+        }
+    }
+
+    /// As [`Call::string`], within [`Meter::with_space`].
+    pub fn lazy_string<'t>(&self, bytes: &'t [u8]) -> Result<Made<'t>> {
+        match (bytes.len() <= LAZY_BYTES_MAX).then(|| str::from_utf8(bytes)) {
+            Some(Ok(text)) => self.spend(bytes.len()).map(|()| Made::Text(text)),
+            _ => self.string(bytes).map(Made::Value),
+        }
+    }
+
+    pub fn value(&self, made: Made<'_>) -> Result<Value> {
+        match made {
+            Made::Text(text) => self.string(text.as_bytes()),
+            Made::Value(value) => Ok(value),
+        }
+    }
+
     /// Adds to a string that is being built outside of the interpreter's memory.
+    #[inline]
     pub fn append(&self, out: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
         self.check_length(out.len() + bytes.len())?;
         out.extend_from_slice(bytes);
         self.spend(bytes.len() + 1)
     }
 
+    #[inline]
     pub fn check_length(&self, bytes: usize) -> Result<()> {
         match bytes > self.meter.string_bytes_max() {
             true => Err(self.error("the string would be too long for the free memory")),

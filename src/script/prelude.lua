@@ -18,7 +18,7 @@ local HANDLER_TRIES = 200
 
 -- For each read-only table, the one that has its contents.
 local contents_of = {}
-local tables, wrong_type, int = load_tables(native, contents_of)
+local tables, wrong_type, int, forget_list = load_tables(native, contents_of)
 
 local function refuse() fail('Attempt to modify a readonly table') end
 
@@ -152,7 +152,7 @@ local numbers = allow({}, math, [[abs acos asin atan atan2 ceil cos cosh deg exp
     ldexp log log10 mod modf pi pow rad sin sinh sqrt tan tanh]])
 allow(numbers, native, 'max min random randomseed')
 
--- The interpreter adds `call` for each script.
+-- Each run adds `call`.
 local redis = allow({
     LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
     REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
@@ -171,7 +171,7 @@ local json = allow({_NAME = 'cjson', _VERSION = '2.1.0'}, native, [[decode decod
 local messages = allow({pack = native.pack_message, unpack = native.unpack_message}, native,
     'unpack_limit unpack_one')
 
--- The interpreter adds `KEYS` and `ARGV` for each script.
+-- Each run of a script adds `KEYS` and `ARGV`.
 local globals = allow({
     next = next, pairs = pairs, pcall = pcall, rawget = rawget, xpcall = xpcall,
     rawset = tables.rawset, setmetatable = tables.setmetatable, unpack = tables.unpack,
@@ -206,15 +206,26 @@ local function run(script, handler)
     return raw_xpcall(first_result, handler)
 end
 
+local function run_script(script, handler, call, keys, arguments)
+    running, redis.call, globals.KEYS, globals.ARGV = script, call, keys, arguments
+    local has_worked, result = raw_xpcall(first_result, handler)
+    globals.KEYS, globals.ARGV = false, false
+    forget_list()
+    return has_worked, result
+end
+
 -- A library may keep `redis.call` for later calls, so it gets one that outlives this call. That is a
 -- table, because `return redis.call(...)` would lose its line in a function in Lua.
 local of_call = {__newindex = refuse, __metatable = false, __call = false}
 local lasting_call = setmetatable({}, of_call)
 contents_of[lasting_call] = {}
 
-local function run_function(callback, handler, keys, arguments)
-    of_call.__call, redis.call = redis.call, lasting_call
-    return raw_xpcall(function() return (callback(keys, arguments)) end, handler)
+local function run_function(callback, handler, call, keys, arguments)
+    of_call.__call, redis.call, globals.KEYS, globals.ARGV = call, lasting_call, nil, nil
+    local has_worked, result = raw_xpcall(function() return (callback(keys, arguments)) end, handler)
+    globals.KEYS, globals.ARGV = false, false
+    forget_list()
+    return has_worked, result
 end
 
-return run, run_function, globals._G, globals, redis, loading_globals, loading_redis
+return run, run_script, run_function, globals._G, globals, loading_globals, loading_redis

@@ -40,12 +40,24 @@ end
 
 local tables = {}
 
+-- The last table that `insert` has found to be writable and without a metatable.
+local NO_LIST = {}
+local known_list = NO_LIST
+local function forget_list() known_list = NO_LIST end
+
 function tables.insert(...)
     local list, item, inserted = ...
-    if type(list) ~= 'table' or contents_of[list] then check_writable('insert', ...) end
     local count = select('#', ...)
+    if list == known_list and count == 2 then
+        list[#list + 1] = item
+        return
+    end
+    if type(list) ~= 'table' or contents_of[list] then check_writable('insert', ...) end
     if count == 2 then
-        rawset(list, #list + 1, item)
+        local place = #list + 1
+        -- Short tables are not worth the question.
+        if place % 4 == 0 and getmetatable(list) == nil then known_list = list end
+        rawset(list, place, item)
     elseif count == 3 then
         local place = int('insert', 2, ...)
         move(list, #list, place, -1, 1)
@@ -171,7 +183,8 @@ function tables.setmetatable(...)
     if type(meta) ~= 'table' and (meta ~= nil or select('#', ...) < 2) then
         fail("bad argument #2 to 'setmetatable' (nil or table expected)")
     end
+    forget_list()
     return setmetatable(list, meta)
 end
 
-return tables, wrong_type, int
+return tables, wrong_type, int, forget_list

@@ -1,7 +1,7 @@
 //! Values of Lua as the words of a command, and its reply as a value, by the rules of Redis:
 //! <https://redis.io/docs/latest/develop/programmability/lua-api/#data-type-conversion>
 
-use super::native::{Call, DECODED_BYTES_PER_BYTE, VALUE_WORK, as_number};
+use super::native::{Call, DECODED_BYTES_PER_BYTE, Made, VALUE_WORK, as_number};
 use super::numbers::redis_text;
 use super::replies::{FORMAT_BYTES, take_line};
 use crate::kv::{Limits, parse_integer};
@@ -88,6 +88,9 @@ impl Words {
 /// A reply as a value. `version` is the one that the script has chosen.
 pub fn from_resp(call: &Call<'_>, reply: &[u8], version: Version) -> mlua::Result<Value> {
     let mut reader = ReplyReader { call, rest: reply, version };
+    if matches!(reply, [b':' | b'$', ..]) {
+        return reader.value();
+    }
     call.meter.with_space(call.lua, reply.len() * DECODED_BYTES_PER_BYTE, || reader.value())
 }
 
@@ -136,6 +139,16 @@ impl<'a> ReplyReader<'a> {
         }
     }
 
+    /// The next value, if it is a bulk string.
+    fn string(&mut self) -> mlua::Result<Option<Made<'a>>> {
+        let mut rest = self.rest;
+        let Some((b'$', text)) = take_line(&mut rest) else { return Ok(None) };
+        let Some(Ok(length)) = parse_integer(text).map(usize::try_from) else { return Ok(None) };
+        self.rest = rest;
+        self.call.spend(VALUE_WORK)?;
+        self.call.lazy_string(self.body(length)).map(Some)
+    }
+
     /// A table with one field.
     fn field(&self, name: &str, value: impl IntoLua) -> mlua::Result<Value> {
         self.call.lua.create_table_from([(name, value)]).map(Value::Table)
@@ -155,7 +168,11 @@ impl<'a> ReplyReader<'a> {
         };
         let table = self.call.lua.create_table_with_capacity(capacity, 0)?;
         for index in 1..=length {
-            table.raw_seti(index, self.value()?)?;
+            match self.string()? {
+                Some(Made::Text(text)) => table.raw_seti(index, text)?,
+                Some(Made::Value(value)) => table.raw_seti(index, value)?,
+                None => table.raw_seti(index, self.value()?)?,
+            }
         }
         Ok(table)
     }

@@ -329,6 +329,15 @@ impl Node {
     }
 
     fn check_command(&self, bytes: &[u8]) -> Result<Checked, Failure> {
+        self.check_measured_command(bytes, None)
+    }
+
+    /// The effects of a script come with their `measured_growth`, and nobody waits for their answer.
+    fn check_measured_command(
+        &self,
+        bytes: &[u8],
+        measured_growth: Option<usize>,
+    ) -> Result<Checked, Failure> {
         let (store, limits) = (self.machine.store(), &self.config.limits);
         let command = limits.decode_with(bytes, self.counts())?;
         self.check_memory_for(&command, bytes.len())?;
@@ -346,10 +355,11 @@ impl Node {
         }
         // Only a leader proposes it.
         let needs = if self.raft.is_leader() { command.needs(store) } else { Needs::default() };
-        let growth_bytes = self.growth_of(&command, bytes);
+        let growth_bytes = measured_growth.unwrap_or_else(|| self.growth_of(&command, bytes));
         Ok(match command {
             Command::Write { request: id, op } => {
-                let answer_bytes = op.answer_bytes(store, &limits.ordinary());
+                let answer_bytes = measured_growth
+                    .map_or_else(|| op.answer_bytes(store, &limits.ordinary()), |_| 0);
                 let is_timed = self.raft.is_leader() && matches!(op, WriteOp::Timed { .. });
                 let earliest_expiry_ms = is_timed.then(|| op.earliest_expiry(self.times()));
                 Checked { answer_bytes, id, needs, growth_bytes, earliest_expiry_ms }

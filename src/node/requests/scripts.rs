@@ -229,10 +229,8 @@ impl Node {
             |it: usize| it.saturating_add((it / BEYOND_LIMIT_PART).max(BEYOND_LIMIT_BYTES_MIN));
         let has_space = growth_bytes == 0 || !self.store_reaches(beyond);
         self.scripts.is_exempt = has_space && !self.capacity.is_disk_low();
-        match self.check_command(&command) {
-            Ok(checked) => {
-                self.propose(origin, command, Checked { growth_bytes, ..checked }, caller)
-            }
+        match self.check_measured_command(&command, Some(growth_bytes)) {
+            Ok(checked) => self.propose(origin, command, checked, caller),
             Err(failure) => self.answer(origin, Answer::Failed(failure)),
         }
         self.scripts.is_exempt = false;
