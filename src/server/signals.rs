@@ -111,6 +111,7 @@ impl<D: Disk> Server<D> {
         let until = now + self.config.election * STOP_ELECTIONS;
         self.stopping = Some(Stopping { why, until: Some(until), serves_until: None });
         self.handlers.go_away(&mut self.net);
+        self.handlers.redis.held_pops.begin_to_close();
         until
     }
 
@@ -141,8 +142,8 @@ impl<D: Disk> Server<D> {
     }
 
     /// Closes each connection of a Redis client once it has its replies, so no command is cut off. Until
-    /// it `is_late`, a client is served until it pauses or waits for a job. Returns whether all have
-    /// ended.
+    /// it `is_late`, a client is served until it pauses or waits for a job, and has no pop to confirm.
+    /// Returns whether all have ended.
     fn close_between_commands(&mut self, is_late: bool) -> bool {
         let mut are_closed = true;
         for conn in self.handlers.all.keys() {
@@ -150,7 +151,10 @@ impl<D: Disk> Server<D> {
             let Some(Handler::Text(client)) = self.handlers.all.get_mut(&conn) else { continue };
             let pauses = self.net.idle_time(conn) >= QUIET_TIME
                 || client.command.is_some_and(|row| row.has(Flag::Blocking));
-            if is_late || (pauses && !has_unread && !client.collected.is_queueing()) {
+            let is_busy = has_unread
+                || client.collected.is_queueing()
+                || self.handlers.redis.held_pops.awaits_pop(&client.consumer);
+            if is_late || (pauses && !is_busy) {
                 client.leave();
             }
             // After `SHUTDOWN` or during `CLIENT PAUSE` it is stalled, and would stay so until the end.

@@ -7,7 +7,7 @@
 //! A script must see the result of every entry before its own. So while a script waits at the leader,
 //! the leader defers new writes, and the entries that it has proposed get applied.
 
-use super::{Caller, Checked};
+use super::Caller;
 use crate::kv::collections::Collection;
 use crate::kv::{Answer, COLLECTIONS_LEVEL, FeatureLevel, Outcome, Request};
 use crate::node::{HeldRequest, Node, Origin, Outgoing, Routing, Ticket};

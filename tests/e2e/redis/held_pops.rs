@@ -72,6 +72,22 @@ fn the_pops_of_a_killed_node_return_whether_it_comes_back_or_not() {
 }
 
 #[test]
+fn a_stopping_node_takes_confirmations_and_hands_out_no_more_jobs() {
+    let mut cluster = Cluster::start(3, &[&STEADY[..], &["--protect-queues", "celery"]].concat());
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let (victim, mut client) = ((leader + 1) % 3, Resp::connect(&cluster, leader));
+    let mut worker = Resp::connect(&cluster, victim);
+    await_condition("the protection", || worker.ask("QUEUES LIST").contains("celery"));
+    worker.expect(&[("RPUSH celery next done", ":2"), ("BRPOP celery 0", "[celery done]")]);
+    cluster.ask_to_stop(victim);
+    cluster.await_log(victim, "stops: SIGTERM");
+    worker.expect(&[("BRPOP celery 0", "(nil2)")]);
+    assert!(worker.is_over() && cluster.await_exit(victim).success());
+    await_held(&cluster, leader, 0);
+    client.expect(&[("LRANGE celery 0 -1", "[next]")]);
+}
+
+#[test]
 fn a_backup_has_the_held_elements_in_their_queues_and_the_protection() {
     let (source, target) = (Cluster::start(1, &STEADY), Cluster::start(1, &STEADY));
     source.await_leader();

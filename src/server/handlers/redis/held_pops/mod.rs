@@ -14,7 +14,7 @@ use crate::kv::redis::{Invocation, RedisOp, Writing};
 use crate::kv::{Answer, Command, FailureCode, Holder, LEVEL_8, Protected, Request, is_pop};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
-use crate::protocol::redis::{Action, Call};
+use crate::protocol::redis::{Action, Call, Flag};
 use crate::raft::NodeId;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::{Handler, Handlers};
@@ -31,6 +31,8 @@ pub struct HeldPops {
     /// `--protect-queues`
     configured: Vec<Protected>,
     is_settling: bool,
+    /// The node closes its connections.
+    is_closing: bool,
     next_look: Instant,
     /// At the leader: since when it has not heard from nodes that have holds.
     silent_since: BTreeMap<NodeId, Instant>,
@@ -86,6 +88,7 @@ impl HeldPops {
             last_connection: fastrand::Rng::with_seed(unix_time().as_nanos() as u64).u64(..) / 2,
             configured: Vec::new(),
             is_settling: false,
+            is_closing: false,
             next_look: Instant::now(),
             silent_since: BTreeMap::new(),
         }
@@ -93,6 +96,17 @@ impl HeldPops {
 
     pub(crate) fn configure(&mut self, queues: Vec<Protected>) {
         self.configured = queues;
+    }
+
+    /// From now on a blocking pop from a protected queue only confirms the earlier ones, and times out.
+    /// Its element would return when its connection is closed, and so its job would run twice.
+    pub fn begin_to_close(&mut self) {
+        self.is_closing = true;
+    }
+
+    /// Whether the next pop of this connection would confirm another.
+    pub fn awaits_pop(&self, consumer: &Consumer) -> bool {
+        self.receipts.get(&consumer.id).is_some_and(|it| it.followed < it.sent)
     }
 
     fn open(&mut self, conn: ConnId, now: Instant) -> u64 {
@@ -129,17 +143,16 @@ impl HeldPops {
 
 impl RedisHandler {
     /// Before a command is executed. It may show that the client has its replies, and a pop from a
-    /// protected queue gets its holder.
+    /// protected queue gets its holder. Returns whether the command must time out instead.
     #[inline]
     pub(super) fn hold_pops(
         &mut self,
         context: &mut Context<'_>,
         (call, bytes): (&Call<'_>, usize),
         action: &mut Action,
-    ) {
-        if context.shared.redis.held_pops.may_hold(context.node) {
-            self.note_command(context, (call, bytes), action);
-        }
+    ) -> bool {
+        context.shared.redis.held_pops.may_hold(context.node)
+            && self.note_command(context, (call, bytes), action)
     }
 
     fn note_command(
@@ -147,7 +160,7 @@ impl RedisHandler {
         context: &mut Context<'_>,
         (call, bytes): (&Call<'_>, usize),
         action: &mut Action,
-    ) {
+    ) -> bool {
         let is_last = bytes == context.unread.len();
         let had_sent_all = std::mem::replace(&mut self.consumer.had_sent_all, is_last);
         let has_replies = had_sent_all && self.slots.len() == 0 && context.unsent == 0;
@@ -161,16 +174,21 @@ impl RedisHandler {
             self.consumer.id = held.open(context.conn, context.now);
             self.consumer.is_worker = true;
         }
-        let Some(receipts) = held.receipts.get_mut(&self.consumer.id) else { return };
+        let Some(receipts) = held.receipts.get_mut(&self.consumer.id) else { return false };
         if has_replies {
             receipts.note_received(context.now);
         }
         if let (true, Action::Store { request, .. }) = (holds, action) {
-            (receipts.followed, receipts.sent) = (receipts.received.0, receipts.sent + 1);
+            receipts.followed = receipts.received.0;
+            if held.is_closing && call.row.has(Flag::Blocking) {
+                return true;
+            }
+            receipts.sent += 1;
             let (node, connection) = (node.raft().id(), self.consumer.id);
             let holder = Holder { node, connection, pop: receipts.sent };
             add_holder(request, &holder.to_bytes(receipts.followed));
         }
+        false
     }
 
     /// Looks at an answer before it becomes a reply. Returns whether the client gets no more replies.
