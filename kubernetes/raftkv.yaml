@@ -174,7 +174,7 @@ spec:
             path: /readyz
             port: http
           periodSeconds: 2
-          timeoutSeconds: 2
+          timeoutSeconds: 3
         resources:
           limits:
             memory: 1Gi

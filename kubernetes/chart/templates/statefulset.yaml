@@ -207,7 +207,7 @@ spec:
               path: /readyz
               port: http
             periodSeconds: 2
-            timeoutSeconds: 2
+            timeoutSeconds: 3
             failureThreshold: 2
           # There is no CPU limit: if a node is throttled, the others believe that it is gone. The store may
           # have about three quarters of the memory limit: see docs/sizing.md. Request as much as you expect to use.
