@@ -14,8 +14,6 @@
 //! - Memory: huge pages, which cost an idle node megabytes; a hash table for keys, which costs 40 bytes
 //!   a key and the order; chunks of keys in the B-tree; less log in memory; one block for all of a
 //!   leader's commands; prefetching the state of connections.
-//! - Allocator: mimalloc saves scripts about a sixth of their CPU time. But it rounds sizes up by as much
-//!   as a quarter, and the limits of memory allow for an eighth.
 //! - Overload: refusing as much as possible. Refusing a small write costs half as much as executing it.
 
 mod collections;
@@ -57,7 +55,7 @@ Usage: raftkv-bench COMMAND [OPTIONS]
 
 Commands:
   table     raftkv beside Valkey, and beside etcd with 0, 2 and 20 ms between the nodes; the
-            servers take turns; needs redis-benchmark and h2load
+            servers take turns; needs redis-benchmark, h2load, and BullMQ in the python3 on PATH
   scale     memory, writes during a snapshot, rejoin and restart, for each of --sizes
   load      one load against one server (--server); a line for each round
   failover  stops, kills or pauses the leader: time until the next acknowledged write

@@ -64,9 +64,15 @@ impl Options {
         }
     }
 
-    /// Starts a server with its usual number of nodes.
+    /// Starts a server with its usual number of nodes, unless the setup has another.
     pub fn start(&self, kind: Kind, setup: Setup) -> Result<Cluster, String> {
-        Cluster::start_with(kind, kind.nodes(), self.program(kind), &self.data, setup)
+        Cluster::start_with(
+            kind,
+            setup.nodes.unwrap_or(kind.nodes()),
+            self.program(kind),
+            &self.data,
+            setup,
+        )
     }
 
     /// The name of a server in a table. Valkey, Redis and etcd are asked for their names and versions.

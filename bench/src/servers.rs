@@ -74,6 +74,8 @@ pub struct Setup {
     pub flags: &'static [&'static str],
     /// The delay between the nodes of raftkv or etcd. Clients are not delayed.
     pub round_trip: Duration,
+    /// Instead of [`Kind::nodes`]. The further nodes of Redis are its asynchronous replicas.
+    pub nodes: Option<usize>,
 }
 
 struct Node {
@@ -123,7 +125,12 @@ impl Cluster {
             .collect();
         let mut cluster = Cluster { kind, nodes, folder, _links: links };
         (0..cluster.nodes.len()).try_for_each(|number| cluster.spawn(number))?;
-        cluster.await_writable()?;
+        let leader = cluster.nodes[cluster.await_writable()?].client;
+        if kind == Kind::Redis {
+            let online =
+                || ask(leader, b"INFO replication\r\nQUIT\r\n").matches("state=online").count();
+            await_that("the replicas are online", || online() + 1 == cluster.nodes.len())?;
+        }
         Ok(cluster)
     }
 
@@ -414,8 +421,11 @@ fn command(
             [split(flags), vec!["--data-dir".into(), data_text]].concat()
         }
         Kind::Redis => {
-            let flags =
+            let mut flags =
                 format!("--bind 127.0.0.1 --port {client} --appendonly yes --appendfsync always");
+            if number > 0 {
+                flags += &format!(" --replicaof 127.0.0.1 {}", ports[0]);
+            }
             [split(flags), vec!["--save".into(), String::new(), "--dir".into(), data_text]].concat()
         }
         Kind::Etcd => {

@@ -4,6 +4,7 @@ use super::rows::{Load, Method, VALUE};
 use crate::Options;
 use crate::load::key;
 use crate::redis::{Redis, encode};
+use raftkv::script::Script;
 use raftkv::util::protobuf::put_bytes;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -14,6 +15,8 @@ use std::time::{Duration, Instant};
 
 /// Requests in flight on the multiplexed connection.
 const IN_FLIGHT: usize = 100;
+/// Calls of a script that are sent at once.
+const SCRIPT_PIPELINE: usize = 20;
 /// h2load spreads its clients over at most this many connections.
 const CONNECTIONS_MAX: usize = 16;
 /// The length of one round of h2load. Calls in flight at its end do not count, which would favour the
@@ -45,6 +48,8 @@ pub fn send(
             let requests = scaled(requests).next_multiple_of(pipeline as u64);
             redis_benchmark(target, requests, (clients, pipeline), words, options)
         }
+        Load::Script { calls, text } => script(target, scaled(calls), text),
+        Load::Jobs { jobs } => bullmq(target, scaled(jobs), options),
         Load::Multiplexed { requests, .. } => multiplexed(target, scaled(requests), options),
         Load::Grpc { method, clients } => h2load(target, method, clients, scratch, options),
     }
@@ -89,6 +94,31 @@ fn redis_benchmark(
     let (per_second, mean_ms) =
         column(6).zip(column(5)).ok_or(format!("redis-benchmark printed {line:?}"))?;
     Ok(Sent { requests: requests as f64, per_second, mean_ms })
+}
+
+fn script(target: SocketAddr, calls: u64, text: &str) -> Result<Sent, String> {
+    let mut redis = Redis::connect(target)?;
+    redis.call(&["SCRIPT".into(), "LOAD".into(), text.into()])?;
+    let hash = Script::new(text.into()).hash;
+    let pipeline = encode(&["EVALSHA".into(), hash.into(), "0".into()]).repeat(SCRIPT_PIPELINE);
+    let (mut stream, pipelines) = (redis.sender()?, calls.div_ceil(SCRIPT_PIPELINE as u64));
+    let begun = Instant::now();
+    for _ in 0..pipelines {
+        stream.write_all(&pipeline).map_err(|error| error.to_string())?;
+        (0..SCRIPT_PIPELINE).try_for_each(|_| redis.reply().map(drop))?;
+    }
+    let (requests, seconds) =
+        (pipelines as f64 * SCRIPT_PIPELINE as f64, begun.elapsed().as_secs_f64());
+    Ok(Sent { requests, per_second: requests / seconds, mean_ms: seconds * 1e3 / pipelines as f64 })
+}
+
+fn bullmq(target: SocketAddr, jobs: u64, options: &Options) -> Result<Sent, String> {
+    let program = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/bullmq_rate.py"));
+    let said = output(program, &[target.to_string(), jobs.to_string()], options)?;
+    let mut figures = said.split_whitespace().filter_map(|word| word.parse().ok());
+    let (per_second, mean_ms) =
+        figures.next().zip(figures.next()).ok_or(format!("BullMQ's driver printed {said:?}"))?;
+    Ok(Sent { requests: jobs as f64, per_second, mean_ms })
 }
 
 /// Sends as libraries do that share one connection among all threads of a program: each command has its

@@ -1,4 +1,4 @@
-//! `table`: raftkv beside one Valkey that syncs every write, and beside etcd.
+//! `table`: raftkv beside Valkey, which syncs every write, and beside etcd.
 //!
 //! The servers take turns in each round of a row, and a ratio is the median of the rounds' ratios. So a
 //! slow minute of the machine affects both sides.

@@ -29,6 +29,58 @@ const COMMANDS: [(&str, u64, usize, usize, &[&str]); 12] = [
     ("xadd", 50_000, 64, 1, &["XADD", "stream", "*", "field", VALUE]),
 ];
 
+/// What the scripts of queue libraries spend their time on: name, calls in a round, script.
+const SCRIPTS: [(&str, u64, &str); 8] = [
+    ("job", 6_000, JOB),
+    ("arithmetic", 400, "local s = 0 for i = 1, 50000 do s = s + i % 7 end return s"),
+    (
+        "tables",
+        200,
+        "local t, s = {}, 0 for i = 1, 10000 do table.insert(t, i) end \
+         for _, v in ipairs(t) do s = s + v end return s",
+    ),
+    (
+        "strings",
+        200,
+        "local n = 0 for i = 1, 3000 do \
+         n = n + #string.format('%s:%d', 'job' .. i, i) + #string.sub('queue:name', 1, 5) end return n",
+    ),
+    (
+        "cjson",
+        200,
+        "local t = {name = 'mail', to = {'a', 'b'}, n = 1} \
+         for i = 1, 500 do t = cjson.decode(cjson.encode(t)) end return 1",
+    ),
+    (
+        "cmsgpack",
+        200,
+        "local t = {name = 'mail', to = {'a', 'b'}, n = 1} \
+         for i = 1, 500 do t = cmsgpack.unpack(cmsgpack.pack(t)) end return 1",
+    ),
+    (
+        "reads",
+        200,
+        "for i = 1, 1000 do \
+         redis.call('HGET', 'meta', 'paused') redis.call('EXISTS', 'job:' .. i) end return 1",
+    ),
+    (
+        "writes",
+        200,
+        "for i = 1, 500 do \
+         redis.call('HSET', 'job:' .. i, 'n', i) redis.call('DEL', 'job:' .. i) end return 1",
+    ),
+];
+/// Takes one job through its life.
+const JOB: &str = "local id = redis.call('INCR', 'q:id') local job = 'q:' .. id
+    redis.call('HMSET', job, 'name', 'mail', 'data', cjson.encode({to = 'a@example.org', id = id}), 'at', 1)
+    redis.call('LPUSH', 'q:wait', id)
+    redis.call('XADD', 'q:events', 'MAXLEN', '~', 1000, '*', 'event', 'waiting', 'id', id)
+    redis.call('RPOPLPUSH', 'q:wait', 'q:active') redis.call('SET', job .. ':lock', 'token', 'PX', 30000)
+    redis.call('HINCRBY', job, 'attempts', 1) redis.call('HGETALL', job)
+    redis.call('LREM', 'q:active', -1, id)
+    redis.call('ZADD', 'q:done', id, id) redis.call('ZREMRANGEBYRANK', 'q:done', 0, -101)
+    return redis.call('DEL', job, job .. ':lock')";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Method {
     Put,
@@ -39,6 +91,10 @@ pub enum Method {
 pub enum Load {
     /// One Redis command, sent by redis-benchmark.
     Command { requests: u64, clients: usize, pipeline: usize, words: &'static [&'static str] },
+    /// A script that is loaded once, and then called in pipelines on one connection.
+    Script { calls: u64, text: &'static str },
+    /// Jobs that go through BullMQ.
+    Jobs { jobs: u64 },
     /// SET and GET in turns on one connection, each sent by itself.
     Multiplexed { requests: u64, at_follower: bool },
     /// One method of etcd's API, called by h2load.
@@ -54,23 +110,31 @@ pub struct Row {
 }
 
 pub fn all() -> Vec<Row> {
-    let redis = |name: &str, load, flags| {
-        let setup = Setup { flags, ..Setup::default() };
+    let redis = |name: &str, load, nodes, flags| {
+        let setup = Setup { flags, nodes, ..Setup::default() };
         Row { name: name.to_owned(), load, peer: Kind::Redis, setup }
     };
     let commands = COMMANDS.map(|(name, requests, clients, pipeline, words)| {
-        redis(name, Load::Command { requests, clients, pipeline, words }, &[])
+        (name, Load::Command { requests, clients, pipeline, words })
     });
-    let mut rows = Vec::from(commands);
+    let mut rows = Vec::from(SCRIPTS.map(|(name, calls, text)| {
+        redis(&format!("lua-{name}"), Load::Script { calls, text }, Some(1), &[])
+    }));
+    for (size, nodes) in [("one", 1), ("three", 3)] {
+        let row = |(name, load)| redis(&format!("{size}-{name}"), load, Some(nodes), &[]);
+        rows.extend(commands.map(row));
+    }
     let multiplexed = |requests, at_follower| Load::Multiplexed { requests, at_follower };
-    rows.push(redis("multiplexed", multiplexed(50_000, false), &[]));
-    rows.push(redis("multiplexed-follower", multiplexed(20_000, true), &[]));
-    let one_reader = Load::Command { requests: 10_000, clients: 1, pipeline: 1, words: GET };
-    rows.push(redis("get-1-lease", one_reader, &["--lease-reads", "on"]));
+    rows.push(redis("three-bullmq", Load::Jobs { jobs: 2_000 }, Some(3), &[]));
+    rows.push(redis("three-multiplexed", multiplexed(50_000, false), Some(3), &[]));
+    // A replica of Redis takes no writes, so this peer is one server.
+    rows.push(redis("single-set-64", commands[1].1, None, &[]));
+    rows.push(redis("single-multiplexed-follower", multiplexed(20_000, true), None, &[]));
+    rows.push(redis("three-get-1-lease", commands[3].1, Some(3), &["--lease-reads", "on"]));
     for milliseconds in [0, 2, 20] {
         // The election timeout is etcd's default.
         let round_trip = Duration::from_millis(milliseconds);
-        let setup = Setup { flags: &["--election", "1s"], round_trip };
+        let setup = Setup { flags: &["--election", "1s"], round_trip, nodes: None };
         for (name, method) in [("put", Method::Put), ("range", Method::Range)] {
             rows.extend([1, 64, 1024].map(|clients| Row {
                 name: format!("{name}-{milliseconds}ms-{clients}"),
