@@ -135,8 +135,7 @@ impl<D: Disk> Server<D> {
         let is_settled = !self.replica.node().raft().is_handing_over();
         let are_closed =
             self.close_between_commands(now >= began + CLOSING_TIME.min(self.config.election * 3));
-        let node = self.replica.node();
-        let has_holds = node.machine().queues().holds_of(node.raft().id()).next().is_some();
+        let has_holds = !self.handlers.redis.held_pops.are_settled(self.replica.node());
         now >= until
             || (is_settled && are_closed && !has_holds && self.handlers.requests.len() == 0)
     }

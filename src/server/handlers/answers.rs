@@ -22,6 +22,7 @@ impl Handlers {
         admission: &mut Admission,
     ) -> Recipient {
         let asked = self.requests.take(ticket);
+        self.redis.held_pops.note_answer(&answer);
         match asked.is_write {
             true => self.counts.wrote(&answer),
             false => self.counts.read(&answer),

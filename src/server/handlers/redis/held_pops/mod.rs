@@ -15,7 +15,7 @@ use crate::kv::{Answer, Command, FailureCode, Holder, LEVEL_8, Protected, Reques
 use crate::net::{ConnId, Net};
 use crate::node::Node;
 use crate::protocol::redis::{Action, Call, Flag};
-use crate::raft::NodeId;
+use crate::raft::{Index, NodeId};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::{Handler, Handlers};
 use crate::util::stamp::unix_time;
@@ -33,6 +33,8 @@ pub struct HeldPops {
     is_settling: bool,
     /// The node closes its connections.
     is_closing: bool,
+    /// The newest entry whose outcome a client of this node has got.
+    answered: Index,
     next_look: Instant,
     /// At the leader: since when it has not heard from nodes that have holds.
     silent_since: BTreeMap<NodeId, Instant>,
@@ -89,6 +91,7 @@ impl HeldPops {
             configured: Vec::new(),
             is_settling: false,
             is_closing: false,
+            answered: 0,
             next_look: Instant::now(),
             silent_since: BTreeMap::new(),
         }
@@ -102,6 +105,19 @@ impl HeldPops {
     /// Its element would return when its connection is closed, and so its job would run twice.
     pub fn begin_to_close(&mut self) {
         self.is_closing = true;
+    }
+
+    #[inline]
+    pub fn note_answer(&mut self, answer: &Answer) {
+        if let Answer::Written { index, .. } = answer {
+            self.answered = self.answered.max(*index);
+        }
+    }
+
+    /// Whether this node has no holds left. A follower passes a reply on before its state has the hold.
+    pub fn are_settled(&self, node: &Node) -> bool {
+        node.machine().queues().holds_of(node.raft().id()).next().is_none()
+            && (self.receipts.is_empty() || node.machine().applied() >= self.answered)
     }
 
     /// Whether the next pop of this connection would confirm another.
