@@ -4,7 +4,8 @@
 use super::SCRIPT_NESTING_MAX;
 use super::json_options::{InvalidNumbers, JsonOptions};
 use super::native::{
-    BUILT_CAPACITY_BYTES, Call, DECODED_BYTES_PER_BYTE, Made, VALUE_WORK, as_number, type_name,
+    BUILT_CAPACITY_BYTES, Call, DECODED_BYTES_PER_BYTE, LAZY_BYTES_MAX, Made, VALUE_WORK,
+    as_number, type_name,
 };
 use super::numbers::{lua_text, rounded_text};
 use mlua::{Error, Result, Table, Value};
@@ -285,7 +286,7 @@ impl<'a> Decoder<'a> {
         let why = loop {
             let rest = &self.text[self.at..];
             let plain = memchr::memchr3(b'"', b'\\', 0, rest).unwrap_or(rest.len());
-            if out.is_empty() && rest.get(plain) == Some(&b'"') {
+            if out.is_empty() && plain <= LAZY_BYTES_MAX && rest.get(plain) == Some(&b'"') {
                 self.at += plain + 1;
                 return self.call.lazy_string(&rest[..plain]).map(Token::String);
             }

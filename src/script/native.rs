@@ -26,7 +26,7 @@ pub const DECODED_BYTES_PER_BYTE: usize = 160;
 /// What a string takes in the interpreter besides its bytes, at most.
 const STRING_HEAD_BYTES: usize = 64;
 /// For a longer string, checking its UTF-8 costs more than a handle.
-const LAZY_BYTES_MAX: usize = 256;
+pub const LAZY_BYTES_MAX: usize = 256;
 /// The initial capacity of a string that a library function builds, in bytes.
 pub const BUILT_CAPACITY_BYTES: usize = 128;
 /// The results of one call. Lua's stack holds 8000 values, of which mlua needs some.

@@ -155,3 +155,11 @@ fn a_followers_pipeline_keeps_its_order_although_the_leader_lacks_scripts() {
     hashes.iter().cycle().take(60).for_each(|hash| client.send(&["EVALSHA", hash, "0"]));
     (1..=60).for_each(|length| assert_eq!(client.hear(), format!(":{length}")));
 }
+
+#[test]
+fn garbage_is_collected_before_a_long_string_is_decoded() {
+    let cluster = Cluster::start(1, &[&STEADY[..], &["--memory-limit", "128MiB"]].concat());
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    let script = r#"local s = string.rep('a', 4500000) return #cjson.decode('"'..s..s..s..'"')"#;
+    assert_eq!(eval(&mut client, script), ":13500000");
+}
