@@ -19,7 +19,7 @@ const TOLD_SECTIONS: [&str; 6] =
 const STOP_ELECTIONS: u32 = 4;
 /// A client that has been silent for so long is not in the middle of a series of commands.
 const QUIET_TIME: Duration = Duration::from_millis(50);
-/// How long a stopping node waits for its clients to pause.
+/// How long a stopping node waits for its clients to pause, within one to three election timeouts.
 const CLOSING_TIME: Duration = Duration::from_millis(500);
 
 /// A signal has asked for the end, or the node has a reason of its own.
@@ -133,8 +133,8 @@ impl<D: Disk> Server<D> {
         };
         let began = until - self.config.election * STOP_ELECTIONS;
         let is_settled = !self.replica.node().raft().is_handing_over();
-        let are_closed =
-            self.close_between_commands(now >= began + CLOSING_TIME.min(self.config.election * 3));
+        let closing_time = CLOSING_TIME.clamp(self.config.election, self.config.election * 3);
+        let are_closed = self.close_between_commands(now >= began + closing_time);
         let has_holds = !self.handlers.redis.held_pops.are_settled(self.replica.node());
         now >= until
             || (is_settled && are_closed && !has_holds && self.handlers.requests.len() == 0)
@@ -144,6 +144,7 @@ impl<D: Disk> Server<D> {
     /// it `is_late`, a client is served until it pauses or waits for a job, and has no pop to confirm.
     /// Returns whether all have ended.
     fn close_between_commands(&mut self, is_late: bool) -> bool {
+        self.handlers.redis.is_closed = is_late;
         let mut are_closed = true;
         for conn in self.handlers.all.keys() {
             let has_unread = self.net.inbox(conn).is_some_and(|inbox| !inbox.is_empty());

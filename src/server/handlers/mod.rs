@@ -132,6 +132,7 @@ impl Handler {
             _ if context.is_http_only => *self = Handler::Http,
             Sniffed::NeedMore => return Err(Pause::NeedMore),
             Sniffed::Refused(reason) => return Err(Pause::Close(reason.to_string())),
+            Sniffed::Text if context.shared.redis.is_closed => return Err(Pause::CloseAfterFlush),
             Sniffed::Text => {
                 if let Some(refused) = context.refusal() {
                     return Err(Pause::Refused(refused));

@@ -78,11 +78,14 @@ fn a_stopping_node_takes_confirmations_and_hands_out_no_more_jobs() {
     let (victim, mut client) = ((leader + 1) % 3, Resp::connect(&cluster, leader));
     let mut worker = Resp::connect(&cluster, victim);
     await_condition("the protection", || worker.ask("QUEUES LIST").contains("celery"));
-    worker.expect(&[("RPUSH celery next done", ":2"), ("BRPOP celery 0", "[celery done]")]);
+    worker.expect(&[("RPUSH celery next polled done", ":3"), ("BRPOP celery 0", "[celery done]")]);
+    let mut poller = Resp::connect(&cluster, victim);
+    poller.expect(&[("RPOP celery", "polled")]);
     cluster.ask_to_stop(victim);
     cluster.await_log(victim, "stops: SIGTERM");
+    poller.send_line("RPOP celery");
     worker.expect(&[("BRPOP celery 0", "(nil2)")]);
-    assert!(worker.is_over() && cluster.await_exit(victim).success());
+    assert!(poller.is_over() && worker.is_over() && cluster.await_exit(victim).success());
     await_held(&cluster, leader, 0);
     client.expect(&[("LRANGE celery 0 -1", "[next]")]);
 }

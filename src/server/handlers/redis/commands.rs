@@ -118,8 +118,13 @@ impl RedisHandler {
         {
             return self.refuse_command(context, words, error);
         }
-        let times_out = self.hold_pops(context, (&call, words.bytes), &mut action);
+        let is_declined = self.hold_pops(context, (&call, words.bytes), &mut action);
         let blocking = self.blocking_command(&call, &action);
+        if is_declined && blocking.is_none() {
+            // It cannot time out, and nil would say that the queue is empty.
+            context.leave(self);
+            return Err(Pause::NeedMore);
+        }
         let logged = self.keep_order(context, &call, &action, blocking.is_some())?;
         if context.shared.redis.oversight.is_active() {
             self.oversee(context, &call, &action)?;
@@ -136,7 +141,7 @@ impl RedisHandler {
         let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
         let slot = self.slots.next_id();
         let step = match (blocking, logged) {
-            (Some(command), _) if times_out => context.said(self, command.timeout_reply()),
+            (Some(command), _) if is_declined => context.said(self, command.timeout_reply()),
             (Some(command), _) => self.begin_blocking(context, command),
             (None, Some(read)) => self.submit_logged_read(context, action, read),
             (None, None) => self.execute(context, &call, action, words.is_line),

@@ -19,6 +19,8 @@ use std::time::Duration;
 pub struct RedisState {
     pub blocking: Blocking,
     pub held_pops: HeldPops,
+    /// The node is about to end, and takes no new clients, who would keep it from doing so.
+    pub is_closed: bool,
     pub(super) pubsub: PubSub,
     pub(super) setting: SharedSetting,
     pub(super) replay: Replay,
@@ -47,6 +49,7 @@ impl RedisState {
         RedisState {
             blocking: Blocking::new(config),
             held_pops: HeldPops::new(),
+            is_closed: false,
             pubsub: PubSub::new(kept, config.request_timeout),
             setting: SharedSetting { set_at_ms: 0, notifications: config.notify_keyspace_events },
             replay: Replay::default(),

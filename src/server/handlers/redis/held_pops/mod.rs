@@ -14,7 +14,7 @@ use crate::kv::redis::{Invocation, RedisOp, Writing};
 use crate::kv::{Answer, Command, FailureCode, Holder, LEVEL_8, Protected, Request, is_pop};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
-use crate::protocol::redis::{Action, Call, Flag};
+use crate::protocol::redis::{Action, Call};
 use crate::raft::{Index, NodeId};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::{Handler, Handlers};
@@ -101,7 +101,7 @@ impl HeldPops {
         self.configured = queues;
     }
 
-    /// From now on a blocking pop from a protected queue only confirms the earlier ones, and times out.
+    /// From now on a pop from a protected queue only confirms the earlier ones, and is not executed.
     /// Its element would return when its connection is closed, and so its job would run twice.
     pub fn begin_to_close(&mut self) {
         self.is_closing = true;
@@ -159,7 +159,7 @@ impl HeldPops {
 
 impl RedisHandler {
     /// Before a command is executed. It may show that the client has its replies, and a pop from a
-    /// protected queue gets its holder. Returns whether the command must time out instead.
+    /// protected queue gets its holder. Returns whether the command must not be executed.
     #[inline]
     pub(super) fn hold_pops(
         &mut self,
@@ -196,7 +196,7 @@ impl RedisHandler {
         }
         if let (true, Action::Store { request, .. }) = (holds, action) {
             receipts.followed = receipts.received.0;
-            if held.is_closing && call.row.has(Flag::Blocking) {
+            if held.is_closing {
                 return true;
             }
             receipts.sent += 1;
