@@ -19,8 +19,9 @@ const TOLD_SECTIONS: [&str; 6] =
 const STOP_ELECTIONS: u32 = 4;
 /// A client that has been silent for so long is not in the middle of a series of commands.
 const QUIET_TIME: Duration = Duration::from_millis(50);
-/// How long a stopping node waits for its clients to pause, within one to three election timeouts.
-const CLOSING_TIME: Duration = Duration::from_millis(500);
+/// How long a stopping node waits for its clients to pause: an election timeout, within these bounds.
+const CLOSING_TIME_MIN: Duration = Duration::from_millis(500);
+const CLOSING_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// A signal has asked for the end, or the node has a reason of its own.
 #[derive(Debug, Clone)]
@@ -133,7 +134,11 @@ impl<D: Disk> Server<D> {
         };
         let began = until - self.config.election * STOP_ELECTIONS;
         let is_settled = !self.replica.node().raft().is_handing_over();
-        let closing_time = CLOSING_TIME.clamp(self.config.election, self.config.election * 3);
+        let closing_time = self
+            .config
+            .election
+            .clamp(CLOSING_TIME_MIN, CLOSING_TIME_MAX)
+            .min(self.config.election * 3);
         let are_closed = self.close_between_commands(now >= began + closing_time);
         let has_holds = !self.handlers.redis.held_pops.are_settled(self.replica.node());
         now >= until

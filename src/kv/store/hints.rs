@@ -34,7 +34,7 @@ type Hint = u64;
 pub(super) struct Hints {
     /// Their number is 0 or a power of two.
     buckets: Vec<[Hint; BUCKET_HINTS]>,
-    /// For each bucket, at least the number of items that it has left out. The highest count never falls.
+    /// For each bucket, at least the number of items that it has left out. A count of 255 stays.
     left_out: Vec<u8>,
     /// Items up to this place have been entered since the table grew, unless their bucket was full.
     filled: usize,
