@@ -203,12 +203,16 @@ impl Limits {
     fn check_write(&self, op: &WriteOp<'_>, counts: Counts) -> Result<(), Failure> {
         let ops = op.ops();
         let (mut longest, mut reads) = (Longest::default(), Ok(()));
-        ops.for_each_step(|step| {
-            longest.include(step.op.longest());
-            if reads.is_ok() {
-                reads = self.check_read(step, counts);
-            }
-        });
+        match &ops {
+            Ops::One(_) => longest = ops.longest(),
+            // One pass serves both checks, because each decodes all steps.
+            Ops::Transaction(transaction) => transaction.for_each_step(|step| {
+                longest.include(step.op.longest());
+                if reads.is_ok() {
+                    reads = self.check_read(step, counts);
+                }
+            }),
+        }
         within("key", longest.key_bytes, self.key_bytes_max)?;
         within("value", longest.value_bytes, self.value_bytes_max)?;
         match ops {
