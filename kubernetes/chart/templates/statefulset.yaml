@@ -207,6 +207,7 @@ spec:
               path: /readyz
               port: http
             periodSeconds: 2
+            # A node answers nothing during a script. Two probes outlast the five seconds of --script-timeout.
             timeoutSeconds: 3
             failureThreshold: 2
           # There is no CPU limit: if a node is throttled, the others believe that it is gone. The store may
