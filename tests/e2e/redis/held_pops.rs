@@ -124,4 +124,5 @@ fn without_a_majority_redis_py_is_disconnected_and_other_clients_get_an_error() 
     [1, 2].into_iter().for_each(|next| cluster.kill((node + next) % 3));
     assert!(other.ask("GET a").starts_with("-CLUSTERDOWN"));
     assert!(python.is_over());
+    assert!(other.is_over(), "it is to find another node");
 }

@@ -31,6 +31,8 @@ pub struct HeldPops {
     /// `--protect-queues`
     configured: Vec<Protected>,
     is_settling: bool,
+    /// Some queue is protected.
+    is_protecting: bool,
     /// The node closes its connections.
     is_closing: bool,
     /// The newest entry whose outcome a client of this node has got.
@@ -90,6 +92,7 @@ impl HeldPops {
             last_connection: fastrand::Rng::with_seed(unix_time().as_nanos() as u64).u64(..) / 2,
             configured: Vec::new(),
             is_settling: false,
+            is_protecting: false,
             is_closing: false,
             answered: 0,
             next_look: Instant::now(),
@@ -236,6 +239,10 @@ impl RedisHandler {
         {
             held.end(&mut self.consumer, Instant::now());
             self.consumer.is_cut_off = true;
+            self.leave();
+        } else if code == FailureCode::NoLeader && held.is_protecting {
+            // A load balancer moves no open connection, so the client would stay at a node that is cut
+            // off. It gets its error first.
             self.leave();
         }
     }

@@ -38,6 +38,7 @@ impl Handlers {
     /// Once per tick.
     pub fn settle_holds(&mut self, node: &mut Node, net: &mut Net, now: Instant) {
         let held = &mut self.redis.held_pops;
+        held.is_protecting = !node.machine().queues().is_empty();
         if now < held.next_look || (held.receipts.is_empty() && !held.may_hold(node)) {
             return;
         }
