@@ -372,6 +372,14 @@ impl Connection {
         self.socket()?.take_error().unwrap_or_else(Some)
     }
 
+    pub(super) fn is_acknowledged(&self) -> Option<bool> {
+        let socket = self.socket()?;
+        let ends = socket.local_addr().ok().zip(socket.peer_addr().ok());
+        let bytes = ends.and_then(|it| super::acknowledged::unacknowledged_bytes(it.0, it.1));
+        // A socket that was reset has dropped its bytes, and has no peer.
+        if socket.peer_addr().is_err() { Some(false) } else { bytes.map(|bytes| bytes == 0) }
+    }
+
     /// The result of the dial; `None` while it goes on.
     pub(super) fn connected(&self) -> Option<io::Result<()>> {
         let socket = self.socket()?;

@@ -14,6 +14,7 @@
 //! - Every buffer has a limit. Nothing is read into a full inbox until the caller consumes something. An
 //!   outbox that grows to twice its limit closes its connection; the caller should prevent that.
 
+mod acknowledged;
 mod buffer;
 pub(crate) mod clock;
 mod connection;
@@ -444,9 +445,10 @@ impl Net {
         self.known(conn).is_none_or(|known| !known.is_open() || known.half_closed || known.may_end)
     }
 
-    /// Whether the other side has refused bytes, because it had closed the connection before they came.
-    pub(crate) fn was_reset(&self, conn: ConnId) -> bool {
-        self.known(conn).is_none_or(|known| known.pending_error().is_some())
+    /// Whether the other side has acknowledged all bytes. `None`: the kernel has them, and does not say.
+    pub(crate) fn has_delivered(&self, conn: ConnId) -> Option<bool> {
+        let sent = self.known(conn).filter(|_| self.outbox_len(conn) == 0);
+        sent.map_or(Some(false), Connection::is_acknowledged)
     }
 
     /// Has the kernel end the connection if sent bytes stay unacknowledged for so long. Returns whether

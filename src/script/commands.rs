@@ -118,6 +118,9 @@ impl Commands<'_, '_> {
             return Err(format!("{OOM}; the command was not done, delete keys"));
         }
         self.may_grow |= call.row.has(Flag::Write);
+        if let Some(reply) = self.pop_instead(&call)? {
+            return Ok(reply);
+        }
         let (mut outcome, format) = match action {
             Action::Store { request, format } => {
                 let format = format.for_step_of(&request);

@@ -36,6 +36,7 @@ mod clock;
 mod commands;
 mod format;
 mod functions;
+mod held_pops;
 mod interpreter;
 mod json;
 mod json_options;

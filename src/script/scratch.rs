@@ -100,6 +100,8 @@ pub(crate) struct Scratch<'a> {
     /// A command was stopped half way, so its script must fail even if it catches the error.
     failure: Option<String>,
     pub(super) has_read_functions: bool,
+    /// A protected key, and the [`Invocation::holder`] for what the script takes from it.
+    pub hold: Option<(&'a [u8], &'a [u8; 32])>,
 }
 
 impl<'a> Scratch<'a> {
@@ -123,6 +125,7 @@ impl<'a> Scratch<'a> {
             used,
             failure: None,
             has_read_functions: false,
+            hold: None,
         }
     }
 

@@ -134,12 +134,10 @@ impl<D: Disk> Server<D> {
         };
         let began = until - self.config.election * STOP_ELECTIONS;
         let is_settled = !self.replica.node().raft().is_handing_over();
-        let closing_time = self
-            .config
-            .election
-            .clamp(CLOSING_TIME_MIN, CLOSING_TIME_MAX)
-            .min(self.config.election * 3);
-        let are_closed = self.close_between_commands(now >= began + closing_time);
+        let closing_time = self.config.election.clamp(CLOSING_TIME_MIN, CLOSING_TIME_MAX);
+        let has_passed = |time: Duration| now >= began + time.min(self.config.election * 3);
+        let (is_late, is_overdue) = (has_passed(closing_time), has_passed(closing_time * 2));
+        let are_closed = self.close_between_commands(is_late, is_overdue);
         let has_holds = !self.handlers.redis.held_pops.are_settled(self.replica.node());
         now >= until
             || (is_settled && are_closed && !has_holds && self.handlers.requests.len() == 0)
@@ -147,19 +145,29 @@ impl<D: Disk> Server<D> {
 
     /// Closes each connection of a Redis client once it has its replies, so no command is cut off. Until
     /// it `is_late`, a client is served until it pauses or waits for a job, and has no pop to confirm.
-    /// Returns whether all have ended.
-    fn close_between_commands(&mut self, is_late: bool) -> bool {
+    /// Until it `is_overdue`, a pipeline that has arrived is finished. Returns whether all have ended.
+    fn close_between_commands(&mut self, is_late: bool, is_overdue: bool) -> bool {
         self.handlers.redis.is_closed = is_late;
         let mut are_closed = true;
         for conn in self.handlers.all.keys() {
             let has_unread = self.net.inbox(conn).is_some_and(|inbox| !inbox.is_empty());
-            let Some(Handler::Text(client)) = self.handlers.all.get_mut(&conn) else { continue };
-            let pauses = self.net.idle_time(conn) >= QUIET_TIME
-                || client.command.is_some_and(|row| row.has(Flag::Blocking));
-            let is_busy = has_unread
-                || client.collected.is_queueing()
+            let is_quiet = self.net.idle_time(conn) >= QUIET_TIME;
+            let client = match self.handlers.all.get_mut(&conn) {
+                Some(Handler::Text(client)) => client,
+                // A call that crosses GOAWAY is sent again only if its client reads that before a reset.
+                Some(Handler::Etcd(_)) => {
+                    are_closed &= is_late;
+                    continue;
+                }
+                _ => continue,
+            };
+            let pauses = is_quiet || client.command.is_some_and(|row| row.has(Flag::Blocking));
+            let is_busy = client.collected.is_queueing()
                 || self.handlers.redis.held_pops.awaits_pop(&client.consumer);
-            if is_late || (pauses && !is_busy) {
+            if is_overdue || (!has_unread && (is_late || (pauses && !is_busy))) {
+                if is_quiet {
+                    self.handlers.redis.held_pops.note_dismissal(client, &self.net);
+                }
                 client.leave();
             }
             // After `SHUTDOWN` or during `CLIENT PAUSE` it is stalled, and would stay so until the end.

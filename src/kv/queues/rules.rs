@@ -35,10 +35,15 @@ impl Protected {
         let mut parts = name.splitn(2, |byte| *byte == b':');
         let (kind, rest) = (parts.next().unwrap_or_default().to_ascii_lowercase(), parts.next());
         let (patterns, rule): (Vec<Vec<u8>>, _) = match (&*kind, rest) {
-            (b"sidekiq", None) => (vec![b"queue:*".into()], Confirmation::Delivered),
+            (b"sidekiq", None) => (
+                vec![b"queue:*".into(), b"schedule".into(), b"retry".into()],
+                Confirmation::Delivered,
+            ),
             (b"rq", None) => (vec![b"rq:queue:*".into()], Confirmation::Delivered),
             (b"resque", None) => (vec![b"resque:queue:*".into()], Confirmation::Delivered),
-            (b"huey", None) => (vec![b"huey.redis.*".into()], Confirmation::Delivered),
+            (b"huey", None) => {
+                (vec![b"huey.redis.*".into(), b"huey.schedule.*".into()], Confirmation::Delivered)
+            }
             // Celery names a list after its queue, and appends these two bytes and a priority.
             (b"celery", None | Some([_, ..])) => {
                 let queue = rest.unwrap_or(b"celery");

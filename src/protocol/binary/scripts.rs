@@ -52,6 +52,8 @@ pub(crate) struct Call<'a> {
     pub request: Option<RequestId>,
     pub caller: Caller,
     pub body: Body<'a>,
+    /// If the only key of the script may be a protected queue: [`crate::kv::Holder::to_bytes`].
+    pub holder: Option<[u8; 32]>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,6 +116,7 @@ impl<'a> Call<'a> {
             Some(script) => script.encode_words(&mut out),
             None => self.body.encode(&mut out),
         }
+        self.holder.iter().for_each(|holder| put_blob(&mut out, holder));
         out
     }
 
@@ -136,6 +139,10 @@ impl<'a> Call<'a> {
             body: match is_older {
                 true => Body::Script(Eval::read_words(&mut reader, 0, flag)?),
                 false => Body::read(&mut reader)?,
+            },
+            holder: match reader.rest() {
+                [] => None,
+                _ => Some(reader.blob("holder")?.try_into().map_err(|_| Malformed("holder"))?),
             },
         };
         reader.finish("call of a script: bytes after its end")?;
@@ -314,6 +321,7 @@ mod tests {
 
     fn example() -> Call<'static> {
         Call {
+            holder: None,
             is_pipelined: false,
             version: Version::Resp2,
             request: None,

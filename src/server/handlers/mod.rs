@@ -296,8 +296,8 @@ impl Handlers {
 
     /// The connection has ended. Its requests stay until the node answers them.
     pub fn forget(&mut self, conn: ConnId) {
-        if let Some(Handler::Text(mut client)) = self.all.remove(&conn) {
-            self.redis.held_pops.end(&mut client.consumer, Instant::now());
+        if let Some(Handler::Text(client)) = self.all.remove(&conn) {
+            self.redis.held_pops.end(&client.consumer, Instant::now());
         }
         self.streams.forget(conn);
         self.etcd.forget(conn);

@@ -23,7 +23,7 @@ fn each_rule_has_its_confirmation_and_other_keys_have_none() {
     cluster.await_leader();
     let mut client = Resp::connect(&cluster, 0);
     client.expect(&[
-        ("QUEUES PROTECT sidekiq celery", ":3"),
+        ("QUEUES PROTECT sidekiq celery", ":5"),
         ("QUEUES PROTECT sidekiq", ":0"),
         ("RPUSH queue:a 1 2 3", ":3"),
         ("RPUSH celery 1 2", ":2"),
@@ -36,7 +36,7 @@ fn each_rule_has_its_confirmation_and_other_keys_have_none() {
     sidekiq.expect(&[("BRPOP queue:a 0", "[queue:a 3]"), ("BRPOP queue:a 0", "[queue:a 2]")]);
     celery.expect(&[("BRPOP celery 0", "[celery 2]"), ("PING", "+PONG")]);
     await_held(&cluster, 0, 2);
-    assert!(client.ask("QUEUES LIST").ends_with("[pattern queue:* rule delivered held :1]]"));
+    assert!(client.ask("QUEUES LIST").contains("[pattern queue:* rule delivered held :1]"));
     // A later command confirms for Sidekiq, and so does an orderly close. For Celery neither does.
     sidekiq.expect(&[("PING", "+PONG")]);
     await_held(&cluster, 0, 1);
@@ -96,7 +96,10 @@ fn a_backup_has_the_held_elements_in_their_queues_and_the_protection() {
     source.await_leader();
     target.await_leader();
     let shown = cltraft(&source, &["queues", "protect", "huey"]);
-    assert_eq!(shown, "delivered:huey.redis.*\nelements: 0 held, 0 returned, 0 parked\n");
+    assert_eq!(
+        shown,
+        "delivered:huey.redis.*\ndelivered:huey.schedule.*\nelements: 0 held, 0 returned, 0 parked\n"
+    );
     let mut worker = Resp::connect(&source, 0);
     worker.expect(&[
         ("ZADD huey.redis.a 1.5 job", ":1"),
@@ -125,4 +128,76 @@ fn without_a_majority_redis_py_is_disconnected_and_other_clients_get_an_error() 
     assert!(other.ask("GET a").starts_with("-CLUSTERDOWN"));
     assert!(python.is_over());
     assert!(other.is_over(), "it is to find another node");
+}
+
+/// Three nodes that protect the queues of these libraries, their leader and a follower.
+fn protecting(libraries: &str) -> (Cluster, usize, usize) {
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let follower = (leader + 1) % 3;
+    let reply = Resp::connect(&cluster, follower).ask(&format!("QUEUES PROTECT {libraries}"));
+    assert!(reply.starts_with(':'), "{reply}");
+    (cluster, leader, follower)
+}
+
+#[test]
+fn the_due_jobs_that_a_script_has_taken_return_if_its_node_fails() {
+    let (mut cluster, leader, victim) = protecting("sidekiq huey");
+    let (mut sidekiq, mut huey) =
+        (Resp::connect(&cluster, victim), Resp::connect(&cluster, victim));
+    let take = |job| format!("EVAL return(redis.call('zrem',KEYS[1],'{job}')) 1 retry");
+    let take_due = "EVAL return(redis.call('zremrangebyscore',KEYS[1],'-inf',2)) 1 huey.schedule.a";
+    sidekiq.expect(&[
+        ("ZADD retry 1 pushed 2.5 taken 3 later 4 cancelled", ":4"),
+        (&take("cancelled"), ":1"),
+        (&take("missing"), ":0"),
+        (&take("pushed"), ":1"),
+        (&take("taken"), ":1"),
+        ("ZRANGE retry 0 -1", "[later]"),
+    ]);
+    huey.expect(&[
+        ("SELECT 1", "+OK"),
+        ("ZADD huey.schedule.a 1 a 2 b 3 c", ":3"),
+        (take_due, ":2"),
+    ]);
+    // A worker that borrows the connection confirms nothing for the scheduler.
+    huey.expect(&[("BRPOP huey.redis.a 0.01", "(nil2)")]);
+    await_held(&cluster, leader, 3);
+    cluster.kill(victim);
+    cluster.start_node(victim);
+    await_held(&cluster, leader, 0);
+    let mut client = Resp::connect(&cluster, leader);
+    client.expect(&[("ZRANGE retry 0 -1 WITHSCORES", "[taken 2.5 later 3]"), ("SELECT 1", "+OK")]);
+    client.expect(&[(take_due, ":2"), (take_due, ":0")]);
+    await_held(&cluster, leader, 0);
+    client.expect(&[("ZRANGE huey.schedule.a 0 -1", "[c]")]);
+}
+
+#[test]
+fn a_stop_does_not_repeat_a_job_that_is_running() {
+    let (mut cluster, leader, victim) = protecting("sidekiq");
+    let mut worker = Resp::connect(&cluster, victim);
+    worker.expect(&[("RPUSH queue:a long", ":1"), ("BRPOP queue:a 0", "[queue:a long]")]);
+    cluster.ask_to_stop(victim);
+    assert!(worker.is_over() && cluster.await_exit(victim).success());
+    await_held(&cluster, leader, 0);
+    Resp::connect(&cluster, leader).expect(&[("LLEN queue:a", ":0")]);
+}
+
+#[test]
+fn a_job_returns_if_the_next_command_of_its_worker_finds_no_majority() {
+    let mut cluster = Cluster::start(3, &["--election", "1s", "--request-timeout", "2s"]);
+    let node = (cluster.await_voters(&[0, 1, 2]) + 1) % 3;
+    let (others, mut worker) = ([(node + 1) % 3, (node + 2) % 3], Resp::connect(&cluster, node));
+    worker.expect(&[
+        ("QUEUES PROTECT rq", ":1"),
+        ("RPUSH rq:queue:a 7", ":1"),
+        ("LPOP rq:queue:a", "7"),
+    ]);
+    await_held(&cluster, node, 1);
+    others.into_iter().for_each(|other| cluster.kill(other));
+    assert!(worker.ask("HGETALL rq:job:7").starts_with("-CLUSTERDOWN"));
+    others.into_iter().for_each(|other| cluster.start_node(other));
+    await_held(&cluster, node, 0);
+    Resp::connect(&cluster, node).expect(&[("LRANGE rq:queue:a 0 -1", "[7]")]);
 }

@@ -5,6 +5,7 @@
 //! the holds in its state with its connections ten times a second (`settling.rs`). So a lost request, a
 //! pop that commits late and a restart need no cases of their own: a hold without a connection returns.
 
+mod receipts;
 mod settling;
 
 pub use settling::SETTLE_TICKET;
@@ -14,12 +15,12 @@ use crate::kv::redis::{Invocation, RedisOp, Writing};
 use crate::kv::{Answer, Command, FailureCode, Holder, LEVEL_8, Protected, Request, is_pop};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
-use crate::protocol::redis::{Action, Call};
+use crate::protocol::redis::{Action, Call, ScriptCall};
 use crate::raft::{Index, NodeId};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::{Handler, Handlers};
 use crate::util::stamp::unix_time;
-use settling::RECEIVED_DELAY;
+use receipts::{Receipts, Taker};
 use std::collections::BTreeMap;
 use std::time::Instant;
 
@@ -42,26 +43,13 @@ pub struct HeldPops {
     silent_since: BTreeMap<NodeId, Instant>,
 }
 
-/// What is known about the pops of one connection, by their numbers.
-#[derive(Debug)]
-struct Receipts {
-    conn: ConnId,
-    sent: u64,
-    /// The client has received the replies up to this one, as was learned at that time.
-    received: (u64, Instant),
-    /// The same for replies after which it has popped again.
-    followed: u64,
-    /// The replies up to this one had been passed to the kernel at that time.
-    written: (u64, Instant),
-    has_user_timeout: bool,
-    ended_at: Option<Instant>,
-}
-
 /// The part of a connection.
 #[derive(Debug, Default)]
 pub struct Consumer {
-    /// Its [`Holder::connection`]; 0 before its first held pop.
-    id: u64,
+    /// Its [`Holder::connection`] for each [`Taker`]; 0 before the first held pop.
+    ids: [u64; 2],
+    /// For the script that is being dispatched.
+    pub(super) script_holder: Option<[u8; 32]>,
     /// Its last command was the last that it had sent, so the next one was sent later.
     had_sent_all: bool,
     /// It has popped from a queue that may be protected.
@@ -76,7 +64,7 @@ impl Consumer {
     /// A reply is about to be written. A client that has hung up before may never read it.
     #[inline]
     pub fn note_reply(&mut self, conn: ConnId, net: &Net) {
-        self.has_ended |= self.id != 0 && net.has_hung_up(conn);
+        self.has_ended |= self.ids != [0; 2] && net.has_hung_up(conn);
     }
 
     /// A command waits behind others, so it says nothing about their replies.
@@ -125,30 +113,32 @@ impl HeldPops {
 
     /// Whether the next pop of this connection would confirm another.
     pub fn awaits_pop(&self, consumer: &Consumer) -> bool {
-        self.receipts.get(&consumer.id).is_some_and(|it| it.followed < it.sent)
+        consumer.ids.iter().filter_map(|id| self.receipts.get(id)).any(Receipts::awaits_pop)
     }
 
-    fn open(&mut self, conn: ConnId, now: Instant) -> u64 {
-        self.last_connection += 1;
-        let (received, written) = ((0, now), (0, now));
-        let receipts = Receipts {
-            conn,
-            sent: 0,
-            received,
-            followed: 0,
-            written,
-            has_user_timeout: false,
-            ended_at: None,
-        };
-        self.receipts.insert(self.last_connection, receipts);
-        self.last_connection
+    fn open_receipts(&mut self, consumer: &Consumer, taker: Taker) -> Option<&mut Receipts> {
+        self.receipts.get_mut(&consumer.ids[taker as usize]).filter(|it| it.ended_at.is_none())
+    }
+
+    fn for_each_open(&mut self, consumer: &Consumer, mut visit: impl FnMut(&mut Receipts)) {
+        for taker in Taker::ALL {
+            self.open_receipts(consumer, taker).into_iter().for_each(&mut visit);
+        }
     }
 
     /// The connection has ended, or cannot vouch for its pops. What is not confirmed goes back.
-    pub fn end(&mut self, consumer: &mut Consumer, now: Instant) {
-        if let Some(receipts) = self.receipts.get_mut(&std::mem::take(&mut consumer.id)) {
-            receipts.ended_at = Some(now);
-        }
+    pub fn end(&mut self, consumer: &Consumer, now: Instant) {
+        self.for_each_open(consumer, |receipts| receipts.ended_at = Some(now));
+    }
+
+    /// A stopping node closes a silent connection. If its jobs have arrived, they are running.
+    pub fn note_dismissal(&mut self, client: &RedisHandler, net: &Net) {
+        self.for_each_open(&client.consumer, |receipts| {
+            let is_answered = client.slots.len() == 0 && !client.consumer.has_ended;
+            if is_answered && net.has_delivered(receipts.conn) == Some(true) {
+                receipts.note_all_delivered();
+            }
+        });
     }
 
     /// A node that is behind may not know the patterns yet. The state machine holds only what matches.
@@ -184,28 +174,42 @@ impl RedisHandler {
         let had_sent_all = std::mem::replace(&mut self.consumer.had_sent_all, is_last);
         let has_replies = had_sent_all && self.slots.len() == 0 && context.unsent == 0;
         let (node, held) = (&*context.node, &mut context.shared.redis.held_pops);
+        if has_replies {
+            held.for_each_open(&self.consumer, |receipts| {
+                receipts.note_received(context.now);
+                receipts.note_served(context.now);
+            });
+        }
+        let taker = match action {
+            Action::Store { .. } if is_pop(call.row.name) => Taker::Worker,
+            Action::Script(ScriptCall { keys, request: None, .. }) if keys.len() == 1 => {
+                Taker::Scheduler
+            }
+            _ => return false,
+        };
         let is_protected = |key| node.machine().queues().rule_of(key).is_some();
-        let holds = is_pop(call.row.name)
-            && !self.collected.is_queueing()
+        let holds = !self.collected.is_queueing()
             && node.traces_requests()
             && (!node.has_caught_up_once() || call.keys().any(is_protected));
-        if holds && self.consumer.id == 0 {
-            self.consumer.id = held.open(context.conn, context.now);
-            self.consumer.is_worker = true;
+        if !holds {
+            return false;
         }
-        let Some(receipts) = held.receipts.get_mut(&self.consumer.id) else { return false };
-        if has_replies {
-            receipts.note_received(context.now);
+        self.consumer.is_worker |= taker == Taker::Worker;
+        if held.open_receipts(&self.consumer, taker).is_none() {
+            held.last_connection += 1;
+            self.consumer.ids[taker as usize] = held.last_connection;
         }
-        if let (true, Action::Store { request, .. }) = (holds, action) {
-            receipts.followed = receipts.received.0;
-            if held.is_closing {
-                return true;
-            }
-            receipts.sent += 1;
-            let (node, connection) = (node.raft().id(), self.consumer.id);
-            let holder = Holder { node, connection, pop: receipts.sent };
-            add_holder(request, &holder.to_bytes(receipts.followed));
+        let (node, connection) = (node.raft().id(), self.consumer.ids[taker as usize]);
+        let open = || Receipts::new(context.conn, taker, context.now);
+        let receipts = held.receipts.entry(connection).or_insert_with(open);
+        let confirmed = receipts.note_next_pop();
+        if held.is_closing {
+            return true;
+        }
+        let holder = Holder { node, connection, pop: receipts.note_sent() }.to_bytes(confirmed);
+        match action {
+            Action::Store { request, .. } => add_holder(request, &holder),
+            _ => self.consumer.script_holder = Some(holder),
         }
         false
     }
@@ -227,17 +231,18 @@ impl RedisHandler {
     /// While there is no majority, that is as true an answer. Other connections get the error, because
     /// redis-py would send their command again, and a write could be done twice.
     pub(super) fn note_failure(&mut self, code: FailureCode, held: &mut HeldPops) {
-        if code.outcome_is_unknown() {
-            // A later command must not confirm a pop whose elements the client never got.
-            held.end(&mut self.consumer, Instant::now());
-        }
         let lacks_majority = code.outcome_is_unknown()
             || matches!(code, FailureCode::NoLeader | FailureCode::NotLeader);
+        // The client may never have got its elements, or drops them because it could not record them.
+        held.for_each_open(&self.consumer, |receipts| {
+            if lacks_majority || receipts.taker == Taker::Scheduler {
+                receipts.ended_at = Some(Instant::now());
+            }
+        });
         if lacks_majority
             && self.consumer.is_worker
             && self.info.library_name.starts_with("redis-py")
         {
-            held.end(&mut self.consumer, Instant::now());
             self.consumer.is_cut_off = true;
             self.leave();
         } else if code == FailureCode::NoLeader && held.is_protecting {
@@ -249,29 +254,17 @@ impl RedisHandler {
 }
 
 impl Handlers {
-    /// The client has closed its side. If it had been sent all replies, it has read them: a socket that
-    /// is closed with unread data is reset instead.
+    /// The client has closed its side. If all replies have arrived, it has read them: a socket that is
+    /// closed with unread data is reset instead.
     pub fn note_end_of_input(&mut self, conn: ConnId, net: &Net) {
         self.redis.blocking.note_half_closed(conn);
         let Some(Handler::Text(client)) = self.all.get_mut(&conn) else { return };
         let is_first = !std::mem::replace(&mut client.consumer.has_ended, true);
-        if let Some(receipts) = self.redis.held_pops.receipts.get_mut(&client.consumer.id)
-            && is_first
-            && client.slots.len() == 0
-            && net.outbox_len(conn) == 0
-            && !net.was_reset(conn)
-        {
-            let now = net.woke();
-            receipts.received = (receipts.sent, now.checked_sub(RECEIVED_DELAY).unwrap_or(now));
-        }
-    }
-}
-
-impl Receipts {
-    fn note_received(&mut self, now: Instant) {
-        if self.received.0 < self.sent {
-            self.received = (self.sent, now);
-        }
+        self.redis.held_pops.for_each_open(&client.consumer, |receipts| {
+            if is_first && client.slots.len() == 0 && net.has_delivered(conn) != Some(false) {
+                receipts.note_all_delivered();
+            }
+        });
     }
 }
 

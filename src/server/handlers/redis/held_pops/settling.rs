@@ -1,9 +1,11 @@
 //! Compares the holds in the state with what this node knows, and proposes the difference.
 
-use super::{HeldPops, Receipts};
-use crate::kv::{Confirmation, HeldPop, QueuesChange, Request};
+use super::HeldPops;
+use super::receipts::{Taker, Verdict};
+use crate::kv::{HeldPop, QueuesChange, Request};
 use crate::net::Net;
 use crate::node::{Node, Routing, Ticket};
+use crate::protocol::redis::Flag;
 use crate::raft::NodeId;
 use crate::server::handlers::{Handler, Handlers};
 use std::collections::BTreeSet;
@@ -13,12 +15,6 @@ use std::time::{Duration, Instant};
 pub const SETTLE_TICKET: Ticket = 1 << 62;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A worker may record its job with further commands, which a failure of this node would cut off.
-pub(super) const RECEIVED_DELAY: Duration = Duration::from_secs(1);
-/// The kernel ends a consumer's connection if its replies are not acknowledged for so long.
-const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(8);
-/// So a reply has arrived if its connection is alive this long after it was written.
-const ACKNOWLEDGED_AFTER: Duration = Duration::from_secs(10);
 /// The leader returns the holds of a node that it has not heard for so long.
 const SILENT_NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The receipts of an ended connection are kept for so long, because this node may lag behind the
@@ -27,12 +23,6 @@ const RECEIPTS_KEPT: Duration = Duration::from_secs(30);
 /// One entry ends so many holds, and returns about so many bytes.
 const SETTLED_HOLDS_MAX: usize = 4096;
 const RETURNED_BYTES_MAX: usize = 4 * 1024 * 1024;
-
-enum Verdict {
-    Stays,
-    Confirmed,
-    Returns,
-}
 
 impl Handlers {
     /// Once per tick.
@@ -44,14 +34,23 @@ impl Handlers {
         }
         held.next_look = now + LOOK_EVERY;
         held.receipts.retain(|_, it| it.ended_at.is_none_or(|ended| now < ended + RECEIPTS_KEPT));
+        let reaches_leader = node.reaches_leader();
         for receipts in held.receipts.values_mut().filter(|it| it.ended_at.is_none()) {
-            if let Some(Handler::Text(client)) = self.all.get(&receipts.conn)
-                && client.slots.len() == 0
-            {
+            let Some(Handler::Text(client)) = self.all.get(&receipts.conn) else { continue };
+            let is_answered = client.slots.len() == 0;
+            if is_answered {
                 receipts.note_written(net, now);
             }
+            let is_blocked = client.command.is_some_and(|row| row.has(Flag::Blocking));
+            if reaches_leader && (is_answered || is_blocked) {
+                receipts.note_served(now);
+            }
+            // Its pushes fail now, possibly on another connection of its pool.
+            if receipts.taker == Taker::Scheduler && !reaches_leader && !node.waits_for_leader() {
+                receipts.ended_at = Some(now);
+            }
         }
-        if held.is_settling || !node.reaches_leader() || !node.has_caught_up_once() {
+        if held.is_settling || !reaches_leader || !node.has_caught_up_once() {
             return;
         }
         if let Some(change) = held.missing_patterns(node).or_else(|| held.settlement(node, now)) {
@@ -62,23 +61,6 @@ impl Handlers {
                 request,
                 Routing::Forward { client: u64::MAX - 1, after: 0 },
             );
-        }
-    }
-}
-
-impl Receipts {
-    /// The connection has no unanswered command.
-    fn note_written(&mut self, net: &mut Net, now: Instant) {
-        if self.received.0 == self.sent || net.outbox_len(self.conn) > 0 {
-            return;
-        }
-        if !self.has_user_timeout {
-            self.has_user_timeout = net.limit_unacknowledged(self.conn, UNACKNOWLEDGED_TIMEOUT);
-        }
-        if self.written.0 < self.sent {
-            self.written = (self.sent, now);
-        } else if now >= self.written.1 + ACKNOWLEDGED_AFTER {
-            self.note_received(now);
         }
     }
 }
@@ -97,7 +79,7 @@ impl HeldPops {
 
     fn settlement(&mut self, node: &Node, now: Instant) -> Option<QueuesChange> {
         let (queues, silent) = (node.machine().queues(), self.silent_nodes(node, now));
-        let own = queues.holds_of(node.raft().id()).map(|hold| (hold, self.judge(hold, node, now)));
+        let own = queues.holds_of(node.raft().id()).map(|hold| (hold, self.judge(hold, node)));
         let orphans = silent.into_iter().flat_map(|id| queues.holds_of(id));
         let (mut confirmed, mut returned, mut bytes) = (Vec::new(), Vec::new(), 0);
         for (hold, verdict) in own.chain(orphans.map(|hold| (hold, Verdict::Returns))) {
@@ -117,19 +99,10 @@ impl HeldPops {
         is_needed.then_some(QueuesChange::Settle { confirmed, returned })
     }
 
-    fn judge(&self, hold: &HeldPop, node: &Node, now: Instant) -> Verdict {
-        let Some(receipts) = self.receipts.get(&hold.holder.connection) else {
-            return Verdict::Returns;
-        };
-        let ((received, since), pop) = (receipts.received, hold.holder.pop);
-        let is_delivered = pop <= received
-            && receipts.ended_at.unwrap_or(now) >= since + RECEIVED_DELAY
-            && node.machine().queues().rule_of(&hold.key) != Some(Confirmation::NextPop);
-        match receipts.ended_at {
-            _ if pop <= receipts.followed || is_delivered => Verdict::Confirmed,
-            Some(_) => Verdict::Returns,
-            None => Verdict::Stays,
-        }
+    fn judge(&self, hold: &HeldPop, node: &Node) -> Verdict {
+        let rule = node.machine().queues().rule_of(&hold.key);
+        let receipts = self.receipts.get(&hold.holder.connection);
+        receipts.map_or(Verdict::Returns, |receipts| receipts.judge(hold.holder.pop, rule))
     }
 
     fn silent_nodes(&mut self, node: &Node, now: Instant) -> Vec<NodeId> {

@@ -165,6 +165,9 @@ impl Attempt {
         let reply = match &call.body {
             Body::Script(eval) => {
                 let script = find_script(eval, scripts)?;
+                let hold = eval.keys.first().copied().zip(call.holder.as_ref());
+                scratch.hold =
+                    hold.filter(|(key, _)| node.machine().queues().rule_of(key).is_some());
                 Ok(run_script((&script, eval), call.version, scripts, &mut scratch, &mut host))
             }
             Body::Transaction { watched, parts } => {

@@ -79,6 +79,7 @@ pub fn take_name(call: &mut ScriptCall) -> ScriptName {
 
 impl RedisHandler {
     pub fn begin_script(&mut self, context: &mut Context<'_>, mut call: ScriptCall) -> Step {
+        let holder = self.consumer.script_holder.take();
         let sends_text = matches!(call.script, ScriptName::Text(_));
         let script = match resolve_script(context, take_name(&mut call)) {
             Ok(script) => script,
@@ -86,7 +87,7 @@ impl RedisHandler {
         };
         let text = sends_text.then(|| script.text());
         let body = Body::Script(Eval { text, ..eval_of(self.info.db, &script, &call) });
-        let bytes = self.encode_call(call.request, body);
+        let bytes = self.encode_call(call.request, body, holder);
         // A command always fits, but the text of `EVALSHA` comes on top.
         if !sends_text && bytes.len() + script.text().len() > CALL_BYTES_MAX {
             return context.say_error(self, TOO_LONG);
@@ -121,7 +122,7 @@ impl RedisHandler {
     ) -> Step {
         scripts.sort_by(|one, other| one.hash.cmp(&other.hash));
         scripts.dedup_by(|one, other| one.hash == other.hash);
-        let bytes = self.encode_call(request, body);
+        let bytes = self.encode_call(request, body, None);
         let texts = scripts.iter().map(|script| size_of::<u32>() + script.text().len());
         if bytes.len() + texts.sum::<usize>() > CALL_BYTES_MAX {
             return context.say_error(self, TOO_LONG);
@@ -136,9 +137,14 @@ impl RedisHandler {
         Ok(())
     }
 
-    fn encode_call(&self, request: Option<RequestId>, body: Body<'_>) -> Bytes {
+    fn encode_call(
+        &self,
+        request: Option<RequestId>,
+        body: Body<'_>,
+        holder: Option<[u8; 32]>,
+    ) -> Bytes {
         let (version, caller) = (self.version(), self.info.login.caller());
-        Call { is_pipelined: !self.scripts.is_empty(), version, request, caller, body }
+        Call { is_pipelined: !self.scripts.is_empty(), version, request, caller, body, holder }
             .to_bytes()
             .into()
     }
