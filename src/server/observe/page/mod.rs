@@ -15,6 +15,6 @@ pub const JSON: &str = "application/json";
 /// of what stands between `<style>` and `</style>`, and between `<script>` and `</script>`;
 /// `tests/repo/page_policy.rs` computes them.
 pub const POLICY: &str = "default-src 'none'; \
-    script-src 'sha256-lnBx9+bEMJZ80qkQ2d72EA7T6Tz+axVOhAwlrOrdanY='; \
+    script-src 'sha256-BQvdA9d0a7dvp8BbQqc+KnOc4lWXBqBq2G3IDaDpPLA='; \
     style-src 'sha256-3A+qLzqUZocEwGubd2loGflyZEFX4Kn5zwatHxOTUm0='; \
     connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
