@@ -113,7 +113,8 @@ impl Target {
     }
 
     fn for_redis(client: &mut Client, plan: &ImportPlan) -> Result<Self, Trouble> {
-        let target = Target::inspect(client, existing_keys(plan))?;
+        let existing = if plan.is_dry_run { ExistingKeys::Replace } else { existing_keys(plan) };
+        let target = Target::inspect(client, existing)?;
         // That check is a write, which may raise the feature level.
         if !plan.is_dry_run {
             check_support(client, "Redis has collections and databases")?;

@@ -236,6 +236,7 @@ fn no_cut_over_takes_redis_from_a_sidekiq_that_runs_jobs() {
         moving.expect(CUT_OVER, 3, "1, such as host:1");
     }
     succeed(&mut redis, "HSET host:1 busy 0");
+    succeed(&mut redis, "HSET expired quiet false busy 1 beat 1700000000.5");
     moving.expect(CUT_OVER, 0, "has all writes");
     follower.expect_exit(0);
 
@@ -301,7 +302,52 @@ fn a_gap_means_a_new_copy_and_a_foreign_write_means_no_cut_over() {
         "{}",
         follower.said()
     );
-    moving.expect(&format!("{FOLLOW} --replace --dry-run"), 0, "1 keys can be imported");
+    moving.expect(&format!("{FOLLOW} --dry-run"), 0, "1 keys can be imported");
     succeed(&mut redis, "PFSELFTEST");
     moving.expect(&format!("{FOLLOW} --replace --dry-run"), 1, "raftkv lacks PFSELFTEST");
+}
+
+#[test]
+#[ignore = "needs redis-server and valkey-server"]
+fn fields_keep_their_expiry_times_although_the_import_lags() {
+    for program in &programs()[1..] {
+        let moving = Move::new(program, Cluster::start(1, &STEADY));
+        let (mut redis, mut ours) = (moving.redis(), Resp::connect(&moving.cluster, 0));
+        succeed(&mut redis, "HSET h a 1 b 2 early 3");
+        succeed(&mut redis, "HEXPIRE h 5000 FIELDS 1 early");
+        let mut follower = moving.follow();
+        follower.signal(Signal::STOP);
+        let lines = "MULTI, HPEXPIRE h 200 NX FIELDS 3 a b early, HEXPIRE h 9000 GT FIELDS 2 a b, \
+                     SET clock 1 PX 200, EXEC";
+        redis.pipeline(&lines.split(", ").collect::<Vec<_>>());
+        await_condition("the time", || redis.ask("GET clock") != "1");
+        follower.signal(Signal::CONT);
+        moving.expect(CUT_OVER, 0, "");
+        follower.expect_exit(0);
+        let times = "HPEXPIRETIME h FIELDS 3 a b early";
+        assert_eq!(ours.ask(times), redis.ask(times), "{program}");
+    }
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn neither_the_backlog_nor_the_pause_may_make_redis_lose_writes() {
+    let program = &programs()[1];
+    let moving = Move::new(program, Cluster::start(1, &STEADY));
+    let (mut redis, mut sentinel) = (moving.redis(), moving.redis());
+    succeed(&mut redis, "CONFIG SET repl-backlog-size 64mb maxmemory 64mb");
+    moving.expect(FOLLOW, 3, "Lower repl-backlog-size");
+    succeed(&mut redis, "CONFIG SET repl-backlog-size 16mb");
+    let mut follower = moving.follow();
+    let replica = Valkey::start_program(program, &["--repl-diskless-load", "swapdb"]);
+    let master = moving.source.address().replace(':', " ");
+    succeed(&mut Resp::over(replica.connect()), &format!("REPLICAOF {master}"));
+    succeed(&mut sentinel, "SUBSCRIBE __sentinel__:hello");
+    let mut await_replicas = |line| await_condition(line, || redis.ask("INFO").contains(line));
+    await_replicas("connected_slaves:2");
+    moving.expect(CUT_OVER, 3, "Stop Redis's replicas");
+    drop(replica);
+    await_replicas("connected_slaves:1");
+    moving.expect(CUT_OVER, 0, "has all writes");
+    follower.expect_exit(0);
 }

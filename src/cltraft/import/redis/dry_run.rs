@@ -11,15 +11,18 @@ use crate::lines::clean;
 use crate::protocol::acl::names_in;
 use std::collections::BTreeSet;
 
-/// Replicas send these, and so does the import itself.
-const OF_REPLICATION: [&str; 4] = ["psync", "sync", "replconf", "client|pause"];
+/// Replicas, Sentinels and operators send these commands. No application depends on them.
+const OF_OPERATIONS: [&str; 8] =
+    ["psync", "sync", "replconf", "replicaof", "slaveof", "failover", "latency", "memory"];
 
 /// The commands that Redis has counted and raftkv lacks, with their calls. Redis 6.2 does not count
 /// subcommands.
 fn missing_commands(info: &Info) -> Vec<(&str, u64)> {
     let ours: BTreeSet<String> = ["fast", "slow"].into_iter().flat_map(names_in).collect();
-    let is_missing =
-        |name: &str| !ours.contains(&name.to_ascii_lowercase()) && !OF_REPLICATION.contains(&name);
+    let is_missing = |name: &str| {
+        let command = name.split_once('|').map_or(name, |(command, _)| command);
+        !ours.contains(&name.to_ascii_lowercase()) && !OF_OPERATIONS.contains(&command)
+    };
     info.calls().filter(|(name, calls)| *calls > 0 && is_missing(name)).collect()
 }
 
@@ -39,6 +42,9 @@ pub(super) fn report(
             (Ok(()), Some(limit)) => format!("the data fit: {} of {limit}", format_bytes(bytes)),
             (Ok(()), None) => format!("the data take {}; no limit is known", format_bytes(bytes)),
         });
+        if target.keys > 0 {
+            lines.push(format!("the cluster has {} keys, which --replace removes", target.keys));
+        }
         match missing.as_deref() {
             None => {}
             Some([]) => lines.push("raftkv has all commands that Redis has counted".to_owned()),

@@ -23,6 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 const STILL_PAUSED: &str = "Redis answers no write for 24 hours. Point its clients to the cluster now, \
     and then stop Redis";
+const HAS_SENTINEL: &str = "Sentinel would replace the paused master with a replica, whose writes the \
+    cluster would lack. Stop Redis's replicas first. --force cuts over regardless";
 const IN_DOUBT: &str = "Redis's writers may be paused. The cut-over is done if the import that follows \
     exits with 0. To stay with Redis, stop that import first, and then send CLIENT UNPAUSE to Redis";
 
@@ -40,6 +42,7 @@ pub(in crate::cltraft::import) fn cut_over(
     let mut redis = RedisConnection::open(source).map_err(nothing_done)?;
     await_short_lag(&mut redis, &name, &|| is_over(began)).map_err(nothing_done)?;
     if !is_forced {
+        check_sentinels(&mut redis).map_err(nothing_done)?;
         check_workers(client, config).map_err(nothing_done)?;
     }
     let paused_at = Instant::now();
@@ -96,6 +99,19 @@ fn await_short_lag(
         if sent_at.elapsed() < CAUGHT_UP_LAG {
             return Ok(());
         }
+    }
+}
+
+/// Sentinel takes a paused master for dead. A replica that it promotes would accept writes again.
+fn check_sentinels(redis: &mut RedisConnection) -> Result<(), String> {
+    // The import is one of the replicas, and cannot be promoted.
+    if Info::of_replication(redis)?.number("connected_slaves") <= 1 {
+        return Ok(());
+    }
+    let reply = redis.ask(&[b"PUBSUB", b"NUMSUB", b"__sentinel__:hello"])?;
+    match reply.tuple::<2>()?[1].number::<u64>()? {
+        0 => Ok(()),
+        _ => Err(HAS_SENTINEL.to_owned()),
     }
 }
 

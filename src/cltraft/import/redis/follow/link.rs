@@ -39,6 +39,8 @@ fn ask_for_stream(
     (history, offset): (&str, &str),
 ) -> Result<(RedisConnection, Vec<String>), String> {
     let mut redis = RedisConnection::open(source)?;
+    // Without it, Valkey 9 cannot send fields that expire. Redis answers with an error.
+    redis.ask(&[b"REPLCONF", b"version", b"9.0.0"])?;
     let mut ask =
         |line: String| match redis.ask(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())? {
             Reply::Error(error) => Err(format!(
@@ -74,7 +76,16 @@ impl<'a> Link<'a> {
             (_, Some(length)) => (Some(length.parse().map_err(|_| UNEXPECTED)?), Vec::new()),
             _ => return Err(format!("Redis sends no snapshot: {}", line.escape_debug())),
         };
-        Ok((SnapshotBytes { stream: self.redis.stream(), left, mark, tail: Vec::new() }, left))
+        Ok((
+            SnapshotBytes {
+                stream: self.redis.stream(),
+                left,
+                mark,
+                tail: Vec::new(),
+                is_cut: false,
+            },
+            left,
+        ))
     }
 
     /// Receives until the backlog ends.
@@ -154,11 +165,14 @@ pub(super) struct SnapshotBytes<'a> {
     mark: Vec<u8>,
     /// The last bytes, as many as the mark has.
     tail: Vec<u8>,
+    /// The connection has broken before the end.
+    pub is_cut: bool,
 }
 
 impl Read for SnapshotBytes<'_> {
     fn read(&mut self, place: &mut [u8]) -> io::Result<usize> {
         let read = (&mut *self.stream).take(self.left.unwrap_or(u64::MAX)).read(place);
+        self.is_cut = self.left != Some(0) && !matches!(read, Ok(1..));
         let read = read.map_err(|error| io::Error::new(error.kind(), in_words(&error)))?;
         self.tail.extend_from_slice(&place[read.saturating_sub(self.mark.len())..read]);
         self.tail.drain(..self.tail.len().saturating_sub(self.mark.len()));

@@ -42,6 +42,10 @@ use writes::Writes;
 const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The import has caught up if no write has waited for longer.
 const CAUGHT_UP_LAG: Duration = Duration::from_millis(500);
+/// Redis forks for each snapshot, so it is not asked without end.
+const SNAPSHOT_ATTEMPTS: u32 = 3;
+/// A cache is always full, and may give this part of its `maxmemory` to the backlog.
+const TOLERATED_BACKLOG_PART: u64 = 20;
 
 const CAUGHT_UP: &str = "the cluster has caught up with Redis. To end the import, run this command \
     with --cut-over in place of --follow";
@@ -65,6 +69,22 @@ fn master_info(redis: &mut RedisConnection) -> Result<Info, String> {
     }
 }
 
+/// The first replica makes Redis fill its backlog, which counts towards `maxmemory`.
+fn check_backlog(info: &Info) -> Result<(), String> {
+    let limit = info.number("maxmemory");
+    let free = limit.saturating_sub(info.number("used_memory"));
+    let growth =
+        info.number("repl_backlog_size").saturating_sub(info.number("repl_backlog_histlen"));
+    if limit == 0 || growth <= free.max(limit / TOLERATED_BACKLOG_PART) {
+        return Ok(());
+    }
+    let (growth, free) = (format_bytes(growth), format_bytes(free));
+    Err(format!(
+        "Redis's backlog would grow by {growth}, and only {free} of its maxmemory are free, so it \
+         would evict keys or refuse writes. Lower repl-backlog-size, or raise maxmemory"
+    ))
+}
+
 struct Following<'a> {
     source: &'a RedisSource,
     plan: &'a ImportPlan,
@@ -72,6 +92,8 @@ struct Following<'a> {
     client: Client,
     config: ClientConfig,
     name: String,
+    /// Redis's report from before the import.
+    first_info: &'a Info,
     target: Target,
     progress: ProgressLine,
     /// Keys of the snapshot, and writes, that the cluster lacks.
@@ -92,6 +114,7 @@ pub(in crate::cltraft::import) fn follow(
             "--follow needs feature level 8 (cltraft member level 8), and a user who may run INFO";
         return Err(nothing_done(why.to_owned()));
     }
+    check_backlog(&info).map_err(nothing_done)?;
     target.loading = Loading::following();
     let config = ClientConfig { total_timeout: None, seed: fastrand::u64(..), ..config.clone() };
     let mut following = Following {
@@ -100,6 +123,7 @@ pub(in crate::cltraft::import) fn follow(
         client: Client::new(config.clone()),
         config,
         name: replica_name(client),
+        first_info: &info,
         target,
         progress: ProgressLine::on_stderr(),
         left_out: 0,
@@ -139,12 +163,22 @@ struct SnapshotCopy<'a> {
 impl<'a> Following<'a> {
     fn copy(&self) -> Result<SnapshotCopy<'a>, String> {
         complain("waiting for Redis's snapshot");
-        let mut link = Link::open(self.source, &self.name)?;
-        let (mut bytes, length) = link.snapshot()?;
-        // The stream has the removal of every key that expires, and may have a later time for it.
-        let source = RdbSource { bytes: &mut bytes, name: "Redis's snapshot", length, now_ms: 0 };
-        let (spool, counts) = snapshot::read(source, &self.target)?;
-        Ok(SnapshotCopy { link, spool, counts })
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let mut link = Link::open(self.source, &self.name)?;
+            let (mut bytes, length) = link.snapshot()?;
+            // The stream has the removal of every key that expires, and may have a later time for it.
+            let source =
+                RdbSource { bytes: &mut bytes, name: "Redis's snapshot", length, now_ms: 0 };
+            match snapshot::read(source, &self.target) {
+                Ok((spool, counts)) => return Ok(SnapshotCopy { link, spool, counts }),
+                Err(why) if bytes.is_cut && attempts < SNAPSHOT_ATTEMPTS => {
+                    complain(&format!("{why}; trying again"))
+                }
+                Err(why) => return Err(why),
+            }
+        }
     }
 
     fn begin_again(&mut self) -> Result<SnapshotCopy<'a>, String> {
@@ -254,6 +288,11 @@ impl<'a> Following<'a> {
         if info.number("master_repl_offset") > backlog.applied() {
             Ok(None)
         } else if theirs == keys || self.left_out + left_out > 0 {
+            if let evicted @ 1.. = info.since(self.first_info, "evicted_keys") {
+                complain(&format!(
+                    "Redis has evicted {evicted} keys meanwhile, so both stores lack them"
+                ));
+            }
             Ok(Some(keys))
         } else {
             Err(format!(

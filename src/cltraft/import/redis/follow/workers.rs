@@ -8,9 +8,12 @@ use super::super::connection::{RedisConnection, Reply};
 use super::super::session::Session;
 use crate::client::{Client, ClientConfig};
 use crate::kv::redis::DATABASES;
+use crate::util::stamp::unix_time;
 
 /// The most members of a set `processes` that are looked at. The set may belong to something else.
 const LOOKED_AT: &[u8] = b"1000";
+/// A report expires after this time, but Redis may remove it much later.
+const REPORT_SECONDS: f64 = 60.0;
 
 pub(super) fn check_workers(client: &mut Client, config: &ClientConfig) -> Result<(), String> {
     let working = Session::new(config).read(client, working_processes)?;
@@ -30,9 +33,12 @@ fn working_processes(leader: &mut RedisConnection) -> Result<Vec<Vec<u8>>, Strin
         ask(leader, &[b"SELECT", db.to_string().as_bytes()])?;
         for process in ask(leader, &[b"SRANDMEMBER", b"processes", LOOKED_AT])? {
             let name = process.bytes()?;
-            if let [Reply::Bytes(quiet), Reply::Bytes(busy)] =
-                &ask(leader, &[b"HMGET", name, b"quiet", b"busy"])?[..]
+            if let [Reply::Bytes(quiet), Reply::Bytes(busy), beat] =
+                &ask(leader, &[b"HMGET", name, b"quiet", b"busy", b"beat"])?[..]
                 && (quiet == b"false" || busy != b"0")
+                && !beat
+                    .number::<f64>()
+                    .is_ok_and(|at| at + REPORT_SECONDS < unix_time().as_secs_f64())
             {
                 working.push(name.to_vec());
             }

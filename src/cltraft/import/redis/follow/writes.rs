@@ -24,6 +24,19 @@ const LENGTH_LINE_BYTES_MAX: usize = 24;
 
 const NOT_COMMANDS: &str = "Redis's stream has something else than commands";
 
+/// `HPEXPIREAT` with a condition, in the two steps that keep a field whose time has passed.
+const EXPIRE_FIELDS_IF: &[u8] = b"\
+    local key, time, condition = KEYS[1], tonumber(ARGV[1]), ARGV[2]:upper()
+    for at = 5, #ARGV do
+        local old = redis.call('HPEXPIRETIME', key, 'FIELDS', 1, ARGV[at])[1]
+        local holds = {NX = old < 0, XX = old > 0,
+            GT = old > 0 and time > old, LT = old < 0 or time < old}
+        if holds[condition] then
+            redis.call('HPEXPIRE', key, 1, 'FIELDS', 1, ARGV[at])
+            redis.call('HPEXPIREAT', key, ARGV[1], 'GT', 'FIELDS', 1, ARGV[at])
+        end
+    end";
+
 type Words<'a> = Vec<&'a [u8]>;
 
 /// Takes the number after `marker` from the front. `None`: its line is not complete.
@@ -120,6 +133,9 @@ impl Batch {
                 self.push(&[&[b"HPEXPIRE", key, b"1"], fields]);
                 self.push(&[&[name, key, time, b"GT"], fields]);
             }
+            (b"hpexpireat", [_, key, time, condition, word, ..]) if is(word, &["fields"]) => {
+                self.push(&[&[b"EVAL", EXPIRE_FIELDS_IF, b"1", key, time, condition], &words[4..]]);
+            }
             (b"restore", [name, key, time, payload, options @ ..])
                 if *time != b"0" && options.iter().any(|word| is(word, &["absttl"])) =>
             {
@@ -179,12 +195,13 @@ impl Batch {
     }
 
     /// Redis makes the threshold of a trim exact, and leaves in its `LIMIT`, which only a replica may
-    /// combine with that.
+    /// combine with that. It has also decided whether an entry with a producer's id is a duplicate.
     fn push_without_limit(&mut self, words: &[&[u8]]) {
         let mut at = 2;
         while let Some([option, next, rest @ ..]) = words.get(at..) {
-            if is(option, &["limit"]) {
-                return self.push(&[&words[..at], rest]);
+            if is(option, &["limit", "idmpauto", "idmp"]) {
+                let rest = rest.get(usize::from(is(option, &["idmp"]))..).unwrap_or_default();
+                return self.push_without_limit(&[&words[..at], rest].concat());
             } else if is(option, &["maxlen", "minid"]) {
                 at += if is(next, &["=", "~"]) { 3 } else { 2 };
             } else if is(option, &["nomkstream", "keepref", "delref", "acked"]) {
@@ -394,6 +411,7 @@ mod tests {
             ),
             ("MSETEX 1 a v PXAT 5", "MSETEX 1 a v PX 1, PEXPIREAT a 5 GT"),
             ("XADD a MAXLEN = 3 LIMIT 9 1-1 limit 2", "XADD a MAXLEN = 3 1-1 limit 2"),
+            ("XADD a IDMP p 7 MAXLEN = 3 LIMIT 9 1-1 f v", "XADD a MAXLEN = 3 1-1 f v"),
             ("XADD a 1-1 limit 2", "XADD a 1-1 limit 2"),
         ] {
             let batch = writes_of(sent).take_batch().unwrap();
