@@ -34,6 +34,10 @@ use pending_writes::PENDING_WORK_MAX;
 use scripts::ScriptRequest;
 use std::rc::Rc;
 
+/// A write of many short keys takes about so much in the store for each of its bytes. A greater estimate
+/// comes from the keys that the write reads, and may be far too high.
+const CERTAIN_GROWTH_PER_BYTE: usize = 16;
+
 /// What the check of a request has found out. The check decodes the command, and nobody decodes it again
 /// until it is applied.
 #[derive(Debug, Clone, Copy, Default)]
@@ -44,6 +48,8 @@ pub(in crate::node) struct Checked {
     id: Option<RequestId>,
     needs: Needs,
     growth_bytes: usize,
+    /// See [`PendingWrite::doubtful_bytes`].
+    doubtful_bytes: usize,
     /// At the leader, for a write that has a stamp or loads keys: the earliest expiry time that it may
     /// set.
     earliest_expiry_ms: Option<u64>,
@@ -192,7 +198,8 @@ impl Node {
                 self.accept_script(origin, command, routing);
             }
             (Some(leader), ..) if leader == self.raft.id() => match request {
-                Request::Write { .. } if self.scripts.defers_writes => {
+                Request::Write { .. } if self.scripts.defers_writes || self.is_space_in_doubt() => {
+                    self.defer_writes();
                     self.scripts.defer(HeldRequest { origin, request, routing });
                 }
                 Request::Write { .. } => self.take_write(origin, request, routing, checked),
@@ -362,7 +369,21 @@ impl Node {
                     .map_or_else(|| op.answer_bytes(store, &limits.ordinary()), |_| 0);
                 let is_timed = self.raft.is_leader() && matches!(op, WriteOp::Timed { .. });
                 let earliest_expiry_ms = is_timed.then(|| op.earliest_expiry(self.times()));
-                Checked { answer_bytes, id, needs, growth_bytes, earliest_expiry_ms }
+                // Only a caller that runs scripts releases deferred writes.
+                let doubtful_bytes = match measured_growth {
+                    None if self.scripts.is_enabled => {
+                        growth_bytes.saturating_sub(bytes.len() * CERTAIN_GROWTH_PER_BYTE)
+                    }
+                    _ => 0,
+                };
+                Checked {
+                    answer_bytes,
+                    id,
+                    needs,
+                    growth_bytes,
+                    doubtful_bytes,
+                    earliest_expiry_ms,
+                }
             }
             Command::Txn(txn) => {
                 let answer_bytes = txn.answer_bytes(store);
@@ -421,7 +442,7 @@ impl Node {
         checked: Checked,
         caller: Caller<'_>,
     ) {
-        let Checked { id, needs, growth_bytes, earliest_expiry_ms, .. } = checked;
+        let Checked { id, needs, growth_bytes, doubtful_bytes, earliest_expiry_ms, .. } = checked;
         // A retry of a write that is already applied needs no second entry. The check at apply stays.
         if let Some(id) = id
             && let Seen::Before(executed) = self.machine.sessions().seen(id)
@@ -462,7 +483,8 @@ impl Node {
             Ok(position) => {
                 self.note_entry(position.index, bytes);
                 let (term, work) = (position.term, needs.work.min(ENTRY_WORK_MAX));
-                let write = PendingWrite { term, origin, work, growth_bytes, retry };
+                let write =
+                    PendingWrite { term, origin, work, growth_bytes, doubtful_bytes, retry };
                 self.writes.insert(position.index, write);
                 self.newer.proposed(position.index, level);
                 if let Some(earliest_expiry_ms) = earliest_expiry_ms {

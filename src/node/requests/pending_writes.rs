@@ -18,6 +18,8 @@ pub(in crate::node) struct PendingWrite {
     pub work: u64,
     /// The most bytes that it can add to the store.
     pub growth_bytes: usize,
+    /// The part of that which is only a bound, such as the sources of an intersection.
+    pub doubtful_bytes: usize,
     pub retry: Option<Retry>,
 }
 
@@ -28,6 +30,7 @@ pub(in crate::node) struct PendingWrites {
     /// Sums over all of them.
     work: u64,
     growth_bytes: usize,
+    doubtful_bytes: usize,
     /// The greatest growth of a write since there were none.
     largest_growth_bytes: usize,
 }
@@ -45,8 +48,13 @@ impl PendingWrites {
         self.work
     }
 
+    /// What they will add to the store, without [`PendingWrites::doubtful_bytes`].
     pub fn growth_bytes(&self) -> usize {
-        self.growth_bytes
+        self.growth_bytes - self.doubtful_bytes
+    }
+
+    pub fn doubtful_bytes(&self) -> usize {
+        self.doubtful_bytes
     }
 
     /// No key that these writes make is larger.
@@ -58,6 +66,7 @@ impl PendingWrites {
         self.largest_growth_bytes = self.largest_growth_bytes().max(write.growth_bytes);
         self.work += write.work;
         self.growth_bytes += write.growth_bytes;
+        self.doubtful_bytes += write.doubtful_bytes;
         self.writes.insert(index, write);
     }
 
@@ -80,6 +89,7 @@ impl PendingWrites {
     fn count_out(&mut self, write: &PendingWrite) {
         self.work -= write.work;
         self.growth_bytes -= write.growth_bytes;
+        self.doubtful_bytes -= write.doubtful_bytes;
     }
 
     pub fn into_values(self) -> impl Iterator<Item = PendingWrite> {

@@ -5,7 +5,8 @@
 //! never gets into the log.
 //!
 //! A script must see the result of every entry before its own. So while a script waits at the leader,
-//! the leader defers new writes, and the entries that it has proposed get applied.
+//! the leader defers new writes, and the entries that it has proposed get applied. It does the same
+//! while only applying them can tell whether the store is full.
 
 use super::Caller;
 use crate::kv::collections::Collection;
@@ -199,6 +200,15 @@ impl Node {
         self.store_reaches(|limit| limit)
     }
 
+    /// Whether the store is full only if the proposed writes add as much as they may at most.
+    #[inline]
+    pub(crate) fn is_space_in_doubt(&self) -> bool {
+        let doubtful = self.writes.doubtful_bytes();
+        doubtful > 0
+            && self.store_reaches(|it| it.saturating_sub(doubtful))
+            && !self.is_store_full()
+    }
+
     fn store_reaches(&self, bound: impl FnOnce(usize) -> usize) -> bool {
         let bytes = || self.machine.store().stored_bytes() + self.writes.growth_bytes();
         self.capacity.store_bytes_max().is_some_and(|limit| bytes() >= bound(limit))
@@ -299,7 +309,10 @@ impl Node {
         // Scripts that never stop coming must not keep keys and leases alive.
         self.remove_expired();
         self.end_leases();
-        for HeldRequest { origin, request, routing } in deferred {
+        let mut deferred = deferred.into_iter();
+        while !self.is_space_in_doubt()
+            && let Some(HeldRequest { origin, request, routing }) = deferred.next()
+        {
             match self.check(&request) {
                 Ok(checked) if request.is_write() => {
                     self.take_write(origin, request, routing, checked)
@@ -307,6 +320,10 @@ impl Node {
                 Ok(_) => drop(self.take_read(origin, request, routing)),
                 Err(failure) => self.answer(origin, Answer::Failed(failure)),
             }
+        }
+        for held in deferred {
+            self.defer_writes();
+            self.scripts.defer(held);
         }
     }
 }

@@ -66,3 +66,19 @@ fn below_level_8_nothing_is_evicted() {
     client.expect(&[("RAFT LEVEL 8", "+OK")]);
     await_condition("space", || client.ask("SET new 1") == "+OK");
 }
+
+#[test]
+fn a_small_result_of_large_sources_neither_fills_the_store_nor_evicts() {
+    let cluster = start(3, "0:cache:*");
+    let leader = cluster.await_leader();
+    for node in [leader, (leader + 1) % 3] {
+        let mut client = Resp::connect(&cluster, node);
+        let members: String = (0..2000).map(|number| format!(" {number} m{number}")).collect();
+        client.pipeline(&["FLUSHALL", "SET cache:a 1", &format!("ZADD z{members}")]);
+        let round = ["ZRANGESTORE top z 0 4"; 9].into_iter().chain(["RPUSH jobs a", "LLEN jobs"]);
+        let replies = client.pipeline(&round.collect::<Vec<_>>().repeat(10));
+        let expected = (1..=10).flat_map(|jobs| [5; 9].into_iter().chain([jobs; 2]));
+        assert_eq!(replies, expected.map(|number| format!(":{number}")).collect::<Vec<_>>());
+        client.expect(&[("GET cache:a", "1")]);
+    }
+}

@@ -182,7 +182,9 @@ impl ScriptRunner {
             return true;
         }
         if self.queue.is_empty() || self.paused_until.is_some() {
-            return false;
+            return self.queue.is_empty()
+                && node.has_deferred_writes()
+                && !node.is_space_in_doubt();
         }
         match node.script_site() {
             ScriptSite::Leader(_) => {
