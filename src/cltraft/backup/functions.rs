@@ -1,11 +1,11 @@
-//! Restores the libraries of Redis's functions, in one entry. Those of the same names are replaced.
+//! Restores the libraries of Redis's functions, in one entry.
 
 use super::super::commands::{Trouble, nothing_done};
 use crate::client::Client;
 use crate::kv::{AddPolicy, Functions, FunctionsChange, Limits};
 
-fn change(functions: &Functions) -> FunctionsChange {
-    FunctionsChange::Add(AddPolicy::Replace, functions.libraries().cloned().collect())
+fn change(functions: &Functions, policy: AddPolicy) -> FunctionsChange {
+    FunctionsChange::Add(policy, functions.libraries().cloned().collect())
 }
 
 /// Adding no library needs the same permission and the same feature level, and has no effect.
@@ -17,22 +17,26 @@ pub(super) fn check_functions(
     if functions.is_empty() {
         return Ok(());
     }
-    if change(functions).to_bytes().len() > limits.command_bytes_max() {
+    if change(functions, AddPolicy::Replace).to_bytes().len() > limits.command_bytes_max() {
         return Err(nothing_done(
             "the backup's functions need a higher --value-bytes-max".to_owned(),
         ));
     }
-    let checked = client.change_state(change(&Functions::default()).to_bytes());
+    let checked = client.change_state(change(&Functions::default(), AddPolicy::Replace).to_bytes());
     checked
         .map(drop)
         .map_err(|error| nothing_done(format!("the backup has functions, and {}", error.why())))
 }
 
-pub(super) fn restore_functions(client: &mut Client, functions: &Functions) -> Result<(), Trouble> {
+pub(super) fn restore_functions(
+    client: &mut Client,
+    functions: &Functions,
+    policy: AddPolicy,
+) -> Result<(), Trouble> {
     if functions.is_empty() {
         return Ok(());
     }
-    let why = match client.change_state(change(functions).to_bytes()) {
+    let why = match client.change_state(change(functions, policy).to_bytes()) {
         Ok(None) => return Ok(()),
         Ok(Some(refusal)) => {
             format!("{refusal}; FUNCTION DELETE removes a library that is in the way")

@@ -25,8 +25,9 @@ use crate::cltraft::command_line::backups::{FileName, OldKeys};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::{
-    Blobs, DEFAULT_USER, Data, ExistingKeys, Expiry, KeyStat, Lease, LeaseId, Leases, Limits,
-    LoadedKey, LoadedLease, READ_KEYS_MAX, Range, Refusal, SavedKey, SavedState, Stay, Users,
+    AddPolicy, Blobs, DEFAULT_USER, Data, ExistingKeys, Expiry, KeyStat, Lease, LeaseId, Leases,
+    Limits, LoadedKey, LoadedLease, READ_KEYS_MAX, Range, Refusal, SavedKey, SavedState, Stay,
+    Users,
 };
 use crate::raft::Index;
 use crate::replica::INDEX_JUMP;
@@ -95,7 +96,9 @@ pub fn restore(
     };
     let after = client.digest().map_err(perhaps_done)?;
     restore_queues(client, state.protected)?;
-    restore_functions(client, functions)?;
+    // A library of another name may have a function of the same name.
+    let policy = if old == OldKeys::Replace { AddPolicy::Flush } else { AddPolicy::Replace };
+    restore_functions(client, functions, policy)?;
     restore_users(client, config, users)?;
     unless_enough(report(file, (keys, digest), &after, output, out))?;
     if after.digest == digest {
@@ -346,9 +349,22 @@ fn restore_users(
     let own = config.user.as_ref().map_or(DEFAULT_USER, |(name, _)| name);
     let (last, others): (Vec<_>, Vec<_>) = users.iter().partition(|(name, _)| *name == own);
     for (name, user) in others.into_iter().chain(last) {
-        client.set_user(name, &user.rules()).map_err(perhaps_done)?;
+        if name == DEFAULT_USER && user.needs_no_password() && user.is_on() && needs_login(config) {
+            complain(
+                "the user default stays as it is, because the backup's would open the cluster",
+            );
+        } else {
+            client.set_user(name, &user.rules()).map_err(perhaps_done)?;
+            complain(&format!("the user {} has the backup's rules and passwords now", cell(name)));
+        }
     }
     Ok(())
+}
+
+/// In doubt, the cluster counts as closed.
+fn needs_login(config: &ClientConfig) -> bool {
+    config.user.is_some()
+        && Client::new(ClientConfig { user: None, ..config.clone() }).digest().is_err()
 }
 
 struct KeyBatch {

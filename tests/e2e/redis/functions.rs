@@ -183,7 +183,11 @@ fn a_backup_has_the_libraries_and_only_a_user_who_may_change_them_restores_it() 
     let file = source.data_dir(0).with_extension("backup");
     let cltraft = |cluster: &Cluster, verb: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
-        run(command.env_clear().args(["--servers", &cluster.address(0), verb]).arg(&file))
+        run(command
+            .env_clear()
+            .args(["--servers", &cluster.address(0)])
+            .args(verb.split(' '))
+            .arg(&file))
     };
     assert_eq!(cltraft(&source, "backup").0, Some(0));
     assert_eq!(load(&mut client, &returning("jobs", "old", 1)), "jobs");
@@ -195,4 +199,8 @@ fn a_backup_has_the_libraries_and_only_a_user_who_may_change_them_restores_it() 
     assert_eq!(cltraft(&target, "restore").0, Some(0));
     let gone = "-ERR Function not found";
     client.expect(&[("FCALL push 1 q a", ":1"), ("FCALL old 0", gone), ("FCALL stays 0", ":2")]);
+    client.expect(&[("FUNCTION DELETE jobs", "+OK")]);
+    assert_eq!(load(&mut client, &returning("newer", "push", 3)), "newer");
+    assert_eq!(cltraft(&target, "restore --replace").0, Some(0));
+    client.expect(&[("FCALL push 1 q a", ":1"), ("FCALL stays 0", gone)]);
 }

@@ -1,6 +1,6 @@
 //! Passwords as people have them with Redis: short ones, and `requirepass`.
 
-use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
+use crate::support::processes::{Cluster, QUICK, STEADY, await_condition, run};
 use crate::support::resp::Resp;
 use std::io::{Read, Write};
 
@@ -60,4 +60,23 @@ fn a_node_with_requirepass_never_serves_a_client_without_it() {
     let log_in = |password| Resp::connect(&cluster, 0).ask(&format!("AUTH {password}"));
     await_condition("the new flag holds at all nodes", || log_in("second") == "+OK");
     assert!(log_in("first").starts_with("-WRONGPASS"));
+}
+
+#[test]
+fn the_backup_of_an_open_cluster_does_not_open_another() {
+    let [source, target] = [(); 2].map(|()| Cluster::start(1, &QUICK));
+    source.await_leader();
+    target.await_leader();
+    Resp::connect(&source, 0).expect(&[("ACL SETUSER exporter on >metrics +info", "+OK")]);
+    Resp::connect(&target, 0).expect(&[("CONFIG SET requirepass secret", "+OK")]);
+    let file = source.data_dir(0).with_extension("backup");
+    let url = format!("redis://:secret@{}", target.address(0));
+    for (server, verb) in [(source.address(0), "backup"), (url, "restore")] {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_cltraft"));
+        let (status, _, said) = run(command.args(["--servers", &server, verb]).arg(&file));
+        assert_eq!(status, Some(0), "{said}");
+    }
+    let mut client = Resp::connect(&target, 0);
+    assert!(client.ask("GET a").starts_with("-NOAUTH"));
+    client.expect(&[("AUTH secret", "+OK"), ("AUTH exporter metrics", "+OK")]);
 }

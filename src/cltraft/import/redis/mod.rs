@@ -89,7 +89,7 @@ pub(super) fn import(
     let libraries = copying.libraries().map_err(nothing_done)?;
     target.begin(client, std::mem::take(&mut copying.footprint), 0)?;
     target.loading.run(client, config, |send| spool.replay(send).map(|()| 0))?;
-    let lacks_functions = copy_libraries(client, config, &libraries)?;
+    let lacks_functions = copy_libraries(client, config, &libraries, plan.replaces)?;
     let changes = copying.changes(source);
     unless_enough(copying.report(&changes, to.output, to.out))?;
     complain(NOT_COPIED);
@@ -120,8 +120,9 @@ fn copy_libraries(
     client: &mut Client,
     config: &ClientConfig,
     libraries: &[Vec<u8>],
+    replaces_all: bool,
 ) -> Result<bool, Trouble> {
-    let refused = session::Session::new(config).load_libraries(client, libraries);
+    let refused = session::Session::new(config).load_libraries(client, libraries, replaces_all);
     let in_doubt =
         |why| Trouble::Unknown(format!("{why}\nThe keys are imported, but perhaps no functions"));
     Ok(refused.map_err(in_doubt)? > 0)

@@ -85,13 +85,21 @@ impl Session {
         })
     }
 
-    /// Replaces the libraries of the same names. Returns how many the cluster has refused.
+    /// Replaces the libraries of the same names, or all if it `replaces_all` and has any. Returns how
+    /// many the cluster has refused.
     pub fn load_libraries(
         &mut self,
         client: &mut Client,
         libraries: &[Vec<u8>],
+        replaces_all: bool,
     ) -> Result<u64, String> {
         let mut refused = 0;
+        if replaces_all
+            && !libraries.is_empty()
+            && let Some(why) = self.change_functions(client, &[b"FLUSH"])?
+        {
+            complain(&format!("the cluster keeps its other libraries: {why}"));
+        }
         for code in libraries {
             if let Some(why) = self.change_functions(client, &[b"LOAD", code])? {
                 let first_line = code.split(|byte| *byte == b'\n').next().unwrap_or_default();

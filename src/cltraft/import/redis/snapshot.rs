@@ -73,7 +73,7 @@ pub(in crate::cltraft::import) fn import(
     }
     target.begin(client, footprint, 0)?;
     target.loading.run(client, config, |send| spool.replay(send).map(|()| 0))?;
-    let lacks_functions = copy_libraries(client, config, &libraries)?;
+    let lacks_functions = copy_libraries(client, config, &libraries, plan.replaces)?;
     to.say(
         || format!("{copied} keys imported from {name}; {refused} refused, {expired} expired\n"),
         || Object::default().with("keys", copied).with("refused", refused).with("expired", expired),

@@ -222,7 +222,7 @@ impl<'a> Following<'a> {
         let (limits, is_partial) = (&self.target.capacity.limits, self.plan.is_partial);
         let mut writes = Writes::new(offset, &self.name, limits, is_partial);
         let mut session = Session::new(&self.config);
-        for _ in 0..session.load_libraries(&mut self.client, libraries)? {
+        for _ in 0..session.load_libraries(&mut self.client, libraries, self.plan.replaces)? {
             writes.leave_out("the library that is named above is missing".to_owned())?;
         }
         let (mut checked_at, mut has_caught_up) = (Instant::now(), false);
