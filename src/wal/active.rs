@@ -12,6 +12,7 @@ use super::{Disk, WalConfig, WalError, sector};
 use crate::raft::{HardState, Index};
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::LazyLock;
 
 /// A file for a new segment: that of a removed segment, or one full of zeros. Its blocks are allocated
 /// and written already, so a sync writes nothing but data. On ext4 that takes less than half the time.
@@ -307,11 +308,14 @@ pub fn clear<D: Disk>(
     name: &str,
     bytes: Range<u64>,
 ) -> Result<(), WalError> {
-    let mut zeros = Aligned::default();
-    zeros.fill(ZEROS_BYTES_MAX.min(bytes.end.saturating_sub(bytes.start)) as usize);
+    static ZEROS: LazyLock<Aligned> = LazyLock::new(|| {
+        let mut zeros = Aligned::default();
+        zeros.fill(ZEROS_BYTES_MAX as usize);
+        zeros
+    });
     for at in bytes.clone().step_by(ZEROS_BYTES_MAX as usize) {
         let part = (bytes.end - at).min(ZEROS_BYTES_MAX) as usize;
-        disk.write_at(file, at, &zeros.bytes()[..part])
+        disk.write_at(file, at, &ZEROS.bytes()[..part])
             .map_err(|e| WalError::io("write", disk.path(name), e))?;
     }
     Ok(())

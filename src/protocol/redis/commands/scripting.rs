@@ -101,7 +101,7 @@ fn by_text(text: &[u8]) -> ScriptName {
 /// A user who may not send `FCALL` must not reach a function this way.
 fn by_hash(hash: &[u8]) -> ScriptName {
     let hash = if hash.starts_with(FUNCTION_PREFIX.as_bytes()) { b"" } else { hash };
-    ScriptName::Hash(String::from_utf8_lossy(hash).into_owned())
+    ScriptName::Hash(str::from_utf8(hash).unwrap_or_default().to_owned())
 }
 
 fn eval(args: &mut Args<'_>, name: fn(&[u8]) -> ScriptName, may_write: bool) -> Parsed {

@@ -16,7 +16,6 @@ use crate::server::handlers::requests::{Recipient, ReplyTo};
 use crate::server::handlers::{Handler, Handlers};
 use crate::util::stamp::unix_time;
 use std::collections::VecDeque;
-use std::io::Write;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -65,9 +64,14 @@ impl Entry {
 
     fn put(&self, out: &mut Vec<u8>) {
         let (mut words, name) = self.text.split_at(self.words_bytes);
-        let words: Vec<&[u8]> = std::iter::from_fn(|| {
-            let length = *words.split_off_first()?;
-            words.split_off(..usize::from(length))
+        let words: Vec<Vec<u8>> = std::iter::from_fn(|| {
+            let length =
+                u32::from_ne_bytes(*words.split_off(..size_of::<u32>())?.first_chunk()?) as usize;
+            let kept = words.split_off(..length.min(SLOW_WORD_BYTES_MAX))?;
+            Some(match length - kept.len() {
+                0 => kept.to_vec(),
+                more => [kept, format!("... ({more} more bytes)").as_bytes()].concat(),
+            })
         })
         .collect();
         put_array(out, 6);
@@ -183,34 +187,20 @@ pub(super) fn public_words(call: &Call<'_>) -> usize {
     }
 }
 
-/// Appends the words as the log shows them, each after one byte with its length.
+/// Appends the beginning of each word that the log shows, after the length of the whole word.
 fn put_words(out: &mut Vec<u8>, call: &Call<'_>) {
     let (words, public) = (call.words, public_words(call));
-    for (place, word) in words.iter().enumerate().take(SLOW_WORDS_MAX) {
-        let begin = out.len();
-        out.push(0);
-        if place == SLOW_WORDS_MAX - 1 && words.len() > SLOW_WORDS_MAX {
-            let _ = write!(out, "... ({} more arguments)", words.len() - place);
-        } else if place >= public {
-            out.extend_from_slice(b"(redacted)");
-        } else if word.len() > SLOW_WORD_BYTES_MAX {
-            out.extend_from_slice(&word[..SLOW_WORD_BYTES_MAX]);
-            out.extend_from_slice(b"... (");
-            put_decimal(out, word.len() - SLOW_WORD_BYTES_MAX);
-            out.extend_from_slice(b" more bytes)");
-        } else {
-            out.extend_from_slice(word);
-        }
-        out[begin] = (out.len() - begin - 1) as u8;
+    let mut put = |word: &[u8]| {
+        out.extend_from_slice(&(word.len() as u32).to_ne_bytes());
+        out.extend_from_slice(&word[..word.len().min(SLOW_WORD_BYTES_MAX)]);
+    };
+    let shown = if words.len() > SLOW_WORDS_MAX { SLOW_WORDS_MAX - 1 } else { words.len() };
+    for (place, word) in words[..shown].iter().enumerate() {
+        put(if place < public { word } else { b"(redacted)" });
     }
-}
-
-/// Every write of a long value comes here, for which `write!` is too slow.
-fn put_decimal(out: &mut Vec<u8>, number: usize) {
-    if number >= 10 {
-        put_decimal(out, number / 10);
+    if shown < words.len() {
+        put(format!("... ({} more arguments)", words.len() - shown).as_bytes());
     }
-    out.push(b'0' + (number % 10) as u8);
 }
 
 /// The words of a connection's unanswered commands. They take no more than the requests do.
