@@ -380,7 +380,7 @@ impl<D: Disk> Server<D> {
         }
         handlers.pass_on_key_events(replica.inputs());
         handlers.counts.looked_up(replica.inputs().take_lookups());
-        handlers.tell_old_keys(replica.node().machine(), net);
+        handlers.tell_old_keys(replica.node(), net);
         handlers.deliver_published(replica.node().machine().applied(), net, now);
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.tell_health(now);

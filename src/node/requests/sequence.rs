@@ -122,6 +122,11 @@ impl Node {
         self.present_leader().is_some() && self.routes_at_once()
     }
 
+    /// Whether requests fail for lack of a leader.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.present_leader().is_none() && !self.is_holding()
+    }
+
     /// Whether requests wait for a leader, instead of failing for lack of one.
     pub(crate) fn waits_for_leader(&self) -> bool {
         self.is_holding()

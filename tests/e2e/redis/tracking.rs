@@ -62,3 +62,14 @@ fn a_redirect_sends_the_news_to_a_subscriber_until_that_has_gone() {
     cache.expect(&[("GET a", "1"), ("SET a 2", "+OK")]);
     assert_eq!(cache.hear(), format!(">[tracking-redir-broken :{id}]"));
 }
+
+#[test]
+fn a_node_without_a_majority_empties_the_caches_of_its_clients() {
+    let mut cluster = Cluster::start(3, &["--election", "1s", "--request-timeout", "2s"]);
+    let node = (cluster.await_leader() + 1) % 3;
+    let mut cache = Resp::connect(&cluster, node);
+    cache.ask("HELLO 3");
+    cache.expect(&[("CLIENT TRACKING ON", "+OK"), ("GET a", "(nil)")]);
+    [1, 2].into_iter().for_each(|next| cluster.kill((node + next) % 3));
+    assert!(cache.hear().contains("invalidate (nil)"));
+}

@@ -46,7 +46,7 @@ impl Handlers {
                 receipts.note_served(now);
             }
             // Its pushes fail now, possibly on another connection of its pool.
-            if receipts.taker == Taker::Scheduler && !reaches_leader && !node.waits_for_leader() {
+            if receipts.taker == Taker::Scheduler && node.is_cut_off() {
                 receipts.ended_at = Some(now);
             }
         }

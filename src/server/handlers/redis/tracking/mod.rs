@@ -11,6 +11,7 @@ mod prefixes;
 use super::slots::SlotId;
 use crate::kv::{ChangeRef, EventClass, KeyEvent, Machine};
 use crate::net::{ConnId, Net};
+use crate::node::Node;
 use crate::protocol::redis::resp::{self, Version};
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
@@ -53,6 +54,8 @@ pub struct Tracking {
     told: Index,
     /// There was no room for a key, or any key may have changed.
     is_overflown: bool,
+    /// This node has given up waiting for a leader, so keys may change without its knowledge.
+    is_cut_off: bool,
     /// Keys that events have made old, for each client. The history has only the strings of database 0.
     old: BTreeMap<ConnId, Vec<Vec<u8>>>,
 }
@@ -228,11 +231,14 @@ impl Old {
 
 impl Handlers {
     /// Once a turn: tells clients which of their cached keys have changed.
-    pub fn tell_old_keys(&mut self, machine: &Machine, net: &mut Net) {
+    pub fn tell_old_keys(&mut self, node: &Node, net: &mut Net) {
         if self.redis.tracking.clients.is_empty() {
             return;
         }
-        for (conn, old) in self.redis.tracking.take_old(machine) {
+        let is_cut_off = node.is_cut_off();
+        let was_cut_off = std::mem::replace(&mut self.redis.tracking.is_cut_off, is_cut_off);
+        self.redis.tracking.is_overflown |= is_cut_off && !was_cut_off;
+        for (conn, old) in self.redis.tracking.take_old(node.machine()) {
             let Some(&redirect) = self.redis.tracking.clients.get(&conn) else { continue };
             let Some(client) = self.text_client(conn) else { continue };
             if redirect.is_some() {
