@@ -33,9 +33,12 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     }
 }
 
+/// The bytes that do not stand for themselves.
+pub(crate) const WILDCARDS: [u8; 4] = *b"*?[\\";
+
 /// What every text that fits begins with.
 pub(crate) fn literal_prefix(pattern: &[u8]) -> &[u8] {
-    let special = pattern.iter().position(|byte| b"*?[\\".contains(byte));
+    let special = pattern.iter().position(|byte| WILDCARDS.contains(byte));
     &pattern[..special.unwrap_or(pattern.len())]
 }
 

@@ -21,14 +21,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// Different patterns of all connections together, in bytes: each message is compared with all of
-/// them, which takes no more steps than one `KEYS` may.
+/// The [`wildcard_bytes`] of the different patterns of all connections. A message may be compared with
+/// all of them, which takes no more steps than one `KEYS` may.
 const PATTERNS_BYTES_MAX: usize = 256 * 1024;
 /// Messages that wait to be delivered, with the lists of their receivers, in bytes.
 const WAITING_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// What each receiver costs besides, in bytes.
 pub const DELIVERY_BYTES: usize = 1024;
 
+/// So many patterns are compared faster than they are looked up.
+const FEW_PATTERNS: usize = 64;
 /// What comparing a channel with a byte of a pattern costs. Stars may have it compared more often.
 const PATTERN_WORK: usize = 16;
 
@@ -135,6 +137,11 @@ pub enum Delivery {
     },
 }
 
+/// The length of a pattern from its first wildcard on.
+fn wildcard_bytes(pattern: &[u8]) -> usize {
+    pattern.len() - glob::literal_prefix(pattern).len()
+}
+
 impl Post {
     pub fn bytes(&self) -> usize {
         let receivers = self.receivers.as_ref().map_or(0, Vec::capacity);
@@ -195,7 +202,8 @@ impl PubSub {
         names.channels.iter().for_each(|name| leave(&mut self.channels, name, conn));
         for name in &names.patterns {
             leave(&mut self.patterns, name, conn);
-            self.patterns_bytes -= if self.patterns.contains_key(name) { 0 } else { name.len() };
+            self.patterns_bytes -=
+                if self.patterns.contains_key(name) { 0 } else { wildcard_bytes(name) };
         }
     }
 
@@ -240,10 +248,11 @@ impl PubSub {
         let new: BTreeMap<_, _> = new.map(|name| (name, ())).collect();
         let error = if wanted && by_pattern {
             let new = new.keys().filter(|name| !self.patterns.contains_key(name.as_slice()));
-            let bytes = self.patterns_bytes + new.map(|name| name.len()).sum::<usize>();
+            let bytes = self.patterns_bytes + new.map(|name| wildcard_bytes(name)).sum::<usize>();
             (bytes > PATTERNS_BYTES_MAX).then(|| {
                 format!(
-                    "all clients of this node have up to {PATTERNS_BYTES_MAX} bytes of patterns"
+                    "all clients of this node have up to {PATTERNS_BYTES_MAX} bytes of patterns, \
+                     not counting the text before their first wildcard"
                 )
             })
         } else {
@@ -296,7 +305,7 @@ impl PubSub {
         // One name for all who have subscribed to it.
         let name = all.get_key_value(&name).map_or(name, |(known, _)| Rc::clone(known));
         if by_pattern && !all.contains_key(&name) {
-            self.patterns_bytes += name.len();
+            self.patterns_bytes += wildcard_bytes(&name);
         }
         all.entry(Rc::clone(&name)).or_default().insert(conn);
         if names.insert(Rc::clone(&name)) {
@@ -318,7 +327,7 @@ impl PubSub {
         own.shard_channels -= usize::from(shard_name(name).is_some());
         leave(all, name, conn);
         if by_pattern && !all.contains_key(name) {
-            self.patterns_bytes -= name.len();
+            self.patterns_bytes -= wildcard_bytes(name);
         }
     }
 
@@ -327,7 +336,7 @@ impl PubSub {
     pub fn receivers(&self, channel: &[u8]) -> Vec<Receiver> {
         let by_name = self.channels.get(channel).into_iter().flatten().map(|conn| (*conn, None));
         let patterns =
-            shard_name(channel).is_none().then_some(&self.patterns).into_iter().flatten();
+            shard_name(channel).is_none().then(|| self.candidates(channel)).into_iter().flatten();
         let fitting = patterns.filter(|(pattern, _)| glob::matches(pattern, channel));
         let by_pattern = fitting.flat_map(|(pattern, conns)| {
             conns.iter().map(|conn| (*conn, Some(Rc::clone(pattern))))
@@ -336,6 +345,24 @@ impl PubSub {
         let mut receivers: Vec<Receiver> = by_name.chain(by_pattern).collect();
         receivers.reverse();
         receivers
+    }
+
+    /// At least the patterns whose text before the first wildcard begins this channel.
+    fn candidates(&self, channel: &[u8]) -> Vec<(&Name, &BTreeSet<ConnId>)> {
+        if self.patterns.len() <= FEW_PATTERNS {
+            return self.patterns.iter().collect();
+        }
+        let starting = |start: Name| {
+            self.patterns
+                .range(Rc::clone(&start)..)
+                .take_while(move |(it, _)| it.starts_with(&start))
+        };
+        let plain = glob::literal_prefix(channel);
+        let texts = (0..=plain.len()).map(|length| &plain[..length]);
+        let texts = texts.take_while(|text| starting((*text).into()).next().is_some());
+        let starts = texts.flat_map(|text| glob::WILDCARDS.map(|byte| [text, &[byte]].concat()));
+        let exact = self.patterns.get_key_value(plain);
+        starts.flat_map(|start| starting(start.into())).chain(exact).collect()
     }
 
     /// `spare_bytes`: what connections may still take. Long messages borrow from it.
@@ -503,23 +530,43 @@ mod tests {
     }
 
     #[test]
+    fn among_very_many_patterns_a_channel_finds_exactly_those_that_fit() {
+        let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
+        let odd = ["*", "", "user:7:a", "user:?:a", "[tu]ser*", r"user:\*", "user:*", "user:"]
+            .map(String::from);
+        for pattern in (0..100_000).map(|number| format!("user:{number}:*")).chain(odd) {
+            assert!(subscribe(&mut pubsub, 0, true, true, &[pattern.as_bytes()]).starts_with('*'));
+        }
+        for channel in ["user:7:a", "user:99999:", "user:*", "user:?:a", "", "x"].map(str::as_bytes)
+        {
+            let mut found: Vec<_> =
+                pubsub.receivers(channel).into_iter().flat_map(|it| it.1).collect();
+            found.sort();
+            assert!(
+                found.iter().eq(pubsub.patterns.keys().filter(|it| glob::matches(it, channel)))
+            );
+            assert!(pubsub.candidates(channel).len() < 10);
+        }
+    }
+
+    #[test]
     fn patterns_of_all_clients_are_bounded_together_and_equal_ones_count_once() {
         let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
-        let pattern = |number: usize| format!("{number:0256}").into_bytes();
+        let pattern = |number: usize| format!("*{number:0255}").into_bytes();
         let fit = PATTERNS_BYTES_MAX / 256;
         for number in 0..fit {
             let reply = subscribe(&mut pubsub, number as u32, true, true, &[&pattern(number)]);
             assert!(reply.starts_with('*'), "{reply}");
         }
-        let reply = subscribe(&mut pubsub, 0, true, true, &[b"x"]);
+        let reply = subscribe(&mut pubsub, 0, true, true, &[b"x*"]);
         assert!(reply.starts_with("-ERR all clients of this node have up to 262144"), "{reply}");
         let reply = subscribe(&mut pubsub, 1, true, true, &[&pattern(0)]);
         assert!(reply.starts_with('*'), "another one has it: {reply}");
         pubsub.forget(ConnId::for_test(0));
-        let reply = subscribe(&mut pubsub, 0, true, true, &[b"x"]);
+        let reply = subscribe(&mut pubsub, 0, true, true, &[b"x*"]);
         assert!(reply.starts_with("-ERR"), "it is still another one's: {reply}");
         pubsub.forget(ConnId::for_test(1));
-        assert!(subscribe(&mut pubsub, 0, true, true, &[b"x"]).starts_with('*'));
+        assert!(subscribe(&mut pubsub, 0, true, true, &[b"x*"]).starts_with('*'));
         (0..fit as u32).for_each(|slot| pubsub.forget(ConnId::for_test(slot)));
         assert_eq!((pubsub.patterns(), pubsub.patterns_bytes, pubsub.clients()), (0, 0, 0));
     }
