@@ -72,6 +72,14 @@ impl<'a> Blobs<'a> {
         std::iter::from_fn(move || reader.blob("one of several keys").ok())
     }
 
+    /// Up to `count` blobs from the one whose encoding begins at this byte.
+    pub(super) fn part(&self, start: usize, count: usize) -> Self {
+        let rest = Blobs { count: 0, bytes: &self.bytes[start..] };
+        let lengths = rest.iter().take(count).map(|blob| size_of::<u32>() + blob.len());
+        let (count, end) = lengths.fold((0, 0), |(count, end), length| (count + 1, end + length));
+        Blobs { count, bytes: &rest.bytes[..end] }
+    }
+
     /// The blobs in pairs: keys with their values.
     pub fn pairs(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
         let mut items = self.iter();

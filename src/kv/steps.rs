@@ -12,10 +12,54 @@ use super::{
 use crate::raft::Index;
 use crate::util::resp::error_reply;
 
+/// `MSET` and `DEL` may pause after so many arguments. The number is even, so pairs stay together.
+const PART_ARGUMENTS: usize = 8 * 1024;
+
+/// What a typed write of many keys has done so far.
+#[derive(Default)]
+struct KeysDone {
+    /// The length of their encoding.
+    bytes: usize,
+    removed: i64,
+}
+
+impl KeysDone {
+    /// Executes any typed write. Returns the outcome once it has ended, and is then ready for the next.
+    fn resume(
+        &mut self,
+        store: &mut Store,
+        step: &Step<'_>,
+        at: EntryMoment,
+        until: u64,
+    ) -> Option<Outcome> {
+        let (Op::SetMany(all) | Op::RemoveMany(all)) = step.op else {
+            return Some(store.execute(step, at));
+        };
+        loop {
+            let part = all.part(self.bytes, PART_ARGUMENTS);
+            let op =
+                if let Op::SetMany(_) = step.op { Op::SetMany(part) } else { Op::RemoveMany(part) };
+            let mut outcome = store.execute(&Step { op, ..*step }, at);
+            if let Outcome::Counter(removed) = &mut outcome {
+                *removed += self.removed;
+                self.removed = *removed;
+            }
+            self.bytes += part.bytes();
+            if self.bytes == all.bytes() {
+                *self = KeysDone::default();
+                return Some(outcome);
+            } else if store.work() >= until {
+                return None;
+            }
+        }
+    }
+}
+
 /// What an operation that may take several turns has done so far.
 pub(super) struct Execution {
     bounds: Bounds,
     command: Option<Run>,
+    keys: KeysDone,
     steps: Option<Box<StepsDone>>,
     /// It was given up, and has this outcome once its changes are undone.
     given_up: Option<Outcome>,
@@ -28,6 +72,7 @@ struct StepsDone {
     outcomes: Vec<StepOutcome>,
     /// For the typed operations.
     budget: Budget,
+    keys: KeysDone,
     /// What the finished commands have used.
     used: Bounds,
     bounds: Bounds,
@@ -43,16 +88,22 @@ enum Stop {
 
 impl Execution {
     pub fn within(bounds: Bounds) -> Self {
-        Execution { bounds, command: None, steps: None, given_up: None }
+        Execution { bounds, command: None, keys: KeysDone::default(), steps: None, given_up: None }
     }
 
     /// Whether the operation may need more than one slice.
     #[inline]
     pub fn may_pause(ops: &Ops<'_>) -> bool {
         match ops {
+            Ops::One(Step { op: Op::SetMany(all) | Op::RemoveMany(all), .. }) => {
+                all.count() > PART_ARGUMENTS
+            }
             Ops::One(step) => matches!(step.op, Op::Command(_)),
             Ops::Transaction(Transaction { steps, .. }) => {
-                steps.needs_collections() || steps.count() > STEPS_MAX
+                steps.needs_collections()
+                    || steps.count() > STEPS_MAX
+                    || (steps.bytes() > PART_ARGUMENTS * size_of::<u32>()
+                        && steps.iter().any(|it| Execution::may_pause(&it.ops())))
             }
         }
     }
@@ -70,7 +121,7 @@ impl Execution {
                 Ops::One(Step { db, op: Op::Command(invocation), .. }) => {
                     self.execute(store, (*db, invocation), at, until).map(Outcome::reply)
                 }
-                Ops::One(step) => Some(store.execute(step, at)),
+                Ops::One(step) => self.keys.resume(store, step, at, until),
                 Ops::Transaction(transaction) => self.transact(store, *transaction, at, until),
             };
             if self.given_up.is_none() {
@@ -94,6 +145,12 @@ impl Execution {
         }
         if self.command.is_none() {
             store.begin();
+            let keyspace = &Writable(store, at.index);
+            let run =
+                self.command.insert(Run::new(command, moment_of(at, 0), keyspace, Bounds::NONE));
+            if self.bounds.is_allowance {
+                run.fit_into(self.bounds.reply_bytes / 2);
+            }
         }
         let (reply, used, _) = run(&mut self.command, store, command, (at, 0), Bounds::NONE, until);
         let Some(error) = self.bounds.exceeded_by(used) else {
@@ -144,6 +201,11 @@ impl Execution {
     }
 }
 
+/// The time and the random seed of a command.
+fn moment_of(at: EntryMoment, step: u64) -> (u64, u64) {
+    (at.now_ms, at.index ^ step.rotate_right(16))
+}
+
 /// Begins or continues a command. Returns its reply once it has ended, what it has used so far, and
 /// its [`Run::rewritten_bytes`].
 fn run(
@@ -156,7 +218,7 @@ fn run(
 ) -> (Option<Vec<u8>>, Bounds, usize) {
     let slice = until.saturating_sub(store.work());
     let mut keyspace = Writable(store, at.index);
-    let moment = (at.now_ms, at.index ^ step.rotate_right(16));
+    let moment = moment_of(at, step);
     let run = command.get_or_insert_with(|| Run::new(invocation, moment, &keyspace, bounds));
     let work_before = run.work();
     let reply = run.resume(&mut keyspace, slice);
@@ -198,7 +260,16 @@ impl StepsDone {
         }
         let budget = Budget::of(answer_bytes);
         let used = Bounds::default();
-        StepsDone { bytes: 0, count: 0, outcomes: Vec::new(), budget, used, bounds, can_undo }
+        StepsDone {
+            bytes: 0,
+            count: 0,
+            outcomes: Vec::new(),
+            budget,
+            keys: KeysDone::default(),
+            used,
+            bounds,
+            can_undo,
+        }
     }
 
     fn resume(
@@ -221,7 +292,7 @@ impl StepsDone {
                     at,
                     until,
                 )?,
-                _ => self.operation(store, &step, at)?,
+                _ => self.operation(store, &step, at, until)?,
             }
             (self.bytes, self.count) = (end, self.count + 1);
             if store.work() >= until {
@@ -260,6 +331,7 @@ impl StepsDone {
         store: &mut Store,
         step: &Step<'_>,
         at: EntryMoment,
+        until: u64,
     ) -> Result<(), Stop> {
         let outcome = match step.op {
             Op::Watch { .. } => {
@@ -267,7 +339,7 @@ impl StepsDone {
                 return if is_unchanged { Ok(()) } else { Err(Stop::Conflict) };
             }
             Op::Read(op, sees) => self.read(store, op, (step.db, sees), at)?,
-            _ => store.execute(step, at).into_step(),
+            _ => self.keys.resume(store, step, at, until).ok_or(Stop::Paused)?.into_step(),
         };
         // A change that cannot be undone is done, whatever the length of its error.
         match self.budget.answer_bytes.checked_sub(outcome.bytes()) {

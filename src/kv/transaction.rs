@@ -208,6 +208,11 @@ impl<'a> Steps<'a> {
         self.count as usize
     }
 
+    /// The length of their encoding.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     pub(crate) fn needs_collections(&self) -> bool {
         self.redis_level >= COLLECTIONS_LEVEL
     }

@@ -11,17 +11,21 @@
 
 use super::Node;
 use super::requests::failure;
+use crate::kv::op::Op;
 use crate::kv::redis::Bounds;
-use crate::kv::{
-    Command, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL, TimedOp, WriteOp,
-};
+use crate::kv::{Command, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL};
 use crate::raft::QUEUED_BYTES_MAX;
 use std::cell::Cell;
 
 /// What a command may build or reply however little is free. The last sixteenth has space for that.
 const ALLOWANCE_BYTES_MIN: usize = Bounds::ALLOWANCE_BYTES_MIN;
-/// How often a large entry is in memory at least: in the log, in the running command, and in the store.
-const ENTRY_COPIES_MIN: usize = 3;
+/// How often a large entry is in memory, besides one copy for each member while it is sent and synced: as
+/// it has arrived, in the log, and in the store.
+const ENTRY_COPIES: usize = 3;
+/// The arguments of a script are also in its call and in the interpreter.
+const SCRIPT_COPIES: usize = 2;
+/// No shorter write needs more than [`ALLOWANCE_BYTES_MIN`] for what is in it.
+const SHORT_WRITE_BYTES: usize = 32 * 1024;
 /// What a step of a transaction takes while it is applied: its undo, its change and its outcome.
 const STEP_BYTES: usize = 400;
 
@@ -56,6 +60,11 @@ impl Memory {
     /// Whether this limit of the store follows from the memory.
     pub fn gives(&self, bytes_max: usize) -> bool {
         self.store_bytes_max() == Some(bytes_max) || bytes_max == store_share(self.limit_bytes)
+    }
+
+    /// A node that began beyond its limit does not count, because it has to drain.
+    fn is_nearly_used_up(&self) -> bool {
+        self.free_bytes() < self.limit_bytes / 64 && self.resident_bytes.get() < self.limit_bytes
     }
 
     #[inline]
@@ -158,7 +167,7 @@ impl Node {
 
     /// Whether there is memory to copy a value of this length into a reply.
     #[inline]
-    pub(super) fn reserve_for_reply(&self, bytes: usize) -> bool {
+    pub(crate) fn reserve_for_reply(&self, bytes: usize) -> bool {
         bytes <= ALLOWANCE_BYTES_MIN || self.reserve_memory(bytes)
     }
 
@@ -176,25 +185,55 @@ impl Node {
         fits
     }
 
-    /// Refuses a large write unless there is memory for its copies: one for each member while it is
-    /// sent and synced.
+    /// Refuses a write unless there is memory for its copies, and for the keys and elements in it. The
+    /// allowance covers only what an entry builds from the store.
     #[inline]
     pub(super) fn check_memory_for(
         &self,
         command: &Command<'_>,
         bytes: usize,
     ) -> Result<(), Failure> {
-        let steps = match command {
-            Command::Write { op: WriteOp::Timed { op: TimedOp::Transaction(it), .. }, .. } => {
-                it.steps.count()
-            }
-            _ => 0,
-        };
-        if bytes + steps * STEP_BYTES < QUEUED_BYTES_MAX {
+        let is_plain = bytes < SHORT_WRITE_BYTES && !self.is_short_of_memory();
+        if is_plain { Ok(()) } else { self.check_memory_for_steps(command, bytes) }
+    }
+
+    fn check_memory_for_steps(&self, command: &Command<'_>, bytes: usize) -> Result<(), Failure> {
+        let (mut built_bytes, mut records_deliveries) = (0, false);
+        if let Command::Write { op, .. } = command {
+            op.ops().for_each_step(|step| {
+                records_deliveries |= matches!(step.op, Op::Command(it) if it.records_deliveries());
+                built_bytes += match step.op {
+                    Op::SetMany(pairs) => pairs.count() / 2 * STEP_BYTES,
+                    Op::Command(command) => STEP_BYTES + command.element_bytes(),
+                    Op::Watch { .. } => 0,
+                    _ => STEP_BYTES,
+                };
+            });
+        }
+        if records_deliveries
+            && self.capacity.memory.as_ref().is_some_and(Memory::is_nearly_used_up)
+        {
+            let message = format!(
+                "{STORE_IS_FULL}, and has no memory for more pending entries (--memory-limit); nothing \
+                 was done, acknowledge or delete entries"
+            );
+            return Err(failure(FailureCode::Overloaded, message));
+        }
+        self.check_free_memory(bytes, built_bytes)
+    }
+
+    /// Refuses the call of a script unless there is memory to store its arguments.
+    pub(super) fn check_memory_for_call(&self, bytes: usize) -> Result<(), Failure> {
+        self.check_free_memory(bytes, bytes * SCRIPT_COPIES)
+    }
+
+    fn check_free_memory(&self, entry_bytes: usize, further_bytes: usize) -> Result<(), Failure> {
+        if entry_bytes + further_bytes < QUEUED_BYTES_MAX {
             return Ok(());
         }
-        let copies = self.raft.membership().members.len().max(ENTRY_COPIES_MIN);
-        let (needed, free) = (bytes * copies + steps * STEP_BYTES, self.free_memory_bytes());
+        let copies = ENTRY_COPIES + self.raft.membership().members.len();
+        let needed = entry_bytes * copies + further_bytes;
+        let free = self.free_memory_bytes().saturating_sub(self.writes.growth_bytes());
         if needed <= free {
             return Ok(());
         }

@@ -73,7 +73,9 @@ impl Words {
     fn push(&mut self, word: &[u8], limits: &TextLimits) -> Result<(), String> {
         let (length, limit) = (word.len(), limits.argument_bytes_max);
         if length > limit {
-            return Err(format!("ERR argument of {length} bytes, the limit is {limit} bytes"));
+            return Err(format!(
+                "ERR argument of {length} bytes, the limit is {limit} bytes (--value-bytes-max)"
+            ));
         }
         let (end, limit) = (self.bytes.len() + length, limits.command_bytes_max);
         if end > limit {

@@ -212,6 +212,7 @@ impl<D: Disk> Server<D> {
             || self.handlers.redis.pubsub().has_work()
             || self.handlers.redis.blocking.has_work(self.replica.node())
             || self.handlers.redis.rdb_transfers.has_work(&self.net)
+            || self.handlers.redis.streamed.has_work(&self.net)
             || self.admission.has_work()
             || self.handlers.redis.script_runner().has_work(self.replica.node(), &is_backlogged);
         let due = self.pacing.deadline(self.replica.node());
@@ -374,7 +375,9 @@ impl<D: Disk> Server<D> {
         let Server { handlers, replica, net, config, admission, .. } = self;
         let mut ended = handlers.feed_streams(replica.node(), net, config, now);
         ended.extend(handlers.continue_calls(replica.inputs(), net, admission, now));
-        for conn in handlers.send_rdb_files(replica.inputs(), net, now) {
+        let streamed = handlers.stream_replies(replica.inputs(), net, now);
+        for conn in handlers.send_rdb_files(replica.inputs(), net, now).into_iter().chain(streamed)
+        {
             admission.note(conn);
             ended.push(conn);
         }

@@ -48,6 +48,11 @@ pub(super) struct Context {
     pub level: FeatureLevel,
     pub seed: Cell<u64>,
     pub reply: RefCell<Vec<u8>>,
+    /// How much of the reply was taken away before `reply`, and the heads that belong there.
+    pub passed_bytes: Cell<usize>,
+    pub late_heads: RefCell<Vec<LateHead>>,
+    /// A command that may choose how much it delivers keeps its reply and what it builds below this.
+    pub fitting_bytes: Cell<usize>,
     pub mailbox: RefCell<Mailbox>,
     pub work: Cell<u64>,
     pub search_work: Cell<u64>,
@@ -56,6 +61,13 @@ pub(super) struct Context {
     pub next_value_bytes: Cell<usize>,
     /// The command pauses when it has done this much work of both kinds.
     pub pause_at: Cell<u64>,
+}
+
+/// What [`Context::insert_at`] could not insert any more.
+#[derive(Debug)]
+pub(super) struct LateHead {
+    pub mark: usize,
+    pub bytes: Vec<u8>,
 }
 
 #[derive(Default)]
@@ -394,7 +406,7 @@ impl Context {
 
     /// The present end of the reply, for [`Context::insert_at`].
     pub fn mark(&self) -> usize {
-        self.reply.borrow().len()
+        self.passed_bytes.get() + self.reply.borrow().len()
     }
 
     /// Writes the beginning of an aggregate whose size is known only after its elements.
@@ -402,7 +414,11 @@ impl Context {
     pub fn insert_at(&self, mark: usize, put: &dyn Fn() -> Replied) -> Replied {
         let mut reply = self.reply.take();
         put();
-        reply.splice(mark..mark, self.reply.take());
+        let bytes = self.reply.take();
+        match mark.checked_sub(self.passed_bytes.get()) {
+            Some(at) => drop(reply.splice(at..at, bytes)),
+            None => self.late_heads.borrow_mut().push(LateHead { mark, bytes }),
+        }
         self.reply.replace(reply);
         Replied
     }

@@ -16,6 +16,9 @@ use crate::util::resp::Version;
 /// How many sources of a command count for the estimate of its result.
 const SOURCES_MAX: usize = 64;
 
+/// An argument becomes at most one element of a tree, which takes so much besides its bytes.
+const ELEMENT_BYTES: usize = 80;
+
 const RESP3: u8 = 1;
 const GROWS: u8 = 2;
 const IS_SLOW: u8 = 4;
@@ -151,6 +154,17 @@ impl<'a> Invocation<'a> {
         }
     }
 
+    /// The most that the elements in its request take besides their bytes.
+    pub fn element_bytes(&self) -> usize {
+        let adds_elements = self.grows && matches!(self.row.growth, Growth::Request);
+        if adds_elements { self.argument_count().saturating_sub(1) * ELEMENT_BYTES } else { 0 }
+    }
+
+    /// See [`Growth::Deliveries`].
+    pub fn records_deliveries(&self) -> bool {
+        matches!(self.row.growth, Growth::Deliveries)
+    }
+
     /// An estimate of what it adds to the store, in bytes. A source that does not exist yet counts as
     /// `missing_bytes`.
     pub(in crate::kv) fn growth_bytes(&self, store: Option<&Store>, missing_bytes: usize) -> usize {
@@ -164,7 +178,8 @@ impl<'a> Invocation<'a> {
             sources().flatten().sum::<usize>().max(missing_bytes.saturating_sub(ITEM_BYTES))
         };
         let made = match self.row.growth {
-            Growth::None | Growth::Request => 0,
+            Growth::None | Growth::Deliveries => 0,
+            Growth::Request => self.element_bytes(),
             Growth::FirstKey => copies(0, 1),
             Growth::Sources => copies(1, SOURCES_MAX),
             Growth::Estimate(bytes) => {

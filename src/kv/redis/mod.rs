@@ -21,6 +21,7 @@ mod read;
 mod row;
 mod run;
 pub(crate) mod signature;
+mod streamed;
 #[cfg(test)]
 mod tests;
 pub(crate) mod waiting;
@@ -38,6 +39,7 @@ pub use read::RedisRead;
 pub(crate) use read::{Reading, Sees};
 pub(crate) use row::Row;
 pub(crate) use run::{Bounds, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable};
+pub(crate) use streamed::StreamedReply;
 pub use write::RedisOp;
 pub(crate) use write::{Writing, read_db};
 

@@ -40,8 +40,10 @@ pub(super) use run;
 /// What a write can add to the store. The leader refuses a write that would overfill it.
 #[derive(Clone, Copy)]
 pub(super) enum Growth {
-    /// A full store accepts it. These are the rows without the flag `denyoom`.
+    /// A full store accepts it. These rows and the next lack the flag `denyoom`.
     None,
+    /// Records of what it delivers. A full store accepts it while any memory is free, so it can drain.
+    Deliveries,
     /// About the bytes of its request.
     Request,
     /// Also a copy of the key that its first argument names.
@@ -134,7 +136,7 @@ impl Unleveled {
         new_expiry: NewExpiry,
     ) -> Undocumented {
         assert!(self.0.signature.has(Flag::Write), "a row that writes needs the flag `write`");
-        let grows = !matches!(growth, Growth::None);
+        let grows = !matches!(growth, Growth::None | Growth::Deliveries);
         assert!(grows == self.0.signature.has(Flag::DenyOom), "`denyoom` contradicts the growth");
         Unleveled(Row { growth, undo, new_expiry, ..self.0 }).at_level(level)
     }

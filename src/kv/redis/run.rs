@@ -1,6 +1,6 @@
 //! Runs one command, a slice at a time, and does to the store what the command asks for.
 
-use super::context::{Change, Context, Done, ELEMENT_WORK, Mailbox, Wanted};
+use super::context::{Change, Context, Done, ELEMENT_WORK, LateHead, Mailbox, Wanted};
 use super::{
     BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, commands, level_not_agreed,
 };
@@ -167,6 +167,8 @@ pub(crate) struct Run {
     bounds: Bounds,
     /// It has changed the store, or holds a collection of it. Then it cannot be given up.
     has_written: bool,
+    /// Its reply is an error, in place of what it had written.
+    pub has_failed: bool,
     /// How many of the keys that it has looked at exist, and how many do not.
     pub lookups: (u64, u64),
     /// The length of the values that it has freed by replacing them within their transaction.
@@ -193,6 +195,9 @@ impl Run {
             level: invocation.level,
             seed: Cell::new(seed),
             reply: RefCell::default(),
+            passed_bytes: Cell::new(0),
+            late_heads: RefCell::default(),
+            fitting_bytes: Cell::new(usize::MAX),
             mailbox: RefCell::default(),
             work: Cell::new(0),
             search_work: Cell::new(0),
@@ -206,7 +211,15 @@ impl Run {
             Err(error) if context.is_read => Box::pin(std::future::ready(Err(error))),
             _ => Box::pin(commands::execute(Rc::clone(&context), row, words.to_vec())),
         };
-        Run { context, command, bounds, has_written: false, lookups: (0, 0), rewritten_bytes: 0 }
+        Run {
+            context,
+            command,
+            bounds,
+            has_written: false,
+            has_failed: false,
+            lookups: (0, 0),
+            rewritten_bytes: 0,
+        }
     }
 
     /// The work that it has done.
@@ -218,7 +231,7 @@ impl Run {
     pub fn used(&self) -> Bounds {
         let built_bytes = self.context.built_bytes.get();
         let (work, reply_bytes) =
-            (self.context.work.get(), self.context.mark() + self.next_value_bytes());
+            (self.context.work.get(), self.context.reply.borrow().len() + self.next_value_bytes());
         Bounds { work, reply_bytes, built_bytes, is_allowance: false }
     }
 
@@ -245,8 +258,33 @@ impl Run {
                 reply.shrink_to(reply.len().max(LONG_REPLY_BYTES));
                 Some(reply)
             }
-            Err(error) => Some(error_reply(&error)),
+            Err(error) => {
+                self.has_failed = true;
+                Some(error_reply(&error))
+            }
         }
+    }
+
+    /// Takes away what it has written since the last call.
+    pub(super) fn take_piece(&mut self) -> Vec<u8> {
+        self.context.passed_bytes.set(self.context.mark());
+        let mut piece = self.context.reply.take();
+        piece.shrink_to_fit();
+        piece
+    }
+
+    pub(super) fn take_late_heads(&mut self) -> Vec<LateHead> {
+        self.context.late_heads.take()
+    }
+
+    /// The memory of the large collections that a read has taken.
+    pub fn source_bytes(&self) -> usize {
+        self.context.mailbox.borrow().discarded.iter().map(Collection::memory_bytes).sum()
+    }
+
+    /// See [`Context::fitting_bytes`].
+    pub fn fit_into(&mut self, bytes: usize) {
+        self.context.fitting_bytes.set(bytes);
     }
 
     /// Doubling the reply later would copy many megabytes in one turn. Pages that stay unused cost

@@ -1,10 +1,12 @@
 //! Redis's commands that only read. One takes its collections at the moment of the read, which costs
-//! nothing, and writes its reply over as many turns as that takes. Writes go on meanwhile.
+//! nothing, and writes its reply over as many turns as that takes. Writes go on meanwhile. A reply that
+//! outgrows the free memory is left to the caller, which sends it in pieces.
 
 use super::reads::Wanted;
-use crate::kv::redis::{Db, Invocation, ReadOnly, Run};
+use crate::kv::redis::signature::Flag;
+use crate::kv::redis::{Db, Invocation, ReadOnly, Run, StreamedReply};
 use crate::kv::{Answer, Found};
-use crate::node::{Node, Origin};
+use crate::node::{Node, Origin, Ticket};
 use crate::raft::{Index, number};
 use std::collections::VecDeque;
 
@@ -22,6 +24,8 @@ const INTERLEAVED_COMMANDS: usize = 4;
 #[derive(Debug)]
 pub(in crate::node) struct Unfinished {
     run: Run,
+    /// The same read at its beginning, if its reply may become long.
+    streamed: Option<Box<StreamedReply>>,
     index: Index,
     /// It fails if it still waits for memory at this tick.
     deadline_ticks: u64,
@@ -56,7 +60,18 @@ impl Node {
             Some(reply) => Wanted::Found(self.replied(reply, index)),
             None => {
                 let deadline_ticks = self.now_ticks + self.config.forward_timeout_ticks;
-                Wanted::Unfinished(Box::new(Unfinished { run, index, deadline_ticks }))
+                let may_stream = matches!(origin, Origin::Client { .. })
+                    && !invocation.row.signature.has(Flag::Blocking)
+                    && run.source_bytes() > SHORT_REPLY_BYTES
+                    && invocation.words.len() < SHORT_REPLY_BYTES;
+                let again = |()| {
+                    let mut run =
+                        Run::new((db, &invocation), (self.now_ms(), seed), keyspace, bounds);
+                    assert!(run.resume(keyspace, 0).is_none(), "it has paused with more work");
+                    run
+                };
+                let streamed = may_stream.then(|| Box::new(StreamedReply::new([(); 2].map(again))));
+                Wanted::Unfinished(Box::new(Unfinished { run, streamed, index, deadline_ticks }))
             }
         }
     }
@@ -80,8 +95,29 @@ impl Node {
         if self.now_ticks < command.deadline_ticks {
             return self.reads.starved.push_back((origin, command));
         }
+        self.lack_memory(origin, *command);
+    }
+
+    fn lack_memory(&mut self, origin: Origin, mut command: Unfinished) {
+        if let Origin::Client { ticket, .. } = origin {
+            self.reads.streamed.extend(command.streamed.take().map(|reply| (ticket, reply)));
+        }
         let failure = super::overloaded("there is no memory for the reply now".to_owned());
         self.answer(origin, Answer::Failed(failure));
+        self.discard_command(command);
+    }
+
+    /// After a failure for this ticket: the reply in pieces, if only the memory was lacking.
+    pub(crate) fn take_streamed_reply(&mut self, ticket: Ticket) -> Option<Box<StreamedReply>> {
+        self.reads.streamed.remove(&ticket)
+    }
+
+    pub(crate) fn discard_streamed_reply(&mut self, reply: StreamedReply) {
+        reply.into_runs().into_iter().for_each(|run| self.machine.discard_run(run));
+    }
+
+    fn discard_command(&mut self, command: Unfinished) {
+        command.streamed.into_iter().for_each(|reply| self.discard_streamed_reply(*reply));
         self.machine.discard_run(command.run);
     }
 
@@ -94,7 +130,17 @@ impl Node {
         while work < COMMAND_WORK_PER_TURN
             && let Some((origin, mut command)) = self.reads.commands.pop_front()
         {
-            let is_long = command.run.used().reply_bytes > SHORT_REPLY_BYTES;
+            let reply_bytes = command.run.used().reply_bytes;
+            let is_long = reply_bytes > SHORT_REPLY_BYTES;
+            // That is below the bounds of any read. One long value gains nothing from pieces.
+            let has_pieces = reply_bytes - command.run.next_value_bytes() > SHORT_REPLY_BYTES;
+            if has_pieces
+                && command.streamed.is_some()
+                && reply_bytes > self.free_memory_bytes() / 16
+            {
+                self.lack_memory(origin, *command);
+                continue;
+            }
             if is_long && !self.reserve_memory(command.run.next_value_bytes() + SHORT_REPLY_BYTES) {
                 self.wait_for_memory(origin, command);
                 continue;
@@ -105,7 +151,7 @@ impl Node {
             match reply {
                 Some(reply) => {
                     self.answer(origin, self.replied(reply, command.index));
-                    self.machine.discard_run(command.run);
+                    self.discard_command(*command);
                 }
                 None => {
                     let at = self.reads.commands.len().min(INTERLEAVED_COMMANDS - 1);

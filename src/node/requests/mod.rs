@@ -295,7 +295,10 @@ impl Node {
     /// Refuses requests that can be judged without any other node.
     pub(in crate::node) fn check(&self, request: &Request) -> Result<Checked, Failure> {
         let checked = match request {
-            call if self.scripts.is_call(call) => Checked::default(),
+            call if self.scripts.is_call(call) => {
+                self.check_memory_for_call(request_bytes(call))?;
+                Checked::default()
+            }
             Request::Write { command } if Load::is_one(command) => self.check_load(command)?,
             Request::Write { command } if FunctionsChange::is_one(command) => {
                 self.check_agreed_level(Command::level(command))?;

@@ -37,6 +37,9 @@ pub(in crate::node) struct Reads {
     pub commands: LongCommands,
     /// Those whose replies wait for memory. They cause no turn, and each turn tries one again.
     pub starved: LongCommands,
+    /// Replies that the caller has yet to take, together with their failures.
+    pub streamed:
+        std::collections::BTreeMap<crate::node::Ticket, Box<crate::kv::redis::StreamedReply>>,
     /// The hits and misses of this node's clients' commands, until the caller takes them.
     pub lookups: std::cell::Cell<(u64, u64)>,
     /// Steps that all searches together have taken.

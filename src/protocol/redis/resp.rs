@@ -185,7 +185,7 @@ impl Arrived {
 fn check_argument(length: usize, end: usize, limits: &TextLimits) -> Result<(), String> {
     if length > limits.argument_bytes_max {
         return Err(format!(
-            "ERR argument of {length} bytes, the limit is {} bytes",
+            "ERR argument of {length} bytes, the limit is {} bytes (--value-bytes-max)",
             limits.argument_bytes_max
         ));
     }

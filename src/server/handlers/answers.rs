@@ -22,6 +22,20 @@ impl Handlers {
         admission: &mut Admission,
     ) -> Recipient {
         let asked = self.requests.take(ticket);
+        if matches!(answer, Answer::Failed(_))
+            && let Some(reply) = node.take_streamed_reply(ticket)
+        {
+            match asked.recipient {
+                Recipient { conn, reply: ReplyTo::Slot(slot), is_silent: false, .. } => {
+                    self.text_client(conn)
+                        .into_iter()
+                        .for_each(|it| it.begin_streamed_reply(slot, &asked));
+                    self.redis.streamed.add(conn, slot, reply);
+                    return asked.recipient;
+                }
+                _ => node.discard_streamed_reply(*reply),
+            }
+        }
         self.redis.held_pops.note_answer(&answer);
         match asked.is_write {
             true => self.counts.wrote(&answer),

@@ -346,8 +346,14 @@ fn a_line_is_taken_with_its_end() {
 fn a_command_that_is_too_long_is_skipped_and_the_next_one_is_read() {
     let long = vec![b'$'; 101];
     let cases: [(Vec<u8>, &str); 5] = [
-        (array(&[b"SET", b"a", &long]), "ERR argument of 101 bytes, the limit is 100 bytes"),
-        (array(&[&long, b"a", &long]), "ERR argument of 101 bytes, the limit is 100 bytes"),
+        (
+            array(&[b"SET", b"a", &long]),
+            "ERR argument of 101 bytes, the limit is 100 bytes (--value-bytes-max)",
+        ),
+        (
+            array(&[&long, b"a", &long]),
+            "ERR argument of 101 bytes, the limit is 100 bytes (--value-bytes-max)",
+        ),
         (
             array(&[b"SET", &[b'v'; 100], &[b'v'; 100], &[b'v'; 100], b"x"]),
             "ERR command of 337 bytes or more, the limit is 300 bytes",

@@ -258,3 +258,67 @@ fn a_long_message_reaches_a_subscriber_at_another_node() {
     assert_eq!(publisher.ask(&format!("PUBLISH results {message}")), ":0");
     assert!(subscriber.hear().contains(&message));
 }
+
+/// The words, with each number below `count` in place of `#`.
+fn repeated(words: &str, count: usize) -> String {
+    (0..count).map(|number| words.replace('#', &number.to_string())).collect()
+}
+
+#[test]
+fn a_write_whose_short_elements_would_exceed_the_memory_is_refused() {
+    let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    let value = "v".repeat(100_000);
+    (0..700).for_each(|key| assert_eq!(client.ask(&format!("SET {key} {value}")), "+OK"));
+    let members = repeated(" 1 #", 10_000);
+    for refused in [
+        client.ask(&format!("SADD s{}", repeated(" #", 600_000))),
+        client.ask(&format!("MSET{}", repeated(" k# 1", 300_000))),
+        transaction(&mut client, (0..35).map(|key| format!("ZADD z{key}{members}"))),
+    ] {
+        assert!(refused.starts_with("-OOM") || refused.starts_with("-EXECABORT"), "{refused:.200}");
+    }
+    client.expect(&[("DBSIZE", ":700")]);
+    assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
+}
+
+#[test]
+fn writes_of_many_keys_are_whole_although_they_take_several_turns() {
+    let (_cluster, mut client) = single(&[]);
+    let set = format!("MSET{}", repeated(" k# #", 30_001));
+    let delete = format!("DEL{} k0 missing", repeated(" k#", 30_000));
+    for db in ["SELECT 0", "SELECT 1"] {
+        let lines = [db, &set, "DBSIZE", &delete, "MGET k30000", "DBSIZE"];
+        assert_eq!(client.pipeline(&lines), ["+OK", "+OK", ":30001", ":30000", "[30000]", ":1"]);
+        let reply = transaction(&mut client, [&set, &delete, &delete].map(String::clone));
+        assert_eq!(reply, "[+OK :30000 :0]");
+    }
+}
+
+#[test]
+fn a_reply_that_is_longer_than_the_free_memory_equals_that_of_a_larger_node() {
+    let [(cluster, mut small), (_other, mut large)] =
+        ["128MiB", "8GiB"].map(|it| single(&["--memory-limit", it]));
+    let value = "v".repeat(10_000);
+    for client in [&mut small, &mut large] {
+        (1..=6000).for_each(|id| drop(client.ask(&format!("XADD x {id} f {value}"))));
+        (0..600).for_each(|field| drop(client.ask(&format!("HSET h {field} {value}"))));
+    }
+    let reads = ["XRANGE x - +", "XLEN x", "DUMP x", "HSCAN h 0 COUNT 1000", "HGETALL h", "DEL h"];
+    assert!(small.pipeline(&reads) == large.pipeline(&reads));
+    small.expect(&[("XGROUP CREATE x g 0", "+OK")]);
+    let replies = std::iter::repeat_with(|| small.ask("XREADGROUP GROUP g c STREAMS x >"));
+    let counts = replies.map(|reply| reply.matches("[f ").count()).take_while(|count| *count > 0);
+    assert_eq!(counts.sum::<usize>(), 6000);
+    assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
+}
+
+#[test]
+fn pending_entries_do_not_take_a_node_past_its_limit() {
+    let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    pipeline(&mut client, (0..2000).map(|_| "XADD x * f v".to_owned()));
+    pipeline(&mut client, (0..400).map(|group| format!("XGROUP CREATE x {group:0100} 0")));
+    let read = |group| client.ask(&format!("XREADGROUP GROUP {group:0100} c STREAMS x >"));
+    let refused = (0..400).map(read).find(|reply| reply.starts_with('-')).expect("a refusal");
+    assert!(refused.starts_with("-OOM") && refused.contains("acknowledge"), "{refused}");
+    assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
+}

@@ -29,13 +29,14 @@ pub const ROWS: &[Row] = &[
         .doc("", "what a node sends for a client that waits in XREAD"),
     command("xreadgroup", at_least(6), "write blocking @write @stream @slow @blocking",
         &[found_by(stream_keys, ReadWrite)], run!(xreadgroup))
-        .writes(LEVEL_7, Growth::None, Undo::Always, NewExpiry::None)
+        .writes(LEVEL_7, Growth::Deliveries, Undo::Always, NewExpiry::None)
         .waits(|args| waiting::streams(Source::Stream, args))
         .needs_level_if(LEVEL_8, |args| option_places(args).any(|(option, _)| *option == *b"claim"))
         .doc("XREADGROUP GROUP group consumer [COUNT n] [BLOCK ms] [CLAIM idle-ms] [NOACK] STREAMS key \
               [key ...] id [id ...]",
             "deliver entries to a consumer, or wait")
-        .differs("`CLAIM` needs feature level 8, and passes all pending entries of the group."),
+        .differs("It delivers only as many entries as fit into a quarter of the free memory. \
+            `CLAIM` needs feature level 8, and passes all pending entries of the group."),
 ];
 
 /// A consumer that polls with `BLOCK` and finds nothing takes at most one entry in this time.
@@ -265,6 +266,26 @@ async fn claim(
     cx.step(4 * (group.len() + consumer.len())).await;
 }
 
+/// How many of these entries there is memory to deliver. The consumer gets the others with its next
+/// command, so it works through a backlog of any length.
+fn fitting(
+    cx: &Context,
+    stream: &Collection,
+    ranks: std::ops::Range<usize>,
+    names_bytes: usize,
+) -> usize {
+    /// The id of an entry in the reply, and its two records while it is pending.
+    const DELIVERY_BYTES: usize = 192;
+    let (mut bytes, least) =
+        (cx.mark() + cx.built_bytes.get(), usize::from(cx.mark() == 0).min(ranks.len()));
+    let fits = |(_, fields): &(&[u8], &[u8])| {
+        bytes += DELIVERY_BYTES + 2 * names_bytes + fields.len();
+        bytes <= cx.fitting_bytes.get()
+    };
+    // As a read, the command only finds out whether there is an entry.
+    if cx.is_read { ranks.len() } else { stream.iter(ranks).take_while(fits).count().max(least) }
+}
+
 /// Returns whether there were entries to claim, or new ones.
 async fn deliver(
     cx: &Context,
@@ -282,7 +303,9 @@ async fn deliver(
         Some(ms) => longest_idle(cx, (stream, name), ms, count_or_all(count)).await,
         None => BTreeSet::new(),
     };
-    let count = (count_or_all(count) - idle.len()).min(after(stream, id).len());
+    let ranks = after(stream, id);
+    let count = (count_or_all(count) - idle.len()).min(ranks.len());
+    let count = fitting(cx, stream, ranks.start..ranks.start + count, name.len() + consumer.len());
     if idle.len() + count == 0 {
         return false;
     }

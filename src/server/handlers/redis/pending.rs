@@ -193,6 +193,12 @@ impl RedisHandler {
         published
     }
 
+    /// The slot keeps its place until [`super::streamed_replies`] completes it.
+    pub fn begin_streamed_reply(&mut self, slot: SlotId, asked: &Asked) {
+        self.awaited_bytes -= asked.bytes();
+        self.slots.take(slot);
+    }
+
     /// A further request of a command keeps the command's slot, and its place in the sequence.
     fn proceed(&mut self, context: &mut AnswerContext<'_>, pending: Pending, progress: Progress) {
         match progress {

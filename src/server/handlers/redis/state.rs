@@ -6,6 +6,7 @@ use super::blocking::Blocking;
 use super::held_pops::HeldPops;
 use super::scripts::runner::ScriptRunner;
 use super::slow_log::SlowLog;
+use super::streamed_replies::StreamedReplies;
 use super::subscriptions::notifications::Replay;
 use super::subscriptions::pubsub::{self, Outbound, PubSub};
 use super::tracking::Tracking;
@@ -29,6 +30,7 @@ pub struct RedisState {
     pub(super) oversight: Oversight,
     pub saves: Saves,
     pub rdb_transfers: RdbTransfers,
+    pub streamed: StreamedReplies,
     pub latency: Latency,
     /// A client has sent `SHUTDOWN`.
     pub wants_shutdown: bool,
@@ -58,6 +60,7 @@ impl RedisState {
             oversight: Oversight::new(config.audit.is_some()),
             saves: Saves::default(),
             rdb_transfers: RdbTransfers::default(),
+            streamed: StreamedReplies::default(),
             latency: Latency::default(),
             wants_shutdown: false,
             is_cluster_mode: false,

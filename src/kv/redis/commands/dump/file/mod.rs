@@ -38,6 +38,9 @@ const RDB_STRING_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// For the code of `DUMP` and `RESTORE` outside a node, where it never has to pause.
 fn detached_context(now_ms: u64) -> Context {
     Context {
+        passed_bytes: Cell::new(0),
+        late_heads: Default::default(),
+        fitting_bytes: Cell::new(usize::MAX),
         db: 0,
         version: Version::Resp2,
         now_ms,

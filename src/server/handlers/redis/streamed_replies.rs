@@ -1,0 +1,86 @@
+//! Replies that are too long for the free memory. Each keeps its slot, and is written as fast as its
+//! client reads, once the replies before it are written.
+
+use super::slots::{SlotId, append_reply};
+use crate::kv::redis::StreamedReply;
+use crate::net::{ConnId, Net};
+use crate::node::Node;
+use crate::server::handlers::{Handler, Handlers};
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+/// The next piece waits while a client has more than this to read.
+const UNREAD_BYTES: usize = 256 * 1024;
+/// For all replies together.
+const PIECES_PER_TURN: usize = 8;
+/// A reply keeps an old version of its keys, so its client has to take a piece within this time.
+const STREAMED_SILENT_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub struct StreamedReplies {
+    /// They take turns.
+    running: VecDeque<Running>,
+    /// The last turn has written a piece.
+    has_moved: bool,
+}
+
+struct Running {
+    conn: ConnId,
+    slot: SlotId,
+    reply: Box<StreamedReply>,
+    /// Since when its client has had too much to read.
+    stalled_since: Option<Instant>,
+}
+
+impl StreamedReplies {
+    pub fn add(&mut self, conn: ConnId, slot: SlotId, reply: Box<StreamedReply>) {
+        self.running.push_back(Running { conn, slot, reply, stalled_since: None });
+    }
+
+    pub fn has_work(&self, net: &Net) -> bool {
+        let has_read =
+            |it: &Running| it.stalled_since.is_some() && net.outbox_len(it.conn) <= UNREAD_BYTES;
+        self.has_moved || self.running.iter().any(has_read)
+    }
+}
+
+impl Handlers {
+    /// Once a turn. Returns the connections that have got all of a reply.
+    pub fn stream_replies(&mut self, node: &mut Node, net: &mut Net, now: Instant) -> Vec<ConnId> {
+        let (running, mut pieces, mut answered) = (&mut self.redis.streamed.running, 0, Vec::new());
+        for _ in 0..running.len() {
+            let Some(mut it) = running.pop_front() else { break };
+            let is_stalled = net.outbox_len(it.conn) > UNREAD_BYTES;
+            let (Some(Handler::Text(client)), Some(outbox)) =
+                (self.all.get_mut(&it.conn), net.outbox(it.conn))
+            else {
+                node.discard_streamed_reply(*it.reply);
+                continue;
+            };
+            it.stalled_since = it.stalled_since.or(Some(now)).filter(|_| is_stalled);
+            let is_over =
+                |since| now > since + STREAMED_SILENT_TIMEOUT || node.free_memory_bytes() == 0;
+            if it.stalled_since.is_some_and(is_over) {
+                self.unwanted.push((it.conn, "it does not read a long reply"));
+            }
+            let is_next = !is_stalled && client.slots.first_id() == it.slot;
+            if is_next && node.reserve_for_reply(it.reply.next_value_bytes()) {
+                let (piece, is_last) = it.reply.next_piece();
+                append_reply(outbox, piece);
+                pieces += 1;
+                if is_last {
+                    client.complete(it.slot, outbox, |_| {});
+                    answered.push(it.conn);
+                    node.discard_streamed_reply(*it.reply);
+                    continue;
+                }
+            }
+            running.push_back(it);
+            if pieces >= PIECES_PER_TURN {
+                break;
+            }
+        }
+        self.redis.streamed.has_moved = pieces > 0;
+        answered
+    }
+}
