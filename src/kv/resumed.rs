@@ -6,7 +6,7 @@
 //! this is durable: after a crash, the entry is applied again from its beginning.
 
 use super::etcd::{DELETED_TOGETHER, Halt, Reply, Slice, TxnWriter, put_header};
-use super::op::Ops;
+use super::op::{Op, Ops};
 use super::steps::Execution;
 use super::store::Revisions;
 use super::{
@@ -126,7 +126,10 @@ impl Resumer {
             (None, Resumable::RemoveDue(..)) => Task::RemoveDue { keys: 0 },
         };
         let slice = &mut Slice::of(self.work_per_turn);
-        store.history_mut().set_unfinished(true);
+        // The history need not hold all of a long `MSET` or `DEL`, which would double its memory.
+        let is_of_many_keys = matches!(command, Resumable::Redis(Ops::One(step), _)
+            if matches!(step.op, Op::SetMany(_) | Op::RemoveMany(_)));
+        store.history_mut().set_unfinished(!is_of_many_keys);
         let outcome = match (&mut task, command) {
             (Task::Txn(writer), Resumable::Txn(txn)) => {
                 match writer.resume(store, (txn, at), slice) {

@@ -12,10 +12,8 @@ use super::{
 use crate::raft::Index;
 use crate::util::resp::error_reply;
 
-/// `MSET` and `DEL` may pause after so many arguments. The number is even, so pairs stay together.
-const PART_ARGUMENTS: usize = 8 * 1024;
-
-/// What a typed write of many keys has done so far.
+/// What a typed write of many keys has done so far. Like a transaction, it may pause once it has more
+/// than [`STEPS_MAX`] of them.
 #[derive(Default)]
 struct KeysDone {
     /// The length of their encoding.
@@ -36,9 +34,9 @@ impl KeysDone {
             return Some(store.execute(step, at));
         };
         loop {
-            let part = all.part(self.bytes, PART_ARGUMENTS);
-            let op =
-                if let Op::SetMany(_) = step.op { Op::SetMany(part) } else { Op::RemoveMany(part) };
+            let sets = matches!(step.op, Op::SetMany(_));
+            let part = all.part(self.bytes, if sets { 2 * STEPS_MAX } else { STEPS_MAX });
+            let op = if sets { Op::SetMany(part) } else { Op::RemoveMany(part) };
             let mut outcome = store.execute(&Step { op, ..*step }, at);
             if let Outcome::Counter(removed) = &mut outcome {
                 *removed += self.removed;
@@ -95,14 +93,13 @@ impl Execution {
     #[inline]
     pub fn may_pause(ops: &Ops<'_>) -> bool {
         match ops {
-            Ops::One(Step { op: Op::SetMany(all) | Op::RemoveMany(all), .. }) => {
-                all.count() > PART_ARGUMENTS
-            }
+            Ops::One(Step { op: Op::SetMany(pairs), .. }) => pairs.count() / 2 > STEPS_MAX,
+            Ops::One(Step { op: Op::RemoveMany(keys), .. }) => keys.count() > STEPS_MAX,
             Ops::One(step) => matches!(step.op, Op::Command(_)),
             Ops::Transaction(Transaction { steps, .. }) => {
                 steps.needs_collections()
                     || steps.count() > STEPS_MAX
-                    || (steps.bytes() > PART_ARGUMENTS * size_of::<u32>()
+                    || (steps.bytes() > STEPS_MAX * size_of::<u32>()
                         && steps.iter().any(|it| Execution::may_pause(&it.ops())))
             }
         }

@@ -19,9 +19,9 @@ use std::cell::Cell;
 
 /// What a command may build or reply however little is free. The last sixteenth has space for that.
 const ALLOWANCE_BYTES_MIN: usize = Bounds::ALLOWANCE_BYTES_MIN;
-/// How often a large entry is in memory, besides one copy for each member while it is sent and synced: as
-/// it has arrived, in the log, and in the store.
-const ENTRY_COPIES: usize = 3;
+/// A large entry is in the log and in the store, and once more for each member while it is sent and
+/// synced.
+const ENTRY_COPIES: usize = 2;
 /// The arguments of a script are also in its call and in the interpreter.
 const SCRIPT_COPIES: usize = 2;
 /// No shorter write needs more than [`ALLOWANCE_BYTES_MIN`] for what is in it.
@@ -198,10 +198,14 @@ impl Node {
     }
 
     fn check_memory_for_steps(&self, command: &Command<'_>, bytes: usize) -> Result<(), Failure> {
-        let (mut built_bytes, mut records_deliveries) = (0, false);
+        let (mut built_bytes, mut running_bytes, mut records_deliveries) = (0, 0, false);
         if let Command::Write { op, .. } = command {
             op.ops().for_each_step(|step| {
-                records_deliveries |= matches!(step.op, Op::Command(it) if it.records_deliveries());
+                if let Op::Command(command) = step.op {
+                    records_deliveries |= command.records_deliveries();
+                    // A running command has a copy of its words.
+                    running_bytes = command.words.len().max(running_bytes);
+                }
                 built_bytes += match step.op {
                     Op::SetMany(pairs) => pairs.count() / 2 * STEP_BYTES,
                     Op::Command(command) => STEP_BYTES + command.element_bytes(),
@@ -219,7 +223,7 @@ impl Node {
             );
             return Err(failure(FailureCode::Overloaded, message));
         }
-        self.check_free_memory(bytes, built_bytes)
+        self.check_free_memory(bytes, built_bytes + running_bytes)
     }
 
     /// Refuses the call of a script unless there is memory to store its arguments.

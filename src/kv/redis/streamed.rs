@@ -1,6 +1,6 @@
 //! The reply of a read that is too long for the free memory, in pieces.
 //!
-//! Some commands learn the length of an aggregate only after its elements, and any command may fail late.
+//! Some commands learn the length of an aggregate only after its elements, and any may fail late.
 //! So the read runs twice on the same version of its keys. The first run drops its output, and keeps the
 //! heads that came too late for their piece. The second run pauses at the same places, and is sent.
 
