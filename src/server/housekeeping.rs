@@ -82,7 +82,7 @@ impl<D: Disk> Server<D> {
     /// reading is read from all the same, although its commands wait.
     pub(super) fn read_ahead(&mut self) {
         for conn in self.admission.next_stalled() {
-            if matches!(self.handlers.all.get(&conn), Some(Handler::Text(_))) {
+            if matches!(self.handlers.all.get(&conn), Some(Handler::Redis(_))) {
                 self.net.read_ahead_if_stuck(conn);
             }
         }
@@ -273,7 +273,7 @@ fn silent_for_too_long(
 
 /// Whether closing the connection could lose elements that its client has removed from the store.
 fn awaits_pop(conn: ConnId, net: &crate::net::Net, handlers: &super::handlers::Handlers) -> bool {
-    let Some(Handler::Text(client)) = handlers.all.get(&conn) else { return false };
+    let Some(Handler::Redis(client)) = handlers.all.get(&conn) else { return false };
     let has_unsent = net.outbox_len(conn) > 0 || client.held_bytes() > 0;
     client.has_popped && has_unsent && net.idle_time(conn) < UNREAD_POP_TIMEOUT
 }

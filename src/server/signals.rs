@@ -153,7 +153,7 @@ impl<D: Disk> Server<D> {
             let has_unread = self.net.inbox(conn).is_some_and(|inbox| !inbox.is_empty());
             let is_quiet = self.net.idle_time(conn) >= QUIET_TIME;
             let client = match self.handlers.all.get_mut(&conn) {
-                Some(Handler::Text(client)) => client,
+                Some(Handler::Redis(client)) => client,
                 // A call that crosses GOAWAY is sent again only if its client reads that before a reset.
                 Some(Handler::Etcd(_)) => {
                     are_closed &= is_late;

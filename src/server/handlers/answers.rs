@@ -27,7 +27,7 @@ impl Handlers {
         {
             match asked.recipient {
                 Recipient { conn, reply: ReplyTo::Slot(slot), is_silent: false, .. } => {
-                    self.text_client(conn)
+                    self.redis_client(conn)
                         .into_iter()
                         .for_each(|it| it.begin_streamed_reply(slot, &asked));
                     self.redis.streamed.add(conn, slot, reply);
@@ -94,7 +94,7 @@ impl Handlers {
     ) {
         let conn = asked.recipient.conn;
         let Handlers { all, requests, redis, access, counts, .. } = self;
-        let Some(Handler::Text(client)) = all.get_mut(&conn) else { return };
+        let Some(Handler::Redis(client)) = all.get_mut(&conn) else { return };
         client.consumer.note_reply(conn, net);
         let Some(outbox) = net.outbox(conn) else { return };
         let mut discarded = Vec::new();

@@ -115,7 +115,7 @@ impl Context<'_> {
         self.consumed += bytes;
     }
 
-    pub fn new_text_client(&mut self) -> RedisHandler {
+    pub fn new_redis_client(&mut self) -> RedisHandler {
         self.has_spoken = true;
         let mut info = self.shared.new_client_info(self.remote, self.now);
         info.login = match self.config.local_admin && self.config.is_local(self.remote.ip()) {

@@ -72,7 +72,7 @@ pub enum Handler {
         peer: NodeId,
     },
     Binary(Box<BinaryClient>),
-    Text(Box<RedisHandler>),
+    Redis(Box<RedisHandler>),
     Http,
     Etcd(Box<EtcdClient>),
 }
@@ -89,7 +89,7 @@ pub struct Handlers {
     /// The address that clients dial.
     local_address: SocketAddr,
     /// Text connections since the start.
-    text_clients: u64,
+    redis_clients: u64,
     /// Connections to close, and why.
     unwanted: Vec<(ConnId, &'static str)>,
     /// An empty buffer for the next replies.
@@ -105,7 +105,7 @@ impl Handler {
         match self {
             Handler::Undecided => self.decide(context),
             Handler::Binary(client) => client.receive(context),
-            Handler::Text(client) => client.receive(context),
+            Handler::Redis(client) => client.receive(context),
             Handler::Http if etcd::is_call(context) => {
                 // It would stay, in a place that is kept for members.
                 if context.is_crowded {
@@ -137,7 +137,7 @@ impl Handler {
                 if let Some(refused) = context.refusal() {
                     return Err(Pause::Refused(refused));
                 }
-                *self = Handler::Text(Box::new(context.new_text_client()));
+                *self = Handler::Redis(Box::new(context.new_redis_client()));
                 context.hold_until_password_is_set();
             }
             Sniffed::Http if context.encryption.is_err() => {
@@ -164,7 +164,7 @@ impl Handler {
     pub fn owed(&self) -> Owed {
         match self {
             Handler::Binary(client) => client.owed(),
-            Handler::Text(client) => client.owed(),
+            Handler::Redis(client) => client.owed(),
             Handler::Etcd(client) => client.owed(),
             _ => Owed::default(),
         }
@@ -182,7 +182,7 @@ impl Handler {
     pub fn has_stream(&self) -> bool {
         match self {
             Handler::Binary(client) => client.stream.is_some(),
-            Handler::Text(client) => client.stream.is_some(),
+            Handler::Redis(client) => client.stream.is_some(),
             _ => false,
         }
     }
@@ -190,7 +190,7 @@ impl Handler {
     /// Whether it is with a client that has all its answers.
     pub fn has_answered(&self) -> bool {
         match self {
-            Handler::Binary(_) | Handler::Text(_) => self.owed().answers == 0,
+            Handler::Binary(_) | Handler::Redis(_) => self.owed().answers == 0,
             Handler::Etcd(client) => client.is_idle(),
             _ => false,
         }
@@ -198,14 +198,14 @@ impl Handler {
 
     /// Whether the client waits for changes or messages.
     pub fn has_listener(&self) -> bool {
-        matches!(self, Handler::Text(client) if client.listens()) || self.has_stream()
+        matches!(self, Handler::Redis(client) if client.listens()) || self.has_stream()
     }
 
     /// Whether the next command would overtake an earlier one.
     fn is_blocked(&self) -> bool {
         match self {
             Handler::Binary(client) => client.is_blocked,
-            Handler::Text(client) => client.is_blocked,
+            Handler::Redis(client) => client.is_blocked,
             Handler::Etcd(client) => client.is_blocked(),
             _ => false,
         }
@@ -213,7 +213,7 @@ impl Handler {
 
     pub fn is_leaving(&self) -> bool {
         match self {
-            Handler::Text(client) => client.is_leaving(),
+            Handler::Redis(client) => client.is_leaving(),
             Handler::Etcd(client) => client.is_leaving(),
             _ => false,
         }
@@ -222,7 +222,7 @@ impl Handler {
     /// Bytes of replies that wait for an earlier one, and of what else is kept for the client.
     pub fn held_and_kept_bytes(&self) -> (usize, usize) {
         match self {
-            Handler::Text(client) => (client.held_bytes(), client.kept_bytes()),
+            Handler::Redis(client) => (client.held_bytes(), client.kept_bytes()),
             Handler::Binary(client) => (0, client.kept_bytes()),
             Handler::Etcd(client) => client.held_and_kept_bytes(),
             _ => (0, 0),
@@ -232,7 +232,7 @@ impl Handler {
     /// The bytes of the transaction that its client is queueing.
     #[inline]
     pub fn queued_bytes(&self) -> usize {
-        if let Handler::Text(client) = self { client.collected.bytes() } else { 0 }
+        if let Handler::Redis(client) = self { client.collected.bytes() } else { 0 }
     }
 
     /// Whether the other side is a node, or was dialled as one.
@@ -252,7 +252,7 @@ impl Handlers {
             access: Access::default(),
             counts: ClientCounts::default(),
             local_address,
-            text_clients: 0,
+            redis_clients: 0,
             unwanted: Vec::new(),
             scratch: Vec::new(),
         }
@@ -265,23 +265,23 @@ impl Handlers {
         Load { owed: handler.owed(), unsent, unread, is_blocked }
     }
 
-    pub fn text_clients(&self) -> impl Iterator<Item = (ConnId, &RedisHandler)> {
+    pub fn redis_clients(&self) -> impl Iterator<Item = (ConnId, &RedisHandler)> {
         self.all.iter().filter_map(|(conn, handler)| match handler {
-            Handler::Text(client) => Some((conn, &**client)),
+            Handler::Redis(client) => Some((conn, &**client)),
             _ => None,
         })
     }
 
-    fn text_client(&mut self, conn: ConnId) -> Option<&mut RedisHandler> {
+    fn redis_client(&mut self, conn: ConnId) -> Option<&mut RedisHandler> {
         match self.all.get_mut(&conn)? {
-            Handler::Text(client) => Some(client),
+            Handler::Redis(client) => Some(client),
             _ => None,
         }
     }
 
     fn new_client_info(&mut self, remote: SocketAddr, now: Instant) -> ClientInfo {
-        self.text_clients += 1;
-        ClientInfo::new(self.text_clients, remote, now)
+        self.redis_clients += 1;
+        ClientInfo::new(self.redis_clients, remote, now)
     }
 
     /// Whether there is nothing to publish and no connection to close.
@@ -296,7 +296,7 @@ impl Handlers {
 
     /// The connection has ended. Its requests stay until the node answers them.
     pub fn forget(&mut self, conn: ConnId) {
-        if let Some(Handler::Text(client)) = self.all.remove(&conn) {
+        if let Some(Handler::Redis(client)) = self.all.remove(&conn) {
             self.redis.held_pops.end(&client.consumer, Instant::now());
         }
         self.streams.forget(conn);

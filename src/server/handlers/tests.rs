@@ -88,7 +88,7 @@ impl Scene {
             let Handlers { requests, redis, access, counts, .. } = &mut self.handlers;
             let (asked, node, outbox) = (&requests.take(ticket), &mut self.node, &mut outbox);
             let ReplyTo::Slot(slot) = asked.recipient.reply else { panic!("a Redis command") };
-            let Handler::Text(client) = &mut self.handler else { panic!("a text client") };
+            let Handler::Redis(client) = &mut self.handler else { panic!("a text client") };
             let mut context =
                 AnswerContext { asked, slot, outbox, node, requests, redis, access, counts };
             client.answer(&mut context, answer);
@@ -138,7 +138,7 @@ fn a_handler_needs_no_socket() {
     let mut stage = Scene::new();
     let text = b"PING\r\nECHO hi\r\nINFO\r\nPI";
     assert_eq!(stage.hear(text), (text.len() - 2, "+PONG\r\n$2\r\nhi\r\n+Info\r\n".to_string()));
-    assert!(matches!(stage.handler, Handler::Text(_)));
+    assert!(matches!(stage.handler, Handler::Redis(_)));
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn a_watch_that_is_answered_after_unwatch_watches_nothing() {
     let text = b"WATCH a b\r\nUNWATCH\r\nWATCH c\r\n";
     assert_eq!(stage.hear(text), (text.len(), String::new()));
     assert_eq!(stage.answer_all(), "+OK\r\n".repeat(3));
-    let Handler::Text(client) = &stage.handler else { panic!("a text client") };
+    let Handler::Redis(client) = &stage.handler else { panic!("a text client") };
     assert_eq!(client.collected.watches(), 1);
 }
 
@@ -187,7 +187,7 @@ fn a_command_after_multi_counts_with_all_its_words() {
             let mut stage = Scene::new();
             let text = format!("MULTI\r\n{command} {words}\r\n");
             assert_eq!(stage.hear(text.as_bytes()).1, "+OK\r\n+QUEUED\r\n", "{command}");
-            let Handler::Text(client) = &stage.handler else { panic!("a text client") };
+            let Handler::Redis(client) = &stage.handler else { panic!("a text client") };
             client.collected.kept_bytes()
         };
         assert!(takes(&long) >= long.len(), "{command}");

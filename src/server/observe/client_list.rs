@@ -13,7 +13,7 @@ impl View<'_> {
     /// The clients that `clients` selects, oldest first.
     pub fn client_list(&self, clients: &Clients, moment: &Moment<'_>) -> String {
         let local = self.handlers.local_address();
-        let all = self.handlers.text_clients().chain(moment.asking);
+        let all = self.handlers.redis_clients().chain(moment.asking);
         let mut wanted: Vec<_> =
             all.filter(|(_, client)| client.is_one_of(clients, local, self.now)).collect();
         wanted.sort_unstable_by_key(|(_, client)| client.info.id);

@@ -97,7 +97,8 @@ impl View<'_> {
     }
 
     fn clients_section(&self) -> Vec<(String, String)> {
-        let watches = || self.handlers.text_clients().map(|(_, client)| client.collected.watches());
+        let watches =
+            || self.handlers.redis_clients().map(|(_, client)| client.collected.watches());
         fields(&[
             ("connected_clients", &self.net.clients()),
             ("cluster_connections", &self.peers.peers_connected()),

@@ -197,7 +197,7 @@ fn can_stream(node: &Node, config: &Config) -> Result<(), Failure> {
 impl Handler {
     fn stream(&mut self) -> Option<&mut ChangeStream> {
         match self {
-            Handler::Text(client) => client.stream.as_mut(),
+            Handler::Redis(client) => client.stream.as_mut(),
             Handler::Binary(client) => client.stream.as_mut(),
             _ => None,
         }
@@ -206,7 +206,7 @@ impl Handler {
     /// The prefix of the keys whose changes the client gets, if it does.
     pub fn stream_prefix(&self) -> Option<&[u8]> {
         let stream = match self {
-            Handler::Text(client) => client.stream.as_ref(),
+            Handler::Redis(client) => client.stream.as_ref(),
             Handler::Binary(client) => client.stream.as_ref(),
             _ => None,
         };
@@ -215,7 +215,7 @@ impl Handler {
 
     fn take_stream(&mut self) -> Option<ChangeStream> {
         match self {
-            Handler::Text(client) => {
+            Handler::Redis(client) => {
                 let stream = client.stream.take();
                 client.recount();
                 stream
@@ -289,7 +289,7 @@ impl Handlers {
     ) -> Fed {
         let outbox_max = config.client_outbox_bytes_max;
         let handler = self.all.get_mut(&conn);
-        if let Some(Handler::Text(client)) = &handler
+        if let Some(Handler::Redis(client)) = &handler
             && client.owed().answers > 0
         {
             // What came before the stream is answered first.

@@ -268,7 +268,7 @@ impl RedisHandler {
     /// Closes the connections that are meant. Returns how many they are.
     fn kill(&mut self, context: &mut Context<'_>, clients: &Clients) -> usize {
         let (local, now) = (context.shared.local_address, context.now);
-        let others = context.shared.text_clients();
+        let others = context.shared.redis_clients();
         let others = others.filter(|(_, other)| other.is_one_of(clients, local, now));
         let others: Vec<_> =
             others.map(|(conn, _)| (conn, "a client has said CLIENT KILL")).collect();

@@ -292,7 +292,7 @@ impl Handlers {
         let ReplyTo::Slot(slot) = recipient.reply else { return };
         let Handlers { all, redis, counts, .. } = self;
         recipient.command.into_iter().for_each(|row| counts.commands.of(row).time += took);
-        let Some(Handler::Text(client)) = all.get_mut(&recipient.conn) else {
+        let Some(Handler::Redis(client)) = all.get_mut(&recipient.conn) else {
             return;
         };
         // Some commands take several requests.

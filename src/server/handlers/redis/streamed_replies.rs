@@ -51,7 +51,7 @@ impl Handlers {
         for _ in 0..running.len() {
             let Some(mut it) = running.pop_front() else { break };
             let is_stalled = net.outbox_len(it.conn) > UNREAD_BYTES;
-            let (Some(Handler::Text(client)), Some(outbox)) =
+            let (Some(Handler::Redis(client)), Some(outbox)) =
                 (self.all.get_mut(&it.conn), net.outbox(it.conn))
             else {
                 node.discard_streamed_reply(*it.reply);

@@ -17,7 +17,7 @@ impl Handlers {
         }
         let lost = self.all.iter().filter_map(|(conn, handler)| {
             let (login, is_listening) = match handler {
-                Handler::Text(client) => (
+                Handler::Redis(client) => (
                     &client.info.login,
                     handler.has_listener() || self.redis.rdb_transfers.has(conn),
                 ),
@@ -44,7 +44,7 @@ impl Handlers {
     fn may_listen(&self, conn: crate::net::ConnId, handler: &Handler, user: &User) -> bool {
         let prefix = handler.stream_prefix();
         let may = |check: &dyn Fn(&User) -> bool| user.rule_sets().any(check);
-        let is_monitor = matches!(handler, Handler::Text(client) if client.is_monitor);
+        let is_monitor = matches!(handler, Handler::Redis(client) if client.is_monitor);
         let may_call = |name: &[u8]| {
             may(&|user| Call::new(&[name]).is_ok_and(|call| acl::admit_call(user, &call).is_ok()))
         };

@@ -190,7 +190,7 @@ impl Handlers {
             match transfer.go_on(node, outbox, unread, now) {
                 Progress::Unfinished => continue,
                 Progress::Finished(end) => {
-                    if let Some(client) = self.text_client(conn) {
+                    if let Some(client) = self.redis_client(conn) {
                         client.slots.take(slot);
                         client.complete(slot, outbox, |out| out.extend(end));
                         answered.push(conn);

@@ -162,7 +162,7 @@ impl Handlers {
                 self.redis.saves.waiters.insert(conn, waiter);
                 continue;
             };
-            if let Some((client, outbox)) = self.text_client(conn).zip(net.outbox(conn)) {
+            if let Some((client, outbox)) = self.redis_client(conn).zip(net.outbox(conn)) {
                 let reply = if waiter.is_silent { &[][..] } else { &reply };
                 client.slots.take(waiter.slot);
                 client.complete(waiter.slot, outbox, |out| out.extend_from_slice(reply));

@@ -20,7 +20,7 @@ impl Handlers {
         net: &mut Net,
     ) {
         let sent = recipient.arrived;
-        if let Some(client) = self.text_client(recipient.conn) {
+        if let Some(client) = self.redis_client(recipient.conn) {
             client.note_written(&answer);
         }
         if let Some(reply) = self.redis.blocking.note_answer((id, sent), answer, node, net.woke()) {
@@ -30,9 +30,9 @@ impl Handlers {
 
     pub(super) fn finish_waiter(&mut self, id: WaiterId, reply: &[u8], net: &mut Net) {
         let Some(waiter) = self.redis.blocking.remove(id) else { return };
-        let command = self.text_client(waiter.conn).and_then(|client| client.command);
+        let command = self.redis_client(waiter.conn).and_then(|client| client.command);
         self.counts.replied(reply, command);
-        let Some(Handler::Text(client)) = self.all.get_mut(&waiter.conn) else { return };
+        let Some(Handler::Redis(client)) = self.all.get_mut(&waiter.conn) else { return };
         let failures = [
             ("-INDETERMINATE", FailureCode::OutcomeUnknown),
             ("-CLUSTERDOWN", FailureCode::NoLeader),

@@ -336,7 +336,7 @@ impl RedisHandler {
 
     /// `CLIENT UNBLOCK`. A pop that is already in flight still delivers its element.
     pub fn unblock(&mut self, context: &mut Context<'_>, client: i64, is_error: bool) -> Step {
-        let other = context.shared.text_clients().find(|(_, it)| it.info.id as i64 == client);
+        let other = context.shared.redis_clients().find(|(_, it)| it.info.id as i64 == client);
         let id = other.and_then(|(_, other)| other.slots.waiter());
         let Blocking { waiters, due, .. } = &mut context.shared.redis.blocking;
         let waiter = id.and_then(|id| waiters.get_mut(&id));

@@ -252,7 +252,7 @@ impl Serving<'_> {
     /// reply.
     fn send(&mut self, id: WaiterId, conn: ConnId, what: Try) -> Result<(), Vec<u8>> {
         let Handlers { all, requests, redis, .. } = &mut *self.handlers;
-        let Some(Handler::Text(client)) = all.get_mut(&conn) else {
+        let Some(Handler::Redis(client)) = all.get_mut(&conn) else {
             unreachable!("a waiter ends with its connection")
         };
         let (login, command) = (&mut client.info.login, &redis.blocking.waiters[&id].command);

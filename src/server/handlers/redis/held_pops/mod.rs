@@ -258,7 +258,7 @@ impl Handlers {
     /// closed with unread data is reset instead.
     pub fn note_end_of_input(&mut self, conn: ConnId, net: &Net) {
         self.redis.blocking.note_half_closed(conn);
-        let Some(Handler::Text(client)) = self.all.get_mut(&conn) else { return };
+        let Some(Handler::Redis(client)) = self.all.get_mut(&conn) else { return };
         let is_first = !std::mem::replace(&mut client.consumer.has_ended, true);
         self.redis.held_pops.for_each_open(&client.consumer, |receipts| {
             if is_first && client.slots.len() == 0 && net.has_delivered(conn) != Some(false) {

@@ -36,7 +36,7 @@ impl Handlers {
         held.receipts.retain(|_, it| it.ended_at.is_none_or(|ended| now < ended + RECEIPTS_KEPT));
         let reaches_leader = node.reaches_leader();
         for receipts in held.receipts.values_mut().filter(|it| it.ended_at.is_none()) {
-            let Some(Handler::Text(client)) = self.all.get(&receipts.conn) else { continue };
+            let Some(Handler::Redis(client)) = self.all.get(&receipts.conn) else { continue };
             let is_answered = client.slots.len() == 0;
             if is_answered {
                 receipts.note_written(net, now);

@@ -214,7 +214,7 @@ impl Handlers {
         message: &[u8],
         net: &mut Net,
     ) {
-        let Some(client) = self.text_client(conn) else { return };
+        let Some(client) = self.redis_client(conn) else { return };
         let (mut push, version) = (Vec::new(), client.version());
         match (&pattern, shard_name(channel)) {
             (_, Some(name)) => put_push(&mut push, version, &[b"smessage", name, message]),
@@ -231,7 +231,7 @@ impl Handlers {
     pub fn push_to(&mut self, conn: ConnId, message: Vec<u8>, net: &mut Net) {
         // One long message does not show that the client is slow.
         let pushed_max = self.redis.pushed_bytes_max + message.len();
-        let Some(client) = self.text_client(conn) else { return };
+        let Some(client) = self.redis_client(conn) else { return };
         if let Some(outbox) = net.outbox(conn) {
             client.push_message(message, outbox);
         }

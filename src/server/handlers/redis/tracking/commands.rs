@@ -44,7 +44,7 @@ impl RedisHandler {
         let TrackingOptions { caching, prefixes, redirect } = options;
         let (info, is_broadcast) = (&self.info, !prefixes.is_empty());
         let find = |id: u64| {
-            let mut clients = context.shared.text_clients().chain([(context.conn, &*self)]);
+            let mut clients = context.shared.redis_clients().chain([(context.conn, &*self)]);
             let found = clients.find(|(_, client)| client.info.id == id);
             found.map(|(conn, _)| Redirect { id, conn }).ok_or(NO_SUCH_CLIENT)
         };

@@ -240,7 +240,7 @@ impl Handlers {
         self.redis.tracking.is_overflown |= is_cut_off && !was_cut_off;
         for (conn, old) in self.redis.tracking.take_old(node.machine()) {
             let Some(&redirect) = self.redis.tracking.clients.get(&conn) else { continue };
-            let Some(client) = self.text_client(conn) else { continue };
+            let Some(client) = self.redis_client(conn) else { continue };
             if redirect.is_some() {
                 let slot = client.slots.next_id();
                 self.redis.tracking.delayed.push((conn, slot, old));
@@ -249,7 +249,7 @@ impl Handlers {
             }
         }
         for (conn, slot, old) in std::mem::take(&mut self.redis.tracking.delayed) {
-            let Some(client) = self.text_client(conn) else { continue };
+            let Some(client) = self.redis_client(conn) else { continue };
             // The reply to a blocking command may never come.
             match client.slots.first_id() >= slot || client.slots.waiter().is_some() {
                 true => self.tell_redirected(conn, &old, net),
@@ -262,12 +262,12 @@ impl Handlers {
         let redirect = self.redis.tracking.redirect(conn);
         // The client may have ended the redirection since.
         let Redirect { id, conn: target } = redirect.unwrap_or(Redirect { id: 0, conn });
-        if let Some(client) = self.text_client(target) {
+        if let Some(client) = self.redis_client(target) {
             let version = client.version();
             if version == Version::Resp3 || !client.subscriptions.is_empty() {
                 self.push_to(target, old.message(version), net);
             }
-        } else if self.text_client(conn).is_some_and(|it| it.version() == Version::Resp3) {
+        } else if self.redis_client(conn).is_some_and(|it| it.version() == Version::Resp3) {
             let mut message = Vec::new();
             resp::put_push(&mut message, Version::Resp3, 2);
             resp::put_bulk(&mut message, b"tracking-redir-broken");
