@@ -119,23 +119,20 @@ impl Queues {
         if matches!(outcome, Outcome::Refused(_) | Outcome::Transaction(None)) {
             return;
         }
-        let steps = if let Outcome::Transaction(Some(steps)) = outcome { &steps[..] } else { &[] };
-        let mut steps = steps.iter();
-        ops.for_each_step(|step| {
-            let of_step = if matches!(step.op, Op::Watch { .. }) { None } else { steps.next() };
-            match step.op {
-                Op::Command(pop @ Invocation { holder: Some(_), .. }) => {
-                    let reply = of_step.map_or(outcome.as_reply(), |it| it.as_reply());
-                    self.note_pop((step.db, &pop), reply.unwrap_or_default(), index);
-                }
-                Op::Remove { key, expected: None, .. } => self.drop_holds_of(step.db, key),
-                Op::RemoveMany(keys) => {
-                    keys.iter().for_each(|key| self.drop_holds_of(step.db, key))
-                }
-                Op::Flush => self.drop_holds(|hold| hold.db == step.db),
-                Op::FlushAll => self.drop_holds(|_| true),
-                _ => {}
+        let reply = match outcome {
+            // A script that has written anything else may have stored what it has taken.
+            Outcome::Transaction(Some(steps)) if steps.len() == 1 => steps[0].as_reply(),
+            outcome => outcome.as_reply(),
+        };
+        ops.for_each_step(|step| match step.op {
+            Op::Command(pop @ Invocation { holder: Some(_), .. }) => {
+                self.note_pop((step.db, &pop), reply.unwrap_or_default(), index);
             }
+            Op::Remove { key, expected: None, .. } => self.drop_holds_of(step.db, key),
+            Op::RemoveMany(keys) => keys.iter().for_each(|key| self.drop_holds_of(step.db, key)),
+            Op::Flush => self.drop_holds(|hold| hold.db == step.db),
+            Op::FlushAll => self.drop_holds(|_| true),
+            _ => {}
         });
         self.forget_if_unused();
     }

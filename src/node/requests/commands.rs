@@ -4,7 +4,7 @@
 
 use super::reads::Wanted;
 use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{Db, Invocation, ReadOnly, Run, StreamedReply};
+use crate::kv::redis::{Bounds, Db, Invocation, ReadOnly, Run, StreamedReply};
 use crate::kv::{Answer, Found};
 use crate::node::{Node, Origin, Ticket};
 use crate::raft::{Index, number};
@@ -130,7 +130,12 @@ impl Node {
         while work < COMMAND_WORK_PER_TURN
             && let Some((origin, mut command)) = self.reads.commands.pop_front()
         {
-            let reply_bytes = command.run.used().reply_bytes;
+            let Bounds { reply_bytes, built_bytes, .. } = command.run.used();
+            // Each further run would build as much again, and keep it while its client reads.
+            if let Some(reply) = command.streamed.take_if(|_| built_bytes > SHORT_REPLY_BYTES / 16)
+            {
+                self.discard_streamed_reply(*reply);
+            }
             let is_long = reply_bytes > SHORT_REPLY_BYTES;
             // That is below the bounds of any read. One long value gains nothing from pieces.
             let has_pieces = reply_bytes - command.run.next_value_bytes() > SHORT_REPLY_BYTES;

@@ -200,7 +200,7 @@ impl Node {
             (Some(leader), ..) if leader == self.raft.id() => match request {
                 Request::Write { .. } if self.scripts.defers_writes || self.is_space_in_doubt() => {
                     self.defer_writes();
-                    self.scripts.defer(HeldRequest { origin, request, routing });
+                    self.scripts.defer(HeldRequest { origin, request, routing }, self.now_ticks);
                 }
                 Request::Write { .. } => self.take_write(origin, request, routing, checked),
                 Request::Get { .. }

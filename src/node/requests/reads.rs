@@ -143,7 +143,7 @@ impl Node {
         let due = self.due_keys_of(&request);
         if self.scripts.defers_read(&request, due.is_some()) {
             let value_bytes = self.value_bytes(&request);
-            self.scripts.defer(HeldRequest { origin, request, routing });
+            self.scripts.defer(HeldRequest { origin, request, routing }, self.now_ticks);
             return value_bytes;
         }
         match due.map(|due| self.remove_due(due)) {

@@ -8,11 +8,12 @@
 //! the leader defers new writes, and the entries that it has proposed get applied. It does the same
 //! while only applying them can tell whether the store is full.
 
-use super::Caller;
+use super::{Caller, overloaded};
 use crate::kv::collections::Collection;
 use crate::kv::{Answer, COLLECTIONS_LEVEL, FeatureLevel, Outcome, Request};
 use crate::node::{HeldRequest, Node, Origin, Outgoing, Routing, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Term};
+use std::collections::VecDeque;
 
 /// The first byte of a [`Request::Write`] that calls a script. No command of the log begins with it.
 /// A call names its user, so only nodes may send one: the protocol of clients takes it for malformed.
@@ -34,8 +35,9 @@ pub(in crate::node) struct ScriptRouting {
     /// Calls that the caller has not taken yet.
     arrived: Vec<ScriptRequest>,
     pub defers_writes: bool,
-    /// Writes, and reads from the first one on that needs an entry to remove due keys.
-    deferred: Vec<HeldRequest>,
+    /// Writes, and reads from the first one on that needs an entry to remove due keys. Each has the
+    /// tick at which it came.
+    deferred: VecDeque<(HeldRequest, u64)>,
     has_deferred_read: bool,
     /// The entry that is being proposed is a script's, and a full store accepts it.
     pub is_exempt: bool,
@@ -126,14 +128,14 @@ impl ScriptRouting {
         self.defers_writes && (meets_due_key || (self.has_deferred_read && sees_keys()))
     }
 
-    pub fn defer(&mut self, held: HeldRequest) {
+    pub fn defer(&mut self, held: HeldRequest, now_ticks: u64) {
         self.has_deferred_read |= !held.request.is_write();
-        self.deferred.push(held);
+        self.deferred.push_back((held, now_ticks));
     }
 
     fn take_deferred(&mut self) -> Vec<HeldRequest> {
         self.has_deferred_read = false;
-        std::mem::take(&mut self.deferred)
+        std::mem::take(&mut self.deferred).into_iter().map(|(held, _)| held).collect()
     }
 
     pub fn take_waiting(&mut self) -> Vec<HeldRequest> {
@@ -302,18 +304,27 @@ impl Node {
         if !std::mem::take(&mut self.scripts.defers_writes) && !self.has_deferred_writes() {
             return;
         }
-        let deferred = self.scripts.take_deferred();
         if !self.raft.is_leader() || self.is_holding() {
-            return self.held.prepend(deferred);
+            return self.held.prepend(self.scripts.take_deferred());
         }
         // Scripts that never stop coming must not keep keys and leases alive.
         self.remove_expired();
         self.end_leases();
-        let mut deferred = deferred.into_iter();
-        while !self.is_space_in_doubt()
-            && let Some(HeldRequest { origin, request, routing }) = deferred.next()
-        {
-            match self.check(&request) {
+        let mut deferred = std::mem::take(&mut self.scripts.deferred);
+        while let Some((held, since)) = deferred.pop_front() {
+            let is_in_doubt = held.request.is_write() && self.is_space_in_doubt();
+            // A follower gives up after twice that time, and would not know the outcome.
+            if is_in_doubt && self.now_ticks < since + self.config.forward_timeout_ticks / 2 {
+                deferred.push_front((held, since));
+                self.scripts.deferred = deferred;
+                return self.defer_writes();
+            }
+            let HeldRequest { origin, request, routing } = held;
+            let checked = match is_in_doubt {
+                true => Err(overloaded("the writes before this one may fill the store".to_owned())),
+                false => self.check(&request),
+            };
+            match checked {
                 Ok(checked) if request.is_write() => {
                     self.take_write(origin, request, routing, checked)
                 }
@@ -321,9 +332,6 @@ impl Node {
                 Err(failure) => self.answer(origin, Answer::Failed(failure)),
             }
         }
-        for held in deferred {
-            self.defer_writes();
-            self.scripts.defer(held);
-        }
+        self.scripts.has_deferred_read = false;
     }
 }

@@ -113,7 +113,8 @@ impl Sequence {
 impl Node {
     /// The term that this node leads, if it carries out requests at once.
     pub fn term_in_charge(&self) -> Option<Term> {
-        let is_at_once = self.routes_at_once() && !self.scripts.defers_writes;
+        let is_at_once =
+            self.routes_at_once() && !self.scripts.defers_writes && !self.is_space_in_doubt();
         (self.raft.is_leader() && is_at_once).then(|| self.raft.term())
     }
 

@@ -80,5 +80,13 @@ fn a_small_result_of_large_sources_neither_fills_the_store_nor_evicts() {
         let expected = (1..=10).flat_map(|jobs| [5; 9].into_iter().chain([jobs; 2]));
         assert_eq!(replies, expected.map(|number| format!(":{number}")).collect::<Vec<_>>());
         client.expect(&[("GET cache:a", "1")]);
+        // A read that comes while its client's write waits has to see that write.
+        for round in 0..50 {
+            client.send_line("ZINTERSTORE none 9 missing z z z z z z z z");
+            client.send_line(&format!("SET k {round}"));
+            assert_eq!(client.hear(), ":0");
+            client.send_line("GET k");
+            assert_eq!([client.hear(), client.hear()], ["+OK", &round.to_string()]);
+        }
     }
 }

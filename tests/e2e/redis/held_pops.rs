@@ -171,6 +171,10 @@ fn the_due_jobs_that_a_script_has_taken_return_if_its_node_fails() {
     client.expect(&[(take_due, ":2"), (take_due, ":0")]);
     await_held(&cluster, leader, 0);
     client.expect(&[("ZRANGE huey.schedule.a 0 -1", "[c]")]);
+    let moves =
+        "EVAL return(redis.call('zrem',KEYS[1],'c')+redis.call('lpush','q','c')) 1 huey.schedule.a";
+    client.expect(&[(moves, ":2")]);
+    assert_eq!(cluster.info(leader).expect("it answers")["held_elements"], "0");
 }
 
 #[test]

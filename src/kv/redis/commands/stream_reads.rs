@@ -357,6 +357,7 @@ async fn redeliver(
     let list = PendingList::of_consumer(group, consumer);
     let (mark, mut found, mut from) = (cx.mark(), 0, after.next());
     while found < count
+        && (found == 0 || cx.mark() < cx.fitting_bytes.get())
         && let Some(id) = from.and_then(|from| stream.next_pending(&list, from))
     {
         put_entry(cx, id, stream.entry(id)).await;

@@ -28,18 +28,19 @@ struct Running {
     conn: ConnId,
     slot: SlotId,
     reply: Box<StreamedReply>,
-    /// Since when its client has had too much to read.
-    stalled_since: Option<Instant>,
+    /// Its client had too much to read in the last turn.
+    is_stalled: bool,
+    /// Since when it has waited for its client, or for memory.
+    waits_since: Option<Instant>,
 }
 
 impl StreamedReplies {
     pub fn add(&mut self, conn: ConnId, slot: SlotId, reply: Box<StreamedReply>) {
-        self.running.push_back(Running { conn, slot, reply, stalled_since: None });
+        self.running.push_back(Running { conn, slot, reply, is_stalled: false, waits_since: None });
     }
 
     pub fn has_work(&self, net: &Net) -> bool {
-        let has_read =
-            |it: &Running| it.stalled_since.is_some() && net.outbox_len(it.conn) <= UNREAD_BYTES;
+        let has_read = |it: &Running| it.is_stalled && net.outbox_len(it.conn) <= UNREAD_BYTES;
         self.has_moved || self.running.iter().any(has_read)
     }
 }
@@ -57,14 +58,18 @@ impl Handlers {
                 node.discard_streamed_reply(*it.reply);
                 continue;
             };
-            it.stalled_since = it.stalled_since.or(Some(now)).filter(|_| is_stalled);
-            let is_over =
-                |since| now > since + STREAMED_SILENT_TIMEOUT || node.free_memory_bytes() == 0;
-            if it.stalled_since.is_some_and(is_over) {
-                self.unwanted.push((it.conn, "it does not read a long reply"));
+            let is_next = client.slots.first_id() == it.slot;
+            let moves =
+                is_next && !is_stalled && node.reserve_for_reply(it.reply.next_value_bytes());
+            it.is_stalled = is_stalled;
+            it.waits_since = it.waits_since.or(Some(now)).filter(|_| is_next && !moves);
+            if it.waits_since.is_some_and(|since| now > since + STREAMED_SILENT_TIMEOUT)
+                || (is_stalled && node.free_memory_bytes() == 0)
+            {
+                self.unwanted
+                    .push((it.conn, "it does not read a long reply, or no memory is free"));
             }
-            let is_next = !is_stalled && client.slots.first_id() == it.slot;
-            if is_next && node.reserve_for_reply(it.reply.next_value_bytes()) {
+            if moves {
                 let (piece, is_last) = it.reply.next_piece();
                 append_reply(outbox, piece);
                 pieces += 1;
