@@ -128,6 +128,11 @@ fn without_a_majority_redis_py_is_disconnected_and_other_clients_get_an_error() 
     assert!(other.ask("GET a").starts_with("-CLUSTERDOWN"));
     assert!(python.is_over());
     assert!(other.is_over(), "it is to find another node");
+    // Celery records its jobs on a connection that never pops.
+    let mut python = Resp::connect(&cluster, node);
+    python.expect(&[("CLIENT SETINFO LIB-NAME redis-py", "+OK")]);
+    python.send_line("GET unacked_mutex");
+    assert!(python.is_over());
 }
 
 /// Three nodes that protect the queues of these libraries, their leader and a follower.

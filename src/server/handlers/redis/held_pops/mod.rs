@@ -228,8 +228,8 @@ impl RedisHandler {
     }
 
     /// The workers of Celery and RQ exit at an error reply, and may reconnect if their connection ends.
-    /// While there is no majority, that is as true an answer. Other connections get the error, because
-    /// redis-py would send their command again, and a write could be done twice.
+    /// While there is no majority, that is as true an answer. A connection that has never popped is still
+    /// told of an unknown outcome, because redis-py would send its write again.
     pub(super) fn note_failure(&mut self, code: FailureCode, held: &mut HeldPops) {
         let lacks_majority = code.outcome_is_unknown()
             || matches!(code, FailureCode::NoLeader | FailureCode::NotLeader);
@@ -239,13 +239,13 @@ impl RedisHandler {
                 receipts.ended_at = Some(Instant::now());
             }
         });
-        if lacks_majority
-            && self.consumer.is_worker
+        let is_sent_away = code == FailureCode::NoLeader && held.is_protecting;
+        if (is_sent_away || (lacks_majority && self.consumer.is_worker))
             && self.info.library_name.starts_with("redis-py")
         {
             self.consumer.is_cut_off = true;
             self.leave();
-        } else if code == FailureCode::NoLeader && held.is_protecting {
+        } else if is_sent_away {
             // A load balancer moves no open connection, so the client would stay at a node that is cut
             // off. It gets its error first.
             self.leave();
