@@ -228,7 +228,7 @@ impl RedisHandler {
     }
 
     /// The workers of Celery and RQ exit at an error reply, and may reconnect if their connection ends.
-    /// While there is no majority, that is as true an answer. A connection that has never popped is still
+    /// While there is no majority, that is as true an answer. A connection that never pops is still
     /// told of an unknown outcome, because redis-py would send its write again.
     pub(super) fn note_failure(&mut self, code: FailureCode, held: &mut HeldPops) {
         let lacks_majority = code.outcome_is_unknown()
