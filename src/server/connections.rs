@@ -8,6 +8,7 @@ use super::admission::{Load, Pause, Step};
 use super::handlers::Handler;
 use super::handlers::binary::BinaryClient;
 use super::handlers::context::Context;
+use super::handlers::redis::blocking::Waking;
 use super::handlers::users::Login;
 use super::observe::Surroundings;
 use super::peers::forward_queue::PEER_ANSWERS_BYTES_MAX;
@@ -134,7 +135,7 @@ impl<D: Disk> Server<D> {
         let is_encrypted = net.is_encrypted(conn);
         let about = Surroundings { config, net, peers, records, is_stopping, is_encrypted };
         let (searched, awaited) = (replica.node().search_steps(), handlers.requests.awaited_bytes);
-        let work = handlers.requests.work;
+        let work = handlers.work();
         let mut out = std::mem::take(&mut handlers.scratch);
         let mut context = Context {
             conn,
@@ -179,7 +180,7 @@ impl<D: Disk> Server<D> {
         }
         step?;
         let searched = replica.node().search_steps() - searched;
-        let search_steps = (searched + handlers.requests.work - work) as usize;
+        let search_steps = (searched + handlers.work() - work) as usize;
         let awaited = handlers.requests.awaited_bytes.saturating_sub(awaited);
         admission.served(consumed, Cost { bytes: consumed + said, awaited, search_steps });
         Ok(())
@@ -218,7 +219,7 @@ impl<D: Disk> Server<D> {
                 let login = first_login(self.replica.node(), &self.net, conn);
                 let client = BinaryClient::new(&self.admission.memory.kept, login, version);
                 *handler = Handler::Binary(Box::new(client));
-                if self.handlers.lacks_required_password(self.replica.node()) {
+                if self.handlers.access.lacks_required_password(self.replica.node()) {
                     self.handlers.access.penalties.hold(conn);
                 }
             }
@@ -354,7 +355,7 @@ impl<D: Disk> Server<D> {
             self.admission.note(conn);
             self.handlers.streams.note(conn);
             let outbox_max = self.admission.unread_bytes_max();
-            self.handlers.send_more(conn, &mut self.net, outbox_max);
+            self.handlers.etcd_calls().send_more(conn, &mut self.net, outbox_max);
             // That may have been the end of its last answer.
             if matches!(self.handlers.all.get(&conn), Some(Handler::Etcd(_))) {
                 self.close_if_done(conn);
@@ -376,7 +377,7 @@ impl<D: Disk> Server<D> {
     pub(super) fn serve_blocked(&mut self, now: Instant) {
         let parts = (self.replica.inputs(), &mut self.net, &self.admission);
         let is_closing = self.stopping.as_ref().is_some_and(|it| it.is_closing());
-        let ended = self.handlers.serve_blocked(parts, is_closing, now);
+        let ended = Waking::of(&mut self.handlers).serve(parts, is_closing, now);
         ended.abandoned.into_iter().for_each(|conn| self.let_go(conn));
         for conn in ended.answered {
             self.admission.note(conn);
@@ -389,10 +390,15 @@ impl<D: Disk> Server<D> {
         let Some(handler) = self.handlers.all.get(&conn) else { return };
         let half_closed = self.net.half_closed(conn);
         if handler.has_stream() && half_closed {
-            return self.handlers.stream_to_half_closed(conn);
+            return self.handlers.streams.note_half_closed(&mut self.handlers.all, conn);
         }
         if half_closed {
-            self.handlers.note_end_of_input(conn, &self.net);
+            self.handlers.redis.blocking.note_half_closed(conn);
+            self.handlers.redis.held_pops.note_end_of_input(
+                &mut self.handlers.all.redis(),
+                conn,
+                &self.net,
+            );
         }
         let Some(handler) = self.handlers.all.get(&conn) else { return };
         if handler.owes_answers() || !self.admission.admits(conn) {
@@ -410,7 +416,7 @@ impl<D: Disk> Server<D> {
             return;
         }
         self.send_published(now);
-        for (conn, reason) in self.handlers.take_unwanted() {
+        for (conn, reason) in self.handlers.all.take_unwanted() {
             self.close(conn, reason, now);
         }
     }

@@ -92,19 +92,33 @@ impl<D: Disk> Server<D> {
     pub(super) fn tell_health(&mut self, now: Instant) {
         if !self.handlers.etcd.health_watchers.is_empty() {
             let is_healthy = self.view(now).is_healthy();
-            self.handlers.tell_health(is_healthy, &mut self.net, self.admission.unread_bytes_max());
+            let clients = &mut self.handlers.all.etcd();
+            self.handlers.etcd.health_watchers.tell(
+                is_healthy,
+                clients,
+                &mut self.net,
+                self.admission.unread_bytes_max(),
+            );
         }
     }
 
     /// Goes on with what operators have asked for with Redis's commands and flags.
     pub(super) fn serve_operators(&mut self, now: Instant) {
-        let mut resumed = self.handlers.set_required_password(self.replica.inputs(), now);
+        let super::Handlers { all, redis, access, requests, .. } = &mut self.handlers;
+        let mut resumed = access.set_required_password(requests, self.replica.inputs(), now);
         let (node, storage) = (self.replica.node(), self.replica.storage());
         let snapshots = Snapshots {
             newest: storage.newest_snapshot.map_or(0, |file| file.position.index),
             lack_space: storage.space != DiskSpace::Ok && !storage.is_taking_snapshot,
         };
-        resumed.extend(self.handlers.serve_operators(node, snapshots, &mut self.net, now));
+        resumed.extend(redis.serve_operators(
+            &mut all.redis(),
+            access,
+            node,
+            snapshots,
+            &mut self.net,
+            now,
+        ));
         for conn in resumed {
             self.admission.note(conn);
             self.close_if_done(conn);
@@ -145,14 +159,14 @@ impl<D: Disk> Server<D> {
         records.meters.look_at_leader(raft.term(), raft.leader());
         let patience = config.election * ELECTIONS_WITHOUT_LEADER;
         let room = (&mut *net, admission.unread_bytes_max());
-        handlers.look_at_leader(node, patience, room, now);
+        handlers.etcd_calls().look_at_leader(node, patience, room, now);
         for what in peers.take_news() {
             records.log_lines.events.note(EventKind::Connection, what);
         }
         let newest = replica.wal().snapshots().last().map_or(0, |file| file.position.index);
         records.log_lines.look_at_snapshot(newest, node.machine().applied());
         for (channel, message) in records.failover_events.look(node, &config.cluster) {
-            handlers.tell_here(channel, &message);
+            handlers.redis.tell_here(channel, &message);
         }
         if self.records.samples.is_due(now) {
             self.sample(now);

@@ -155,7 +155,7 @@ impl<D: Disk> Server<D> {
             if is_short {
                 warn!("--requirepass: {}", short_password_warning(DEFAULT_USER));
             }
-            self.handlers.require_password(hash, Instant::now());
+            self.handlers.access.require_password(hash, Instant::now());
         }
     }
 
@@ -184,7 +184,7 @@ impl<D: Disk> Server<D> {
                 }
             }
             self.tick(now);
-            self.handlers.listen_for_key_events(self.replica.inputs());
+            self.handlers.redis.listen_for_key_events(self.replica.inputs());
             self.share_scripts(now);
             self.run_scripts();
             self.send_published(now);
@@ -209,10 +209,7 @@ impl<D: Disk> Server<D> {
         let has_work = self.replica.has_work()
             || self.handlers.streams.has_work()
             || self.handlers.etcd.has_work(self.replica.node())
-            || self.handlers.redis.pubsub().has_work()
-            || self.handlers.redis.blocking.has_work(self.replica.node())
-            || self.handlers.redis.rdb_transfers.has_work(&self.net)
-            || self.handlers.redis.streamed.has_work(&self.net)
+            || self.handlers.redis.has_work(self.replica.node(), &self.net)
             || self.admission.has_work()
             || self.handlers.redis.script_runner().has_work(self.replica.node(), &is_backlogged);
         let due = self.pacing.deadline(self.replica.node());
@@ -250,13 +247,11 @@ impl<D: Disk> Server<D> {
         self.drop_not_sent();
         self.handlers.all.tidy();
         self.read_ahead();
-        self.handlers.answer_pings(&mut self.net, now);
-        for conn in self.handlers.expire_calls(&mut self.net, &mut self.admission, now) {
-            self.close_if_done(conn);
-        }
-        self.handlers.tick_waiters(self.replica.inputs(), now);
-        self.handlers.settle_holds(self.replica.inputs(), &mut self.net, now);
-        self.handlers.redis.blocking.tick(self.replica.node(), &self.net, now);
+        let Server { handlers, replica, net, admission, .. } = self;
+        let ended = handlers.etcd_calls().tick(replica.inputs(), net, admission, now);
+        handlers.redis.held_pops.settle(&mut handlers.all.redis(), replica.inputs(), net, now);
+        handlers.redis.blocking.tick(replica.node(), net, now);
+        ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.serve_operators(now);
         while let Some(conn) = self.handlers.access.penalties.next_ended(now) {
             self.admission.note(conn);
@@ -275,7 +270,7 @@ impl<D: Disk> Server<D> {
                 let (peers, net) = &mut *links.borrow_mut();
                 peers.announce_long_turn(net, silence, Instant::now());
             };
-            handlers.run_scripts(replica.inputs(), &is_backlogged, &pulse, admission);
+            handlers.redis.run_scripts(replica.inputs(), &is_backlogged, &pulse, admission);
         }
     }
 
@@ -334,7 +329,7 @@ impl<D: Disk> Server<D> {
             self.handlers.redis.note_answer(&answer);
             if ScriptRunner::owns(ticket) {
                 let (node, admission) = (self.replica.inputs(), &mut self.admission);
-                self.handlers.answer_runner(ticket, answer, node, admission);
+                self.handlers.redis.answer_runner(ticket, answer, node, admission);
                 has_scripts = true;
             } else if ticket == SETTLE_TICKET {
                 self.handlers.redis.held_pops.note_settled();
@@ -360,7 +355,8 @@ impl<D: Disk> Server<D> {
         };
         let recipient = self.handlers.answer(ticket, answer, node, net, admission);
         let took = now.saturating_duration_since(recipient.arrived);
-        self.handlers.time_answer(&recipient, took);
+        let Handlers { all, redis, counts, .. } = &mut self.handlers;
+        redis.slow_log.time_answer(&mut all.redis(), counts, &recipient, took);
         self.records.meters.answered(took);
         self.records.samples.requests.observe(took);
         self.admission.note(recipient.conn);
@@ -373,18 +369,15 @@ impl<D: Disk> Server<D> {
         // Users who have lost a permission get nothing more.
         self.do_what_clients_want(now);
         let Server { handlers, replica, net, config, admission, .. } = self;
-        let mut ended = handlers.feed_streams(replica.node(), net, config, now);
-        ended.extend(handlers.continue_calls(replica.inputs(), net, admission, now));
-        let streamed = handlers.stream_replies(replica.inputs(), net, now);
-        for conn in handlers.send_rdb_files(replica.inputs(), net, now).into_iter().chain(streamed)
+        let mut ended = handlers.streams.feed(&mut handlers.all, replica.node(), net, config, now);
+        ended.extend(handlers.etcd_calls().continue_calls(replica.inputs(), net, admission, now));
+        for conn in
+            handlers.redis.send_unasked(&mut handlers.all.redis(), replica.inputs(), net, now)
         {
             admission.note(conn);
             ended.push(conn);
         }
-        handlers.pass_on_key_events(replica.inputs());
         handlers.counts.looked_up(replica.inputs().take_lookups());
-        handlers.tell_old_keys(replica.node(), net);
-        handlers.deliver_published(replica.node().machine().applied(), net, now);
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.tell_health(now);
         self.serve_blocked(now);

@@ -23,7 +23,10 @@ impl<D: Disk> Server<D> {
                     Outbound::Through(peer, publication) => {
                         if !self.peers.relay(&mut self.net, peer, &publication, now) {
                             // Its script has taken effect, so without room the message is lost.
-                            let _ = self.handlers.publish_to_all(publication, &mut self.admission);
+                            let _ = self
+                                .handlers
+                                .redis
+                                .publish_to_all(publication, &mut self.admission);
                         }
                     }
                 }
@@ -43,7 +46,7 @@ impl<D: Disk> Server<D> {
     pub(super) fn receive_publication(&mut self, from: NodeId, publication: Publication) {
         if self.peers.is_member(from) {
             self.replica.inputs().spread_commit();
-            self.handlers.receive_publication(publication, &mut self.admission);
+            self.handlers.redis.receive_publication(publication, &mut self.admission);
         }
     }
 }

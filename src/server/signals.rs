@@ -85,7 +85,12 @@ impl<D: Disk> Server<D> {
 
     fn withdraw_and_stop(&mut self, why: String, now: Instant) {
         let outbox_max = self.admission.unread_bytes_max();
-        self.handlers.end_waiters(self.replica.inputs(), &mut self.net, outbox_max, now);
+        self.handlers.etcd_calls().end_waiters(
+            self.replica.inputs(),
+            &mut self.net,
+            outbox_max,
+            now,
+        );
         if self.begin_to_leave(now) {
             info!("{} leaves the cluster for good, and then stops: {why}", self.config.name);
             self.stopping = Some(Stopping { why, until: None, serves_until: None });
@@ -111,7 +116,7 @@ impl<D: Disk> Server<D> {
         }
         let until = now + self.config.election * STOP_ELECTIONS;
         self.stopping = Some(Stopping { why, until: Some(until), serves_until: None });
-        self.handlers.go_away(&mut self.net);
+        self.handlers.etcd_calls().go_away(&mut self.net);
         self.handlers.redis.held_pops.begin_to_close();
         until
     }

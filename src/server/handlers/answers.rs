@@ -1,5 +1,6 @@
 //! The node's answers on their way to the clients.
 
+use super::redis::blocking::Waking;
 use super::redis::pending::AnswerContext;
 use super::redis::slots::SlotId;
 use super::requests::{Asked, Recipient, ReplyTo};
@@ -27,7 +28,9 @@ impl Handlers {
         {
             match asked.recipient {
                 Recipient { conn, reply: ReplyTo::Slot(slot), is_silent: false, .. } => {
-                    self.redis_client(conn)
+                    self.all
+                        .redis()
+                        .get_mut(conn)
                         .into_iter()
                         .for_each(|it| it.begin_streamed_reply(slot, &asked));
                     self.redis.streamed.add(conn, slot, reply);
@@ -44,15 +47,19 @@ impl Handlers {
         match asked.recipient.reply {
             ReplyTo::Request(id) => self.answer_frame(&asked, id, answer, node, net),
             ReplyTo::Slot(slot) => self.answer_slot(&asked, slot, answer, node, net, admission),
-            ReplyTo::Waiter(id) => self.answer_waiter(&asked.recipient, id, answer, node, net),
+            ReplyTo::Waiter(id) => {
+                Waking::of(self).answer_waiter(&asked.recipient, id, answer, node, net)
+            }
             ReplyTo::Call(call, about) => {
                 let outbox_max = admission.unread_bytes_max();
-                self.answer_call(&asked, (call, about), answer, node, net, outbox_max);
+                self.etcd_calls().answer_call(&asked, (call, about), answer, node, net, outbox_max);
             }
             ReplyTo::RequiredPassword => {
-                self.required_password_answered(&answer, asked.recipient.arrived)
+                self.access.required_password_answered(&answer, asked.recipient.arrived)
             }
-            ReplyTo::Withdrawal(id) => self.withdrawal_answered(id, answer, node),
+            ReplyTo::Withdrawal(id) => {
+                self.etcd.withdrawals.note_answer(id, answer, &mut self.requests, node)
+            }
         }
         asked.recipient
     }
@@ -110,7 +117,7 @@ impl Handlers {
             AnswerContext { asked, slot, outbox, node, requests, redis, access, counts };
         // If there is no memory for a transaction's messages, they are lost: its reply is already sent.
         for (channel, message) in client.answer(&mut context, answer) {
-            let _ = self.announce(channel, message, admission);
+            let _ = self.redis.announce(channel, message, admission);
         }
         self.streams.note_answer(conn);
     }

@@ -23,6 +23,7 @@ pub mod etcd;
 pub mod http1;
 pub mod redis;
 pub mod requests;
+mod table;
 #[cfg(test)]
 mod tests;
 pub mod users;
@@ -37,16 +38,16 @@ use crate::protocol::sniff::{Sniffed, sniff};
 use crate::raft::NodeId;
 use crate::server::admission::{Admission, Load, Owed, Pause, Step};
 use binary::BinaryClient;
-use by_connection::ByConnection;
 use change_streams::queue::StreamQueue;
 use context::Context;
 use counts::ClientCounts;
-use etcd::{EtcdClient, EtcdState};
+use etcd::{EtcdCalls, EtcdClient, EtcdState};
 use redis::clients::ClientInfo;
 use redis::{RedisHandler, RedisState};
 use requests::Requests;
 use std::net::SocketAddr;
 use std::time::Instant;
+use table::HandlerTable;
 use users::Access;
 
 /// What both sides have agreed on so far.
@@ -77,9 +78,10 @@ pub enum Handler {
     Etcd(Box<EtcdClient>),
 }
 
-/// All handlers of a node, and what they share.
+/// All handlers of a node, and what they share. Each part has its own methods, which get the other parts
+/// that they need. Only answers and changes of users concern all of them.
 pub struct Handlers {
-    pub all: ByConnection<Handler>,
+    pub all: HandlerTable,
     pub requests: Requests,
     pub streams: StreamQueue,
     pub redis: RedisState,
@@ -90,8 +92,6 @@ pub struct Handlers {
     local_address: SocketAddr,
     /// Text connections since the start.
     redis_clients: u64,
-    /// Connections to close, and why.
-    unwanted: Vec<(ConnId, &'static str)>,
     /// An empty buffer for the next replies.
     pub scratch: Vec<u8>,
 }
@@ -244,7 +244,7 @@ impl Handler {
 impl Handlers {
     pub fn new(config: &Config, admission: &Admission, local_address: SocketAddr) -> Self {
         Handlers {
-            all: ByConnection::default(),
+            all: HandlerTable::new(config),
             requests: Requests::new(&admission.under_way),
             streams: StreamQueue::default(),
             redis: RedisState::new(config, &admission.memory.kept),
@@ -253,7 +253,6 @@ impl Handlers {
             counts: ClientCounts::default(),
             local_address,
             redis_clients: 0,
-            unwanted: Vec::new(),
             scratch: Vec::new(),
         }
     }
@@ -272,11 +271,17 @@ impl Handlers {
         })
     }
 
-    fn redis_client(&mut self, conn: ConnId) -> Option<&mut RedisHandler> {
-        match self.all.get_mut(&conn)? {
-            Handler::Redis(client) => Some(client),
-            _ => None,
-        }
+    pub fn etcd_calls(&mut self) -> EtcdCalls<'_> {
+        EtcdCalls::of(self)
+    }
+
+    pub fn local_address(&self) -> SocketAddr {
+        self.local_address
+    }
+
+    /// The work that all commands so far have caused outside the node.
+    pub fn work(&self) -> u64 {
+        self.requests.work + self.redis.publishing_work
     }
 
     fn new_client_info(&mut self, remote: SocketAddr, now: Instant) -> ClientInfo {
@@ -286,12 +291,7 @@ impl Handlers {
 
     /// Whether there is nothing to publish and no connection to close.
     pub fn want_nothing(&self) -> bool {
-        !self.redis.has_published() && self.unwanted.is_empty()
-    }
-
-    /// Connections to close since the last call, and why.
-    pub fn take_unwanted(&mut self) -> Vec<(ConnId, &'static str)> {
-        std::mem::take(&mut self.unwanted)
+        !self.redis.has_published() && !self.all.has_unwanted()
     }
 
     /// The connection has ended. Its requests stay until the node answers them.

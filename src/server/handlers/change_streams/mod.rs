@@ -27,10 +27,11 @@ use crate::protocol::redis;
 use crate::protocol::redis::resp::{self, Version};
 use crate::raft::Index;
 use crate::server::admission::Step;
+use crate::server::handlers::Handler;
 use crate::server::handlers::binary::BinaryClient;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::{Handler, Handlers};
+use crate::server::handlers::table::HandlerTable;
 use form::{put_frame, put_index};
 use queue::WaitsFor;
 use std::time::{Duration, Instant};
@@ -229,49 +230,52 @@ impl Handler {
     }
 }
 
-impl Handlers {
+impl queue::StreamQueue {
     /// The client of a stream sends no more. It listens, as `echo CHANGES | nc` does, or it has
     /// gone. The next message to it tells which.
-    pub fn stream_to_half_closed(&mut self, conn: ConnId) {
-        if let Some(stream) = self.all.get_mut(&conn).and_then(Handler::stream) {
+    pub fn note_half_closed(&mut self, all: &mut HandlerTable, conn: ConnId) {
+        if let Some(stream) = all.get_mut(&conn).and_then(Handler::stream) {
             stream.is_mark_wanted = true;
-            self.streams.note(conn);
+            self.note(conn);
         }
     }
 
     /// Once a turn: streams get what they lack, as far as their clients read and the turn goes.
     /// Returns the connections whose streams have ended.
-    pub fn feed_streams(
+    pub fn feed(
         &mut self,
+        all: &mut HandlerTable,
         node: &Node,
         net: &mut Net,
         config: &Config,
         now: Instant,
     ) -> Vec<ConnId> {
         let mut ended = Vec::new();
-        if self.streams.len() == 0 {
+        if self.len() == 0 {
             return ended;
         }
         let machine = node.machine();
-        self.streams.look(machine.applied_revision(), machine.history().first(), now);
+        self.look(machine.applied_revision(), machine.history().first(), now);
         let state = can_stream(node, config);
         if state.is_err() {
-            self.streams.look_at_all();
+            self.look_at_all();
         }
         let mut left = STREAMS_WORK_PER_TURN;
-        for _ in 0..self.streams.ready_len() {
+        for _ in 0..self.ready_len() {
             if left == 0 {
                 break;
             }
-            let Some(conn) = self.streams.next() else { break };
+            let Some(conn) = self.next() else { break };
             let fed = match &state {
-                Ok(()) => self.feed_stream(conn, machine, net, config, left, now),
+                Ok(()) => {
+                    self.feed_stream((conn, all.get_mut(&conn)), machine, net, config, left, now)
+                }
                 Err(failure) => Fed { ended: Some(failure.clone()), ..Fed::default() },
             };
             left = left.saturating_sub(LOOK_WORK + fed.work);
             if let Some(failure) = fed.ended {
                 left = left.saturating_sub(SEND_WORK);
-                self.end_stream(conn, failure, net);
+                self.end_stream(all, conn, failure, net);
                 ended.push(conn);
             }
         }
@@ -280,7 +284,7 @@ impl Handlers {
 
     fn feed_stream(
         &mut self,
-        conn: ConnId,
+        (conn, handler): (ConnId, Option<&mut Handler>),
         machine: &Machine,
         net: &mut Net,
         config: &Config,
@@ -288,16 +292,15 @@ impl Handlers {
         now: Instant,
     ) -> Fed {
         let outbox_max = config.client_outbox_bytes_max;
-        let handler = self.all.get_mut(&conn);
         if let Some(Handler::Redis(client)) = &handler
             && client.owed().answers > 0
         {
             // What came before the stream is answered first.
-            self.streams.put_back(conn, WaitsFor::Answers, None);
+            self.put_back(conn, WaitsFor::Answers, None);
             return Fed::default();
         }
         let Some(stream) = handler.and_then(Handler::stream) else {
-            self.streams.forget(conn);
+            self.forget(conn);
             return Fed::default();
         };
         let unread_max = STREAM_OUTBOX_BYTES.min(outbox_max / 2);
@@ -329,13 +332,19 @@ impl Handlers {
         if let WaitsFor::Room(_) = waits_for {
             net.tell_when_drained(conn);
         }
-        self.streams.put_back(conn, waits_for, stream.mark_at(half_closed));
+        self.put_back(conn, waits_for, stream.mark_at(half_closed));
         fed
     }
 
-    fn end_stream(&mut self, conn: ConnId, failure: Failure, net: &mut Net) {
-        self.streams.forget(conn);
-        let stream = self.all.get_mut(&conn).and_then(Handler::take_stream);
+    fn end_stream(
+        &mut self,
+        all: &mut HandlerTable,
+        conn: ConnId,
+        failure: Failure,
+        net: &mut Net,
+    ) {
+        self.forget(conn);
+        let stream = all.get_mut(&conn).and_then(Handler::take_stream);
         if let (Some(stream), Some(outbox)) = (stream, net.outbox(conn)) {
             stream.form.put_end(outbox, failure);
         }

@@ -1,5 +1,6 @@
 //! The node's answers to messages of etcd's clients.
 
+use super::EtcdCalls;
 use super::locks::part;
 use super::maintenance::Schemes;
 use super::pending::PendingCall;
@@ -13,12 +14,11 @@ use crate::protocol::etcd::{
     status_of_users,
 };
 use crate::raft::Index;
-use crate::server::handlers::Handlers;
 use crate::server::handlers::requests::Asked;
 
 const MS_PER_SECOND: u64 = 1000;
 
-impl Handlers {
+impl EtcdCalls<'_> {
     /// Brings an answer to the call that has asked.
     pub(in crate::server::handlers) fn answer_call(
         &mut self,
@@ -30,7 +30,7 @@ impl Handlers {
         outbox_max: usize,
     ) {
         let (conn, told) = (asked.recipient.conn, self.etcd.told_revision);
-        let Some(client) = self.etcd_client(conn) else { return };
+        let Some(client) = self.clients.get_mut(conn) else { return };
         client.owed.answers -= 1;
         client.owed.bytes -= asked.bytes();
         let is_closed = net.half_closed(conn);
@@ -55,7 +55,7 @@ impl Handlers {
                     None
                 }
             };
-            if let (Some(answer), Some(client)) = (answer, self.etcd_client(conn)) {
+            if let (Some(answer), Some(client)) = (answer, self.clients.get_mut(conn)) {
                 let revision = client.answered((id, about, told), answer, node, outbox);
                 self.etcd.told_revision = self.etcd.told_revision.max(revision);
                 if method == Method::Compact && revision > 0 {
@@ -63,7 +63,7 @@ impl Handlers {
                 }
             }
         }
-        if let Some(client) = self.etcd_client(conn) {
+        if let Some(client) = self.clients.get_mut(conn) {
             client.push(conn, net, outbox_max);
         }
     }

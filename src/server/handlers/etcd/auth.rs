@@ -2,6 +2,7 @@
 //! before. So a client may make its calls at several nodes, one after the other. A linearizable
 //! `MemberList` waits in the same way.
 
+use super::EtcdCalls;
 use super::maintenance::put_members;
 use super::pending::{DeferredRequest, PendingCall};
 use super::{CallId, DispatchResult, EtcdClient, responder};
@@ -10,7 +11,6 @@ use crate::net::ConnId;
 use crate::node::Node;
 use crate::protocol::acl::{self, Credentials};
 use crate::protocol::etcd::{self, Method, RpcStatus, answers, auth, requests, status_of_failure};
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::users::denials::Asker;
 use crate::server::handlers::users::{Login, NotAllowed, WRONG_PASSWORD, uses_legacy_tokens};
@@ -40,7 +40,7 @@ impl EtcdClient {
     }
 }
 
-impl Handlers {
+impl EtcdCalls<'_> {
     /// The leader has told which entry this node needs for this call.
     pub(super) fn execute_deferred(
         &mut self,
@@ -51,7 +51,7 @@ impl Handlers {
         out: &mut Vec<u8>,
         now: Instant,
     ) {
-        let call = self.etcd_client(conn).and_then(|client| client.calls.get(&id));
+        let call = self.clients.get_mut(conn).and_then(|client| client.calls.get(&id));
         let lists_members = call.is_some_and(|call| call.method == Method::MemberList);
         let next = match answer {
             Answer::Found { index, .. } if index <= node.machine().applied() => {
@@ -68,7 +68,7 @@ impl Handlers {
             // This node is far behind, so the leader has read in its place.
             _ => Err(RpcStatus::NOT_DONE),
         };
-        match (next, self.etcd_client(conn)) {
+        match (next, self.clients.get_mut(conn)) {
             (Ok(AuthStep::Ask(request)), _) => self.submit_for_call((conn, id), request, node, now),
             (Ok(AuthStep::Answer(message)), Some(client)) => client.say(id, message, out),
             (Err(status), Some(client)) => client.end(id, &status, out),
@@ -84,7 +84,7 @@ impl Handlers {
         now: Instant,
     ) -> Result<AuthStep, RpcStatus> {
         let users = node.machine().users();
-        let client = self.etcd_client(conn).ok_or(RpcStatus::STOPPED)?;
+        let client = self.clients.get_mut(conn).ok_or(RpcStatus::STOPPED)?;
         let (remote, call) = (client.remote, client.calls.get_mut(&id).ok_or(RpcStatus::STOPPED)?);
         let method = call.method;
         let mut answer = Vec::new();
@@ -111,7 +111,8 @@ impl Handlers {
         let checked = check(login, node, (method, message), change.as_ref().unwrap_or(&None));
         let name = login.name().to_owned();
         let asker = Asker { user: &name, client: None, remote, at: now };
-        checked.map_err(|refused| self.refuse(asker, refused))?;
+        checked
+            .map_err(|refused| super::requests::refuse(asker, refused, self.access, self.counts))?;
         let Some(change) = change? else {
             auth::put_users(method, message, users, &mut answer)?;
             return Ok(AuthStep::Answer(answer));
@@ -142,7 +143,7 @@ impl Handlers {
         if let Err(error) = Login::of_password(users, &wanted) {
             if error == WRONG_PASSWORD {
                 let asker = Asker { user, client: None, remote, at };
-                self.access.note_wrong_password(conn, asker, &mut self.counts);
+                self.access.note_wrong_password(conn, asker, self.counts);
             }
             return Err(RpcStatus::AUTH_FAILED);
         }

@@ -1,12 +1,12 @@
 //! Requests with long answers wait until their client has read earlier ones. One connection may carry
 //! the calls of a whole program, so its other calls do not wait for that.
 
+use super::EtcdCalls;
 use super::{CallId, DispatchResult, Dispatched, EtcdClient};
 use crate::kv::{Command, Request};
 use crate::net::Net;
 use crate::node::Node;
 use crate::protocol::etcd::RpcStatus;
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use std::time::Instant;
 
@@ -54,7 +54,7 @@ fn answer_bytes(context: &Context<'_>, request: &Request) -> usize {
     }
 }
 
-impl Handlers {
+impl EtcdCalls<'_> {
     /// Once a turn: asks for what was put off, as far as its clients have read.
     pub fn submit_deferred(
         &mut self,
@@ -64,7 +64,7 @@ impl Handlers {
         now: Instant,
     ) {
         for conn in self.etcd.readers.clone() {
-            while let Some(client) = self.etcd_client(conn)
+            while let Some(client) = self.clients.get_mut(conn)
                 && client.may_have_more(outbox_max)
                 && let Some((id, request)) = client.deferred.pop_front()
             {
@@ -75,7 +75,7 @@ impl Handlers {
                     client.push(conn, net, outbox_max);
                 }
             }
-            if self.etcd_client(conn).is_none_or(|client| client.deferred.is_empty()) {
+            if self.clients.get_mut(conn).is_none_or(|client| client.deferred.is_empty()) {
                 self.etcd.readers.remove(&conn);
             }
         }

@@ -9,7 +9,7 @@ use crate::net::{ConnId, Net};
 use crate::node::Node;
 use crate::protocol::etcd::{RpcStatus, answers, put_header, status_of};
 use crate::raft::Index;
-use crate::server::handlers::Handlers;
+use crate::server::handlers::table::EtcdClients;
 use std::collections::VecDeque;
 use std::ops::Bound;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -117,20 +117,21 @@ impl Hashes {
     }
 }
 
-impl Handlers {
+impl Hashes {
     /// Once a turn. Returns the connection that has got an answer.
-    pub fn advance_hashes(
+    pub fn advance(
         &mut self,
+        clients: &mut EtcdClients<'_>,
         node: &Node,
         net: &mut Net,
         outbox_max: usize,
     ) -> Option<ConnId> {
-        let at = self.etcd.hashes.0.iter().position(|call| !call.is_early(node))?;
-        let mut call = self.etcd.hashes.0.remove(at)?;
-        let client = self.etcd_client(call.conn).filter(|it| it.calls.contains_key(&call.id))?;
+        let at = self.0.iter().position(|call| !call.is_early(node))?;
+        let mut call = self.0.remove(at)?;
+        let client = clients.get_mut(call.conn).filter(|it| it.calls.contains_key(&call.id))?;
         let heard = call.advance(node);
         if matches!(heard, Ok(Dispatched::Waits)) {
-            self.etcd.hashes.0.push_front(call);
+            self.0.push_front(call);
             return None;
         }
         client.heard(call.id, heard, net.outbox(call.conn)?);

@@ -4,12 +4,12 @@
 //! whose name is empty. These calls never reach the node, and are no [`Method`] of etcd's API.
 
 use super::wire::AnswerPlace;
-use super::{CallId, EtcdClient, as_etcd};
+use super::{CallId, EtcdClient};
 use crate::net::{ConnId, Net};
 use crate::protocol::etcd::requests::requested_bytes;
 use crate::protocol::etcd::{Code, Method, RpcStatus, next_message};
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::{Context, Question};
+use crate::server::handlers::table::EtcdClients;
 use crate::util::protobuf::put_number;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -155,16 +155,22 @@ impl EtcdClient {
     }
 }
 
-impl Handlers {
+impl HealthWatchers {
     /// Tells the watchers, if this is news to them.
-    pub fn tell_health(&mut self, is_healthy: bool, net: &mut Net, outbox_max: usize) {
-        let (status, watchers) = (ServingStatus::of(is_healthy), &mut self.etcd.health_watchers);
-        if watchers.told.replace(status) == Some(status) {
+    pub fn tell(
+        &mut self,
+        is_healthy: bool,
+        clients: &mut EtcdClients<'_>,
+        net: &mut Net,
+        outbox_max: usize,
+    ) {
+        let status = ServingStatus::of(is_healthy);
+        if self.told.replace(status) == Some(status) {
             return;
         }
         let outdated = ServingStatus::of(!is_healthy);
-        for conn in &watchers.conns {
-            let client = self.all.get_mut(conn).and_then(as_etcd);
+        for conn in &self.conns {
+            let client = clients.get_mut(*conn);
             let Some((client, outbox)) = client.zip(net.outbox(*conn)) else { continue };
             for (id, call) in &mut client.health.0 {
                 if matches!(call, HealthCall::Watching(told) if *told == outdated) {

@@ -1,11 +1,11 @@
 //! Clients that ask for a leader (`hasleader`) leave a node that has none for long. Otherwise their
 //! watches would wait at a node that is cut off, and would not know it.
 
+use super::EtcdCalls;
 use super::{CallId, EtcdClient};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
 use crate::protocol::etcd::{Method, RpcStatus};
-use crate::server::handlers::Handlers;
 use std::time::{Duration, Instant};
 
 /// After so many of the shortest election timeouts, which are three of the longest, as in etcd.
@@ -35,7 +35,7 @@ impl EtcdClient {
     }
 }
 
-impl Handlers {
+impl EtcdCalls<'_> {
     /// Ends streams that need a leader, if there was none for `patience`.
     pub fn look_at_leader(
         &mut self,
@@ -54,13 +54,13 @@ impl Handlers {
         }
         self.etcd.leaderless.is_long = true;
         let status = status_without_leader(Method::Watch, node);
-        for conn in self.all.keys() {
+        for conn in self.clients.connections() {
             self.end_streams(conn, &status, net, outbox_max);
         }
     }
 
     fn end_streams(&mut self, conn: ConnId, status: &RpcStatus, net: &mut Net, outbox_max: usize) {
-        let Some(client) = self.etcd_client(conn) else { return };
+        let Some(client) = self.clients.get_mut(conn) else { return };
         let ended = client.streams_with_leader();
         if let Some(outbox) = net.outbox(conn) {
             ended.iter().for_each(|id| client.end(*id, status, outbox));

@@ -4,6 +4,7 @@
 //! while the cluster has no leader. If it ends in any other way than with the lock, its key is removed
 //! ([`super::withdrawals`]).
 
+use super::EtcdCalls;
 use super::maintenance::Schemes;
 use super::pending::PendingCall;
 use super::watches::{Watch, WatchedKeys};
@@ -23,7 +24,6 @@ use crate::protocol::etcd::{
 use crate::raft::Index;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::requests::{Recipient, ReplyTo};
-use crate::server::handlers::{Handler, Handlers};
 use crate::util::protobuf::{put_bytes, put_number};
 use std::time::Instant;
 
@@ -279,7 +279,11 @@ impl EtcdClient {
             return Err(RpcStatus::STOPPED.for_write());
         }
         // A client that cancels a call and makes the next one finds the old key gone.
-        context.shared.withdraw_abandoned(context.node, context.now);
+        context.shared.etcd.withdrawals.begin_abandoned(
+            &mut context.shared.requests,
+            context.node,
+            context.now,
+        );
         let abandoned = context.shared.etcd.withdrawals.abandoned.clone();
         let mut waiter = Waiter::new(method, message, abandoned)?;
         let origin = (context.conn, self.number);
@@ -301,7 +305,7 @@ impl EtcdClient {
     }
 }
 
-impl Handlers {
+impl EtcdCalls<'_> {
     /// The node has answered a call that waits for a lock, or for news of an election. `is_closed`: the
     /// client has closed its side of the connection.
     pub(super) fn waiter_answered(
@@ -311,7 +315,7 @@ impl Handlers {
         node: &mut Node,
         (out, is_closed): (&mut Vec<u8>, bool),
     ) {
-        let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return };
+        let Some(client) = self.clients.get_mut(conn) else { return };
         let waiter = client.calls.get_mut(&id).and_then(|call| call.pending.waiter());
         let read = waiter.map(|waiter| read_leader(&waiter.name));
         let may_hear = read.is_some_and(|read| client.may_still(id, &read, node.machine().users()));
@@ -353,7 +357,7 @@ impl Handlers {
 
     /// Sends the request of the call's stage, unless one is in flight.
     fn submit_for_waiter(&mut self, (conn, id): (ConnId, CallId), node: &mut Node, now: Instant) {
-        let Some(client) = self.etcd_client(conn) else { return };
+        let Some(client) = self.clients.get_mut(conn) else { return };
         let origin = (conn, client.number);
         let call = client.calls.get_mut(&id).filter(|call| call.asked == 0);
         if let Some(request) = call.and_then(|call| Some(call.pending.waiter()?.request(origin))) {
@@ -370,7 +374,7 @@ impl Handlers {
         node: &mut Node,
         now: Instant,
     ) {
-        let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return };
+        let Some(client) = self.clients.get_mut(conn) else { return };
         let Some(call) = client.calls.get_mut(&id) else { return };
         let routing = Routing::Forward { client: client.number, after: 0 };
         let recipient = Recipient::new(conn, ReplyTo::Call(id, 0), now);
@@ -382,7 +386,7 @@ impl Handlers {
 
     /// A key that the call waits for has changed at this revision. 0: at one that is forgotten.
     pub(super) fn wake_claim(&mut self, (conn, id): (ConnId, CallId), revision: Index) {
-        let call = self.etcd_client(conn).and_then(|client| client.calls.get_mut(&id));
+        let call = self.clients.get_mut(conn).and_then(|client| client.calls.get_mut(&id));
         let waiter = call.and_then(|call| call.pending.waiter());
         if let Some(observer) = waiter.filter(|it| it.stage == ClaimStage::Observing) {
             observer.observed_at = revision;
@@ -396,22 +400,22 @@ impl Handlers {
         for place in std::mem::take(&mut self.etcd.woken) {
             self.submit_for_waiter(place, node, now);
         }
-        self.withdraw_abandoned(node, now);
+        self.etcd.withdrawals.begin_abandoned(self.requests, node, now);
     }
 
     /// Once a tick: repeats the requests that have failed, if there is a leader to answer them.
     pub fn tick_waiters(&mut self, node: &mut Node, now: Instant) {
         if node.raft().leader().is_some() {
             self.etcd.woken.extend(std::mem::take(&mut self.etcd.leaderless_waiters));
-            self.repeat_withdrawals(node, now);
+            self.etcd.withdrawals.repeat_failed(self.requests, node, now);
         }
     }
 
     /// The node is about to stop: Lock and Campaign calls fail now, while it can remove their keys.
     pub fn end_waiters(&mut self, node: &mut Node, net: &mut Net, outbox_max: usize, now: Instant) {
         self.etcd.withdrawals.stopping_since = Some(now);
-        for conn in self.all.keys() {
-            let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { continue };
+        for conn in self.clients.connections() {
+            let Some(client) = self.clients.get_mut(conn) else { continue };
             let Some(outbox) = net.outbox(conn) else { continue };
             let waiting = client
                 .calls
@@ -423,6 +427,6 @@ impl Handlers {
             }
             client.push(conn, net, outbox_max);
         }
-        self.withdraw_abandoned(node, now);
+        self.etcd.withdrawals.begin_abandoned(self.requests, node, now);
     }
 }

@@ -10,6 +10,7 @@
 //! Stages 2 and 3 run in slices. Calls take turns, and new ones come first, as most are short. The state
 //! of a call is in its [`super::EtcdCall`], so its work stops when it is cancelled.
 
+use super::EtcdCalls;
 use super::answers::answer_of;
 use super::pending::PendingCall;
 use super::wire::CallWire;
@@ -25,7 +26,6 @@ use crate::protocol::etcd::{Code, Method, RpcStatus, put_header, status_of, stat
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
 use crate::server::handlers::context::Context;
-use crate::server::handlers::{Handler, Handlers};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
@@ -404,7 +404,7 @@ impl EtcdClient {
     }
 }
 
-impl Handlers {
+impl EtcdCalls<'_> {
     /// Returns the answer, unless it says that a lease has too many keys for one answer of the leader.
     /// Then the leader only says how long the lease lasts, and this node lists the keys.
     pub(super) fn list_keys_of_lease(
@@ -418,7 +418,7 @@ impl Handlers {
         if !matches!(answer, Answer::Failed(Failure { code: FailureCode::TooLarge, .. })) {
             return Some(answer);
         }
-        let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return Some(answer) };
+        let Some(client) = self.clients.get_mut(conn) else { return Some(answer) };
         let call = client.calls.get_mut(&id).filter(|it| it.method == Method::LeaseTimeToLive);
         let Some(call) = call else { return Some(answer) };
         let find = |with_keys| Request::Lease(LeaseRequest::Find { id: lease, with_keys });
@@ -436,7 +436,7 @@ impl Handlers {
         answer: Answer,
         node: &Node,
     ) -> Option<Answer> {
-        let Some(Handler::Etcd(client)) = self.all.get_mut(&conn) else { return Some(answer) };
+        let Some(client) = self.clients.get_mut(conn) else { return Some(answer) };
         let Some(call) = client.calls.get_mut(&id) else { return Some(answer) };
         long.after = match (&long.wanted, &answer) {
             (
@@ -482,7 +482,8 @@ impl Handlers {
         {
             spent += CALL_WORK;
             let room = filled_to(outbox_max).saturating_sub(net.outbox_len(conn));
-            let (Some(client), Some(outbox)) = (self.etcd_client(conn), net.outbox(conn)) else {
+            let (Some(client), Some(outbox)) = (self.clients.get_mut(conn), net.outbox(conn))
+            else {
                 continue;
             };
             let is_json = matches!(client.wire, CallWire::Json(_));
@@ -515,7 +516,7 @@ impl Handlers {
         }
         answers.reclaimed_at = Some(now);
         for (conn, ids) in &answers.blocked {
-            let Some(client) = self.all.get_mut(conn).and_then(super::as_etcd) else { continue };
+            let Some(client) = self.clients.get_mut(*conn) else { continue };
             for id in ids {
                 if answers.may_sort() {
                     return;

@@ -39,7 +39,6 @@ mod withdrawals;
 
 use super::context::Context;
 use super::users::Login;
-use super::{Handler, Handlers};
 use crate::kv::{Request, User, Users};
 use crate::net::{ConnId, Net};
 use crate::node::{Node, request_bytes};
@@ -65,7 +64,7 @@ pub use leaderless::{ELECTIONS_WITHOUT_LEADER, Leaderless};
 pub use long_answers::LongAnswers;
 pub use maintenance::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 pub use pings::Pings;
-pub use state::EtcdState;
+pub use state::{EtcdCalls, EtcdState};
 pub use timers::CallTimers;
 pub use withdrawals::Withdrawals;
 
@@ -476,13 +475,6 @@ impl EtcdClient {
     }
 }
 
-fn as_etcd(handler: &mut Handler) -> Option<&mut EtcdClient> {
-    match handler {
-        Handler::Etcd(client) => Some(client),
-        _ => None,
-    }
-}
-
 /// What this node says of itself in each answer.
 fn responder(node: &Node) -> Responder {
     let raft = node.raft();
@@ -490,19 +482,15 @@ fn responder(node: &Node) -> Responder {
     Responder { cluster_id, member_id: raft.id(), raft_term: raft.term() }
 }
 
-impl Handlers {
-    fn etcd_client(&mut self, conn: ConnId) -> Option<&mut EtcdClient> {
-        as_etcd(self.all.get_mut(&conn)?)
-    }
-
+impl EtcdCalls<'_> {
     pub(super) fn has_call(&mut self, conn: ConnId, id: CallId) -> bool {
-        self.etcd_client(conn).is_some_and(|client| client.calls.contains_key(&id))
+        self.clients.get_mut(conn).is_some_and(|client| client.calls.contains_key(&id))
     }
 
     /// The node stops: clients over HTTP/2 make their next calls at another one.
     pub fn go_away(&mut self, net: &mut Net) {
-        for conn in self.all.keys() {
-            if let Some(Handler::Etcd(client)) = self.all.get_mut(&conn)
+        for conn in self.clients.connections() {
+            if let Some(client) = self.clients.get_mut(conn)
                 && let CallWire::Grpc(http2) = &mut client.wire
                 && let Some(outbox) = net.outbox(conn)
             {
@@ -513,7 +501,7 @@ impl Handlers {
 
     /// The socket of this connection has taken some bytes.
     pub fn send_more(&mut self, conn: ConnId, net: &mut Net, outbox_max: usize) {
-        let Some(client) = self.etcd_client(conn) else { return };
+        let Some(client) = self.clients.get_mut(conn) else { return };
         client.push(conn, net, outbox_max);
         self.etcd.watches.has_room(conn);
         self.etcd.long_answers.wake(conn);

@@ -4,7 +4,7 @@
 
 use super::wire::CallWire;
 use crate::net::{ConnId, Net};
-use crate::server::handlers::Handlers;
+use crate::server::handlers::table::EtcdClients;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -21,13 +21,13 @@ impl Pings {
     }
 }
 
-impl Handlers {
-    pub fn answer_pings(&mut self, net: &mut Net, now: Instant) {
-        while let Some((due, conn)) = self.etcd.pings.0.front().copied()
+impl Pings {
+    pub fn answer_due(&mut self, clients: &mut EtcdClients<'_>, net: &mut Net, now: Instant) {
+        while let Some((due, conn)) = self.0.front().copied()
             && due <= now
         {
-            self.etcd.pings.0.pop_front();
-            if let Some(client) = self.etcd_client(conn)
+            self.0.pop_front();
+            if let Some(client) = clients.get_mut(conn)
                 && let CallWire::Grpc(http2) = &mut client.wire
                 && let Some(outbox) = net.outbox(conn)
             {

@@ -16,11 +16,11 @@ use crate::protocol::etcd::requests::{
 };
 use crate::protocol::etcd::{self, Method, RpcStatus, status_of};
 use crate::raft::Index;
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
+use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::requests::ReplyTo;
 use crate::server::handlers::users::denials::Asker;
-use crate::server::handlers::users::{Login, NotAllowed, WRONG_PASSWORD};
+use crate::server::handlers::users::{Access, Login, NotAllowed, WRONG_PASSWORD};
 
 /// Milliseconds of a second: etcd counts the time to live of leases in seconds.
 const MS_PER_SECOND: u64 = 1000;
@@ -279,7 +279,7 @@ impl EtcdClient {
         checked.map_err(|refused| {
             let user = login.name();
             let asker = Asker { user, client: None, remote: context.remote, at: context.now };
-            context.shared.refuse(asker, refused)
+            refuse(asker, refused, &mut context.shared.access, &mut context.shared.counts)
         })
     }
 }
@@ -324,14 +324,17 @@ fn has_told_more(context: &Context<'_>) -> bool {
     is_behind && context.node.raft().leader().is_some()
 }
 
-impl Handlers {
-    pub(super) fn refuse(&mut self, asker: Asker<'_>, refused: NotAllowed) -> RpcStatus {
-        match refused {
-            NotAllowed::NotLoggedIn => RpcStatus::NO_USER,
-            NotAllowed::Denied(denial) => {
-                self.access.note_denial(asker, &denial, "toplevel", &mut self.counts);
-                RpcStatus::PERMISSION_DENIED
-            }
+pub(super) fn refuse(
+    asker: Asker<'_>,
+    refused: NotAllowed,
+    access: &mut Access,
+    counts: &mut ClientCounts,
+) -> RpcStatus {
+    match refused {
+        NotAllowed::NotLoggedIn => RpcStatus::NO_USER,
+        NotAllowed::Denied(denial) => {
+            access.note_denial(asker, &denial, "toplevel", counts);
+            RpcStatus::PERMISSION_DENIED
         }
     }
 }

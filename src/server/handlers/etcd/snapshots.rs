@@ -3,6 +3,7 @@
 //! A backup takes several steps (`node/backups.rs`). The node takes them here for its client, from its
 //! own disk, and the next one only when the client has read what came before.
 
+use super::EtcdCalls;
 use super::pending::PendingCall;
 use super::{CallId, EtcdClient, RpcStatus};
 use crate::kv::{Answer, BackupPart, BackupRequest, Failure, FailureCode, Request};
@@ -12,7 +13,6 @@ use crate::protocol::binary::backup::{BackupFile, BackupHeader, SEALED, sealed_b
 use crate::protocol::etcd::answers::put_snapshot;
 use crate::protocol::etcd::{Code, status_of_failure};
 use crate::raft::{Index, Term};
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use std::time::{Duration, Instant};
 
@@ -179,7 +179,7 @@ impl EtcdClient {
     }
 }
 
-impl Handlers {
+impl EtcdCalls<'_> {
     /// Once a turn: takes the next step for each client that has read what came before.
     pub fn go_on_with_snapshots(
         &mut self,
@@ -189,7 +189,7 @@ impl Handlers {
         now: Instant,
     ) {
         for place @ (conn, id) in self.etcd.snapshots.clone() {
-            let client = self.etcd_client(conn).filter(|client| client.calls.contains_key(&id));
+            let client = self.clients.get_mut(conn).filter(|client| client.calls.contains_key(&id));
             let Some(client) = client else {
                 self.etcd.snapshots.remove(&place);
                 continue;

@@ -9,6 +9,10 @@ use crate::node::Node;
 use crate::raft::Index;
 use crate::server::admission::Admission;
 use crate::server::handlers::Handlers;
+use crate::server::handlers::counts::ClientCounts;
+use crate::server::handlers::requests::Requests;
+use crate::server::handlers::table::EtcdClients;
+use crate::server::handlers::users::Access;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -19,7 +23,7 @@ pub struct EtcdState {
     pub(super) woken: Vec<(ConnId, CallId)>,
     /// Those that could not find out, and ask again when there is a leader.
     pub(super) leaderless_waiters: BTreeSet<(ConnId, CallId)>,
-    pub(super) withdrawals: Withdrawals,
+    pub withdrawals: Withdrawals,
     pub(super) long_answers: LongAnswers,
     /// Clients with requests that wait until they have read.
     pub(super) readers: BTreeSet<ConnId>,
@@ -76,7 +80,36 @@ impl EtcdState {
     }
 }
 
-impl Handlers {
+/// What a call may use when it continues without a message of its client.
+pub struct EtcdCalls<'a> {
+    pub(super) etcd: &'a mut EtcdState,
+    pub(super) clients: EtcdClients<'a>,
+    pub(super) requests: &'a mut Requests,
+    pub(super) access: &'a mut Access,
+    pub(super) counts: &'a mut ClientCounts,
+}
+
+impl<'a> EtcdCalls<'a> {
+    pub fn of(Handlers { all, etcd, requests, access, counts, .. }: &'a mut Handlers) -> Self {
+        EtcdCalls { etcd, clients: all.etcd(), requests, access, counts }
+    }
+}
+
+impl EtcdCalls<'_> {
+    /// Once a tick. Returns the connections on which calls have ended.
+    pub fn tick(
+        &mut self,
+        node: &mut Node,
+        net: &mut Net,
+        admission: &mut Admission,
+        now: Instant,
+    ) -> Vec<ConnId> {
+        self.etcd.pings.answer_due(&mut self.clients, net, now);
+        let ended = self.expire_calls(net, admission, now);
+        self.tick_waiters(node, now);
+        ended
+    }
+
     /// Once a turn: continues the calls that outlast one. Returns the connections that may be done.
     pub fn continue_calls(
         &mut self,
@@ -91,7 +124,7 @@ impl Handlers {
         self.submit_deferred(node, net, outbox_max, now);
         self.go_on_with_snapshots(node, net, outbox_max, now);
         self.grant_uploads(net, admission, now);
-        let hashed = self.advance_hashes(node, net, outbox_max);
+        let hashed = self.etcd.hashes.advance(&mut self.clients, node, net, outbox_max);
         for conn in self.resume_long_answers(node, net, outbox_max, now).into_iter().chain(hashed) {
             admission.note(conn);
             ended.push(conn);

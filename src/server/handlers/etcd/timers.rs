@@ -3,12 +3,12 @@
 //! Each connection keeps the deadlines of its own calls, and forgets them with the calls. The node only
 //! knows when to look at a connection next, so a call that is answered in time costs it nothing.
 
+use super::EtcdCalls;
 use super::uploads::TOO_SLOW;
 use super::{CallId, EtcdCall, EtcdClient};
 use crate::net::{ConnId, Net};
 use crate::protocol::etcd::{Method, RpcStatus};
 use crate::server::admission::Admission;
-use crate::server::handlers::Handlers;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -75,7 +75,7 @@ impl EtcdClient {
     }
 }
 
-impl Handlers {
+impl EtcdCalls<'_> {
     /// Once a tick. Returns the connections on which calls have ended.
     pub fn expire_calls(
         &mut self,
@@ -85,7 +85,7 @@ impl Handlers {
     ) -> Vec<ConnId> {
         let mut changed = Vec::new();
         for conn in self.etcd.call_timers.take_due(now) {
-            let Some(client) = self.all.get_mut(&conn).and_then(super::as_etcd) else { continue };
+            let Some(client) = self.clients.get_mut(conn) else { continue };
             client.timer = None;
             if net.silence(conn).is_none() {
                 client.uploads.excuse_delay(now);

@@ -4,6 +4,7 @@
 //! (`admission::uploads`). Over HTTP/2 it waits because the window of its stream is not renewed, so the
 //! other calls of its connection go on. Over HTTP/1 it waits in the socket.
 
+use super::EtcdCalls;
 use super::wire::CallWire;
 use super::{CallId, EtcdClient};
 use crate::net::Net;
@@ -11,7 +12,6 @@ use crate::protocol::etcd::{Code, RpcStatus};
 use crate::protocol::http2::STREAM_WINDOW_BYTES;
 use crate::server::admission::Admission;
 use crate::server::admission::memory::Charge;
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -184,7 +184,7 @@ impl EtcdClient {
     }
 }
 
-impl Handlers {
+impl EtcdCalls<'_> {
     /// Once a turn: waiting messages get grants while the budget lasts, one per connection at a time.
     pub fn grant_uploads(&mut self, net: &mut Net, admission: &mut Admission, now: Instant) {
         // Connections in a row that had their part already.
@@ -192,7 +192,7 @@ impl Handlers {
         while skipped < admission.uploads.waiting.len()
             && let Some(conn) = admission.uploads.waiting.pop_front()
         {
-            let Some(client) = self.all.get_mut(&conn).and_then(super::as_etcd) else { continue };
+            let Some(client) = self.clients.get_mut(conn) else { continue };
             let Some((&id, &bytes)) = client.uploads.waiting.first_key_value() else {
                 client.uploads.is_queued = false;
                 continue;

@@ -1,9 +1,10 @@
 //! Once a turn, watches get what is new. This connects them to their clients.
 
+use super::EtcdCalls;
 use super::watch_response::Piece;
 use super::watch_scan::WORK_PER_TURN;
 use super::watches::{CallPlace, Feed, Outlet};
-use super::{EtcdClient, Handlers, responder};
+use super::{EtcdClient, responder};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
 use crate::protocol::etcd::{Code, RpcStatus};
@@ -19,15 +20,15 @@ const WATCH_PIECE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// bytes. So clients that do not read are not closed for their memory.
 const SCARCE_PIECE_BYTES_MAX: usize = 32 * 1024;
 
-struct Clients<'a> {
-    handlers: &'a mut Handlers,
+struct Clients<'a, 'b> {
+    calls: &'a mut EtcdCalls<'b>,
     net: &'a mut Net,
     admission: &'a Admission,
     /// Connections that may have to be closed.
     aborted: Vec<ConnId>,
 }
 
-impl Handlers {
+impl EtcdCalls<'_> {
     /// Watches get what is new, as far as their clients read and the turn goes. Returns the connections
     /// on which it has ended calls.
     pub fn feed_watches(
@@ -42,7 +43,7 @@ impl Handlers {
         }
         let (mut watches, told_revision) =
             (std::mem::take(&mut self.etcd.watches), self.etcd.told_revision);
-        let mut clients = Clients { handlers: self, net, admission, aborted: Vec::new() };
+        let mut clients = Clients { calls: self, net, admission, aborted: Vec::new() };
         let (store, responder) = (node.machine().store(), responder(node));
         let outlet = &mut clients;
         watches.feed(&mut Feed {
@@ -53,14 +54,14 @@ impl Handlers {
             now,
             work: WORK_PER_TURN,
         });
-        clients.handlers.etcd.watches = watches;
+        clients.calls.etcd.watches = watches;
         clients.aborted
     }
 }
 
-impl Clients<'_> {
+impl Clients<'_, '_> {
     fn write(&mut self, conn: ConnId, write: impl FnOnce(&mut EtcdClient, &mut Vec<u8>)) {
-        let Some(client) = self.handlers.etcd_client(conn) else { return };
+        let Some(client) = self.calls.clients.get_mut(conn) else { return };
         if let Some(outbox) = self.net.outbox(conn) {
             write(client, outbox);
         }
@@ -68,9 +69,9 @@ impl Clients<'_> {
     }
 }
 
-impl Outlet for Clients<'_> {
+impl Outlet for Clients<'_, '_> {
     fn room(&mut self, (conn, call): CallPlace) -> Option<usize> {
-        let client = self.handlers.etcd_client(conn).filter(|it| it.calls.contains_key(&call))?;
+        let client = self.calls.clients.get_mut(conn).filter(|it| it.calls.contains_key(&call))?;
         let (unsent, spare) = (client.wire.unsent_of(call), self.admission.spare_unread_bytes());
         let room = match unsent {
             WATCH_UNSENT_BYTES_MAX.. => 0,
@@ -108,7 +109,7 @@ impl Outlet for Clients<'_> {
     }
 
     fn wake(&mut self, call: CallPlace, revision: Index) {
-        self.handlers.wake_claim(call, revision);
+        self.calls.wake_claim(call, revision);
     }
 }
 

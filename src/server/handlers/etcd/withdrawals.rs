@@ -17,7 +17,7 @@ use crate::protocol::etcd::queue::{self, QueueEntry};
 use crate::protocol::etcd::{number_in, txn_of_delete, txn_of_put};
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
-use crate::server::handlers::Handlers;
+use crate::server::handlers::requests::Requests;
 use crate::server::handlers::requests::{Recipient, ReplyTo};
 use crate::server::handlers::users::Login;
 use crate::util::protobuf::{put_bytes, put_message, put_number};
@@ -229,40 +229,46 @@ impl Withdrawals {
     }
 }
 
-impl Handlers {
+impl Withdrawals {
     /// Begins to remove the keys of the calls that have ended since the last time.
-    pub(super) fn withdraw_abandoned(&mut self, node: &mut Node, now: Instant) {
-        for queued in self.etcd.withdrawals.abandoned.take() {
-            let mut kept = Charge::new(&self.etcd.withdrawals.kept);
+    pub(super) fn begin_abandoned(
+        &mut self,
+        requests: &mut Requests,
+        node: &mut Node,
+        now: Instant,
+    ) {
+        for queued in self.abandoned.take() {
+            let mut kept = Charge::new(&self.kept);
             kept.set(WITHDRAWAL_BYTES + queued.name.len() + queued.key.len());
             let created = queued.written.filter(|(created, modified)| created == modified);
             let removal = created.map(|(_, modified)| queued.delete(modified));
-            queued.written.into_iter().for_each(|write| self.etcd.withdrawals.writes.note(write));
+            queued.written.into_iter().for_each(|write| self.writes.note(write));
             let withdrawal = Withdrawal { queued, removal, first_seen: None, _kept: kept };
-            let id = self.etcd.withdrawals.all.insert(withdrawal);
-            self.ask_to_withdraw(id, node, now);
+            let id = self.all.insert(withdrawal);
+            self.submit(id, requests, node, now);
         }
     }
 
-    pub(super) fn repeat_withdrawals(&mut self, node: &mut Node, now: Instant) {
-        for id in std::mem::take(&mut self.etcd.withdrawals.failed) {
-            self.ask_to_withdraw(id, node, now);
+    pub(super) fn repeat_failed(&mut self, requests: &mut Requests, node: &mut Node, now: Instant) {
+        for id in std::mem::take(&mut self.failed) {
+            self.submit(id, requests, node, now);
         }
     }
 
-    fn ask_to_withdraw(&mut self, id: usize, node: &mut Node, now: Instant) {
-        let Withdrawal { queued, removal, .. } = &self.etcd.withdrawals.all[id];
+    fn submit(&mut self, id: usize, requests: &mut Requests, node: &mut Node, now: Instant) {
+        let Withdrawal { queued, removal, .. } = &self.all[id];
         let request = removal.as_deref().map_or_else(|| write(&queued.reads()), write);
         let (conn, client) = queued.origin;
         let routing = Routing::Forward { client, after: 0 };
         let recipient = Recipient::new(conn, ReplyTo::Withdrawal(id), now);
-        self.requests.submit(node, &mut Login::of_operator(), recipient, request, routing);
+        requests.submit(node, &mut Login::of_operator(), recipient, request, routing);
     }
 
-    pub(in crate::server::handlers) fn withdrawal_answered(
+    pub(in crate::server::handlers) fn note_answer(
         &mut self,
         id: usize,
         answer: Answer,
+        requests: &mut Requests,
         node: &mut Node,
     ) {
         let response = match answer {
@@ -270,28 +276,28 @@ impl Handlers {
             Answer::Failed(failure)
                 if is_transient(failure.code) || failure.code == FailureCode::ShuttingDown =>
             {
-                return self.etcd.withdrawals.failed.push(id);
+                return self.failed.push(id);
             }
             // A leader that has just restarted may not have applied the feature level yet.
             Answer::Failed(failure)
                 if failure.code == FailureCode::NotPossible && node.machine().counts_versions() =>
             {
-                return self.etcd.withdrawals.failed.push(id);
+                return self.failed.push(id);
             }
             // No repetition would help. The key goes with its lease.
-            _ => return drop(self.etcd.withdrawals.all.remove(id)),
+            _ => return drop(self.all.remove(id)),
         };
-        let withdrawal = &mut self.etcd.withdrawals.all[id];
+        let withdrawal = &mut self.all[id];
         let is_done = match (withdrawal.removal.take(), own_and_holder(&response)) {
             // If its conditions did not hold, the key is read.
             (Some(_), _) => number_in(&response, 2) != 0,
             (None, None) => true,
             (None, Some((own, _))) if node.machine().applied_revision() < own.modified => {
                 withdrawal.first_seen.get_or_insert((own.created, own.modified));
-                return self.etcd.withdrawals.failed.push(id);
+                return self.failed.push(id);
             }
             (None, Some((own, holder))) => {
-                let (queued, writes) = (&withdrawal.queued, &mut self.etcd.withdrawals.writes);
+                let (queued, writes) = (&withdrawal.queued, &mut self.writes);
                 let seen = [(own.created, own.created), (own.created, own.modified)];
                 for write in seen.into_iter().chain(withdrawal.first_seen) {
                     if last_writer(node, write.1) == LastWriter::Call(queued.mark) {
@@ -306,8 +312,8 @@ impl Handlers {
             }
         };
         match is_done {
-            true => drop(self.etcd.withdrawals.all.remove(id)),
-            false => self.ask_to_withdraw(id, node, Instant::now()),
+            true => drop(self.all.remove(id)),
+            false => self.submit(id, requests, node, Instant::now()),
         }
     }
 }

@@ -22,7 +22,7 @@ impl Context<'_> {
     /// The whole response to a request for a page.
     pub fn answer_http(&mut self, request: &HttpRequest) -> Vec<u8> {
         let mut response = Vec::new();
-        if !request.is_probe() && self.shared.lacks_required_password(self.node) {
+        if !request.is_probe() && self.shared.access.lacks_required_password(self.node) {
             put_refusal(Status::Unavailable, request, &mut response);
             return response;
         }

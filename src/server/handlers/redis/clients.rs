@@ -8,7 +8,6 @@ use crate::protocol::redis::{
     CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies, Row,
 };
 use crate::server::admission::Step;
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::{Context, Question};
 use crate::server::handlers::users::Login;
 use std::fmt::{self, Display, Formatter};
@@ -178,12 +177,6 @@ impl RedisHandler {
     }
 }
 
-impl Handlers {
-    pub fn local_address(&self) -> SocketAddr {
-        self.local_address
-    }
-}
-
 impl RedisHandler {
     pub fn client_command(&mut self, context: &mut Context<'_>, command: ClientCommand) -> Step {
         let info = &mut self.info;
@@ -270,10 +263,11 @@ impl RedisHandler {
         let (local, now) = (context.shared.local_address, context.now);
         let others = context.shared.redis_clients();
         let others = others.filter(|(_, other)| other.is_one_of(clients, local, now));
-        let others: Vec<_> =
-            others.map(|(conn, _)| (conn, "a client has said CLIENT KILL")).collect();
+        let others: Vec<_> = others.map(|(conn, _)| conn).collect();
         let count = others.len();
-        context.shared.unwanted.extend(others);
+        for conn in others {
+            context.shared.all.close(conn, "a client has said CLIENT KILL");
+        }
         let is_me = !clients.not_me && self.is_one_of(clients, local, now);
         if is_me {
             context.leave(self);

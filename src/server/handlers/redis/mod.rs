@@ -192,7 +192,7 @@ impl RedisHandler {
 
     /// Writes a message that answers no command. It waits behind the replies to earlier commands, except
     /// that of a blocking command, which may never come.
-    fn push_message(&mut self, message: Vec<u8>, outbox: &mut Vec<u8>) {
+    pub(super) fn push_message(&mut self, message: Vec<u8>, outbox: &mut Vec<u8>) {
         match self.slots.len() == 1 && self.slots.waiter().is_some() {
             true => outbox.extend_from_slice(&message),
             false => self.reply_in_order(message, outbox),

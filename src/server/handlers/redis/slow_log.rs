@@ -12,8 +12,9 @@ use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple}
 use crate::protocol::redis::{Call, Flag, Setting, SlowLogQuery};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
+use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::requests::{Recipient, ReplyTo};
-use crate::server::handlers::{Handler, Handlers};
+use crate::server::handlers::table::RedisClients;
 use crate::util::stamp::unix_time;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -285,23 +286,28 @@ impl RedisHandler {
     }
 }
 
-impl Handlers {
+impl SlowLog {
     /// The node has answered this request, so long after its command was read.
     #[inline]
-    pub fn time_answer(&mut self, recipient: &Recipient, took: Duration) {
+    pub fn time_answer(
+        &mut self,
+        clients: &mut RedisClients<'_>,
+        counts: &mut ClientCounts,
+        recipient: &Recipient,
+        took: Duration,
+    ) {
         let ReplyTo::Slot(slot) = recipient.reply else { return };
-        let Handlers { all, redis, counts, .. } = self;
         recipient.command.into_iter().for_each(|row| counts.commands.of(row).time += took);
-        let Some(Handler::Redis(client)) = all.get_mut(&recipient.conn) else {
+        let Some(client) = clients.get_mut(recipient.conn) else {
             return;
         };
         // Some commands take several requests.
-        if redis.slow_log.is_slow(took)
+        if self.is_slow(took)
             && !client.slots.is_pending(slot)
             && let Some(words) = client.unanswered.words_of(slot)
         {
-            redis.slow_log.add(words, took, &client.info);
+            self.add(words, took, &client.info);
         }
-        client.unanswered.forget_before(client.slots.first_id(), &mut redis.slow_log.spare);
+        client.unanswered.forget_before(client.slots.first_id(), &mut self.spare);
     }
 }

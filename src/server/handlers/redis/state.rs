@@ -8,14 +8,16 @@ use super::scripts::runner::ScriptRunner;
 use super::slow_log::SlowLog;
 use super::streamed_replies::StreamedReplies;
 use super::subscriptions::notifications::Replay;
-use super::subscriptions::pubsub::{self, Outbound, PubSub};
+use super::subscriptions::pubsub::{Outbound, PubSub};
 use super::tracking::Tracking;
 use crate::config::Config;
-use crate::net::ConnId;
+use crate::net::{ConnId, Net};
+use crate::node::Node;
 use crate::protocol::binary::setting::SharedSetting;
 use crate::script::Scripts;
 use crate::server::admission::memory::Total;
-use std::time::Duration;
+use crate::server::handlers::table::RedisClients;
+use std::time::{Duration, Instant};
 
 pub struct RedisState {
     pub blocking: Blocking,
@@ -25,7 +27,7 @@ pub struct RedisState {
     pub(super) pubsub: PubSub,
     pub(super) setting: SharedSetting,
     pub(super) replay: Replay,
-    pub(super) slow_log: SlowLog,
+    pub slow_log: SlowLog,
     pub(super) tracking: Tracking,
     pub(super) oversight: Oversight,
     pub saves: Saves,
@@ -39,8 +41,8 @@ pub struct RedisState {
     pub idle_timeout: Duration,
     pub scripts: Scripts,
     pub script_runner: ScriptRunner,
-    /// The most unread bytes of a client that gets messages without asking.
-    pub(super) pushed_bytes_max: usize,
+    /// The work of finding the receivers of all messages so far.
+    pub publishing_work: u64,
     /// Messages for other members.
     pub(super) published: Vec<Outbound>,
 }
@@ -67,9 +69,34 @@ impl RedisState {
             idle_timeout: config.client_idle_timeout,
             scripts: Scripts::default(),
             script_runner: ScriptRunner::new(config),
-            pushed_bytes_max: pubsub::UNREAD_OUTBOXES * config.client_outbox_bytes_max,
+            publishing_work: 0,
             published: Vec::new(),
         }
+    }
+
+    /// Whether the next turn can go on without further input, scripts aside.
+    pub fn has_work(&self, node: &Node, net: &Net) -> bool {
+        self.pubsub.has_work()
+            || self.blocking.has_work(node)
+            || self.rdb_transfers.has_work(net)
+            || self.streamed.has_work(net)
+    }
+
+    /// Once a turn: sends pieces of long replies, and the messages that answer no command. Returns the
+    /// connections that have got all of a reply.
+    pub fn send_unasked(
+        &mut self,
+        clients: &mut RedisClients<'_>,
+        node: &mut Node,
+        net: &mut Net,
+        now: Instant,
+    ) -> Vec<ConnId> {
+        let mut answered = self.streamed.send(clients, node, net, now);
+        answered.extend(self.rdb_transfers.send(clients, node, net, now));
+        self.pass_on_key_events(node);
+        self.tracking.invalidate(clients, node, net);
+        self.deliver_published(clients, node.machine().applied(), net, now);
+        answered
     }
 
     /// As `HELLO` and `INFO` call it.

@@ -5,7 +5,7 @@ use super::slots::{SlotId, append_reply};
 use crate::kv::redis::StreamedReply;
 use crate::net::{ConnId, Net};
 use crate::node::Node;
-use crate::server::handlers::{Handler, Handlers};
+use crate::server::handlers::table::RedisClients;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -45,15 +45,20 @@ impl StreamedReplies {
     }
 }
 
-impl Handlers {
+impl StreamedReplies {
     /// Once a turn. Returns the connections that have got all of a reply.
-    pub fn stream_replies(&mut self, node: &mut Node, net: &mut Net, now: Instant) -> Vec<ConnId> {
-        let (running, mut pieces, mut answered) = (&mut self.redis.streamed.running, 0, Vec::new());
+    pub fn send(
+        &mut self,
+        clients: &mut RedisClients<'_>,
+        node: &mut Node,
+        net: &mut Net,
+        now: Instant,
+    ) -> Vec<ConnId> {
+        let (running, mut pieces, mut answered) = (&mut self.running, 0, Vec::new());
         for _ in 0..running.len() {
             let Some(mut it) = running.pop_front() else { break };
             let is_stalled = net.outbox_len(it.conn) > UNREAD_BYTES;
-            let (Some(Handler::Redis(client)), Some(outbox)) =
-                (self.all.get_mut(&it.conn), net.outbox(it.conn))
+            let (Some(client), Some(outbox)) = (clients.get_mut(it.conn), net.outbox(it.conn))
             else {
                 node.discard_streamed_reply(*it.reply);
                 continue;
@@ -66,10 +71,8 @@ impl Handlers {
             if it.waits_since.is_some_and(|since| now > since + STREAMED_SILENT_TIMEOUT)
                 || (is_stalled && node.free_memory_bytes() == 0)
             {
-                self.unwanted
-                    .push((it.conn, "it does not read a long reply, or no memory is free"));
-            }
-            if moves {
+                clients.close(it.conn, "it does not read a long reply, or no memory is free");
+            } else if moves {
                 let (piece, is_last) = it.reply.next_piece();
                 append_reply(outbox, piece);
                 pieces += 1;
@@ -85,7 +88,7 @@ impl Handlers {
                 break;
             }
         }
-        self.redis.streamed.has_moved = pieces > 0;
+        self.has_moved = pieces > 0;
         answered
     }
 }

@@ -62,7 +62,7 @@ impl Handlers {
         };
         let DeferredRequest { request, routing, login, users_version } = deferred;
         let is_awaited = match recipient.reply {
-            ReplyTo::Call(id, _) => self.has_call(recipient.conn, id),
+            ReplyTo::Call(id, _) => self.etcd_calls().has_call(recipient.conn, id),
             _ => self.all.get(&recipient.conn).is_some(),
         };
         let remote = net.remote_addr(recipient.conn).filter(|_| is_awaited);

@@ -10,9 +10,10 @@ use crate::net::ConnId;
 use crate::node::{Node, Routing};
 use crate::protocol::acl::require_password;
 use crate::raft::Index;
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
+use crate::server::handlers::requests::Requests;
 use crate::server::handlers::requests::{Recipient, ReplyTo};
+use crate::server::handlers::users::Access;
 use log::{info, warn};
 use std::time::{Duration, Instant};
 
@@ -32,14 +33,19 @@ enum Stage {
     Written(Index),
 }
 
-impl Handlers {
+impl Access {
     pub fn require_password(&mut self, hash: PasswordHash, now: Instant) {
-        self.access.required = Some(RequiredPassword { hash, stage: Stage::NotBefore(now) });
+        self.required = Some(RequiredPassword { hash, stage: Stage::NotBefore(now) });
     }
 
     /// Once per tick. Returns the connections that were held, and may go on.
-    pub fn set_required_password(&mut self, node: &mut Node, now: Instant) -> Vec<ConnId> {
-        let Some(RequiredPassword { hash, stage }) = &mut self.access.required else {
+    pub fn set_required_password(
+        &mut self,
+        requests: &mut Requests,
+        node: &mut Node,
+        now: Instant,
+    ) -> Vec<ConnId> {
+        let Some(RequiredPassword { hash, stage }) = &mut self.required else {
             return Vec::new();
         };
         let default = node.machine().users().get(DEFAULT_USER);
@@ -54,20 +60,14 @@ impl Handlers {
                     let request = require_password(Some(hash));
                     let recipient = Recipient::new(ConnId::NONE, ReplyTo::RequiredPassword, now);
                     let routing = Routing::Forward { client: 0, after: 0 };
-                    self.requests.submit(
-                        node,
-                        &mut Login::of_operator(),
-                        recipient,
-                        request,
-                        routing,
-                    );
+                    requests.submit(node, &mut Login::of_operator(), recipient, request, routing);
                     return Vec::new();
                 }
             }
             Stage::NotBefore(_) | Stage::InFlight | Stage::Written(_) => return Vec::new(),
         }
-        self.access.required = None;
-        self.access.penalties.release().into_iter().collect()
+        self.required = None;
+        self.penalties.release().into_iter().collect()
     }
 
     pub(in crate::server::handlers) fn required_password_answered(
@@ -75,7 +75,7 @@ impl Handlers {
         answer: &Answer,
         asked_at: Instant,
     ) {
-        let Some(required) = &mut self.access.required else { return };
+        let Some(required) = &mut self.required else { return };
         required.stage = Stage::NotBefore(asked_at + RETRY_PAUSE);
         match answer {
             Answer::Written { index, .. } => required.stage = Stage::Written(*index),
@@ -87,14 +87,14 @@ impl Handlers {
     /// Whether a client would get in without the password of `--requirepass`.
     pub fn lacks_required_password(&self, node: &Node) -> bool {
         let default = || node.machine().users().get(DEFAULT_USER);
-        self.access.required.is_some() && default().is_some_and(|it| it.needs_no_password())
+        self.required.is_some() && default().is_some_and(|it| it.needs_no_password())
     }
 }
 
 impl Context<'_> {
     /// Called when a connection has shown its protocol, before its first request.
     pub fn hold_until_password_is_set(&mut self) {
-        if self.shared.lacks_required_password(self.node) {
+        if self.shared.access.lacks_required_password(self.node) {
             self.shared.access.penalties.hold(self.conn);
         }
     }

@@ -38,7 +38,7 @@ impl Handlers {
             (!may_stay).then_some((conn, NO_LONGER))
         });
         let lost: Vec<_> = lost.collect();
-        self.unwanted.extend(lost);
+        lost.into_iter().for_each(|(conn, why)| self.all.close(conn, why));
     }
 
     fn may_listen(&self, conn: crate::net::ConnId, handler: &Handler, user: &User) -> bool {

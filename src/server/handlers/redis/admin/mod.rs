@@ -1,7 +1,7 @@
 //! What operators ask of one node: to show or pause commands, to write a snapshot, or to stop.
 //!
 //! None of it may slow down other commands. So a command only tests whether [`oversight`] is active,
-//! and everything that takes time goes on once per tick ([`Handlers::serve_operators`]).
+//! and everything that takes time goes on once per tick ([`RedisState::serve_operators`]).
 
 mod latency;
 mod monitor;
@@ -20,8 +20,10 @@ use crate::node::Node;
 use crate::protocol::redis::Admin;
 use crate::protocol::redis::resp::{put_array, put_simple};
 use crate::server::admission::{Pause, Step};
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::{Context, Question};
+use crate::server::handlers::redis::RedisState;
+use crate::server::handlers::table::RedisClients;
+use crate::server::handlers::users::Access;
 use log::info;
 use std::time::Instant;
 
@@ -69,19 +71,21 @@ impl RedisHandler {
     }
 }
 
-impl Handlers {
+impl RedisState {
     /// Once per tick. Returns the connections that may go on.
     pub fn serve_operators(
         &mut self,
+        clients: &mut RedisClients<'_>,
+        access: &mut Access,
         node: &Node,
         snapshots: Snapshots,
         net: &mut Net,
         now: Instant,
     ) -> Vec<ConnId> {
-        self.feed_monitors(net);
-        let mut resumed = self.answer_savers(node, snapshots, net, now);
-        if self.redis.oversight.end_pause_if_due(now) {
-            resumed.extend(self.access.penalties.release());
+        self.oversight.monitors.feed(clients, net);
+        let mut resumed = self.saves.answer_waiters(clients, node, snapshots, net, now);
+        if self.oversight.end_pause_if_due(now) {
+            resumed.extend(access.penalties.release());
         }
         resumed
     }

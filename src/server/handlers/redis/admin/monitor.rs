@@ -4,10 +4,10 @@ use crate::kv::redis::Db;
 use crate::net::{ConnId, Net};
 use crate::protocol::redis::Call;
 use crate::server::admission::Step;
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::slow_log::public_words;
+use crate::server::handlers::table::RedisClients;
 use crate::util::stamp::unix_time;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -97,16 +97,15 @@ impl RedisHandler {
     }
 }
 
-impl Handlers {
-    pub(super) fn feed_monitors(&mut self, net: &mut Net) {
-        let Monitors { clients, lines } = &mut self.redis.oversight.monitors;
-        let lines = std::mem::take(lines);
+impl Monitors {
+    pub(super) fn feed(&mut self, clients: &mut RedisClients<'_>, net: &mut Net) {
+        let lines = std::mem::take(&mut self.lines);
         let take = |(conn, begin): (&ConnId, &mut usize)| (*conn, std::mem::take(begin));
-        for (conn, begin) in clients.iter_mut().map(take).collect::<Vec<_>>() {
+        for (conn, begin) in self.clients.iter_mut().map(take) {
             if lines.len() > MONITOR_BYTES_PER_TICK {
-                self.unwanted.push((conn, "more commands come than a monitor can be sent"));
+                clients.close(conn, "more commands come than a monitor can be sent");
             } else if begin < lines.len() {
-                self.push_to(conn, lines[begin..].to_vec(), net);
+                clients.push(conn, lines[begin..].to_vec(), net);
             }
         }
     }

@@ -10,11 +10,11 @@ use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::put_error;
 use crate::protocol::redis::{NO_REPLICAS, RdbOption, Reply, answer_to_resp};
 use crate::server::admission::Step;
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::pending::{AnswerContext, Pending};
 use crate::server::handlers::redis::slots::SlotId;
+use crate::server::handlers::table::RedisClients;
 use log::warn;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -174,23 +174,28 @@ impl RedisHandler {
     }
 }
 
-impl Handlers {
+impl RdbTransfers {
     /// Once a turn. Returns the connections that have got all of their reply.
-    pub fn send_rdb_files(&mut self, node: &mut Node, net: &mut Net, now: Instant) -> Vec<ConnId> {
+    pub fn send(
+        &mut self,
+        clients: &mut RedisClients<'_>,
+        node: &mut Node,
+        net: &mut Net,
+        now: Instant,
+    ) -> Vec<ConnId> {
         let mut answered = Vec::new();
-        for conn in self.redis.rdb_transfers.running.keys().copied().collect::<Vec<_>>() {
-            let transfer =
-                self.redis.rdb_transfers.running.get_mut(&conn).expect("it was just listed");
+        for conn in self.running.keys().copied().collect::<Vec<_>>() {
+            let transfer = self.running.get_mut(&conn).expect("it was just listed");
             let unread = net.outbox_len(conn);
             let Some(outbox) = net.outbox(conn) else {
-                self.redis.rdb_transfers.forget(conn);
+                self.forget(conn);
                 continue;
             };
             let slot = transfer.slot;
             match transfer.go_on(node, outbox, unread, now) {
                 Progress::Unfinished => continue,
                 Progress::Finished(end) => {
-                    if let Some(client) = self.redis_client(conn) {
+                    if let Some(client) = clients.get_mut(conn) {
                         client.slots.take(slot);
                         client.complete(slot, outbox, |out| out.extend(end));
                         answered.push(conn);
@@ -198,12 +203,12 @@ impl Handlers {
                 }
                 Progress::Broken(why) => {
                     warn!("the RDB file for {conn} is not whole: {why}");
-                    self.unwanted.push((conn, why));
+                    clients.close(conn, why);
                 }
             }
-            self.redis.rdb_transfers.forget(conn);
+            self.forget(conn);
         }
-        self.redis.rdb_transfers.ended.drain(..).for_each(|stream| node.end_rdb(stream));
+        self.ended.drain(..).for_each(|stream| node.end_rdb(stream));
         answered
     }
 }

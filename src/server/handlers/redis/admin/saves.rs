@@ -5,12 +5,12 @@ use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{put_array, put_error, put_integer, put_simple};
 use crate::raft::Index;
 use crate::server::admission::Step;
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::commands::sure_replicas;
 use crate::server::handlers::redis::pending::Pending;
 use crate::server::handlers::redis::slots::SlotId;
+use crate::server::handlers::table::RedisClients;
 use crate::util::stamp::unix_time;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -146,23 +146,24 @@ impl RedisHandler {
     }
 }
 
-impl Handlers {
+impl Saves {
     /// Returns the connections that have got their replies.
-    pub(super) fn answer_savers(
+    pub(super) fn answer_waiters(
         &mut self,
+        clients: &mut RedisClients<'_>,
         node: &Node,
         snapshots: Snapshots,
         net: &mut Net,
         now: Instant,
     ) -> Vec<ConnId> {
-        self.redis.saves.look(snapshots.newest);
+        self.look(snapshots.newest);
         let mut answered = Vec::new();
-        for (conn, waiter) in std::mem::take(&mut self.redis.saves.waiters) {
+        for (conn, waiter) in std::mem::take(&mut self.waiters) {
             let Some(reply) = waiter.awaited.reply(node, snapshots, now) else {
-                self.redis.saves.waiters.insert(conn, waiter);
+                self.waiters.insert(conn, waiter);
                 continue;
             };
-            if let Some((client, outbox)) = self.redis_client(conn).zip(net.outbox(conn)) {
+            if let Some((client, outbox)) = clients.get_mut(conn).zip(net.outbox(conn)) {
                 let reply = if waiter.is_silent { &[][..] } else { &reply };
                 client.slots.take(waiter.slot);
                 client.complete(waiter.slot, outbox, |out| out.extend_from_slice(reply));

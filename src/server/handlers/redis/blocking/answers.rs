@@ -1,16 +1,15 @@
 //! What the answer to a waiter's request leads to.
 
-use super::{Blocking, Stage, WaiterId};
+use super::{Blocking, Stage, WaiterId, Waking};
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::Net;
 use crate::node::Node;
 use crate::protocol::redis::{Tried, Try};
 use crate::raft::Index;
 use crate::server::handlers::requests::Recipient;
-use crate::server::handlers::{Handler, Handlers};
 use std::time::Instant;
 
-impl Handlers {
+impl Waking<'_> {
     pub(in crate::server::handlers) fn answer_waiter(
         &mut self,
         recipient: &Recipient,
@@ -20,25 +19,25 @@ impl Handlers {
         net: &mut Net,
     ) {
         let sent = recipient.arrived;
-        if let Some(client) = self.redis_client(recipient.conn) {
+        if let Some(client) = self.clients.get_mut(recipient.conn) {
             client.note_written(&answer);
         }
-        if let Some(reply) = self.redis.blocking.note_answer((id, sent), answer, node, net.woke()) {
+        if let Some(reply) = self.blocking.note_answer((id, sent), answer, node, net.woke()) {
             self.finish_waiter(id, &reply, net);
         }
     }
 
     pub(super) fn finish_waiter(&mut self, id: WaiterId, reply: &[u8], net: &mut Net) {
-        let Some(waiter) = self.redis.blocking.remove(id) else { return };
-        let command = self.redis_client(waiter.conn).and_then(|client| client.command);
+        let Some(waiter) = self.blocking.remove(id) else { return };
+        let command = self.clients.get_mut(waiter.conn).and_then(|client| client.command);
         self.counts.replied(reply, command);
-        let Some(Handler::Redis(client)) = self.all.get_mut(&waiter.conn) else { return };
+        let Some(client) = self.clients.get_mut(waiter.conn) else { return };
         let failures = [
             ("-INDETERMINATE", FailureCode::OutcomeUnknown),
             ("-CLUSTERDOWN", FailureCode::NoLeader),
         ];
         if let Some((_, code)) = failures.iter().find(|(it, _)| reply.starts_with(it.as_bytes())) {
-            client.note_failure(*code, &mut self.redis.held_pops);
+            client.note_failure(*code, &mut self.held_pops);
         }
         client.consumer.note_reply(waiter.conn, net);
         client.slots.take(waiter.slot);

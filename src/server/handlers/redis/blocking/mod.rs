@@ -19,6 +19,7 @@ mod serving;
 mod turns;
 
 use super::RedisHandler;
+use super::held_pops::HeldPops;
 use super::pending::Pending;
 use super::slots::SlotId;
 use crate::config::Config;
@@ -30,9 +31,12 @@ use crate::node::{Node, RequestKind};
 use crate::protocol::redis::{Action, BlockingCommand, Call, Try};
 use crate::raft::Index;
 use crate::server::admission::Step;
+use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
+use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
 use crate::server::handlers::requests::{Recipient, ReplyTo, Requests};
+use crate::server::handlers::table::RedisClients;
 use lines::{Claim, Line, Lines};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -110,6 +114,22 @@ pub struct Blocking {
     outage_timeout: Duration,
     /// That time has passed, and nobody can wait at this node.
     has_no_leader: bool,
+}
+
+/// What is used to wake and answer blocked clients.
+pub struct Waking<'a> {
+    blocking: &'a mut Blocking,
+    held_pops: &'a mut HeldPops,
+    clients: RedisClients<'a>,
+    requests: &'a mut Requests,
+    counts: &'a mut ClientCounts,
+}
+
+impl<'a> Waking<'a> {
+    pub fn of(Handlers { all, redis, requests, counts, .. }: &'a mut Handlers) -> Self {
+        let (blocking, held_pops) = (&mut redis.blocking, &mut redis.held_pops);
+        Waking { blocking, held_pops, clients: all.redis(), requests, counts }
+    }
 }
 
 impl Blocking {

@@ -1,7 +1,7 @@
 //! What a turn does for waiters: it parks them, wakes them, and ends them.
 
 use super::lines::Line;
-use super::{Blocking, End, Stage, WaiterId};
+use super::{Blocking, End, Stage, WaiterId, Waking};
 use crate::kv::redis::waiting::Supply;
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::{ConnId, Net};
@@ -11,7 +11,6 @@ use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Call, Try};
 use crate::server::admission::Admission;
 use crate::server::handlers::users::NotAllowed;
-use crate::server::handlers::{Handler, Handlers};
 use std::time::Instant;
 
 /// The work of a turn. Each line and each key of a waiter is one step.
@@ -33,7 +32,7 @@ pub struct Ended {
 }
 
 struct Serving<'a> {
-    handlers: &'a mut Handlers,
+    waking: Waking<'a>,
     node: &'a mut Node,
     net: &'a mut Net,
     admission: &'a Admission,
@@ -122,15 +121,15 @@ fn no_leader() -> Answer {
     Answer::Failed(Failure { code: FailureCode::NoLeader, message, leader: None })
 }
 
-impl Handlers {
+impl Waking<'_> {
     /// Once per turn, after the key events.
-    pub fn serve_blocked(
-        &mut self,
+    pub fn serve(
+        self,
         (node, net, admission): (&mut Node, &mut Net, &Admission),
         is_stopping: bool,
         now: Instant,
     ) -> Ended {
-        let blocking = &mut self.redis.blocking;
+        let blocking = &mut *self.blocking;
         blocking.turns.follow_log(node);
         blocking.note_deadlines(now);
         blocking.note_polls(now);
@@ -138,7 +137,7 @@ impl Handlers {
             blocking.time_out_all();
         }
         let ended = Ended::default();
-        let mut serving = Serving { handlers: self, node, net, admission, now, steps: 0, ended };
+        let mut serving = Serving { waking: self, node, net, admission, now, steps: 0, ended };
         // This may be the last turn.
         while (is_stopping || serving.steps < BLOCKING_STEPS_PER_TURN)
             && let Some(id) = serving.blocking().due.pop_first()
@@ -155,12 +154,12 @@ impl Handlers {
 
 impl Serving<'_> {
     fn blocking(&mut self) -> &mut Blocking {
-        &mut self.handlers.redis.blocking
+        self.waking.blocking
     }
 
     /// Each has its own share of the turn, so that neither starves the other.
     fn settle_and_wake(&mut self) {
-        let (blocking, mut steps) = (&mut self.handlers.redis.blocking, 0);
+        let (blocking, mut steps) = (&mut *self.waking.blocking, 0);
         while steps < BLOCKING_STEPS_PER_TURN && blocking.may_settle(self.node) {
             steps += blocking.settle_next(self.node);
         }
@@ -179,7 +178,7 @@ impl Serving<'_> {
     }
 
     fn may_wake(&mut self) -> bool {
-        let blocking = &mut self.handlers.redis.blocking;
+        let blocking = &mut *self.waking.blocking;
         blocking.is_paused |= blocking.lines.has_listed() && !self.node.reaches_leader();
         blocking.is_paused |= !blocking.waiters.is_empty() && self.admission.is_under_way_full(1);
         self.steps < BLOCKING_STEPS_PER_TURN && !blocking.is_paused
@@ -187,7 +186,7 @@ impl Serving<'_> {
 
     /// Returns whether the first waiter has left the line.
     fn wake_first(&mut self, line: &Line) -> bool {
-        let blocking = &mut self.handlers.redis.blocking;
+        let blocking = &mut *self.waking.blocking;
         let Some((id, after)) = blocking.lines.first(line) else { return false };
         let command = &blocking.waiters[&id].command;
         let (what, count) = (command.taking(), command.count);
@@ -211,7 +210,7 @@ impl Serving<'_> {
 
     /// Ends a waiter or sends its next request, if there is a reason. `woken`: what it is woken for.
     fn advance(&mut self, id: WaiterId, woken: Option<Try>) {
-        let blocking = &mut self.handlers.redis.blocking;
+        let blocking = &mut *self.waking.blocking;
         self.steps += blocking.steps_of(id);
         let Some(waiter) = blocking.waiters.get(&id) else { return };
         let next = match waiter.stage {
@@ -243,7 +242,7 @@ impl Serving<'_> {
         };
         if let Some(reply) = reply {
             self.blocking().release(id);
-            self.handlers.finish_waiter(id, &reply, self.net);
+            self.waking.finish_waiter(id, &reply, self.net);
             self.ended.answered.push(conn);
         }
     }
@@ -251,16 +250,16 @@ impl Serving<'_> {
     /// As in Redis, the command is checked against the present ACL rules each time. An error is the
     /// reply.
     fn send(&mut self, id: WaiterId, conn: ConnId, what: Try) -> Result<(), Vec<u8>> {
-        let Handlers { all, requests, redis, .. } = &mut *self.handlers;
-        let Some(Handler::Redis(client)) = all.get_mut(&conn) else {
+        let Waking { clients, requests, blocking, .. } = &mut self.waking;
+        let Some(client) = clients.get_mut(conn) else {
             unreachable!("a waiter ends with its connection")
         };
-        let (login, command) = (&mut client.info.login, &redis.blocking.waiters[&id].command);
+        let (login, command) = (&mut client.info.login, &blocking.waiters[&id].command);
         let checked = login.check(self.node.machine().users(), |user| {
             Call::new(&command.words()).map_or(Ok(()), |call| acl::admit_call(user, &call))
         });
         checked.map_err(|refused: NotAllowed| error_reply(&refused.error(login.name())))?;
-        redis.blocking.send((id, what), client, (self.node, requests), self.now);
+        blocking.send((id, what), client, (self.node, requests), self.now);
         Ok(())
     }
 }

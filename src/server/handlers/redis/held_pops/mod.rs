@@ -18,7 +18,7 @@ use crate::node::Node;
 use crate::protocol::redis::{Action, Call, ScriptCall};
 use crate::raft::{Index, NodeId};
 use crate::server::handlers::context::Context;
-use crate::server::handlers::{Handler, Handlers};
+use crate::server::handlers::table::RedisClients;
 use crate::util::stamp::unix_time;
 use receipts::{Receipts, Taker};
 use std::collections::BTreeMap;
@@ -253,14 +253,13 @@ impl RedisHandler {
     }
 }
 
-impl Handlers {
+impl HeldPops {
     /// The client has closed its side. If all replies have arrived, it has read them: a socket that is
     /// closed with unread data is reset instead.
-    pub fn note_end_of_input(&mut self, conn: ConnId, net: &Net) {
-        self.redis.blocking.note_half_closed(conn);
-        let Some(Handler::Redis(client)) = self.all.get_mut(&conn) else { return };
+    pub fn note_end_of_input(&mut self, clients: &mut RedisClients<'_>, conn: ConnId, net: &Net) {
+        let Some(client) = clients.get_mut(conn) else { return };
         let is_first = !std::mem::replace(&mut client.consumer.has_ended, true);
-        self.redis.held_pops.for_each_open(&client.consumer, |receipts| {
+        self.for_each_open(&client.consumer, |receipts| {
             if is_first && client.slots.len() == 0 && net.has_delivered(conn) != Some(false) {
                 receipts.note_all_delivered();
             }

@@ -7,7 +7,7 @@ use crate::net::Net;
 use crate::node::{Node, Routing, Ticket};
 use crate::protocol::redis::Flag;
 use crate::raft::NodeId;
-use crate::server::handlers::{Handler, Handlers};
+use crate::server::handlers::table::RedisClients;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -24,19 +24,24 @@ const RECEIPTS_KEPT: Duration = Duration::from_secs(30);
 const SETTLED_HOLDS_MAX: usize = 4096;
 const RETURNED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-impl Handlers {
+impl HeldPops {
     /// Once per tick.
-    pub fn settle_holds(&mut self, node: &mut Node, net: &mut Net, now: Instant) {
-        let held = &mut self.redis.held_pops;
-        held.is_protecting = !node.machine().queues().is_empty();
-        if now < held.next_look || (held.receipts.is_empty() && !held.may_hold(node)) {
+    pub fn settle(
+        &mut self,
+        clients: &mut RedisClients<'_>,
+        node: &mut Node,
+        net: &mut Net,
+        now: Instant,
+    ) {
+        self.is_protecting = !node.machine().queues().is_empty();
+        if now < self.next_look || (self.receipts.is_empty() && !self.may_hold(node)) {
             return;
         }
-        held.next_look = now + LOOK_EVERY;
-        held.receipts.retain(|_, it| it.ended_at.is_none_or(|ended| now < ended + RECEIPTS_KEPT));
+        self.next_look = now + LOOK_EVERY;
+        self.receipts.retain(|_, it| it.ended_at.is_none_or(|ended| now < ended + RECEIPTS_KEPT));
         let reaches_leader = node.reaches_leader();
-        for receipts in held.receipts.values_mut().filter(|it| it.ended_at.is_none()) {
-            let Some(Handler::Redis(client)) = self.all.get(&receipts.conn) else { continue };
+        for receipts in self.receipts.values_mut().filter(|it| it.ended_at.is_none()) {
+            let Some(client) = clients.get_mut(receipts.conn) else { continue };
             let is_answered = client.slots.len() == 0;
             if is_answered {
                 receipts.note_written(net, now);
@@ -50,11 +55,11 @@ impl Handlers {
                 receipts.ended_at = Some(now);
             }
         }
-        if held.is_settling || !reaches_leader || !node.has_caught_up_once() {
+        if self.is_settling || !reaches_leader || !node.has_caught_up_once() {
             return;
         }
-        if let Some(change) = held.missing_patterns(node).or_else(|| held.settlement(node, now)) {
-            held.is_settling = true;
+        if let Some(change) = self.missing_patterns(node).or_else(|| self.settlement(node, now)) {
+            self.is_settling = true;
             let request = Request::Write { command: change.to_bytes().into() };
             node.request(
                 SETTLE_TICKET,

@@ -26,8 +26,8 @@ use crate::protocol::redis::{
 use crate::raft::{Bytes, NodeId, Term};
 use crate::script::{NO_FUNCTION, Pulse, Script};
 use crate::server::admission::{Admission, Step};
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::RedisState;
 use crate::util::stamp::unix_ms;
 use pipeline::PendingScript;
 use runner::RunnerContext;
@@ -227,7 +227,7 @@ fn load_script(context: &mut Context<'_>, script: &Rc<Script>) -> Result<(), Str
     loaded
 }
 
-impl Handlers {
+impl RedisState {
     /// Once per turn: runs scripts, if this is the node for that.
     pub fn run_scripts(
         &mut self,
@@ -236,7 +236,7 @@ impl Handlers {
         pulse: Pulse<'_>,
         admission: &mut Admission,
     ) {
-        let super::RedisState { script_runner, scripts, pubsub, oversight, .. } = &mut self.redis;
+        let RedisState { script_runner, scripts, pubsub, oversight, .. } = self;
         let (excused, monitors) = (script_runner.excused(), &mut oversight.monitors);
         let published = script_runner.run(&mut RunnerContext {
             node,
@@ -260,7 +260,7 @@ impl Handlers {
         node: &mut Node,
         admission: &mut Admission,
     ) {
-        let published = self.redis.script_runner.answer(ticket, answer, node);
+        let published = self.script_runner.answer(ticket, answer, node);
         self.publish_for_scripts(published, admission);
     }
 }

@@ -5,16 +5,16 @@
 
 use super::{ChannelKind, DELIVERY_BYTES, Delivery, NAME_BYTES, Name, Post, Receiver};
 use crate::kv::{Answer, Failure, FailureCode};
-use crate::net::{ConnId, Net};
+use crate::net::Net;
 use crate::protocol::binary::publication::Publication;
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::shard_channels::shard_name;
 use crate::protocol::redis::{PubSubQuery, Published, Subscribe};
 use crate::raft::{Index, NodeId};
 use crate::server::admission::{Admission, Step};
-use crate::server::handlers::Handlers;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::{RedisHandler, RedisState};
+use crate::server::handlers::table::RedisClients;
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -90,18 +90,18 @@ impl RedisHandler {
 
     /// `PUBLISH`. The reply is the number of receivers at this node, as in a Redis cluster.
     pub fn publish(&mut self, context: &mut Context<'_>, channel: Name, message: Rc<[u8]>) -> Step {
-        match context.shared.announce(channel, message, context.admission) {
+        match context.shared.redis.announce(channel, message, context.admission) {
             Ok(count) => context.say_number(self, count as i64),
             Err(failure) => context.say_failed(self, failure),
         }
     }
 }
 
-impl Handlers {
+impl RedisState {
     /// How many would get a message at this node.
     pub fn listeners(&mut self, channel: &[u8]) -> usize {
-        let count = self.redis.pubsub.receivers(channel).len();
-        self.requests.work += self.redis.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
+        let count = self.pubsub.receivers(channel).len();
+        self.publishing_work += self.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
         count
     }
 
@@ -113,7 +113,7 @@ impl Handlers {
         message: Rc<[u8]>,
         admission: &mut Admission,
     ) -> Result<usize, Failure> {
-        self.publish_to_all(self.redis.publication((channel, message), false), admission)
+        self.publish_to_all(self.publication((channel, message), false), admission)
     }
 
     /// The messages of scripts that have ended, each with the member that has forwarded its script. If
@@ -124,39 +124,39 @@ impl Handlers {
         admission: &mut Admission,
     ) {
         for (origin, published) in published {
-            let publication = self.redis.publication(published, origin.is_some());
+            let publication = self.publication(published, origin.is_some());
             match origin {
-                Some(peer) => self.redis.published.push(Outbound::Through(peer, publication)),
+                Some(peer) => self.published.push(Outbound::Through(peer, publication)),
                 None => drop(self.publish_to_all(publication, admission)),
             }
         }
     }
 
-    /// As [`Handlers::announce`].
+    /// As [`RedisState::announce`].
     pub(crate) fn publish_to_all(
         &mut self,
         mut publication: Publication,
         admission: &mut Admission,
     ) -> Result<usize, Failure> {
         // This node's later messages must not get ahead of a relayed one.
-        self.redis.pubsub.sequencer.note_answered(publication.after);
+        self.pubsub.sequencer.note_answered(publication.after);
         publication.is_relayed = false;
         let Publication { after, channel, message, .. } = publication.clone();
-        let receivers = self.redis.pubsub.receivers(&channel);
+        let receivers = self.pubsub.receivers(&channel);
         let count = receivers.len();
-        self.requests.work += self.redis.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
+        self.publishing_work += self.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
         let post = Post { channel, message, receivers: Some(receivers) };
         if count > 0 {
             admission.may_keep(post.bytes())?;
-            if !self.redis.pubsub.has_room(post.bytes(), admission.spare_bytes()) {
+            if !self.pubsub.has_room(post.bytes(), admission.spare_bytes()) {
                 let message =
                     "too many messages wait to be delivered; nothing was done, try again later";
                 let (code, message) = (FailureCode::Overloaded, message.to_string());
                 return Err(Failure { code, message, leader: None });
             }
-            self.redis.pubsub.push_after(after, post);
+            self.pubsub.push_after(after, post);
         }
-        self.redis.published.push(Outbound::ToAll(publication));
+        self.published.push(Outbound::ToAll(publication));
         Ok(count)
     }
 
@@ -169,37 +169,43 @@ impl Handlers {
         if publication.is_relayed {
             return drop(self.publish_to_all(publication, admission));
         }
-        if self.redis.pubsub.clients() == 0 {
+        if self.pubsub.clients() == 0 {
             return;
         }
         let Publication { after, channel, message, .. } = publication;
         let post = Post { channel, message, receivers: None };
-        let has_room = self.redis.pubsub.has_room(post.bytes(), admission.spare_bytes());
+        let has_room = self.pubsub.has_room(post.bytes(), admission.spare_bytes());
         match has_room && !admission.is_memory_refused() {
-            true => self.redis.pubsub.push_after(after, post),
-            false => self.redis.pubsub.drop_one(),
+            true => self.pubsub.push_after(after, post),
+            false => self.pubsub.drop_one(),
         }
     }
 
     /// A message of this node for its own subscribers.
     pub fn tell_here(&mut self, channel: &str, message: &str) {
         let (channel, message) = (channel.as_bytes().into(), message.as_bytes().into());
-        self.redis.pubsub.push(Post { channel, message, receivers: None });
+        self.pubsub.push(Post { channel, message, receivers: None });
     }
 
     /// Once a turn: messages reach their subscribers, as far as a turn goes.
-    pub fn deliver_published(&mut self, applied: Index, net: &mut Net, now: Instant) {
-        self.redis.pubsub.release(applied, now);
+    pub fn deliver_published(
+        &mut self,
+        clients: &mut RedisClients<'_>,
+        applied: Index,
+        net: &mut Net,
+        now: Instant,
+    ) {
+        self.pubsub.release(applied, now);
         let mut delivered = 0;
-        let delivered_max = DELIVERED_PER_TURN + self.redis.pubsub.take_prepaid_bytes();
+        let delivered_max = DELIVERED_PER_TURN + self.pubsub.take_prepaid_bytes();
         while delivered < delivered_max
-            && let Some(next) = self.redis.pubsub.next()
+            && let Some(next) = self.pubsub.next()
         {
             delivered += match next {
                 Delivery::Looked { cost_bytes } => cost_bytes,
                 Delivery::Tell { receiver, channel, message } => {
-                    if self.redis.pubsub.is_wanted(&receiver, &channel) {
-                        self.tell_published(receiver, &channel, &message, net);
+                    if self.pubsub.is_wanted(&receiver, &channel) {
+                        Self::tell_published(clients, receiver, &channel, &message, net);
                     }
                     DELIVERY_BYTES + message.len()
                 }
@@ -208,13 +214,13 @@ impl Handlers {
     }
 
     fn tell_published(
-        &mut self,
+        clients: &mut RedisClients<'_>,
         (conn, pattern): Receiver,
         channel: &[u8],
         message: &[u8],
         net: &mut Net,
     ) {
-        let Some(client) = self.redis_client(conn) else { return };
+        let Some(client) = clients.get_mut(conn) else { return };
         let (mut push, version) = (Vec::new(), client.version());
         match (&pattern, shard_name(channel)) {
             (_, Some(name)) => put_push(&mut push, version, &[b"smessage", name, message]),
@@ -223,21 +229,7 @@ impl Handlers {
                 put_push(&mut push, version, &[b"pmessage", pattern, channel, message]);
             }
         }
-        self.push_to(conn, push, net);
-    }
-
-    /// Sends a message that answers no command. It waits behind the answers to earlier commands, except
-    /// that of a blocking command, which may never come.
-    pub fn push_to(&mut self, conn: ConnId, message: Vec<u8>, net: &mut Net) {
-        // One long message does not show that the client is slow.
-        let pushed_max = self.redis.pushed_bytes_max + message.len();
-        let Some(client) = self.redis_client(conn) else { return };
-        if let Some(outbox) = net.outbox(conn) {
-            client.push_message(message, outbox);
-        }
-        if net.outbox_len(conn) + client.held_bytes() > pushed_max {
-            self.unwanted.push((conn, "it does not read what it is told"));
-        }
+        clients.push(conn, push, net);
     }
 }
 

@@ -15,7 +15,7 @@ use crate::node::Node;
 use crate::protocol::redis::resp::{self, Version};
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
-use crate::server::handlers::Handlers;
+use crate::server::handlers::table::RedisClients;
 use prefixes::Prefixes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -229,50 +229,56 @@ impl Old {
     }
 }
 
-impl Handlers {
+impl Tracking {
     /// Once a turn: tells clients which of their cached keys have changed.
-    pub fn tell_old_keys(&mut self, node: &Node, net: &mut Net) {
-        if self.redis.tracking.clients.is_empty() {
+    pub fn invalidate(&mut self, clients: &mut RedisClients<'_>, node: &Node, net: &mut Net) {
+        if self.clients.is_empty() {
             return;
         }
         let is_cut_off = node.is_cut_off();
-        let was_cut_off = std::mem::replace(&mut self.redis.tracking.is_cut_off, is_cut_off);
-        self.redis.tracking.is_overflown |= is_cut_off && !was_cut_off;
-        for (conn, old) in self.redis.tracking.take_old(node.machine()) {
-            let Some(&redirect) = self.redis.tracking.clients.get(&conn) else { continue };
-            let Some(client) = self.redis_client(conn) else { continue };
+        let was_cut_off = std::mem::replace(&mut self.is_cut_off, is_cut_off);
+        self.is_overflown |= is_cut_off && !was_cut_off;
+        for (conn, old) in self.take_old(node.machine()) {
+            let Some(&redirect) = self.clients.get(&conn) else { continue };
+            let Some(client) = clients.get_mut(conn) else { continue };
             if redirect.is_some() {
                 let slot = client.slots.next_id();
-                self.redis.tracking.delayed.push((conn, slot, old));
+                self.delayed.push((conn, slot, old));
             } else if client.version() == Version::Resp3 {
-                self.push_to(conn, old.message(Version::Resp3), net);
+                clients.push(conn, old.message(Version::Resp3), net);
             }
         }
-        for (conn, slot, old) in std::mem::take(&mut self.redis.tracking.delayed) {
-            let Some(client) = self.redis_client(conn) else { continue };
+        for (conn, slot, old) in std::mem::take(&mut self.delayed) {
+            let Some(client) = clients.get_mut(conn) else { continue };
             // The reply to a blocking command may never come.
             match client.slots.first_id() >= slot || client.slots.waiter().is_some() {
-                true => self.tell_redirected(conn, &old, net),
-                false => self.redis.tracking.delayed.push((conn, slot, old)),
+                true => self.tell_redirected(clients, conn, &old, net),
+                false => self.delayed.push((conn, slot, old)),
             }
         }
     }
 
-    fn tell_redirected(&mut self, conn: ConnId, old: &Old, net: &mut Net) {
-        let redirect = self.redis.tracking.redirect(conn);
+    fn tell_redirected(
+        &mut self,
+        clients: &mut RedisClients<'_>,
+        conn: ConnId,
+        old: &Old,
+        net: &mut Net,
+    ) {
+        let redirect = self.redirect(conn);
         // The client may have ended the redirection since.
         let Redirect { id, conn: target } = redirect.unwrap_or(Redirect { id: 0, conn });
-        if let Some(client) = self.redis_client(target) {
+        if let Some(client) = clients.get_mut(target) {
             let version = client.version();
             if version == Version::Resp3 || !client.subscriptions.is_empty() {
-                self.push_to(target, old.message(version), net);
+                clients.push(target, old.message(version), net);
             }
-        } else if self.redis_client(conn).is_some_and(|it| it.version() == Version::Resp3) {
+        } else if clients.get_mut(conn).is_some_and(|it| it.version() == Version::Resp3) {
             let mut message = Vec::new();
             resp::put_push(&mut message, Version::Resp3, 2);
             resp::put_bulk(&mut message, b"tracking-redir-broken");
             resp::put_integer(&mut message, id as i64);
-            self.push_to(conn, message, net);
+            clients.push(conn, message, net);
         }
     }
 }

@@ -172,7 +172,7 @@ impl RedisHandler {
         if steps.count() == 0 && watched.watched().count() == 0 {
             for (channel, message) in exec.published {
                 // The replies say for how many it is, not how many are told.
-                let _ = context.shared.announce(channel, message, context.admission);
+                let _ = context.shared.redis.announce(channel, message, context.admission);
             }
             return context.say(self, |out, _| {
                 put_array(out, exec.parts.len());
@@ -221,7 +221,7 @@ impl RedisHandler {
             let mut reply = Vec::new();
             // Subscribers get the message only after the transaction has taken effect.
             if let Local::Publish { channel, message } = command {
-                put_integer(&mut reply, context.shared.listeners(&channel) as i64);
+                put_integer(&mut reply, context.shared.redis.listeners(&channel) as i64);
                 ordered.push(OrderedPart::Publish((channel, message)));
             } else {
                 self.aside = Some(reply);
