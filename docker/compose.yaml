@@ -18,7 +18,7 @@ x-node: &node
     context: ..
     dockerfile: docker/Dockerfile
     target: server
-  # Time to hand over, even with a slow disk.
+  # Time to transfer leadership, even with a slow disk.
   stop_grace_period: 30s
 
 services:

@@ -26,7 +26,7 @@ spec:
       labels:
         app: rep
     spec:
-      # After SIGTERM, a leader hands over, and ends after four election timeouts at the latest (1.2 s).
+      # After SIGTERM, a leader transfers leadership, and exits within four election timeouts (1.2 s).
       # The rest is for a turn that waits for a slow disk, and for a node that leaves the cluster.
       terminationGracePeriodSeconds: 30
       # Service links would add variables such as RAFT_SERVICE_PORT=tcp://...
@@ -77,7 +77,7 @@ spec:
             # from these. More nodes than three join by themselves.
             - name: RAFTKV_REPLICAS
               value: "3"
-            # A folder inside the volume, because the volume itself may have a lost+found.
+            # A directory inside the volume, because the volume itself may have a lost+found.
             - name: RAFTKV_DATA_DIR
               value: /data/$(MINOMBREPOD)
             # For probes, metrics and the page. Clients cannot fill this port.

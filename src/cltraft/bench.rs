@@ -1,6 +1,6 @@
 //! `cltraft bench`: measures throughput and latency.
 
-use super::commands::Trouble;
+use super::commands::CliError;
 use super::progress::ProgressLine;
 use super::signals::Signals;
 use super::table::aligned;
@@ -42,11 +42,11 @@ impl Bench<'_> {
         client: &mut Client,
         signals: &Signals,
         out: &mut dyn Write,
-    ) -> Result<Exit, Trouble> {
+    ) -> Result<Exit, CliError> {
         // The client library finds the leader for this.
         client.digest()?;
         let leader = client.leader().unwrap_or(&self.servers[0]).to_owned();
-        let (first, name) = resolve(&leader).map_err(Trouble::Input)?;
+        let (first, name) = resolve(&leader).map_err(CliError::Input)?;
         // If the leader is lost, any other server passes the requests on.
         let others = self.servers.iter().filter_map(|server| resolve(server).ok());
         let (addresses, names): (Vec<_>, Vec<_>) =
@@ -56,7 +56,7 @@ impl Bench<'_> {
         let wire = || Box::new(Resp::of_user(self.user.clone())) as _;
         let measured = load::drive(&addresses, &wire, &self.work(tls), &mut progress);
         progress.line.end();
-        let measured = measured.map_err(Trouble::Input)?;
+        let measured = measured.map_err(CliError::Input)?;
         match self.output {
             Output::Table => out.write_all(table(self.plan, &measured).as_bytes())?,
             Output::Json => writeln!(out, "{}", json(self.plan, &measured).finish())?,

@@ -2,7 +2,7 @@
 
 use super::Exit;
 use super::command_line::tls::CertsPlan;
-use super::commands::Trouble;
+use super::commands::CliError;
 use crate::net::tls::tidy_pem;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -28,7 +28,7 @@ enum Purpose {
     Client,
 }
 
-pub fn make(plan: &CertsPlan, out: &mut dyn Write) -> Result<Exit, Trouble> {
+pub fn make(plan: &CertsPlan, out: &mut dyn Write) -> Result<Exit, CliError> {
     let folder = &plan.folder;
     fs::create_dir_all(folder).map_err(|error| trouble(folder, &error))?;
     let ca = open_ca(folder, out)?;
@@ -48,20 +48,20 @@ pub fn make(plan: &CertsPlan, out: &mut dyn Write) -> Result<Exit, Trouble> {
 }
 
 /// The CA of the folder, or a new one.
-fn open_ca(folder: &Path, out: &mut dyn Write) -> Result<Issuer<'static, KeyPair>, Trouble> {
+fn open_ca(folder: &Path, out: &mut dyn Write) -> Result<Issuer<'static, KeyPair>, CliError> {
     let path = folder.join("ca-key.pem");
-    let wrong = |error: &rcgen::Error| Trouble::Input(format!("{}: {error}", path.display()));
+    let wrong = |error: &rcgen::Error| CliError::Input(format!("{}: {error}", path.display()));
     let params = ca_params();
     match fs::read(&path).map(|bytes| KeyPair::from_pem(&tidy_pem(&bytes))) {
         Ok(Ok(key)) => Ok(Issuer::new(params, key)),
         // The parser's error may quote the key.
-        Ok(Err(_)) => Err(Trouble::Input(format!(
+        Ok(Err(_)) => Err(CliError::Input(format!(
             "{}: it is damaged, or no unencrypted key in PEM (-----BEGIN PRIVATE KEY-----)",
             path.display()
         ))),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             if folder.join("ca.pem").exists() {
-                return Err(Trouble::Input(format!(
+                return Err(CliError::Input(format!(
                     "{} has ca.pem, but not its key: take another directory for a new CA",
                     folder.display()
                 )));
@@ -122,7 +122,7 @@ fn write(
     text: &str,
     mode: u32,
     out: &mut dyn Write,
-) -> Result<(), Trouble> {
+) -> Result<(), CliError> {
     let (path, new) = (folder.join(name), folder.join(format!("{name}.new")));
     let written = || {
         let mut options = OpenOptions::new();
@@ -132,13 +132,13 @@ fn write(
         fs::rename(&new, &path)
     };
     written().map_err(|error| trouble(&path, &error))?;
-    writeln!(out, "{}", path.display()).map_err(Trouble::Output)
+    writeln!(out, "{}", path.display()).map_err(CliError::Output)
 }
 
-fn trouble(path: &Path, error: &io::Error) -> Trouble {
-    Trouble::Input(format!("{}: {error}", path.display()))
+fn trouble(path: &Path, error: &io::Error) -> CliError {
+    CliError::Input(format!("{}: {error}", path.display()))
 }
 
-fn refused(name: &str, error: &rcgen::Error) -> Trouble {
-    Trouble::Input(format!("no certificate can be made for '{name}': {error}"))
+fn refused(name: &str, error: &rcgen::Error) -> CliError {
+    CliError::Input(format!("no certificate can be made for '{name}': {error}"))
 }

@@ -12,28 +12,28 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;
 
 /// Why a command has no answer.
-pub enum Trouble {
+pub enum CliError {
     Client(ClientError),
     Input(String),
-    /// The same, but what the command was to change may have changed.
+    /// Like `Input`, but what the command was to change may have changed.
     Unknown(String),
     Output(io::Error),
 }
 
 /// A refusal before the first change.
-pub(super) fn nothing_done(why: String) -> Trouble {
-    Trouble::Input(format!("{why}; nothing was done"))
+pub(super) fn nothing_done(why: String) -> CliError {
+    CliError::Input(format!("{why}; nothing was done"))
 }
 
-impl From<ClientError> for Trouble {
+impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
-        Trouble::Client(error)
+        CliError::Client(error)
     }
 }
 
-impl From<io::Error> for Trouble {
+impl From<io::Error> for CliError {
     fn from(error: io::Error) -> Self {
-        Trouble::Output(error)
+        CliError::Output(error)
     }
 }
 
@@ -43,7 +43,7 @@ pub fn run(
     args: &Options,
     command: &CliCommand,
     out: &mut dyn Write,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let mut to = To { output: args.output, out };
     let exit = match command {
         CliCommand::Get { key, raw } => get(client, key, *raw, &mut to)?,
@@ -97,7 +97,7 @@ pub fn run(
     Ok(exit)
 }
 
-fn scan_keys(client: &mut Client, plan: &Scan, to: &mut To<'_>) -> Result<Exit, Trouble> {
+fn scan_keys(client: &mut Client, plan: &Scan, to: &mut To<'_>) -> Result<Exit, CliError> {
     let shown = scan::run(client, plan, to.output, to.out)?;
     if let Some(hint) = scan::pattern_hint(&plan.prefix).filter(|_| shown == 0) {
         complain(&hint);
@@ -108,7 +108,7 @@ fn scan_keys(client: &mut Client, plan: &Scan, to: &mut To<'_>) -> Result<Exit, 
     Ok(Exit::Done)
 }
 
-fn digest(client: &mut Client, to: &mut To<'_>) -> Result<Exit, Trouble> {
+fn digest(client: &mut Client, to: &mut To<'_>) -> Result<Exit, CliError> {
     let Digest { digest, keys, index, leader } = client.digest()?;
     to.say(
         || format!("{digest:016x} index={index} keys={keys}\n"),
@@ -126,7 +126,7 @@ fn put(
     value: &Input,
     expiry: Expiry,
     to: &mut To<'_>,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let value = input(value)?;
     let written = match expiry {
         Expiry::Never => client.put(key, &value)?,
@@ -174,7 +174,7 @@ fn about(key: &[u8], written: &Written) -> Object {
     object.with("index", written.index).with("leader", written.leader)
 }
 
-fn get(client: &mut Client, key: &[u8], raw: bool, to: &mut To<'_>) -> Result<Exit, Trouble> {
+fn get(client: &mut Client, key: &[u8], raw: bool, to: &mut To<'_>) -> Result<Exit, CliError> {
     let client::Read { value, index, leader } = client.get(key)?;
     if to.output == Output::Json {
         let object = Object::default().bytes("key", key);
@@ -194,7 +194,7 @@ fn get(client: &mut Client, key: &[u8], raw: bool, to: &mut To<'_>) -> Result<Ex
     Ok(Exit::Done)
 }
 
-fn ttl(client: &mut Client, key: &[u8], to: &mut To<'_>) -> Result<Exit, Trouble> {
+fn ttl(client: &mut Client, key: &[u8], to: &mut To<'_>) -> Result<Exit, CliError> {
     let Lifetime { stay, now } = client.expiry(key)?;
     let object = Object::default().bytes("key", key).with("exists", stay.is_some());
     let expires_at = stay.map(Stay::expires_at).filter(|at| *at != 0);
@@ -221,7 +221,7 @@ fn change_members(
     client: &mut Client,
     request: &MemberRequest,
     to: &mut To<'_>,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let MemberChanged { index, leader } = client.member(request.clone())?;
     let (name, is) = match request {
         MemberRequest::Add { name } => (name.clone(), "is a learner"),
@@ -256,7 +256,7 @@ fn ask_all(client: &mut Client, args: &Options) -> Vec<ServerReport> {
     if args.are_servers_guessed { status::without_unused_ports(reports) } else { reports }
 }
 
-fn why_all(reports: &[ServerReport], to: &mut To<'_>) -> Result<Exit, Trouble> {
+fn why_all(reports: &[ServerReport], to: &mut To<'_>) -> Result<Exit, CliError> {
     to.say(|| why::text(reports), || why::json(reports))?;
     if reports.iter().all(|report| report.answer.is_err()) {
         return Ok(Exit::NotDone);
@@ -264,7 +264,7 @@ fn why_all(reports: &[ServerReport], to: &mut To<'_>) -> Result<Exit, Trouble> {
     Ok(if why::is_well(reports) { Exit::Done } else { Exit::No })
 }
 
-fn status(reports: &[ServerReport], to: &mut To<'_>) -> Result<Exit, Trouble> {
+fn status(reports: &[ServerReport], to: &mut To<'_>) -> Result<Exit, CliError> {
     let (warnings, notes) = (status::warnings(reports), status::notes(reports));
     to.say(
         || {
@@ -289,13 +289,13 @@ fn status(reports: &[ServerReport], to: &mut To<'_>) -> Result<Exit, Trouble> {
     Ok(if warnings.is_empty() { Exit::Done } else { Exit::No })
 }
 
-fn input(value: &Input) -> Result<Vec<u8>, Trouble> {
+fn input(value: &Input) -> Result<Vec<u8>, CliError> {
     let Input::Literal(bytes) = value else {
         if streams::stdin_was_closed() {
             let what = "standard input is closed, so that there is no value: nothing was written";
-            return Err(Trouble::Input(what.to_owned()));
+            return Err(CliError::Input(what.to_owned()));
         }
-        return read_all(io::stdin().lock()).map_err(Trouble::Input);
+        return read_all(io::stdin().lock()).map_err(CliError::Input);
     };
     Ok(bytes.clone())
 }

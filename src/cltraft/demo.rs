@@ -11,7 +11,7 @@
 use super::command_line::args::DEMO_PREFIX;
 use super::command_line::demo::{ALL_NODES, DemoPlan, INITIAL_NODES};
 use super::command_line::tls::{CertsPlan, TlsFiles};
-use super::commands::Trouble;
+use super::commands::CliError;
 use super::demo_client::Job;
 use super::demo_client::lang::Lang;
 use super::signals::Signals;
@@ -36,7 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How much of its log is shown if a node does not start.
 const LOG_TAIL_LINES: usize = 5;
 
-pub fn run(plan: &DemoPlan, lang: Lang, config: ClientConfig) -> Result<Exit, Trouble> {
+pub fn run(plan: &DemoPlan, lang: Lang, config: ClientConfig) -> Result<Exit, CliError> {
     if let Some(number) = plan.node {
         return Err(cannot_run(&plan.node_command(number).exec()));
     }
@@ -45,7 +45,7 @@ pub fn run(plan: &DemoPlan, lang: Lang, config: ClientConfig) -> Result<Exit, Tr
     let tls = plan.tls.then(|| TlsFiles { ca: plan.file("run/tls/ca.pem"), own: None });
     let config = ClientConfig {
         servers: (0..INITIAL_NODES).map(|number| plan.address(number)).collect(),
-        tls: tls.as_ref().map(credentials).transpose().map_err(Trouble::Input)?,
+        tls: tls.as_ref().map(credentials).transpose().map_err(CliError::Input)?,
         ..config
     };
     let mut nodes = Nodes(Vec::new());
@@ -85,10 +85,10 @@ impl DemoPlan {
     }
 
     /// Checks the ports, and makes the secret and the certificates.
-    fn prepare(&self) -> Result<(), Trouble> {
+    fn prepare(&self) -> Result<(), CliError> {
         for address in (0..INITIAL_NODES).flat_map(|node| [self.address(node), self.page(node)]) {
             TcpListener::bind(&address).map_err(|error| {
-                Trouble::Input(format!(
+                CliError::Input(format!(
                     "cannot listen on {address}: {error}; choose another --port"
                 ))
             })?;
@@ -134,7 +134,7 @@ impl DemoPlan {
     }
 
     /// The node stays in this process group, so it also stops when the terminal is closed.
-    fn spawn(&self, number: u16) -> Result<Child, Trouble> {
+    fn spawn(&self, number: u16) -> Result<Child, CliError> {
         let log = File::options().create(true).append(true).open(self.log(number));
         let log = log.map_err(|error| cannot_write(&self.log(number), &error))?;
         let mut command = self.node_command(number);
@@ -149,7 +149,7 @@ impl DemoPlan {
         child: &mut Child,
         client: &mut Client,
         signals: &Signals,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, CliError> {
         let (deadline, address) = (Instant::now() + START_TIMEOUT, self.address(number));
         let what = loop {
             if signals.wait(POLL_INTERVAL).is_break() {
@@ -169,7 +169,10 @@ impl DemoPlan {
         let lines: Vec<&str> = log.lines().collect();
         let tail = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n");
         let path = self.log(number);
-        Err(Trouble::Input(format!("raft-{number} {what}; the end of {}:\n{tail}", path.display())))
+        Err(CliError::Input(format!(
+            "raft-{number} {what}; the end of {}:\n{tail}",
+            path.display()
+        )))
     }
 
     fn what_to_try(&self, nodes: &Nodes) -> String {
@@ -215,12 +218,12 @@ fn is_running(child: &mut Child) -> bool {
     matches!(child.try_wait(), Ok(None))
 }
 
-fn cannot_run(error: &io::Error) -> Trouble {
-    Trouble::Input(format!(
+fn cannot_run(error: &io::Error) -> CliError {
+    CliError::Input(format!(
         "cannot run srvraft, which must be beside cltraft or on the PATH: {error}"
     ))
 }
 
-fn cannot_write(path: &Path, error: &io::Error) -> Trouble {
-    Trouble::Input(format!("cannot write {}: {error}", path.display()))
+fn cannot_write(path: &Path, error: &io::Error) -> CliError {
+    CliError::Input(format!("cannot write {}: {error}", path.display()))
 }

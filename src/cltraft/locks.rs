@@ -3,7 +3,7 @@
 mod descendants;
 pub mod guard;
 
-use super::commands::{To, Trouble, no};
+use super::commands::{CliError, To, no};
 use super::signals::Signals;
 use super::{Exit, complain, no_signals, until};
 use crate::client::{Client, ClientConfig, Lock, LockError, LockRequest};
@@ -142,7 +142,7 @@ fn release(lock: Lock) {
 }
 
 /// Leads an election until a signal comes.
-pub fn elect(config: &ClientConfig, plan: &ElectPlan, output: Output) -> Result<Exit, Trouble> {
+pub fn elect(config: &ClientConfig, plan: &ElectPlan, output: Output) -> Result<Exit, CliError> {
     let (lock, signals) = match acquire(config, &plan.name, &plan.value, (plan.ttl, None)) {
         Ok(held) => held,
         Err(exit) => return Ok(exit),
@@ -172,12 +172,12 @@ pub fn elect(config: &ClientConfig, plan: &ElectPlan, output: Output) -> Result<
 }
 
 /// Prints a line for each holder and each new value of a holder, until a signal comes.
-pub fn observe(config: &ClientConfig, name: &[u8], output: Output) -> Result<Exit, Trouble> {
+pub fn observe(config: &ClientConfig, name: &[u8], output: Output) -> Result<Exit, CliError> {
     let signals = Arc::new(Signals::install().map_err(no_signals)?);
     let config = ClientConfig { total_timeout: None, ..config.clone() };
     let mut client = until(&signals, Client::new(config));
     match follow(&mut client, name, output) {
-        Err(Trouble::Client(_)) if signals.wait(Duration::ZERO).is_break() => Ok(Exit::Done),
+        Err(CliError::Client(_)) if signals.wait(Duration::ZERO).is_break() => Ok(Exit::Done),
         Err(trouble) => Err(trouble),
         Ok(never) => match never {},
     }
@@ -187,7 +187,7 @@ fn follow(
     client: &mut Client,
     name: &[u8],
     output: Output,
-) -> Result<std::convert::Infallible, Trouble> {
+) -> Result<std::convert::Infallible, CliError> {
     let mut told = None;
     let mut tell = |token: u64, value: &[u8]| -> io::Result<()> {
         if told.replace((token, value.to_vec())) == told {
@@ -230,7 +230,7 @@ pub fn lease(
     client: &mut Client,
     command: &LeaseCommand,
     to: &mut To<'_>,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let about = |id: LeaseId| with_lease(Object::default(), Some(id as i64));
     let missing = |id: LeaseId| no(&format!("{}: no such lease, or it has ended", id as i64));
     Ok(match *command {

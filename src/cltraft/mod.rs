@@ -223,7 +223,7 @@ fn one_request(
     args: &Options,
     command: &CliCommand,
     config: &ClientConfig,
-) -> Result<Exit, commands::Trouble> {
+) -> Result<Exit, commands::CliError> {
     let mut client = Client::new(config.clone()).on_change(tell_no_leader(args.lang));
     let mut out = io::stdout();
     match command {
@@ -261,25 +261,25 @@ fn one_request(
 }
 
 /// Reports the error of a command, if any. `is_write`: the command may have changed something.
-fn exit_of(result: Result<Exit, commands::Trouble>, is_write: bool) -> Exit {
+fn exit_of(result: Result<Exit, commands::CliError>, is_write: bool) -> Exit {
     match result {
         Ok(exit) => exit,
-        Err(commands::Trouble::Client(error)) => {
+        Err(commands::CliError::Client(error)) => {
             complain(&error.to_string());
             match error {
                 ClientError::NotDone { .. } => Exit::NotDone,
                 ClientError::OutcomeUnknown { .. } => Exit::OutcomeUnknown,
             }
         }
-        Err(commands::Trouble::Input(message)) => {
+        Err(commands::CliError::Input(message)) => {
             complain(&message);
             Exit::NotDone
         }
-        Err(commands::Trouble::Unknown(message)) => {
+        Err(commands::CliError::Unknown(message)) => {
             complain(&message);
             Exit::OutcomeUnknown
         }
-        Err(commands::Trouble::Output(error)) => output_failed(&error, is_write),
+        Err(commands::CliError::Output(error)) => output_failed(&error, is_write),
     }
 }
 
@@ -300,8 +300,8 @@ fn tell_no_leader(lang: Lang) -> impl FnMut(&LeaderChange) {
     }
 }
 
-fn no_signals(error: io::Error) -> commands::Trouble {
-    commands::Trouble::Input(format!("cannot catch signals: {error}"))
+fn no_signals(error: io::Error) -> commands::CliError {
+    commands::CliError::Input(format!("cannot catch signals: {error}"))
 }
 
 fn label_leader(config: ClientConfig) -> Exit {

@@ -53,7 +53,7 @@ impl ProgressLine {
         self.say(&format!("{}  {}  {rate}/s", picture(done, total), amount(done)));
     }
 
-    /// The same, but a long job without a terminal logs a line now and then.
+    /// Like `bar`, but a long job without a terminal logs a line now and then.
     pub fn bar_or_log(&mut self, done: u64, total: u64, amount: impl Fn(u64) -> String) {
         if self.is_terminal {
             return self.bar(done, total, amount);

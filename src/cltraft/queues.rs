@@ -1,7 +1,7 @@
 //! `cltraft queues`: protects job queues, and shows what is held.
 
 use super::Exit;
-use super::commands::{To, Trouble, nothing_done};
+use super::commands::{CliError, To, nothing_done};
 use crate::client::Client;
 use crate::json::Object;
 use crate::kv::{Protected, QueuesChange};
@@ -26,7 +26,7 @@ impl QueuesCommand {
     }
 
     /// Prints the state after the change.
-    pub(super) fn run(&self, client: &mut Client, to: &mut To<'_>) -> Result<Exit, Trouble> {
+    pub(super) fn run(&self, client: &mut Client, to: &mut To<'_>) -> Result<Exit, CliError> {
         if let Some(change) = &self.0
             && let Some(refusal) = client.change_state(change.to_bytes())?
         {

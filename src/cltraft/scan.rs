@@ -4,7 +4,7 @@
 //! exists all the time is shown exactly once, whatever is written meanwhile. A key that is created or
 //! deleted during the scan may be shown or not.
 
-use super::commands::Trouble;
+use super::commands::CliError;
 use crate::client::Client;
 use crate::cltraft::command_line::args::Output;
 use crate::cltraft::command_line::plans::Scan;
@@ -22,7 +22,7 @@ pub fn run(
     scan: &Scan,
     output: Output,
     out: &mut dyn Write,
-) -> Result<u64, Trouble> {
+) -> Result<u64, CliError> {
     let Some((mut start, end)) = bounds(scan) else { return Ok(0) };
     let mut shown = 0;
     loop {
@@ -96,7 +96,7 @@ fn line(
     value: Option<&[u8]>,
     output: Output,
     out: &mut dyn Write,
-) -> Result<(), Trouble> {
+) -> Result<(), CliError> {
     match (output, value) {
         (Output::Json, value) => {
             let mut object = Object::default().bytes("key", key);

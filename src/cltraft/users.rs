@@ -1,7 +1,7 @@
 //! `cltraft user`. Passwords are hashed here, so a new one never crosses the network.
 
 use super::command_line::users::{NewPassword, UserCommand};
-use super::commands::{To, Trouble, no};
+use super::commands::{CliError, To, no};
 use super::table::{aligned, cell, line};
 use super::{Exit, complain, password};
 use crate::client::{Client, ErrorCause};
@@ -11,7 +11,7 @@ use crate::lines::clean;
 use crate::protocol::acl::hash_password;
 use crate::protocol::redis::user_error;
 
-pub fn run(client: &mut Client, command: &UserCommand, to: &mut To<'_>) -> Result<Exit, Trouble> {
+pub fn run(client: &mut Client, command: &UserCommand, to: &mut To<'_>) -> Result<Exit, CliError> {
     let change = match command {
         UserCommand::List => return list(client, to),
         UserCommand::Get { name } => return get(client, name, to),
@@ -30,7 +30,7 @@ pub fn run(client: &mut Client, command: &UserCommand, to: &mut To<'_>) -> Resul
         UserCommand::Delete { name } => {
             // Deleting a user needs no permission to list them.
             if name != DEFAULT_USER && users(client).is_ok_and(|all| is_last_admin(&all, name)) {
-                return Err(Trouble::Input(format!(
+                return Err(CliError::Input(format!(
                     "not done: only {name} may run all commands, so you would be locked out. First \
                      add another such user, or run: cltraft user auth disable"
                 )));
@@ -39,7 +39,7 @@ pub fn run(client: &mut Client, command: &UserCommand, to: &mut To<'_>) -> Resul
         }
         UserCommand::Auth { enable: true } => {
             if !users(client)?.iter().any(|user| user.name != DEFAULT_USER && user.is_admin()) {
-                return Err(Trouble::Input(
+                return Err(CliError::Input(
                     "not done: no other user may run all commands, so you would be locked out. First \
                      run: cltraft user add admin '~* &* +@all'"
                         .to_owned(),
@@ -86,9 +86,9 @@ impl<'a> Change<'a> {
         self
     }
 
-    fn with_password(mut self, source: &NewPassword) -> Result<Self, Trouble> {
+    fn with_password(mut self, source: &NewPassword) -> Result<Self, CliError> {
         let password = password::new(source, self.name);
-        let password = password.map_err(|why| Trouble::Input(format!("not done: {why}")))?;
+        let password = password.map_err(|why| CliError::Input(format!("not done: {why}")))?;
         let Some(password) = password else { return Ok(self) };
         password::warn_if_short(password.as_bytes());
         let rule = format!("#{}", hex(&hash_password(password.as_bytes())));
@@ -96,7 +96,7 @@ impl<'a> Change<'a> {
         Ok(self.with_rule(rule.as_bytes()))
     }
 
-    fn apply(&self, client: &mut Client, to: &mut To<'_>) -> Result<Exit, Trouble> {
+    fn apply(&self, client: &mut Client, to: &mut To<'_>) -> Result<Exit, CliError> {
         let Change { action, name, result, .. } = *self;
         let index =
             match client.change_user(AuthChange { action, name, value: &self.rules.join(&b' ') }) {
@@ -120,7 +120,7 @@ impl<'a> Change<'a> {
     }
 }
 
-fn refused(name: &str, error: UserError) -> Result<Exit, Trouble> {
+fn refused(name: &str, error: UserError) -> Result<Exit, CliError> {
     let why = match error {
         UserError::UnknownUser => return Ok(no(&format!("{name}: no such user"))),
         UserError::UserExists => return Ok(no(&format!("{name}: the user exists"))),
@@ -128,7 +128,7 @@ fn refused(name: &str, error: UserError) -> Result<Exit, Trouble> {
         UserError::Needed => "root must keep its rights while clients have to log in",
         error => user_error(error).trim_start_matches("ERR "),
     };
-    Err(Trouble::Input(format!("not done: {why}")))
+    Err(CliError::Input(format!("not done: {why}")))
 }
 
 /// A line of `ACL LIST`, without the hashes of its passwords.
@@ -193,11 +193,11 @@ fn is_last_admin(users: &[ListedUser], name: &str) -> bool {
     users.iter().filter(|user| user.is_admin()).map(|user| user.name.as_str()).eq([name])
 }
 
-fn users(client: &mut Client) -> Result<Vec<ListedUser>, Trouble> {
+fn users(client: &mut Client) -> Result<Vec<ListedUser>, CliError> {
     Ok(client.list_users()?.iter().map(|line| ListedUser::parse(line)).collect())
 }
 
-fn list(client: &mut Client, to: &mut To<'_>) -> Result<Exit, Trouble> {
+fn list(client: &mut Client, to: &mut To<'_>) -> Result<Exit, CliError> {
     let users = users(client)?;
     let mut rows = vec![["USER", "STATE", "PASSWORDS", "RULES"].map(str::to_owned).to_vec()];
     rows.extend(users.iter().map(ListedUser::row));
@@ -206,7 +206,7 @@ fn list(client: &mut Client, to: &mut To<'_>) -> Result<Exit, Trouble> {
     Ok(Exit::Done)
 }
 
-fn get(client: &mut Client, name: &str, to: &mut To<'_>) -> Result<Exit, Trouble> {
+fn get(client: &mut Client, name: &str, to: &mut To<'_>) -> Result<Exit, CliError> {
     let Some(user) = users(client)?.into_iter().find(|user| user.name == name) else {
         return refused(name, UserError::UnknownUser);
     };

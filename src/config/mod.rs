@@ -100,7 +100,8 @@ pub struct Config {
     pub store_bytes_max: Option<usize>,
     /// The memory for the newest changes.
     pub history_bytes_max: usize,
-    /// The same while clients write through etcd's API. It is larger unless `--history-bytes` is given.
+    /// Like `history_bytes_max`, but while clients write through etcd's API. It is larger unless
+    /// `--history-bytes` is given.
     pub long_history_bytes_max: usize,
     /// The age at which they are forgotten. 0: any.
     pub history_time: Duration,

@@ -47,7 +47,7 @@ impl<'a> Envelope<'a> {
         Envelope::of(bytes).map_or(bytes, |envelope| envelope.command)
     }
 
-    /// The same for an entry. It is empty if the entry has no command.
+    /// Like `contents`, but for an entry. It is empty if the entry has no command.
     #[inline]
     pub fn command_in(payload: &'a Payload) -> &'a [u8] {
         match payload {

@@ -110,7 +110,8 @@ impl Command<'_> {
         self.growth_beside(store, 0)
     }
 
-    /// The same, if entries that are not applied yet may make a key of `unapplied_bytes` for it to copy.
+    /// Like `growth_bytes`, if entries that are not applied yet may make a key of `unapplied_bytes` for
+    /// it to copy.
     pub(crate) fn growth_beside(&self, store: &Store, unapplied_bytes: usize) -> usize {
         match self {
             Command::Write { op, .. } => op.growth_beside(store, unapplied_bytes),

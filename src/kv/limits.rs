@@ -9,7 +9,7 @@ use super::{
 
 /// The limit of a key in etcd's API and below feature level 8, in bytes, unless a flag sets one.
 pub const KEY_BYTES_MAX: usize = 4 * 1024;
-/// The same for a value. etcd accepts requests of this size.
+/// The limit of a value in those cases. etcd accepts requests of this size.
 pub const VALUE_BYTES_MAX: usize = 1536 * 1024;
 
 /// Largest key and value that a node accepts. All nodes of a cluster should have the same.

@@ -282,7 +282,7 @@ pub struct Failure {
 /// because a node of version 0.1.0 that forwarded the request would close its connection.
 pub const STORE_IS_FULL: &str = "the store is full";
 
-/// The same if the users that allowed the request are no longer the present ones.
+/// Like `STORE_IS_FULL`, but if the users that allowed the request are no longer the present ones.
 pub const USERS_HAVE_CHANGED: &str = "users have changed";
 
 impl Failure {

@@ -90,7 +90,7 @@ impl Net {
         self.clients_unsent
     }
 
-    /// The same for each connection.
+    /// Like `clients_unsent`, but for each connection.
     pub fn unsent_by_client(&self) -> impl Iterator<Item = (ConnId, usize)> {
         self.connections.iter().map(|(_, known)| (known.id, known.counted_unsent))
     }
@@ -100,12 +100,12 @@ impl Net {
         self.clients_held
     }
 
-    /// The same for all peers.
+    /// Like `clients_held`, but for all peers.
     pub fn peers_held(&self) -> usize {
         self.peers_held
     }
 
-    /// The same for each connection.
+    /// Like `peers_held`, but for each connection.
     pub fn held_by_connection(&self) -> impl Iterator<Item = (ConnId, usize)> {
         self.connections.iter().map(|(_, known)| (known.id, known.counted_held))
     }

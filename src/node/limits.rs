@@ -20,7 +20,7 @@ pub struct ClusterLimits {
     pub limits: Limits,
     /// The member whose limit for keys is below this node's own.
     pub of_keys: Option<String>,
-    /// The same for values.
+    /// Like `of_keys`, but for values.
     pub of_values: Option<String>,
 }
 

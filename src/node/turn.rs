@@ -16,15 +16,15 @@ use crate::util::codec::Malformed;
 
 /// Log bytes applied per turn, so that catching up does not delay heartbeats.
 const APPLY_BYTES_PER_TURN: usize = 4 * 1024 * 1024;
-/// The same while a snapshot keeps old values and memory is short. The snapshot then advances far faster
-/// than writes can make it keep more.
+/// Like `APPLY_BYTES_PER_TURN`, but while a snapshot keeps old values and memory is short. The snapshot
+/// then advances far faster than writes can make it keep more.
 const THROTTLED_BYTES_PER_TURN: usize = 16 * 1024;
-/// The same in entries. The machine's history keeps far more than both limits. So a change stream that
-/// was up to date does not miss what one turn applies.
+/// Entries applied per turn. The machine's history keeps far more than a turn applies, so a change
+/// stream that was up to date misses nothing.
 pub(super) const APPLY_ENTRIES_PER_TURN: Index = 16_384;
 
-/// The same in work ([`crate::kv::Needs`]), some milliseconds, as a few bytes of log may move megabytes.
-/// The last entry may exceed the limit by its own cost.
+/// Work ([`crate::kv::Needs`]) per turn, some milliseconds, as a few bytes
+/// of log may move megabytes. The last entry may exceed the limit by its own cost.
 const APPLY_WORK_PER_TURN: u64 = 4_000_000;
 
 /// Items whose memory is freed per turn after they were flushed, replaced or deleted. If many wait, a
@@ -33,13 +33,13 @@ const APPLY_WORK_PER_TURN: u64 = 4_000_000;
 const FREED_PER_TURN: usize = 16 * 1024;
 const FREED_FRACTION: usize = 32;
 const FREED_PER_TURN_MAX: usize = 128 * 1024;
-/// The same in bytes of values.
+/// Like `FREED_PER_TURN_MAX`, but in bytes of values.
 const FREED_BYTES_PER_TURN: usize = 64 * 1024 * 1024;
 
 /// A snapshot is due when the log since the last one has reached the configured size, and also this
 /// fraction of the state. Otherwise snapshots of a large state would cost many times its changes.
 const SNAPSHOT_STATE_FRACTION: usize = 4;
-/// The same for the history in a snapshot.
+/// Like `SNAPSHOT_STATE_FRACTION`, but for the history in a snapshot.
 const SNAPSHOT_HISTORY_FRACTION: usize = 2;
 
 impl Node {

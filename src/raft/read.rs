@@ -127,7 +127,7 @@ impl Raft {
         self.read_after(id, 0)
     }
 
-    /// The same for a read that the caller answers only when the entry at `after` is committed.
+    /// Like `read`, but for a read that the caller answers only when the entry at `after` is committed.
     pub(crate) fn read_after(&mut self, id: ReadId, after: Index) -> bool {
         let RoleState::Leader(Leadership { reads, .. }) = &mut self.role else { return false };
         let after = after.min(self.log.last().index);
@@ -163,10 +163,10 @@ impl Raft {
         Some(self.commit_index.max(leadership.first_index))
     }
 
-    /// The same at once, for reads that wait at a follower. It and this node have to be a majority: then
-    /// nobody leads a later term before one of them has heard of it. So the follower must still be in
-    /// the term of its question when it gets this answer. If it does not know yet that so much is
-    /// committed, it hears that in the same turn. A read lease does instead of the majority.
+    /// Like `read_index`, but at once, for reads that wait at a follower. It and this node have to be a
+    /// majority: then nobody leads a later term before one of them has heard of it. So the follower must
+    /// still be in the term of its question when it gets this answer. If it does not know yet that so
+    /// much is committed, it hears that in the same turn. A read lease does instead of the majority.
     pub fn read_index_for(&mut self, asker: NodeId) -> Option<Index> {
         let suffice =
             self.is_majority(|id| id == self.config.id || id == asker) || self.has_read_lease();

@@ -281,8 +281,8 @@ impl Raft {
             .map(|(index, _)| index)
     }
 
-    /// The same for the last entry of a snapshot. Terms never fall along a log, so it cannot be older
-    /// than a committed entry before it.
+    /// Like `contradicts_what_is_committed`, but for the last entry of a snapshot. Terms never fall
+    /// along a log, so it cannot be older than a committed entry before it.
     fn snapshot_contradicts(&self, index: Index, term: Term) -> Option<Index> {
         let common = index.min(self.commit_index);
         let here = self.log.term_at(common)?;

@@ -74,7 +74,7 @@ pub struct Replica<D: Disk> {
     told_no_space: bool,
     /// The tick from which a snapshot may be tried again, after one found no room.
     snapshot_after_ticks: u64,
-    /// The same for a leader's snapshot that could not be read.
+    /// Like `snapshot_after_ticks`, but for a leader's snapshot that could not be read.
     receive_after_ticks: u64,
     /// The node that has sent such a snapshot, and why it is rejected.
     distrusted: Option<(NodeId, Distrust)>,
@@ -135,7 +135,7 @@ impl<D: Disk> Replica<D> {
         Self::open_within(config, disk, wal, HistoryLimits::default())
     }
 
-    /// The same, with these limits for the history.
+    /// Like `open`, with these limits for the history.
     pub fn open_within(
         config: node::NodeConfig,
         disk: D,

@@ -24,8 +24,8 @@ const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scrip
 pub trait Host {
     /// Whether the client may send a command. The error is the reply.
     fn permit(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Result<(), String>;
-    /// The same for any command of the table, also one that has no [`Spec`]. A host that only implements
-    /// [`Host::permit`] refuses those.
+    /// Like `permit`, but for any command of the table, also one that has no [`Spec`]. A host that only
+    /// implements [`Host::permit`] refuses those.
     fn permit_words(&mut self, words: &[&[u8]]) -> Result<(), String> {
         self.permit(redis::look_up(words)?, words)
     }
@@ -33,7 +33,7 @@ pub trait Host {
     fn listeners(&mut self, channel: &[u8]) -> usize;
 }
 
-/// The same for a command that was looked up already.
+/// Like [`Host`], but for a command that was looked up already.
 pub(crate) trait CallHost {
     fn permit(&mut self, call: &Call<'_>) -> Result<(), String>;
     /// Only asks. A refusal is not logged.

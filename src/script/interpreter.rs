@@ -45,7 +45,7 @@ const NO_MEMORY: &str = "not enough memory";
 const BYTECODE: u8 = 0x1b;
 /// `redis.pcall` is `redis.call` with this before its arguments. No script can make such a value.
 const PROTECTED: LightUserData = LightUserData(std::ptr::without_provenance_mut(1));
-/// The same for `redis.acl_check_cmd`.
+/// Like `PROTECTED`, but for `redis.acl_check_cmd`.
 const CHECKED: LightUserData = LightUserData(std::ptr::without_provenance_mut(2));
 
 pub struct Interpreter {
@@ -56,7 +56,8 @@ pub struct Interpreter {
     load: Function,
     /// Takes a script and an error handler, and returns the first two results of `xpcall`.
     xpcall: Function,
-    /// The same for a script and for the callback of a function, with `redis.call`, keys and arguments.
+    /// Like `xpcall`, but for a script and for the callback of a function, with `redis.call`, keys and
+    /// arguments.
     run_script: Function,
     run_function: Function,
     /// The error handler of every script. It notes the line in `failed_at`.

@@ -157,9 +157,9 @@ impl<D: Disk> Server<D> {
         records.log_lines.look(config, node, (peers, net), now);
         records.level.look(raft, config.election, now);
         records.meters.look_at_leader(raft.term(), raft.leader());
-        let patience = config.election * ELECTIONS_WITHOUT_LEADER;
+        let timeout = config.election * ELECTIONS_WITHOUT_LEADER;
         let room = (&mut *net, admission.unread_bytes_max());
-        handlers.etcd_calls().look_at_leader(node, patience, room, now);
+        handlers.etcd_calls().look_at_leader(node, timeout, room, now);
         for what in peers.take_news() {
             records.log_lines.events.note(EventKind::Connection, what);
         }

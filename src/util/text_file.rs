@@ -18,7 +18,7 @@ pub(crate) fn plain_text(bytes: &[u8]) -> Cow<'_, [u8]> {
     text.replace(BYTE_ORDER_MARK, "").replace("\r\n", "\n").replace('\r', "\n").into_bytes().into()
 }
 
-/// The same as a string. Invalid bytes become U+FFFD.
+/// Like `plain_text`, but as a string. Invalid bytes become U+FFFD.
 pub(crate) fn plain_string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&plain_text(bytes)).into_owned()
 }

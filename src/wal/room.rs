@@ -28,7 +28,7 @@ impl<D: Disk> Wal<D> {
         self.compact_some(upto, usize::MAX).map(|_| ())
     }
 
-    /// The same for at most `segments_max` of them. Returns whether no more can be removed.
+    /// Like `compact`, but for at most `segments_max` of them. Returns whether no more can be removed.
     ///
     /// # Errors
     ///

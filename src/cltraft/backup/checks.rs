@@ -1,7 +1,7 @@
 //! What `cltraft restore` finds out before it changes anything: whether the cluster can take the backup,
 //! and whether the user may restore all of it.
 
-use super::super::commands::{Trouble, nothing_done};
+use super::super::commands::{CliError, nothing_done};
 use super::capacity::{Capacity, Footprint, KeyFootprint, MergePeaks};
 use super::records::is_record;
 use super::source::VerifiedBackup;
@@ -18,7 +18,7 @@ pub(super) fn check_fit(
     capacity: &Capacity,
     (backup, leases): (&mut VerifiedBackup, &Leases),
     old: OldKeys,
-) -> Result<(), Trouble> {
+) -> Result<(), CliError> {
     let (mut data, now_ms) = (Footprint::default(), unix_ms());
     let counted = backup.for_each_key(&mut |saved| {
         if lasts(&saved, now_ms) {
@@ -71,7 +71,7 @@ fn hash_of(saved: &SavedKey) -> u64 {
 }
 
 /// In the order of their hashes.
-fn present_keys(client: &mut Client, now_ms: u64) -> Result<Vec<PresentKey>, Trouble> {
+fn present_keys(client: &mut Client, now_ms: u64) -> Result<Vec<PresentKey>, CliError> {
     let mut present = Vec::new();
     take(client, io::sink(), |saved| {
         let (footprint, stays) = (KeyFootprint::of(&saved), lasts(&saved, now_ms));
@@ -119,7 +119,7 @@ fn follow_merge(
 
 /// Users are restored last. A change of a user who does not exist needs the same permission and the same
 /// feature level, and has no effect.
-pub(super) fn check_users(client: &mut Client, users: &Users) -> Result<(), Trouble> {
+pub(super) fn check_users(client: &mut Client, users: &Users) -> Result<(), CliError> {
     if users.are_initial() {
         return Ok(());
     }
@@ -134,7 +134,7 @@ pub(super) fn check_users(client: &mut Client, users: &Users) -> Result<(), Trou
 
 /// Before a restore as ordinary writes. Ending a lease that does not exist needs the same feature level
 /// as granting it, and has no effect.
-pub(super) fn check_leases(client: &mut Client, leases: &Leases) -> Result<(), Trouble> {
+pub(super) fn check_leases(client: &mut Client, leases: &Leases) -> Result<(), CliError> {
     // Ids with the highest bit need a higher level.
     let Some(highest) = leases.iter().map(|(id, _)| id).max() else { return Ok(()) };
     let unused = highest ^ fastrand::u64(1..1 << 62);

@@ -2,7 +2,7 @@
 //! fetches a snapshot as a backup does, and holds one key in memory at a time. Jobs that protected
 //! queues hold for workers are back in their queues.
 
-use super::super::commands::{To, Trouble};
+use super::super::commands::{CliError, To};
 use super::super::{Exit, complain, streams};
 use super::capacity::key_in_words;
 use super::{fetch, name_of, nonsense, refuse_existing, write_whole};
@@ -23,7 +23,7 @@ struct Exported {
     bytes: u64,
 }
 
-pub fn export(client: &mut Client, plan: &ExportPlan, to: &mut To<'_>) -> Result<Exit, Trouble> {
+pub fn export(client: &mut Client, plan: &ExportPlan, to: &mut To<'_>) -> Result<Exit, CliError> {
     let Exported { keys, keys_with_lease, bytes } = match &plan.file {
         FileName::Standard => {
             let written = write(client, plan.format, to.out).and_then(|exported| {
@@ -34,7 +34,7 @@ pub fn export(client: &mut Client, plan: &ExportPlan, to: &mut To<'_>) -> Result
             let failed =
                 |error: io::Error| format!("cannot write standard output: {error}; {NO_FILE}");
             written.map_err(|trouble| match trouble {
-                Trouble::Output(error) => Trouble::Input(failed(error)),
+                CliError::Output(error) => CliError::Input(failed(error)),
                 other => other,
             })?
         }
@@ -60,7 +60,11 @@ pub fn export(client: &mut Client, plan: &ExportPlan, to: &mut To<'_>) -> Result
     Ok(Exit::Done)
 }
 
-fn write(client: &mut Client, format: RdbFormat, out: &mut dyn Write) -> Result<Exported, Trouble> {
+fn write(
+    client: &mut Client,
+    format: RdbFormat,
+    out: &mut dyn Write,
+) -> Result<Exported, CliError> {
     let (source, now_ms) = (client.begin_backup()?, unix_ms());
     let (mut keys, mut bytes, mut exported) =
         (KeyStream::returning_jobs(), Vec::new(), Exported::default());
@@ -72,7 +76,7 @@ fn write(client: &mut Client, format: RdbFormat, out: &mut dyn Write) -> Result<
             let (db, key) = (saved.db, saved.key.clone());
             writer.add(saved, &mut bytes).map_err(|what| {
                 let key = key_in_words(db, &key);
-                Trouble::Input(format!("{key} has {what}; {NO_FILE}"))
+                CliError::Input(format!("{key} has {what}; {NO_FILE}"))
             })?;
             exported.keys += 1;
         }
@@ -82,7 +86,7 @@ fn write(client: &mut Client, format: RdbFormat, out: &mut dyn Write) -> Result<
     let state = keys.finish().map_err(|wrong| nonsense(&source, wrong.0))?;
     // Without its end, no server loads the file.
     if state.summary.is_incomplete {
-        return Err(Trouble::Input(format!("a restore or an import has begun: {NO_FILE}")));
+        return Err(CliError::Input(format!("a restore or an import has begun: {NO_FILE}")));
     }
     state.functions.libraries().for_each(|library| writer.add_library(&library.code, &mut bytes));
     writer.end(&mut bytes);

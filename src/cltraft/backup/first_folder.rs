@@ -21,7 +21,7 @@
 //! The cluster exists once its first snapshot has its name. After a crash before that, the folder is
 //! empty, and the command begins again.
 
-use super::super::commands::{Trouble, unless_enough};
+use super::super::commands::{CliError, unless_enough};
 use super::super::{Exit, complain};
 use super::{name_of, read};
 use crate::client::Client;
@@ -51,7 +51,7 @@ pub fn restore_first_folder(
     plan: &FirstFolder,
     founders: &[String],
     (output, out): (Output, &mut dyn Write),
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let restored = begin_cluster(client, file, plan, founders)?;
     let told = match (output, &restored) {
         (Output::Table, Ok(keys)) => {
@@ -78,15 +78,18 @@ fn begin_cluster(
     file: &FileName,
     plan: &FirstFolder,
     founders: &[String],
-) -> Result<Result<u64, String>, Trouble> {
+) -> Result<Result<u64, String>, CliError> {
     let FirstFolder { data_dir, name, cluster, .. } = plan;
-    let (prefix, number) = split_name(name).map_err(Trouble::Input)?;
+    let (prefix, number) = split_name(name).map_err(CliError::Input)?;
     if number != 0 {
         return Ok(Err(format!("only {prefix}-0 begins with the backup, and {name} joins it")));
     }
     let mut disk = FileDisk::open(data_dir).map_err(not_done)?;
     let names = disk.list().map_err(|error| {
-        Trouble::Input(format!("cannot list {}: {error}; no cluster was begun", data_dir.display()))
+        CliError::Input(format!(
+            "cannot list {}: {error}; no cluster was begun",
+            data_dir.display()
+        ))
     })?;
     let has_data = || Ok(Err(format!("{} has data already", data_dir.display())));
     if holds_snapshot(&names) {
@@ -125,12 +128,12 @@ fn begin_cluster(
     Ok(Ok(machine.store().total_keys() as u64))
 }
 
-fn perhaps_done(error: WalError) -> Trouble {
-    Trouble::Unknown(format!("{error}; outcome unknown: run it again"))
+fn perhaps_done(error: WalError) -> CliError {
+    CliError::Unknown(format!("{error}; outcome unknown: run it again"))
 }
 
-fn not_done(error: WalError) -> Trouble {
-    Trouble::Input(format!("{error}; no cluster was begun"))
+fn not_done(error: WalError) -> CliError {
+    CliError::Input(format!("{error}; no cluster was begun"))
 }
 
 /// Waits until all founders have answered. Returns who knows a cluster, if anybody does.
@@ -139,7 +142,7 @@ fn find_cluster(
     prefix: &str,
     founders: &[String],
     patience: Option<Duration>,
-) -> Result<Option<String>, Trouble> {
+) -> Result<Option<String>, CliError> {
     let began = Instant::now();
     let (mut before, mut told) = (None, Vec::new());
     loop {
@@ -157,7 +160,7 @@ fn find_cluster(
                 }
             };
             if place.name != name {
-                return Err(Trouble::Input(format!(
+                return Err(CliError::Input(format!(
                     "{server} is {}, not {name}: --servers has to name all founders, the \
                      lowest number first; nothing was done",
                     place.name
@@ -180,7 +183,7 @@ fn find_cluster(
         }
         if patience.is_some_and(|patience| began.elapsed() >= patience) {
             let reasons = reasons.join("; ");
-            return Err(Trouble::Input(format!("no answer: {reasons}; nothing was done")));
+            return Err(CliError::Input(format!("no answer: {reasons}; nothing was done")));
         }
         if silent != told && !silent.is_empty() {
             complain(&format!("waits for all founders to answer: {}", reasons.join("; ")));

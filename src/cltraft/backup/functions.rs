@@ -1,6 +1,6 @@
 //! Restores the libraries of Redis's functions, in one entry.
 
-use super::super::commands::{Trouble, nothing_done};
+use super::super::commands::{CliError, nothing_done};
 use crate::client::Client;
 use crate::kv::{AddPolicy, Functions, FunctionsChange, Limits};
 
@@ -13,7 +13,7 @@ pub(super) fn check_functions(
     client: &mut Client,
     functions: &Functions,
     limits: &Limits,
-) -> Result<(), Trouble> {
+) -> Result<(), CliError> {
     if functions.is_empty() {
         return Ok(());
     }
@@ -32,7 +32,7 @@ pub(super) fn restore_functions(
     client: &mut Client,
     functions: &Functions,
     policy: AddPolicy,
-) -> Result<(), Trouble> {
+) -> Result<(), CliError> {
     if functions.is_empty() {
         return Ok(());
     }
@@ -43,7 +43,7 @@ pub(super) fn restore_functions(
         }
         Err(error) => error.to_string(),
     };
-    Err(Trouble::Unknown(format!(
+    Err(CliError::Unknown(format!(
         "{why}\nThe keys are restored, but perhaps no functions and no users; run it again with --merge"
     )))
 }

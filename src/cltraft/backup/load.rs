@@ -1,7 +1,7 @@
 //! Loads keys and leases into a running cluster, with their revisions. `restore` and `import` share
 //! this, and `kv/load.rs` describes the entries.
 
-use super::super::commands::Trouble;
+use super::super::commands::CliError;
 use super::window::Window;
 use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded};
 use crate::kv::{
@@ -66,12 +66,12 @@ impl Loading {
         client: &mut Client,
         config: &ClientConfig,
         fill: impl FnOnce(SendStep<'_>) -> Result<Index, String>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), CliError> {
         let above = write_all(client, config, fill).map_err(incomplete)?;
         self.finish(client, above)
     }
 
-    pub fn finish(self, client: &mut Client, above: Index) -> Result<(), Trouble> {
+    pub fn finish(self, client: &mut Client, above: Index) -> Result<(), CliError> {
         match client.load(Load { id: self.id, step: LoadStep::Finish { above } }.to_bytes()) {
             // The caller compares the keys with those of the source.
             Ok(Loaded::Accepted | Loaded::RefusedAgain) => Ok(()),
@@ -116,8 +116,8 @@ pub(super) fn raise_revision(client: &mut Client, above: Index) -> Result<(), Cl
         .map(drop)
 }
 
-pub(in crate::cltraft) fn incomplete(why: String) -> Trouble {
-    Trouble::Unknown(format!(
+pub(in crate::cltraft) fn incomplete(why: String) -> CliError {
+    CliError::Unknown(format!(
         "{why}\nThe cluster may hold a part of the keys, and is marked as incomplete until you run the \
          command again, or remove all keys (FLUSHALL)"
     ))

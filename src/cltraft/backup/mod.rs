@@ -14,7 +14,7 @@ mod rotation;
 mod source;
 mod window;
 
-use super::commands::Trouble;
+use super::commands::CliError;
 use super::progress::ProgressLine;
 use super::{Exit, complain, streams};
 use crate::client::{BackupSource, Client};
@@ -45,15 +45,17 @@ pub fn backup(
     force: bool,
     output: Output,
     out: &mut dyn Write,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     match file {
         FileName::Standard => {
             // This includes a reader that has exited, because half a backup is an error.
             let trouble = |error: io::Error| {
-                Trouble::Input(format!("cannot write standard output: {error}; no backup was made"))
+                CliError::Input(format!(
+                    "cannot write standard output: {error}; no backup was made"
+                ))
             };
             let (header, summary) = take(client, &mut *out, drop).map_err(|error| match error {
-                Trouble::Output(error) => trouble(error),
+                CliError::Output(error) => trouble(error),
                 other => other,
             })?;
             out.flush().and_then(|()| streams::await_reader_of_stdout()).map_err(trouble)?;
@@ -70,9 +72,9 @@ pub fn backup(
     }
 }
 
-fn refuse_existing(path: &Path, force: bool) -> Result<(), Trouble> {
+fn refuse_existing(path: &Path, force: bool) -> Result<(), CliError> {
     match path.exists() && !force {
-        true => Err(Trouble::Input(format!(
+        true => Err(CliError::Input(format!(
             "{} is there already: nothing was done; --force replaces it",
             path.display()
         ))),
@@ -85,8 +87,8 @@ fn refuse_existing(path: &Path, force: bool) -> Result<(), Trouble> {
 fn write_whole<T>(
     path: &Path,
     failure: &str,
-    write: impl FnOnce(&File, &Path) -> Result<T, Trouble>,
-) -> Result<T, Trouble> {
+    write: impl FnOnce(&File, &Path) -> Result<T, CliError>,
+) -> Result<T, CliError> {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
     let temporary = PathBuf::from(name);
@@ -105,8 +107,8 @@ fn write_whole<T>(
         // The file may not exist.
         let _ = fs::remove_file(&temporary);
         match trouble {
-            Trouble::Output(error) => {
-                Trouble::Input(format!("cannot write {}: {error}; {failure}", path.display()))
+            CliError::Output(error) => {
+                CliError::Input(format!("cannot write {}: {error}; {failure}", path.display()))
             }
             other => other,
         }
@@ -117,7 +119,7 @@ fn to_file(
     client: &mut Client,
     path: &Path,
     read_again: bool,
-) -> Result<(BackupHeader, SnapshotSummary), Trouble> {
+) -> Result<(BackupHeader, SnapshotSummary), CliError> {
     write_whole(path, "no backup was made", |file, temporary| {
         let (header, summary) = take(client, file, drop)?;
         if !read_again {
@@ -128,19 +130,19 @@ fn to_file(
     })
 }
 
-fn nonsense(source: &BackupSource, what: &str) -> Trouble {
-    Trouble::Input(format!("{} sent no sensible snapshot: {what}", source.server))
+fn nonsense(source: &BackupSource, what: &str) -> CliError {
+    CliError::Input(format!("{} sent no sensible snapshot: {what}", source.server))
 }
 
 /// Passes the pieces of a snapshot to `take`, in their order.
 fn fetch(
     client: &mut Client,
     source: &BackupSource,
-    mut take: impl FnMut(&[u8]) -> Result<(), Trouble>,
-) -> Result<(), Trouble> {
+    mut take: impl FnMut(&[u8]) -> Result<(), CliError>,
+) -> Result<(), CliError> {
     let (mut progress, mut offset, mut fetched) = (ProgressLine::on_stderr(), 0, Ok(()));
     while offset < source.bytes && fetched.is_ok() {
-        fetched = client.backup_piece(source, offset).map_err(Trouble::from).and_then(|piece| {
+        fetched = client.backup_piece(source, offset).map_err(CliError::from).and_then(|piece| {
             offset += piece.len() as u64;
             match piece.is_empty() || offset > source.bytes {
                 true => Err(nonsense(source, "a piece of it is too short or too long")),
@@ -158,7 +160,7 @@ fn take(
     client: &mut Client,
     out: impl Write,
     mut visit: impl FnMut(SavedKey),
-) -> Result<(BackupHeader, SnapshotSummary), Trouble> {
+) -> Result<(BackupHeader, SnapshotSummary), CliError> {
     let source: BackupSource = client.begin_backup()?;
     let taken_at = unix_time().as_secs();
     let BackupSource { cluster_id, index, term, bytes, .. } = source;
@@ -174,7 +176,7 @@ fn take(
         return Err(nonsense(&source, "it is of another index"));
     }
     if summary.is_incomplete {
-        return Err(Trouble::Input(
+        return Err(CliError::Input(
             "a restore or an import has begun: no backup was made".to_owned(),
         ));
     }
@@ -182,22 +184,22 @@ fn take(
 }
 
 /// The bytes of a file, and their number unless it is a pipe.
-pub(super) fn open(file: &FileName) -> Result<(Box<dyn Read>, Option<u64>), Trouble> {
+pub(super) fn open(file: &FileName) -> Result<(Box<dyn Read>, Option<u64>), CliError> {
     let FileName::Path(path) = file else { return Ok((Box::new(io::stdin().lock()), None)) };
-    let failed = |error| Trouble::Input(format!("cannot open {}: {error}", path.display()));
+    let failed = |error| CliError::Input(format!("cannot open {}: {error}", path.display()));
     let file = File::open(path).map_err(failed)?;
     let length = file.metadata().ok().filter(|it| it.is_file()).map(|it| it.len());
     Ok((Box::new(file), length))
 }
 
 /// Reads a backup from its beginning to its end.
-fn read<C: Contents>(file: &FileName) -> Result<(BackupHeader, C), Trouble> {
+fn read<C: Contents>(file: &FileName) -> Result<(BackupHeader, C), CliError> {
     let mut progress = ProgressLine::on_stderr();
     let mut told = |done, total| progress.bar(done, total, format_bytes);
     let name = name_of(file);
     let result = file::read::<C>(&mut open(file)?.0, &mut told);
     progress.end();
-    let not_done = |what: &dyn Display| Trouble::Input(format!("{name} {what}; nothing was done"));
+    let not_done = |what: &dyn Display| CliError::Input(format!("{name} {what}; nothing was done"));
     match result {
         Ok((_, contents)) if contents.summary().is_incomplete => Err(not_done(&LACKS_KEYS)),
         result => result.map_err(|bad| not_done(&bad)),
@@ -212,7 +214,7 @@ pub(super) fn name_of(file: &FileName) -> String {
 }
 
 /// Whether a file is a whole backup.
-pub fn check(file: &FileName, output: Output, out: &mut dyn Write) -> Result<Exit, Trouble> {
+pub fn check(file: &FileName, output: Output, out: &mut dyn Write) -> Result<Exit, CliError> {
     let (header, summary) = read(file)?;
     tell(output, &name_of(file), &header, &summary, out)?;
     Ok(Exit::Done)

@@ -1,11 +1,11 @@
 //! Restores which queues are protected. Those that the cluster protects already stay so.
 
-use super::super::commands::{Trouble, nothing_done};
+use super::super::commands::{CliError, nothing_done};
 use crate::client::Client;
 use crate::kv::{Protected, QueuesChange};
 
 /// Protecting no queue needs the same permission and the same feature level, and has no effect.
-pub(super) fn check_queues(client: &mut Client, queues: &[Protected]) -> Result<(), Trouble> {
+pub(super) fn check_queues(client: &mut Client, queues: &[Protected]) -> Result<(), CliError> {
     if queues.is_empty() {
         return Ok(());
     }
@@ -17,7 +17,7 @@ pub(super) fn check_queues(client: &mut Client, queues: &[Protected]) -> Result<
     }
 }
 
-pub(super) fn restore_queues(client: &mut Client, queues: Vec<Protected>) -> Result<(), Trouble> {
+pub(super) fn restore_queues(client: &mut Client, queues: Vec<Protected>) -> Result<(), CliError> {
     if queues.is_empty() {
         return Ok(());
     }
@@ -26,7 +26,7 @@ pub(super) fn restore_queues(client: &mut Client, queues: Vec<Protected>) -> Res
         Ok(Some(refusal)) => refusal,
         Err(error) => error.to_string(),
     };
-    Err(Trouble::Unknown(format!(
+    Err(CliError::Unknown(format!(
         "{why}\nThe keys are restored, but perhaps nothing else; run it again with --merge"
     )))
 }

@@ -1,7 +1,7 @@
 //! Sends keys of every type and database to a running cluster, as the records that `kv/load/intake.rs`
 //! describes. One entry is in flight at a time, because their order matters.
 
-use super::super::commands::Trouble;
+use super::super::commands::CliError;
 use super::load::{Loading, SendStep};
 use crate::client::{Client, ClientError, ErrorCause, is_denial};
 use crate::kv::collections::Collection;
@@ -16,15 +16,15 @@ const BATCH_BYTES_MAX: usize = 256 * 1024;
 const PART_BYTES_MIN: usize = 32 * 1024;
 
 /// Fails, before anything has changed, if the cluster cannot take records. `need` says who needs them.
-pub(in crate::cltraft) fn check_support(client: &mut Client, need: &str) -> Result<(), Trouble> {
+pub(in crate::cltraft) fn check_support(client: &mut Client, need: &str) -> Result<(), CliError> {
     match client.load(Load { id: fastrand::u64(1..), step: LoadStep::Close }.to_bytes()) {
         Ok(_) => Ok(()),
         Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. }) if !is_denial(&why) => {
-            Err(Trouble::Input(format!(
+            Err(CliError::Input(format!(
                 "{need}, so all nodes need version 0.3.0 or later: nothing was done ({why})"
             )))
         }
-        Err(error) => Err(Trouble::Input(format!("{error}; nothing was done"))),
+        Err(error) => Err(CliError::Input(format!("{error}; nothing was done"))),
     }
 }
 

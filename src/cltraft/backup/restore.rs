@@ -7,7 +7,7 @@
 //!
 //! It holds one key of the backup in memory at a time ([`super::source`]).
 
-use super::super::commands::{Trouble, nothing_done, unless_enough};
+use super::super::commands::{CliError, nothing_done, unless_enough};
 use super::super::table::cell;
 use super::super::{Exit, complain};
 use super::capacity::Capacity;
@@ -54,7 +54,7 @@ pub fn restore(
     (file, old): (&FileName, OldKeys),
     output: Output,
     out: &mut dyn Write,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let (mut expiring, mut has_records) = (0, false);
     let (mut backup, state) = VerifiedBackup::open(file, &mut |saved| {
         expiring += usize::from(expires(&saved));
@@ -158,7 +158,7 @@ fn begin(
     backup: &SavedState,
     old: OldKeys,
     keys: u64,
-) -> Result<Option<Loading>, Trouble> {
+) -> Result<Option<Loading>, CliError> {
     // Another cluster may have gone on after its backup, and handed out higher fencing tokens.
     let is_same_cluster = client.founded_as() == Some(backup.summary.cluster_id);
     let above = backup.revision + if is_same_cluster { 0 } else { INDEX_JUMP };
@@ -168,7 +168,7 @@ fn begin(
         OldKeys::Replace => ExistingKeys::Replace,
     };
     let has_keys = || {
-        Trouble::Input(format!(
+        CliError::Input(format!(
             "the cluster has {keys} keys: nothing was done; --replace removes them first; --merge \
          overwrites those of the same name, and leaves the others"
         ))
@@ -244,7 +244,7 @@ fn merge_records(
     client: &mut Client,
     backup: &mut VerifiedBackup,
     limits: Limits,
-) -> Result<(), Trouble> {
+) -> Result<(), CliError> {
     let send = &mut |command| write(client, command);
     let merged = RecordSink::open(Loading::new(), send, limits, true).and_then(|mut sink| {
         let add = &mut |saved| if is_record(&saved) { sink.add_key(&saved) } else { Ok(()) };
@@ -252,7 +252,7 @@ fn merge_records(
         filled.and(sink.close())
     });
     merged.map_err(|why| {
-        Trouble::Unknown(format!("{why}\nSome keys may be restored; run it again with --merge"))
+        CliError::Unknown(format!("{why}\nSome keys may be restored; run it again with --merge"))
     })
 }
 
@@ -273,7 +273,7 @@ fn explain(
     origin: &Origin,
     expiring: usize,
     has_fewer_keys: bool,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let (mut count, mut some) = (0, Vec::new());
     let mut next = Some(Vec::new());
     while let Some(start) = next {
@@ -434,7 +434,7 @@ fn write_all(
     config: &ClientConfig,
     backup: &mut VerifiedBackup,
     old: OldKeys,
-) -> Result<BTreeSet<Index>, Trouble> {
+) -> Result<BTreeSet<Index>, CliError> {
     let (sender, receiver) = sync_channel::<KeyBatch>(0);
     let (receiver, writes) = (Mutex::new(receiver), Mutex::new(Writes::default()));
     let (window, has_failed) = (Window::default(), || unlocked(&writes).error.is_some());
@@ -466,7 +466,7 @@ fn write_all(
     let trouble = match (error, read) {
         (None, Ok(())) => return Ok(indexes),
         (Some(error), _) => perhaps_done(error).into(),
-        (None, Err(why)) => Trouble::Unknown(why),
+        (None, Err(why)) => CliError::Unknown(why),
     };
     let again = if old == OldKeys::Replace { "--replace" } else { "--merge" };
     let done = format_bytes(bytes);

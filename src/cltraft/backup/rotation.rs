@@ -4,7 +4,7 @@
 //! stays. On a full volume the new one fails, and leaves nothing.
 
 use super::super::Exit;
-use super::super::commands::Trouble;
+use super::super::commands::CliError;
 use super::super::complain;
 use super::{tell, to_file};
 use crate::client::Client;
@@ -26,16 +26,16 @@ pub fn backup_and_keep(
     keep: usize,
     output: Output,
     out: &mut dyn Write,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let trouble = |error: io::Error| {
-        Trouble::Input(format!("cannot read {}: {error}; no backup was made", folder.display()))
+        CliError::Input(format!("cannot read {}: {error}; no backup was made", folder.display()))
     };
     remove_unfinished(folder).map_err(trouble)?;
     let name = name_at(SystemTime::now());
     let path = folder.join(&name);
     if path.exists() {
         let path = path.display();
-        return Err(Trouble::Input(format!("{path} is there already: nothing was done")));
+        return Err(CliError::Input(format!("{path} is there already: nothing was done")));
     }
     let (header, summary) = to_file(client, &path, true)?;
     tell(output, &path.display().to_string(), &header, &summary, out)?;

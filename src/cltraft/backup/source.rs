@@ -1,7 +1,7 @@
 //! A backup that a restore reads several times, one key at a time: to verify it, to see whether its keys
 //! fit, and to send them. A pipe can be read only once, so its bytes go into a temporary file first.
 
-use super::super::commands::Trouble;
+use super::super::commands::CliError;
 use super::super::import::spool::{in_words, temporary_storage};
 use super::super::progress::ProgressLine;
 use super::file::{BackupReader, BadFile};
@@ -29,8 +29,8 @@ pub(super) type Visit<'a> = &'a mut dyn FnMut(SavedKey) -> Result<(), String>;
 
 impl VerifiedBackup {
     /// Reads all of the file. Jobs that protected queues held are back in their queues.
-    pub fn open(file: &FileName, visit: Visit<'_>) -> Result<(Self, SavedState), Trouble> {
-        let not_done = |why| Trouble::Input(format!("{why}; nothing was done"));
+    pub fn open(file: &FileName, visit: Visit<'_>) -> Result<(Self, SavedState), CliError> {
+        let not_done = |why| CliError::Input(format!("{why}; nothing was done"));
         let name = name_of(file);
         let regular = match file {
             FileName::Path(path) if path.is_file() => File::open(path).ok(),

@@ -12,7 +12,7 @@ pub(super) mod spool;
 use super::backup::capacity::{Capacity, Footprint};
 use super::backup::load::{KeySink, Loading};
 use super::backup::records::check_support;
-use super::commands::{To, Trouble, nothing_done, unless_enough};
+use super::commands::{CliError, To, nothing_done, unless_enough};
 use super::progress::ProgressLine;
 use super::{Exit, complain};
 use crate::client::{Client, ClientConfig};
@@ -63,7 +63,7 @@ pub fn import(
     plan: &ImportPlan,
     output: Output,
     out: &mut dyn Write,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let to = &mut To { output, out };
     let exit = match &plan.source {
         Source::Etcd(source) => {
@@ -96,7 +96,7 @@ struct Target {
 }
 
 impl Target {
-    fn inspect(client: &mut Client, existing: ExistingKeys) -> Result<Self, Trouble> {
+    fn inspect(client: &mut Client, existing: ExistingKeys) -> Result<Self, CliError> {
         let keys = client.digest()?.keys;
         let target = Target {
             capacity: Capacity::of(client)?,
@@ -112,7 +112,7 @@ impl Target {
         }
     }
 
-    fn for_redis(client: &mut Client, plan: &ImportPlan) -> Result<Self, Trouble> {
+    fn for_redis(client: &mut Client, plan: &ImportPlan) -> Result<Self, CliError> {
         let existing = if plan.is_dry_run { ExistingKeys::Replace } else { existing_keys(plan) };
         let target = Target::inspect(client, existing)?;
         // That check is a write, which may raise the feature level.
@@ -127,7 +127,12 @@ impl Target {
     }
 
     /// Begins the load if the data fit. Revisions go on above `above`.
-    fn begin(&self, client: &mut Client, mut data: Footprint, above: Index) -> Result<(), Trouble> {
+    fn begin(
+        &self,
+        client: &mut Client,
+        mut data: Footprint,
+        above: Index,
+    ) -> Result<(), CliError> {
         if self.existing != ExistingKeys::Replace {
             self.capacity.add_present_leases(client, &mut data)?;
         }
@@ -138,8 +143,8 @@ impl Target {
         }
     }
 
-    fn has_keys(&self) -> Trouble {
-        Trouble::Input(format!(
+    fn has_keys(&self) -> CliError {
+        CliError::Input(format!(
             "the cluster has {} keys: nothing was done; --replace removes them first",
             self.keys
         ))
@@ -152,7 +157,7 @@ fn from_etcd(
     (source, existing): (&EtcdSource, ExistingKeys),
     output: Output,
     out: &mut dyn Write,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let mut etcd = Etcd::new(source).map_err(nothing_done)?;
     let target = Target::inspect(client, existing);
     let (revision, total) = etcd.status().map_err(nothing_done)?;
@@ -174,7 +179,7 @@ fn from_etcd(
     let doubt = compared.as_ref().err().cloned();
     let changes = compared.unwrap_or_default();
     let after = client.digest().map_err(|error| {
-        Trouble::Unknown(format!("the keys were sent, but cannot be counted: {error}"))
+        CliError::Unknown(format!("the keys were sent, but cannot be counted: {error}"))
     })?;
     unless_enough(report(&copied, &changes, after.index, output, out))?;
     complain(NOT_COPIED);

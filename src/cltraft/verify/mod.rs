@@ -4,7 +4,7 @@
 mod window;
 mod worker;
 
-use super::commands::Trouble;
+use super::commands::CliError;
 use super::progress::ProgressLine;
 use super::signals::Signals;
 use super::{Exit, complain};
@@ -135,7 +135,7 @@ impl Verify<'_> {
         client: &mut Client,
         signals: &Signals,
         out: &mut dyn Write,
-    ) -> Result<Exit, Trouble> {
+    ) -> Result<Exit, CliError> {
         // If no server answers, this reports it once, at the start.
         client.digest()?;
         let run = VerifyRun {
@@ -203,7 +203,7 @@ impl Verify<'_> {
         run.is_over.store(true, Ordering::Relaxed);
     }
 
-    fn report(&self, run: &VerifyRun<'_>, out: &mut dyn Write) -> Result<Exit, Trouble> {
+    fn report(&self, run: &VerifyRun<'_>, out: &mut dyn Write) -> Result<Exit, CliError> {
         let number = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let VerifyTally { done, unknown, not_done, checked: _, windows, undecided } = &run.tally;
         let (violation, seed) = (run.violation(), self.plan.seed);

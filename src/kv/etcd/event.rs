@@ -59,7 +59,7 @@ impl Event<'_> {
         self.bytes_max_with(true)
     }
 
-    /// The same with or without what it has replaced.
+    /// Like `bytes_max`, but with or without what it has replaced.
     pub(crate) fn bytes_max_with(&self, with_before: bool) -> usize {
         let before = self.before.iter().filter(|_| with_before);
         let values = self.put.iter().chain(before).map(|pair| pair.value.len());

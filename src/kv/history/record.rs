@@ -8,7 +8,7 @@ use crate::util::codec::{Malformed, Reader, put_u8, put_u32, put_u64};
 /// The short history shares a value of at least this many bytes with the store. It copies a shorter one,
 /// which lets the store overwrite it in place.
 pub(super) const SHARED_BYTES_MIN: usize = BUFFER_BYTES_MIN;
-/// The same for the long history, where memory matters more.
+/// Like `SHARED_BYTES_MIN`, but for the long history, where memory matters more.
 pub(super) const LONG_SHARED_BYTES_MIN: usize = 64;
 
 /// The memory of a shared value besides its bytes: its allocation, and its place in a page.

@@ -135,7 +135,7 @@ pub(in crate::kv) struct Intake {
     pub sequence: u64,
     /// The collection that has begun and not ended, if any, under the empty key.
     pub unfinished: Collections,
-    /// The same in the snapshot that is being taken.
+    /// Like `unfinished`, but in the snapshot that is being taken.
     pub frozen: Option<CollectionSaver>,
 }
 

@@ -125,7 +125,7 @@ impl HeldPop {
         64 + self.key.len() + words.map(|word| 16 + word.len()).sum::<usize>()
     }
 
-    /// The same for the next hold of these elements.
+    /// A hash that is equal for the next hold of these elements.
     pub(super) fn fingerprint(&self) -> u64 {
         xxh3_64_with_seed(&self.words[0], xxh3_64_with_seed(&self.key, self.db.into()))
     }

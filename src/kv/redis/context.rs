@@ -93,9 +93,9 @@ pub(super) struct Wanted {
 pub(super) enum Change {
     /// Notes the event `new` if the key did not exist.
     Set(Stored),
-    /// The same without that event.
+    /// Like `Set`, but without that event.
     Place(Stored),
-    /// The same for an existing key that keeps its version, so that `WATCH` does not notice.
+    /// Like `Place`, but for an existing key that keeps its version, so that `WATCH` does not notice.
     Amend(Stored),
     Delete,
     /// The end of an [`Edit`] that has changed nothing.
@@ -185,7 +185,8 @@ impl Context {
         poll_fn(move |_| self.poll_read(key, of))
     }
 
-    /// The same to change it. The command must not look at the key again until it drops the edit.
+    /// Like `read`, but to change it. The command must not look at the key again until it drops the
+    /// edit.
     pub fn edit<'a>(
         &'a self,
         key: &'a [u8],
@@ -346,8 +347,8 @@ impl Context {
         bytes.map_or_else(|| self.null(), |bytes| self.bulk(bytes))
     }
 
-    /// The same as a step. It pauses before it copies a long value, so that many reads of one, which may
-    /// all begin in one turn, copy it one after the other.
+    /// Like `optional`, but as a step. It pauses before it copies a long value, so that many reads of
+    /// one, which may all begin in one turn, copy it one after the other.
     pub async fn value(&self, bytes: Option<&[u8]>) -> Replied {
         let length = bytes.map_or(0, <[u8]>::len);
         self.next_value_bytes.set(length);

@@ -40,8 +40,8 @@ pub(crate) enum Sees {
     /// The keys of all types. The length of a collection is its memory. A range finds only keys of this
     /// type, if there is one.
     Keys(Option<Type>),
-    /// The same for a range, whose result is the reply to `SCAN` with this cursor. Only nodes of version
-    /// 8 know it, and the log never has it.
+    /// Like `Keys`, but for a range, whose result is the reply to `SCAN` with this cursor. Only nodes of
+    /// version 8 know it, and the log never has it.
     Page(u64, Option<Type>),
 }
 

@@ -27,7 +27,7 @@ pub(crate) trait Keyspace {
     /// The database that has this key. `None`: it was never used.
     fn to_read(&mut self, db: Db, key: &[u8]) -> Result<Option<&Store>, String>;
 
-    /// The same to change the key, with the revision of the change.
+    /// Like `to_read`, but to change the key, with the revision of the change.
     fn to_write(&mut self, db: Db, key: &[u8]) -> Result<(&mut Store, Index), String>;
 
     /// Whether the command runs as a read, so that [`Keyspace::to_write`] always fails.

@@ -61,7 +61,7 @@ impl Source {
         }
     }
 
-    /// The same for all clients that compete for the elements of a key.
+    /// A hash that is equal for all clients that compete for the elements of a key.
     pub fn fingerprint(&self, db: Db, key: &[u8]) -> u64 {
         let group = if let Source::Group(name) = self { xxh3_64(name) } else { 0 };
         xxh3_64_with_seed(key, group ^ u64::from(db))

@@ -290,7 +290,7 @@ impl Contents {
         self.fit_hints();
     }
 
-    /// The same, but without the table of hints, which gets it later, so that a start need not wait.
+    /// Like `add`, but without the table of hints, which gets it later, so that a start need not wait.
     /// Unless it `is_scanned`, [`Contents::sort_by_hash`] must follow.
     pub fn load(&mut self, key: &[u8], item: Item, is_scanned: bool) {
         self.hints.lack_from(self.slots.len());

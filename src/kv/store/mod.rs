@@ -587,8 +587,8 @@ impl Store {
         self.roll_back_some(&mut { u64::MAX });
     }
 
-    /// The same for about as much work as is `left`, which it reduces. Returns whether all is undone.
-    /// Until then nothing else may change the store.
+    /// Like `roll_back`, but for about as much work as is `left`, which it reduces. Returns whether all
+    /// is undone. Until then nothing else may change the store.
     pub(super) fn roll_back_some(&mut self, left: &mut u64) -> bool {
         let mut others = self.others.0.iter_mut().filter(|other| other.undo.is_some());
         if !others.all(|other| other.roll_back_some(left)) {

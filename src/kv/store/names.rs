@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// So many keys of a range are hashed and sorted for each page, even for a short one. The alternative
 /// is to pass over the keys of other ranges.
 const FEW_KEYS: usize = 256;
-/// The same for a long page, which bounds its work.
+/// Like `FEW_KEYS`, but for a long page, which bounds its work.
 const SORTED_KEYS_MAX: usize = 16 * 1024;
 
 /// The place of a key in a scan. Cursors go from node to node, so it must not change with a release.

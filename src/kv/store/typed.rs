@@ -153,7 +153,8 @@ impl Store {
         existed
     }
 
-    /// The same for a key that becomes a string, which is the change that streams show.
+    /// Like `remove_collection`, but for a key that becomes a string, which is the change that streams
+    /// show.
     #[inline]
     pub(super) fn drop_collection(&mut self, key: &[u8]) -> bool {
         if self.collections.is_empty() {
@@ -178,7 +179,7 @@ impl Store {
         self.garbage.collections.add(collection);
     }
 
-    /// The same for an old version of all collections of a database.
+    /// Like `discard_collection`, but for an old version of all collections of a database.
     #[cfg(feature = "server")]
     pub(in crate::kv) fn discard_collections(&mut self, collections: Collections) {
         self.garbage.collections.add_all(collections);

@@ -56,7 +56,7 @@ pub struct Users {
 pub enum UserError {
     /// A key pattern after one that fits all keys.
     KeysAfterAll,
-    /// The same for channels.
+    /// Like `KeysAfterAll`, but for channels.
     ChannelsAfterAll,
     /// The password to remove is not one of the user.
     UnknownPassword,

@@ -285,7 +285,8 @@ impl Node {
         Standing::of(&self.raft)
     }
 
-    /// The same, but an empty node that is connected to a member of a cluster says that it knows one.
+    /// Like `standing`, but an empty node that is connected to a member of a cluster says that it knows
+    /// one.
     pub fn standing_to_tell(&self) -> Standing {
         Standing::to_tell(&self.raft, &self.peers)
     }

@@ -18,7 +18,8 @@ pub(in crate::node) struct Held {
     requests: Vec<HeldRequest>,
     /// Requests wait for a leader until this tick.
     until_ticks: u64,
-    /// The same for those that this node would forward. Their clients know no other node to ask.
+    /// Like `until_ticks`, but for those that this node would forward. Their clients know no other node
+    /// to ask.
     forwarded_until_ticks: u64,
     /// The leader that has said that it has stepped down, and its term.
     former_leader: Option<(NodeId, Term)>,

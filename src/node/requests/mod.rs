@@ -257,7 +257,7 @@ impl Node {
         self.forwarded.get(&peer).copied().unwrap_or(0)
     }
 
-    /// The same for all peers together.
+    /// Like `forwarded_bytes`, but for all peers together.
     pub fn forwarded_bytes_of_all(&self) -> usize {
         self.forwarded.values().sum()
     }

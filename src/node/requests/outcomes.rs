@@ -52,8 +52,8 @@ pub(super) enum Trace {
     Envelope,
     /// This node has appended it as the leader.
     OwnWrite,
-    /// The same for the effects of a script. The runner waits for the entry, and this is the ticket of
-    /// the script's client, with the version of the users that allowed it.
+    /// Like `OwnWrite`, but for the effects of a script. The runner waits for the entry, and this is the
+    /// ticket of the script's client, with the version of the users that allowed it.
     OwnScript(Ticket, Index),
     /// This node has begun it as the leader. It counts if an entry that came after it commits: no other
     /// leader can have acknowledged a write before that.

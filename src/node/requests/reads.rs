@@ -72,7 +72,7 @@ struct OwnClient {
 pub(in crate::node) enum Wanted {
     /// The answer was read already. It is valid if this node led at that time.
     Found(Answer),
-    /// The same for a command that has begun its reply.
+    /// Like `Found`, but for a command that has begun its reply.
     Unfinished(Box<Unfinished>),
     Request(Request),
 }

@@ -18,7 +18,8 @@ use std::collections::VecDeque;
 /// The first byte of a [`Request::Write`] that calls a script. No command of the log begins with it.
 /// A call names its user, so only nodes may send one: the protocol of clients takes it for malformed.
 pub(crate) const SCRIPT_CALL: u8 = 0x3f;
-/// The same from version 7 on, for a call with a database, in a pipeline, or with a transaction.
+/// Like `SCRIPT_CALL`, but from version 7 on, for a call with a database, in a pipeline, or with a
+/// transaction.
 pub(crate) const NEWER_SCRIPT_CALL: u8 = 0x3e;
 /// From this version of the protocol on, a leader runs the scripts of its followers.
 const SCRIPTS_VERSION: FeatureLevel = 5;
@@ -269,7 +270,7 @@ impl Node {
         self.handle_request(origin, request, routing);
     }
 
-    /// The same for all that wait. They came before the requests that this node holds.
+    /// Like `reroute_script`, but for all that wait. They came before the requests that this node holds.
     pub(crate) fn reroute_scripts(&mut self, scripts: Vec<ScriptRequest>) {
         if self.is_holding() || !self.held.is_empty() {
             self.held.prepend(scripts.into_iter().map(ScriptRequest::into_held));

@@ -396,7 +396,7 @@ pub fn parse(args: &[&[u8]], limits: &Limits) -> TextCommand {
     Call::new(args).map_or_else(TextCommand::Error, |call| text_command(&call, limits))
 }
 
-/// The same if its name was [looked up](look_up) already.
+/// Like `parse`, but if its name was [looked up](look_up) already.
 pub fn parse_as(spec: &Spec, args: &[&[u8]], limits: &Limits) -> TextCommand {
     text_command(&spec.row.call(args), limits)
 }

@@ -133,7 +133,7 @@ pub fn transaction(watched: &WatchedBuffer, steps: &StepBuffer, limits: &Limits)
     transaction_once(None, watched, steps, limits)
 }
 
-/// The same as a request of a session, which remembers the reply.
+/// Like `transaction`, but as a request of a session, which remembers the reply.
 pub fn transaction_once(
     once: Option<(RequestId, &[u8])>,
     watched: &WatchedBuffer,

@@ -99,7 +99,7 @@ pub fn keys_to_get(inbox: &[u8]) -> impl Iterator<Item = &[u8]> {
     leading_gets(inbox).map(|(key, _)| key)
 }
 
-/// The same, each with the bytes after its command.
+/// Like `keys_to_get`, each with the bytes after its command.
 #[inline]
 pub(crate) fn leading_gets(mut inbox: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     std::iter::from_fn(move || {

@@ -160,7 +160,7 @@ impl<'a> Call<'a> {
         self.action_in(Scope::default(), limits)
     }
 
-    /// The same for a connection and a cluster.
+    /// Like `action`, but for a connection and a cluster.
     #[inline]
     pub fn action_in(&self, scope: Scope, limits: &Limits) -> Action {
         let parsed = match self.row.arity.allows(self.args.len()) {

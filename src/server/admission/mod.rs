@@ -208,7 +208,7 @@ impl Admission {
         Some(conn)
     }
 
-    /// The same for clients that wait for long answers.
+    /// Like `next_queued`, but for clients that wait for long answers.
     pub fn next_queued_for_long_answers(&mut self, net: &mut Net) -> Option<ConnId> {
         let conn = self.queue.pop_long()?;
         net.pause_reading(conn, false);

@@ -50,7 +50,8 @@ impl View<'_> {
         ]
     }
 
-    /// The same for `INFO` with these arguments. Two sections are long, and come only on request.
+    /// Like `sections`, but for `INFO` with these arguments. Two sections are long, and come only on
+    /// request.
     pub fn sections_for(&self, wanted: &[String]) -> Sections {
         let (mut sections, stats) = (self.sections(), &self.handlers.counts.commands);
         let is_asked =

@@ -203,7 +203,7 @@ impl Peers {
         link.map_or(0, |link| link.forward_queue.bytes())
     }
 
-    /// The same for all peers.
+    /// Like `forwarding_bytes`, but for all peers.
     pub fn forwarding_bytes_of_all(&self) -> usize {
         self.peers.values().map(|link| link.forward_queue.bytes()).sum()
     }

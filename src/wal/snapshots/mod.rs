@@ -56,7 +56,7 @@ pub fn is_temporary(name: &str) -> bool {
 
 pub struct Snapshots<F> {
     finished: Vec<SnapshotHeader>,
-    /// The same, as the owner of the log sees them.
+    /// Like `finished`, as the owner of the log sees them.
     files: Vec<SnapshotFile>,
     own: Option<SnapshotWriter<F>>,
     incoming: Option<SnapshotWriter<F>>,

@@ -5,7 +5,7 @@ use super::info::Info;
 use super::snapshot::Counts;
 use crate::cltraft::Exit;
 use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::commands::{To, Trouble};
+use crate::cltraft::commands::{CliError, To};
 use crate::json::Object;
 use crate::lines::clean;
 use crate::protocol::acl::names_in;
@@ -32,7 +32,7 @@ pub(super) fn report(
     Counts { footprint, copied, refused, .. }: &Counts,
     info: Option<&Info>,
     to: &mut To<'_>,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let (fit, bytes) = (target.capacity.check(footprint), footprint.store_bytes());
     let (missing, limit) = (info.map(missing_commands), target.capacity.store_bytes_max());
     let text = || {

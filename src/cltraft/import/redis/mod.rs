@@ -12,7 +12,7 @@ pub(super) mod snapshot;
 
 use super::super::backup::capacity::{Footprint, key_in_words};
 use super::super::backup::records::RecordSink;
-use super::super::commands::{To, Trouble, nothing_done, unless_enough};
+use super::super::commands::{CliError, To, nothing_done, unless_enough};
 use super::super::progress::ProgressLine;
 use super::super::{Exit, complain};
 use super::Target;
@@ -67,7 +67,7 @@ pub(super) fn import(
     config: &ClientConfig,
     (source, plan): (&RedisSource, &ImportPlan),
     to: &mut To<'_>,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let mut copying = Copying::prepare(source)?;
     let target = Target::for_redis(client, plan)?;
     if !plan.is_dry_run {
@@ -121,16 +121,16 @@ fn copy_libraries(
     config: &ClientConfig,
     libraries: &[Vec<u8>],
     replaces_all: bool,
-) -> Result<bool, Trouble> {
+) -> Result<bool, CliError> {
     let refused = session::Session::new(config).load_libraries(client, libraries, replaces_all);
     let in_doubt =
-        |why| Trouble::Unknown(format!("{why}\nThe keys are imported, but perhaps no functions"));
+        |why| CliError::Unknown(format!("{why}\nThe keys are imported, but perhaps no functions"));
     Ok(refused.map_err(in_doubt)? > 0)
 }
 
-fn check_complete(refused: u64, plan: &ImportPlan) -> Result<(), Trouble> {
+fn check_complete(refused: u64, plan: &ImportPlan) -> Result<(), CliError> {
     match refused > 0 && !plan.is_partial {
-        true => Err(Trouble::Input(format!(
+        true => Err(CliError::Input(format!(
             "the cluster cannot take the {refused} keys that are named above: nothing was done; \
              --partial copies the others"
         ))),
@@ -139,8 +139,8 @@ fn check_complete(refused: u64, plan: &ImportPlan) -> Result<(), Trouble> {
 }
 
 /// Redis may have lost keys, so that "nothing was done" would be wrong.
-fn cluster_unchanged(why: String) -> Trouble {
-    Trouble::Input(format!("{why}; the import is not done, and the cluster is unchanged"))
+fn cluster_unchanged(why: String) -> CliError {
+    CliError::Input(format!("{why}; the import is not done, and the cluster is unchanged"))
 }
 
 /// Also fails if Redis refuses to be read, which an empty one would not show later.
@@ -151,7 +151,7 @@ fn has_field_expiry(redis: &mut RedisConnection) -> Result<bool, String> {
 }
 
 impl Copying {
-    fn prepare(source: &RedisSource) -> Result<Self, Trouble> {
+    fn prepare(source: &RedisSource) -> Result<Self, CliError> {
         let mut redis = RedisConnection::open(source).map_err(nothing_done)?;
         let info = Info::of(&mut redis).map_err(nothing_done)?;
         info.check((7, 0)).map_err(nothing_done)?;

@@ -11,7 +11,7 @@ use crate::cltraft::backup::{name_of, open};
 use crate::cltraft::command_line::backups::FileName;
 use crate::cltraft::command_line::import::ImportPlan;
 use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::commands::{To, Trouble, nothing_done};
+use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::progress::ProgressLine;
 use crate::cltraft::{Exit, complain};
 use crate::json::Object;
@@ -59,7 +59,7 @@ pub(in crate::cltraft::import) fn import(
     config: &ClientConfig,
     (file, plan): (&FileName, &ImportPlan),
     to: &mut To<'_>,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let (name, (mut bytes, length)) = (name_of(file), open(file)?);
     let target = Target::for_redis(client, plan)?;
     let source = RdbSource { bytes: &mut bytes, name: &name, length, now_ms: unix_ms() };

@@ -145,7 +145,7 @@ fn fields<'a>(args: &mut Args<'a>) -> Result<&'a [&'a [u8]], String> {
     Some(args.rest()).filter(|fields| fields.len() == count).ok_or_else(|| error.to_owned())
 }
 
-/// The same with a condition, which may come before the fields or after them.
+/// Like `fields`, but with a condition, which may come before the fields or after them.
 fn fields_and_condition<'a>(
     cx: &Context,
     args: &mut Args<'a>,

@@ -60,7 +60,7 @@ pub fn set(cx: &Context, key: &[u8], (value, stay): (&[u8], Stay), event: &'stat
     set_shared(cx, key, (value.into(), stay), event);
 }
 
-/// The same without a copy.
+/// Like `set`, but without a copy.
 pub fn set_shared(cx: &Context, key: &[u8], (value, stay): (Rc<[u8]>, Stay), event: &'static str) {
     cx.add_work(value.len() as u64);
     cx.set(key, Stored { data: Data::String(value.into()), stay }, event);

@@ -51,7 +51,8 @@ const SEND_WORK: usize = 8 * 1024;
 const PASSED_CHANGES_PER_TURN: usize = 32 * 1024;
 /// How often a client is told how far the log is, if no change tells it.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
-/// The same for a client that sends no more. Nothing else would find out that it has gone.
+/// Like `PROGRESS_PERIOD`, but for a client that sends no more. Nothing else would find out that it has
+/// gone.
 const HALF_CLOSED_PERIOD: Duration = Duration::from_secs(10);
 /// The most bytes of changes in one frame. The next frame has the rest of an index.
 const FRAME_CHANGES_BYTES: usize = 256 * 1024;
@@ -135,7 +136,7 @@ impl RedisHandler {
 }
 
 impl BinaryClient {
-    /// The same of a binary client.
+    /// Begins the change stream of a binary client.
     pub fn stream_to_binary(
         &mut self,
         context: &mut Context<'_>,

@@ -36,11 +36,11 @@ impl EtcdClient {
 }
 
 impl EtcdCalls<'_> {
-    /// Ends streams that need a leader, if there was none for `patience`.
+    /// Ends streams that need a leader, if there was none for `timeout`.
     pub fn look_at_leader(
         &mut self,
         node: &Node,
-        patience: Duration,
+        timeout: Duration,
         (net, outbox_max): (&mut Net, usize),
         now: Instant,
     ) {
@@ -49,7 +49,7 @@ impl EtcdCalls<'_> {
             return;
         }
         let since = *self.etcd.leaderless.since.get_or_insert(now);
-        if self.etcd.leaderless.is_long || now < since + patience {
+        if self.etcd.leaderless.is_long || now < since + timeout {
             return;
         }
         self.etcd.leaderless.is_long = true;

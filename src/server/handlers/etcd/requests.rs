@@ -235,7 +235,7 @@ impl EtcdClient {
         self.submit(context, id, about, request)
     }
 
-    /// The same for a request that needs no permission.
+    /// Like `ask_node`, but for a request that needs no permission.
     pub(super) fn submit(
         &mut self,
         context: &mut Context<'_>,

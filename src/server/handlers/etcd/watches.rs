@@ -269,7 +269,7 @@ impl Watches {
         self.positions.range(from.min(end)..end).map(|(at, _)| *at)
     }
 
-    /// The same without the newest one.
+    /// Like `due`, but without the newest one.
     fn behind(&self, from: ChangeId, store: &Store) -> Option<ChangeId> {
         let mut due = self.due(from, store);
         due.next_back();

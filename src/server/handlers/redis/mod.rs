@@ -57,7 +57,7 @@ pub struct RedisHandler {
     pub consumer: held_pops::Consumer,
     /// The log index of its newest answered write.
     written: Index,
-    /// The same before the last barrier, which resets `written`.
+    /// The log index of its newest answered write before the last barrier, which resets `written`.
     written_earlier: Index,
     /// This node has just learned that all acknowledged writes are in the log up to this index.
     /// `Index::MAX`: it has asked in vain.

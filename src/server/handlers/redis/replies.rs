@@ -40,7 +40,7 @@ impl Context<'_> {
         self.say(client, |out, _| resp::put_error(out, error))
     }
 
-    /// The same in the words that text clients expect of the store.
+    /// Answers with a failure, in the words that Redis clients expect of the store.
     pub fn say_failed(&mut self, client: &mut RedisHandler, failure: Failure) -> Step {
         let answer = crate::kv::Answer::Failed(failure);
         self.say(client, |out, _| redis::answer_to_resp(&answer, redis::Reply::default(), out))

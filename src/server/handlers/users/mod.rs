@@ -105,7 +105,7 @@ impl Login {
         login.log_in(users, wanted).map(|()| login)
     }
 
-    /// The same for calls of etcd's API.
+    /// Like `of_password`, but for calls of etcd's API.
     pub fn for_etcd(self) -> Self {
         Login { is_of_etcd: true, ..self }
     }

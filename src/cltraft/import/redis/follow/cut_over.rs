@@ -10,7 +10,7 @@ use super::workers::check_workers;
 use super::{CAUGHT_UP_LAG, master_info, replica_name};
 use crate::client::{Client, ClientConfig};
 use crate::cltraft::command_line::import::RedisSource;
-use crate::cltraft::commands::{To, Trouble, nothing_done};
+use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::{Exit, complain};
 use crate::json::Object;
 use std::thread;
@@ -33,7 +33,7 @@ pub(in crate::cltraft::import) fn cut_over(
     config: &ClientConfig,
     (source, is_forced): (&RedisSource, bool),
     to: &mut To<'_>,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let is_over = |since: Instant| config.total_timeout.is_some_and(|it| since.elapsed() > it);
     if is_complete(client)? {
         return Err(nothing_done("no import into this cluster is running".to_owned()));
@@ -62,8 +62,8 @@ pub(in crate::cltraft::import) fn cut_over(
     Ok(Exit::Done)
 }
 
-fn in_doubt(why: &str) -> Trouble {
-    Trouble::Unknown(format!("{why}; outcome unknown\n{IN_DOUBT}"))
+fn in_doubt(why: &str) -> CliError {
+    CliError::Unknown(format!("{why}; outcome unknown\n{IN_DOUBT}"))
 }
 
 fn is_complete(client: &mut Client) -> Result<bool, crate::client::ClientError> {
@@ -115,7 +115,7 @@ fn check_sentinels(redis: &mut RedisConnection) -> Result<(), String> {
     }
 }
 
-fn pause(redis: &mut RedisConnection, name: &str) -> Result<(), Trouble> {
+fn pause(redis: &mut RedisConnection, name: &str) -> Result<(), CliError> {
     let mut queue = |words: &[&[u8]]| redis.ask(words)?.bytes().map(drop);
     queue(&[b"MULTI"])
         .and_then(|()| queue(&[b"PUBLISH", CHANNEL, name.as_bytes()]))

@@ -27,7 +27,7 @@ use crate::client::{Client, ClientConfig};
 use crate::cltraft::backup::load::{Loading, incomplete, write_all};
 use crate::cltraft::command_line::import::{ImportPlan, RedisSource};
 use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::commands::{To, Trouble, nothing_done};
+use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::progress::ProgressLine;
 use crate::cltraft::{Exit, complain};
 use crate::json::Object;
@@ -106,7 +106,7 @@ pub(in crate::cltraft::import) fn follow(
     config: &ClientConfig,
     (source, plan): (&RedisSource, &ImportPlan),
     to: &mut To<'_>,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let info = RedisConnection::open(source).and_then(|mut redis| master_info(&mut redis));
     let (info, mut target) = (info.map_err(nothing_done)?, Target::for_redis(client, plan)?);
     if target.capacity.feature_level().is_none_or(|level| level < LEVEL_8) {

@@ -67,7 +67,7 @@ impl Blocking {
         match waiter.command.judge(what, answer) {
             Tried::Reply(reply) => {
                 if let (Try::Pop, Some(index)) = (what, written) {
-                    self.turns.note_served(&waiter.command, index);
+                    self.fairness.note_served(&waiter.command, index);
                 }
                 return Some(reply);
             }
@@ -113,7 +113,7 @@ impl Blocking {
         waiter.failures = Some((first, now));
         self.is_paused = true;
         match waiter.has_found_nothing {
-            // Its lines wake it again if there is still something.
+            // Its queues wake it again if there is still something.
             true => self.settle(id, 0),
             false => self.set_stage(id, Stage::Due(what)),
         }

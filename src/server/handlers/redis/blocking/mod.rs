@@ -7,16 +7,17 @@
 //! 1. If a key has an element to spare, the command goes to the log. Otherwise it runs as a linearizable
 //!    read, which finds its errors.
 //! 2. If there was nothing, it *settles*: it waits until this node has applied the state that said so.
-//! 3. Then it is *parked* in the line of each key ([`lines`]), in the order in which the commands came.
-//! 4. A line is looked at when a waiter is parked in it, when its key has an event, and when a request
+//! 3. Then it is *parked* in the queue of each key ([`wait_queues`]), in the order in which the commands
+//!    came.
+//! 4. A queue is looked at when a waiter is parked in it, when its key has an event, and when a request
 //!    from it has ended. It always compares the present state with its waiters, so no wake-up is lost.
 //! 5. A waiter that is woken *claims* elements and sends its command. If a client of another node was
-//!    faster, it goes on with step 2, and [`turns`] makes that node wait the next time.
+//!    faster, it goes on with step 2, and [`fairness`] makes that node wait the next time.
 
 mod answers;
-mod lines;
+mod fairness;
 mod serving;
-mod turns;
+mod wait_queues;
 
 use super::RedisHandler;
 use super::held_pops::HeldPops;
@@ -37,14 +38,14 @@ use crate::server::handlers::counts::ClientCounts;
 use crate::server::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
 use crate::server::handlers::requests::{Recipient, ReplyTo, Requests};
 use crate::server::handlers::table::RedisClients;
-use lines::{Claim, Line, Lines};
+use fairness::Fairness;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use turns::Turns;
+use wait_queues::{Claim, WaitQueue, WaitQueues};
 
 /// The most keys that one command waits for. Parking it takes a few milliseconds then.
 const BLOCKING_KEYS_MAX: usize = 16 * 1024;
-/// The memory of a waiter besides its command, and that of its place in one line besides the key.
+/// The memory of a waiter besides its command, and that of its place in one queue besides the key.
 const WAITER_BYTES: usize = 512;
 const AWAITED_KEY_BYTES: usize = 128;
 
@@ -92,8 +93,8 @@ pub struct Blocking {
     last_id: WaiterId,
     /// How many waiters count as blocked.
     blocked: usize,
-    lines: Lines,
-    turns: Turns,
+    queues: WaitQueues,
+    fairness: Fairness,
     /// Of requests in flight. They outlive a waiter whose client has gone.
     claims: BTreeMap<WaiterId, Claim>,
     /// Answers that take effect here once their index is applied. Until then the state of this node
@@ -139,8 +140,8 @@ impl Blocking {
             by_conn: BTreeMap::new(),
             last_id: 0,
             blocked: 0,
-            lines: Lines::default(),
-            turns: Turns::new(config.heartbeat),
+            queues: WaitQueues::default(),
+            fairness: Fairness::new(config.heartbeat),
             claims: BTreeMap::new(),
             settling: BTreeMap::new(),
             deadlines: BTreeSet::new(),
@@ -161,22 +162,22 @@ impl Blocking {
 
     /// The keys that parked clients wait for.
     pub fn keys(&self) -> usize {
-        self.lines.keys()
+        self.queues.keys()
     }
 
     /// Those among them whose deletion would end a wait, because a consumer group reads them.
     pub fn group_keys(&self) -> usize {
-        self.lines.group_keys()
+        self.queues.group_keys()
     }
 
     /// What parked clients wait for, in the order of the keys.
     pub(crate) fn waited_keys(&self) -> impl Iterator<Item = (Db, &[u8], &Source)> {
-        self.lines.waited_keys()
+        self.queues.waited_keys()
     }
 
     /// How many parked clients want what from this key.
     pub(crate) fn waiters_of(&self, db: Db, key: &[u8]) -> impl Iterator<Item = (&Source, usize)> {
-        self.lines.waiters_of(db, key)
+        self.queues.waiters_of(db, key)
     }
 
     pub fn is_blocked(&self, client: &RedisHandler) -> bool {
@@ -189,13 +190,13 @@ impl Blocking {
 
     /// `None`: anything may have happened.
     pub fn note_events(&mut self, events: Option<&[KeyEvent]>) {
-        self.lines.note_events(events);
+        self.queues.note_events(events);
     }
 
     /// Whether the next turn has something to do for waiters.
     pub fn has_work(&self, node: &Node) -> bool {
         !self.due.is_empty()
-            || (!self.is_paused && self.lines.has_listed())
+            || (!self.is_paused && self.queues.has_listed())
             || self.may_settle(node)
     }
 
@@ -227,7 +228,7 @@ impl Blocking {
     fn remove(&mut self, id: WaiterId) -> Option<Box<Waiter>> {
         let waiter = self.waiters.remove(&id)?;
         if matches!(waiter.stage, Stage::Parked) {
-            self.lines.unpark(id, &waiter.command);
+            self.queues.unpark(id, &waiter.command);
         }
         if let Some(deadline) = waiter.deadline {
             self.deadlines.remove(&(deadline, id));
@@ -243,34 +244,38 @@ impl Blocking {
             self.blocked += 1;
         }
         if matches!(std::mem::replace(&mut waiter.stage, stage), Stage::Parked) {
-            self.lines.unpark(id, &waiter.command);
+            self.queues.unpark(id, &waiter.command);
         }
     }
 
-    /// How many elements of a line are neither claimed here, nor left to other nodes.
-    fn spare(&self, line: &Line, elements: usize) -> usize {
-        elements.saturating_sub(self.lines.claimed(line)).saturating_sub(self.turns.owed(line))
+    /// How many elements of a queue are neither claimed here, nor left to other nodes.
+    fn spare(&self, queue: &WaitQueue, elements: usize) -> usize {
+        elements
+            .saturating_sub(self.queues.claimed(queue))
+            .saturating_sub(self.fairness.owed(queue))
     }
 
-    fn claim(&mut self, id: WaiterId, line: Line, elements: usize) {
-        self.claims.insert(id, self.lines.claim(line, elements));
+    fn claim(&mut self, id: WaiterId, queue: WaitQueue, elements: usize) {
+        self.claims.insert(id, self.queues.claim(queue, elements));
     }
 
     fn release(&mut self, id: WaiterId) {
         if let Some(claim) = self.claims.remove(&id) {
-            self.lines.release(claim);
+            self.queues.release(claim);
         }
     }
 
-    /// The first line of a command that has elements in the state of this node, and how many of them a
+    /// The first queue of a command that has elements in the state of this node, and how many of them a
     /// newcomer may take.
-    fn first_filled(&self, command: &BlockingCommand, node: &Node) -> Option<(Line, usize)> {
-        Line::all_of(command).find_map(|(line, _)| match line.supply(node.machine().store()) {
-            Supply::Elements(0) | Supply::Entries(_) | Supply::Error => None,
-            Supply::Elements(_) if self.lines.first(&line).is_some() => Some((line, 0)),
-            Supply::Elements(elements) => {
-                let spare = self.spare(&line, elements);
-                Some((line, spare.min(command.count)))
+    fn first_filled(&self, command: &BlockingCommand, node: &Node) -> Option<(WaitQueue, usize)> {
+        WaitQueue::all_of(command).find_map(|(queue, _)| {
+            match queue.supply(node.machine().store()) {
+                Supply::Elements(0) | Supply::Entries(_) | Supply::Error => None,
+                Supply::Elements(_) if self.queues.first(&queue).is_some() => Some((queue, 0)),
+                Supply::Elements(elements) => {
+                    let spare = self.spare(&queue, elements);
+                    Some((queue, spare.min(command.count)))
+                }
             }
         })
     }
@@ -293,7 +298,7 @@ impl Blocking {
         self.set_stage(id, Stage::InFlight(what));
         let Waiter { conn, command, is_silent, .. } = &*self.waiters[&id];
         if what == Try::Pop {
-            self.turns.join(command);
+            self.fairness.join(command);
         }
         let request = command.request(what, &node.cluster_limits().limits);
         let recipient =
@@ -345,8 +350,8 @@ impl RedisHandler {
             failures: None,
         };
         let id = blocking.insert(waiter, context.now);
-        if let Some((line, elements)) = spare {
-            blocking.claim(id, line, elements);
+        if let Some((queue, elements)) = spare {
+            blocking.claim(id, queue, elements);
         }
         self.sequence.asked(RequestKind::Alone, None, 0);
         self.slots.push(Pending::Blocked { waiter: id, bytes });

@@ -1,6 +1,6 @@
 //! What a turn does for waiters: it parks them, wakes them, and ends them.
 
-use super::lines::Line;
+use super::wait_queues::WaitQueue;
 use super::{Blocking, End, Stage, WaiterId, Waking};
 use crate::kv::redis::waiting::Supply;
 use crate::kv::{Answer, Failure, FailureCode};
@@ -13,7 +13,7 @@ use crate::server::admission::Admission;
 use crate::server::handlers::users::NotAllowed;
 use std::time::Instant;
 
-/// The work of a turn. Each line and each key of a waiter is one step.
+/// The work of a turn. Each queue and each key of a waiter is one step.
 const BLOCKING_STEPS_PER_TURN: usize = 4096;
 /// What a waiter costs besides its keys.
 const WAITER_STEPS: usize = 7;
@@ -55,7 +55,7 @@ impl Blocking {
         if self.leaderless_since.is_none() || self.has_no_leader {
             self.due.append(&mut self.postponed);
         }
-        self.lines.list_postponed();
+        self.queues.list_postponed();
         let unchecked = self.waiters.range(std::mem::take(&mut self.checked) + 1..);
         for (id, waiter) in unchecked.take(CHECKS_PER_TICK) {
             self.checked = *id;
@@ -106,10 +106,10 @@ impl Blocking {
         let waiter = self.waiters.get_mut(&id).filter(|it| matches!(it.stage, Stage::Settling));
         if let Some(waiter) = waiter {
             waiter.stage = Stage::Parked;
-            self.lines.park(id, &waiter.command, node.machine().store());
+            self.queues.park(id, &waiter.command, node.machine().store());
         }
         if let Some(claim) = claim {
-            self.lines.release(claim);
+            self.queues.release(claim);
         }
         self.steps_of(id)
     }
@@ -130,7 +130,7 @@ impl Waking<'_> {
         now: Instant,
     ) -> Ended {
         let blocking = &mut *self.blocking;
-        blocking.turns.follow_log(node);
+        blocking.fairness.follow_log(node);
         blocking.note_deadlines(now);
         blocking.note_polls(now);
         if is_stopping {
@@ -165,12 +165,12 @@ impl Serving<'_> {
         }
         self.steps = 0;
         while self.may_wake()
-            && let Some(line) = self.blocking().lines.next_listed()
+            && let Some(queue) = self.blocking().queues.next_listed()
         {
             self.steps += 1;
-            while self.wake_first(&line) {
+            while self.wake_first(&queue) {
                 if !self.may_wake() {
-                    self.blocking().lines.list(line);
+                    self.blocking().queues.list(queue);
                     break;
                 }
             }
@@ -179,29 +179,31 @@ impl Serving<'_> {
 
     fn may_wake(&mut self) -> bool {
         let blocking = &mut *self.waking.blocking;
-        blocking.is_paused |= blocking.lines.has_listed() && !self.node.reaches_leader();
+        blocking.is_paused |= blocking.queues.has_listed() && !self.node.reaches_leader();
         blocking.is_paused |= !blocking.waiters.is_empty() && self.admission.is_under_way_full(1);
         self.steps < BLOCKING_STEPS_PER_TURN && !blocking.is_paused
     }
 
-    /// Returns whether the first waiter has left the line.
-    fn wake_first(&mut self, line: &Line) -> bool {
+    /// Returns whether the first waiter has left the queue.
+    fn wake_first(&mut self, queue: &WaitQueue) -> bool {
         let blocking = &mut *self.waking.blocking;
-        let Some((id, after)) = blocking.lines.first(line) else { return false };
+        let Some((id, after)) = blocking.queues.first(queue) else { return false };
         let command = &blocking.waiters[&id].command;
         let (what, count) = (command.taking(), command.count);
-        match line.supply(self.node.machine().store()) {
+        match queue.supply(self.node.machine().store()) {
             Supply::Entries(last) if last <= after => return false,
             Supply::Entries(_) | Supply::Error => self.advance(id, Some(Try::Read)),
-            Supply::Elements(elements) if elements <= blocking.lines.claimed(line) => return false,
+            Supply::Elements(elements) if elements <= blocking.queues.claimed(queue) => {
+                return false;
+            }
             Supply::Elements(elements) => {
-                if blocking.spare(line, elements) == 0
-                    && blocking.turns.leaves_to_others(line, self.now)
+                if blocking.spare(queue, elements) == 0
+                    && blocking.fairness.leaves_to_others(queue, self.now)
                 {
-                    blocking.lines.postpone(line.clone());
+                    blocking.queues.postpone(queue.clone());
                     return false;
                 }
-                blocking.claim(id, line.clone(), blocking.spare(line, elements).min(count));
+                blocking.claim(id, queue.clone(), blocking.spare(queue, elements).min(count));
                 self.advance(id, Some(what));
             }
         }

@@ -24,7 +24,8 @@ use std::rc::Rc;
 const TRACKED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// After more changes in one turn, all clients are told that everything is old.
 const TRACKED_CHANGES_PER_TURN: usize = 64 * 1024;
-/// The same after so many bytes of keys for `BCAST` in one turn. Each look-up counts as a reader.
+/// Like `TRACKED_CHANGES_PER_TURN`, but after so many bytes of keys for `BCAST` in one turn. Each
+/// look-up counts as a reader.
 const BROADCAST_BYTES_PER_TURN: usize = 8 * 1024 * 1024;
 /// What a key takes besides its bytes, and for each client.
 const KEY_BYTES: usize = 96;

@@ -80,7 +80,7 @@ impl RdbWriter {
         Ok(())
     }
 
-    /// The same in steps: [`RdbWriter::go_on`] writes the key.
+    /// Like `add`, but in steps: [`RdbWriter::go_on`] writes the key.
     pub fn begin_key(&mut self, saved: SavedKey) -> Result<(), &'static str> {
         match &saved.data {
             Data::String(_) => {}
