@@ -53,11 +53,17 @@ impl KeysDone {
     }
 }
 
+/// The step that has paused.
+#[derive(Default)]
+struct PresentStep {
+    command: Option<Run>,
+    keys: KeysDone,
+}
+
 /// What an operation that may take several turns has done so far.
 pub(super) struct Execution {
     bounds: Bounds,
-    command: Option<Run>,
-    keys: KeysDone,
+    present: PresentStep,
     steps: Option<Box<StepsDone>>,
     /// It was given up, and has this outcome once its changes are undone.
     given_up: Option<Outcome>,
@@ -70,7 +76,6 @@ struct StepsDone {
     outcomes: Vec<StepOutcome>,
     /// For the typed operations.
     budget: Budget,
-    keys: KeysDone,
     /// What the finished commands have used.
     used: Bounds,
     bounds: Bounds,
@@ -86,7 +91,7 @@ enum Stop {
 
 impl Execution {
     pub fn within(bounds: Bounds) -> Self {
-        Execution { bounds, command: None, keys: KeysDone::default(), steps: None, given_up: None }
+        Execution { bounds, present: PresentStep::default(), steps: None, given_up: None }
     }
 
     /// Whether the operation may need more than one slice.
@@ -118,7 +123,7 @@ impl Execution {
                 Ops::One(Step { db, op: Op::Command(invocation), .. }) => {
                     self.execute(store, (*db, invocation), at, until).map(Outcome::reply)
                 }
-                Ops::One(step) => self.keys.resume(store, step, at, until),
+                Ops::One(step) => self.present.keys.resume(store, step, at, until),
                 Ops::Transaction(transaction) => self.transact(store, *transaction, at, until),
             };
             if self.given_up.is_none() {
@@ -138,18 +143,23 @@ impl Execution {
         until: u64,
     ) -> Option<Vec<u8>> {
         if !command.1.may_be_given_up() {
-            return run(&mut self.command, store, command, (at, 0), self.bounds, until).0;
+            return run(&mut self.present.command, store, command, (at, 0), self.bounds, until).0;
         }
-        if self.command.is_none() {
+        if self.present.command.is_none() {
             store.begin();
             let keyspace = &Writable(store, at.index);
-            let run =
-                self.command.insert(Run::new(command, moment_of(at, 0), keyspace, Bounds::NONE));
+            let run = self.present.command.insert(Run::new(
+                command,
+                moment_of(at, 0),
+                keyspace,
+                Bounds::NONE,
+            ));
             if self.bounds.is_allowance {
                 run.fit_into(self.bounds.reply_bytes / 2);
             }
         }
-        let (reply, used, _) = run(&mut self.command, store, command, (at, 0), Bounds::NONE, until);
+        let (reply, used, _) =
+            run(&mut self.present.command, store, command, (at, 0), Bounds::NONE, until);
         let Some(error) = self.bounds.exceeded_by(used) else {
             return reply.inspect(|_| store.commit());
         };
@@ -158,7 +168,7 @@ impl Execution {
     }
 
     fn give_up(&mut self, store: &mut Store, outcome: Outcome) {
-        self.command.take().into_iter().for_each(|command| store.discard_run(command));
+        self.present.command.take().into_iter().for_each(|command| store.discard_run(command));
         self.given_up = Some(outcome);
     }
 
@@ -179,7 +189,7 @@ impl Execution {
         }
         let begin = || Box::new(StepsDone::begin(store, &transaction, self.bounds));
         let done = self.steps.get_or_insert_with(begin);
-        let outcome = match done.resume(&mut self.command, store, (&transaction, at), until) {
+        let outcome = match done.resume(&mut self.present, store, (&transaction, at), until) {
             Ok(()) => {
                 store.commit();
                 return Some(Outcome::Transaction(Some(match transaction.reply {
@@ -257,21 +267,12 @@ impl StepsDone {
         }
         let budget = Budget::of(answer_bytes);
         let used = Bounds::default();
-        StepsDone {
-            bytes: 0,
-            count: 0,
-            outcomes: Vec::new(),
-            budget,
-            keys: KeysDone::default(),
-            used,
-            bounds,
-            can_undo,
-        }
+        StepsDone { bytes: 0, count: 0, outcomes: Vec::new(), budget, used, bounds, can_undo }
     }
 
     fn resume(
         &mut self,
-        command: &mut Option<Run>,
+        PresentStep { command, keys }: &mut PresentStep,
         store: &mut Store,
         (transaction, at): (&Transaction<'_>, EntryMoment),
         until: u64,
@@ -289,7 +290,7 @@ impl StepsDone {
                     at,
                     until,
                 )?,
-                _ => self.operation(store, &step, at, until)?,
+                _ => self.operation(keys, store, &step, at, until)?,
             }
             (self.bytes, self.count) = (end, self.count + 1);
             if store.work() >= until {
@@ -325,6 +326,7 @@ impl StepsDone {
 
     fn operation(
         &mut self,
+        keys: &mut KeysDone,
         store: &mut Store,
         step: &Step<'_>,
         at: EntryMoment,
@@ -336,7 +338,7 @@ impl StepsDone {
                 return if is_unchanged { Ok(()) } else { Err(Stop::Conflict) };
             }
             Op::Read(op, sees) => self.read(store, op, (step.db, sees), at)?,
-            _ => self.keys.resume(store, step, at, until).ok_or(Stop::Paused)?.into_step(),
+            _ => keys.resume(store, step, at, until).ok_or(Stop::Paused)?.into_step(),
         };
         // A change that cannot be undone is done, whatever the length of its error.
         match self.budget.answer_bytes.checked_sub(outcome.bytes()) {

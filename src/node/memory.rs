@@ -146,11 +146,11 @@ impl Node {
         Some((memory.free_bytes() / 2).max(ALLOWANCE_BYTES_MIN))
     }
 
-    /// The bounds of a command that only reads. `is_alone`: no other one is writing a long reply.
-    /// A reply takes twice its length while its buffer is resized.
-    pub(super) fn bounds_of_read(&self, is_alone: bool) -> Bounds {
+    /// The bounds of a command that only reads. A reply takes twice its length while its buffer is
+    /// resized.
+    pub(super) fn bounds_of_read(&self) -> Bounds {
         let Some(memory) = &self.capacity.memory else { return Bounds::MAX };
-        let bytes = memory.free_bytes() / if is_alone { 2 } else { 8 };
+        let bytes = memory.free_bytes() / 2;
         Bounds::allowance(bytes.max(ALLOWANCE_BYTES_MIN))
     }
 
@@ -167,7 +167,7 @@ impl Node {
 
     /// Whether there is memory to copy a value of this length into a reply.
     #[inline]
-    pub(crate) fn reserve_for_reply(&self, bytes: usize) -> bool {
+    pub(super) fn reserve_for_reply(&self, bytes: usize) -> bool {
         bytes <= ALLOWANCE_BYTES_MIN || self.reserve_memory(bytes)
     }
 

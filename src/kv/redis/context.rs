@@ -23,6 +23,9 @@ pub(super) const ELEMENT_WORK: u64 = 250;
 /// decides when a command pauses.
 const SEARCH_WORK: u64 = 750;
 
+/// A longer element is copied into the reply in parts of this length.
+pub(super) const PART_BYTES: usize = 64 * 1024;
+
 /// The memory of an element besides its bytes, roughly.
 const ELEMENT_BYTES: usize = 48;
 
@@ -57,8 +60,6 @@ pub(super) struct Context {
     pub work: Cell<u64>,
     pub search_work: Cell<u64>,
     pub built_bytes: Cell<usize>,
-    /// The length of the value that the command copies into its reply when it goes on.
-    pub next_value_bytes: Cell<usize>,
     /// The command pauses when it has done this much work of both kinds.
     pub pause_at: Cell<u64>,
 }
@@ -271,7 +272,7 @@ impl Context {
         self.work.get().saturating_add(self.search_work.get())
     }
 
-    fn pause(&self) -> impl Future<Output = ()> {
+    pub fn pause(&self) -> impl Future<Output = ()> {
         let goes_on = || self.all_work() < self.pause_at.get();
         poll_fn(move |_| if goes_on() { Poll::Ready(()) } else { Poll::Pending })
     }
@@ -343,18 +344,55 @@ impl Context {
         self
     }
 
-    pub fn optional(&self, bytes: Option<&[u8]>) -> Replied {
-        bytes.map_or_else(|| self.null(), |bytes| self.bulk(bytes))
+    /// An [`element`](Context::element) or null, which counts as a step.
+    pub async fn value(&self, bytes: Option<&[u8]>) -> Replied {
+        self.step(bytes.map_or(0, <[u8]>::len)).await;
+        let Some(bytes) = bytes else { return self.null() };
+        self.element(bytes).await
     }
 
-    /// Like `optional`, but as a step. It pauses before it copies a long value, so that many reads of
-    /// one, which may all begin in one turn, copy it one after the other.
-    pub async fn value(&self, bytes: Option<&[u8]>) -> Replied {
-        let length = bytes.map_or(0, <[u8]>::len);
-        self.next_value_bytes.set(length);
-        self.step(length).await;
-        self.next_value_bytes.set(0);
-        self.optional(bytes)
+    /// A bulk string from the store, which may be long. The command may pause within it, so that it
+    /// takes memory a part at a time, and a streamed reply never has all of it.
+    pub fn element(&self, bytes: &[u8]) -> impl Future<Output = Replied> {
+        let mut copied = 0;
+        poll_fn(move |_| self.poll_copy(bytes, &mut copied, true))
+    }
+
+    /// Like `element`, but for bytes that are RESP already.
+    pub fn raw_element(&self, bytes: &[u8]) -> impl Future<Output = Replied> {
+        let mut copied = 0;
+        poll_fn(move |_| self.poll_copy(bytes, &mut copied, false))
+    }
+
+    #[inline(never)]
+    fn poll_copy(&self, bytes: &[u8], copied: &mut usize, is_bulk: bool) -> Poll<Replied> {
+        if bytes.len() <= PART_BYTES {
+            return Poll::Ready(if is_bulk { self.bulk(bytes) } else { self.raw(bytes) });
+        }
+        if *copied == 0 {
+            self.expect_long(bytes.len());
+            is_bulk.then(|| self.raw(format!("${}\r\n", bytes.len()).as_bytes()));
+        }
+        for part in bytes[*copied..].chunks(PART_BYTES) {
+            self.raw(part);
+            *copied += part.len();
+            self.note_part();
+            if self.all_work() >= self.pause_at.get() {
+                return Poll::Pending;
+            }
+        }
+        Poll::Ready(self.raw(if is_bulk { resp::CRLF } else { b"" }))
+    }
+
+    /// So many bytes follow in parts. Pages that are not written yet cost nothing, and growing would
+    /// copy.
+    pub fn expect_long(&self, bytes: usize) {
+        self.reply.borrow_mut().reserve(bytes + PART_BYTES);
+    }
+
+    /// The command has copied [`PART_BYTES`]. That only decides when it pauses.
+    pub fn note_part(&self) {
+        self.search_work.set(self.search_work.get() + PART_BYTES as u64 / BYTES_PER_WORK);
     }
 
     /// Bytes that are RESP already.

@@ -171,6 +171,8 @@ pub(crate) struct Run {
     pub has_failed: bool,
     /// How many of the keys that it has looked at exist, and how many do not.
     pub lookups: (u64, u64),
+    /// The memory of the values that it has looked at.
+    pub source_bytes: usize,
     /// The length of the values that it has freed by replacing them within their transaction.
     pub rewritten_bytes: usize,
 }
@@ -202,7 +204,6 @@ impl Run {
             work: Cell::new(0),
             search_work: Cell::new(0),
             built_bytes: Cell::new(0),
-            next_value_bytes: Cell::new(0),
             pause_at: Cell::new(0),
         });
         let Invocation { row, level, words, .. } = *invocation;
@@ -218,6 +219,7 @@ impl Run {
             has_written: false,
             has_failed: false,
             lookups: (0, 0),
+            source_bytes: 0,
             rewritten_bytes: 0,
         }
     }
@@ -230,14 +232,8 @@ impl Run {
     /// What it has used so far. After its end, that lacks the reply.
     pub fn used(&self) -> Bounds {
         let built_bytes = self.context.built_bytes.get();
-        let (work, reply_bytes) =
-            (self.context.work.get(), self.context.reply.borrow().len() + self.next_value_bytes());
+        let (work, reply_bytes) = (self.context.work.get(), self.context.reply.borrow().len());
         Bounds { work, reply_bytes, built_bytes, is_allowance: false }
-    }
-
-    /// The length of the value that it copies into its reply when it goes on.
-    pub fn next_value_bytes(&self) -> usize {
-        self.context.next_value_bytes.get()
     }
 
     /// Why it is beyond its bounds, if it is.
@@ -277,11 +273,6 @@ impl Run {
         self.context.late_heads.take()
     }
 
-    /// The memory of the large collections that a read has taken.
-    pub fn source_bytes(&self) -> usize {
-        self.context.mailbox.borrow().discarded.iter().map(Collection::memory_bytes).sum()
-    }
-
     /// See [`Context::fitting_bytes`].
     pub fn fit_into(&mut self, bytes: usize) {
         self.context.fitting_bytes.set(bytes);
@@ -291,8 +282,8 @@ impl Run {
     /// nothing.
     fn reserve_for_long_reply(&self) {
         let mut reply = self.context.reply.borrow_mut();
-        // A reply that is much longer already has one long value, which must not be copied twice.
-        if (LONG_REPLY_BYTES..4 * LONG_REPLY_BYTES).contains(&reply.len()) {
+        // A much larger buffer was made for one long value, which must not be copied twice.
+        if reply.len() >= LONG_REPLY_BYTES && reply.capacity() < 4 * LONG_REPLY_BYTES {
             let missing = RESERVED_REPLY_BYTES_MAX.saturating_sub(reply.len());
             reply.reserve_exact(missing);
         }
@@ -336,6 +327,10 @@ impl Run {
         }
         let stored = keyspace.to_read(*db, key)?.and_then(|store| store.stored(key));
         *if stored.is_some() { &mut self.lookups.0 } else { &mut self.lookups.1 } += 1;
+        self.source_bytes += stored.as_ref().map_or(0, |stored| match &stored.data {
+            Data::String(value) => value.len(),
+            Data::Collection(collection) => collection.memory_bytes(),
+        });
         // The key may be deleted before a read ends, and then this is the last reference.
         if let Some(Stored { data: Data::Collection(collection), .. }) = &stored
             && keyspace.is_read_only()

@@ -7,7 +7,7 @@
 use super::context::LateHead;
 use super::{ReadOnly, Run};
 
-/// The work for one piece, which then has up to about a megabyte, or one element.
+/// The work for one piece, which then has up to about a megabyte.
 const PIECE_WORK: u64 = 250_000;
 
 #[derive(Debug)]
@@ -24,11 +24,6 @@ impl StreamedReply {
     /// Both runs are of the same read, and have paused after they have taken their keys.
     pub fn new([rehearsal, run]: [Run; 2]) -> Self {
         StreamedReply { rehearsal, run, heads: None, passed_bytes: 0 }
-    }
-
-    /// See [`Run::next_value_bytes`].
-    pub fn next_value_bytes(&self) -> usize {
-        if self.heads.is_none() { &self.rehearsal } else { &self.run }.next_value_bytes()
     }
 
     /// The next piece, which may be empty, and whether it is the last.

@@ -42,7 +42,7 @@ impl Node {
         (db, invocation): (Db, Invocation<'_>),
         seed: u64,
     ) -> Wanted {
-        let mut bounds = self.bounds_of_read(self.reads.commands.is_empty());
+        let mut bounds = self.bounds_of_read();
         // The longest value waits for memory if that is taken now, instead of being refused.
         let longest = self.config.limits.value_bytes_max as usize + SHORT_REPLY_BYTES;
         bounds.reply_bytes = bounds.reply_bytes.max(longest);
@@ -61,8 +61,8 @@ impl Node {
             None => {
                 let deadline_ticks = self.now_ticks + self.config.forward_timeout_ticks;
                 let may_stream = matches!(origin, Origin::Client { .. })
-                    && !invocation.row.signature.has(Flag::Blocking)
-                    && run.source_bytes() > SHORT_REPLY_BYTES
+                    && !invocation.row.signature.has(Flag::Write)
+                    && run.source_bytes > SHORT_REPLY_BYTES
                     && invocation.words.len() < SHORT_REPLY_BYTES;
                 let again = |()| {
                     let mut run =
@@ -136,17 +136,16 @@ impl Node {
             {
                 self.discard_streamed_reply(*reply);
             }
-            let is_long = reply_bytes > SHORT_REPLY_BYTES;
-            // That is below the bounds of any read. One long value gains nothing from pieces.
-            let has_pieces = reply_bytes - command.run.next_value_bytes() > SHORT_REPLY_BYTES;
-            if has_pieces
+            // That is below the bounds of any read.
+            if reply_bytes > SHORT_REPLY_BYTES
                 && command.streamed.is_some()
                 && reply_bytes > self.free_memory_bytes() / 16
             {
                 self.lack_memory(origin, *command);
                 continue;
             }
-            if is_long && !self.reserve_memory(command.run.next_value_bytes() + SHORT_REPLY_BYTES) {
+            let bytes = reply_bytes + built_bytes;
+            if bytes > SHORT_REPLY_BYTES && !self.reserve_memory(SHORT_REPLY_BYTES) {
                 self.wait_for_memory(origin, command);
                 continue;
             }
@@ -157,6 +156,11 @@ impl Node {
                 Some(reply) => {
                     self.answer(origin, self.replied(reply, command.index));
                     self.discard_command(*command);
+                }
+                // Each read may take half of the free memory, so a large one ends before the others
+                // grow.
+                None if bytes > self.free_memory_bytes() / 16 => {
+                    self.reads.commands.push_front((origin, command))
                 }
                 None => {
                     let at = self.reads.commands.len().min(INTERLEAVED_COMMANDS - 1);

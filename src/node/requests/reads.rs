@@ -351,7 +351,7 @@ impl Node {
             if let Request::Read(op) = &request
                 && let Some(range) = op.listed_range()
             {
-                let bytes_max = bytes_max.min(self.bounds_of_read(true).reply_bytes);
+                let bytes_max = bytes_max.min(self.bounds_of_read().reply_bytes);
                 let listing = Listing::new(self.machine.store(), range, bytes_max);
                 let unfinished = self.list((origin, self.machine.applied(), listing), FIRST_STEPS);
                 self.reads.listings.extend(unfinished);

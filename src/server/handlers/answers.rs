@@ -26,17 +26,12 @@ impl Handlers {
         if matches!(answer, Answer::Failed(_))
             && let Some(reply) = node.take_streamed_reply(ticket)
         {
-            match asked.recipient {
-                Recipient { conn, reply: ReplyTo::Slot(slot), is_silent: false, .. } => {
-                    self.all
-                        .redis()
-                        .get_mut(conn)
-                        .into_iter()
-                        .for_each(|it| it.begin_streamed_reply(slot, &asked));
-                    self.redis.streamed.add(conn, slot, reply);
+            match self.slot_for_pieces(&asked) {
+                Some(slot) => {
+                    self.redis.streamed.add(asked.recipient.conn, slot, reply);
                     return asked.recipient;
                 }
-                _ => node.discard_streamed_reply(*reply),
+                None => node.discard_streamed_reply(*reply),
             }
         }
         self.redis.held_pops.note_answer(&answer);
@@ -62,6 +57,20 @@ impl Handlers {
             }
         }
         asked.recipient
+    }
+
+    /// The slot that now waits for a streamed reply, if the recipient can take one.
+    fn slot_for_pieces(&mut self, asked: &Asked) -> Option<SlotId> {
+        match asked.recipient {
+            Recipient { conn, reply: ReplyTo::Slot(slot), is_silent: false, .. } => {
+                self.all.redis().get_mut(conn)?.begin_streamed_reply(slot, asked);
+                Some(slot)
+            }
+            Recipient { reply: ReplyTo::Waiter(id), .. } => {
+                Waking::of(self).begin_streamed_reply(id)
+            }
+            _ => None,
+        }
     }
 
     fn answer_frame(

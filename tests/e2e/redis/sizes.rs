@@ -322,3 +322,25 @@ fn pending_entries_do_not_take_a_node_past_its_limit() {
     assert!(refused.starts_with("-OOM") && refused.contains("acknowledge"), "{refused}");
     assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
 }
+
+#[test]
+fn many_reads_of_the_longest_element_fit_beside_a_full_store() {
+    let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    let (long, filler) = ("0123456789".repeat(1_000_000), "v".repeat(100_000));
+    for write in ["RPUSH l", "HSET h f", "XADD x 1 f", "SET s"] {
+        await_condition("free memory", || !client.ask(&format!("{write} {long}")).starts_with('-'));
+    }
+    assert!((0..1000).any(|key| client.ask(&format!("SET {key} {filler}")).starts_with("-OOM")));
+    let reads = "LRANGE l 0 -1;LINDEX l 0;HGETALL h;HSCAN h 0;HRANDFIELD h 1 WITHVALUES;DUMP s;\
+        XREAD STREAMS x 0;XREAD BLOCK 0 STREAMS x 0";
+    for read in reads.split(';') {
+        let mut readers: Vec<Resp> = (0..4).map(|_| Resp::connect(&cluster, 0)).collect();
+        readers.iter_mut().for_each(|reader| reader.send(&Vec::from_iter(read.split(' '))));
+        for mut reader in readers {
+            let reply = reader.hear();
+            assert!(reply.contains(&long), "{read}: {reply:.200}");
+            assert_eq!(reader.ask("LLEN l"), ":1");
+        }
+        assert!(cluster.peak_mib(0) < 128, "{read}: {} MiB", cluster.peak_mib(0));
+    }
+}

@@ -146,10 +146,10 @@ pub async fn all(cx: &Context, mut args: Args<'_>, parts: Parts) -> Done {
     };
     for (field, value) in hash.fields(0..count) {
         if parts != Parts::Values {
-            cx.bulk(field);
+            cx.element(field).await;
         }
         if parts != Parts::Fields {
-            cx.bulk(value);
+            cx.element(value).await;
         }
         cx.step(field.len() + value.len()).await;
     }

@@ -7,19 +7,26 @@ use crate::kv::redis::context::ELEMENT_WORK;
 use std::collections::BTreeMap;
 
 /// Returns the length of what it has written, in bytes.
-fn put_member(cx: &Context, collection: &Collection, rank: usize, with_values: bool) -> usize {
+async fn put_member(
+    cx: &Context,
+    collection: &Collection,
+    rank: usize,
+    with_values: bool,
+) -> usize {
     let mark = cx.mark();
     if with_values {
         cx.pair();
     }
     if collection.key_type() == Type::SortedSet {
         let (member, score) = collection.member_at(rank);
-        cx.bulk(member);
+        cx.element(member).await;
         with_values.then(|| cx.double(score));
     } else {
         let (field, value) = collection.field_at(rank);
-        cx.bulk(field);
-        with_values.then(|| cx.bulk(value));
+        cx.element(field).await;
+        if with_values {
+            cx.element(value).await;
+        }
     }
     cx.mark() - mark
 }
@@ -32,7 +39,7 @@ pub async fn members(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
         if collection.is_empty() {
             return Ok(cx.null());
         }
-        put_member(cx, &collection, cx.random_below(collection.cardinality()), false);
+        put_member(cx, &collection, cx.random_below(collection.cardinality()), false).await;
         return Ok(Replied);
     };
     if key_type == Type::Set {
@@ -68,7 +75,7 @@ pub async fn members(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
                 if other == place { here } else { moved.insert(other, here).unwrap_or(other) }
             }
         };
-        cx.search(put_member(cx, &collection, rank, with_values)).await;
+        cx.search(put_member(cx, &collection, rank, with_values).await).await;
     }
     Ok(Replied)
 }
@@ -96,7 +103,7 @@ pub async fn spop(cx: &Context, mut args: Args<'_>) -> Done {
     }
     for _ in 0..count {
         let rank = cx.random_below(set.len());
-        let bytes = put_member(cx, &set, rank, false);
+        let bytes = put_member(cx, &set, rank, false).await;
         set.remove_at(rank);
         cx.step(bytes).await;
     }

@@ -56,11 +56,12 @@ pub async fn scan(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
             return Err("ERR the pattern and a member are too long to be compared".to_owned());
         }
         if pattern.is_none_or(|pattern| glob::matches(pattern, member)) {
-            cx.bulk(member);
-            match is_sorted_set {
-                true => Some(cx.bulk(format_double(scored(element).1).as_bytes())),
-                false => with_values.then(|| cx.bulk(value)),
-            };
+            cx.element(member).await;
+            if is_sorted_set {
+                cx.bulk(format_double(scored(element).1).as_bytes());
+            } else if with_values {
+                cx.element(value).await;
+            }
             found += 1 + usize::from(with_values);
         }
         cx.add_work(steps as u64);

@@ -223,7 +223,7 @@ pub async fn put_range(
     let mut members = set.iter(ranks);
     while let Some((member, score)) = members.next_from(is_reversed).map(scored) {
         with_scores.then(|| cx.pair());
-        cx.bulk(member);
+        cx.element(member).await;
         with_scores.then(|| cx.double(score));
         cx.step(member.len()).await;
     }

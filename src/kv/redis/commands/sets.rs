@@ -68,7 +68,7 @@ pub async fn put_members(cx: &Context, set: &Collection) -> Replied {
         return Replied;
     }
     for (member, _) in set.fields(0..set.len()) {
-        cx.bulk(member);
+        cx.element(member).await;
         cx.step(member.len()).await;
     }
     Replied

@@ -174,7 +174,11 @@ pub async fn sort(cx: &Context, mut args: Args<'_>, may_store: bool) -> Done {
                     cx.build(bytes.len());
                 }
                 None => {
-                    cx.optional(value.as_deref());
+                    if value.is_some() {
+                        cx.element(bytes).await
+                    } else {
+                        cx.null()
+                    };
                 }
             }
             cx.step(4 * bytes.len()).await;

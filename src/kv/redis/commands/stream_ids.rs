@@ -59,7 +59,8 @@ pub async fn put_entry(cx: &Context, id: EntryId, fields: Option<&[u8]>) -> Repl
     cx.step(fields.map_or(0, <[u8]>::len)).await;
     cx.array(2);
     put_id(cx, id);
-    fields.map_or_else(|| cx.null_array(), |fields| cx.raw(fields))
+    let Some(fields) = fields else { return cx.null_array() };
+    cx.raw_element(fields).await
 }
 
 /// An array of at most `count` of the entries with these ranks.

@@ -30,7 +30,7 @@ struct Running {
     reply: Box<StreamedReply>,
     /// Its client had too much to read in the last turn.
     is_stalled: bool,
-    /// Since when it has waited for its client, or for memory.
+    /// Since when it has waited for its client.
     waits_since: Option<Instant>,
 }
 
@@ -64,8 +64,7 @@ impl StreamedReplies {
                 continue;
             };
             let is_next = client.slots.first_id() == it.slot;
-            let moves =
-                is_next && !is_stalled && node.reserve_for_reply(it.reply.next_value_bytes());
+            let moves = is_next && !is_stalled;
             it.is_stalled = is_stalled;
             it.waits_since = it.waits_since.or(Some(now)).filter(|_| is_next && !moves);
             if it.waits_since.is_some_and(|since| now > since + STREAMED_SILENT_TIMEOUT)

@@ -106,7 +106,7 @@ pub async fn dump(cx: &Context, mut args: Args<'_>) -> Done {
     let version = match &data {
         Data::String(value) => {
             cx.step(4 * value.len()).await;
-            out.kind(STRING).string(value);
+            out.kind(STRING).long_string(value).await;
             9
         }
         Data::Collection(stream) if stream.key_type() == Type::Stream => {

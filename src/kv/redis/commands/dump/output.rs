@@ -1,6 +1,6 @@
 //! Writes the lengths, strings and listpacks of a payload into the reply.
 
-use crate::kv::redis::context::{Context, Replied};
+use crate::kv::redis::context::{Context, PART_BYTES, Replied};
 
 /// The Jones polynomial, reflected.
 const CRC_POLYNOMIAL: u64 = 0x95AC_9329_AC4B_C9B5;
@@ -19,9 +19,6 @@ static CRC_TABLE: [u64; 256] = {
 pub fn crc64(crc: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(crc, |crc, byte| CRC_TABLE[usize::from(crc as u8 ^ byte)] ^ (crc >> 8))
 }
-
-/// A long string may pause after so many bytes.
-const PART_BYTES: usize = 64 * 1024;
 
 pub struct Output<'a> {
     cx: &'a Context,
@@ -59,12 +56,17 @@ impl<'a> Output<'a> {
         self
     }
 
-    /// A file is sent while it is written, so it never has all of a long value in memory.
+    /// A file or a streamed reply is sent while it is written, so it never has all of a long value in
+    /// memory.
     async fn in_parts(&mut self, mut bytes: &[u8]) {
-        while self.key.is_some()
-            && let Some(part) = bytes.split_off(..PART_BYTES)
-        {
-            self.bytes(part).cx.step(4 * PART_BYTES).await;
+        if self.key.is_none() && bytes.len() > PART_BYTES {
+            self.cx.expect_long(bytes.len());
+        }
+        while let Some(part) = bytes.split_off(..PART_BYTES) {
+            self.bytes(part).cx.note_part();
+            // The work of `DUMP` is part of the log's format, so only a file counts more.
+            self.cx.add_work(if self.key.is_some() { PART_BYTES as u64 } else { 0 });
+            self.cx.pause().await;
         }
         self.bytes(bytes);
     }

@@ -6,6 +6,7 @@ use crate::net::Net;
 use crate::node::Node;
 use crate::protocol::redis::{Tried, Try};
 use crate::raft::Index;
+use crate::server::handlers::redis::slots::SlotId;
 use crate::server::handlers::requests::Recipient;
 use std::time::Instant;
 
@@ -25,6 +26,17 @@ impl Waking<'_> {
         if let Some(reply) = self.blocking.note_answer((id, sent), answer, node, net.woke()) {
             self.finish_waiter(id, &reply, net);
         }
+    }
+
+    /// A blocked `XREAD` has found more than fits into memory. Returns the slot for its reply.
+    pub(in crate::server::handlers) fn begin_streamed_reply(
+        &mut self,
+        id: WaiterId,
+    ) -> Option<SlotId> {
+        self.blocking.waiters.get(&id).filter(|waiter| !waiter.is_silent)?;
+        let waiter = self.blocking.remove(id)?;
+        self.clients.get_mut(waiter.conn)?.slots.take(waiter.slot);
+        Some(waiter.slot)
     }
 
     pub(super) fn finish_waiter(&mut self, id: WaiterId, reply: &[u8], net: &mut Net) {

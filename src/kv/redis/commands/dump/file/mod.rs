@@ -55,7 +55,6 @@ fn detached_context(now_ms: u64) -> Context {
         work: Cell::default(),
         search_work: Cell::default(),
         built_bytes: Cell::default(),
-        next_value_bytes: Cell::default(),
         pause_at: Cell::new(u64::MAX),
     }
 }
