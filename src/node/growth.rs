@@ -111,7 +111,12 @@ impl Capacity {
             Some(bytes) => bytes + bytes / EVICTION_EXCESS_PART,
             None => measured,
         };
-        lower(self.store_bytes_max, self.measured_bytes_max().map(widened))
+        lower(self.configured_bytes_max(), self.measured_bytes_max().map(widened))
+    }
+
+    #[inline]
+    fn configured_bytes_max(&self) -> Option<usize> {
+        lower(self.store_bytes_max, self.memory.as_ref().and_then(Memory::smaller_store_share))
     }
 
     #[inline]
@@ -121,7 +126,8 @@ impl Capacity {
 
     /// The size beyond which the leader evicts.
     pub fn eviction_mark(&self) -> Option<usize> {
-        let configured = self.store_bytes_max.map(|bytes| bytes - bytes / EVICTION_MARGIN_PART);
+        let configured =
+            self.configured_bytes_max().map(|bytes| bytes - bytes / EVICTION_MARGIN_PART);
         lower(configured, self.measured_bytes_max())
     }
 
@@ -136,6 +142,9 @@ impl Capacity {
 
     /// The flag that has set this limit of the store.
     fn flag_of(&self, bytes_max: usize) -> &'static str {
+        if self.memory.as_ref().and_then(Memory::smaller_store_share) == Some(bytes_max) {
+            return "--memory-limit of the voter with the least memory";
+        }
         let is_measured = self.store_bytes_max != Some(bytes_max);
         match is_measured || self.memory.as_ref().is_some_and(|memory| memory.gives(bytes_max)) {
             true => "--memory-limit, which defaults to the memory of the container or machine",

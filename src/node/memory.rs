@@ -32,6 +32,8 @@ const STEP_BYTES: usize = 400;
 #[derive(Debug, Clone)]
 pub(super) struct Memory {
     limit_bytes: usize,
+    /// The lowest limit of all voters.
+    lowest_limit_bytes: usize,
     /// With what was promised to large replies since it was measured.
     resident_bytes: Cell<usize>,
     /// The largest size of the store whose memory may still be resident. Deleted keys leave gaps, so the
@@ -45,6 +47,7 @@ impl Memory {
     pub fn with_store_limit(store_bytes_max: Option<usize>) -> Self {
         Memory {
             limit_bytes: 0,
+            lowest_limit_bytes: 0,
             resident_bytes: Cell::new(0),
             largest_store_bytes: 0,
             store_bytes_max,
@@ -55,6 +58,18 @@ impl Memory {
     #[inline]
     pub fn store_bytes_max(&self) -> Option<usize> {
         self.store_bytes_max
+    }
+
+    /// The share of the store at a voter that has less memory than this node.
+    #[inline]
+    pub fn smaller_store_share(&self) -> Option<usize> {
+        (self.lowest_limit_bytes < self.limit_bytes).then(|| store_share(self.lowest_limit_bytes))
+    }
+
+    /// What is free for an entry at every voter. They have the same state, and so use about as much.
+    #[inline]
+    fn free_bytes_of_all(&self) -> usize {
+        (self.lowest_limit_bytes / 16 * 15).saturating_sub(self.resident_bytes.get())
     }
 
     /// Whether this limit of the store follows from the memory.
@@ -93,8 +108,14 @@ pub(crate) fn store_share(limit_bytes: usize) -> usize {
 }
 
 impl Node {
-    /// The process may use `limit_bytes`, and uses `resident_bytes` now.
-    pub(crate) fn set_memory(&mut self, limit_bytes: usize, resident_bytes: usize) {
+    /// The process may use `limit_bytes`, and uses `resident_bytes` now. `of_voters` is the lowest limit
+    /// of the other voters.
+    pub(crate) fn set_memory(
+        &mut self,
+        limit_bytes: usize,
+        resident_bytes: usize,
+        of_voters: Option<usize>,
+    ) {
         let store_bytes = self.machine.store().stored_bytes();
         let before = self.capacity.memory.as_ref();
         let mut largest = before.map_or(0, |it| it.largest_store_bytes).min(resident_bytes);
@@ -104,6 +125,7 @@ impl Node {
         let beyond = resident_bytes.checked_sub(growth_mark(limit_bytes));
         self.capacity.memory = Some(Memory {
             limit_bytes,
+            lowest_limit_bytes: of_voters.map_or(limit_bytes, |it| it.min(limit_bytes)),
             resident_bytes: Cell::new(resident_bytes),
             largest_store_bytes: largest,
             store_bytes_max: beyond.map(|beyond| refillable_bytes(largest, beyond, limit_bytes)),
@@ -143,7 +165,7 @@ impl Node {
     #[inline]
     pub(crate) fn allowance_bytes(&self) -> Option<usize> {
         let memory = self.capacity.memory.as_ref().filter(|_| self.allows_large_requests())?;
-        Some((memory.free_bytes() / 2).max(ALLOWANCE_BYTES_MIN))
+        Some((memory.free_bytes_of_all() / 2).max(ALLOWANCE_BYTES_MIN))
     }
 
     /// The bounds of a command that only reads. A reply takes twice its length while its buffer is
@@ -237,7 +259,8 @@ impl Node {
         }
         let copies = ENTRY_COPIES + self.raft.membership().members.len();
         let needed = entry_bytes * copies + further_bytes;
-        let free = self.free_memory_bytes().saturating_sub(self.writes.growth_bytes());
+        let free = self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes_of_all);
+        let free = free.saturating_sub(self.writes.growth_bytes());
         if needed <= free {
             return Ok(());
         }

@@ -22,6 +22,7 @@ use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::binary::loaded_script::LoadedScript;
 use crate::protocol::binary::long_turn::LongTurn;
+use crate::protocol::binary::memory_limit::MemoryLimit;
 use crate::protocol::binary::peer;
 use crate::protocol::binary::ping::Ping;
 use crate::protocol::binary::publication::Publication;
@@ -247,6 +248,10 @@ impl<D: Disk> Server<D> {
         let message = take_frame(&mut self.net, conn, PEER_FRAME_BYTES_MAX, |payload| {
             if let Some(script) = LoadedScript::decode(payload)? {
                 self.handlers.redis.scripts.adopt(script);
+                return Ok(None);
+            }
+            if let Some(limit) = MemoryLimit::decode(payload)? {
+                self.peers.note_memory_limit(from, limit);
                 return Ok(None);
             }
             long_turn = LongTurn::decode(payload)?;

@@ -12,6 +12,7 @@ use super::observe::events::EventKind;
 use super::observe::page::{Sample, Totals};
 use crate::net::{ConnId, ask_this_process_to_stop};
 use crate::node::DiskSpace;
+use crate::protocol::binary::memory_limit::MemoryLimit;
 use crate::recover::while_running::{self, Decision};
 use crate::util::stamp::unix_ms;
 use crate::wal::Disk;
@@ -68,9 +69,10 @@ impl<D: Disk> Server<D> {
 
     /// Tells the node and the connections how much memory is free. `held_bytes`: what connections hold.
     pub(super) fn measure_memory(&mut self, held_bytes: usize) {
-        let Server { config, replica, net, admission, .. } = self;
+        let Server { config, replica, net, peers, admission, .. } = self;
         if let Some((limit, resident)) = config.memory_limit.zip(admission.memory.meter.bytes()) {
-            replica.inputs().set_memory(limit, resident);
+            peers.share_memory_limit(net, MemoryLimit(limit));
+            replica.inputs().set_memory(limit, resident, peers.lowest_memory_limit());
             let node = replica.node();
             let kept_bytes = held_bytes.saturating_sub(node.overdrawn_memory_bytes());
             admission.share_memory(config, kept_bytes, node.free_memory_bytes());

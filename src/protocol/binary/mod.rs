@@ -12,6 +12,7 @@ pub mod hello;
 mod limits;
 pub(crate) mod loaded_script;
 pub(crate) mod long_turn;
+pub(crate) mod memory_limit;
 pub mod peer;
 pub(crate) mod ping;
 pub mod proof;

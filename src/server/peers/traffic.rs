@@ -6,6 +6,7 @@ use super::link::Link;
 use crate::kv::FeatureLevel;
 use crate::net::Net;
 use crate::protocol::binary::frame;
+use crate::protocol::binary::memory_limit::{MEMORY_LIMIT_VERSION, MemoryLimit};
 use crate::protocol::binary::ping::{PING_VERSION, Ping};
 use crate::protocol::binary::setting::{SETTING_VERSION, SharedSetting};
 use crate::protocol::http1::exposition::Decimal;
@@ -35,6 +36,11 @@ pub struct Traffic {
     setting: SharedSetting,
     /// The flush of scripts that was sent last on it, and how many scripts have followed.
     pub(super) scripts: (u64, usize),
+    /// The memory limit of this node was sent on it.
+    has_sent_limit: bool,
+    /// That of the peer, in bytes. It outlasts the connection, because the peer has to catch up when it
+    /// returns.
+    memory_limit: Option<usize>,
 }
 
 impl Traffic {
@@ -50,6 +56,8 @@ impl Traffic {
             next_ping: now,
             setting: SharedSetting::default(),
             scripts: (0, 0),
+            has_sent_limit: false,
+            memory_limit: None,
         }
     }
 
@@ -57,7 +65,7 @@ impl Traffic {
     pub(super) fn attach(&mut self, protocol: FeatureLevel, now: Instant) {
         (self.protocol, self.release) = (Some(protocol), None);
         (self.pinged_at, self.next_ping) = (None, now);
-        (self.setting, self.scripts) = Default::default();
+        (self.setting, self.scripts, self.has_sent_limit) = Default::default();
     }
 
     fn is_ping_due(&self, now: Instant) -> bool {
@@ -90,6 +98,33 @@ impl Peers {
                 (link.traffic.pinged_at, link.traffic.next_ping) = (Some(now), now + PING_EVERY);
             }
         }
+    }
+
+    /// Sends this node's limit to the members that lack it.
+    pub(crate) fn share_memory_limit(&mut self, net: &mut Net, limit: MemoryLimit) {
+        for link in self.peers.values_mut().filter(|link| !link.traffic.has_sent_limit) {
+            let is_member = link.id.is_some_and(|id| self.membership.contains(id));
+            let takes_it = is_member && link.traffic.protocol >= Some(MEMORY_LIMIT_VERSION);
+            let Some(outbox) = link.conn.filter(|_| takes_it).and_then(|conn| net.outbox(conn))
+            else {
+                continue;
+            };
+            let before = outbox.len();
+            frame::put_frame(outbox, |out| limit.encode(out));
+            link.traffic.sent_bytes += (outbox.len() - before) as u64;
+            link.traffic.has_sent_limit = true;
+        }
+    }
+
+    pub(crate) fn note_memory_limit(&mut self, peer: NodeId, MemoryLimit(bytes): MemoryLimit) {
+        if let Some(link) = self.peers.get_mut(&number(peer)) {
+            link.traffic.memory_limit = Some(bytes);
+        }
+    }
+
+    /// The lowest limit that another voter has sent.
+    pub fn lowest_memory_limit(&self) -> Option<usize> {
+        self.membership.voters().filter_map(|id| self.traffic(number(id))?.memory_limit).min()
     }
 
     /// Sends the setting to the members that lack it. One that does not read gets it later.

@@ -162,6 +162,11 @@ fn large_command(random: &mut fastrand::Rng) -> String {
         COPY l# l# REPLACE;SORT l# ALPHA STORE l#;HSET h# ... M W;HGETALL h#;HRANDFIELD h# -N;\
         SADD t# ... M;SUNIONSTORE t# t# t#;SRANDMEMBER t# -N;SPOP t# N;ZADD z# ... 1 M;\
         ZUNIONSTORE z# 2 z# t#;ZRANGE z# 0 -1;XADD x# * f V;XRANGE x# - +;DUMP l#;KEYS *;DEL l# h# x#;\
+        HSET h# M V;HSCAN h# 0 COUNT N;LINDEX l# 0;LMOVE l# l# LEFT RIGHT;LSET l# 0 V;SMEMBERS t#;\
+        SUNION t# t#;SDIFFSTORE t# t# t#;ZRANGESTORE z# z# 0 -1;ZPOPMIN z# N;BITOP OR s# s# s#;\
+        BITFIELD s# SET u8 N 1;PFADD p# ... M;PFMERGE p# p# p#;GEOADD g# ... 13 52 M;DUMP x#;\
+        GEOSEARCHSTORE g# g# FROMLONLAT 13 52 BYRADIUS 1 km;XGROUP CREATE x# group 0;RENAME l# l#;\
+        XREADGROUP GROUP group c STREAMS x# >;XAUTOCLAIM x# group d 0 0 COUNT N;XREAD STREAMS x# 0;\
         EVAL return(#redis.call('lrange',KEYS[1],0,-1)) 1 l#;\
         EVAL return(redis.call('set',KEYS[1],string.rep('x',ARGV[1]))) 1 s# N";
     let template = random.choice(TEMPLATES.split(';').collect::<Vec<_>>()).expect("there are some");
@@ -186,7 +191,7 @@ fn random_large_commands_and_transactions_stay_within_the_memory_limit() {
     let (mut cluster, mut client) =
         single(&["--memory-limit", "128MiB", "--snapshot-log-bytes", "32MiB"]);
     let (mut random, mut refused) = (fastrand::Rng::with_seed(seed), 0);
-    for round in 0..300 {
+    for round in 0..400 {
         let commands: Vec<String> =
             (0..random.usize(1..5)).map(|_| large_command(&mut random)).collect();
         let replies = match random.bool() {
@@ -343,4 +348,26 @@ fn many_reads_of_the_longest_element_fit_beside_a_full_store() {
         }
         assert!(cluster.peak_mib(0) < 128, "{read}: {} MiB", cluster.peak_mib(0));
     }
+}
+
+#[test]
+fn the_voter_with_the_least_memory_decides_what_the_leader_accepts() {
+    let mut cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_leader();
+    let small = (leader + 1) % 3;
+    cluster.kill(small);
+    let mut command = cluster.command(small);
+    command.args(["--memory-limit", "128MiB"]);
+    cluster.start_command(small, command);
+    cluster.await_leader();
+    cluster.await_same_applied();
+    let (mut client, value) = (Resp::connect(&cluster, leader), "v".repeat(100_000));
+    let mut replies = (0..1500).map(|key| client.ask(&format!("SET {key} {value}")));
+    let refused = replies.find(|reply| reply != "+OK").expect("a refusal");
+    assert!(refused.starts_with("-OOM") && refused.contains("least memory"), "{refused}");
+    client.expect(&[("DEL 1 2 3", ":3")]);
+    let copies = (0..100).map(|key| format!("SETRANGE copy:{key} 1000000 x"));
+    assert!(transaction(&mut client, copies).contains("nothing was done"));
+    cluster.await_same_applied();
+    assert!(cluster.peak_mib(small) < 128, "{} MiB", cluster.peak_mib(small));
 }

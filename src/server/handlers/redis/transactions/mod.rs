@@ -27,7 +27,9 @@ use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::order::is_independent;
 use crate::server::handlers::redis::pending::Pending;
 use pending::{PendingExec, PendingWatch};
-use queue::{Collected, HELD_TIMES, KEY_BYTES, Queue, Queued, WATCH_BYTES, command_bytes};
+use queue::{
+    Collected, HELD_TIMES, KEY_BYTES, Queue, Queued, WATCH_BYTES, allocated_bytes, command_bytes,
+};
 use scripted::{Ordered, OrderedPart};
 use std::rc::Rc;
 
@@ -102,11 +104,14 @@ impl RedisHandler {
     /// Queues a command that comes after `MULTI`. If that fails, so does the transaction.
     pub fn queue(&mut self, context: &mut Context<'_>, call: &Call<'_>, action: Action) -> Step {
         let bytes = command_bytes(&action, call.words);
+        let allocated = allocated_bytes(&action, call.words);
         let is_read = matches!(&action, Action::Store { request, .. } if !request.is_write())
             || matches!(action, Action::Script(_));
         let read_keys = || call.keys().filter(|_| is_read);
         let read_keys_bytes: usize = read_keys().map(|key| KEY_BYTES + key.len()).sum();
-        if let Err(failure) = context.admission.may_keep(HELD_TIMES * bytes + read_keys_bytes) {
+        if let Err(failure) =
+            context.admission.may_keep(HELD_TIMES * bytes + allocated + read_keys_bytes)
+        {
             self.collected.fail();
             return context.say_failed(self, failure);
         }
@@ -119,6 +124,7 @@ impl RedisHandler {
         queue.has_collections_level |= context.node.has_collections_level();
         queue.read_keys.extend(read_keys().map(Rc::from));
         queue.read_keys_bytes += read_keys_bytes;
+        queue.allocated_bytes += allocated;
         context.say(self, |out, _| put_simple(out, "QUEUED"))
     }
 

@@ -48,6 +48,8 @@ pub(super) struct Queue {
     pub(super) has_failed: bool,
     /// The size of all commands.
     pub(super) bytes: usize,
+    /// What they take besides that, because some have allocations of their own.
+    pub(super) allocated_bytes: usize,
     /// The keys that its reads name, for client tracking, and the memory that they take.
     pub(super) read_keys: Vec<Rc<[u8]>>,
     pub(super) read_keys_bytes: usize,
@@ -165,9 +167,10 @@ impl Collected {
 
     /// What all of it takes.
     pub fn kept_bytes(&self) -> usize {
-        let read_keys_bytes = self.queue.as_ref().map_or(0, |queue| queue.read_keys_bytes);
+        let other_bytes =
+            self.queue.as_ref().map_or(0, |it| it.read_keys_bytes + it.allocated_bytes);
         let watches_bytes = (self.absent.len() + self.watched_keys.len()) * WATCH_BYTES;
-        HELD_TIMES * self.bytes() + read_keys_bytes + watches_bytes
+        HELD_TIMES * self.bytes() + other_bytes + watches_bytes
     }
 
     #[inline]
@@ -176,12 +179,19 @@ impl Collected {
     }
 }
 
-/// What a command takes while it is queued.
+/// Steps lie in one buffer, and every other command has allocations of its own.
+pub(super) fn allocated_bytes(action: &Action, words: &[&[u8]]) -> usize {
+    match action {
+        Action::Store { .. } => 0,
+        _ => size_of::<Local>() + WORD_BYTES * words.len(),
+    }
+}
+
+/// What a command counts towards the length of its transaction.
 pub(super) fn command_bytes(action: &Action, words: &[&[u8]]) -> usize {
-    // Steps lie in one buffer, and everything else has an allocation of its own.
     let Action::Store { request, .. } = action else {
-        let words_bytes: usize = words.iter().map(|word| WORD_BYTES + word.len()).sum();
-        return COMMAND_BYTES + size_of::<Local>() + words_bytes;
+        return COMMAND_BYTES
+            + words.iter().map(|word| size_of::<u32>() + word.len()).sum::<usize>();
     };
     let bytes = match request {
         Request::Write { command } => command.len(),
