@@ -137,6 +137,7 @@ impl Node {
     fn give_up(mut self) -> Outgoing {
         self.abandon_backups();
         let held = std::mem::take(&mut self.order).into_waiting().chain(self.held.take());
+        let held = held.chain(std::mem::take(&mut self.mixed).into_waiting());
         for held in held.chain(self.scripts.take_waiting()) {
             let what = "this node has dropped its state; ask another".to_string();
             self.answer(held.origin, Answer::Failed(failure(FailureCode::ShuttingDown, what)));

@@ -74,6 +74,7 @@ use peers::{PeerStatus, Peers};
 use requests::RequestIds;
 use requests::forwards::Forwards;
 use requests::held::{Held, HeldRequest};
+use requests::mixed::MixedPipelines;
 use requests::order::RequestOrder;
 use requests::outcomes::{Outcomes, TermTag};
 use requests::own_reads::OwnReads;
@@ -224,6 +225,7 @@ pub struct Node {
     forwards: Forwards,
     outcomes: Outcomes,
     order: RequestOrder,
+    mixed: MixedPipelines,
     own_reads: OwnReads,
     scripts: ScriptRouting,
     /// The approximate bytes of the unanswered requests that each peer has forwarded, and of their
@@ -319,6 +321,7 @@ impl Node {
             forwards: Forwards::default(),
             outcomes: Outcomes::default(),
             order: RequestOrder::default(),
+            mixed: MixedPipelines::default(),
             own_reads: OwnReads::default(),
             scripts: ScriptRouting::default(),
             forwarded: BTreeMap::new(),
@@ -361,7 +364,8 @@ impl Node {
     pub fn requests_pending(&self) -> usize {
         let reads = self.reads.len();
         let with_others = self.forwards.len() + self.order.waiting() + self.own_reads.len();
-        self.writes.len() + reads + with_others + self.held.len() + self.scripts.waiting()
+        let waiting = self.held.len() + self.scripts.waiting() + self.mixed.waiting();
+        self.writes.len() + reads + with_others + waiting
     }
 
     /// Steps that searches through keys have taken since this process started.

@@ -51,6 +51,7 @@ impl Node {
             || self.has_backup_reads()
             || self.reads.has_searches()
             || self.may_release_held()
+            || self.mixed.has_work()
             || self.leader_to_ask().is_some()
             || self.machine.applied() < self.raft.commit_index()
     }
@@ -100,8 +101,16 @@ impl Node {
         }
         self.continue_commands();
         self.free_some();
+        Ok(self.take_outgoing())
+    }
+
+    /// Messages and answers that have come up since the last call. None of them depends on the disk.
+    pub(crate) fn take_outgoing(&mut self) -> Outgoing {
+        if !self.mixed.is_empty() {
+            self.mixed.note_answers(&self.answers);
+        }
         let messages = std::mem::take(&mut self.messages);
-        Ok(Outgoing { messages, answers: std::mem::take(&mut self.answers) })
+        Outgoing { messages, answers: std::mem::take(&mut self.answers) }
     }
 
     /// Sets how much work ([`crate::kv::Needs`]) a turn spends on one large entry. It changes no result.
@@ -136,8 +145,7 @@ impl Node {
         self.raft.drop_messages();
         self.abort_reads();
         self.notice_lost_leadership();
-        let messages = std::mem::take(&mut self.messages);
-        Outgoing { messages, answers: std::mem::take(&mut self.answers) }
+        self.take_outgoing()
     }
 
     pub(super) fn abort_reads(&mut self) {

@@ -284,7 +284,7 @@ impl Node {
         self.release_behind(&forwarded);
     }
 
-    fn take_up(&mut self, held: Vec<HeldRequest>) {
+    pub(super) fn take_up(&mut self, held: Vec<HeldRequest>) {
         for HeldRequest { origin, request, routing } in held {
             self.handle_request(origin, request, routing);
         }

@@ -8,6 +8,7 @@ mod in_order;
 mod local_reads;
 pub(in crate::node) mod long_outcomes;
 mod lowering;
+pub(in crate::node) mod mixed;
 pub(in crate::node) mod order;
 pub(in crate::node) mod outcomes;
 pub(in crate::node) mod own_reads;
@@ -154,6 +155,13 @@ impl Node {
             let (id, value_bytes) = (self.next_id(), self.value_bytes(&request));
             self.order.wait(client, id, HeldRequest { origin, request, routing });
             return value_bytes;
+        }
+        if !self.mixed.is_empty()
+            && let Routing::Forward { client, .. } = routing
+            && let Some(queue) = self.mixed.queue_for(client, origin, request.is_write())
+        {
+            queue.push_back(HeldRequest { origin, request, routing });
+            return 0;
         }
         if self.is_holding() || !self.held.is_empty() {
             let value_bytes = self.value_bytes(&request);
@@ -553,6 +561,10 @@ impl Node {
     /// again, because the state may have changed.
     pub(in crate::node) fn release_held(&mut self) {
         self.follow_leader();
+        if !self.mixed.is_empty() {
+            let ready = self.mixed.take_ready(|client| self.order.is_behind(client));
+            self.take_up(ready);
+        }
         if self.may_release_held() {
             for HeldRequest { origin, request, routing } in self.held.take() {
                 match self.check(&request) {

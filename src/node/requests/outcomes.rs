@@ -258,13 +258,14 @@ impl Node {
     }
 
     fn repeat_lost(&mut self, is_lost: impl Fn(u64, &Forwarded) -> bool) {
-        let mut lost: Vec<_> =
-            self.forwards.by_id.iter_mut().filter(|(id, it)| is_lost(**id, it)).collect();
-        // Only a leader keeps the order between the reads and the writes of a client.
+        let lost: Vec<_> =
+            self.forwards.by_id.iter().filter(|(id, it)| is_lost(**id, it)).collect();
         let writes = lost.iter().filter(|(_, it)| it.trace == Trace::OwnWrite);
         let writers: BTreeSet<u64> = writes.map(|(_, it)| it.client).collect();
-        for (_, read) in lost.iter_mut().filter(|(_, it)| it.trace == Trace::OwnRead) {
-            read.may_repeat &= !writers.contains(&read.client);
+        for (_, read) in lost.iter().filter(|(_, it)| it.trace == Trace::OwnRead) {
+            if writers.contains(&read.client) {
+                self.mixed.expect(read.client);
+            }
         }
         for id in lost.into_iter().map(|(id, _)| *id).collect::<Vec<_>>() {
             self.repeat(id);

@@ -11,7 +11,7 @@
 use super::{Caller, overloaded};
 use crate::kv::collections::Collection;
 use crate::kv::{Answer, COLLECTIONS_LEVEL, FeatureLevel, Outcome, Request};
-use crate::node::{HeldRequest, Node, Origin, Outgoing, Routing, Ticket};
+use crate::node::{HeldRequest, Node, Origin, Routing, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Term};
 use std::collections::VecDeque;
 
@@ -278,12 +278,6 @@ impl Node {
         } else {
             scripts.into_iter().for_each(|script| self.reroute_script(script));
         }
-    }
-
-    /// Messages and answers that have come up since the flush. None of them depends on the disk.
-    pub(crate) fn take_outgoing(&mut self) -> Outgoing {
-        let messages = std::mem::take(&mut self.messages);
-        Outgoing { messages, answers: std::mem::take(&mut self.answers) }
     }
 
     pub(crate) fn defers_writes(&self) -> bool {

@@ -98,3 +98,24 @@ fn a_stopping_node_serves_on_and_then_ends_blocked_commands_as_timeouts() {
     assert_eq!(waiter.hear(), "(nil2)");
     assert!(waiter.is_over() && client.is_over() && cluster.await_exit(leader).success());
 }
+
+#[test]
+fn a_deposed_leader_repeats_the_reads_and_writes_of_a_pipeline_in_their_order() {
+    let mut cluster = Cluster::start(3, &["--election", "1s", "--request-timeout", "60s"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let mut client = Resp::connect(&cluster, leader);
+    client.expect(&[("QUEUES PROTECT rq", ":1")]);
+    let received =
+        |it: &Cluster| it.info(leader).expect("it answers")["raft_last_log_index"].clone();
+    let before = received(&cluster);
+    others(leader).into_iter().for_each(|node| cluster.kill(node));
+    (0..20).flat_map(|_| ["INCR n", "GET n"]).for_each(|line| client.send_line(line));
+    await_condition("the first write to be in the log", || received(&cluster) != before);
+    cluster.pause(leader);
+    others(leader).into_iter().for_each(|node| cluster.start_node(node));
+    cluster.await_leader_among(&others(leader));
+    cluster.resume(leader);
+    for count in 1..=20 {
+        assert_eq!([client.hear(), client.hear()], [format!(":{count}"), count.to_string()]);
+    }
+}
