@@ -96,6 +96,7 @@ faults! {
     TransactionAborted: "seen: a transaction whose watched keys have changed",
     Flushed: "seen: all keys are flushed",
     JobCommitted: "seen: a Redis client's write or transaction",
+    HoldReturned: "seen: a held element returns to its queue",
     JobUndone: "seen: a Redis client's transaction is undone half way",
     CollectionLarge: "seen: a collection that takes several turns to read",
     FieldExpired: "seen: a field of a hash expires",

@@ -97,7 +97,11 @@ impl Model {
         assert_eq!(entry.index, self.applied() + 1);
         let Payload::Command(bytes) = &entry.payload else { return self.log.push(None) };
         let Some(bytes) = without_envelope(bytes) else { return self.log.push(None) };
-        let command = Command::decode(bytes).expect("what is committed can be read");
+        let Ok(command) = Command::decode(bytes) else {
+            let job = self.redis.job(bytes).expect("only changes of queues are no commands");
+            let outcome = self.redis.execute(&job, (entry.index, self.clock_ms), &mut self.seen);
+            return self.log.push(Some((bytes.into(), (entry.index, outcome))));
+        };
         if let Command::Write { op: WriteOp::Timed { stamp, .. }, .. } = command {
             let latest = latest_wall_ms.max(self.clock_ms);
             assert!(stamp <= latest, "entry {} has the time {stamp}: it is {latest}", entry.index);

@@ -231,6 +231,7 @@ impl Keys {
                 list.push_front(value.to_owned());
                 integer(list.len())
             }
+            ["RPOP", _] => optional(list.pop_back()),
             ["LPOP", _, _] if before == 0 => NULL_ARRAY.to_owned(),
             ["LPOP", _, count] => array(list.drain(..before.min(number(count))).map(bulk)),
             ["LREM", _, "0", value] => {

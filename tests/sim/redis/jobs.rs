@@ -1,6 +1,7 @@
 //! Chooses jobs. It looks at the model, so that most jobs have an effect, and the state stays small.
 
 use super::commands::{Data, Held, Keys, LARGE};
+use super::holds::QueueJob;
 use super::{Call, DATABASES, Job, KEYS, RedisModel, Step};
 use raftkv::kv::{
     Command, Request, RequestId, StepBuffer, TimedOp, Transaction, TransactionStep, WatchedBuffer,
@@ -174,6 +175,7 @@ impl Job {
         let mut steps = StepBuffer::default();
         for step in &self.steps {
             match step {
+                Step::Queue(job) => return job.command(),
                 Step::Watch(db, key, version) => {
                     steps.push(&watch_step(*db, key.as_bytes(), *version));
                 }
@@ -212,7 +214,7 @@ impl RedisModel {
         request: Option<RequestId>,
     ) -> Request {
         let mut chooser = Chooser { rng, keys: self.at(Index::MAX), unique };
-        let (steps, is_transaction) = match chooser.rng.u32(0..10) {
+        let (steps, is_transaction) = match chooser.rng.u32(0..14) {
             0..3 => {
                 let call = Call::new(chooser.db(), &chooser.read(false));
                 let Request::Read(op) = call.request() else { unreachable!("{call:?} reads") };
@@ -220,11 +222,14 @@ impl RedisModel {
                 return Request::Read(op);
             }
             3..5 => (chooser.transaction(), true),
-            _ => (vec![chooser.call(false)], false),
+            5..10 => (vec![chooser.call(false)], false),
+            _ => (vec![Step::Queue(self.holds.choose(chooser.rng, unique))], false),
         };
         let mark = format!("u{unique}");
-        let is_unique =
-            steps.iter().any(|step| matches!(step, Step::Call(it) if it.words.contains(&mark)));
+        let is_unique = steps.iter().any(|step| match step {
+            Step::Call(call) => call.words.contains(&mark),
+            step => matches!(step, Step::Queue(QueueJob::Push(_) | QueueJob::Pop(..))),
+        });
         let job = Job { steps, is_transaction, is_unique };
         let command = job.command(request);
         self.writes.insert(command.as_slice().into(), Rc::new(job));

@@ -7,6 +7,7 @@
 //! other clients.
 
 mod commands;
+mod holds;
 mod jobs;
 mod streams;
 
@@ -32,6 +33,8 @@ pub struct Call {
 #[derive(Debug)]
 enum Step {
     Call(Call),
+    /// It is the only step of its job.
+    Queue(holds::QueueJob),
     /// A database, a key, and the entry that must have been the last to change it.
     Watch(u8, &'static str, Index),
 }
@@ -50,6 +53,7 @@ pub struct RedisModel {
     reads: Vec<(ReadOp, Call)>,
     /// The keys from each entry on that has changed them.
     states: Vec<(Index, Keys)>,
+    holds: holds::Holds,
 }
 
 impl Call {
@@ -110,10 +114,12 @@ impl RedisModel {
 
     pub fn execute(&mut self, job: &Job, moment: (Index, u64), seen: &mut Counts) -> Outcome {
         seen.add(Fault::JobCommitted);
-        self.change(moment, |keys| {
+        let mut holds = std::mem::take(&mut self.holds);
+        let outcome = self.change(moment, |keys| {
             let (before, mut outcomes) = (keys.clone(), Vec::new());
             for step in &job.steps {
                 match step {
+                    Step::Queue(job) => return holds.execute(job, keys, seen),
                     Step::Call(call) if !job.is_transaction => return keys.execute(call),
                     Step::Call(call) => outcomes.push(match keys.execute(call) {
                         Outcome::Etcd(reply) => StepOutcome::Found(Found::Etcd(reply)),
@@ -130,7 +136,9 @@ impl RedisModel {
                 }
             }
             Outcome::Transaction(Some(outcomes))
-        })
+        });
+        self.holds = holds;
+        outcome
     }
 
     pub fn flush(&mut self, moment: (Index, u64)) {
@@ -167,12 +175,12 @@ impl RedisModel {
             return Ok(());
         }
         let keys = self.at(Index::MAX);
-        for (db, key) in DATABASES.into_iter().flat_map(|db| KEYS.map(|key| (db, key))) {
-            for call in jobs::whole_reads(key).map(|line| Call::new(db, &line)) {
-                let Request::Read(op) = call.request() else { unreachable!("{call:?} reads") };
-                let found = op.carry_out(store, &mut Budget::of(usize::MAX), 0, 0);
-                call.check(&found.map_err(|failure| failure.message)?, &keys)?;
-            }
+        let of_db =
+            |db| KEYS.into_iter().flat_map(jobs::whole_reads).map(move |line| Call::new(db, &line));
+        for call in DATABASES.into_iter().flat_map(of_db).chain(holds::whole_reads()) {
+            let Request::Read(op) = call.request() else { unreachable!("{call:?} reads") };
+            let found = op.carry_out(store, &mut Budget::of(usize::MAX), 0, 0);
+            call.check(&found.map_err(|failure| failure.message)?, &keys)?;
         }
         Ok(())
     }
