@@ -72,6 +72,12 @@ impl<'a> Blobs<'a> {
         std::iter::from_fn(move || reader.blob("one of several keys").ok())
     }
 
+    pub(crate) fn to_vec(self) -> Vec<&'a [u8]> {
+        let mut all = Vec::with_capacity(self.count());
+        all.extend(self.iter());
+        all
+    }
+
     /// Up to `count` blobs from the one whose encoding begins at this byte.
     pub(super) fn part(&self, start: usize, count: usize) -> Self {
         let rest = Blobs { count: 0, bytes: &self.bytes[start..] };

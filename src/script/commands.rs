@@ -1,7 +1,7 @@
 //! The commands of one script: from their words to operations on the scratch, and to their replies.
 
 use super::scratch::{NOT_ALLOWED, OOM, Scratch};
-use crate::kv::redis::Db;
+use crate::kv::redis::{Db, Invocation};
 use crate::kv::{
     Command, Functions, Outcome, ReadOp, Request, StepOutcome, TransactionStep, WriteOp,
 };
@@ -98,6 +98,9 @@ impl Commands<'_, '_> {
         let call = Call::new(words).map_err(|error| in_words_of_scripts(words, error))?;
         self.host.permit(&call)?;
         self.host.observe(&call, self.db);
+        if call.is_only_logged() && call.is_allowed_in_scripts() {
+            return self.execute_logged(&call, version);
+        }
         let scope =
             Scope { db: self.db, version, support: self.scratch.support(), ..Scope::default() };
         let action = call.action_in(scope, &self.scratch.setting.limits);
@@ -111,16 +114,7 @@ impl Commands<'_, '_> {
             };
             return Err(error);
         }
-        if !self.may_write && call.row.has(Flag::Write) {
-            return Err(READ_ONLY.to_owned());
-        }
-        if !self.may_grow && call.row.has(Flag::DenyOom) {
-            return Err(format!("{OOM}; the command was not done, delete keys"));
-        }
-        self.may_grow |= call.row.has(Flag::Write);
-        if let Some(reply) = self.pop_instead(&call)? {
-            return Ok(reply);
-        }
+        self.admit(&call)?;
         let (mut outcome, format) = match action {
             Action::Store { request, format } => {
                 let format = format.for_step_of(&request);
@@ -145,6 +139,31 @@ impl Commands<'_, '_> {
         let mut reply = Vec::with_capacity(REPLY_CAPACITY_BYTES);
         format.put_step(&outcome, version, &mut reply);
         Ok(reply)
+    }
+
+    /// Refuses a write that the script, or a full store, does not allow.
+    fn admit(&mut self, call: &Call<'_>) -> Result<(), String> {
+        if !self.may_write && call.row.has(Flag::Write) {
+            return Err(READ_ONLY.to_owned());
+        }
+        if !self.may_grow && call.row.has(Flag::DenyOom) {
+            return Err(format!("{OOM}; the command was not done, delete keys"));
+        }
+        self.may_grow |= call.row.has(Flag::Write);
+        Ok(())
+    }
+
+    fn execute_logged(&mut self, call: &Call<'_>, version: Version) -> Result<Vec<u8>, String> {
+        self.admit(call)?;
+        if let Some(reply) = self.pop_instead(call)? {
+            return Ok(reply);
+        }
+        let words = &Invocation::encode_words(call.row.name, call.args);
+        let (invocation, writes) = call.invocation(words, version, &self.scratch.setting.limits)?;
+        if writes && !self.may_write {
+            return Err(READ_ONLY.to_owned());
+        }
+        self.scratch.execute_logged(self.db, invocation, writes)
     }
 
     fn ask(&mut self, request: Request) -> Result<StepOutcome, String> {

@@ -159,6 +159,9 @@ impl<'a> Directive<'a> {
     }
 
     fn pad(&self, prefix: &str, body: &[u8], takes_zeros: bool) -> Vec<u8> {
+        if self.width == 0 {
+            return [prefix.as_bytes(), body].concat();
+        }
         let (prefix, gap) =
             (prefix.as_bytes(), self.width.saturating_sub(prefix.len() + body.len()));
         match (self.has(b'-'), self.has(b'0') && takes_zeros) {

@@ -10,7 +10,10 @@ use crate::kv::{
 };
 use crate::raft::Index;
 use std::collections::{BTreeMap, HashMap};
+use std::hash::{BuildHasher, Hasher, RandomState};
 use std::rc::Rc;
+use std::sync::LazyLock;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// No log gets so far.
 pub(super) const SCRATCH_INDEX: Index = 1 << 62;
@@ -64,6 +67,36 @@ pub(crate) struct Seen {
 /// A key, and what it holds after a script.
 pub(crate) type Written = (Db, Key, Held);
 
+/// SipHash would take a fifteenth of a script that reads many keys. Clients do not know the seed.
+#[derive(Clone, Copy)]
+struct KeyHasher(u64);
+
+impl Default for KeyHasher {
+    fn default() -> Self {
+        static SEED: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(()));
+        KeyHasher(*SEED)
+    }
+}
+
+impl BuildHasher for KeyHasher {
+    type Hasher = Self;
+
+    fn build_hasher(&self) -> Self {
+        *self
+    }
+}
+
+impl Hasher for KeyHasher {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = xxh3_64_with_seed(bytes, self.0);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 /// What undoes the present script. Keys that it was the first to use are simply adopted again.
 #[derive(Default)]
 struct Checkpoint {
@@ -82,7 +115,7 @@ pub(super) struct Keys<'a> {
     pub is_read: bool,
     seen: Vec<Seen>,
     /// The places of those after the first [`FEW_KEYS`].
-    places: HashMap<(Db, Key), usize>,
+    places: HashMap<(Db, Key), usize, KeyHasher>,
     /// The place of the key that was used last. A command asks for its key several times.
     recent: usize,
     /// The memory of `seen`, and the most that it may take together with the effects.
@@ -118,7 +151,7 @@ impl<'a> Keys<'a> {
             index: SCRATCH_INDEX,
             is_read: false,
             seen: Vec::new(),
-            places: HashMap::new(),
+            places: HashMap::default(),
             recent: 0,
             seen_bytes: 0,
             memory_bytes,

@@ -5,10 +5,12 @@
 use super::clock::{Clock, Pulse};
 use super::keys::{Keys, KnownKeys, SCRATCH_INDEX, Seen, Written};
 use crate::kv::op::{Op, Ops, Step};
-use crate::kv::redis::{Bounds, DATABASES, Db, Invocation, Reading, RedisOp, Run, Sees, Writing};
+use crate::kv::redis::{
+    Bounds, DATABASES, Db, Invocation, Keyspace, Reading, RedisOp, Run, Sees, Writing,
+};
 use crate::kv::{
-    Budget, EntryMoment, Failure, Found, Limits, Outcome, ReadOp, Refusal, StepBuffer, StepMark,
-    StepOutcome, Store, TransactionStep, WriteOp,
+    Budget, EntryMoment, Failure, FeatureLevel, Found, Limits, Outcome, ReadOp, Refusal,
+    StepBuffer, StepMark, StepOutcome, Store, TransactionStep, WriteOp,
 };
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Published, Support};
@@ -20,8 +22,8 @@ use std::time::Duration;
 const SLICE_WORK: u64 = 250_000;
 /// A command allocates about one byte for so much work.
 const WORK_PER_BYTE: u64 = 8;
-/// The time and the seed in the step of a command, in bytes.
-const MOMENT_BYTES: usize = 16;
+/// The step of a command has at most so many bytes besides its words.
+const STEP_HEAD_BYTES: usize = 72;
 
 pub(super) const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 /// Libraries know the first sentence from Redis.
@@ -207,25 +209,20 @@ impl<'a> Scratch<'a> {
         step: &TransactionStep<'_>,
         bytes: usize,
     ) -> Result<StepOutcome, String> {
-        crate::kv::redis::Keyspace::check_level(&self.keys, step.redis_level())?;
-        if let Some(failure) = &self.failure {
-            return Err(failure.clone());
-        }
-        self.keys.index += 1;
         let replied = |reply| StepOutcome::Found(Found::reply(reply));
         match step.ops() {
             Ops::One(Step { db, op: Op::Read(op, sees), .. }) => {
+                self.begin_step(step.redis_level())?;
                 self.read(op, (db, sees)).map(StepOutcome::Found)
             }
             Ops::One(Step { db, op: Op::ReadCommand(encoded), .. }) => {
-                let invocation =
-                    Invocation { moment: Some(self.moment()), ..Reading::invocation(encoded) };
-                self.run((db, invocation), true).map(replied)
+                self.execute_logged(db, Reading::invocation(encoded), false).map(replied)
             }
             Ops::One(Step { db, op: Op::Command(invocation), .. }) => {
-                self.write_command(db, invocation, bytes + MOMENT_BYTES).map(replied)
+                self.execute_logged(db, invocation, true).map(replied)
             }
             ops => {
+                self.begin_step(step.redis_level())?;
                 let (outcome, is_changed) = self.write(&ops, bytes)?;
                 if is_changed {
                     self.used.written += bytes;
@@ -234,6 +231,25 @@ impl<'a> Scratch<'a> {
                 Ok(outcome.into_step())
             }
         }
+    }
+
+    /// Returns the reply. The invocation gets the time and the seed, so that applying its step gives
+    /// what the script has seen.
+    pub(super) fn execute_logged(
+        &mut self,
+        db: Db,
+        invocation: Invocation<'_>,
+        writes: bool,
+    ) -> Result<Vec<u8>, String> {
+        self.begin_step(invocation.level)?;
+        let invocation = Invocation { moment: Some(self.moment()), ..invocation };
+        if writes { self.write_command(db, invocation) } else { self.run((db, invocation), true) }
+    }
+
+    fn begin_step(&mut self, level: FeatureLevel) -> Result<(), String> {
+        self.keys.check_level(level)?;
+        self.keys.index += 1;
+        self.failure.clone().map_or(Ok(()), Err)
     }
 
     fn moment(&self) -> (u64, u64) {
@@ -268,15 +284,9 @@ impl<'a> Scratch<'a> {
         self.failure.insert(failure).clone()
     }
 
-    /// The step has the time and the seed, so that applying it gives what the script has seen.
-    fn write_command(
-        &mut self,
-        db: Db,
-        invocation: Invocation<'_>,
-        bytes: usize,
-    ) -> Result<Vec<u8>, String> {
+    fn write_command(&mut self, db: Db, invocation: Invocation<'_>) -> Result<Vec<u8>, String> {
+        let bytes = STEP_HEAD_BYTES + invocation.words.len();
         self.check_write(bytes)?;
-        let invocation = Invocation { moment: Some(self.moment()), ..invocation };
         self.keys.refusal = None;
         let reply = self.run((db, invocation), false)?;
         let (is_changed, grown_bytes) = self.keys.settle();

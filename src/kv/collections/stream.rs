@@ -142,12 +142,21 @@ impl Collection {
     }
 
     pub fn set_top(&mut self, top: Top) {
-        let ids = top.highest_deleted.after(&top.last.0.to_be_bytes());
-        self.put(&[TOP], &[&ids[..], &top.added.to_be_bytes()].concat());
+        let mut value = [0; 40];
+        value[..16].copy_from_slice(&top.last.0.to_be_bytes());
+        value[16..32].copy_from_slice(&top.highest_deleted.0.to_be_bytes());
+        value[32..].copy_from_slice(&top.added.to_be_bytes());
+        match self.at(0) {
+            Some(([TOP], _)) => self.replace_at(0, &[TOP], &value),
+            _ => drop(self.put(&[TOP], &value)),
+        }
     }
 
     pub fn entry_ranks(&self) -> Range<usize> {
-        self.rank(&[ENTRY])..self.len()
+        // Without groups, the entries follow the first element.
+        let has_no_groups =
+            matches!((self.at(0), self.at(1)), (Some(([TOP], _)), Some(([ENTRY, ..], _))));
+        (if has_no_groups { 1 } else { self.rank(&[ENTRY]) })..self.len()
     }
 
     /// The ranks of the keys that are the prefix and an id from `first` to `last`.

@@ -521,8 +521,12 @@ impl Store {
     }
 
     pub(super) fn delete(&mut self, key: &[u8], at: Index) -> bool {
-        self.keep(key);
         self.count_work(key.len());
+        // Most keys that queue libraries delete are collections or missing, and need no undo here.
+        if self.contents.get(key).is_none() {
+            return false;
+        }
+        self.keep(key);
         let Some(item) = self.contents.remove(key) else { return false };
         self.note_change(at);
         let before = Some(KeptItem::of(&item, self.contents.counted_since));

@@ -4,9 +4,10 @@
 use super::action::{Action, Parsed, ask, read, write};
 use super::args::Args;
 use super::reply::Shape;
-use super::table::{Flag, Handler, Row};
+use super::resp::Version;
+use super::table::{Call, Flag, Handler, Row};
 use crate::kv::redis::{self, FAMILIES, Invocation, RedisOp, Writing};
-use crate::kv::{FIRST_LEVEL, Failure, ReadOp};
+use crate::kv::{FIRST_LEVEL, Failure, Limits, ReadOp};
 
 const COUNT: usize = {
     let (mut families, mut count) = (FAMILIES, 0);
@@ -32,7 +33,7 @@ pub(super) static LOGGED: [(&str, Row); COUNT] = {
 };
 
 const fn row_of(row: &'static redis::Row) -> Row {
-    Row { logged: Some(row), ..Row::new(row.signature, invoke) }
+    Row { logged: Some(row), is_only_logged: true, ..Row::new(row.signature, invoke) }
 }
 
 /// For a list of subcommands, or for [`Row::below_level_7`].
@@ -48,28 +49,52 @@ impl Row {
 
     /// For a command that is older than level 7. Its handler calls [`invoke_or`].
     pub const fn below_level_7(mut self, handler: Handler) -> Row {
-        (self.signature.level, self.handler) = (FIRST_LEVEL, handler);
+        (self.signature.level, self.handler, self.is_only_logged) = (FIRST_LEVEL, handler, false);
         self
+    }
+}
+
+impl Call<'_> {
+    /// Whether [`Call::invocation`] is all of its action. A script then needs no request for it.
+    pub fn is_only_logged(&self) -> bool {
+        self.row.is_only_logged
+            && self.row.subcommands.is_empty()
+            && self.row.arity.allows(self.args.len())
+    }
+
+    /// The logged command, and whether it needs an entry. `words` are those of
+    /// [`Invocation::encode_words`].
+    #[inline]
+    pub fn invocation<'w>(
+        &self,
+        words: &'w [u8],
+        version: Version,
+        limits: &Limits,
+    ) -> Result<(Invocation<'w>, bool), String> {
+        let row = self.row.logged.expect("it is a logged command");
+        let longest = self.args.iter().map(|arg| arg.len()).max().unwrap_or(0);
+        // Finding the keys among the arguments is not worth it while all are short.
+        if longest > limits.key_bytes_max as usize {
+            limits.check_key(self.keys().map(<[u8]>::len).max().unwrap_or(0)).map_err(too_large)?;
+            limits.check_value(longest).map_err(too_large)?;
+        }
+        let writes = row.writes_with(self.args);
+        let invocation = Invocation {
+            level: row.level_with(self.args),
+            version,
+            grows: writes && self.row.has(Flag::DenyOom),
+            ..Invocation::new(row, words, limits.value_bytes_max)
+        };
+        Ok((invocation, writes || row.searches_with(self.args)))
     }
 }
 
 /// The request that has the words of the command.
 pub(super) fn invoke(args: &mut Args<'_>) -> Parsed {
     let Args { call, limits, scope, .. } = *args;
-    let row = call.row.logged.expect("only the row of a logged command has this handler");
-    limits.check_key(call.keys().map(<[u8]>::len).max().unwrap_or(0)).map_err(too_large)?;
-    limits
-        .check_value(call.args.iter().map(|arg| arg.len()).max().unwrap_or(0))
-        .map_err(too_large)?;
     let words = &Invocation::encode_words(call.row.name, call.args);
-    let writes = row.writes_with(call.args);
-    let invocation = Invocation {
-        level: row.level_with(call.args),
-        version: scope.version,
-        grows: writes && call.row.has(Flag::DenyOom),
-        ..Invocation::new(row, words, limits.value_bytes_max)
-    };
-    match writes || row.searches_with(call.args) {
+    let (invocation, needs_entry) = call.invocation(words, scope.version, limits)?;
+    match needs_entry {
         true => write(RedisOp::to_write(scope.db, Writing::Command(invocation)), Shape::Plain),
         false => read(ReadOp::of_command(scope.db, &invocation), Shape::Plain),
     }

@@ -38,6 +38,8 @@ pub(crate) struct Row {
     pub(super) handler: Handler,
     /// Its row in the state machine, if that executes it.
     pub(super) logged: Option<&'static redis::Row>,
+    /// Its handler does nothing but [`Call::invocation`].
+    pub(super) is_only_logged: bool,
     /// The ACL check of what the command uses besides its keys, such as channels.
     pub(super) guard: Option<Guard>,
     pub subcommands: &'static [Row],
@@ -83,7 +85,14 @@ impl Undocumented {
 
 impl Row {
     pub(super) const fn new(signature: Signature, handler: Handler) -> Row {
-        Row { signature, handler, logged: None, guard: None, subcommands: &[] }
+        Row {
+            signature,
+            handler,
+            logged: None,
+            is_only_logged: false,
+            guard: None,
+            subcommands: &[],
+        }
     }
 
     pub const fn differs(mut self, differences: &'static str) -> Row {

@@ -114,7 +114,18 @@ pub(crate) const fn row_named(name: &str) -> &'static Row {
 /// `words` are those of an [`super::Invocation`].
 pub(super) async fn execute(context: Rc<Context>, row: &'static Row, words: Vec<u8>) -> Done {
     let encoded = Blobs::new(&words).map_err(|it| format!("ERR {it}"))?;
-    let mut words = Vec::with_capacity(encoded.count());
-    words.extend(encoded.iter());
+    // Most commands have few words, which need no allocation.
+    let (mut few, many): ([&[u8]; 8], Vec<_>);
+    few = Default::default();
+    let words = match few.get_mut(..encoded.count()) {
+        Some(places) => {
+            places.iter_mut().zip(encoded.iter()).for_each(|(place, word)| *place = word);
+            &*places
+        }
+        None => {
+            many = encoded.to_vec();
+            &many
+        }
+    };
     (row.function)(&context, Args::new(row.signature.name, &words[1..])).await
 }
