@@ -22,8 +22,9 @@ const ALLOWANCE_BYTES_MIN: usize = Bounds::ALLOWANCE_BYTES_MIN;
 /// A large entry is in the log and in the store, and once more for each member while it is sent and
 /// synced.
 const ENTRY_COPIES: usize = 2;
-/// The arguments of a script are also in its call and in the interpreter.
-const SCRIPT_COPIES: usize = 2;
+/// The arguments of a script are also in the interpreter. Its call takes the place of the bytes that
+/// were received, which the last measurement has counted.
+const SCRIPT_COPIES: usize = 1;
 /// No shorter write needs more than [`ALLOWANCE_BYTES_MIN`] for what is in it.
 const SHORT_WRITE_BYTES: usize = 32 * 1024;
 /// What a step of a transaction takes while it is applied: its undo, its change and its outcome.
