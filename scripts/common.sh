@@ -135,10 +135,8 @@ build_static() {
     target=$(static_target)
     complain "building static binaries for $target"
     # --target keeps crt-static away from build scripts and procedural macros, which do not support it.
-    # A stripped binary that aborts at a panic has no use for unwind tables.
     # Without the remapping, the paths of this machine would make two builds of one commit differ.
-    RUSTFLAGS="${RUSTFLAGS-} -C target-feature=+crt-static -C force-unwind-tables=no \
---remap-path-prefix=$ROOT=/raftkv \
+    RUSTFLAGS="${RUSTFLAGS-} -C target-feature=+crt-static --remap-path-prefix=$ROOT=/raftkv \
 --remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo" \
         cargo build --release --locked --target "$target" --manifest-path "$ROOT/Cargo.toml" >&2 ||
         die "the build failed" "the compiler's messages are above"

@@ -154,13 +154,6 @@ impl Encoder<'_> {
     fn string(&mut self, mut text: &[u8]) -> Result<()> {
         let needs_escape =
             |byte: &u8| byte.is_ascii_control() || matches!(byte, b'"' | b'\\' | b'/');
-        if !text.iter().any(needs_escape) {
-            self.call.check_length(self.out.len() + text.len() + 2)?;
-            self.out.push(b'"');
-            self.out.extend_from_slice(text);
-            self.out.push(b'"');
-            return self.call.spend(text.len());
-        }
         self.put(b"\"")?;
         while let Some(at) = text.iter().position(needs_escape) {
             self.put(&text[..at])?;
@@ -212,29 +205,23 @@ impl<'a> Decoder<'a> {
         self.call.error(format!("Expected {expected} but found {found} at character {place}"))
     }
 
-    #[inline(always)]
     fn value(&mut self, first: Token<'a>, depth: usize) -> Result<Made<'a>> {
-        let table = match first {
+        let (closing, expected) = match first {
             Token::String(text) => return Ok(text),
             Token::Scalar(value) => return Ok(Made::Value(value)),
-            Token::Mark(b'[') => self.table(b']', "comma or array end", depth),
-            Token::Mark(b'{') => self.table(b'}', "comma or object end", depth),
+            Token::Mark(b'[') => (b']', "comma or array end"),
+            Token::Mark(b'{') => (b'}', "comma or object end"),
             other => return Err(self.unexpected("value", &other)),
         };
-        Ok(Made::Value(Value::Table(table?)))
-    }
-
-    fn table(&mut self, closing: u8, expected: &str, depth: usize) -> Result<Table> {
         if is_too_deep(depth, self.options.decode_depth_max) {
             let at = self.at;
             let why = format!("Found too many nested data structures ({depth}) at character {at}");
             return Err(self.call.error(why));
         }
-        self.call.spend(VALUE_WORK)?;
         let table = self.call.lua.create_table()?;
         let mut token = self.token()?;
         if matches!(token, Token::Mark(mark) if mark == closing) {
-            return Ok(table);
+            return Ok(Made::Value(Value::Table(table)));
         }
         for index in 1.. {
             let key = match closing {
@@ -248,11 +235,10 @@ impl<'a> Decoder<'a> {
                 other => return Err(self.unexpected(expected, &other)),
             }
         }
-        Ok(table)
+        Ok(Made::Value(Value::Table(table)))
     }
 
     /// Takes the key in `token` and its colon, and leaves the first token of the value there.
-    #[inline(always)]
     fn key(&mut self, token: &mut Token<'a>) -> Result<Made<'a>> {
         let key = match std::mem::replace(token, Token::End) {
             Token::String(key) => key,
@@ -265,17 +251,7 @@ impl<'a> Decoder<'a> {
         Ok(key)
     }
 
-    /// Half of all tokens are marks, which are not worth a call.
-    #[inline(always)]
     fn token(&mut self) -> Result<Token<'a>> {
-        let Some(&mark @ (b'{' | b'}' | b'[' | b']' | b',' | b':')) = self.text.get(self.at) else {
-            return self.any_token();
-        };
-        (self.token_start, self.at) = (self.at, self.at + 1);
-        Ok(Token::Mark(mark))
-    }
-
-    fn any_token(&mut self) -> Result<Token<'a>> {
         let is_blank = |byte: &&u8| matches!(byte, b' ' | b'\t' | b'\n' | b'\r');
         let blanks = self.text[self.at..].iter().take_while(is_blank).count();
         self.call.spend(VALUE_WORK + blanks)?;
