@@ -160,7 +160,8 @@ impl Commands<'_, '_> {
         }
         let words = &Invocation::encode_words(call.row.name, call.args);
         let (invocation, writes) = call.invocation(words, version, &self.scratch.setting.limits)?;
-        if writes && !self.may_write {
+        // `SORT_RO` with patterns needs an entry elsewhere, although it changes nothing.
+        if !self.may_write && invocation.row.writes_with(call.args) {
             return Err(READ_ONLY.to_owned());
         }
         self.scratch.execute_logged(self.db, invocation, writes)

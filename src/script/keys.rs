@@ -9,6 +9,7 @@ use crate::kv::{
     Budget, Failure, Found, Held, ITEM_BYTES, Item, Key, Range, ReadOp, Store, Value, merged,
 };
 use crate::raft::Index;
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::rc::Rc;
@@ -129,6 +130,8 @@ pub(super) struct Keys<'a> {
     pub missing: Vec<Rc<[u8]>>,
     /// Why a command was last refused a key.
     pub refusal: Option<String>,
+    /// The first error that [`Keys::exhaust`] has passed on.
+    pub exhaustion: OnceCell<String>,
     pub has_searched: bool,
     /// The entry will change a key without changing its version.
     pub has_amended: bool,
@@ -160,6 +163,7 @@ impl<'a> Keys<'a> {
             checkpoint: Checkpoint::default(),
             missing: Vec::new(),
             refusal: None,
+            exhaustion: OnceCell::new(),
             has_searched: false,
             has_amended: false,
             needs_applied_log: false,
@@ -225,11 +229,17 @@ impl<'a> Keys<'a> {
         if self.seen_bytes + bytes <= self.memory_bytes {
             return Ok(());
         }
-        Err(format!(
+        Err(self.exhaust(format!(
             "OOM the keys and writes of a script may take {} bytes now (--memory-limit); the command \
              was not done",
             self.memory_bytes
-        ))
+)))
+    }
+
+    /// Notes that a limit of the whole scratch is reached, and returns its error.
+    pub fn exhaust(&self, error: String) -> String {
+        self.exhaustion.get_or_init(|| error.clone());
+        error
     }
 
     /// Adopts a key before its first use. Returns its place.

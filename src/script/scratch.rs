@@ -22,8 +22,8 @@ use std::time::Duration;
 const SLICE_WORK: u64 = 250_000;
 /// A command allocates about one byte for so much work.
 const WORK_PER_BYTE: u64 = 8;
-/// The step of a command has at most so many bytes besides its words.
-const STEP_HEAD_BYTES: usize = 72;
+/// The step of a command has so many bytes besides its words, unless it is the one held pop.
+const STEP_HEAD_BYTES: usize = 36;
 
 pub(super) const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 /// Libraries know the first sentence from Redis.
@@ -134,6 +134,11 @@ impl<'a> Scratch<'a> {
     /// Fails once the time is over.
     pub fn check_time(&self) -> Result<(), String> {
         check_time(&self.clock, self.pulse)
+    }
+
+    /// Fails if a command was refused for what all commands so far have taken together.
+    pub fn check_exhaustion(&self) -> Result<(), String> {
+        self.keys.exhaustion.get().cloned().map_or(Ok(()), Err)
     }
 
     pub fn is_over(&self) -> bool {
@@ -383,10 +388,10 @@ impl<'a> Scratch<'a> {
     fn check_write(&self, bytes: usize) -> Result<(), String> {
         let bytes_max = self.setting.limits.command_bytes_max();
         if self.used.written + bytes > bytes_max {
-            return Err(format!(
+            return Err(self.keys.exhaust(format!(
                 "ERR a script may write {bytes_max} bytes in all (--value-bytes-max); the command was \
                  not done"
-            ));
+            )));
         }
         self.check_memory(bytes)
     }

@@ -73,7 +73,7 @@ impl Call<'_> {
     ) -> Result<(Invocation<'w>, bool), String> {
         let row = self.row.logged.expect("it is a logged command");
         let longest = self.args.iter().map(|arg| arg.len()).max().unwrap_or(0);
-        // Finding the keys among the arguments is not worth it while all are short.
+        // Any argument may be as long as a key, so short ones need neither check.
         if longest > limits.key_bytes_max as usize {
             limits.check_key(self.keys().map(<[u8]>::len).max().unwrap_or(0)).map_err(too_large)?;
             limits.check_value(longest).map_err(too_large)?;

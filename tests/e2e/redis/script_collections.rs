@@ -163,3 +163,10 @@ fn garbage_is_collected_before_a_long_string_is_decoded() {
     let script = r#"local s = string.rep('a', 4500000) return #cjson.decode('"'..s..s..s..'"')"#;
     assert_eq!(eval(&mut client, script), ":13500000");
 }
+
+#[test]
+fn a_script_that_only_reads_may_sort_by_patterns() {
+    let (_cluster, _, mut client) = start();
+    client.expect(&[("RPUSH ids 2 1", ":2"), ("MSET w1 a w2 b", "+OK")]);
+    client.expect(&[("EVAL_RO return(redis.call('sort_ro','ids','get','w*')) 0", "[a b]")]);
+}

@@ -29,6 +29,8 @@ const COLLECTION_BYTES: usize = 1024;
 /// The time of a script below feature level 8. Older members would elect another leader during a long
 /// one.
 const OLDER_SCRIPT_TIME_MAX: Duration = Duration::from_millis(100);
+/// What each command adds to the time of its transaction, so that very many short scripts fit.
+const QUEUED_COMMAND_TIME: Duration = Duration::from_micros(30);
 /// Refusals of one script that `ACL LOG` shows.
 const REFUSALS_MAX: usize = 8;
 
@@ -152,8 +154,13 @@ impl Attempt {
         // An older leader decides itself whether it has space.
         let (may_search, is_full) =
             (unapplied.is_some(), unapplied.is_some() && node.is_store_full());
-        let time =
-            if node.allows_large_requests() { time } else { time.min(OLDER_SCRIPT_TIME_MAX) };
+        let time = match &call.body {
+            _ if !node.allows_large_requests() => time.min(OLDER_SCRIPT_TIME_MAX),
+            Body::Script(_) => time,
+            Body::Transaction { parts, .. } => {
+                time.saturating_add(QUEUED_COMMAND_TIME * parts.len() as u32)
+            }
+        };
         let memory_bytes = node.script_memory_bytes().unwrap_or(usize::MAX / 8);
         let setting =
             Setting { limits, now_ms, seed, support, may_search, is_full, time, memory_bytes };

@@ -38,6 +38,10 @@ pub fn find_scripts<'a>(parts: &[Part<'a>], scripts: &Scripts) -> Option<FoundSc
     Some(found)
 }
 
+fn not_done(error: String) -> String {
+    format!("{error}; the transaction was not done")
+}
+
 impl Run<'_> {
     /// After an error, nothing of what is on the scratch may take effect.
     pub fn execute(
@@ -59,6 +63,9 @@ impl Run<'_> {
                 Part::Script(eval) => {
                     let script = (&self.found[eval.hash], eval);
                     let reply = run_script(script, self.version, self.scripts, scratch, host);
+                    // In Redis this script would have run, so the others must not take effect without
+                    // it.
+                    scratch.check_exhaustion().map_err(not_done)?;
                     StepOutcome::Found(Found::reply(reply))
                 }
                 Part::Step(bytes) => {
@@ -67,7 +74,7 @@ impl Run<'_> {
                     let outcome = scratch
                         .check_space(&step)
                         .and_then(|()| scratch.execute(&step, bytes.len()));
-                    outcome.map_err(|error| format!("{error}; the transaction was not done"))?
+                    outcome.map_err(not_done)?
                 }
                 Part::Publish { channel, message } => {
                     scratch.publish(((*channel).into(), (*message).into()));
