@@ -258,6 +258,16 @@ impl Context {
         self.pause()
     }
 
+    /// The command is about to make so many copies of an element. For a long one, a read pauses first,
+    /// and they count as built meanwhile. So it waits, or is given up, before it takes the memory.
+    pub async fn expect_copies(&self, copies: usize, bytes: usize) {
+        if self.is_read && bytes > PART_BYTES {
+            let before = self.built_bytes.get();
+            self.build_value(copies * bytes).await;
+            self.built_bytes.set(before);
+        }
+    }
+
     pub fn add_work(&self, work: u64) {
         self.work.set(self.work.get().saturating_add(work));
     }

@@ -7,8 +7,8 @@
 use super::context::LateHead;
 use super::{ReadOnly, Run};
 
-/// The work for one piece, which then has up to about a megabyte.
-const PIECE_WORK: u64 = 250_000;
+/// The work for one piece, which then has up to about 128 KiB. Each client that does not read keeps one.
+const PIECE_WORK: u64 = 32 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct StreamedReply {

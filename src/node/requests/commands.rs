@@ -29,6 +29,8 @@ pub(in crate::node) struct Unfinished {
     index: Index,
     /// It fails if it still waits for memory at this tick.
     deadline_ticks: u64,
+    /// What it had built before its last slice. It may have announced the rest, without taking it yet.
+    built_before: usize,
 }
 
 /// Those that may be answered as soon as they end.
@@ -71,7 +73,13 @@ impl Node {
                     run
                 };
                 let streamed = may_stream.then(|| Box::new(StreamedReply::new([(); 2].map(again))));
-                Wanted::Unfinished(Box::new(Unfinished { run, streamed, index, deadline_ticks }))
+                Wanted::Unfinished(Box::new(Unfinished {
+                    run,
+                    streamed,
+                    index,
+                    deadline_ticks,
+                    built_before: 0,
+                }))
             }
         }
     }
@@ -90,6 +98,13 @@ impl Node {
         Answer::Found { found: Found::reply(reply), index, leader: number(self.raft.id()) }
     }
 
+    /// Whether a reply of this length should be sent as its client reads. That is below the bounds of
+    /// any read.
+    #[inline]
+    pub(crate) fn prefers_pieces(&self, bytes: usize) -> bool {
+        bytes > SHORT_REPLY_BYTES && bytes > self.free_memory_bytes() / 16
+    }
+
     /// Clients may yet read the long replies that take the memory.
     fn wait_for_memory(&mut self, origin: Origin, command: Box<Unfinished>) {
         if self.now_ticks < command.deadline_ticks {
@@ -102,8 +117,7 @@ impl Node {
         if let Origin::Client { ticket, .. } = origin {
             self.reads.streamed.extend(command.streamed.take().map(|reply| (ticket, reply)));
         }
-        let failure = super::overloaded("there is no memory for the reply now".to_owned());
-        self.answer(origin, Answer::Failed(failure));
+        self.answer(origin, super::no_memory_for_reply());
         self.discard_command(command);
     }
 
@@ -136,19 +150,17 @@ impl Node {
             {
                 self.discard_streamed_reply(*reply);
             }
-            // That is below the bounds of any read.
-            if reply_bytes > SHORT_REPLY_BYTES
-                && command.streamed.is_some()
-                && reply_bytes > self.free_memory_bytes() / 16
-            {
+            if command.streamed.is_some() && self.prefers_pieces(reply_bytes) {
                 self.lack_memory(origin, *command);
                 continue;
             }
             let bytes = reply_bytes + built_bytes;
-            if bytes > SHORT_REPLY_BYTES && !self.reserve_memory(SHORT_REPLY_BYTES) {
+            let next_bytes = SHORT_REPLY_BYTES + built_bytes.saturating_sub(command.built_before);
+            if bytes > SHORT_REPLY_BYTES && !self.reserve_memory(next_bytes) {
                 self.wait_for_memory(origin, command);
                 continue;
             }
+            command.built_before = built_bytes;
             let before = command.run.work();
             let reply = command.run.resume(&mut ReadOnly(None), SLICE_WORK);
             work += command.run.work() - before + reply.as_ref().map_or(0, Vec::len) as u64 / 4;

@@ -738,3 +738,7 @@ pub(in crate::node) fn users_have_changed() -> Failure {
 pub(in crate::node) fn overloaded(what: String) -> Failure {
     failure(FailureCode::Overloaded, format!("{what}; nothing was done, try again later"))
 }
+
+fn no_memory_for_reply() -> Answer {
+    Answer::Failed(overloaded("there is no memory for the reply now (--memory-limit)".to_owned()))
+}

@@ -390,6 +390,9 @@ impl Node {
             self.raft.tell_commit(node);
         }
         let answer = match wanted {
+            Wanted::Found(answer) if matches!(origin, Origin::Peer { .. }) => {
+                self.reserve_for_value(answer)
+            }
             Wanted::Found(answer) => answer,
             Wanted::Unfinished(command) => return self.reads.commands.push_back((origin, command)),
             Wanted::Request(Request::Backup(_)) => self.begin_backup(),
@@ -416,7 +419,19 @@ impl Node {
         let number = self.next_id();
         let (answer, steps) = self.read_answer(request, number, usize::MAX);
         self.reads.search_steps += steps;
-        answer
+        self.reserve_for_value(answer)
+    }
+
+    /// For a caller that copies the whole value of this answer into a reply. Returns a failure if there
+    /// is no memory for that.
+    #[inline]
+    pub(crate) fn reserve_for_value(&self, answer: Answer) -> Answer {
+        match answer {
+            Answer::Value { value: Some(value), .. } if !self.reserve_for_reply(value.len()) => {
+                no_memory_for_reply()
+            }
+            answer => answer,
+        }
     }
 
     /// The answer from the present state, of at most `bytes_max`, and how many steps it took. `number`
@@ -427,9 +442,6 @@ impl Node {
         let answer = match request {
             Request::Get { key } => match store.get(key) {
                 None if store.is_collection(key) => Answer::Failed(Failure::wrong_type()),
-                Some(value) if !self.reserve_for_reply(value.len()) => {
-                    Answer::Failed(overloaded("there is no memory for the reply now".to_owned()))
-                }
                 value => Answer::Value { value, index, leader },
             },
             Request::Digest => Answer::Digest {

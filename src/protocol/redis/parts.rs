@@ -103,6 +103,12 @@ fn encoding(value: &[u8]) -> &'static [u8] {
 }
 
 impl Part {
+    /// The bytes that it replies with, of a value of this length. `None`: there are none.
+    pub(crate) fn byte_range(self, length: usize) -> Option<std::ops::Range<usize>> {
+        let Part::Bytes(first, last) = self else { return None };
+        places(first, last, length as i64).map(|(first, last)| first as usize..last as usize + 1)
+    }
+
     pub(super) fn put(self, out: &mut Vec<u8>, version: Version, value: Option<&[u8]>) {
         let there = value.unwrap_or_default();
         match self {

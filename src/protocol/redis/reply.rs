@@ -382,8 +382,8 @@ fn put_outcome(out: &mut Vec<u8>, reply: Reply, outcome: &Outcome) {
                 Refusal::StaleSequence => "ERR a newer request of this session was executed",
                 Refusal::TooLong => "ERR string exceeds maximum allowed size (proto-max-bulk-len)",
                 Refusal::TransactionTooLarge => {
-                    "ERR the transaction is too much work, or its answers would be longer than allowed; \
-                     nothing was done"
+                    "ERR the transaction is too much work, or its answers would be longer than allowed \
+                     (--memory-limit, --value-bytes-max); nothing was done"
                 }
                 Refusal::AnswerForgotten => {
                     "ERR this request was executed, its answer was too long to be remembered"

@@ -219,7 +219,8 @@ impl Admission {
         memory.refused += 1;
         let message = format!(
             "all clients together have this node keep {kept} bytes of {all} for all connections, \
-             too much for {bytes} more; nothing was done, try again later"
+             too much for {bytes} more (--memory-limit, --buffers-bytes-max); nothing was done, try \
+             again later"
         );
         Err(Failure { code: FailureCode::Overloaded, message, leader: None })
     }

@@ -3,6 +3,7 @@
 use super::redis::blocking::Waking;
 use super::redis::pending::AnswerContext;
 use super::redis::slots::SlotId;
+use super::redis::streamed_replies::Pieces;
 use super::requests::{Asked, Recipient, ReplyTo};
 use super::{Handler, Handlers};
 use crate::kv::Answer;
@@ -28,7 +29,7 @@ impl Handlers {
         {
             match self.slot_for_pieces(&asked) {
                 Some(slot) => {
-                    self.redis.streamed.add(asked.recipient.conn, slot, reply);
+                    self.redis.streamed.add(asked.recipient.conn, slot, Pieces::Command(reply));
                     return asked.recipient;
                 }
                 None => node.discard_streamed_reply(*reply),
@@ -84,6 +85,7 @@ impl Handlers {
         let conn = asked.recipient.conn;
         let Some(Handler::Binary(client)) = self.all.get_mut(&conn) else { return };
         let Some(outbox) = net.outbox(conn) else { return };
+        answer = node.reserve_for_value(answer);
         // Clients use these indexes with revisions: as fencing tokens, and to begin streams of changes.
         if let Answer::Digest { index, .. }
         | Answer::Value { index, .. }
@@ -112,6 +114,12 @@ impl Handlers {
         let Handlers { all, requests, redis, access, counts, .. } = self;
         let Some(Handler::Redis(client)) = all.get_mut(&conn) else { return };
         client.consumer.note_reply(conn, net);
+        if let Some(pieces) = client.value_in_pieces(slot, &answer, node)
+            && !asked.recipient.is_silent
+        {
+            client.begin_streamed_reply(slot, asked);
+            return redis.streamed.add(conn, slot, pieces);
+        }
         let Some(outbox) = net.outbox(conn) else { return };
         let mut discarded = Vec::new();
         let outbox = match client.closes_instead(&answer, &mut redis.held_pops) {

@@ -337,7 +337,7 @@ fn many_reads_of_the_longest_element_fit_beside_a_full_store() {
     }
     assert!((0..1000).any(|key| client.ask(&format!("SET {key} {filler}")).starts_with("-OOM")));
     let reads = "LRANGE l 0 -1;LINDEX l 0;HGETALL h;HSCAN h 0;HRANDFIELD h 1 WITHVALUES;DUMP s;\
-        XREAD STREAMS x 0;XREAD BLOCK 0 STREAMS x 0";
+        XREAD STREAMS x 0;XREAD BLOCK 0 STREAMS x 0;DUMP x;GET s;GETRANGE s 0 -1";
     for read in reads.split(';') {
         let mut readers: Vec<Resp> = (0..4).map(|_| Resp::connect(&cluster, 0)).collect();
         readers.iter_mut().for_each(|reader| reader.send(&Vec::from_iter(read.split(' '))));
@@ -370,4 +370,13 @@ fn the_voter_with_the_least_memory_decides_what_the_leader_accepts() {
     assert!(transaction(&mut client, copies).contains("nothing was done"));
     cluster.await_same_applied();
     assert!(cluster.peak_mib(small) < 128, "{} MiB", cluster.peak_mib(small));
+}
+
+#[test]
+fn a_transaction_whose_scripts_lack_memory_together_does_nothing() {
+    let (_cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    let script = "EVAL return(redis.call('setrange',KEYS[1],1000000,'x')) 1";
+    let refused = transaction(&mut client, (0..100).map(|key| format!("{script} {key}")));
+    assert!(refused.starts_with("-OOM") && refused.ends_with("not done"), "{refused:.300}");
+    client.expect(&[("DBSIZE", ":0")]);
 }

@@ -335,8 +335,8 @@ fn a_transaction_that_would_answer_too_much_is_not_done() {
     client.ask(&format!("SET x {large}"));
     client.expect(&[("MULTI", "+OK"), ("INCR n", "+QUEUED")]);
     client.expect(&[("GET x", "+QUEUED"), ("GET x", "+QUEUED"), ("FLUSHALL", "+QUEUED")]);
-    let error = "-ERR the transaction is too much work, or its answers would be longer than allowed; \
-         nothing was done";
+    let error = "-ERR the transaction is too much work, or its answers would be longer than allowed \
+                     (--memory-limit, --value-bytes-max); nothing was done";
     assert_eq!(client.ask("EXEC"), error);
     client.expect(&[("EXISTS n", ":0"), ("STRLEN x", ":900000")]);
     client.expect(&[("MULTI", "+OK"), ("GET x", "+QUEUED")]);

@@ -168,6 +168,8 @@ impl<'a> Plan<'a> {
             'members: for (member, score) in operand.members() {
                 let mut score = or_zero(score * operand.weight);
                 cx.search(2 * member.len()).await;
+                // Its key for a search, its element, and the first key of a leaf.
+                cx.expect_copies(3, member.len()).await;
                 for other in others {
                     cx.search(member.len()).await;
                     match (other.score(member), *operation == Operation::Intersection) {
@@ -207,6 +209,7 @@ impl<'a> Plan<'a> {
             let mut unordered = cx.begin_collection(Layout::SortedSet);
             *unordered = result.clone();
             for (member, score) in unordered.iter(0..unordered.len()).map(scored) {
+                cx.expect_copies(2, member.len()).await;
                 result.put_by_score(member, score);
                 cx.search_again().await;
             }

@@ -115,6 +115,8 @@ async fn sorted<'a>(
             _ => scored(source.at(rank).unwrap_or_default()).0,
         };
         cx.search(2 * member.len()).await;
+        // The weight, its escaped form, and both in the result.
+        cx.expect_copies(4, member.len()).await;
         cx.build(member.len());
         if options.keeps_order {
             sorted.push(&[], member);

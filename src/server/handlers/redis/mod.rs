@@ -22,7 +22,7 @@ mod settings;
 pub mod slots;
 mod slow_log;
 mod state;
-mod streamed_replies;
+pub mod streamed_replies;
 pub mod subscriptions;
 pub mod tracking;
 pub mod transactions;

@@ -68,8 +68,12 @@ impl Slots {
     }
 
     pub fn is_pending(&self, id: SlotId) -> bool {
-        let slot = id.checked_sub(self.first).and_then(|at| self.queue.get(at as usize));
-        matches!(slot, Some(Slot::Pending(_)))
+        self.get(id).is_some()
+    }
+
+    pub fn get(&self, id: SlotId) -> Option<&Pending> {
+        let slot = self.queue.get(id.checked_sub(self.first)? as usize)?;
+        if let Slot::Pending(pending) = slot { Some(pending) } else { None }
     }
 
     /// The pending slots, oldest first.

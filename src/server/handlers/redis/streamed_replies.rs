@@ -1,18 +1,25 @@
 //! Replies that are too long for the free memory. Each keeps its slot, and is written as fast as its
 //! client reads, once the replies before it are written.
 
+use super::RedisHandler;
+use super::pending::Pending;
 use super::slots::{SlotId, append_reply};
 use crate::kv::redis::StreamedReply;
+use crate::kv::{Answer, Found, Value};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
+use crate::protocol::redis::Shape;
+use crate::protocol::redis::resp::CRLF;
 use crate::server::handlers::table::RedisClients;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// The next piece waits while a client has more than this to read.
-const UNREAD_BYTES: usize = 256 * 1024;
+const UNREAD_BYTES: usize = 64 * 1024;
+const VALUE_PIECE_BYTES: usize = 128 * 1024;
 /// For all replies together.
-const PIECES_PER_TURN: usize = 8;
+const PIECES_PER_TURN: usize = 64;
 /// A reply keeps an old version of its keys, so its client has to take a piece within this time.
 const STREAMED_SILENT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -27,15 +34,73 @@ pub struct StreamedReplies {
 struct Running {
     conn: ConnId,
     slot: SlotId,
-    reply: Box<StreamedReply>,
+    reply: Pieces,
     /// Its client had too much to read in the last turn.
     is_stalled: bool,
     /// Since when it has waited for its client.
     waits_since: Option<Instant>,
 }
 
+/// Where the pieces of a reply come from.
+pub enum Pieces {
+    Command(Box<StreamedReply>),
+    /// A bulk string with these bytes of a value, after what is left of its head.
+    Value {
+        head: Vec<u8>,
+        value: Value,
+        rest: Range<usize>,
+    },
+}
+
+impl Pieces {
+    /// The next piece, and whether it is the last.
+    fn next_piece(&mut self) -> (Vec<u8>, bool) {
+        match self {
+            Pieces::Command(reply) => reply.next_piece(),
+            Pieces::Value { head, value, rest } => {
+                let part = &value[rest.start..][..rest.len().min(VALUE_PIECE_BYTES)];
+                rest.start += part.len();
+                let is_last = rest.start == rest.end;
+                (
+                    [&std::mem::take(head)[..], part, if is_last { CRLF } else { b"" }].concat(),
+                    is_last,
+                )
+            }
+        }
+    }
+
+    fn discard(self, node: &mut Node) {
+        if let Pieces::Command(reply) = self {
+            node.discard_streamed_reply(*reply);
+        }
+    }
+}
+
+impl RedisHandler {
+    /// The reply to `GET` or `GETRANGE`, if it is too long to be copied at once.
+    #[inline]
+    pub fn value_in_pieces(&self, slot: SlotId, answer: &Answer, node: &Node) -> Option<Pieces> {
+        let value = match answer {
+            Answer::Value { value, .. } => value,
+            Answer::Found { found: Found::Values(values), .. } => values.first()?,
+            _ => return None,
+        };
+        let value = value
+            .as_ref()
+            .filter(|it| node.prefers_pieces(it.len()) && !self.consumer.is_cut_off)?;
+        let rest = match (self.slots.get(slot)?, answer) {
+            (Pending::Shape(Shape::Plain), Answer::Value { .. })
+            | (Pending::Shape(Shape::First), _) => 0..value.len(),
+            (Pending::Shape(Shape::Part(part)), _) => part.byte_range(value.len())?,
+            _ => return None,
+        };
+        let head = format!("${}\r\n", rest.len()).into_bytes();
+        Some(Pieces::Value { head, value: value.clone(), rest })
+    }
+}
+
 impl StreamedReplies {
-    pub fn add(&mut self, conn: ConnId, slot: SlotId, reply: Box<StreamedReply>) {
+    pub fn add(&mut self, conn: ConnId, slot: SlotId, reply: Pieces) {
         self.running.push_back(Running { conn, slot, reply, is_stalled: false, waits_since: None });
     }
 
@@ -43,9 +108,7 @@ impl StreamedReplies {
         let has_read = |it: &Running| it.is_stalled && net.outbox_len(it.conn) <= UNREAD_BYTES;
         self.has_moved || self.running.iter().any(has_read)
     }
-}
 
-impl StreamedReplies {
     /// Once a turn. Returns the connections that have got all of a reply.
     pub fn send(
         &mut self,
@@ -60,7 +123,7 @@ impl StreamedReplies {
             let is_stalled = net.outbox_len(it.conn) > UNREAD_BYTES;
             let (Some(client), Some(outbox)) = (clients.get_mut(it.conn), net.outbox(it.conn))
             else {
-                node.discard_streamed_reply(*it.reply);
+                it.reply.discard(node);
                 continue;
             };
             let is_next = client.slots.first_id() == it.slot;
@@ -78,7 +141,7 @@ impl StreamedReplies {
                 if is_last {
                     client.complete(it.slot, outbox, |_| {});
                     answered.push(it.conn);
-                    node.discard_streamed_reply(*it.reply);
+                    it.reply.discard(node);
                     continue;
                 }
             }

@@ -89,12 +89,18 @@ impl<'a> Output<'a> {
         self.length(bytes.len() as u64).bytes(bytes)
     }
 
-    pub async fn listpack(&mut self, listpack: &Listpack) {
-        let bytes = LISTPACK_HEAD_BYTES + listpack.bytes.len() + 1;
+    pub async fn listpack(&mut self, listpack: &Listpack<'_>) {
+        let bytes = LISTPACK_HEAD_BYTES + listpack.len() + 1;
         // The highest count means that a reader has to count.
         let count = u16::try_from(listpack.count).unwrap_or(u16::MAX);
         self.length(bytes as u64).bytes(&(bytes as u32).to_le_bytes()).bytes(&count.to_le_bytes());
-        self.in_parts(&listpack.bytes).await;
+        let mut written = 0;
+        for &(at, body) in &listpack.long {
+            self.in_parts(&listpack.bytes[written..at]).await;
+            self.in_parts(body).await;
+            written = at;
+        }
+        self.in_parts(&listpack.bytes[written..]).await;
         self.bytes(&[END]);
     }
 
@@ -117,12 +123,19 @@ pub fn back_length_bytes(entry_bytes: usize) -> usize {
 }
 
 #[derive(Default)]
-pub struct Listpack {
-    pub bytes: Vec<u8>,
+pub struct Listpack<'a> {
+    bytes: Vec<u8>,
+    /// Strings that are too long to be copied, each with its place in `bytes`.
+    long: Vec<(usize, &'a [u8])>,
     count: usize,
 }
 
-impl Listpack {
+impl<'a> Listpack<'a> {
+    /// The bytes of its entries.
+    pub fn len(&self) -> usize {
+        self.bytes.len() + self.long.iter().map(|(_, body)| body.len()).sum::<usize>()
+    }
+
     /// The bits are read as a signed number.
     pub fn number(&mut self, number: u64) {
         match number {
@@ -132,12 +145,17 @@ impl Listpack {
         }
     }
 
-    pub fn string(&mut self, bytes: &[u8]) {
+    pub fn string(&mut self, bytes: &'a [u8]) {
         let [first, second, third, fourth] = (bytes.len() as u32).to_le_bytes();
         match bytes.len() {
             0..0x40 => self.entry(&[0x80 | first], bytes),
             0x40..0x1000 => self.entry(&[0xE0 | second, first], bytes),
-            _ => self.entry(&[0xF0, first, second, third, fourth], bytes),
+            _ => {
+                let head = [0xF0, first, second, third, fourth];
+                self.bytes.extend(head);
+                self.long.push((self.bytes.len(), bytes));
+                self.end_entry(head.len() + bytes.len());
+            }
         }
     }
 
@@ -145,7 +163,10 @@ impl Listpack {
     fn entry(&mut self, head: &[u8], body: &[u8]) {
         self.bytes.extend_from_slice(head);
         self.bytes.extend_from_slice(body);
-        let length = head.len() + body.len();
+        self.end_entry(head.len() + body.len());
+    }
+
+    fn end_entry(&mut self, length: usize) {
         let groups = back_length_bytes(length);
         for group in (0..groups).rev() {
             let has_more = u8::from(group + 1 < groups);

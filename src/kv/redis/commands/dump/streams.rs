@@ -42,7 +42,7 @@ fn put_id(out: &mut Output<'_>, id: EntryId) {
     out.length(id.ms()).length(id.0 as u64);
 }
 
-fn put_entry(node: &mut Listpack, (id, first): (EntryId, EntryId), entry: &[u8]) {
+fn put_entry<'a>(node: &mut Listpack<'a>, (id, first): (EntryId, EntryId), entry: &'a [u8]) {
     let pairs = words(entry).count() / 2;
     node.number(0);
     node.number(id.ms().wrapping_sub(first.ms()));
@@ -78,7 +78,7 @@ pub async fn dump(cx: &Context, out: &mut Output<'_>, stream: &Collection, kind:
             put_entry(&mut node, (EntryId::of_key(key), first), entry);
         }
         out.string(&first.0.to_be_bytes()).listpack(&node).await;
-        cx.step(16 * node.bytes.len()).await;
+        cx.step(16 * node.len()).await;
         rank += size;
     }
     let (top, (count, groups)) = (stream.top(), stream.groups());
