@@ -15,7 +15,7 @@ use std::time::Duration;
 pub enum CliError {
     Client(ClientError),
     Input(String),
-    /// Like `Input`, but what the command was to change may have changed.
+    /// An error after which the outcome is unknown.
     Unknown(String),
     Output(io::Error),
 }

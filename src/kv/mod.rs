@@ -65,6 +65,7 @@ mod read_codec;
 pub(crate) mod redis;
 mod request;
 mod resumed;
+mod scan_hash;
 mod session;
 mod snapshot;
 mod stamp;

@@ -105,7 +105,7 @@ impl Net {
         self.peers_held
     }
 
-    /// Like `peers_held`, but for each connection.
+    /// The memory of the buffers of each connection, of clients and peers.
     pub fn held_by_connection(&self) -> impl Iterator<Item = (ConnId, usize)> {
         self.connections.iter().map(|(_, known)| (known.id, known.counted_held))
     }

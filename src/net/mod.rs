@@ -212,7 +212,7 @@ pub struct Net {
     /// Accepted connections that are not closed.
     inbound: usize,
     accepted_ever: u64,
-    /// Like `accepted_ever`, but for the HTTP listener. `inbound` does not include them.
+    /// The open connections of the HTTP listener. `inbound` does not include them.
     http_inbound: usize,
     /// The [`newcomers`] among `inbound`, by the time since which they wait.
     newcomers: BTreeSet<(Instant, ConnId)>,

@@ -11,7 +11,8 @@
 //!
 //! 1. [`Scripts`] compiles it once, and remembers it for `EVALSHA` (`loaded.rs`). All scripts of a node
 //!    share one Lua state (`interpreter.rs`), in which `prelude.lua` keeps them apart.
-//! 2. `redis.call` parses its words as those of any client (`commands.rs`).
+//! 2. `redis.call` parses its words as those of any client (`commands.rs`). A logged command needs no
+//!    request.
 //! 3. The operation is executed on a *scratch*: a small store that adopts each key on its first use
 //!    (`scratch.rs`, `keys.rs`). It runs the state machine's own code, so a command does in a script
 //!    what it does elsewhere.

@@ -23,7 +23,7 @@ pub(crate) use sorted_set::{Scored, ordered, scored};
 pub(crate) use stream::{Consumer, EntryId, Group, Pending, PendingList, Top};
 
 use super::Key;
-use super::store::{ScanHash, Scanned, scan_hash};
+use super::scan_hash::{ScanHash, scan_hash};
 use super::tree::{Keyed, Tree};
 use crate::raft::Index;
 use element::Element;
@@ -33,6 +33,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The memory of a key besides its bytes and its collection: its place in the map, and an allocation.
 pub(crate) const SLOT_BYTES: usize = 96;
+
+/// A key as a scan meets it.
+pub(crate) type Scanned<'a> = (ScanHash, &'a Key, Type);
 
 /// A key with its collection.
 #[derive(Debug, Clone)]

@@ -1,8 +1,9 @@
 //! `SCAN` and `KEYS`. Their replies are the same in both versions of RESP.
 
 use super::{Db, Reading, Sees};
+use crate::kv::collections::Scanned;
 use crate::kv::collections::Type;
-use crate::kv::store::{Names, Scanned};
+use crate::kv::store::Names;
 use crate::kv::{Budget, Failure, FailureCode, Key, RANGE_WORK_MAX, Range, ReadOp, Store, glob};
 use crate::util::resp::{put_array, put_bulk};
 

@@ -3,9 +3,9 @@
 
 use super::Value;
 use super::hints::{Hints, ItemPlace};
-use super::names::{ScanHash, scan_hash};
 use super::order::Order;
 use super::pages::Pages;
+use crate::kv::scan_hash::{ScanHash, scan_hash};
 use crate::kv::value::BufferId;
 use crate::kv::{FreeBudget, KeyStat, LeaseId, Stay};
 use crate::raft::Index;

@@ -22,7 +22,7 @@ mod views;
 pub use contents::{Item, LOOK_AHEAD_KEYS};
 pub(crate) use creations::CreationWatch;
 pub(crate) use events::{EventClass, KeyEvent};
-pub(super) use names::{Names, ScanHash, Scanned, scan_hash};
+pub(super) use names::Names;
 pub(crate) use scratch::Held;
 pub(crate) use typed::{Data, Stored};
 pub(super) use views::View;

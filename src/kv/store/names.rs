@@ -7,26 +7,16 @@
 use super::order::Order;
 use super::{Key, Store};
 use crate::kv::Range;
-use crate::kv::collections::{Collections, Type};
+use crate::kv::collections::{Collections, Scanned, Type};
+use crate::kv::scan_hash::{ScanHash, scan_hash};
 use crate::kv::tree::merged;
 use std::fmt;
-use xxhash_rust::xxh3::xxh3_64;
 
 /// So many keys of a range are hashed and sorted for each page, even for a short one. The alternative
 /// is to pass over the keys of other ranges.
 const FEW_KEYS: usize = 256;
-/// Like `FEW_KEYS`, but for a long page, which bounds its work.
+/// No page hashes and sorts more keys than this, however long it is.
 const SORTED_KEYS_MAX: usize = 16 * 1024;
-
-/// The place of a key in a scan. Cursors go from node to node, so it must not change with a release.
-pub(crate) type ScanHash = u32;
-
-/// A key as a scan meets it.
-pub(crate) type Scanned<'a> = (ScanHash, &'a Key, Type);
-
-pub(in crate::kv) fn scan_hash(key: &[u8]) -> ScanHash {
-    (xxh3_64(key) >> 32) as ScanHash
-}
 
 /// The keys of one moment. It shares the store's trees, so making it copies nothing.
 #[derive(Default)]

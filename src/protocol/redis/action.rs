@@ -111,7 +111,7 @@ pub(crate) enum Local {
         message: Rc<[u8]>,
     },
     PubSub(PubSubQuery),
-    /// Like `PubSub`, but for shard channels. The names are those that clients use.
+    /// Like `Subscribe`, but for shard channels. The names are those that clients use.
     ShardSubscribe(Subscribe),
     ShardPubSub(PubSubQuery),
     Sentinel(SentinelQuery),

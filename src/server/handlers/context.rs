@@ -148,7 +148,7 @@ impl Context<'_> {
         ((self.admission.spare_bytes() + self.unread.len()) / 4).max(ordinary)
     }
 
-    /// The answer to a question about this node. `client`: a text client that asks.
+    /// The answer to a question about this node. `client`: a Redis client that asks.
     pub fn answer_about(&self, question: &Question<'_>, client: Option<&RedisHandler>) -> Vec<u8> {
         let moment = Moment {
             node: self.node,

@@ -7,7 +7,7 @@ use crate::protocol::redis::{Row, resp};
 
 #[derive(Debug, Default)]
 pub struct ClientCounts {
-    /// Requests of binary and text clients.
+    /// Requests of binary and Redis clients.
     pub requests: u64,
     pub http_requests: u64,
     /// Clients that were refused because there were too many.
@@ -41,7 +41,7 @@ impl ClientCounts {
         self.commands = CommandStats::default();
     }
 
-    /// A text client gets this reply. If it is an error, it counts as a failure of `command`.
+    /// A Redis client gets this reply. If it is an error, it counts as a failure of `command`.
     #[inline]
     pub(crate) fn replied(&mut self, reply: &[u8], command: Option<&'static Row>) {
         if resp::is_error(reply) {

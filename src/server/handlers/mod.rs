@@ -90,7 +90,7 @@ pub struct Handlers {
     pub counts: ClientCounts,
     /// The address that clients dial.
     local_address: SocketAddr,
-    /// Text connections since the start.
+    /// Redis connections since the start.
     redis_clients: u64,
     /// An empty buffer for the next replies.
     pub scratch: Vec<u8>,

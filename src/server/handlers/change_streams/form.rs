@@ -1,4 +1,4 @@
-//! How changes look to a text client and in binary frames.
+//! How changes look to a Redis client and in binary frames.
 
 use super::*;
 

@@ -7,7 +7,7 @@
 //! The changes of one log entry go out as a whole. So a client that has seen an index can continue
 //! at the next one, here or at any other node.
 //!
-//! Text clients are also told which collections have changed. The binary protocol has no form for that.
+//! Redis clients are also told which collections have changed. The binary protocol has no form for that.
 
 mod form;
 pub mod queue;
@@ -116,7 +116,7 @@ enum Form {
 }
 
 impl RedisHandler {
-    /// `CHANGES` of a text client.
+    /// `CHANGES` of a Redis client.
     pub fn stream_to_text(
         &mut self,
         context: &mut Context<'_>,

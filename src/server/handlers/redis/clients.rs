@@ -1,4 +1,4 @@
-//! `CLIENT`: what a text client has said of itself, how it wants to be answered, and how others
+//! `CLIENT`: what a Redis client has said of itself, how it wants to be answered, and how others
 //! close it. `observe/client_list.rs` shows all clients.
 
 use super::RedisHandler;
@@ -17,10 +17,10 @@ use std::time::Instant;
 /// Bytes of a subcommand that are remembered.
 const SUBCOMMAND_BYTES_MAX: usize = 24;
 
-/// What this node knows about a text client.
+/// What this node knows about a Redis client.
 #[derive(Debug)]
 pub struct ClientInfo {
-    /// Rises with every text client of this process.
+    /// Rises with every Redis client of this process.
     pub id: u64,
     pub remote: SocketAddr,
     pub since: Instant,

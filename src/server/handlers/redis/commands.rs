@@ -35,7 +35,7 @@ const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client a
     authenticate the client and select the RESP protocol version at the same time";
 
 impl RedisHandler {
-    /// Takes in the next command of a text client.
+    /// Takes in the next command of a Redis client.
     pub fn receive(&mut self, context: &mut Context<'_>) -> Step {
         if self.is_leaving() {
             return Err(Pause::NeedMore);

@@ -8,7 +8,7 @@ use crate::server::admission::Step;
 use crate::server::handlers::context::{Context, Question};
 
 impl Context<'_> {
-    /// Answers a text client at once, after its earlier commands.
+    /// Answers a Redis client at once, after its earlier commands.
     pub fn say(
         &mut self,
         client: &mut RedisHandler,

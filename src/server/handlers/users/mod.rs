@@ -105,7 +105,7 @@ impl Login {
         login.log_in(users, wanted).map(|()| login)
     }
 
-    /// Like `of_password`, but for calls of etcd's API.
+    /// This login, for calls of etcd's API.
     pub fn for_etcd(self) -> Self {
         Login { is_of_etcd: true, ..self }
     }
@@ -251,7 +251,7 @@ impl Context<'_> {
 }
 
 impl RedisHandler {
-    /// Whether a text client may send this command now.
+    /// Whether a Redis client may send this command now.
     pub fn check_command(
         &mut self,
         context: &mut Context<'_>,
