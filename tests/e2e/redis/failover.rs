@@ -2,6 +2,7 @@
 
 use crate::support::processes::{Cluster, await_condition};
 use crate::support::resp::Resp;
+use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 const COUNT: &str = "EVAL return(redis.call('incr',KEYS[1])) 1";
@@ -105,10 +106,15 @@ fn a_deposed_leader_repeats_the_reads_and_writes_of_a_pipeline_in_their_order() 
     let leader = cluster.await_voters(&[0, 1, 2]);
     let mut client = Resp::connect(&cluster, leader);
     client.expect(&[("QUEUES PROTECT rq", ":1")]);
+    let mut reader = Resp::connect(&cluster, leader);
+    reader.expect(&[("SET fixed 7", "+OK")]);
     let received =
         |it: &Cluster| it.info(leader).expect("it answers")["raft_last_log_index"].clone();
+    let mut getter = cluster.connect(leader);
     let before = received(&cluster);
     others(leader).into_iter().for_each(|node| cluster.kill(node));
+    getter.write_all(&b"*2\r\n$3\r\nGET\r\n$5\r\nfixed\r\n".repeat(3)).unwrap();
+    (0..8).for_each(|_| reader.send_line("EVAL return(redis.call('get','fixed')) 0"));
     (0..20).flat_map(|_| ["INCR n", "GET n"]).for_each(|line| client.send_line(line));
     await_condition("the first write to be in the log", || received(&cluster) != before);
     cluster.pause(leader);
@@ -118,4 +124,8 @@ fn a_deposed_leader_repeats_the_reads_and_writes_of_a_pipeline_in_their_order() 
     for count in 1..=20 {
         assert_eq!([client.hear(), client.hear()], [format!(":{count}"), count.to_string()]);
     }
+    (0..8).for_each(|_| assert_eq!(reader.hear(), "7"));
+    let mut replies = [0; 21];
+    getter.read_exact(&mut replies).unwrap();
+    assert_eq!(String::from_utf8_lossy(&replies), "$1\r\n7\r\n".repeat(3));
 }

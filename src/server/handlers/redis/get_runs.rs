@@ -7,8 +7,8 @@
 use super::RedisHandler;
 use super::clients::CommandName;
 use super::pending::Pending;
-use crate::kv::{Answer, Failure, FailureCode, Request};
-use crate::node::RequestKind;
+use crate::kv::{Answer, Failure, FailureCode, Request, Store};
+use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{leading_gets, put_bulk, put_null};
 use crate::protocol::redis::{self, Reply, Row};
 use crate::raft::Index;
@@ -26,28 +26,53 @@ const GET: &Row = redis::find(b"get").expect("the table has it");
 #[derive(Debug)]
 pub struct GetRun {
     replies: Vec<u8>,
-    count: usize,
-    /// They are those of the state after this entry.
+    /// As they were received, in case they have to be read again.
+    commands: Box<[u8]>,
+    /// The replies are those of the state after this entry.
     index: Index,
 }
 
 impl GetRun {
     pub fn bytes(&self) -> usize {
-        self.replies.capacity()
+        self.replies.capacity() + self.commands.len()
     }
 
-    pub fn into_replies(self, answer: &Answer, form: Reply) -> Vec<u8> {
-        let mut error = Vec::new();
+    pub fn into_replies(self, answer: &Answer, form: Reply, node: &Node) -> Vec<u8> {
         match answer {
-            Answer::Found { index, .. } if *index == self.index => return self.replies,
-            Answer::Failed(_) => redis::answer_to_resp(answer, form, &mut error),
-            _ => {
-                let message = "the leader has changed; nothing was read, try again".to_owned();
-                let failure = Failure { code: FailureCode::NotLeader, message, leader: None };
-                redis::answer_to_resp(&Answer::Failed(failure), form, &mut error);
+            Answer::Found { index, .. } if *index == self.index => self.replies,
+            _ => self.read_again(answer, form, node),
+        }
+    }
+
+    /// The leader was deposed, and has repeated the barrier. Its answer names the state to read now.
+    #[cold]
+    fn read_again(&self, answer: &Answer, form: Reply, node: &Node) -> Vec<u8> {
+        let (machine, mut replies) = (node.machine(), Vec::new());
+        let has_state = !machine.is_applying()
+            && matches!(answer, Answer::Found { index, .. } if *index == machine.applied());
+        let message = "the leader has changed; nothing was read, try again".to_owned();
+        let changed =
+            Answer::Failed(Failure { code: FailureCode::NotLeader, message, leader: None });
+        let failed = if let Answer::Failed(_) = answer { answer } else { &changed };
+        for (key, _) in leading_gets(&self.commands) {
+            match plain_value(machine.store(), key, node.now_ms()).filter(|_| has_state) {
+                Some(None) => put_null(&mut replies, form.version),
+                Some(Some(value)) if !node.prefers_pieces(replies.len() + value.len()) => {
+                    put_bulk(&mut replies, value)
+                }
+                _ => redis::answer_to_resp(failed, form, &mut replies),
             }
         }
-        error.repeat(self.count)
+        replies
+    }
+}
+
+/// What `GET` finds. `None`: it fails, or has to wait for the removal of its key.
+#[inline(always)]
+fn plain_value<'a>(store: &'a Store, key: &[u8], now_ms: u64) -> Option<Option<&'a [u8]>> {
+    match store.item(key) {
+        Some(item) => (!item.stay.is_over(now_ms)).then_some(Some(&item.value)),
+        None => store.collection(key).is_none().then_some(None),
     }
 }
 
@@ -78,16 +103,9 @@ impl RedisHandler {
         let (mut values, mut count) = ([None; RUN_GETS_MAX], 0);
         let (mut bytes, mut unread, now_ms) = (0, context.unread, context.node.now_ms());
         for (key, rest) in leading_gets(unread).take(RUN_GETS_MAX) {
-            let item = store.item(key);
-            let value = item.map(|item| &*item.value);
+            let Some(value) = plain_value(store, key, now_ms) else { break };
             let with_it = bytes + BULK_BYTES + value.map_or(0, <[u8]>::len);
-            // A command that fails, or that has to wait for the removal of its key, goes the usual way.
-            let fails = value.is_none() && store.collection(key).is_some();
-            if fails
-                || item.is_some_and(|item| item.stay.is_over(now_ms))
-                || with_it > RUN_BYTES_MAX
-                || context.config.limits.check_key(key.len()).is_err()
-            {
+            if with_it > RUN_BYTES_MAX || context.config.limits.check_key(key.len()).is_err() {
                 break;
             }
             (values[count], bytes, unread) = (value, with_it, rest);
@@ -108,9 +126,10 @@ impl RedisHandler {
         context.shared.counts.commands.of(GET).calls += count as u64;
         self.command = Some(GET);
         let first = leading_gets(context.unread).next().map_or(&[][..], |(key, _)| key);
-        context.consume(context.unread.len() - unread.len());
+        let commands: Box<[u8]> = context.unread[..context.unread.len() - unread.len()].into();
+        context.consume(commands.len());
         self.info.note_command(CommandName::new(Some(GET), &[]), context.now);
-        let (slot, run) = (self.slots.next_id(), GetRun { replies, count, index });
+        let (slot, run) = (self.slots.next_id(), GetRun { replies, commands, index });
         self.submit(context, Pending::Gets(run), RequestKind::Read, Request::barrier());
         // `SLOWLOG` shows a slow run as its first command.
         self.time_command(context, &GET.call(&[b"GET", first]), slot);

@@ -154,7 +154,7 @@ impl RedisHandler {
             Pending::Gets(run) => {
                 // Growing for the next run would copy this one again.
                 context.outbox.reserve(run.bytes() + self.slots.held_bytes().min(run.bytes()));
-                self.send_reply(context, run.into_replies(&answer, form));
+                self.send_reply(context, run.into_replies(&answer, form, context.node));
             }
             Pending::LoggedRead(read) => {
                 self.write_reply(context, |out| read.put_reply(&answer, version, out));

@@ -66,6 +66,8 @@ struct Job {
     /// [`ScriptRunner::excused`] at that time.
     excused_before: Duration,
     runs: u32,
+    /// What [`ScriptRunner::pipelined`] had for its source before its last run.
+    follows: Option<Ticket>,
     /// When its last run has met a due key, in milliseconds of Unix time.
     met_due_key_at: Option<u64>,
     /// Under an older leader: the keys that its last run has used.
@@ -118,7 +120,8 @@ pub struct ScriptRunner {
     /// Half of the time after which a follower gives up. So its client hears "not done", and not
     /// "outcome unknown".
     wait_max: Duration,
-    /// All time that long scripts and large entries have taken. It does not count as waiting.
+    /// All time that long scripts, large entries and pauses of the process have taken. It does not count
+    /// as waiting.
     excused: Duration,
     /// When the last turn with scripts has ended.
     ran_until: Instant,
@@ -200,7 +203,9 @@ impl ScriptRunner {
     pub fn run(&mut self, context: &mut RunnerContext<'_>) -> Messages {
         let (began, mut published) = (Instant::now(), Vec::new());
         let waited = began - std::mem::replace(&mut self.ran_until, began);
-        if context.node.machine().is_applying() && !self.queue.is_empty() {
+        // A node that runs has a turn in every tick.
+        let was_paused = waited > self.wait_max / 4;
+        if (was_paused || context.node.machine().is_applying()) && !self.queue.is_empty() {
             self.excused += waited;
         }
         let excused_before = self.excused;
@@ -209,6 +214,7 @@ impl ScriptRunner {
             arrived: began,
             excused_before,
             runs: 0,
+            follows: None,
             met_due_key_at: None,
             keys: Vec::new(),
         };
@@ -268,7 +274,8 @@ impl ScriptRunner {
             |it: &InFlight| matches!(it.awaits, Awaited::Read { term, .. } if led != Some(term));
         let reads = self.in_flight.iter().filter(|(_, it)| is_void(it));
         let reads: Vec<Ticket> = reads.map(|(ticket, _)| *ticket).collect();
-        for ticket in reads {
+        // The newest comes first, so that it no longer keeps those before it from running again.
+        for ticket in reads.into_iter().rev() {
             let script = self.land(ticket).expect("it was just seen");
             self.run_again(ticket, script.job, node);
         }
@@ -361,7 +368,7 @@ impl ScriptRunner {
         }
         let (ticket, size, last) = (self.next_ticket(), attempt.bytes(), node.raft().log().last());
         if call.is_pipelined {
-            self.pipelined.insert(job.request.source(), ticket);
+            job.follows = self.pipelined.insert(job.request.source(), ticket);
         }
         if call.request.is_some() || (!needs_entry && !attempt.end.published.is_empty()) {
             self.barrier = ticket;
@@ -423,6 +430,11 @@ impl ScriptRunner {
     fn run_again(&mut self, ticket: Ticket, job: Job, node: &mut Node) {
         if self.pipelined.get(&job.request.source()).is_some_and(|newest| *newest > ticket) {
             return refuse(node, job, "the script would have to run again, after a later one");
+        }
+        if let Some(newest) =
+            self.pipelined.get_mut(&job.request.source()).filter(|it| **it == ticket)
+        {
+            *newest = job.follows.unwrap_or(FIRST_TICKET);
         }
         self.requeue(job);
     }
