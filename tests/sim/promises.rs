@@ -21,8 +21,17 @@ impl Judge {
 
     /// What the current flush makes durable, if it succeeds.
     pub fn under_way(&self, id: NodeId, replica: &Replica<SimDisk>) -> Image {
-        let held = self.views[&id].held.clone();
-        held.unwrap_or_else(|| Image::of_memory(replica, self.reference.terms()))
+        let View { held, durable, .. } = &self.views[&id];
+        if let Some(held) = held {
+            return held.clone();
+        }
+        let mut image = Image::of_memory(replica, self.reference.terms());
+        // Applying may repeat requests. Their entries come after the sync, and wait for the next flush.
+        let synced = replica.node().raft().log().durable_index();
+        if replica.written().0 > 0 && synced > durable.last_index() {
+            image.terms.truncate(synced as usize);
+        }
+        image
     }
 
     /// A flush is over. From now on, this counts as durable. With `is_struck`, a snapshot on the disk
