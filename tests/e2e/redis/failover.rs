@@ -114,7 +114,7 @@ fn a_deposed_leader_repeats_the_reads_and_writes_of_a_pipeline_in_their_order() 
     let before = received(&cluster);
     others(leader).into_iter().for_each(|node| cluster.kill(node));
     getter.write_all(&b"*2\r\n$3\r\nGET\r\n$5\r\nfixed\r\n".repeat(3)).unwrap();
-    (0..8).for_each(|_| reader.send_line("EVAL return(redis.call('get','fixed')) 0"));
+    (0..8).for_each(|_| reader.send(&["EVAL", "return redis.call('get', 'fixed')", "0"]));
     (0..20).flat_map(|_| ["INCR n", "GET n"]).for_each(|line| client.send_line(line));
     await_condition("the first write to be in the log", || received(&cluster) != before);
     cluster.pause(leader);

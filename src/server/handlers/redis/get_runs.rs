@@ -130,7 +130,7 @@ impl RedisHandler {
         context.consume(commands.len());
         self.info.note_command(CommandName::new(Some(GET), &[]), context.now);
         let (slot, run) = (self.slots.next_id(), GetRun { replies, commands, index });
-        self.submit(context, Pending::Gets(run), RequestKind::Read, Request::barrier());
+        self.submit(context, Pending::Gets(Box::new(run)), RequestKind::Read, Request::barrier());
         // `SLOWLOG` shows a slow run as its first command.
         self.time_command(context, &GET.call(&[b"GET", first]), slot);
         true

@@ -36,7 +36,7 @@ pub enum Pending {
     /// The answer is the reply, in a form of the command's own.
     Format(Formatter),
     /// The replies to several `GET`s are ready, and the answer proves that they may be sent.
-    Gets(GetRun),
+    Gets(Box<GetRun>),
     /// A read that follows earlier writes through the log.
     LoggedRead(Box<LoggedRead>),
     /// The barrier before a command that needs this node to be up to date. It has no reply.

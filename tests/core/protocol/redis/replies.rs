@@ -172,7 +172,7 @@ fn a_transaction_is_answered_with_its_steps_or_with_nothing() {
     // The leader has refused it as a whole.
     let (answer, mut out) = (written(Outcome::Refused(Refusal::TransactionTooLarge)), Vec::new());
     transaction_to_resp(&answer, &planned, Reply::default(), &mut out);
-    assert!(said(&out).ends_with("longer than allowed; nothing was done"));
+    assert!(said(&out).ends_with("--value-bytes-max); nothing was done"));
 }
 
 #[test]
