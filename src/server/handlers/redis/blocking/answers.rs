@@ -49,7 +49,7 @@ impl Waking<'_> {
             ("-CLUSTERDOWN", FailureCode::NoLeader),
         ];
         if let Some((_, code)) = failures.iter().find(|(it, _)| reply.starts_with(it.as_bytes())) {
-            client.note_failure(*code, &mut self.held_pops);
+            client.note_failure(*code, self.held_pops);
         }
         client.consumer.note_reply(waiter.conn, net);
         client.slots.take(waiter.slot);

@@ -181,10 +181,8 @@ impl Collected {
 
 /// Steps lie in one buffer, and every other command has allocations of its own.
 pub(super) fn allocated_bytes(action: &Action, words: &[&[u8]]) -> usize {
-    match action {
-        Action::Store { .. } => 0,
-        _ => size_of::<Local>() + WORD_BYTES * words.len(),
-    }
+    let is_step = matches!(action, Action::Store { .. });
+    if is_step { 0 } else { size_of::<Local>() + WORD_BYTES * words.len() }
 }
 
 /// What a command counts towards the length of its transaction.
