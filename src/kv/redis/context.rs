@@ -282,6 +282,11 @@ impl Context {
         self.work.get().saturating_add(self.search_work.get())
     }
 
+    /// The command pauses when it has done this much more work.
+    pub fn allow_work(&self, work: u64) {
+        self.pause_at.set(self.all_work().saturating_add(work));
+    }
+
     pub fn pause(&self) -> impl Future<Output = ()> {
         let goes_on = || self.all_work() < self.pause_at.get();
         poll_fn(move |_| if goes_on() { Poll::Ready(()) } else { Poll::Pending })

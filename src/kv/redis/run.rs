@@ -243,7 +243,7 @@ impl Run {
 
     /// Goes on for about this much work. Returns the reply once the command has ended.
     pub fn resume(&mut self, keyspace: &mut dyn Keyspace, work: u64) -> Option<Vec<u8>> {
-        self.context.pause_at.set(self.work().saturating_add(work));
+        self.context.allow_work(work);
         match self.advance(keyspace) {
             Ok(Poll::Pending) => {
                 self.reserve_for_long_reply();

@@ -108,8 +108,7 @@ impl RdbWriter {
 
     /// Takes one step. Returns whether the key is whole.
     pub fn go_on(&mut self, out: &mut Vec<u8>) -> bool {
-        self.cx.work.set(0);
-        self.cx.pause_at.set(STEP_WORK);
+        self.cx.allow_work(STEP_WORK);
         let waker = &mut task::Context::from_waker(Waker::noop());
         self.unfinished.take_if(|key| key.as_mut().poll(waker).is_ready());
         self.pass_on(out);
