@@ -10,8 +10,8 @@ use std::net::TcpStream;
 
 /// Longer than any message that a node sends to one.
 const PAYLOAD_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The message type with which nodes measure round trips (docs/peer-protocol.md).
-const PING: u8 = 0x70;
+/// `Ping`, `LongTurn` and `MemoryLimit`, which a node sends unasked (docs/peer-protocol.md).
+const NOTICES: [u8; 3] = [0x70, 0x7a, 0x7b];
 
 pub struct Forger {
     stream: TcpStream,
@@ -64,14 +64,14 @@ impl Forger {
         self.stream.write_all(bytes).ok();
     }
 
-    /// Skips pings, which need no answer. `None`: the connection has ended.
+    /// Skips notices, which need no answer. `None`: the connection has ended.
     pub fn next_payload(&mut self) -> Option<Vec<u8>> {
         loop {
             let step = frame::next_frame(&self.received, PAYLOAD_BYTES_MAX);
             if let FrameStep::Frame { payload, consumed } = step.expect("a node sends frames") {
                 let payload = payload.to_vec();
                 self.received.drain(..consumed);
-                if payload.first() == Some(&PING) {
+                if payload.first().is_some_and(|kind| NOTICES.contains(kind)) {
                     continue;
                 }
                 return Some(payload);
