@@ -40,15 +40,15 @@ end
 
 local tables = {}
 
--- The last table that `insert` has found to be writable and without a metatable.
-local NO_LIST = {}
-local known_list = NO_LIST
-local function forget_list() known_list = NO_LIST end
+-- The last table that `insert` has found to be writable and without a metatable. The reference is weak,
+-- because the script may need that table's memory again.
+local known = setmetatable({false}, {__mode = 'v'})
+local function forget_list() known[1] = false end
 
 function tables.insert(...)
     local list, item, inserted = ...
     local count = select('#', ...)
-    if list == known_list and count == 2 then
+    if list == known[1] and count == 2 and list then
         list[#list + 1] = item
         return
     end
@@ -56,7 +56,7 @@ function tables.insert(...)
     if count == 2 then
         local place = #list + 1
         -- Short tables are not worth the question.
-        if place % 4 == 0 and getmetatable(list) == nil then known_list = list end
+        if place % 4 == 0 and getmetatable(list) == nil then known[1] = list end
         rawset(list, place, item)
     elseif count == 3 then
         local place = int('insert', 2, ...)
