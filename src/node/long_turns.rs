@@ -19,6 +19,11 @@ impl Node {
         self.raft.excuse_silence(peer, ticks);
     }
 
+    /// A member has said so. If this node took it for the leader, it no longer waits for it.
+    pub(crate) fn peer_does_not_lead(&mut self, peer: NodeId) {
+        self.raft.forget_leader(peer);
+    }
+
     /// Whether the leader works on a long script or a large entry. That time does not count towards
     /// the timeouts of requests.
     pub(super) fn is_leader_busy(&self) -> bool {

@@ -71,10 +71,9 @@ impl Raft {
     /// need not wait for a full timeout to ask for pre-votes. The voters start in turn, a few ticks
     /// apart, so that they do not split the vote.
     pub fn peer_process_ended(&mut self, peer: NodeId) {
-        if !matches!(self.role, RoleState::Follower { leader: Some(leader) } if leader == peer) {
+        if !self.forget_leader(peer) {
             return;
         }
-        self.role = RoleState::Follower { leader: None };
         self.hurried_attempts = HURRIED_ATTEMPTS;
         let membership = Rc::clone(self.membership());
         let others = membership.voters().filter(|id| *id != peer);
@@ -82,6 +81,15 @@ impl Raft {
         let step = self.config.heartbeat_ticks.div_ceil(2);
         self.election_elapsed_ticks = 0;
         self.election_timeout_ticks = 1 + rank * step + self.rng.u32(0..=1);
+    }
+
+    /// This peer does not lead. Returns whether this node has followed it.
+    pub(crate) fn forget_leader(&mut self, peer: NodeId) -> bool {
+        let follows = matches!(self.role, RoleState::Follower { leader } if leader == Some(peer));
+        if follows {
+            self.role = RoleState::Follower { leader: None };
+        }
+        follows
     }
 
     /// Thesis 4.2.3: "if a server receives a RequestVote request within the minimum election timeout of

@@ -101,7 +101,8 @@ impl<D: Disk> Server<D> {
         let Some(duration) = long_turn_for(incomplete_bytes + handler.queued_bytes()) else {
             return;
         };
-        self.peers.announce_long_turn(&mut self.net, duration, now);
+        let leads = self.replica.node().raft().is_leader();
+        self.peers.announce_long_turn(&mut self.net, LongTurn { duration, leads }, now);
         if let Handler::Peer { peer } = handler {
             self.excuse_silence(*peer, duration, now);
         }
@@ -268,7 +269,10 @@ impl<D: Disk> Server<D> {
             self.peers.rejected += u64::from(matches!(pause, Pause::Close(_)));
         })?;
         let bytes = unread - self.unread(conn);
-        if let Some(LongTurn(duration)) = long_turn {
+        if let Some(LongTurn { duration, leads }) = long_turn {
+            if !leads {
+                self.replica.inputs().peer_does_not_lead(from);
+            }
             self.excuse_silence(from, duration, now);
         }
         if let Some(ping) = ping {

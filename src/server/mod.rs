@@ -36,6 +36,7 @@ use crate::net::notify::notify;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
 use crate::node::{Outgoing, Ticket};
 use crate::protocol::acl::short_password_warning;
+use crate::protocol::binary::long_turn::LongTurn;
 use crate::replica::{Replica, Speech};
 use crate::util::stamp::unix_ms;
 use crate::wal::{Disk, Identity};
@@ -266,9 +267,10 @@ impl<D: Disk> Server<D> {
         if !handlers.redis.script_runner().is_idle(replica.node()) {
             let links = RefCell::new((peers, net));
             let is_backlogged = |peer| links.borrow().0.is_backlogged(peer);
-            let pulse = |silence| {
+            let leads = replica.node().raft().is_leader();
+            let pulse = |duration| {
                 let (peers, net) = &mut *links.borrow_mut();
-                peers.announce_long_turn(net, silence, Instant::now());
+                peers.announce_long_turn(net, LongTurn { duration, leads }, Instant::now());
             };
             handlers.redis.run_scripts(replica.inputs(), &is_backlogged, &pulse, admission);
         }
@@ -284,7 +286,8 @@ impl<D: Disk> Server<D> {
         }
         let (peers, net) = (&mut self.peers, &mut self.net);
         if let Some(duration) = long_turn_for(self.replica.node().largest_unapplied_bytes()) {
-            peers.announce_long_turn(net, duration, begun);
+            let leads = self.replica.node().raft().is_leader();
+            peers.announce_long_turn(net, LongTurn { duration, leads }, begun);
         }
         let (mut sent, mut synced) = (begun, begun);
         let outgoing = self

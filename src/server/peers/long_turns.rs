@@ -5,10 +5,12 @@
 //! not count its silence meanwhile. A process that ends is still noticed at once.
 
 use super::Peers;
+use crate::kv::Request;
 use crate::net::Net;
+use crate::node::PeerMessage;
 use crate::protocol::binary::frame;
 use crate::protocol::binary::long_turn::{LONG_TURN_MAX, LONG_TURN_VERSION, LongTurn};
-use crate::raft::{NodeId, number};
+use crate::raft::{Message, NodeId, number};
 use std::time::{Duration, Instant};
 
 /// A message or an entry of fewer bytes needs no announcement.
@@ -27,8 +29,8 @@ pub fn long_turn_for(bytes: usize) -> Option<Duration> {
 
 impl Peers {
     /// Tells the other members at once that this node may be silent for so long.
-    pub fn announce_long_turn(&mut self, net: &mut Net, duration: Duration, now: Instant) {
-        let until = now + duration.min(LONG_TURN_MAX);
+    pub(crate) fn announce_long_turn(&mut self, net: &mut Net, turn: LongTurn, now: Instant) {
+        let until = now + turn.duration.min(LONG_TURN_MAX);
         if until < self.announced_until + ANNOUNCEMENT_STEP {
             return;
         }
@@ -39,10 +41,28 @@ impl Peers {
             let conn = link.conn.filter(|_| takes_it);
             let Some(outbox) = conn.and_then(|conn| net.outbox(conn)) else { continue };
             let before = outbox.len();
-            frame::put_frame(outbox, |out| LongTurn(duration).encode(out));
+            frame::put_frame(outbox, |out| turn.encode(out));
             link.traffic.sent_bytes += (outbox.len() - before) as u64;
         }
         net.push();
+    }
+
+    /// A large write may be sent long after it came: again to a new leader, or to a follower that lags.
+    #[inline]
+    pub(super) fn announce_if_large(&mut self, net: &mut Net, message: &PeerMessage) {
+        let (bytes, leads) = match message {
+            PeerMessage::Forward { request: Request::Write { command }, .. } => {
+                (command.len(), false)
+            }
+            // A large entry goes alone.
+            PeerMessage::Raft(Message::AppendEntries { entries, .. }) => {
+                (entries.first().map_or(0, |entry| entry.payload.len()), true)
+            }
+            _ => return,
+        };
+        if let Some(duration) = long_turn_for(bytes) {
+            self.announce_long_turn(net, LongTurn { duration, leads }, Instant::now());
+        }
     }
 
     /// A peer does not count as silent before this time.

@@ -37,6 +37,7 @@ impl Peers {
         let is_for_clients =
             matches!(message, PeerMessage::Forward { .. } | PeerMessage::ForwardReply { .. });
         let lane = if is_for_clients { Lane::Clients(request_id(message)) } else { Lane::Raft };
+        self.announce_if_large(net, message);
         self.send_frame(net, to, lane, &|out| peer::encode(message, out), now);
     }
 

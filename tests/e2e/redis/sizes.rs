@@ -1,7 +1,8 @@
 //! Input of real size with default flags, and a node's memory under a limit.
 
-use crate::support::processes::{Cluster, STEADY, await_condition};
+use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
 use crate::support::resp::Resp;
+use std::io::Write;
 
 const MIB: usize = 1024 * 1024;
 
@@ -44,6 +45,36 @@ fn a_value_beyond_the_frames_of_level_7_reaches_every_node_and_survives_a_snapsh
     let mut client = Resp::connect(&cluster, other);
     client.send(&["GET", &key]);
     assert!(client.hear() == value);
+}
+
+/// A node announces long turns for as long as a large request arrives.
+#[test]
+fn a_leader_that_steps_down_amid_large_requests_does_not_hold_up_the_election() {
+    let cluster = Cluster::start(3, &QUICK);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let followers = [(leader + 1) % 3, (leader + 2) % 3];
+    let leads = |node| field(&cluster, node, "raft_role") == "leader";
+    Resp::connect(&cluster, leader).expect(&[("RAFT LEVEL 8", "+OK")]);
+    followers.iter().for_each(|node| cluster.pause(*node));
+    let mut upload = cluster.connect(leader);
+    let head = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n", 100 * MIB);
+    upload.write_all((head + &"v".repeat(16 * MIB)).as_bytes()).expect("the node reads");
+    await_condition("the leader to step down", || !leads(leader));
+    followers.iter().for_each(|node| cluster.resume(*node));
+    await_condition("a new leader", || {
+        upload.write_all(&[b'v'; 8192]).expect("the node reads");
+        (0..3).any(leads)
+    });
+}
+
+#[test]
+fn a_script_gets_back_the_memory_of_a_table_that_it_has_dropped() {
+    let (_cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    let script = "local s = ('x'):rep(100000) \
+        local function fill() local t = {} for i = 1, 220 do table.insert(t, i .. s) end end fill() \
+        local u = {} for i = 1, 220 do u[i] = -i .. s end return #u";
+    client.send(&["EVAL", script, "0"]);
+    assert_eq!(client.hear(), ":220");
 }
 
 #[test]
