@@ -69,7 +69,13 @@ fn sidekiq_loses_no_job_in_kills_and_partitions_of_the_leader() {
 }
 
 #[test]
-#[ignore = "needs python3 with celery and rq, unshare with user namespaces, and ip"]
+#[ignore = "needs python3 with celery, rq and huey, unshare with user namespaces, and ip"]
 fn celery_loses_no_job_in_kills_and_partitions_of_the_leader() {
     loses_no_popped_job("celery");
+}
+
+#[test]
+#[ignore = "needs python3 with celery, rq and huey, unshare with user namespaces, and ip"]
+fn huey_loses_no_job_in_kills_and_partitions_of_the_leader() {
+    loses_no_popped_job("huey");
 }

@@ -36,6 +36,7 @@ CONSUMERS = {
     "celery": [sys.executable, "-m", "celery", "-A", "python_jobs", "worker", "-c", "1"],
     # With several queues, RQ pops a job instead of moving it.
     "rq": [sys.executable, "-m", "rq.cli", "worker", "--url", URL, "-w", "rq.worker.SimpleWorker", "high", "low"],
+    "huey": [sys.executable, "-m", "huey.bin.huey_consumer", "python_jobs.huey", "--workers", "2"],
 }
 # These libraries have given up on their jobs if none runs for so long, even after a restart of their workers.
 IDLE_SECONDS = 20
