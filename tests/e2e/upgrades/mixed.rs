@@ -6,7 +6,7 @@ use super::{
     Release, Version, etcd_call,
 };
 use crate::support::load::{await_progress, check_told, with_writers};
-use crate::support::processes::{Cluster, await_condition, run, wait_for_exit};
+use crate::support::processes::{Cluster, STEADY, await_condition, run, wait_for_exit};
 use crate::support::redis_data::{contents, succeed, write_all_types};
 use crate::support::resp::Resp;
 use raftkv::kv::{FIRST_LEVEL, LARGE_LEVEL, MemberRequest, USERS_LEVEL};
@@ -17,16 +17,9 @@ use std::io::Read;
 use std::process::{Child, Stdio};
 
 /// Snapshots are frequent. So a node that was away, or has lost its disk, gets one from another version.
-const FLAGS: [&str; 8] = [
-    "--heartbeat",
-    "50ms",
-    "--election",
-    "500ms",
-    "--snapshot-log-bytes",
-    "128KiB",
-    "--segment-bytes",
-    "64KiB",
-];
+const FLAGS: [&str; 4] = ["--snapshot-log-bytes", "128KiB", "--segment-bytes", "64KiB"];
+/// For tests whose clients retry after an election.
+const SHORT_TIMEOUTS: [&str; 4] = ["--heartbeat", "50ms", "--election", "500ms"];
 const JOINER: usize = 3;
 /// The release that knows no users, leases or versions of keys.
 const LEVEL_2: Version = Version::Released(RELEASE_CC96E85);
@@ -47,8 +40,13 @@ struct Mixed<'a> {
     versions: [Version; 4],
 }
 
+/// Below level 8, clients see an election as an error, so a busy machine must not cause one.
 fn started(version: Version) -> Cluster {
-    let mut cluster = Cluster::with_joiners(4, 3, &FLAGS);
+    started_with(STEADY, version)
+}
+
+fn started_with(timeouts: [&str; 4], version: Version) -> Cluster {
+    let mut cluster = Cluster::with_joiners(4, 3, &[timeouts, FLAGS].concat());
     ALL.iter().for_each(|node| version.start(&mut cluster, *node));
     cluster.await_voters(&ALL);
     cluster
@@ -147,7 +145,7 @@ fn check_verified(mut verify: Child) {
 
 /// From one version to the other, node by node, with trouble in between.
 fn changes_under_load(from: Version, to: Version) {
-    let mut cluster = started(from);
+    let mut cluster = started_with(SHORT_TIMEOUTS, from);
     if let Version::Released(release) = to {
         agree(&cluster, release.level);
     }
