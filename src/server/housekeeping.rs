@@ -155,7 +155,6 @@ impl<D: Disk> Server<D> {
         let (node, storage) = (replica.node(), replica.storage());
         let raft = node.raft();
         records.storage = storage;
-        records.look_at_flushes(now);
         records.log_lines.look(config, node, (peers, net), now);
         records.level.look(raft, config.election, now);
         records.meters.look_at_leader(raft.term(), raft.leader());

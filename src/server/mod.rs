@@ -321,7 +321,7 @@ impl<D: Disk> Server<D> {
         self.drop_not_sent();
         self.answer_all(outgoing.answers, now);
         self.peers.follow(&mut self.net, self.replica.node(), now);
-        self.records.flushed(now - begun, self.replica.written());
+        self.records.flushed(now - begun, self.replica.written(), now);
         Ok(now)
     }
 

@@ -16,12 +16,8 @@ use std::time::{Duration, Instant};
 
 /// If there is no leader for this many of the longest election timeouts, an election does not help.
 const ELECTIONS_MAX: u32 = 10;
-/// A flush that takes longer is a slow one.
-const SLOW_FLUSH: Duration = Duration::from_millis(500);
 /// What a node waits for is worth a line when it has waited so long.
 const WAIT_TOLD_AFTER: Duration = Duration::from_secs(1);
-/// After so long without a slow flush they are over.
-const CALM: Duration = Duration::from_secs(60);
 
 /// Role, term and leader.
 type RoleAndLeader = (Role, Term, Option<NodeId>);
@@ -38,7 +34,6 @@ pub struct LogLines {
     membership: Option<Rc<Membership>>,
     /// What this node has waited for, and since when; told once it has lasted.
     waits: Option<(String, Instant, bool)>,
-    slow: Option<SlowFlushes>,
     /// What was applied, and the newest snapshot.
     stored: Option<(Index, Index)>,
     /// The successor that this node chose because its disk was full, and the term.
@@ -46,12 +41,6 @@ pub struct LogLines {
     is_ready: bool,
     alarms: Alarms,
     pub events: Events,
-}
-
-#[derive(Debug)]
-struct SlowFlushes {
-    slowest: Duration,
-    last: Instant,
 }
 
 impl LogLines {
@@ -159,11 +148,6 @@ impl LogLines {
         since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
     }
 
-    /// How slow the slowest flush was, while they are slow.
-    pub fn slow_flushes(&self) -> Option<Duration> {
-        self.slow.as_ref().map(|slow| slow.slowest)
-    }
-
     /// The newest snapshot is another one. What was applied before it was there tells whose it is:
     /// a leader sends one that goes further.
     pub fn look_at_snapshot(&mut self, newest: Index, applied: Index) {
@@ -187,16 +171,6 @@ impl LogLines {
                 false => format!("{} is not ready: {}", config.name, reasons.join("; ")),
             };
             self.events.note(EventKind::Ready, what);
-        }
-    }
-
-    /// `took`: to write and sync what arrived in a turn, and to carry out what is committed. The
-    /// slowest since the last look.
-    pub fn look_at_flush(&mut self, took: Duration, now: Instant) {
-        self.slow.take_if(|slow| now - slow.last >= CALM);
-        if took >= SLOW_FLUSH {
-            let slowest = self.slow.as_ref().map_or(took, |slow| slow.slowest.max(took));
-            self.slow = Some(SlowFlushes { slowest, last: now });
         }
     }
 
@@ -398,22 +372,4 @@ fn tell_leaderless(
         quorum::majority(voters),
         states.join("; ")
     );
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_disk_is_slow_until_a_minute_has_passed_without_a_slow_flush() {
-        let mut watch = LogLines::default();
-        let start = Instant::now();
-        for second in 0..100 {
-            watch.look_at_flush(SLOW_FLUSH, start + Duration::from_secs(second));
-            watch.look_at_flush(Duration::ZERO, start + Duration::from_secs(second));
-        }
-        assert_eq!(watch.slow_flushes(), Some(SLOW_FLUSH));
-        watch.look_at_flush(Duration::ZERO, start + Duration::from_secs(99) + CALM);
-        assert_eq!(watch.slow_flushes(), None);
-    }
 }

@@ -23,6 +23,7 @@ mod process;
 pub mod ready;
 mod sentinel;
 mod settings;
+mod slow_disk;
 pub mod slow_turns;
 pub mod timed_disk;
 mod why;
@@ -43,6 +44,7 @@ use log_lines::LogLines;
 use meters::Meters;
 use page::Samples;
 use ready::CatchUp;
+use slow_disk::SlowDisk;
 use slow_turns::{SlowTurns, TurnTime};
 use std::time::{Duration, Instant};
 use timed_disk::Syncs;
@@ -63,8 +65,7 @@ pub struct Records {
     /// The part of the last turn that went to syncs.
     pub turn_syncs: Duration,
     pub slowest_flush: Duration,
-    /// The slowest flush since the last look.
-    slowest_lately: Duration,
+    slow_disk: SlowDisk,
 }
 
 /// Everything that a node can show, to look at only.
@@ -107,13 +108,14 @@ impl Records {
             turns: SlowTurns::new(),
             turn_syncs: Duration::ZERO,
             slowest_flush: Duration::ZERO,
-            slowest_lately: Duration::ZERO,
+            slow_disk: SlowDisk::default(),
         }
     }
 
     /// `written`: how many entries, and their bytes.
-    pub fn flushed(&mut self, took: Duration, written: (usize, usize)) {
-        self.slowest_lately = self.slowest_lately.max(took);
+    pub fn flushed(&mut self, took: Duration, written: (usize, usize), now: Instant) {
+        self.slowest_flush = self.slowest_flush.max(took);
+        self.slow_disk.note_flush(self.meters.syncs.borrow().of_turn().total(), written.1, now);
         self.meters.wrote_batch(written.0, written.1);
     }
 
@@ -124,12 +126,6 @@ impl Records {
         self.samples.turns.observe(whole);
         self.samples.unsynced.observe(turn.unsynced());
         self.turns.ended(turn, now)
-    }
-
-    pub fn look_at_flushes(&mut self, now: Instant) {
-        let slowest = std::mem::take(&mut self.slowest_lately);
-        self.slowest_flush = self.slowest_flush.max(slowest);
-        self.log_lines.look_at_flush(slowest, now);
     }
 }
 

@@ -242,7 +242,7 @@ impl View<'_> {
                 (--buffers-bytes-max): commands that need more are refused";
             add(ProblemKind::MemoryShort, what.to_string());
         }
-        if let Some(slowest) = self.records.log_lines.slow_flushes() {
+        if let Some(slowest) = self.records.slow_disk.longest_wait(self.now) {
             let ms = slowest.as_millis();
             add(ProblemKind::DiskSlow, format!("its disk is slow: storing a turn took {ms} ms"));
         }

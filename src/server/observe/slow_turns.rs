@@ -25,7 +25,7 @@ impl TurnTime {
     }
 
     fn in_words(self) -> String {
-        let disk = self.disk.syncs + self.disk.files;
+        let disk = self.disk.total();
         let rest = self.whole.saturating_sub(disk);
         let cause = match disk > rest {
             true => "the disk is slow, or others use it",

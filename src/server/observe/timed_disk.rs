@@ -38,6 +38,12 @@ pub struct DiskTime {
     pub files: Duration,
 }
 
+impl DiskTime {
+    pub(super) fn total(self) -> Duration {
+        self.syncs + self.files
+    }
+}
+
 impl SyncTimes {
     fn new() -> Self {
         SyncTimes {
@@ -48,6 +54,11 @@ impl SyncTimes {
             turn: DiskTime::default(),
             writes: Duration::ZERO,
         }
+    }
+
+    /// What the disk has taken since the present turn began.
+    pub(super) fn of_turn(&self) -> DiskTime {
+        self.turn
     }
 
     /// Ends a turn: the next one begins with nothing.

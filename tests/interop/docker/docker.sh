@@ -67,8 +67,15 @@ begin() {
     mark
 }
 
-well() { kill -0 "$FOLLOWER" && await is_well && more_writes; }
-is_well() { with_client status >/dev/null 2>&1; }
+well() { kill -0 "$FOLLOWER" && becomes_healthy && more_writes; }
+is_well() { with_client status >"$TMP/status" 2>&1; }
+
+# If the machine's disk stalls, the nodes rightly report that for a further minute.
+becomes_healthy() {
+    WAIT_SECONDS=$((WAIT_SECONDS + 60)) await is_well && return
+    sed 's/^/      | /' "$TMP/status"
+    return 1
+}
 
 # goes_on WHAT: the cluster acknowledges the client's writes again.
 goes_on() {
@@ -410,7 +417,7 @@ case_ipv6() {
     docker kill "$PREFIX-$node" >/dev/null
     goes_on "docker kill of the leader, over IPv6"
     started "$node"
-    check "$node comes back" await is_well
+    check "$node comes back" becomes_healthy
     check "every value that was read is right" still_right
     remove_cluster
 }
