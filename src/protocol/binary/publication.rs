@@ -6,7 +6,8 @@
 use super::peer::{self, NUMBER_MAX};
 use crate::kv::FeatureLevel;
 use crate::node::PeerMessage;
-use crate::protocol::redis::shard_channels::is_too_long;
+use crate::protocol::redis::CHANNEL_BYTES_MAX;
+use crate::protocol::redis::shard_channels::{is_too_long, shard_name};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
 use std::rc::Rc;
@@ -28,6 +29,13 @@ pub(crate) struct Publication {
 }
 
 impl Publication {
+    /// Whether a peer that speaks this version knows such a channel.
+    pub(crate) fn is_understood_at(&self, version: FeatureLevel) -> bool {
+        let is_plain =
+            self.channel.len() <= CHANNEL_BYTES_MAX && shard_name(&self.channel).is_none();
+        is_plain || version >= PUBLICATION_VERSION
+    }
+
     /// Writes it for a peer that speaks this version.
     pub(crate) fn encode(&self, version: FeatureLevel, out: &mut Vec<u8>) {
         if version < PUBLICATION_VERSION {
@@ -79,5 +87,19 @@ mod tests {
         assert!(Publication::decode(&[&bytes[..], b"x"].concat()).is_err());
         publication.encode(7, &mut older);
         assert_eq!(older, b"\x59\0\0\0\x01c\0\0\0\x02hi");
+    }
+
+    #[test]
+    fn older_peers_get_neither_long_channels_nor_shard_channels() {
+        let to = |channel: &[u8]| Publication {
+            after: 0,
+            is_relayed: false,
+            channel: channel.into(),
+            message: Rc::default(),
+        };
+        assert!(to(&[b'c'; 256]).is_understood_at(7));
+        for newer in [to(&[b'c'; 257]), to(b"\xffshard\xffc")] {
+            assert!(!newer.is_understood_at(7) && newer.is_understood_at(8));
+        }
     }
 }

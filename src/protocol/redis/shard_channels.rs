@@ -4,7 +4,7 @@
 //! Inside a node and between nodes, such a name follows a prefix that no other channel may have. So
 //! transactions, scripts and queues carry both kinds without knowing of them.
 
-use super::CHANNEL_BYTES_MAX;
+use super::commands::pubsub::LONG_CHANNEL_BYTES_MAX;
 
 pub(crate) const SHARD_PREFIX: &[u8] = b"\xffshard\xff";
 
@@ -24,5 +24,5 @@ pub(crate) fn channel_name(channel: &[u8]) -> &[u8] {
 }
 
 pub(crate) fn is_too_long(channel: &[u8]) -> bool {
-    channel_name(channel).len() > CHANNEL_BYTES_MAX
+    channel_name(channel).len() > LONG_CHANNEL_BYTES_MAX
 }

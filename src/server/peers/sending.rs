@@ -9,7 +9,6 @@ use crate::node::{DiskSpace, PeerMessage};
 use crate::protocol::binary::loaded_script::{LOADED_SCRIPT_VERSION, LoadedScript};
 use crate::protocol::binary::publication::{PUBLICATION_VERSION, Publication};
 use crate::protocol::binary::{frame, peer};
-use crate::protocol::redis::shard_channels::shard_name;
 use crate::raft::{NodeId, number};
 use std::time::{Duration, Instant};
 
@@ -96,8 +95,7 @@ impl Peers {
     pub(crate) fn publish(&mut self, net: &mut Net, publication: &Publication, now: Instant) {
         let receivers: Vec<_> =
             self.peers.values().filter_map(|link| self.receiver(link)).collect();
-        let is_sharded = shard_name(&publication.channel).is_some();
-        let understands = |(_, version): &(_, _)| !is_sharded || *version >= PUBLICATION_VERSION;
+        let understands = |(_, version): &(_, _)| publication.is_understood_at(*version);
         for (id, version) in receivers.into_iter().filter(understands) {
             self.send_frame(
                 net,

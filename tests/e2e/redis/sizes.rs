@@ -296,6 +296,29 @@ fn a_long_message_reaches_a_subscriber_at_another_node() {
 }
 
 /// The words, with each number below `count` in place of `#`.
+#[test]
+fn a_channel_may_be_as_long_as_that_of_the_longest_key() {
+    let cluster = Cluster::start(2, &STEADY);
+    let leader = cluster.await_voters(&[0, 1]);
+    let (mut publisher, mut subscriber) =
+        (Resp::connect(&cluster, leader), Resp::connect(&cluster, 1 - leader));
+    let key = "k".repeat(64 * 1024);
+    let channel = format!("__keyspace@0__:{key}");
+    await_condition("long keys", || publisher.ask(&format!("DEL {key}")) == ":0");
+    subscriber.expect(&[("CONFIG SET notify-keyspace-events KA", "+OK")]);
+    assert!(subscriber.ask(&format!("SUBSCRIBE {channel}")) == format!("[subscribe {channel} :1]"));
+    subscriber.expect(&[("PSUBSCRIBE __keyspace*k", "[psubscribe __keyspace*k :2]")]);
+    for (command, message) in [
+        (format!("SET {key} 1"), "set"),
+        (format!("PUBLISH {channel} plain"), "plain"),
+        (format!("EVAL redis.call('publish',ARGV[1],'scripted') 0 {channel}"), "scripted"),
+    ] {
+        assert!(!publisher.ask(&command).starts_with('-'), "{message}");
+        assert!(subscriber.hear() == format!("[message {channel} {message}]"), "{message}");
+        assert!(subscriber.hear() == format!("[pmessage __keyspace*k {channel} {message}]"));
+    }
+}
+
 fn repeated(words: &str, count: usize) -> String {
     (0..count).map(|number| words.replace('#', &number.to_string())).collect()
 }

@@ -21,7 +21,7 @@ const ROWS: &[Row] = &[
     command("subscribe", at_least(1), TopLevel, "subscribed @pubsub @slow", &[], subscribe)
         .doc("SUBSCRIBE channel [channel ...]", "receive the messages of these channels")
         .differs("Tells what clients publish at any node, and [Sentinel's events](#sentinel). A \
-            channel or a pattern has up to 256 bytes. If a subscriber leaves \
+            channel has up to 65 KiB, and a pattern up to 256 bytes. If a subscriber leaves \
             more than eight times `--client-outbox-bytes-max` unread, it is closed.")
         .guarded_by(guards::channels),
     command("psubscribe", at_least(1), TopLevel, "subscribed @pubsub @slow", &[], psubscribe)
@@ -67,7 +67,7 @@ const PUBSUB: &[Row] = &[
         |_| local(Local::PubSub(PubSubQuery::Patterns)))
         .doc("PUBSUB NUMPAT", "the number of subscribed patterns"),
     command("pubsub|shardchannels", between(0, 1), NoScript, "@pubsub @slow", &[],
-        |args| local(Local::ShardPubSub(PubSubQuery::Channels(channel_names(args)?.pop()))))
+        |args| local(Local::ShardPubSub(PubSubQuery::Channels(patterns(args)?.pop()))))
         .doc("PUBSUB SHARDCHANNELS [pattern]", "the shard channels that have subscribers"),
     command("pubsub|shardnumsub", at_least(0), NoScript, "@pubsub @slow", &[],
         |args| local(Local::ShardPubSub(PubSubQuery::Counts(owned(args.rest())))))
@@ -77,8 +77,10 @@ const PUBSUB: &[Row] = &[
         .doc("PUBSUB HELP", "the subcommands"),
 ];
 
-/// The longest name of a channel, pattern or master, in bytes.
+/// The longest pattern or name of a master, and the longest channel that nodes before 0.4.0 take, in bytes.
 pub const CHANNEL_BYTES_MAX: usize = 256;
+/// The longest channel, in bytes. That of the keyspace notifications of the longest key fits.
+pub(crate) const LONG_CHANNEL_BYTES_MAX: usize = 65 * 1024;
 
 /// The channels on which Redis Sentinel reports leaders. Only nodes may publish there. Otherwise a
 /// client could send other clients to its own server.
@@ -167,7 +169,7 @@ fn subscribe(args: &mut Args<'_>) -> Parsed {
 }
 
 fn psubscribe(args: &mut Args<'_>) -> Parsed {
-    let names = channel_names(args)?;
+    let names = patterns(args)?;
     local(Local::Subscribe(Subscribe { by_pattern: true, wanted: true, names }))
 }
 
@@ -177,7 +179,7 @@ fn unsubscribe(args: &mut Args<'_>) -> Parsed {
 }
 
 fn punsubscribe(args: &mut Args<'_>) -> Parsed {
-    let names = channel_names(args)?;
+    let names = patterns(args)?;
     local(Local::Subscribe(Subscribe { by_pattern: true, wanted: false, names }))
 }
 
@@ -198,14 +200,24 @@ fn channel_names(args: &mut Args<'_>) -> Result<Vec<Vec<u8>>, String> {
     Ok(owned(names))
 }
 
+fn patterns(args: &mut Args<'_>) -> Result<Vec<Vec<u8>>, String> {
+    let names = args.rest();
+    names.iter().try_for_each(|name| check_name("pattern", name, CHANNEL_BYTES_MAX))?;
+    Ok(owned(names))
+}
+
 fn check_channel(name: &[u8]) -> Result<(), String> {
-    match name.len() {
-        _ if shard_name(name).is_some() => {
-            Err("ERR no channel may begin with \\xffshard\\xff".into())
-        }
-        0..=CHANNEL_BYTES_MAX => Ok(()),
-        bytes => Err(format!("ERR channel of {bytes} bytes, the limit is {CHANNEL_BYTES_MAX}")),
+    check_name("channel", name, LONG_CHANNEL_BYTES_MAX)
+}
+
+fn check_name(what: &str, name: &[u8], bytes_max: usize) -> Result<(), String> {
+    if shard_name(name).is_some() {
+        return Err("ERR no channel may begin with \\xffshard\\xff".into());
     }
+    if name.len() > bytes_max {
+        return Err(format!("ERR {what} of {} bytes, the limit is {bytes_max}", name.len()));
+    }
+    Ok(())
 }
 
 fn publish(args: &mut Args<'_>) -> Parsed {
@@ -218,5 +230,5 @@ fn publish(args: &mut Args<'_>) -> Parsed {
 }
 
 fn channels(args: &mut Args<'_>) -> Parsed {
-    local(Local::PubSub(PubSubQuery::Channels(channel_names(args)?.pop())))
+    local(Local::PubSub(PubSubQuery::Channels(patterns(args)?.pop())))
 }

@@ -47,18 +47,23 @@ fn subscriptions_begin_and_end_by_name_or_by_pattern() {
 }
 
 #[test]
-fn the_name_of_a_channel_has_up_to_256_bytes() {
-    let (longest, too_long) = ("x".repeat(256), "x".repeat(257));
-    for command in ["SUBSCRIBE a", "PSUBSCRIBE", "UNSUBSCRIBE", "PUBSUB CHANNELS"] {
-        let taken = parse(&format!("{command} {longest}"));
-        assert!(!matches!(taken, TextCommand::Error(_)), "{command}");
-        let error = error(&format!("{command} {too_long}"));
-        assert_eq!(error, "ERR channel of 257 bytes, the limit is 256", "{command}");
+fn a_channel_has_up_to_65_kib_and_a_pattern_256_bytes() {
+    for (commands, what, bytes_max) in [
+        (&["SUBSCRIBE a #", "UNSUBSCRIBE #", "SSUBSCRIBE #", "PUBLISH # x"], "channel", 65 * 1024),
+        (
+            &["PSUBSCRIBE #", "PUNSUBSCRIBE #", "PUBSUB CHANNELS #", "PUBSUB SHARDCHANNELS #"],
+            "pattern",
+            256,
+        ),
+    ] {
+        for command in commands {
+            let with = |bytes| command.replace('#', &"x".repeat(bytes));
+            assert!(!matches!(parse(&with(bytes_max)), TextCommand::Error(_)), "{command}");
+            let expected =
+                format!("ERR {what} of {} bytes, the limit is {bytes_max}", bytes_max + 1);
+            assert_eq!(error(&with(bytes_max + 1)), expected, "{command}");
+        }
     }
-    assert_eq!(
-        error(&format!("PUBLISH {too_long} x")),
-        "ERR channel of 257 bytes, the limit is 256"
-    );
 }
 
 /// Otherwise a client could send other clients to its own server.

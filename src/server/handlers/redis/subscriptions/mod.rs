@@ -13,7 +13,9 @@ use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::shard_channels::{
     SHARD_PREFIX, channel_name, shard_channel, shard_name,
 };
-use crate::protocol::redis::{Notifications, PUBSUB_HELP, PubSubQuery, Subscribe};
+use crate::protocol::redis::{
+    CHANNEL_BYTES_MAX, Notifications, PUBSUB_HELP, PubSubQuery, Subscribe,
+};
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
 use sequencer::Sequencer;
@@ -24,6 +26,8 @@ use std::time::{Duration, Instant};
 /// The [`wildcard_bytes`] of the different patterns of all connections. A message may be compared with
 /// all of them, which takes no more steps than one `KEYS` may.
 const PATTERNS_BYTES_MAX: usize = 256 * 1024;
+/// The most steps that comparing one channel with patterns may take. Only a long channel can need more.
+const MATCHING_STEPS_MAX: usize = PATTERNS_BYTES_MAX * CHANNEL_BYTES_MAX;
 /// Messages that wait to be delivered, with the lists of their receivers, in bytes.
 const WAITING_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// What each receiver costs besides, in bytes.
@@ -332,19 +336,29 @@ impl PubSub {
     }
 
     /// Those that have subscribed to the channel, and then once more for each pattern that fits, as
-    /// in Redis.
-    pub fn receivers(&self, channel: &[u8]) -> Vec<Receiver> {
+    /// in Redis. `None`: comparing so long a channel with the patterns could stall the node.
+    pub fn receivers(&self, channel: &[u8]) -> Option<Vec<Receiver>> {
         let by_name = self.channels.get(channel).into_iter().flatten().map(|conn| (*conn, None));
-        let patterns =
-            shard_name(channel).is_none().then(|| self.candidates(channel)).into_iter().flatten();
-        let fitting = patterns.filter(|(pattern, _)| glob::matches(pattern, channel));
+        let patterns = shard_name(channel).map_or_else(|| self.candidates(channel), |_| Vec::new());
+        let wildcards = || patterns.iter().map(|(it, _)| wildcard_bytes(it)).sum::<usize>();
+        if channel.len() > CHANNEL_BYTES_MAX && wildcards() > MATCHING_STEPS_MAX / channel.len() {
+            return None;
+        }
+        let fitting = patterns.into_iter().filter(|(pattern, _)| glob::matches(pattern, channel));
         let by_pattern = fitting.flat_map(|(pattern, conns)| {
             conns.iter().map(|conn| (*conn, Some(Rc::clone(pattern))))
         });
         // The next one is taken from the end.
         let mut receivers: Vec<Receiver> = by_name.chain(by_pattern).collect();
         receivers.reverse();
-        receivers
+        Some(receivers)
+    }
+
+    /// For a message whose publisher cannot be given an error.
+    fn receivers_or_drop(&mut self, channel: &[u8]) -> Vec<Receiver> {
+        let receivers = self.receivers(channel);
+        self.dropped += u64::from(receivers.is_none());
+        receivers.unwrap_or_default()
     }
 
     /// At least the patterns whose text before the first wildcard begins this channel.
@@ -405,10 +419,11 @@ impl PubSub {
             }
             Waiting::Post(mut post) if post.receivers.is_none() => {
                 let before = post.bytes();
-                post.receivers = Some(self.receivers(&post.channel));
+                let work = self.look_work(&post.channel);
+                post.receivers = Some(self.receivers_or_drop(&post.channel));
                 self.kept.add(post.bytes() - before);
                 self.waiting.push_front(Waiting::Post(post));
-                DELIVERY_BYTES + self.look_work()
+                DELIVERY_BYTES + work
             }
             Waiting::Post(mut post) => {
                 if let Some(receiver) = post.receivers.as_mut().and_then(Vec::pop) {
@@ -424,8 +439,9 @@ impl PubSub {
     }
 
     /// What comparing a channel with all patterns costs.
-    pub fn look_work(&self) -> usize {
-        self.patterns_bytes * PATTERN_WORK
+    pub fn look_work(&self, channel: &[u8]) -> usize {
+        let lengths = channel.len().div_ceil(CHANNEL_BYTES_MAX).max(1);
+        (self.patterns_bytes * lengths).min(PATTERNS_BYTES_MAX) * PATTERN_WORK
     }
 
     /// Whether the client still wants it.
@@ -507,7 +523,8 @@ mod tests {
 
     /// The slots of the receivers, in order.
     fn told(pubsub: &PubSub, channel: &[u8]) -> Vec<usize> {
-        pubsub.receivers(channel).iter().rev().map(|(conn, _)| conn.slot()).collect()
+        let receivers = pubsub.receivers(channel).expect("few patterns are compared");
+        receivers.iter().rev().map(|(conn, _)| conn.slot()).collect()
     }
 
     #[test]
@@ -540,13 +557,30 @@ mod tests {
         for channel in ["user:7:a", "user:99999:", "user:*", "user:?:a", "", "x"].map(str::as_bytes)
         {
             let mut found: Vec<_> =
-                pubsub.receivers(channel).into_iter().flat_map(|it| it.1).collect();
+                pubsub.receivers(channel).into_iter().flatten().flat_map(|it| it.1).collect();
             found.sort();
             assert!(
                 found.iter().eq(pubsub.patterns.keys().filter(|it| glob::matches(it, channel)))
             );
             assert!(pubsub.candidates(channel).len() < 10);
         }
+    }
+
+    #[test]
+    fn a_long_channel_is_refused_only_if_many_patterns_may_fit_it() {
+        let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
+        let mut add = |slot, pattern: String| {
+            assert!(
+                subscribe(&mut pubsub, slot, true, true, &[pattern.as_bytes()]).starts_with('*')
+            );
+        };
+        (0..10_000).for_each(|number| add(number, format!("user:{number}:*")));
+        (0..10).for_each(|number| add(10_000, format!("slow:*{number:0200}")));
+        let long = |prefix: &str| [prefix.as_bytes(), &[b'0'; 64 * 1024]].concat();
+        assert_eq!(told(&pubsub, &long("user:7:")), [7]);
+        assert_eq!(told(&pubsub, &long("slow:")[..1000]), [10_000]);
+        assert_eq!(pubsub.receivers(&long("slow:")), None);
+        assert_eq!((pubsub.receivers_or_drop(&long("slow:")), pubsub.dropped()), (vec![], 1));
     }
 
     #[test]

@@ -3,10 +3,10 @@
 //! The events of a turn wait among the published messages, and become messages one by one. So a large
 //! entry is told over several turns, and nothing that is published later overtakes it.
 
-use super::{DELIVERY_BYTES, PATTERNS_BYTES_MAX, POST_BYTES, Post, PubSub, Waiting};
+use super::{DELIVERY_BYTES, POST_BYTES, Post, PubSub, Waiting};
 use crate::kv::KeyEvent;
 use crate::node::Node;
-use crate::protocol::redis::{CHANNEL_BYTES_MAX, Notifications};
+use crate::protocol::redis::Notifications;
 use crate::raft::{Index, Term};
 use crate::server::handlers::redis::RedisState;
 use std::collections::VecDeque;
@@ -85,14 +85,8 @@ impl PubSub {
         self.kept.take(event.memory_bytes());
         let mut cost_bytes = 0;
         for (channel, message) in wanted.messages(event).into_iter().flatten().rev() {
-            // A key can make a channel longer than a client can, and each pattern costs more then.
-            let lengths = channel.len().div_ceil(CHANNEL_BYTES_MAX);
-            if self.patterns_bytes * lengths > PATTERNS_BYTES_MAX {
-                self.dropped += 1;
-                continue;
-            }
-            cost_bytes += POST_BYTES + channel.len() + self.look_work() * lengths;
-            let receivers = self.receivers(&channel);
+            cost_bytes += POST_BYTES + channel.len() + self.look_work(&channel);
+            let receivers = self.receivers_or_drop(&channel);
             if !receivers.is_empty() {
                 let post = Post { channel, message, receivers: Some(receivers) };
                 self.kept.add(post.bytes());

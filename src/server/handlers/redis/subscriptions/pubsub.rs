@@ -100,9 +100,15 @@ impl RedisHandler {
 impl RedisState {
     /// How many would get a message at this node.
     pub fn listeners(&mut self, channel: &[u8]) -> usize {
-        let count = self.pubsub.receivers(channel).len();
-        self.publishing_work += self.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
-        count
+        self.find_receivers(channel).map_or(0, |receivers| receivers.len())
+    }
+
+    /// The publisher pays for this.
+    fn find_receivers(&mut self, channel: &[u8]) -> Option<Vec<Receiver>> {
+        let receivers = self.pubsub.receivers(channel);
+        let count = receivers.as_ref().map_or(0, Vec::len) as u64;
+        self.publishing_work += self.pubsub.look_work(channel) as u64 + count * DELIVERY_WORK;
+        receivers
     }
 
     /// Sends a message to the subscribers of all members. Returns how many they are here. If there
@@ -142,9 +148,13 @@ impl RedisState {
         self.pubsub.sequencer.note_answered(publication.after);
         publication.is_relayed = false;
         let Publication { after, channel, message, .. } = publication.clone();
-        let receivers = self.pubsub.receivers(&channel);
+        let Some(receivers) = self.find_receivers(&channel) else {
+            let message =
+                "too many subscribed patterns may fit so long a channel; nothing was done";
+            let (code, message) = (FailureCode::TooLarge, message.to_string());
+            return Err(Failure { code, message, leader: None });
+        };
         let count = receivers.len();
-        self.publishing_work += self.pubsub.look_work() as u64 + count as u64 * DELIVERY_WORK;
         let post = Post { channel, message, receivers: Some(receivers) };
         if count > 0 {
             admission.may_keep(post.bytes())?;
@@ -207,7 +217,7 @@ impl RedisState {
                     if self.pubsub.is_wanted(&receiver, &channel) {
                         Self::tell_published(clients, receiver, &channel, &message, net);
                     }
-                    DELIVERY_BYTES + message.len()
+                    DELIVERY_BYTES + channel.len() + message.len()
                 }
             };
         }
