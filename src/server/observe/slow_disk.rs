@@ -1,7 +1,7 @@
 //! Decides whether this node reports its disk as slow.
 //!
 //! The report makes `cltraft status` fail for a minute, so it needs evidence against the disk itself.
-//! The time for applying entries is none, and neither is the time that a large entry is expected to take.
+//! The time for applying entries is none, nor is the time that a large entry is expected to take.
 //! A single long wait is none either: a process that is frozen during a sync measures the same.
 
 use crate::server::peers::long_turns::long_turn_for;

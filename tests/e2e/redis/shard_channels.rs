@@ -10,7 +10,7 @@ fn shard_channels_reach_all_nodes_and_have_names_of_their_own() {
     let mut subscriber = Resp::connect(&cluster, 1 - leader);
     let (mut near, mut far) =
         (Resp::connect(&cluster, 1 - leader), Resp::connect(&cluster, leader));
-    let long = "c".repeat(256);
+    let long = "c".repeat(65 * 1024);
     subscriber.expect(&[
         ("PSUBSCRIBE *", "[psubscribe * :1]"),
         ("SSUBSCRIBE a", "[ssubscribe a :1]"),

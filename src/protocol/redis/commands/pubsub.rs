@@ -77,7 +77,7 @@ const PUBSUB: &[Row] = &[
         .doc("PUBSUB HELP", "the subcommands"),
 ];
 
-/// The longest pattern or name of a master, and the longest channel that nodes before 0.4.0 take, in bytes.
+/// The longest pattern or name of a master, and the longest channel of nodes before 0.4.0, in bytes.
 pub const CHANNEL_BYTES_MAX: usize = 256;
 /// The longest channel, in bytes. That of the keyspace notifications of the longest key fits.
 pub(crate) const LONG_CHANNEL_BYTES_MAX: usize = 65 * 1024;

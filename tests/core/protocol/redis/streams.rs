@@ -49,12 +49,8 @@ fn subscriptions_begin_and_end_by_name_or_by_pattern() {
 #[test]
 fn a_channel_has_up_to_65_kib_and_a_pattern_256_bytes() {
     for (commands, what, bytes_max) in [
-        (&["SUBSCRIBE a #", "UNSUBSCRIBE #", "SSUBSCRIBE #", "PUBLISH # x"], "channel", 65 * 1024),
-        (
-            &["PSUBSCRIBE #", "PUNSUBSCRIBE #", "PUBSUB CHANNELS #", "PUBSUB SHARDCHANNELS #"],
-            "pattern",
-            256,
-        ),
+        (&["SUBSCRIBE a #", "UNSUBSCRIBE #", "PUBLISH # x"], "channel", 65 * 1024),
+        (&["PSUBSCRIBE #", "PUNSUBSCRIBE #", "PUBSUB CHANNELS #"], "pattern", 256),
     ] {
         for command in commands {
             let with = |bytes| command.replace('#', &"x".repeat(bytes));
