@@ -295,7 +295,6 @@ fn a_long_message_reaches_a_subscriber_at_another_node() {
     assert!(subscriber.hear().contains(&message));
 }
 
-/// The words, with each number below `count` in place of `#`.
 #[test]
 fn a_channel_may_be_as_long_as_that_of_the_longest_key() {
     let cluster = Cluster::start(2, &STEADY);
@@ -319,6 +318,7 @@ fn a_channel_may_be_as_long_as_that_of_the_longest_key() {
     }
 }
 
+/// The words, with each number below `count` in place of `#`.
 fn repeated(words: &str, count: usize) -> String {
     (0..count).map(|number| words.replace('#', &number.to_string())).collect()
 }

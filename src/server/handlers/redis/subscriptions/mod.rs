@@ -336,29 +336,35 @@ impl PubSub {
     }
 
     /// Those that have subscribed to the channel, and then once more for each pattern that fits, as
-    /// in Redis. `None`: comparing so long a channel with the patterns could stall the node.
-    pub fn receivers(&self, channel: &[u8]) -> Option<Vec<Receiver>> {
+    /// in Redis. Patterns count only if [`PubSub::can_match`].
+    pub fn receivers(&self, channel: &[u8]) -> Vec<Receiver> {
         let by_name = self.channels.get(channel).into_iter().flatten().map(|conn| (*conn, None));
-        let patterns = shard_name(channel).map_or_else(|| self.candidates(channel), |_| Vec::new());
-        let wildcards = || patterns.iter().map(|(it, _)| wildcard_bytes(it)).sum::<usize>();
-        if channel.len() > CHANNEL_BYTES_MAX && wildcards() > MATCHING_STEPS_MAX / channel.len() {
-            return None;
-        }
-        let fitting = patterns.into_iter().filter(|(pattern, _)| glob::matches(pattern, channel));
+        let has_patterns = shard_name(channel).is_none() && self.can_match(channel);
+        let patterns = has_patterns.then(|| self.candidates(channel)).into_iter().flatten();
+        let fitting = patterns.filter(|(pattern, _)| glob::matches(pattern, channel));
         let by_pattern = fitting.flat_map(|(pattern, conns)| {
             conns.iter().map(|conn| (*conn, Some(Rc::clone(pattern))))
         });
         // The next one is taken from the end.
         let mut receivers: Vec<Receiver> = by_name.chain(by_pattern).collect();
         receivers.reverse();
-        Some(receivers)
+        receivers
     }
 
-    /// For a message whose publisher cannot be given an error.
-    fn receivers_or_drop(&mut self, channel: &[u8]) -> Vec<Receiver> {
-        let receivers = self.receivers(channel);
-        self.dropped += u64::from(receivers.is_none());
-        receivers.unwrap_or_default()
+    /// False if comparing so long a channel with the patterns that may fit it could stall the node.
+    pub fn can_match(&self, channel: &[u8]) -> bool {
+        if channel.len() <= CHANNEL_BYTES_MAX || shard_name(channel).is_some() {
+            return true;
+        }
+        let patterns = self.candidates(channel).into_iter().map(|(pattern, _)| pattern);
+        let possible = patterns.filter(|it| channel.starts_with(glob::literal_prefix(it)));
+        possible.map(|it| wildcard_bytes(it)).sum::<usize>() <= MATCHING_STEPS_MAX / channel.len()
+    }
+
+    /// The receivers of a message that is delivered now. It counts as dropped if patterns miss it.
+    fn receivers_to_tell(&mut self, channel: &[u8]) -> Vec<Receiver> {
+        self.dropped += u64::from(!self.can_match(channel));
+        self.receivers(channel)
     }
 
     /// At least the patterns whose text before the first wildcard begins this channel.
@@ -420,7 +426,7 @@ impl PubSub {
             Waiting::Post(mut post) if post.receivers.is_none() => {
                 let before = post.bytes();
                 let work = self.look_work(&post.channel);
-                post.receivers = Some(self.receivers_or_drop(&post.channel));
+                post.receivers = Some(self.receivers_to_tell(&post.channel));
                 self.kept.add(post.bytes() - before);
                 self.waiting.push_front(Waiting::Post(post));
                 DELIVERY_BYTES + work
@@ -523,8 +529,7 @@ mod tests {
 
     /// The slots of the receivers, in order.
     fn told(pubsub: &PubSub, channel: &[u8]) -> Vec<usize> {
-        let receivers = pubsub.receivers(channel).expect("few patterns are compared");
-        receivers.iter().rev().map(|(conn, _)| conn.slot()).collect()
+        pubsub.receivers(channel).iter().rev().map(|(conn, _)| conn.slot()).collect()
     }
 
     #[test]
@@ -557,7 +562,7 @@ mod tests {
         for channel in ["user:7:a", "user:99999:", "user:*", "user:?:a", "", "x"].map(str::as_bytes)
         {
             let mut found: Vec<_> =
-                pubsub.receivers(channel).into_iter().flatten().flat_map(|it| it.1).collect();
+                pubsub.receivers(channel).into_iter().flat_map(|it| it.1).collect();
             found.sort();
             assert!(
                 found.iter().eq(pubsub.patterns.keys().filter(|it| glob::matches(it, channel)))
@@ -567,20 +572,21 @@ mod tests {
     }
 
     #[test]
-    fn a_long_channel_is_refused_only_if_many_patterns_may_fit_it() {
-        let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
-        let mut add = |slot, pattern: String| {
-            assert!(
-                subscribe(&mut pubsub, slot, true, true, &[pattern.as_bytes()]).starts_with('*')
-            );
-        };
-        (0..10_000).for_each(|number| add(number, format!("user:{number}:*")));
-        (0..10).for_each(|number| add(10_000, format!("slow:*{number:0200}")));
+    fn patterns_miss_a_long_channel_only_if_many_may_fit_it() {
         let long = |prefix: &str| [prefix.as_bytes(), &[b'0'; 64 * 1024]].concat();
-        assert_eq!(told(&pubsub, &long("user:7:")), [7]);
-        assert_eq!(told(&pubsub, &long("slow:")[..1000]), [10_000]);
-        assert_eq!(pubsub.receivers(&long("slow:")), None);
-        assert_eq!((pubsub.receivers_or_drop(&long("slow:")), pubsub.dropped()), (vec![], 1));
+        for users in [10, 10_000] {
+            let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
+            let fast = (0..users).map(|number| (number, format!("user:{number}:*")));
+            let slow = (0..10).map(|number| (20_000, format!("slow:*{number:0200}")));
+            for (slot, pattern) in fast.chain(slow) {
+                subscribe(&mut pubsub, slot, true, true, &[pattern.as_bytes()]);
+            }
+            subscribe(&mut pubsub, 30_000, false, true, &[&long("slow:")]);
+            assert_eq!(told(&pubsub, &long("user:7:")), [7]);
+            assert_eq!(told(&pubsub, &long("slow:")[..1000]), [20_000]);
+            assert_eq!(told(&pubsub, &long("slow:")), [30_000]);
+            assert_eq!((pubsub.receivers_to_tell(&long("slow:")).len(), pubsub.dropped()), (1, 1));
+        }
     }
 
     #[test]

@@ -86,7 +86,7 @@ impl PubSub {
         let mut cost_bytes = 0;
         for (channel, message) in wanted.messages(event).into_iter().flatten().rev() {
             cost_bytes += POST_BYTES + channel.len() + self.look_work(&channel);
-            let receivers = self.receivers_or_drop(&channel);
+            let receivers = self.receivers_to_tell(&channel);
             if !receivers.is_empty() {
                 let post = Post { channel, message, receivers: Some(receivers) };
                 self.kept.add(post.bytes());

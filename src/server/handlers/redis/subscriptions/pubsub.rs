@@ -90,6 +90,12 @@ impl RedisHandler {
 
     /// `PUBLISH`. The reply is the number of receivers at this node, as in a Redis cluster.
     pub fn publish(&mut self, context: &mut Context<'_>, channel: Name, message: Rc<[u8]>) -> Step {
+        if !context.shared.redis.pubsub.can_match(&channel) {
+            let message =
+                "too many subscribed patterns may fit so long a channel; nothing was done";
+            let (code, message) = (FailureCode::TooLarge, message.to_string());
+            return context.say_failed(self, Failure { code, message, leader: None });
+        }
         match context.shared.redis.announce(channel, message, context.admission) {
             Ok(count) => context.say_number(self, count as i64),
             Err(failure) => context.say_failed(self, failure),
@@ -100,15 +106,10 @@ impl RedisHandler {
 impl RedisState {
     /// How many would get a message at this node.
     pub fn listeners(&mut self, channel: &[u8]) -> usize {
-        self.find_receivers(channel).map_or(0, |receivers| receivers.len())
-    }
-
-    /// The publisher pays for this.
-    fn find_receivers(&mut self, channel: &[u8]) -> Option<Vec<Receiver>> {
-        let receivers = self.pubsub.receivers(channel);
-        let count = receivers.as_ref().map_or(0, Vec::len) as u64;
-        self.publishing_work += self.pubsub.look_work(channel) as u64 + count * DELIVERY_WORK;
-        receivers
+        let count = self.pubsub.receivers(channel).len();
+        self.publishing_work +=
+            self.pubsub.look_work(channel) as u64 + count as u64 * DELIVERY_WORK;
+        count
     }
 
     /// Sends a message to the subscribers of all members. Returns how many they are here. If there
@@ -148,13 +149,10 @@ impl RedisState {
         self.pubsub.sequencer.note_answered(publication.after);
         publication.is_relayed = false;
         let Publication { after, channel, message, .. } = publication.clone();
-        let Some(receivers) = self.find_receivers(&channel) else {
-            let message =
-                "too many subscribed patterns may fit so long a channel; nothing was done";
-            let (code, message) = (FailureCode::TooLarge, message.to_string());
-            return Err(Failure { code, message, leader: None });
-        };
+        let receivers = self.pubsub.receivers_to_tell(&channel);
         let count = receivers.len();
+        self.publishing_work +=
+            self.pubsub.look_work(&channel) as u64 + count as u64 * DELIVERY_WORK;
         let post = Post { channel, message, receivers: Some(receivers) };
         if count > 0 {
             admission.may_keep(post.bytes())?;
