@@ -14,7 +14,7 @@ pub(crate) use change::QueuesChange;
 pub(crate) use hold::{HeldPop, Holder, is_pop};
 pub(crate) use rules::{Confirmation, Protected};
 
-use super::op::{Op, Ops};
+use super::op::{Op, Ops, Report};
 use super::redis::{Db, Invocation};
 use super::{EntryMoment, Outcome, Store, glob};
 use crate::raft::{Index, NodeId};
@@ -128,6 +128,8 @@ impl Queues {
             Op::Command(pop @ Invocation { holder: Some(_), .. }) => {
                 self.note_pop((step.db, &pop), reply.unwrap_or_default(), index);
             }
+            // `GETDEL` removes only strings.
+            Op::Remove { report: Report::OldValue, .. } => {}
             Op::Remove { key, expected: None, .. } => self.drop_holds_of(step.db, key),
             Op::RemoveMany(keys) => keys.iter().for_each(|key| self.drop_holds_of(step.db, key)),
             Op::Flush => self.drop_holds(|hold| hold.db == step.db),

@@ -91,6 +91,35 @@ fn a_stopping_node_takes_confirmations_and_hands_out_no_more_jobs() {
 }
 
 #[test]
+fn a_stopping_node_does_not_cut_a_pipeline_at_its_pop() {
+    let (mut cluster, leader, victim) = protecting("celery");
+    let mut worker = Resp::connect(&cluster, victim);
+    await_condition("the protection", || worker.ask("QUEUES LIST").contains("celery"));
+    worker.expect(&[("RPUSH celery next last first", ":3"), ("RPOP celery", "first")]);
+    cluster.ask_to_stop(victim);
+    cluster.await_log(victim, "stops: SIGTERM");
+    assert_eq!(worker.pipeline(&["INCR n", "RPOP celery"]), [":1", "last"]);
+    worker.send_line("RPOP celery");
+    assert!(worker.is_over() && cluster.await_exit(victim).success());
+    await_held(&cluster, leader, 0);
+    Resp::connect(&cluster, leader).expect(&[("LRANGE celery 0 -1", "[next]")]);
+}
+
+#[test]
+fn del_drops_the_holds_of_a_queue_but_getdel_does_not() {
+    let (cluster, leader, _) = protecting("celery");
+    let mut client = Resp::connect(&cluster, leader);
+    for (removal, left) in [("DEL celery", "[]"), ("GETDEL celery", "[a b]")] {
+        let mut worker = Resp::connect(&cluster, leader);
+        worker.expect(&[("RPUSH celery a b", ":2"), ("RPOP celery", "b")]);
+        client.ask(removal);
+        drop(worker);
+        await_held(&cluster, leader, 0);
+        client.expect(&[("LRANGE celery 0 -1", left)]);
+    }
+}
+
+#[test]
 fn a_backup_has_the_held_elements_in_their_queues_and_the_protection() {
     let (source, target) = (Cluster::start(1, &STEADY), Cluster::start(1, &STEADY));
     source.await_leader();

@@ -15,7 +15,7 @@ use crate::kv::redis::{Invocation, RedisOp, Writing};
 use crate::kv::{Answer, Command, FailureCode, Holder, LEVEL_8, Protected, Request, is_pop};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
-use crate::protocol::redis::{Action, Call, ScriptCall};
+use crate::protocol::redis::{Action, Call, Flag, ScriptCall};
 use crate::raft::{Index, NodeId};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::table::RedisClients;
@@ -203,7 +203,10 @@ impl RedisHandler {
         let open = || Receipts::new(context.conn, taker, context.now);
         let receipts = held.receipts.entry(connection).or_insert_with(open);
         let confirmed = receipts.note_next_pop();
-        if held.is_closing {
+        // Declining a pop that cannot time out closes the connection. A client would then send its whole
+        // pipeline again, with the writes that were executed.
+        let is_amid_pipeline = !self.is_new() && !has_replies;
+        if held.is_closing && (!is_amid_pipeline || call.row.has(Flag::Blocking)) {
             return true;
         }
         let holder = Holder { node, connection, pop: receipts.note_sent() }.to_bytes(confirmed);
