@@ -8,8 +8,8 @@ use std::time::Duration;
 /// The first version of the peer protocol that has it.
 pub(crate) const LONG_TURN_VERSION: FeatureLevel = LEVEL_8;
 /// A longer announcement counts as this, which bounds the delay of a failover if the sender then
-/// freezes.
-pub(crate) const LONG_TURN_MAX: Duration = Duration::from_secs(5);
+/// freezes. It covers what an entry of the largest default size, 256 MiB, announces.
+pub(crate) const LONG_TURN_MAX: Duration = Duration::from_secs(33);
 
 const LONG_TURN: u8 = 0x7a;
 

@@ -80,7 +80,7 @@ mod tests {
         let (mut disk, now) = (SlowDisk::default(), Instant::now());
         (0..2).for_each(|_| disk.note_flush(2 * SECOND, 128 << 20, now));
         assert_eq!(disk.longest_wait(now), None);
-        (0..2).for_each(|_| disk.note_flush(6 * SECOND, 128 << 20, now));
-        assert_eq!(disk.longest_wait(now), Some(6 * SECOND));
+        (0..2).for_each(|_| disk.note_flush(20 * SECOND, 128 << 20, now));
+        assert_eq!(disk.longest_wait(now), Some(20 * SECOND));
     }
 }
