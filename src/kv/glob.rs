@@ -5,11 +5,19 @@ use std::rc::Rc;
 /// Whether the whole text fits. Only the last star is ever tried again with more text, so the work is
 /// at most the product of both lengths.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
+    matches_counting(pattern, text, &mut 0)
+}
+
+/// As [`matches()`], and adds its work to `steps`.
+#[inline]
+pub(crate) fn matches_counting(pattern: &[u8], text: &[u8], steps: &mut usize) -> bool {
     let (mut rest, mut left) = (pattern, text);
     // What follows the last star, and the text at which it is tried next.
     let mut again: Option<(&[u8], &[u8])> = None;
     loop {
+        *steps += if rest.first() == Some(&b'[') { rest.len() } else { 1 };
         match rest {
+            [b'*'] => return true,
             [b'*', after @ ..] => {
                 again = Some((after, left));
                 rest = after;

@@ -67,7 +67,7 @@ const PUBSUB: &[Row] = &[
         |_| local(Local::PubSub(PubSubQuery::Patterns)))
         .doc("PUBSUB NUMPAT", "the number of subscribed patterns"),
     command("pubsub|shardchannels", between(0, 1), NoScript, "@pubsub @slow", &[],
-        |args| local(Local::ShardPubSub(PubSubQuery::Channels(patterns(args)?.pop()))))
+        |args| local(Local::ShardPubSub(PubSubQuery::Channels(names(args, check_pattern)?.pop()))))
         .doc("PUBSUB SHARDCHANNELS [pattern]", "the shard channels that have subscribers"),
     command("pubsub|shardnumsub", at_least(0), NoScript, "@pubsub @slow", &[],
         |args| local(Local::ShardPubSub(PubSubQuery::Counts(owned(args.rest())))))
@@ -164,27 +164,27 @@ fn changes(args: &mut Args<'_>) -> Parsed {
 }
 
 fn subscribe(args: &mut Args<'_>) -> Parsed {
-    let names = channel_names(args)?;
+    let names = names(args, check_channel)?;
     local(Local::Subscribe(Subscribe { by_pattern: false, wanted: true, names }))
 }
 
 fn psubscribe(args: &mut Args<'_>) -> Parsed {
-    let names = patterns(args)?;
+    let names = names(args, check_pattern)?;
     local(Local::Subscribe(Subscribe { by_pattern: true, wanted: true, names }))
 }
 
 fn unsubscribe(args: &mut Args<'_>) -> Parsed {
-    let names = channel_names(args)?;
+    let names = names(args, check_channel)?;
     local(Local::Subscribe(Subscribe { by_pattern: false, wanted: false, names }))
 }
 
 fn punsubscribe(args: &mut Args<'_>) -> Parsed {
-    let names = patterns(args)?;
+    let names = names(args, check_pattern)?;
     local(Local::Subscribe(Subscribe { by_pattern: true, wanted: false, names }))
 }
 
 fn shard_subscribe(args: &mut Args<'_>, wanted: bool) -> Parsed {
-    let names = channel_names(args)?;
+    let names = names(args, check_channel)?;
     local(Local::ShardSubscribe(Subscribe { by_pattern: false, wanted, names }))
 }
 
@@ -194,16 +194,17 @@ fn shard_publish(args: &mut Args<'_>) -> Parsed {
     local(Local::Publish { channel: shard_channel(name).into(), message: message.into() })
 }
 
-fn channel_names(args: &mut Args<'_>) -> Result<Vec<Vec<u8>>, String> {
+fn names(
+    args: &mut Args<'_>,
+    check: fn(&[u8]) -> Result<(), String>,
+) -> Result<Vec<Vec<u8>>, String> {
     let names = args.rest();
-    names.iter().try_for_each(|name| check_channel(name))?;
+    names.iter().try_for_each(|name| check(name))?;
     Ok(owned(names))
 }
 
-fn patterns(args: &mut Args<'_>) -> Result<Vec<Vec<u8>>, String> {
-    let names = args.rest();
-    names.iter().try_for_each(|name| check_name("pattern", name, CHANNEL_BYTES_MAX))?;
-    Ok(owned(names))
+fn check_pattern(pattern: &[u8]) -> Result<(), String> {
+    check_name("pattern", pattern, CHANNEL_BYTES_MAX)
 }
 
 fn check_channel(name: &[u8]) -> Result<(), String> {
@@ -230,5 +231,5 @@ fn publish(args: &mut Args<'_>) -> Parsed {
 }
 
 fn channels(args: &mut Args<'_>) -> Parsed {
-    local(Local::PubSub(PubSubQuery::Channels(patterns(args)?.pop())))
+    local(Local::PubSub(PubSubQuery::Channels(names(args, check_pattern)?.pop())))
 }

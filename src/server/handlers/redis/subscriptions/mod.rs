@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 /// The [`wildcard_bytes`] of the different patterns of all connections. A message may be compared with
 /// all of them, which takes no more steps than one `KEYS` may.
 const PATTERNS_BYTES_MAX: usize = 256 * 1024;
-/// The most steps that comparing one channel with patterns may take. Only a long channel can need more.
+/// The most steps for comparing one channel with all patterns, or one pattern with all channels.
 const MATCHING_STEPS_MAX: usize = PATTERNS_BYTES_MAX * CHANNEL_BYTES_MAX;
 /// Messages that wait to be delivered, with the lists of their receivers, in bytes.
 const WAITING_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -458,27 +458,24 @@ impl PubSub {
         })
     }
 
+    /// Returns the work that it has taken.
     pub fn put_reply(
         &self,
         kind: ChannelKind,
         query: &PubSubQuery,
         bytes_max: usize,
         out: &mut Vec<u8>,
-    ) {
+    ) -> usize {
+        let mut steps = 0;
         match query {
             PubSubQuery::Channels(pattern) => {
-                let fits = |name: &&[u8]| {
-                    pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name))
-                };
-                let channels = self.channels.keys().filter(|it| ChannelKind::of(it) == kind);
-                let names: Vec<_> = channels.map(|it| channel_name(it)).filter(fits).collect();
-                if names.iter().map(|name| name.len()).sum::<usize>() > bytes_max {
-                    let error =
-                        "ERR the names would be longer than an answer may be: ask for fewer";
-                    return resp::put_error(out, error);
+                match self.fitting_channels(kind, pattern.as_deref(), bytes_max, &mut steps) {
+                    Ok(names) => {
+                        resp::put_array(out, names.len());
+                        names.iter().for_each(|name| resp::put_bulk(out, name));
+                    }
+                    Err(error) => resp::put_error(out, error),
                 }
-                resp::put_array(out, names.len());
-                names.iter().for_each(|name| resp::put_bulk(out, name));
             }
             PubSubQuery::Counts(names) => {
                 resp::put_array(out, 2 * names.len());
@@ -491,6 +488,33 @@ impl PubSub {
             PubSubQuery::Patterns => resp::put_integer(out, self.patterns.len() as i64),
             PubSubQuery::Help => resp::put_lines(out, PUBSUB_HELP),
         }
+        steps
+    }
+
+    /// The channels of this kind that fit the pattern.
+    fn fitting_channels(
+        &self,
+        kind: ChannelKind,
+        pattern: Option<&[u8]>,
+        bytes_max: usize,
+        steps: &mut usize,
+    ) -> Result<Vec<&[u8]>, &'static str> {
+        let (mut names, mut bytes) = (Vec::new(), 0);
+        for channel in self.channels.keys().filter(|it| ChannelKind::of(it) == kind) {
+            let name = channel_name(channel);
+            if glob::matches_counting(pattern.unwrap_or(b"*"), name, steps) {
+                names.push(name);
+                bytes += name.len();
+            }
+            if bytes > bytes_max {
+                return Err("ERR the names would be longer than an answer may be: ask for fewer");
+            }
+            if *steps > MATCHING_STEPS_MAX {
+                return Err("ERR comparing all channels would take too long: begin the pattern \
+                            with plain text");
+            }
+        }
+        Ok(names)
     }
 }
 
@@ -587,6 +611,25 @@ mod tests {
             assert_eq!(told(&pubsub, &long("slow:")), [30_000]);
             assert_eq!((pubsub.receivers_to_tell(&long("slow:")).len(), pubsub.dropped()), (1, 1));
         }
+    }
+
+    #[test]
+    fn listing_long_channels_ends_early_only_if_the_pattern_is_tried_very_often() {
+        let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
+        for number in 0..100 {
+            let name = format!("{}:{number}", "a".repeat(64 * 1024));
+            subscribe(&mut pubsub, 0, false, true, &[name.as_bytes()]);
+        }
+        let list = |pattern: &str| {
+            let (pattern, mut steps) = (Some(pattern.as_bytes()), 0);
+            let names =
+                pubsub.fitting_channels(ChannelKind::Ordinary, pattern, usize::MAX, &mut steps);
+            (names.map(|names| names.len()).ok(), steps)
+        };
+        assert_eq!(list("a*"), (Some(100), 200));
+        assert_eq!(list("*:7?").0, Some(10));
+        let (count, steps) = list(&format!("*{}b", "a".repeat(200)));
+        assert!(count.is_none() && steps < 2 * MATCHING_STEPS_MAX, "{steps}");
     }
 
     #[test]

@@ -78,13 +78,9 @@ impl RedisHandler {
         query: &PubSubQuery,
     ) -> Step {
         let mut reply = Vec::new();
-        context.shared.requests.work += context.shared.redis.pubsub.channels() as u64;
-        context.shared.redis.pubsub.put_reply(
-            kind,
-            query,
-            context.config.limits.answer_bytes_max(),
-            &mut reply,
-        );
+        let bytes_max = context.config.limits.answer_bytes_max();
+        let work = context.shared.redis.pubsub.put_reply(kind, query, bytes_max, &mut reply);
+        context.shared.requests.work += work as u64;
         context.say(self, |out, _| out.extend_from_slice(&reply))
     }
 
@@ -107,9 +103,13 @@ impl RedisState {
     /// How many would get a message at this node.
     pub fn listeners(&mut self, channel: &[u8]) -> usize {
         let count = self.pubsub.receivers(channel).len();
-        self.publishing_work +=
-            self.pubsub.look_work(channel) as u64 + count as u64 * DELIVERY_WORK;
+        self.charge_publisher(channel, count);
         count
+    }
+
+    fn charge_publisher(&mut self, channel: &[u8], receivers: usize) {
+        self.publishing_work +=
+            self.pubsub.look_work(channel) as u64 + receivers as u64 * DELIVERY_WORK;
     }
 
     /// Sends a message to the subscribers of all members. Returns how many they are here. If there
@@ -151,8 +151,7 @@ impl RedisState {
         let Publication { after, channel, message, .. } = publication.clone();
         let receivers = self.pubsub.receivers_to_tell(&channel);
         let count = receivers.len();
-        self.publishing_work +=
-            self.pubsub.look_work(&channel) as u64 + count as u64 * DELIVERY_WORK;
+        self.charge_publisher(&channel, count);
         let post = Post { channel, message, receivers: Some(receivers) };
         if count > 0 {
             admission.may_keep(post.bytes())?;
