@@ -372,6 +372,34 @@ fn a_reply_that_is_longer_than_the_free_memory_equals_that_of_a_larger_node() {
 }
 
 #[test]
+fn sets_are_combined_without_memory_for_the_result() {
+    let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    let member = |number: usize| format!("{number:02000}");
+    for (key, numbers) in [("a", 0..20_000), ("b", 15_000..30_000), ("c", 29_990..30_010)] {
+        for members in Vec::from_iter(numbers.map(member)).chunks(20) {
+            client.expect(&[(&format!("SADD {key} {}", members.join(" ")), ":20")]);
+        }
+    }
+    let reads = [
+        ("SUNION a none c b a", 0..30_010),
+        ("SINTER a b", 15_000..20_000),
+        ("SINTER a c", 0..0),
+        ("SDIFF a b c", 0..15_000),
+    ];
+    for (read, expected) in reads {
+        let mut readers: Vec<Resp> = (0..4).map(|_| Resp::connect(&cluster, 0)).collect();
+        readers.iter_mut().for_each(|reader| reader.send(&Vec::from_iter(read.split(' '))));
+        for mut reader in readers {
+            let reply = reader.hear();
+            let mut found = Vec::from_iter(reply.trim_matches(['[', ']']).split_whitespace());
+            found.sort_unstable();
+            assert!(found.into_iter().eq(expected.clone().map(member)), "{read}: {reply:.200}");
+        }
+    }
+    assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
+}
+
+#[test]
 fn pending_entries_do_not_take_a_node_past_its_limit() {
     let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
     pipeline(&mut client, (0..2000).map(|_| "XADD x * f v".to_owned()));

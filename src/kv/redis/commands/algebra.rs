@@ -77,6 +77,12 @@ pub const SORTED_SET_ROWS: &[Row] = &[
 
 const NEGATIVE_LIMIT: &str = "ERR LIMIT can't be negative";
 
+/// A read of smaller sets builds its result, which gives small results the order of Redis.
+const BUILT_SOURCE_BYTES_MAX: usize = 1024 * 1024;
+/// A union that is not built looks for each member in all larger sets. With more sets than
+/// this, that takes much longer than building.
+const SEARCHED_SETS_MAX: usize = 32;
+
 #[derive(Clone, Copy, PartialEq)]
 pub enum Operation {
     Union,
@@ -237,6 +243,38 @@ async fn operands(cx: &Context, keys: &[&[u8]], types: &[Type]) -> Result<Vec<Op
     Ok(operands)
 }
 
+/// Whether [`put_unbuilt`] should reply. What an entry builds is a part of the log's format.
+fn needs_no_result(cx: &Context, operation: Operation, operands: &[Operand]) -> bool {
+    let bytes: usize = operands.iter().map(|operand| operand.set.memory_bytes()).sum();
+    let is_quick = operation != Operation::Union || operands.len() <= SEARCHED_SETS_MAX;
+    cx.is_read && is_quick && bytes > BUILT_SOURCE_BYTES_MAX
+}
+
+/// Replies with each member as soon as it is found, so the reply can be sent in pieces.
+async fn put_unbuilt(cx: &Context, operation: Operation, mut operands: Vec<Operand>) -> Replied {
+    if operation != Operation::Difference {
+        operands.sort_by_cached_key(|operand| operand.set.cardinality());
+    }
+    let walked = if operation == Operation::Union { operands.len() } else { 1 };
+    let (mark, mut count) = (cx.mark(), 0);
+    for (place, operand) in operands.iter().enumerate().take(walked) {
+        'members: for (member, _) in operand.members() {
+            cx.step(member.len()).await;
+            // In a union, a member counts for the largest set that has it.
+            for other in &operands[place + 1..] {
+                cx.expect_copies(1, member.len()).await;
+                cx.search(member.len()).await;
+                if other.score(member).is_some() != (operation == Operation::Intersection) {
+                    continue 'members;
+                }
+            }
+            count += 1;
+            cx.element(member).await;
+        }
+    }
+    cx.insert_at(mark, &|| cx.set_of(count))
+}
+
 pub async fn of_sets(
     cx: &Context,
     mut args: Args<'_>,
@@ -257,6 +295,9 @@ pub async fn of_sets(
     }
     args.end()?;
     let operands = operands(cx, keys, &[Type::Set]).await?;
+    if output == Output::Members && needs_no_result(cx, operation, &operands) {
+        return Ok(put_unbuilt(cx, operation, operands).await);
+    }
     let empty = cx.begin_collection(Layout::SmallSet);
     let plan = Plan { limit, ..Plan::new(operation, operands, output, empty) };
     Ok(plan.reply(cx, (destination, args.name), false).await)
