@@ -4,9 +4,12 @@
 use super::args::{SYNTAX_ERROR, integer};
 use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_error, put_integer, put_map};
 
-/// The most pairs of bytes that one `LCS` compares: the product of both lengths. They take about 2
-/// ms, and a byte of memory each.
-pub const LCS_PAIRS_MAX: usize = 1024 * 1024;
+/// The most pairs of bytes that one `LCS` compares: the product of both lengths, as in Redis.
+pub const LCS_PAIRS_MAX: usize = 128 * 1024 * 1024;
+/// So many pairs are compared in one step.
+pub(super) const PAIRS_PER_STEP: usize = u64::BITS as usize;
+/// The table is kept only for so many rows at a time, and computed again on the way back.
+const BLOCK_ROWS: usize = 256;
 
 /// What the client wants to know of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,44 +97,88 @@ impl Lcs {
     }
 }
 
-/// How many pairs of bytes are compared.
+/// How many pairs of bytes are compared. The shorter value fills whole steps.
 fn pairs(a: &[u8], b: &[u8]) -> usize {
-    a.len().saturating_mul(b.len())
+    a.len().min(b.len()).next_multiple_of(PAIRS_PER_STEP).saturating_mul(a.len().max(b.len()))
 }
 
-/// For each pair of bytes, which way the subsequence goes.
+/// The usual table of the lengths for all prefixes of both values, as bits (Crochemore and others, "A
+/// fast and practical bit-vector algorithm for the longest common subsequence problem"). It has a row
+/// for each byte of the longer value. A bit of a row is clear if its byte of the shorter value makes the
+/// subsequence longer.
 struct Table<'a> {
     a: &'a [u8],
     b: &'a [u8],
-    /// For each pair: the subsequence up to here is longer without the byte of `a` than without
-    /// that of `b`.
-    skips_a: Vec<bool>,
+    /// The length of a row.
+    words: usize,
+    /// For each of the 256 bytes, a row that says where the shorter value has it.
+    places: Vec<u64>,
+    /// The row before each block.
+    beginnings: Vec<u64>,
     length: usize,
 }
 
 impl<'a> Table<'a> {
     fn new(a: &'a [u8], b: &'a [u8]) -> Self {
-        let mut skips_a = Vec::with_capacity(pairs(a, b));
-        // The longest lengths up to a byte of `a`, and each of `b`.
-        let mut lengths = vec![0_u32; b.len()];
-        for x in a {
-            let (mut diagonal, mut left) = (0, 0);
-            for (y, length) in b.iter().zip(&mut lengths) {
-                let above = *length;
-                skips_a.push(above > left);
-                left = if x == y { diagonal + 1 } else { above.max(left) };
-                diagonal = above;
-                *length = left;
-            }
+        let (long, short) = if a.len() >= b.len() { (a, b) } else { (b, a) };
+        let words = short.len().div_ceil(PAIRS_PER_STEP);
+        let mut places = vec![0; 256 * words];
+        for (place, byte) in short.iter().enumerate() {
+            places[usize::from(*byte) * words + place / PAIRS_PER_STEP] |=
+                1 << (place % PAIRS_PER_STEP);
         }
-        let length = lengths.last().map_or(0, |length| *length as usize);
-        Table { a, b, skips_a, length }
+        let mut table = Table { a, b, words, places, beginnings: Vec::new(), length: 0 };
+        let mut row = vec![u64::MAX; words];
+        for block in long.chunks(BLOCK_ROWS).take_while(|_| words > 0) {
+            table.beginnings.extend(&row);
+            block.iter().for_each(|byte| table.advance(&mut row, *byte, |_, _| {}));
+        }
+        table.length = row.iter().map(|word| word.count_zeros() as usize).sum();
+        table
+    }
+
+    /// Makes the next row. `visit` gets each of its words, and the bits at which the subsequence is
+    /// longer than in the row before.
+    fn advance(&self, row: &mut [u64], byte: u8, mut visit: impl FnMut(u64, u64)) {
+        let mut carry = false;
+        for (word, places) in row.iter_mut().zip(&self.places[usize::from(byte) * self.words..]) {
+            let equal = *word & places;
+            let sum;
+            (sum, carry) = word.carrying_add(equal, carry);
+            let carries = equal | (*word & !sum);
+            *word = sum | (*word & !places);
+            visit(*word, carries);
+        }
+    }
+
+    /// For each pair of a block, whether its byte of `b` makes the subsequence longer.
+    fn needs_of_b(&self, block: usize) -> Vec<u64> {
+        let is_a_long = self.a.len() >= self.b.len();
+        let long = if is_a_long { self.a } else { self.b };
+        let mut row = self.beginnings[block * self.words..][..self.words].to_vec();
+        let mut needs = Vec::with_capacity(BLOCK_ROWS * self.words);
+        for byte in long[block * BLOCK_ROWS..].iter().take(BLOCK_ROWS) {
+            self.advance(&mut row, *byte, |word, carries| {
+                needs.push(if is_a_long { !word } else { carries });
+            });
+        }
+        needs
     }
 
     /// The last part comes first.
     fn matches(&self) -> Vec<Match> {
         let mut matches: Vec<Match> = Vec::new();
         let (mut i, mut j) = (self.a.len(), self.b.len());
+        let (mut block, mut needs) = (usize::MAX, Vec::new());
+        let mut needs_b = |i: usize, j: usize| {
+            let (row, bit) = if self.a.len() >= self.b.len() { (i, j) } else { (j, i) };
+            if block != row / BLOCK_ROWS {
+                block = row / BLOCK_ROWS;
+                needs = self.needs_of_b(block);
+            }
+            let word = needs[row % BLOCK_ROWS * self.words + bit / PAIRS_PER_STEP];
+            word >> (bit % PAIRS_PER_STEP) & 1 == 1
+        };
         while i > 0 && j > 0 {
             if self.a[i - 1] == self.b[j - 1] {
                 match matches.last_mut() {
@@ -141,12 +188,58 @@ impl<'a> Table<'a> {
                     _ => matches.push(Match { first: (i - 1, j - 1), bytes: 1 }),
                 }
                 (i, j) = (i - 1, j - 1);
-            } else if self.skips_a[(i - 1) * self.b.len() + j - 1] {
+            } else if needs_b(i - 1, j - 1) {
                 i -= 1;
             } else {
                 j -= 1;
             }
         }
         matches
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The pairs of places that the whole table of lengths gives, with Redis's choice among equals.
+    fn by_the_book(a: &[u8], b: &[u8]) -> Vec<(usize, usize)> {
+        let mut lengths = vec![vec![0; b.len() + 1]; a.len() + 1];
+        for (i, x) in a.iter().enumerate() {
+            for (j, y) in b.iter().enumerate() {
+                let without = lengths[i][j + 1].max(lengths[i + 1][j]);
+                lengths[i + 1][j + 1] = if x == y { lengths[i][j] + 1 } else { without };
+            }
+        }
+        let (mut i, mut j, mut pairs) = (a.len(), b.len(), Vec::new());
+        while i > 0 && j > 0 {
+            if a[i - 1] == b[j - 1] {
+                (i, j) = (i - 1, j - 1);
+                pairs.push((i, j));
+            } else if lengths[i - 1][j] > lengths[i][j - 1] {
+                i -= 1;
+            } else {
+                j -= 1;
+            }
+        }
+        pairs
+    }
+
+    #[test]
+    fn bits_give_the_same_subsequence_as_the_table_of_lengths() {
+        for seed in 0..500 {
+            let mut rng = fastrand::Rng::with_seed(seed);
+            let highest = [1, 3, 25, 255][rng.usize(..4)];
+            let [a, b] = [(); 2].map(|()| {
+                let length = [0, 1, 64, 256, rng.usize(..70), rng.usize(..700)][rng.usize(..6)];
+                Vec::from_iter((0..length).map(|_| rng.u8(..=highest)))
+            });
+            let (table, expected) = (Table::new(&a, &b), by_the_book(&a, &b));
+            let pairs = table.matches().into_iter().flat_map(|Match { first: (i, j), bytes }| {
+                (0..bytes).rev().map(move |offset| (i + offset, j + offset))
+            });
+            assert_eq!(table.length, expected.len(), "seed {seed}");
+            assert_eq!(pairs.collect::<Vec<_>>(), expected, "seed {seed}");
+        }
     }
 }

@@ -3,7 +3,7 @@
 use super::Time;
 use super::args::NOT_AN_INTEGER;
 use super::commands::leases::{LeaseReply, UNKNOWN_LEASE, put_lease, put_leases, put_renewed};
-use super::lcs::{LCS_PAIRS_MAX, Lcs};
+use super::lcs::{LCS_PAIRS_MAX, Lcs, PAIRS_PER_STEP};
 use super::parts::Part;
 use crate::kv::{
     Answer, Failure, FailureCode, Found, ITEM_BYTES, KeyStat, Outcome, Refusal, Request, Stay,
@@ -156,7 +156,7 @@ pub enum Shape {
 impl Shape {
     /// Steps of work that writing the reply takes, if they are many.
     pub fn work(self) -> usize {
-        if matches!(self, Shape::Lcs(_)) { LCS_PAIRS_MAX } else { 0 }
+        if matches!(self, Shape::Lcs(_)) { LCS_PAIRS_MAX / PAIRS_PER_STEP } else { 0 }
     }
 }
 

@@ -64,7 +64,7 @@ const ROWS: &[Row] = &[
         longest_common)
         .doc("LCS key key [LEN] [IDX [MINMATCHLEN n] [WITHMATCHLEN]]",
             "what two values have in common, in this order")
-        .differs("The product of both lengths may be up to 1 MiB. Not in transactions."),
+        .differs("Not in transactions."),
     command("delifeq", exactly(2), Anywhere, "write @write @string @fast", &[key(0, ReadWrite)],
         delifeq)
         .doc("DELIFEQ key value", "remove the key if it has the value: 1 if so, else 0")

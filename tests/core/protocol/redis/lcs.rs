@@ -52,13 +52,13 @@ fn two_values_have_the_same_in_common_as_in_redis() {
 #[test]
 fn the_product_of_both_lengths_is_limited() {
     let mut client = Client::default();
-    client.ask(&format!("SET a {}", "a".repeat(1024)));
-    client.ask(&format!("SET b {}", "b".repeat(1024)));
+    client.ask(&format!("SET a {}", "a".repeat(8192)));
+    client.ask(&format!("SET b {}", "b".repeat(16384)));
     client.expect(&[
         ("LCS a b LEN", ":0"),
-        ("APPEND b b", ":1025"),
+        ("APPEND b b", ":16385"),
         ("LCS a b LEN", {
-            "-ERR LCS of 1024 and 1025 bytes: the product of both lengths may be up to 1048576"
+            "-ERR LCS of 8192 and 16385 bytes: the product of both lengths may be up to 134217728"
         }),
     ]);
 }

@@ -7,7 +7,7 @@ pub const DIFFERENT: &[(&str, &str)] = &[
     ("SET a 1; OBJECT REFCOUNT a", "| subcommands of `OBJECT` | `FREQ`, `IDLETIME`, `REFCOUNT` |"),
     ("SET a 1; MEMORY USAGE a", "`USAGE` is an estimate"),
     ("MULTI; SCAN 0", "`SCAN` and commands about the whole connection cannot be queued."),
-    ("MULTI; LCS a b", "up to 1 MiB. Not in transactions."),
+    ("MULTI; LCS a b", "Not in transactions."),
     ("MULTI; MULTI", "gets Redis's error, not Valkey's"),
     ("MULTI; WATCH a", "gets Redis's error, not Valkey's"),
     ("BITCOUNT a 1", "`first` needs `last`, as in Redis; Valkey does without."),
