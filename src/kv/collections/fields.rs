@@ -20,6 +20,8 @@ pub(crate) const SMALL_FIELDS_MAX: usize = 128;
 /// A longer field and value end the small layout, so that a linear search, and the change of the layout,
 /// stay cheap. Like [`SMALL_FIELDS_MAX`], this never changes.
 const SMALL_PAIR_BYTES_MAX: usize = 4096;
+/// A longer field is looked up by its hash alone, because its key would be a copy of it.
+const COPIED_FIELD_BYTES_MAX: usize = 1024;
 
 const FIELD: u8 = 0;
 const DEADLINE: u8 = 1;
@@ -65,8 +67,16 @@ impl Collection {
     pub fn field(&self, field: &[u8]) -> Option<&[u8]> {
         match self.is_small() {
             true => self.iter(0..SMALL_FIELDS_MAX).find(|(key, _)| *key == field).map(|it| it.1),
+            false if field.len() > COPIED_FIELD_BYTES_MAX => self.long_field(field),
             false => self.get(&hashed_key(FIELD, field)),
         }
+    }
+
+    fn long_field(&self, field: &[u8]) -> Option<&[u8]> {
+        let start = [&[FIELD][..], &xxh3_64(field).to_be_bytes()[..4]].concat();
+        let later = self.iter(self.rank(&start)..self.len());
+        let mut with_hash = later.take_while(|(key, _)| key.starts_with(&start));
+        with_hash.find(|(key, _)| key[HASHED_BYTES..] == *field).map(|(_, value)| value)
     }
 
     /// Returns whether the field is new. It keeps its expiry time.

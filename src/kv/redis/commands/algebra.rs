@@ -246,7 +246,8 @@ async fn operands(cx: &Context, keys: &[&[u8]], types: &[Type]) -> Result<Vec<Op
 /// Whether [`put_unbuilt`] should reply. What an entry builds is a part of the log's format.
 fn needs_no_result(cx: &Context, operation: Operation, operands: &[Operand]) -> bool {
     let bytes: usize = operands.iter().map(|operand| operand.set.memory_bytes()).sum();
-    let is_quick = operation != Operation::Union || operands.len() <= SEARCHED_SETS_MAX;
+    let sets = operands.iter().filter(|operand| !operand.set.is_empty()).count();
+    let is_quick = operation != Operation::Union || sets <= SEARCHED_SETS_MAX;
     cx.is_read && is_quick && bytes > BUILT_SOURCE_BYTES_MAX
 }
 
@@ -262,7 +263,6 @@ async fn put_unbuilt(cx: &Context, operation: Operation, mut operands: Vec<Opera
             cx.step(member.len()).await;
             // In a union, a member counts for the largest set that has it.
             for other in &operands[place + 1..] {
-                cx.expect_copies(1, member.len()).await;
                 cx.search(member.len()).await;
                 if other.score(member).is_some() != (operation == Operation::Intersection) {
                     continue 'members;
