@@ -60,7 +60,8 @@ impl Lcs {
     pub(super) fn put(self, out: &mut Vec<u8>, version: Version, a: &[u8], b: &[u8]) {
         if pairs(a, b) > LCS_PAIRS_MAX {
             let error = format!(
-                "ERR LCS of {} and {} bytes: the product of both lengths may be up to {LCS_PAIRS_MAX}",
+                "ERR LCS of {} and {} bytes: the product of both lengths, with the shorter one \
+                 rounded up to a multiple of 64, may be up to {LCS_PAIRS_MAX}",
                 a.len(),
                 b.len()
             );

@@ -58,7 +58,8 @@ fn the_product_of_both_lengths_is_limited() {
         ("LCS a b LEN", ":0"),
         ("APPEND b b", ":16385"),
         ("LCS a b LEN", {
-            "-ERR LCS of 8192 and 16385 bytes: the product of both lengths may be up to 134217728"
+            "-ERR LCS of 8192 and 16385 bytes: the product of both lengths, with the shorter one \
+             rounded up to a multiple of 64, may be up to 134217728"
         }),
     ]);
 }
