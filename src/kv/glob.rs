@@ -5,30 +5,38 @@ use std::rc::Rc;
 /// Whether the whole text fits. Only the last star is ever tried again with more text, so the work is
 /// at most the product of both lengths.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    matches_counting(pattern, text, &mut 0)
+    matches_within(pattern, text, &mut 0, usize::MAX) == Some(true)
 }
 
-/// As [`matches()`], and adds its work to `steps`.
+/// As [`matches()`], and adds its work to `steps`. `None`: they have passed `steps_max`.
 #[inline]
-pub(crate) fn matches_counting(pattern: &[u8], text: &[u8], steps: &mut usize) -> bool {
+pub(crate) fn matches_within(
+    pattern: &[u8],
+    text: &[u8],
+    steps: &mut usize,
+    steps_max: usize,
+) -> Option<bool> {
     let (mut rest, mut left) = (pattern, text);
     // What follows the last star, and the text at which it is tried next.
     let mut again: Option<(&[u8], &[u8])> = None;
     loop {
-        *steps += if rest.first() == Some(&b'[') { rest.len() } else { 1 };
+        *steps += 1;
+        if *steps > steps_max {
+            return None;
+        }
         match rest {
-            [b'*'] => return true,
+            [b'*'] => return Some(true),
             [b'*', after @ ..] => {
                 again = Some((after, left));
                 rest = after;
                 continue;
             }
-            [] if left.is_empty() => return true,
+            [] if left.is_empty() => return Some(true),
             _ => {}
         }
         let step = match left {
             [] => None,
-            [byte, after @ ..] => one(rest, *byte).map(|rest| (rest, after)),
+            [byte, after @ ..] => one(rest, *byte, steps).map(|rest| (rest, after)),
         };
         (rest, left) = match (step, again) {
             (Some(next), _) => next,
@@ -36,7 +44,7 @@ pub(crate) fn matches_counting(pattern: &[u8], text: &[u8], steps: &mut usize) -
                 again = Some((after_star, shorter));
                 (after_star, shorter)
             }
-            (None, _) => return false,
+            (None, _) => return Some(false),
         };
     }
 }
@@ -59,10 +67,10 @@ pub(crate) fn after_prefix(prefix: &[u8]) -> Option<Rc<[u8]>> {
 }
 
 /// What follows the part of a pattern that this byte fits.
-fn one(pattern: &[u8], byte: u8) -> Option<&[u8]> {
+fn one<'a>(pattern: &'a [u8], byte: u8, steps: &mut usize) -> Option<&'a [u8]> {
     match pattern {
         [b'?', after @ ..] => Some(after),
-        [b'[', class @ ..] => class_fits(class, byte),
+        [b'[', class @ ..] => class_fits(class, byte, steps),
         [b'\\', escaped, after @ ..] => (*escaped == byte).then_some(after),
         [other, after @ ..] => (*other == byte).then_some(after),
         [] => None,
@@ -70,7 +78,7 @@ fn one(pattern: &[u8], byte: u8) -> Option<&[u8]> {
 }
 
 /// A class that is not closed ends with the pattern, as in Redis.
-fn class_fits(class: &[u8], byte: u8) -> Option<&[u8]> {
+fn class_fits<'a>(class: &'a [u8], byte: u8, steps: &mut usize) -> Option<&'a [u8]> {
     let (is_negated, mut rest) = match class {
         [b'^', rest @ ..] => (true, rest),
         rest => (false, rest),
@@ -97,5 +105,6 @@ fn class_fits(class: &[u8], byte: u8) -> Option<&[u8]> {
             }
         };
     }
+    *steps += class.len() - rest.len();
     (fits != is_negated).then_some(rest)
 }

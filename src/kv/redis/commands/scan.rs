@@ -31,6 +31,20 @@ fn options<'a>(args: &mut Args<'a>, key_type: Type) -> Result<Options<'a>, Strin
     Ok(options)
 }
 
+/// Below level 8, an entry counts the most work that this may take, instead of what it does take.
+fn matches(cx: &Context, pattern: &[u8], member: &[u8]) -> Result<bool, String> {
+    let mut steps = 0;
+    let fits = if cx.is_read || cx.agreed_level >= LEVEL_8 {
+        glob::matches_within(pattern, member, &mut steps, RANGE_WORK_MAX)
+    } else {
+        steps = pattern.len().saturating_mul(member.len());
+        (steps <= RANGE_WORK_MAX).then(|| glob::matches(pattern, member))
+    };
+    let fits = fits.ok_or("ERR the pattern and a member are too long to be compared")?;
+    cx.add_work(steps as u64);
+    Ok(fits)
+}
+
 pub async fn scan(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
     let [key, cursor] = args.take()?;
     let cursor = std::str::from_utf8(cursor).ok().and_then(|text| text.parse().ok());
@@ -51,11 +65,7 @@ pub async fn scan(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
     let (mark, mut found) = (cx.mark(), 0);
     for (element, field) in collection.iter(ranks.clone()).zip(collection.fields(ranks)) {
         let (member, value) = if is_sorted_set { (scored(element).0, &[][..]) } else { field };
-        let steps = pattern.map_or(0, |pattern| pattern.len().saturating_mul(member.len()));
-        if steps > RANGE_WORK_MAX {
-            return Err("ERR the pattern and a member are too long to be compared".to_owned());
-        }
-        if pattern.is_none_or(|pattern| glob::matches(pattern, member)) {
+        if pattern.map_or(Ok(true), |pattern| matches(cx, pattern, member))? {
             cx.element(member).await;
             if is_sorted_set {
                 cx.bulk(format_double(scored(element).1).as_bytes());
@@ -64,7 +74,6 @@ pub async fn scan(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
             }
             found += 1 + usize::from(with_values);
         }
-        cx.add_work(steps as u64);
         cx.step(member.len() + value.len()).await;
     }
     Ok(cx.insert_at(mark, &|| cx.array(found)))

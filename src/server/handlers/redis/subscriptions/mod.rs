@@ -28,6 +28,8 @@ use std::time::{Duration, Instant};
 const PATTERNS_BYTES_MAX: usize = 256 * 1024;
 /// The most steps for comparing one channel with all patterns, or one pattern with all channels.
 const MATCHING_STEPS_MAX: usize = PATTERNS_BYTES_MAX * CHANNEL_BYTES_MAX;
+const TOO_MANY_STEPS: &str =
+    "ERR comparing all channels would take too long: begin the pattern with plain text";
 /// Messages that wait to be delivered, with the lists of their receivers, in bytes.
 const WAITING_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// What each receiver costs besides, in bytes.
@@ -95,7 +97,7 @@ pub struct PubSub {
     waiting: VecDeque<Waiting>,
     prepaid_bytes: usize,
     kept: Charge,
-    /// Notifications, and messages from other nodes, for which there was no room.
+    /// Notifications, and messages from and for other nodes, for which there was no room.
     dropped: u64,
 }
 
@@ -502,16 +504,14 @@ impl PubSub {
         let (mut names, mut bytes) = (Vec::new(), 0);
         for channel in self.channels.keys().filter(|it| ChannelKind::of(it) == kind) {
             let name = channel_name(channel);
-            if glob::matches_counting(pattern.unwrap_or(b"*"), name, steps) {
+            let fits =
+                glob::matches_within(pattern.unwrap_or(b"*"), name, steps, MATCHING_STEPS_MAX);
+            if fits.ok_or(TOO_MANY_STEPS)? {
                 names.push(name);
                 bytes += name.len();
             }
             if bytes > bytes_max {
                 return Err("ERR the names would be longer than an answer may be: ask for fewer");
-            }
-            if *steps > MATCHING_STEPS_MAX {
-                return Err("ERR comparing all channels would take too long: begin the pattern \
-                            with plain text");
             }
         }
         Ok(names)
@@ -627,7 +627,7 @@ mod tests {
             (names.map(|names| names.len()).ok(), steps)
         };
         assert_eq!(list("a*"), (Some(100), 200));
-        assert_eq!(list("*:7?").0, Some(10));
+        assert_eq!(list("*[:]7?").0, Some(10));
         let (count, steps) = list(&format!("*{}b", "a".repeat(200)));
         assert!(count.is_none() && steps < 2 * MATCHING_STEPS_MAX, "{steps}");
     }
