@@ -424,7 +424,7 @@ impl<D: Disk> Server<D> {
         if self.handlers.want_nothing() {
             return;
         }
-        self.send_published(now);
+        self.send_published();
         for (conn, reason) in self.handlers.all.take_unwanted() {
             self.close(conn, reason, now);
         }

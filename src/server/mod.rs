@@ -188,7 +188,7 @@ impl<D: Disk> Server<D> {
             self.handlers.redis.listen_for_key_events(self.replica.inputs());
             self.share_scripts(now);
             self.run_scripts();
-            self.send_published(now);
+            self.send_published();
             let flushed = self.flush()?;
             self.look_for_stall(now, flushed);
             self.send_unasked(flushed);
@@ -341,7 +341,7 @@ impl<D: Disk> Server<D> {
             }
         }
         if has_scripts {
-            self.send_published(now);
+            self.send_published();
             let Outgoing { messages, answers } = self.replica.inputs().take_outgoing();
             for (to, message) in messages {
                 self.peers.send(&mut self.net, to, &message, now);

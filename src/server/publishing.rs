@@ -6,29 +6,46 @@ use super::handlers::redis::Outbound;
 use crate::protocol::binary::publication::Publication;
 use crate::raft::NodeId;
 use crate::wal::Disk;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// For so long, published messages wait for a member that has not taken the earlier ones.
+const PATIENCE: Duration = Duration::from_secs(2);
 
 impl<D: Disk> Server<D> {
     /// Call this before requests and answers go to other members. A message must be ahead of the answer
-    /// to the script that has published it, and of the later writes of its client.
+    /// to the script that has published it, and of the later writes of its client. Only a burst that
+    /// does not fit into a member's queue falls behind them, because it would be lost otherwise.
     #[inline]
-    pub(super) fn send_published(&mut self, now: Instant) {
+    pub(super) fn send_published(&mut self) {
         while self.handlers.redis.has_published() {
+            // The turn may have begun seconds ago, and messages of that age would be given up at once.
+            let now = Instant::now();
             self.replica.inputs().spread_commit();
-            for outbound in self.handlers.redis.take_published() {
-                match outbound {
-                    Outbound::ToAll(publication) => {
-                        self.peers.publish(&mut self.net, &publication, now);
+            let mut unsent = self.handlers.redis.take_published().into_iter();
+            let mut bytes: usize = unsent.as_slice().iter().map(Outbound::bytes).sum();
+            while let Some(outbound) = unsent.next() {
+                if let Some(since) = self.peers.congested_since() {
+                    if now < since + PATIENCE && bytes <= self.admission.spare_bytes() / 4 {
+                        return self
+                            .handlers
+                            .redis
+                            .send_later([outbound].into_iter().chain(unsent));
                     }
-                    Outbound::Through(peer, publication) => {
-                        if !self.peers.relay(&mut self.net, peer, &publication, now) {
-                            // Its script has taken effect, so without room the message is lost.
-                            let _ = self
-                                .handlers
-                                .redis
-                                .publish_to_all(publication, &mut self.admission);
-                        }
-                    }
+                    self.handlers.redis.note_missed_message();
+                }
+                bytes -= outbound.bytes();
+                self.send_outbound(outbound, now);
+            }
+        }
+    }
+
+    fn send_outbound(&mut self, outbound: Outbound, now: Instant) {
+        match outbound {
+            Outbound::ToAll(publication) => self.peers.publish(&mut self.net, &publication, now),
+            Outbound::Through(peer, publication) => {
+                if !self.peers.relay(&mut self.net, peer, &publication, now) {
+                    // Its script has taken effect, so without room the message is lost.
+                    let _ = self.handlers.redis.publish_to_all(publication, &mut self.admission);
                 }
             }
         }

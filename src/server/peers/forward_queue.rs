@@ -45,6 +45,11 @@ impl Waiting {
 }
 
 impl ForwardQueue {
+    /// When the oldest message has come.
+    pub fn waits_since(&self) -> Option<Instant> {
+        self.waiting.front().map(|waiting| waiting.since)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }

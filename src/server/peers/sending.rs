@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// The most of Raft's messages that wait for a node that is no member, in bytes: short answers, and
 /// the founding.
 const STRANGER_OUTBOX_BYTES: usize = 64 * 1024;
-/// A peer misses published messages while so many bytes wait for its clients.
+/// A peer takes no published messages while so many bytes wait for its clients.
 const PUBLISHED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How often nodes send their status.
 const STATUS_EVERY: Duration = Duration::from_millis(500);
@@ -105,6 +105,16 @@ impl Peers {
                 now,
             );
         }
+    }
+
+    /// If members take no published messages now: since when the least late has kept one waiting.
+    pub(crate) fn congested_since(&self) -> Option<Instant> {
+        let is_member = |link: &&Link| link.id.is_some_and(|id| self.membership.contains(id));
+        let queues = self.peers.values().filter(is_member).map(|link| &link.forward_queue);
+        queues
+            .filter(|it| it.bytes() >= PUBLISHED_BYTES_MAX)
+            .filter_map(|it| it.waits_since())
+            .max()
     }
 
     /// Has a member publish a message. Returns false if that member cannot do so now.

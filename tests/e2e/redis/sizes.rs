@@ -296,6 +296,47 @@ fn a_long_message_reaches_a_subscriber_at_another_node() {
 }
 
 #[test]
+fn a_burst_of_messages_reaches_a_subscriber_at_another_node() {
+    let cluster = Cluster::start(3, &[&STEADY[..], &["--memory-limit", "1GiB"]].concat());
+    let leader = cluster.await_leader();
+    let mut subscriber = Resp::connect(&cluster, (leader + 1) % 3);
+    subscriber.ask("SUBSCRIBE results");
+    let filler = "m".repeat(100_000);
+    let script = "for n = 1, 250 do redis.call('publish', 'results', n .. ARGV[1]) end return 1";
+    for publisher in [leader, (leader + 2) % 3] {
+        let mut publisher = Resp::connect(&cluster, publisher);
+        await_condition("long values", || {
+            publisher.ask(&format!("SET k {}", filler.repeat(30))) == "+OK"
+        });
+        publisher.send(&["EVAL", script, "0", &filler]);
+        for number in 1..=250 {
+            assert!(subscriber.hear().contains(&format!(" {number}{filler}")), "{number}");
+        }
+        assert_eq!(publisher.hear(), ":1");
+    }
+}
+
+#[test]
+fn long_members_can_be_searched_and_combined() {
+    let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    let [one, other] = ["1", "2"].map(|digit| digit.repeat(10_000_000));
+    for write in [format!("SADD a {one}"), format!("SADD a {other}"), format!("SADD b {other}")] {
+        await_condition("free memory", || !client.ask(&write).starts_with('-'));
+    }
+    client.expect(&[("SADD a job:7", ":1"), ("SSCAN a 0 MATCH *job:7*", "[0 [job:7]]")]);
+    client.expect(&[("SREM a job:7", ":1")]);
+    for (read, member) in [("SDIFF", &one), ("SINTER", &other)] {
+        let mut readers: Vec<Resp> = (0..8).map(|_| Resp::connect(&cluster, 0)).collect();
+        readers.iter_mut().for_each(|reader| reader.send(&[read, "a", "b"]));
+        for mut reader in readers {
+            let reply = reader.hear();
+            assert!(reply == format!("[{member}]"), "{read}: {reply:.200}");
+        }
+    }
+    assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
+}
+
+#[test]
 fn a_channel_may_be_as_long_as_that_of_the_longest_key() {
     let cluster = Cluster::start(2, &STEADY);
     let leader = cluster.await_voters(&[0, 1]);

@@ -3,7 +3,7 @@
 //!
 //! If a message finds no room, its publisher gets an error. If it comes from another node, it is lost.
 
-use super::{ChannelKind, DELIVERY_BYTES, Delivery, NAME_BYTES, Name, Post, Receiver};
+use super::{ChannelKind, DELIVERY_BYTES, Delivery, NAME_BYTES, Name, POST_BYTES, Post, Receiver};
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::Net;
 use crate::protocol::binary::publication::Publication;
@@ -36,7 +36,23 @@ pub(crate) enum Outbound {
     Through(NodeId, Publication),
 }
 
+impl Outbound {
+    pub fn bytes(&self) -> usize {
+        let (Outbound::ToAll(it) | Outbound::Through(_, it)) = self;
+        POST_BYTES + it.channel.len() + it.message.len()
+    }
+}
+
 impl RedisState {
+    pub(crate) fn send_later(&mut self, unsent: impl Iterator<Item = Outbound>) {
+        self.published.extend(unsent);
+    }
+
+    /// Another member does not get a message.
+    pub(crate) fn note_missed_message(&mut self) {
+        self.pubsub.drop_one();
+    }
+
     /// What a client publishes after this answer follows its write.
     #[inline]
     pub fn note_answer(&mut self, answer: &Answer) {
