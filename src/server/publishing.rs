@@ -9,7 +9,7 @@ use crate::wal::Disk;
 use std::time::{Duration, Instant};
 
 /// For so long, published messages wait for a member that has not taken the earlier ones.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CONGESTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl<D: Disk> Server<D> {
     /// Call this before requests and answers go to other members. A message must be ahead of the answer
@@ -25,7 +25,8 @@ impl<D: Disk> Server<D> {
             let mut bytes: usize = unsent.as_slice().iter().map(Outbound::bytes).sum();
             while let Some(outbound) = unsent.next() {
                 if let Some(since) = self.peers.congested_since() {
-                    if now < since + PATIENCE && bytes <= self.admission.spare_bytes() / 4 {
+                    if now < since + CONGESTION_TIMEOUT && bytes <= self.admission.spare_bytes() / 4
+                    {
                         return self
                             .handlers
                             .redis
