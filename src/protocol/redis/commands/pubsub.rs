@@ -77,9 +77,9 @@ const PUBSUB: &[Row] = &[
         .doc("PUBSUB HELP", "the subcommands"),
 ];
 
-/// The longest pattern or name of a master, and the longest channel of nodes before 0.4.0, in bytes.
+/// The longest name of a master, and the longest channel of nodes before 0.4.0, in bytes.
 pub const CHANNEL_BYTES_MAX: usize = 256;
-/// The longest channel, in bytes. That of the keyspace notifications of the longest key fits.
+/// The longest channel or pattern, in bytes. That of the keyspace notifications of the longest key fits.
 pub(crate) const LONG_CHANNEL_BYTES_MAX: usize = 65 * 1024;
 
 /// The channels on which Redis Sentinel reports leaders. Only nodes may publish there. Otherwise a
@@ -204,14 +204,15 @@ fn names(
 }
 
 fn check_pattern(pattern: &[u8]) -> Result<(), String> {
-    check_name("pattern", pattern, CHANNEL_BYTES_MAX)
+    check_name("pattern", pattern)
 }
 
 fn check_channel(name: &[u8]) -> Result<(), String> {
-    check_name("channel", name, LONG_CHANNEL_BYTES_MAX)
+    check_name("channel", name)
 }
 
-fn check_name(what: &str, name: &[u8], bytes_max: usize) -> Result<(), String> {
+fn check_name(what: &str, name: &[u8]) -> Result<(), String> {
+    let bytes_max = LONG_CHANNEL_BYTES_MAX;
     if shard_name(name).is_some() {
         return Err("ERR no channel may begin with \\xffshard\\xff".into());
     }

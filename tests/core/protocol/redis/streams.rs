@@ -47,10 +47,11 @@ fn subscriptions_begin_and_end_by_name_or_by_pattern() {
 }
 
 #[test]
-fn a_channel_has_up_to_65_kib_and_a_pattern_256_bytes() {
-    for (commands, what, bytes_max) in [
-        (&["SUBSCRIBE a #", "UNSUBSCRIBE #", "PUBLISH # x"], "channel", 65 * 1024),
-        (&["PSUBSCRIBE #", "PUNSUBSCRIBE #", "PUBSUB CHANNELS #"], "pattern", 256),
+fn a_channel_or_a_pattern_has_up_to_65_kib() {
+    let bytes_max = 65 * 1024;
+    for (commands, what) in [
+        (&["SUBSCRIBE a #", "UNSUBSCRIBE #", "PUBLISH # x"], "channel"),
+        (&["PSUBSCRIBE #", "PUNSUBSCRIBE #", "PUBSUB CHANNELS #"], "pattern"),
     ] {
         for command in commands {
             let with = |bytes| command.replace('#', &"x".repeat(bytes));

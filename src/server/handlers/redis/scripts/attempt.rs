@@ -120,7 +120,7 @@ impl CallHost for NodeHost<'_> {
     }
 
     fn listeners(&mut self, channel: &[u8]) -> usize {
-        self.pubsub.receivers(channel).len()
+        self.pubsub.audience(channel).receivers.len()
     }
 }
 

@@ -13,9 +13,7 @@ use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::shard_channels::{
     SHARD_PREFIX, channel_name, shard_channel, shard_name,
 };
-use crate::protocol::redis::{
-    CHANNEL_BYTES_MAX, Notifications, PUBSUB_HELP, PubSubQuery, Subscribe,
-};
+use crate::protocol::redis::{Notifications, PUBSUB_HELP, PubSubQuery, Subscribe};
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
 use sequencer::Sequencer;
@@ -23,11 +21,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// The [`wildcard_bytes`] of the different patterns of all connections. A message may be compared with
-/// all of them, which takes no more steps than one `KEYS` may.
-const PATTERNS_BYTES_MAX: usize = 256 * 1024;
 /// The most steps for comparing one channel with all patterns, or one pattern with all channels.
-const MATCHING_STEPS_MAX: usize = PATTERNS_BYTES_MAX * CHANNEL_BYTES_MAX;
+const MATCHING_STEPS_MAX: usize = 64 * 1024 * 1024;
 const TOO_MANY_STEPS: &str =
     "ERR comparing all channels would take too long: begin the pattern with plain text";
 /// Messages that wait to be delivered, with the lists of their receivers, in bytes.
@@ -37,8 +32,12 @@ pub const DELIVERY_BYTES: usize = 1024;
 
 /// So many patterns are compared faster than they are looked up.
 const FEW_PATTERNS: usize = 64;
-/// What comparing a channel with a byte of a pattern costs. Stars may have it compared more often.
-const PATTERN_WORK: usize = 16;
+/// Patterns are looked up by so many bytes at most, because each byte costs a copy of all before.
+const LOOKUP_BYTES_MAX: usize = 256;
+/// What finding a pattern costs, in steps of matching.
+const PATTERN_STEPS: usize = 8;
+/// The work of a step of matching.
+const STEP_WORK: usize = 4;
 
 /// What a name takes besides its bytes, here and with its connection.
 pub const NAME_BYTES: usize = 192;
@@ -92,7 +91,6 @@ pub struct PubSub {
     clients: BTreeMap<ConnId, Names>,
     channels: BTreeMap<Name, BTreeSet<ConnId>>,
     patterns: BTreeMap<Name, BTreeSet<ConnId>>,
-    patterns_bytes: usize,
     sequencer: Sequencer,
     waiting: VecDeque<Waiting>,
     prepaid_bytes: usize,
@@ -143,9 +141,15 @@ pub enum Delivery {
     },
 }
 
-/// The length of a pattern from its first wildcard on.
-fn wildcard_bytes(pattern: &[u8]) -> usize {
-    pattern.len() - glob::literal_prefix(pattern).len()
+/// Who gets a message at this node.
+#[derive(Debug)]
+pub struct Audience {
+    /// The next one is taken from the end.
+    pub receivers: Vec<Receiver>,
+    /// What finding them has cost.
+    pub work: usize,
+    /// False if some patterns were left out, because comparing them all would stall the node.
+    pub is_complete: bool,
 }
 
 impl Post {
@@ -162,7 +166,6 @@ impl PubSub {
             clients: BTreeMap::new(),
             channels: BTreeMap::new(),
             patterns: BTreeMap::new(),
-            patterns_bytes: 0,
             sequencer: Sequencer::new(stall_timeout),
             waiting: VecDeque::new(),
             prepaid_bytes: 0,
@@ -206,11 +209,7 @@ impl PubSub {
     pub fn forget(&mut self, conn: ConnId) {
         let Some(names) = self.clients.remove(&conn) else { return };
         names.channels.iter().for_each(|name| leave(&mut self.channels, name, conn));
-        for name in &names.patterns {
-            leave(&mut self.patterns, name, conn);
-            self.patterns_bytes -=
-                if self.patterns.contains_key(name) { 0 } else { wildcard_bytes(name) };
-        }
+        names.patterns.iter().for_each(|name| leave(&mut self.patterns, name, conn));
     }
 
     pub fn subscriptions(&self, conn: ConnId) -> Subscriptions {
@@ -249,24 +248,6 @@ impl PubSub {
         if lets_go_of_all {
             let all = own_of_kind.iter().filter(|name| ChannelKind::of(name) == kind);
             names = all.map(|name| channel_name(name).to_vec()).collect();
-        }
-        let new = names.iter().filter(|name| !own_of_kind.contains(name.as_slice()));
-        let new: BTreeMap<_, _> = new.map(|name| (name, ())).collect();
-        let error = if wanted && by_pattern {
-            let new = new.keys().filter(|name| !self.patterns.contains_key(name.as_slice()));
-            let bytes = self.patterns_bytes + new.map(|name| wildcard_bytes(name)).sum::<usize>();
-            (bytes > PATTERNS_BYTES_MAX).then(|| {
-                format!(
-                    "all clients of this node have up to {PATTERNS_BYTES_MAX} bytes of patterns, \
-                     not counting the text before their first wildcard"
-                )
-            })
-        } else {
-            None
-        };
-        if let Some(error) = error {
-            self.forget_if_empty(conn);
-            return resp::put_error(out, &format!("ERR {error}; nothing was done"));
         }
         let put = |out: &mut Vec<u8>, name: Option<&[u8]>, count: usize| {
             resp::put_push(out, version, 3);
@@ -310,9 +291,6 @@ impl PubSub {
         };
         // One name for all who have subscribed to it.
         let name = all.get_key_value(&name).map_or(name, |(known, _)| Rc::clone(known));
-        if by_pattern && !all.contains_key(&name) {
-            self.patterns_bytes += wildcard_bytes(&name);
-        }
         all.entry(Rc::clone(&name)).or_default().insert(conn);
         if names.insert(Rc::clone(&name)) {
             own.kept_bytes += NAME_BYTES + name.len();
@@ -332,41 +310,35 @@ impl PubSub {
         own.kept_bytes -= NAME_BYTES + name.len();
         own.shard_channels -= usize::from(shard_name(name).is_some());
         leave(all, name, conn);
-        if by_pattern && !all.contains_key(name) {
-            self.patterns_bytes -= wildcard_bytes(name);
-        }
     }
 
     /// Those that have subscribed to the channel, and then once more for each pattern that fits, as
-    /// in Redis. Patterns count only if [`PubSub::can_match`].
-    pub fn receivers(&self, channel: &[u8]) -> Vec<Receiver> {
-        let by_name = self.channels.get(channel).into_iter().flatten().map(|conn| (*conn, None));
-        let has_patterns = shard_name(channel).is_none() && self.can_match(channel);
-        let patterns = has_patterns.then(|| self.candidates(channel)).into_iter().flatten();
-        let fitting = patterns.filter(|(pattern, _)| glob::matches(pattern, channel));
-        let by_pattern = fitting.flat_map(|(pattern, conns)| {
-            conns.iter().map(|conn| (*conn, Some(Rc::clone(pattern))))
-        });
-        // The next one is taken from the end.
-        let mut receivers: Vec<Receiver> = by_name.chain(by_pattern).collect();
-        receivers.reverse();
-        receivers
-    }
-
-    /// False if comparing so long a channel with the patterns that may fit it could stall the node.
-    pub fn can_match(&self, channel: &[u8]) -> bool {
-        if channel.len() <= CHANNEL_BYTES_MAX || shard_name(channel).is_some() {
-            return true;
+    /// in Redis.
+    pub fn audience(&self, channel: &[u8]) -> Audience {
+        let by_name = self.channels.get(channel).into_iter().flatten();
+        let mut receivers: Vec<Receiver> = by_name.map(|conn| (*conn, None)).collect();
+        let patterns = shard_name(channel).is_none().then(|| self.candidates(channel));
+        let (mut steps, mut is_complete) = (0, true);
+        for (pattern, conns) in patterns.into_iter().flatten() {
+            steps += PATTERN_STEPS;
+            match glob::matches_within(pattern, channel, &mut steps, MATCHING_STEPS_MAX) {
+                Some(true) => receivers.extend(conns.iter().map(|it| (*it, Some(pattern.clone())))),
+                Some(false) => {}
+                None => {
+                    is_complete = false;
+                    break;
+                }
+            }
         }
-        let patterns = self.candidates(channel).into_iter().map(|(pattern, _)| pattern);
-        let possible = patterns.filter(|it| channel.starts_with(glob::literal_prefix(it)));
-        possible.map(|it| wildcard_bytes(it)).sum::<usize>() <= MATCHING_STEPS_MAX / channel.len()
+        receivers.reverse();
+        Audience { receivers, work: steps * STEP_WORK, is_complete }
     }
 
-    /// The receivers of a message that is delivered now. It counts as dropped if patterns miss it.
-    fn receivers_to_tell(&mut self, channel: &[u8]) -> Vec<Receiver> {
-        self.dropped += u64::from(!self.can_match(channel));
-        self.receivers(channel)
+    /// The audience of a message that cannot be refused. It counts as dropped if patterns miss it.
+    fn audience_to_tell(&mut self, channel: &[u8]) -> Audience {
+        let audience = self.audience(channel);
+        self.dropped += u64::from(!audience.is_complete);
+        audience
     }
 
     /// At least the patterns whose text before the first wildcard begins this channel.
@@ -380,10 +352,13 @@ impl PubSub {
                 .take_while(move |(it, _)| it.starts_with(&start))
         };
         let plain = glob::literal_prefix(channel);
-        let texts = (0..=plain.len()).map(|length| &plain[..length]);
+        let plain = &plain[..plain.len().min(LOOKUP_BYTES_MAX)];
+        let is_cut = plain.len() == LOOKUP_BYTES_MAX;
+        let texts = (0..plain.len() + usize::from(!is_cut)).map(|length| &plain[..length]);
         let texts = texts.take_while(|text| starting((*text).into()).next().is_some());
         let starts = texts.flat_map(|text| glob::WILDCARDS.map(|byte| [text, &[byte]].concat()));
-        let exact = self.patterns.get_key_value(plain);
+        let starts = starts.chain(is_cut.then(|| plain.to_vec()));
+        let exact = self.patterns.get_key_value(plain).filter(|_| !is_cut);
         starts.flat_map(|start| starting(start.into())).chain(exact).collect()
     }
 
@@ -427,8 +402,8 @@ impl PubSub {
             }
             Waiting::Post(mut post) if post.receivers.is_none() => {
                 let before = post.bytes();
-                let work = self.look_work(&post.channel);
-                post.receivers = Some(self.receivers_to_tell(&post.channel));
+                let Audience { receivers, work, .. } = self.audience_to_tell(&post.channel);
+                post.receivers = Some(receivers);
                 self.kept.add(post.bytes() - before);
                 self.waiting.push_front(Waiting::Post(post));
                 DELIVERY_BYTES + work
@@ -444,12 +419,6 @@ impl PubSub {
             }
         };
         Some(Delivery::Looked { cost_bytes })
-    }
-
-    /// What comparing a channel with all patterns costs.
-    pub fn look_work(&self, channel: &[u8]) -> usize {
-        let lengths = channel.len().div_ceil(CHANNEL_BYTES_MAX).max(1);
-        (self.patterns_bytes * lengths).min(PATTERNS_BYTES_MAX) * PATTERN_WORK
     }
 
     /// Whether the client still wants it.
@@ -553,7 +522,7 @@ mod tests {
 
     /// The slots of the receivers, in order.
     fn told(pubsub: &PubSub, channel: &[u8]) -> Vec<usize> {
-        pubsub.receivers(channel).iter().rev().map(|(conn, _)| conn.slot()).collect()
+        pubsub.audience(channel).receivers.iter().rev().map(|(conn, _)| conn.slot()).collect()
     }
 
     #[test]
@@ -578,38 +547,53 @@ mod tests {
     #[test]
     fn among_very_many_patterns_a_channel_finds_exactly_those_that_fit() {
         let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
-        let odd = ["*", "", "user:7:a", "user:?:a", "[tu]ser*", r"user:\*", "user:*", "user:"]
-            .map(String::from);
-        for pattern in (0..100_000).map(|number| format!("user:{number}:*")).chain(odd) {
+        let long = "l".repeat(LOOKUP_BYTES_MAX);
+        let odd = ["*", "", "user:7:a", "user:?:a", "[tu]ser*", r"user:\*", "user:*", "user:"];
+        let longs = ["", "*", "l", "l*", "x*"].map(|end| format!("{long}{end}"));
+        let many = (0..100_000).map(|number| format!("user:{number}:*:events"));
+        for pattern in many.chain(odd.map(String::from)).chain(longs) {
             assert!(subscribe(&mut pubsub, 0, true, true, &[pattern.as_bytes()]).starts_with('*'));
         }
-        for channel in ["user:7:a", "user:99999:", "user:*", "user:?:a", "", "x"].map(str::as_bytes)
-        {
-            let mut found: Vec<_> =
-                pubsub.receivers(channel).into_iter().flat_map(|it| it.1).collect();
+        let (shorter, longer) = (&long[1..], &format!("{long}l"));
+        let short = ["user:7:a", "user:99999:a:events", "user:*", "user:?:a", "", "x"];
+        for channel in short.into_iter().chain([shorter, &long, longer]).map(str::as_bytes) {
+            let Audience { receivers, work, .. } = pubsub.audience(channel);
+            let mut found: Vec<_> = receivers.into_iter().flat_map(|it| it.1).collect();
             found.sort();
             assert!(
                 found.iter().eq(pubsub.patterns.keys().filter(|it| glob::matches(it, channel)))
             );
-            assert!(pubsub.candidates(channel).len() < 10);
+            assert!(work < 10_000, "{work}");
         }
+        pubsub.forget(ConnId::for_test(0));
+        assert_eq!((pubsub.patterns(), pubsub.clients()), (0, 0));
     }
 
     #[test]
-    fn patterns_miss_a_long_channel_only_if_many_may_fit_it() {
+    fn very_many_patterns_may_begin_with_a_star() {
+        let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
+        for number in 0..100_000 {
+            subscribe(&mut pubsub, number, true, true, &[format!("*:user:{number}").as_bytes()]);
+        }
+        assert_eq!(told(&pubsub, b"events:user:99999"), [99_999]);
+    }
+
+    #[test]
+    fn patterns_miss_a_long_channel_only_if_comparing_them_takes_too_long() {
         let long = |prefix: &str| [prefix.as_bytes(), &[b'0'; 64 * 1024]].concat();
         for users in [10, 10_000] {
             let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
             let fast = (0..users).map(|number| (number, format!("user:{number}:*")));
-            let slow = (0..10).map(|number| (20_000, format!("slow:*{number:0200}")));
+            let slow = (1..10).map(|number| (20_000, format!("slow:*{number:0200}")));
             for (slot, pattern) in fast.chain(slow) {
                 subscribe(&mut pubsub, slot, true, true, &[pattern.as_bytes()]);
             }
             subscribe(&mut pubsub, 30_000, false, true, &[&long("slow:")]);
             assert_eq!(told(&pubsub, &long("user:7:")), [7]);
-            assert_eq!(told(&pubsub, &long("slow:")[..1000]), [20_000]);
-            assert_eq!(told(&pubsub, &long("slow:")), [30_000]);
-            assert_eq!((pubsub.receivers_to_tell(&long("slow:")).len(), pubsub.dropped()), (1, 1));
+            assert_eq!(told(&pubsub, &[&long("slow:")[..1000], b"1"].concat()), [20_000]);
+            let Audience { receivers, work, .. } = pubsub.audience_to_tell(&long("slow:"));
+            assert_eq!(receivers, [(ConnId::for_test(30_000), None)]);
+            assert_eq!((pubsub.dropped(), work), (1, (MATCHING_STEPS_MAX + 1) * STEP_WORK));
         }
     }
 
@@ -630,28 +614,6 @@ mod tests {
         assert_eq!(list("*[:]7?").0, Some(10));
         let (count, steps) = list(&format!("*{}b", "a".repeat(200)));
         assert!(count.is_none() && steps < 2 * MATCHING_STEPS_MAX, "{steps}");
-    }
-
-    #[test]
-    fn patterns_of_all_clients_are_bounded_together_and_equal_ones_count_once() {
-        let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
-        let pattern = |number: usize| format!("*{number:0255}").into_bytes();
-        let fit = PATTERNS_BYTES_MAX / 256;
-        for number in 0..fit {
-            let reply = subscribe(&mut pubsub, number as u32, true, true, &[&pattern(number)]);
-            assert!(reply.starts_with('*'), "{reply}");
-        }
-        let reply = subscribe(&mut pubsub, 0, true, true, &[b"x*"]);
-        assert!(reply.starts_with("-ERR all clients of this node have up to 262144"), "{reply}");
-        let reply = subscribe(&mut pubsub, 1, true, true, &[&pattern(0)]);
-        assert!(reply.starts_with('*'), "another one has it: {reply}");
-        pubsub.forget(ConnId::for_test(0));
-        let reply = subscribe(&mut pubsub, 0, true, true, &[b"x*"]);
-        assert!(reply.starts_with("-ERR"), "it is still another one's: {reply}");
-        pubsub.forget(ConnId::for_test(1));
-        assert!(subscribe(&mut pubsub, 0, true, true, &[b"x*"]).starts_with('*'));
-        (0..fit as u32).for_each(|slot| pubsub.forget(ConnId::for_test(slot)));
-        assert_eq!((pubsub.patterns(), pubsub.patterns_bytes, pubsub.clients()), (0, 0, 0));
     }
 
     #[test]

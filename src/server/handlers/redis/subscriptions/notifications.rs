@@ -3,7 +3,7 @@
 //! The events of a turn wait among the published messages, and become messages one by one. So a large
 //! entry is told over several turns, and nothing that is published later overtakes it.
 
-use super::{DELIVERY_BYTES, POST_BYTES, Post, PubSub, Waiting};
+use super::{Audience, DELIVERY_BYTES, POST_BYTES, Post, PubSub, Waiting};
 use crate::kv::KeyEvent;
 use crate::node::Node;
 use crate::protocol::redis::Notifications;
@@ -85,8 +85,8 @@ impl PubSub {
         self.kept.take(event.memory_bytes());
         let mut cost_bytes = 0;
         for (channel, message) in wanted.messages(event).into_iter().flatten().rev() {
-            cost_bytes += POST_BYTES + channel.len() + self.look_work(&channel);
-            let receivers = self.receivers_to_tell(&channel);
+            let Audience { receivers, work, .. } = self.audience_to_tell(&channel);
+            cost_bytes += POST_BYTES + channel.len() + work;
             if !receivers.is_empty() {
                 let post = Post { channel, message, receivers: Some(receivers) };
                 self.kept.add(post.bytes());

@@ -3,7 +3,9 @@
 //!
 //! If a message finds no room, its publisher gets an error. If it comes from another node, it is lost.
 
-use super::{ChannelKind, DELIVERY_BYTES, Delivery, NAME_BYTES, Name, POST_BYTES, Post, Receiver};
+use super::{
+    Audience, ChannelKind, DELIVERY_BYTES, Delivery, NAME_BYTES, Name, POST_BYTES, Post, Receiver,
+};
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::Net;
 use crate::protocol::binary::publication::Publication;
@@ -102,13 +104,17 @@ impl RedisHandler {
 
     /// `PUBLISH`. The reply is the number of receivers at this node, as in a Redis cluster.
     pub fn publish(&mut self, context: &mut Context<'_>, channel: Name, message: Rc<[u8]>) -> Step {
-        if !context.shared.redis.pubsub.can_match(&channel) {
+        let redis = &mut context.shared.redis;
+        let audience = redis.pubsub.audience(&channel);
+        if !audience.is_complete {
+            redis.charge_publisher(&audience);
             let message =
-                "too many subscribed patterns may fit so long a channel; nothing was done";
+                "comparing this channel with all patterns would take too long; nothing was done";
             let (code, message) = (FailureCode::TooLarge, message.to_string());
             return context.say_failed(self, Failure { code, message, leader: None });
         }
-        match context.shared.redis.announce(channel, message, context.admission) {
+        let publication = redis.publication((channel, message), false);
+        match redis.publish_to(audience, publication, context.admission) {
             Ok(count) => context.say_number(self, count as i64),
             Err(failure) => context.say_failed(self, failure),
         }
@@ -118,14 +124,13 @@ impl RedisHandler {
 impl RedisState {
     /// How many would get a message at this node.
     pub fn listeners(&mut self, channel: &[u8]) -> usize {
-        let count = self.pubsub.receivers(channel).len();
-        self.charge_publisher(channel, count);
-        count
+        let audience = self.pubsub.audience(channel);
+        self.charge_publisher(&audience);
+        audience.receivers.len()
     }
 
-    fn charge_publisher(&mut self, channel: &[u8], receivers: usize) {
-        self.publishing_work +=
-            self.pubsub.look_work(channel) as u64 + receivers as u64 * DELIVERY_WORK;
+    fn charge_publisher(&mut self, Audience { receivers, work, .. }: &Audience) {
+        self.publishing_work += *work as u64 + receivers.len() as u64 * DELIVERY_WORK;
     }
 
     /// Sends a message to the subscribers of all members. Returns how many they are here. If there
@@ -158,6 +163,16 @@ impl RedisState {
     /// As [`RedisState::announce`].
     pub(crate) fn publish_to_all(
         &mut self,
+        publication: Publication,
+        admission: &mut Admission,
+    ) -> Result<usize, Failure> {
+        let audience = self.pubsub.audience_to_tell(&publication.channel);
+        self.publish_to(audience, publication, admission)
+    }
+
+    fn publish_to(
+        &mut self,
+        audience: Audience,
         mut publication: Publication,
         admission: &mut Admission,
     ) -> Result<usize, Failure> {
@@ -165,10 +180,9 @@ impl RedisState {
         self.pubsub.sequencer.note_answered(publication.after);
         publication.is_relayed = false;
         let Publication { after, channel, message, .. } = publication.clone();
-        let receivers = self.pubsub.receivers_to_tell(&channel);
-        let count = receivers.len();
-        self.charge_publisher(&channel, count);
-        let post = Post { channel, message, receivers: Some(receivers) };
+        let count = audience.receivers.len();
+        self.charge_publisher(&audience);
+        let post = Post { channel, message, receivers: Some(audience.receivers) };
         if count > 0 {
             admission.may_keep(post.bytes())?;
             if !self.pubsub.has_room(post.bytes(), admission.spare_bytes()) {
