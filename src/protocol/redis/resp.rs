@@ -17,7 +17,7 @@ pub use crate::kv::parse_integer as parse_i64;
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// The most arguments of an array that are read or skipped. With more, the stream counts as broken (as
 /// in Redis).
-pub const MULTIBULK_COUNT_MAX: i64 = 1024 * 1024;
+pub const MULTIBULK_COUNT_MAX: i64 = 2_147_483_647;
 /// The most arguments of a command without keys, including its name. One with keys may have as many as
 /// fit into a request.
 pub const ARGUMENTS_MAX: usize = 1024;

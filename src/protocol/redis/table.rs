@@ -155,12 +155,18 @@ impl<'a> Call<'a> {
         }
         // Only commands on keys meter their work by the number of their arguments.
         // A client that reconnects subscribes to all its channels with one command.
-        let takes_many =
-            || !row.keys.is_empty() || row.has(Flag::Wraps) || row.has(Flag::Subscribed);
+        let call = row.call(words);
+        let takes_many = || {
+            let looks_up_names = ["script|exists", "pubsub|numsub", "pubsub|shardnumsub"];
+            !row.keys.is_empty()
+                || row.has(Flag::Wraps)
+                || row.has(Flag::Subscribed)
+                || looks_up_names.contains(&call.row.name)
+        };
         if words.len() > ARGUMENTS_MAX && !takes_many() {
             return Err(format!("ERR {} arguments, the limit is {ARGUMENTS_MAX}", words.len()));
         }
-        Ok(row.call(words))
+        Ok(call)
     }
 
     /// Runs the handler. [`Limits::check`] checks the keys and values of the result later.

@@ -296,7 +296,7 @@ fn arrays_are_read_and_broken_ones_get_the_texts_of_redis() {
         (b"*0\r\n*-1\r\n*2\r\n$1\r\n\n\r\n$0\r\n\r\n", words(&[b"\n", b""])),
         (b"*x\r\n", error("invalid multibulk length")),
         (b"*01\r\n", error("invalid multibulk length")),
-        (b"*1048577\r\n", error("invalid multibulk length")),
+        (b"*2147483648\r\n", error("invalid multibulk length")),
         (b"*99999999999999999999\r\n", error("invalid multibulk length")),
         (b"*1000000000000000000000000000000000000", error("too big mbulk count string")),
         (b"*1\r\n+", error("expected '$', got '+'")),
@@ -309,7 +309,7 @@ fn arrays_are_read_and_broken_ones_get_the_texts_of_redis() {
     ] {
         assert_eq!(said(array), [expected], "{}", array.escape_ascii());
     }
-    assert_eq!(MULTIBULK_COUNT_MAX, 1048576);
+    assert_eq!(MULTIBULK_COUNT_MAX, 2147483647);
     assert_eq!(SKIP_BYTES_MAX, 536870912);
 }
 

@@ -382,6 +382,23 @@ fn a_write_whose_short_elements_would_exceed_the_memory_is_refused() {
 }
 
 #[test]
+fn only_memory_limits_the_words_of_a_command() {
+    let words: Vec<_> = ["RPUSH", "list"].into_iter().chain(["x"; 1].repeat(3_000_000)).collect();
+    let (cluster, mut client) = single(&["--memory-limit", "256MiB"]);
+    client.send(&words);
+    assert!(client.hear().starts_with("-OOM there is not enough free memory for a command"));
+    client.expect(&[("DBSIZE", ":0")]);
+    assert!(cluster.peak_mib(0) < 256, "{} MiB", cluster.peak_mib(0));
+    let (_cluster, mut client) = single(&["--memory-limit", "2GiB"]);
+    client.send(&words);
+    assert_eq!(client.hear(), ":3000000");
+    for (command, each) in [("SCRIPT EXISTS", ":0"), ("PUBSUB NUMSUB", "a :0")] {
+        let reply = client.ask(&format!("{command}{}", " a".repeat(5000)));
+        assert!(reply == format!("[{}]", [each; 5000].join(" ")), "{reply:.200}");
+    }
+}
+
+#[test]
 fn writes_of_many_keys_are_whole_although_they_take_several_turns() {
     let (_cluster, mut client) = single(&[]);
     let set = format!("MSET{}", repeated(" k# #", 30_001));

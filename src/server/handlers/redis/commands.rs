@@ -27,6 +27,11 @@ struct Words<'a> {
     is_line: bool,
 }
 
+/// A command may have so many words however little memory is free.
+const WORDS_MIN: usize = 1024 * 1024;
+/// A word counts as at least this much of a request. Its slice and its copies take four times as much.
+const WORD_BYTES_MIN: usize = 32;
+
 const NO_MEMORY: &str = "OOM there is not enough free memory for a command of this size \
     (--memory-limit, --buffers-bytes-max); nothing was done";
 
@@ -57,6 +62,7 @@ impl RedisHandler {
         let mut limits = TextLimits::new(&context.config.limits);
         let (configured, affordable) = (limits.command_bytes_max, context.request_bytes_max());
         limits.command_bytes_max = configured.min(affordable);
+        limits.arguments_max = (affordable / WORD_BYTES_MIN).max(WORDS_MIN);
         if self.arrived.as_mut().is_some_and(|it| it.is_incomplete(context.unread, &limits)) {
             return Err(Pause::NeedMore);
         }
@@ -74,7 +80,8 @@ impl RedisHandler {
                 context.consume(consumed);
                 self.skip = Some(skip);
                 self.collected.fail();
-                let lacks_memory = affordable < configured && error.starts_with("ERR command of");
+                let lacks_memory = error.contains(" arguments, ")
+                    || (affordable < configured && error.starts_with("ERR command of"));
                 context.say_error(self, if lacks_memory { NO_MEMORY } else { &error })
             }
             TextStep::Error(resp::ProtocolError(error)) => context.last_words(self, &error),
