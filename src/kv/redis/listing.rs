@@ -22,15 +22,11 @@ impl Range {
         *self.start <= *key && self.end.as_deref().is_none_or(|end| key < end)
     }
 
-    /// Whether the key fits the pattern. Adds the most steps that this may take.
+    /// Whether the key fits the pattern. Adds the steps that this has taken.
     pub(crate) fn matches(&self, key: &[u8], steps: &mut usize) -> Result<bool, Failure> {
         let Some(pattern) = &self.pattern else { return Ok(true) };
-        let most = pattern.len().saturating_mul(key.len());
-        if most > RANGE_WORK_MAX {
-            return Err(too_large("the pattern and a key are too long to be compared"));
-        }
-        *steps += most;
-        Ok(glob::matches(pattern, key))
+        glob::matches_within(pattern, key, steps, *steps + RANGE_WORK_MAX)
+            .ok_or_else(|| too_large("the pattern and a key are too long to be compared"))
     }
 
     /// The reply to `SCAN`, from keys in the order of their hashes. A page ends only between two hashes,
