@@ -29,8 +29,13 @@ const DUE: u8 = 2;
 /// The section and the hash before a field.
 pub(super) const HASHED_BYTES: usize = 5;
 
+fn hashed_prefix(section: u8, field: &[u8]) -> [u8; HASHED_BYTES] {
+    let [a, b, c, d, ..] = xxh3_64(field).to_be_bytes();
+    [section, a, b, c, d]
+}
+
 pub(super) fn hashed_key(section: u8, field: &[u8]) -> Vec<u8> {
-    [&[section][..], &xxh3_64(field).to_be_bytes()[..4], field].concat()
+    [&hashed_prefix(section, field), field].concat()
 }
 
 fn deadline_key(field: &[u8]) -> Vec<u8> {
@@ -73,7 +78,7 @@ impl Collection {
     }
 
     fn long_field(&self, field: &[u8]) -> Option<&[u8]> {
-        let start = [&[FIELD][..], &xxh3_64(field).to_be_bytes()[..4]].concat();
+        let start = hashed_prefix(FIELD, field);
         let later = self.iter(self.rank(&start)..self.len());
         let mut with_hash = later.take_while(|(key, _)| key.starts_with(&start));
         with_hash.find(|(key, _)| key[HASHED_BYTES..] == *field).map(|(_, value)| value)
