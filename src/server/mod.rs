@@ -313,10 +313,10 @@ impl<D: Disk> Server<D> {
         if self.replica.written().0 > 0 && synced > sent {
             self.pacing.synced(synced - sent, synced);
         }
-        for (to, message) in outgoing.messages {
-            self.peers.send(&mut self.net, to, &message, begun);
-        }
         let now = Instant::now();
+        for (to, message) in outgoing.messages {
+            self.peers.send(&mut self.net, to, &message, now);
+        }
         self.pacing.flushed(self.replica.node(), self.replica.waits(), begun, now);
         self.drop_not_sent();
         self.answer_all(outgoing.answers, now);
@@ -342,6 +342,8 @@ impl<D: Disk> Server<D> {
         }
         if has_scripts {
             self.send_published();
+            // A script may have run meanwhile, and messages of that age would be given up at once.
+            let now = Instant::now();
             let Outgoing { messages, answers } = self.replica.inputs().take_outgoing();
             for (to, message) in messages {
                 self.peers.send(&mut self.net, to, &message, now);
