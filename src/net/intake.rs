@@ -124,6 +124,13 @@ impl Net {
         }
     }
 
+    /// Whether bytes have arrived that are not consumed, even if they are still in the socket.
+    pub(crate) fn has_unread(&self, conn: ConnId) -> bool {
+        self.known(conn).is_some_and(|it| {
+            it.is_open() && (!it.inbox.bytes().is_empty() || (it.may_read && !it.half_closed))
+        })
+    }
+
     /// For how long nothing has come or gone.
     pub(crate) fn idle_time(&self, conn: ConnId) -> Duration {
         self.known(conn)

@@ -22,22 +22,32 @@ const QUIET_TIME: Duration = Duration::from_millis(50);
 /// How long a stopping node waits for its clients to pause: an election timeout, within these bounds.
 const CLOSING_TIME_MIN: Duration = Duration::from_millis(500);
 const CLOSING_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long it goes on with a pipeline. A client that is cut off sends its writes again. Kubernetes and
+/// systemd wait longer before they kill a process.
+const PIPELINE_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// A signal has asked for the end, or the node has a reason of its own.
 #[derive(Debug, Clone)]
 pub struct Stopping {
     why: String,
-    /// When it ends at the latest. `None` while it still tries to leave the cluster for good, or takes
-    /// its clients out of the queues of locks.
-    until: Option<Instant>,
+    /// `None` while it still tries to leave the cluster for good, or takes its clients out of the queues
+    /// of locks.
+    closing: Option<Closing>,
     /// Until then it is only unready, and serves on, so that load balancers have time to notice.
     serves_until: Option<Instant>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Closing {
+    began: Instant,
+    /// When the node ends at the latest. A pipeline puts that off.
+    until: Instant,
 }
 
 impl Stopping {
     /// Whether the node closes its connections.
     pub fn is_closing(&self) -> bool {
-        self.until.is_some()
+        self.closing.is_some()
     }
 }
 
@@ -80,7 +90,7 @@ impl<D: Disk> Server<D> {
         // Only a leader with a successor has anything to transfer.
         self.replica.inputs().hand_over(None).ok();
         self.stopping =
-            Some(Stopping { why, until: None, serves_until: Some(now + self.stop_delay) });
+            Some(Stopping { why, closing: None, serves_until: Some(now + self.stop_delay) });
     }
 
     fn withdraw_and_stop(&mut self, why: String, now: Instant) {
@@ -93,9 +103,9 @@ impl<D: Disk> Server<D> {
         );
         if self.begin_to_leave(now) {
             info!("{} leaves the cluster for good, and then stops: {why}", self.config.name);
-            self.stopping = Some(Stopping { why, until: None, serves_until: None });
+            self.stopping = Some(Stopping { why, closing: None, serves_until: None });
         } else if self.is_withdrawing(now) {
-            self.stopping = Some(Stopping { why, until: None, serves_until: None });
+            self.stopping = Some(Stopping { why, closing: None, serves_until: None });
         } else {
             self.stop_soon(why, now);
         }
@@ -107,23 +117,21 @@ impl<D: Disk> Server<D> {
         self.handlers.etcd.delays_stop(self.config.election * 2, now)
     }
 
-    /// Returns when the node ends at the latest.
-    pub(super) fn stop_soon(&mut self, why: String, now: Instant) -> Instant {
+    pub(super) fn stop_soon(&mut self, why: String, now: Instant) {
         let name = &self.config.name;
         match self.replica.inputs().leave() {
             true => info!("{name} hands over and stops: {why}"),
             false => info!("{name} stops: {why}"),
         }
-        let until = now + self.config.election * STOP_ELECTIONS;
-        self.stopping = Some(Stopping { why, until: Some(until), serves_until: None });
+        let closing = Closing { began: now, until: now + self.config.election * STOP_ELECTIONS };
+        self.stopping = Some(Stopping { why, closing: Some(closing), serves_until: None });
         self.handlers.etcd_calls().go_away(&mut self.net);
         self.handlers.redis.held_pops.begin_to_close();
-        until
     }
 
     /// Whether the node is told to stop, and may do so now.
     pub(super) fn may_stop(&mut self, now: Instant) -> bool {
-        let Some(Stopping { why, until, serves_until }) = self.stopping.clone() else {
+        let Some(Stopping { why, closing, serves_until }) = self.stopping.clone() else {
             return false;
         };
         if let Some(serves_until) = serves_until {
@@ -132,30 +140,48 @@ impl<D: Disk> Server<D> {
             }
             return false;
         }
-        let until = match until {
-            Some(until) => until,
-            None if self.is_being_removed(now) || self.is_withdrawing(now) => return false,
-            None => self.stop_soon(why, now),
+        let Some(Closing { began, mut until }) = closing else {
+            if self.is_being_removed(now) || self.is_withdrawing(now) {
+                return false;
+            }
+            self.stop_soon(why, now);
+            return self.may_stop(now);
         };
-        let began = until - self.config.election * STOP_ELECTIONS;
         let is_settled = !self.replica.node().raft().is_handing_over();
         let closing_time = self.config.election.clamp(CLOSING_TIME_MIN, CLOSING_TIME_MAX);
         let has_passed = |time: Duration| now >= began + time.min(self.config.election * 3);
         let (is_late, is_overdue) = (has_passed(closing_time), has_passed(closing_time * 2));
-        let are_closed = self.close_between_commands(is_late, is_overdue);
+        let silence_max = match now < began + PIPELINE_TIME_MAX {
+            true => closing_time * 2,
+            false => Duration::ZERO,
+        };
+        let are_closed = self.close_between_commands(is_late, is_overdue.then_some(silence_max));
+        if is_late && self.has_pipeline() {
+            until = until.max(now + closing_time * 2);
+            let closing = Some(Closing { began, until });
+            self.stopping = Some(Stopping { why, closing, serves_until });
+        }
         let has_holds = !self.handlers.redis.held_pops.are_settled(self.replica.node());
-        now >= until
-            || (is_settled && are_closed && !has_holds && self.handlers.requests.len() == 0)
+        let is_idle = self.handlers.requests.len() == 0 && self.handlers.etcd.has_left_all_queues();
+        now >= until || (is_settled && are_closed && !has_holds && is_idle)
+    }
+
+    /// Whether a Redis client is still served, although the time for a pause has passed.
+    fn has_pipeline(&self) -> bool {
+        self.handlers.all.keys().into_iter().any(|conn| {
+            matches!(self.handlers.all.get(&conn), Some(it @ Handler::Redis(_)) if !it.is_leaving())
+        })
     }
 
     /// Closes each connection of a Redis client once it has its replies, so no command is cut off. Until
     /// it `is_late`, a client is served until it pauses or waits for a job, and has no pop to confirm.
-    /// Until it `is_overdue`, a pipeline that has arrived is finished. Returns whether all have ended.
-    fn close_between_commands(&mut self, is_late: bool, is_overdue: bool) -> bool {
+    /// A pipeline is finished unless it stands still for `silence_max`. Returns whether all have ended.
+    fn close_between_commands(&mut self, is_late: bool, silence_max: Option<Duration>) -> bool {
         self.handlers.redis.is_closed = is_late;
         let mut are_closed = true;
         for conn in self.handlers.all.keys() {
-            let has_unread = self.net.inbox(conn).is_some_and(|inbox| !inbox.is_empty());
+            let has_unread = self.net.has_unread(conn);
+            let is_overdue = silence_max.is_some_and(|it| self.net.idle_time(conn) >= it);
             let is_quiet = self.net.idle_time(conn) >= QUIET_TIME;
             let client = match self.handlers.all.get_mut(&conn) {
                 Some(Handler::Redis(client)) => client,

@@ -6,7 +6,7 @@ use crate::support::resp::Resp;
 use raftkv::util::base64;
 use raftkv::util::protobuf::{put_bytes, put_number};
 use rustix::process::{Pid, Signal, kill_process};
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
@@ -205,6 +205,23 @@ fn a_node_that_stops_takes_its_waiters_out_of_the_queue() {
         cluster.start_node(node);
         cluster.await_leader();
     }
+}
+
+#[test]
+fn a_node_that_stops_gives_a_free_lock_but_lets_nobody_wait() {
+    let (mut cluster, leader) = with_leases(3, &["--election", "2s"]);
+    let node = others(leader)[0];
+    // The beginning of a command keeps the node from ending at once.
+    let mut slow = cluster.connect(node);
+    slow.write_all(b"PING\r\nPI").unwrap();
+    slow.read_exact(&mut [0; 7]).unwrap();
+    cluster.ask_to_stop(node);
+    cluster.await_log(node, "stops: SIGTERM");
+    assert!(answer(begin_lock(&cluster, node, 1)).starts_with("HTTP/1.1 200"));
+    assert!(answer(begin_lock(&cluster, node, 2)).starts_with("HTTP/1.1 503"));
+    drop(slow);
+    assert!(cluster.await_exit(node).success());
+    await_queue(&cluster, &["l/1"]);
 }
 
 #[test]

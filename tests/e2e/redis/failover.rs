@@ -2,8 +2,9 @@
 
 use crate::support::processes::{Cluster, await_condition};
 use crate::support::resp::Resp;
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 const COUNT: &str = "EVAL return(redis.call('incr',KEYS[1])) 1";
 const LOOK: &str = "EVAL return(redis.call('incrby',KEYS[1],0)) 1";
@@ -98,6 +99,29 @@ fn a_stopping_node_serves_on_and_then_ends_blocked_commands_as_timeouts() {
     client.expect(&[("INCR n", ":1"), ("GET n", "1")]);
     assert_eq!(waiter.hear(), "(nil2)");
     assert!(waiter.is_over() && client.is_over() && cluster.await_exit(leader).success());
+}
+
+/// The client has always begun its next command, as in a pipeline on a slow network.
+#[test]
+fn a_stopping_node_finishes_a_pipeline_that_takes_many_election_timeouts() {
+    let mut cluster = Cluster::start(3, &["--election", "500ms"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let mut client = cluster.connect(leader);
+    let mut replies = BufReader::new(client.try_clone().unwrap()).lines();
+    let mut count = 0;
+    let mut increment = |bytes: &[u8]| {
+        client.write_all(bytes).unwrap();
+        count += 1;
+        assert_eq!(replies.next().unwrap().unwrap(), format!(":{count}"));
+    };
+    increment(b"INCR n\r\nIN");
+    cluster.ask_to_stop(leader);
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(4) {
+        increment(b"CR n\r\nIN");
+    }
+    increment(b"CR n\r\n");
+    assert!(cluster.await_exit(leader).success());
 }
 
 #[test]

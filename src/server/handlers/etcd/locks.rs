@@ -275,9 +275,6 @@ impl EtcdClient {
         method: Method,
         message: &[u8],
     ) -> DispatchResult {
-        if method != Method::Observe && context.shared.etcd.withdrawals.stopping_since.is_some() {
-            return Err(RpcStatus::STOPPED.for_write());
-        }
         // A client that cancels a call and makes the next one finds the old key gone.
         context.shared.etcd.withdrawals.begin_abandoned(
             &mut context.shared.requests,
@@ -332,6 +329,13 @@ impl EtcdCalls<'_> {
             _ if is_closed => ended(Code::Canceled, "context canceled"),
             _ if call.deadline.is_some_and(|deadline| deadline <= now) => {
                 ended(Code::DeadlineExceeded, "context deadline exceeded")
+            }
+            // A node that stops still gives a free lock, but cannot wait for one.
+            Ok(WaitStep::Ask | WaitStep::Repeat | WaitStep::Wait(..))
+                if waiter.stage == ClaimStage::Looking
+                    && self.etcd.withdrawals.stopping_since.is_some() =>
+            {
+                Err(RpcStatus::STOPPED.for_write())
             }
             step => step,
         };
@@ -411,17 +415,16 @@ impl EtcdCalls<'_> {
         }
     }
 
-    /// The node is about to stop: Lock and Campaign calls fail now, while it can remove their keys.
+    /// The node is about to stop: calls that wait for a lock fail now, while it can remove their keys.
     pub fn end_waiters(&mut self, node: &mut Node, net: &mut Net, outbox_max: usize, now: Instant) {
         self.etcd.withdrawals.stopping_since = Some(now);
         for conn in self.clients.connections() {
             let Some(client) = self.clients.get_mut(conn) else { continue };
             let Some(outbox) = net.outbox(conn) else { continue };
-            let waiting = client
-                .calls
-                .iter()
-                .filter(|(_, call)| matches!(call.method, Method::Lock | Method::Campaign));
-            for id in waiting.map(|(id, _)| *id).collect::<Vec<_>>() {
+            let waiting = client.calls.iter_mut().filter_map(|(id, call)| {
+                (call.pending.waiter()?.stage == ClaimStage::Looking).then_some(*id)
+            });
+            for id in waiting.collect::<Vec<_>>() {
                 client.end(id, &RpcStatus::STOPPED.for_write(), outbox);
                 self.etcd.watches.end_call((conn, id));
             }

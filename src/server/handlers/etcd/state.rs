@@ -73,6 +73,11 @@ impl EtcdState {
         self.withdrawals.delay_stop(timeout, now)
     }
 
+    /// Whether no call that has ended still has its key in the queue of a lock.
+    pub fn has_left_all_queues(&self) -> bool {
+        self.withdrawals.is_empty()
+    }
+
     /// The connection has ended.
     pub fn forget(&mut self, conn: ConnId) {
         self.watches.forget(conn);

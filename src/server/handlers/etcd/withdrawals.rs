@@ -208,7 +208,7 @@ pub struct Withdrawals {
     failed: Vec<usize>,
     writes: AbandonedWrites,
     kept: Total,
-    /// When the node was told to stop. No call enters a queue after that.
+    /// When the node was told to stop. No call stays in a queue after that.
     pub(super) stopping_since: Option<Instant>,
 }
 
@@ -222,6 +222,10 @@ impl Withdrawals {
     /// Whether a node that stops still waits for some, which it does for `timeout` at most.
     pub fn delay_stop(&self, timeout: Duration, now: Instant) -> bool {
         !self.all.is_empty() && self.stopping_since.is_some_and(|since| now < since + timeout)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty() && !self.has_work()
     }
 
     pub fn has_work(&self) -> bool {
