@@ -131,6 +131,11 @@ impl Net {
         })
     }
 
+    /// Whether bytes have come in bulk in the last `time`, as those of a long pipeline do.
+    pub(crate) fn has_sent_bulk_within(&self, conn: ConnId, time: Duration) -> bool {
+        self.known(conn).and_then(|it| it.bulk_read_at).is_some_and(|at| self.now < at + time)
+    }
+
     /// For how long nothing has come or gone.
     pub(crate) fn idle_time(&self, conn: ConnId) -> Duration {
         self.known(conn)

@@ -1,7 +1,7 @@
 //! What happens inside [`Net::wait`]: timers, socket events, reading, and the ends of connections.
 
 use super::buffer::Flushed;
-use super::connection::{BufferLimits, Connection, Phase, ReadEnd};
+use super::connection::{BULK_BYTES_MIN, BufferLimits, Connection, Phase, ReadEnd};
 use super::dialer::{DialStep, seconds};
 use super::listener::Acceptor;
 use super::{
@@ -281,6 +281,9 @@ impl Net {
             self.received_bytes += result.bytes as u64;
             if result.bytes > 0 {
                 connection.active_at = self.now;
+            }
+            if result.bytes >= BULK_BYTES_MIN {
+                connection.bulk_read_at = Some(self.now);
             }
             left -= if is_client { result.bytes } else { 0 };
             let news = result.bytes > 0 || std::mem::take(&mut connection.announce);

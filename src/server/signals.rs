@@ -24,7 +24,11 @@ const CLOSING_TIME_MIN: Duration = Duration::from_millis(500);
 const CLOSING_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long it goes on with a pipeline. A client that is cut off sends its writes again. Kubernetes and
 /// systemd wait longer before they kill a process.
-const PIPELINE_TIME_MAX: Duration = Duration::from_secs(15);
+const PIPELINE_TIME_MAX: Duration = Duration::from_secs(20);
+/// The longest gap within a pipeline that it waits for.
+const PIPELINE_GAP_MAX: Duration = Duration::from_secs(1);
+/// A client that takes no reply for so long has stopped reading. Its kernel may buffer megabytes.
+const READING_GAP_MAX: Duration = Duration::from_secs(5);
 
 /// A signal has asked for the end, or the node has a reason of its own.
 #[derive(Debug, Clone)]
@@ -42,6 +46,25 @@ struct Closing {
     began: Instant,
     /// When the node ends at the latest. A pipeline puts that off.
     until: Instant,
+}
+
+/// How far the closing of connections has come.
+#[derive(Debug, Clone, Copy)]
+struct Urgency {
+    /// Clients have had their time to pause, and to confirm their pops.
+    is_late: bool,
+    /// A client that is silent for so long in the middle of a command is cut off.
+    silence_max: Option<Duration>,
+    /// What remains of [`PIPELINE_TIME_MAX`].
+    time_left: Duration,
+}
+
+impl Urgency {
+    /// A shorter gap does not end a pipeline. Nothing on the wire marks that end, but a client that sends
+    /// one pipeline after another pauses longest between two. So this shrinks until it finds that pause.
+    fn pipeline_gap(self) -> Duration {
+        PIPELINE_GAP_MAX.mul_f64(self.time_left.div_duration_f64(PIPELINE_TIME_MAX))
+    }
 }
 
 impl Stopping {
@@ -150,13 +173,13 @@ impl<D: Disk> Server<D> {
         let is_settled = !self.replica.node().raft().is_handing_over();
         let closing_time = self.config.election.clamp(CLOSING_TIME_MIN, CLOSING_TIME_MAX);
         let has_passed = |time: Duration| now >= began + time.min(self.config.election * 3);
-        let (is_late, is_overdue) = (has_passed(closing_time), has_passed(closing_time * 2));
-        let silence_max = match now < began + PIPELINE_TIME_MAX {
-            true => closing_time * 2,
-            false => Duration::ZERO,
+        let urgency = Urgency {
+            is_late: has_passed(closing_time),
+            silence_max: has_passed(closing_time * 2).then_some(closing_time * 2),
+            time_left: (began + PIPELINE_TIME_MAX).saturating_duration_since(now),
         };
-        let are_closed = self.close_between_commands(is_late, is_overdue.then_some(silence_max));
-        if is_late && self.has_pipeline() {
+        let are_closed = self.close_between_commands(urgency);
+        if urgency.is_late && !urgency.time_left.is_zero() && self.has_moving_client() {
             until = until.max(now + closing_time * 2);
             let closing = Some(Closing { began, until });
             self.stopping = Some(Stopping { why, closing, serves_until });
@@ -166,22 +189,30 @@ impl<D: Disk> Server<D> {
         now >= until || (is_settled && are_closed && !has_holds && is_idle)
     }
 
-    /// Whether a Redis client is still served, although the time for a pause has passed.
-    fn has_pipeline(&self) -> bool {
-        self.handlers.all.keys().into_iter().any(|conn| {
-            matches!(self.handlers.all.get(&conn), Some(it @ Handler::Redis(_)) if !it.is_leaving())
+    /// Whether a client reads its replies, or a Redis client can still get some.
+    fn has_moving_client(&self) -> bool {
+        let is_redis = |conn| matches!(self.handlers.all.get(&conn), Some(Handler::Redis(_)));
+        let has_leader = self.replica.node().raft().leader().is_some();
+        self.net.unsent_by_client().any(|(conn, unsent)| match unsent {
+            0 => has_leader && is_redis(conn),
+            _ => self.net.idle_time(conn) < READING_GAP_MAX,
         })
     }
 
     /// Closes each connection of a Redis client once it has its replies, so no command is cut off. Until
-    /// it `is_late`, a client is served until it pauses or waits for a job, and has no pop to confirm.
-    /// A pipeline is finished unless it stands still for `silence_max`. Returns whether all have ended.
-    fn close_between_commands(&mut self, is_late: bool, silence_max: Option<Duration>) -> bool {
+    /// it is late, a client is served until it pauses or waits for a job, and has no pop to confirm. A
+    /// pipeline is finished. Returns whether all have ended.
+    fn close_between_commands(&mut self, urgency: Urgency) -> bool {
+        let Urgency { is_late, silence_max, time_left } = urgency;
         self.handlers.redis.is_closed = is_late;
         let mut are_closed = true;
         for conn in self.handlers.all.keys() {
-            let has_unread = self.net.has_unread(conn);
-            let is_overdue = silence_max.is_some_and(|it| self.net.idle_time(conn) >= it);
+            let has_more = self.net.has_unread(conn)
+                || self.net.has_sent_bulk_within(conn, urgency.pipeline_gap());
+            let awaits_replies = self.net.outbox_len(conn) > 0
+                || self.handlers.all.get(&conn).is_some_and(|it| it.owed().answers > 0);
+            let is_silent = silence_max.is_some_and(|it| self.net.idle_time(conn) >= it);
+            let is_overdue = time_left.is_zero() || (is_silent && !awaits_replies);
             let is_quiet = self.net.idle_time(conn) >= QUIET_TIME;
             let client = match self.handlers.all.get_mut(&conn) {
                 Some(Handler::Redis(client)) => client,
@@ -195,7 +226,7 @@ impl<D: Disk> Server<D> {
             let pauses = is_quiet || client.command.is_some_and(|row| row.has(Flag::Blocking));
             let is_busy = client.collected.is_queueing()
                 || self.handlers.redis.held_pops.awaits_pop(&client.consumer);
-            if is_overdue || (!has_unread && (is_late || (pauses && !is_busy))) {
+            if is_overdue || (!has_more && (is_late || (pauses && !is_busy))) {
                 if is_quiet {
                     self.handlers.redis.held_pops.note_dismissal(client, &self.net);
                 }

@@ -146,6 +146,7 @@ impl Handler {
             }
             // It does not count as a client, so probes are answered however many there are.
             Sniffed::Http => *self = Handler::Http,
+            Sniffed::Http2 if context.shared.etcd.is_closed => return Err(Pause::CloseAfterFlush),
             Sniffed::Http2 => {
                 if let Some(refused) = context.refusal() {
                     return Err(Pause::Close(refused.reason));

@@ -219,6 +219,9 @@ fn a_node_that_stops_gives_a_free_lock_but_lets_nobody_wait() {
     cluster.await_log(node, "stops: SIGTERM");
     assert!(answer(begin_lock(&cluster, node, 1)).starts_with("HTTP/1.1 200"));
     assert!(answer(begin_lock(&cluster, node, 2)).starts_with("HTTP/1.1 503"));
+    let mut late = cluster.connect(node);
+    late.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
+    assert_eq!(late.read(&mut [0]).unwrap(), 0, "no gRPC client gets in after GOAWAY");
     drop(slow);
     assert!(cluster.await_exit(node).success());
     await_queue(&cluster, &["l/1"]);

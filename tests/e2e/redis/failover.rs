@@ -124,6 +124,41 @@ fn a_stopping_node_finishes_a_pipeline_that_takes_many_election_timeouts() {
     assert!(cluster.await_exit(leader).success());
 }
 
+/// The node has answered each part before the next arrives.
+#[test]
+fn a_stopping_node_finishes_a_pipeline_that_arrives_in_parts() {
+    let mut cluster = Cluster::start(1, &["--election", "300ms"]);
+    cluster.await_leader();
+    let mut client = cluster.connect(0);
+    let mut replies = BufReader::new(client.try_clone().unwrap()).lines();
+    let mut send_part = || {
+        client.write_all(&b"INCR n\r\n".repeat(200)).unwrap();
+        assert!(replies.by_ref().take(200).filter(|it| it.is_ok()).count() == 200);
+    };
+    send_part();
+    cluster.ask_to_stop(0);
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(3) {
+        send_part();
+    }
+    assert!(cluster.await_exit(0).success());
+}
+
+#[test]
+fn a_stopping_node_awaits_the_reply_to_a_long_command_and_lets_its_client_read() {
+    let mut cluster = Cluster::start(3, &["--election", "300ms", "--script-timeout", "3s"]);
+    let follower = others(cluster.await_voters(&[0, 1, 2]))[0];
+    let mut client = Resp::connect(&cluster, follower);
+    client.expect(&[("SETRANGE long 20000000 x", ":20000001")]);
+    client.send(&["EVAL", "while true do end", "0"]);
+    client.send(&["GET", "long"]);
+    cluster.ask_to_stop(follower);
+    let reply = client.hear();
+    assert!(reply.contains("--script-timeout"), "{reply}");
+    assert_eq!(client.hear().len(), 20_000_001);
+    assert!(cluster.await_exit(follower).success());
+}
+
 #[test]
 fn a_deposed_leader_repeats_the_reads_and_writes_of_a_pipeline_in_their_order() {
     let mut cluster = Cluster::start(3, &["--election", "1s", "--request-timeout", "60s"]);

@@ -489,6 +489,7 @@ impl EtcdCalls<'_> {
 
     /// The node stops: clients over HTTP/2 make their next calls at another one.
     pub fn go_away(&mut self, net: &mut Net) {
+        self.etcd.is_closed = true;
         for conn in self.clients.connections() {
             if let Some(client) = self.clients.get_mut(conn)
                 && let CallWire::Grpc(http2) = &mut client.wire

@@ -36,6 +36,8 @@ pub struct EtcdState {
     pub(super) call_timers: CallTimers,
     /// The newest revision in an answer.
     pub(super) told_revision: Index,
+    /// The node has sent GOAWAY. Clients connect again at once, and must not get in.
+    pub is_closed: bool,
 }
 
 impl EtcdState {
@@ -54,6 +56,7 @@ impl EtcdState {
             pings: Pings::default(),
             call_timers: CallTimers::default(),
             told_revision: 0,
+            is_closed: false,
         }
     }
 
