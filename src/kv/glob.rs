@@ -2,6 +2,9 @@
 
 use std::rc::Rc;
 
+/// So many plain bytes are searched or compared in the time of one step.
+const BYTES_PER_STEP: usize = 16;
+
 /// Whether the whole text fits. Only the last star is ever tried again with more text, so the work is
 /// at most the product of both lengths.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
@@ -25,8 +28,12 @@ pub(crate) fn matches_within(
             return None;
         }
         match rest {
-            [b'*'] => return Some(true),
             [b'*', after @ ..] => {
+                let literal = literal_prefix(after);
+                *steps += literal.len() / BYTES_PER_STEP;
+                if literal.len() == after.len() {
+                    return Some(left.ends_with(literal));
+                }
                 again = Some((after, left));
                 rest = after;
                 continue;
@@ -41,12 +48,30 @@ pub(crate) fn matches_within(
         (rest, left) = match (step, again) {
             (Some(next), _) => next,
             (None, Some((after_star, [_, shorter @ ..]))) => {
+                let Some(shorter) = next_start(after_star, shorter, steps) else {
+                    return Some(false);
+                };
                 again = Some((after_star, shorter));
                 (after_star, shorter)
             }
             (None, _) => return Some(false),
         };
     }
+}
+
+/// Skips the text that cannot begin what follows a star. `None`: nothing can.
+fn next_start<'a>(after_star: &[u8], text: &'a [u8], steps: &mut usize) -> Option<&'a [u8]> {
+    let Some(first) = after_star.first().filter(|byte| !WILDCARDS.contains(byte)) else {
+        return Some(text);
+    };
+    let mut rest = text;
+    while let Some((chunk, later)) = rest.split_first_chunk::<BYTES_PER_STEP>()
+        && !chunk.contains(first)
+    {
+        (rest, *steps) = (later, *steps + 1);
+    }
+    *steps += 1;
+    Some(&rest[rest.iter().position(|byte| byte == first)?..])
 }
 
 /// The bytes that do not stand for themselves.
@@ -107,4 +132,47 @@ fn class_fits<'a>(class: &'a [u8], byte: u8, steps: &mut usize) -> Option<&'a [u
     }
     *steps += class.len() - rest.len();
     (fits != is_negated).then_some(rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_text_after_a_star_takes_few_steps() {
+        let text = [&b"x".repeat(1 << 20)[..], b":y:"].concat();
+        for (pattern, fits, steps_max) in
+            [("*:y:", true, 2), ("*:z:", false, 2), ("*y*", true, 70_000), ("*z*", false, 70_000)]
+        {
+            assert_eq!(matches_within(pattern.as_bytes(), &text, &mut 0, steps_max), Some(fits));
+        }
+    }
+
+    #[test]
+    fn shortcuts_do_not_change_what_fits() {
+        fn by_definition(pattern: &[u8], text: &[u8]) -> bool {
+            match (pattern, text) {
+                ([], _) => text.is_empty(),
+                ([b'*', rest @ ..], _) => {
+                    (0..=text.len()).any(|at| by_definition(rest, &text[at..]))
+                }
+                (_, []) => false,
+                (_, [byte, later @ ..]) => {
+                    one(pattern, *byte, &mut 0).is_some_and(|rest| by_definition(rest, later))
+                }
+            }
+        }
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut draw = |from: &[u8], length_max| -> Vec<u8> {
+            (0..random.usize(..length_max)).map(|_| from[random.usize(..from.len())]).collect()
+        };
+        for _ in 0..100_000 {
+            let (pattern, text) = (draw(br"***aab?[]\", 7), draw(br"aaaaaaaaaaaaaaaab*\", 50));
+            assert_eq!(
+                matches(&pattern, &text),
+                by_definition(&pattern, &text),
+                "{pattern:?} {text:?}"
+            );
+        }
+    }
 }
