@@ -82,6 +82,9 @@ const BUILT_SOURCE_BYTES_MAX: usize = 1024 * 1024;
 /// A union that is not built looks for each member in all larger sets. With more sets than
 /// this, that takes much longer than building.
 const SEARCHED_SETS_MAX: usize = 32;
+/// A difference looks for each member in every other set, unless more than so many of them are so many
+/// times smaller than the first.
+const SMALL_SETS_MAX: usize = 8;
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Operation {
@@ -230,7 +233,12 @@ impl<'a> Plan<'a> {
     }
 }
 
-async fn operands(cx: &Context, keys: &[&[u8]], types: &[Type]) -> Result<Vec<Operand>, String> {
+async fn operands(
+    cx: &Context,
+    operation: Operation,
+    keys: &[&[u8]],
+    types: &[Type],
+) -> Result<Vec<Operand>, String> {
     let mut operands = Vec::with_capacity(keys.len());
     for key in keys {
         let set = match cx.look(key).await.map(|stored| stored.data) {
@@ -240,7 +248,32 @@ async fn operands(cx: &Context, keys: &[&[u8]], types: &[Type]) -> Result<Vec<Op
         };
         operands.push(Operand { set, weight: 1.0 });
     }
+    // The work of an entry is a part of the log's format.
+    if operation == Operation::Difference && (cx.is_read || cx.agreed_level >= LEVEL_8) {
+        merge_small_sets(cx, &mut operands).await;
+    }
     Ok(operands)
+}
+
+/// Replaces many small sets of a difference by one, which has what they take from the first.
+async fn merge_small_sets(cx: &Context, operands: &mut Vec<Operand>) {
+    let small = operands[0].set.cardinality() / SMALL_SETS_MAX;
+    let is_small = |operand: &Operand| operand.set.cardinality() < small;
+    if operands.iter().filter(|it| is_small(it)).count() <= SMALL_SETS_MAX {
+        return;
+    }
+    let mut merged = cx.begin_collection(Layout::SmallSet);
+    for operand in operands.iter().filter(|it| is_small(it)) {
+        for (member, _) in operand.members() {
+            cx.search(2 * member.len()).await;
+            if operands[0].score(member).is_some() {
+                cx.expect_copies(3, member.len()).await;
+                merged.set_field(member, &[]).then(|| cx.build(member.len()));
+            }
+        }
+    }
+    operands.retain(|it| !is_small(it));
+    operands.push(Operand { set: merged.clone(), weight: 1.0 });
 }
 
 /// Whether [`put_unbuilt`] should reply. What an entry builds is a part of the log's format.
@@ -294,7 +327,7 @@ pub async fn of_sets(
         limit = integer_at_least(args.value()?, 0, NEGATIVE_LIMIT)?;
     }
     args.end()?;
-    let operands = operands(cx, keys, &[Type::Set]).await?;
+    let operands = operands(cx, operation, keys, &[Type::Set]).await?;
     if output == Output::Members && needs_no_result(cx, operation, &operands) {
         return Ok(put_unbuilt(cx, operation, operands).await);
     }
@@ -317,7 +350,7 @@ pub async fn of_sorted_sets(
         count => count as usize,
     };
     let keys = args.several(count).ok_or_else(syntax_error)?;
-    let operands = operands(cx, keys, &[Type::Set, Type::SortedSet]).await?;
+    let operands = operands(cx, operation, keys, &[Type::Set, Type::SortedSet]).await?;
     let mut plan = Plan::new(operation, operands, output, cx.begin_collection(Layout::SortedSet));
     let (has_scores, mut with_scores) =
         (operation != Operation::Difference && output != Output::Count, false);
