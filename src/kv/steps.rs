@@ -265,7 +265,10 @@ impl StepsDone {
             bounds.reply_bytes = (bounds.reply_bytes / 2).max(Bounds::ALLOWANCE_BYTES_MIN);
             answer_bytes = answer_bytes.min(bounds.reply_bytes);
         }
-        let budget = Budget::of(answer_bytes);
+        let budget = match bounds.is_allowance {
+            true => Budget::metered(answer_bytes),
+            false => Budget::of(answer_bytes),
+        };
         let used = Bounds::default();
         StepsDone { bytes: 0, count: 0, outcomes: Vec::new(), budget, used, bounds, can_undo }
     }
