@@ -151,6 +151,7 @@ fn next_array<'a>(inbox: &'a [u8], limits: &TextLimits) -> Result<TextStep<'a>, 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Arrived {
     bytes: usize,
+    pub arguments: usize,
     arguments_left: usize,
 }
 
@@ -159,7 +160,11 @@ impl Arrived {
     pub fn of(inbox: &[u8]) -> Option<Self> {
         let (arguments_left, bytes) =
             array_header(Some(inbox).filter(|it| it.starts_with(b"*"))?).ok()??;
-        (arguments_left > ROOM_FOR_ARGUMENTS).then_some(Arrived { bytes, arguments_left })
+        (arguments_left > ROOM_FOR_ARGUMENTS).then_some(Arrived {
+            bytes,
+            arguments: 0,
+            arguments_left,
+        })
     }
 
     /// Whether [`next_command`] would still need more bytes.
@@ -174,6 +179,7 @@ impl Arrived {
                 return check_argument(length, end, limits).is_ok();
             }
             (self.bytes, self.arguments_left) = (end, self.arguments_left - 1);
+            self.arguments += 1;
             if check_argument(length, end, limits).is_err() {
                 break;
             }

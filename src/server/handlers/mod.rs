@@ -230,10 +230,10 @@ impl Handler {
         }
     }
 
-    /// The bytes of the transaction that its client is queueing.
+    /// The work that a Redis client has sent ahead of its next command or `EXEC`, in bytes.
     #[inline]
     pub fn queued_bytes(&self) -> usize {
-        if let Handler::Redis(client) = self { client.collected.bytes() } else { 0 }
+        if let Handler::Redis(client) = self { client.pending_bytes() } else { 0 }
     }
 
     /// Whether the other side is a node, or was dialled as one.

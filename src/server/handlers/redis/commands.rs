@@ -9,7 +9,7 @@ use super::pending::Pending;
 use super::subscriptions::ChannelKind::{Ordinary, Shard};
 use crate::kv::{Answer, FailureCode, ReadOp, Request};
 use crate::node::{Node, RequestKind};
-use crate::protocol::redis::resp::{self, TextLimits, TextStep, Version};
+use crate::protocol::redis::resp::{self, ARGUMENTS_MAX, TextLimits, TextStep, Version};
 use crate::protocol::redis::{
     self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Row, Scope, Shape,
     Support,
@@ -27,10 +27,8 @@ struct Words<'a> {
     is_line: bool,
 }
 
-/// A command may have so many words however little memory is free.
-const WORDS_MIN: usize = 1024 * 1024;
-/// A word counts as at least this much of a request. Its slice and its copies take four times as much.
-const WORD_BYTES_MIN: usize = 32;
+/// What a word of a request counts besides its bytes. Its slice and its copies take four times as much.
+const WORD_BYTES: usize = 32;
 
 const NO_MEMORY: &str = "OOM there is not enough free memory for a command of this size \
     (--memory-limit, --buffers-bytes-max); nothing was done";
@@ -62,7 +60,7 @@ impl RedisHandler {
         let mut limits = TextLimits::new(&context.config.limits);
         let (configured, affordable) = (limits.command_bytes_max, context.request_bytes_max());
         limits.command_bytes_max = configured.min(affordable);
-        limits.arguments_max = (affordable / WORD_BYTES_MIN).max(WORDS_MIN);
+        limits.arguments_max = affordable / WORD_BYTES;
         if self.arrived.as_mut().is_some_and(|it| it.is_incomplete(context.unread, &limits)) {
             return Err(Pause::NeedMore);
         }
@@ -88,10 +86,24 @@ impl RedisHandler {
             TextStep::CrossProtocol => {
                 Err(Pause::Close("an HTTP request: this port takes no POST and no Host".into()))
             }
+            TextStep::Command { args, consumed }
+                if args.len() > ARGUMENTS_MAX
+                    && consumed + args.len() * WORD_BYTES > affordable =>
+            {
+                context.consume(consumed);
+                self.collected.fail();
+                context.say_error(self, NO_MEMORY)
+            }
             TextStep::Command { args, consumed } => {
                 self.dispatch(context, &Words { args, bytes: consumed, is_line })
             }
         }
+    }
+
+    /// What the next command or `EXEC` has to work through, besides the bytes in the inbox.
+    #[inline]
+    pub fn pending_bytes(&self) -> usize {
+        self.collected.bytes() + self.arrived.map_or(0, |it| it.arguments * WORD_BYTES)
     }
 
     /// Drops what has come of a command that is too long.
