@@ -60,8 +60,8 @@ struct Urgency {
 }
 
 impl Urgency {
-    /// A shorter gap does not end a pipeline. Nothing on the wire marks that end, but a client that sends
-    /// one pipeline after another pauses longest between two. So this shrinks until it finds that pause.
+    /// A shorter gap does not end a pipeline. Nothing on the wire marks that end, but a client that
+    /// sends many pipelines pauses longest between two. So this shrinks until it finds that pause.
     fn pipeline_gap(self) -> Duration {
         PIPELINE_GAP_MAX.mul_f64(self.time_left.div_duration_f64(PIPELINE_TIME_MAX))
     }
