@@ -376,9 +376,8 @@ impl<D: Disk> Server<D> {
         let Server { handlers, replica, net, config, admission, .. } = self;
         let mut ended = handlers.streams.feed(&mut handlers.all, replica.node(), net, config, now);
         ended.extend(handlers.etcd_calls().continue_calls(replica.inputs(), net, admission, now));
-        for conn in
-            handlers.redis.send_unasked(&mut handlers.all.redis(), replica.inputs(), net, now)
-        {
+        let (clients, spare_bytes) = (&mut handlers.all.redis(), admission.spare_bytes());
+        for conn in handlers.redis.send_unasked(clients, replica.inputs(), net, spare_bytes, now) {
             admission.note(conn);
             ended.push(conn);
         }

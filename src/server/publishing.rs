@@ -45,8 +45,7 @@ impl<D: Disk> Server<D> {
             Outbound::ToAll(publication) => self.peers.publish(&mut self.net, &publication, now),
             Outbound::Through(peer, publication) => {
                 if !self.peers.relay(&mut self.net, peer, &publication, now) {
-                    // Its script has taken effect, so without room the message is lost.
-                    let _ = self.handlers.redis.publish_to_all(publication, &mut self.admission);
+                    self.handlers.redis.publish_to_all(publication, &mut self.admission);
                 }
             }
         }

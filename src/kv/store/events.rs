@@ -10,8 +10,8 @@ use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
 
-/// The most memory of the events of one turn, or of one entry that takes several turns.
-const EVENTS_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The events of one turn, or of one entry that takes several turns, may always have so much memory.
+const EVENTS_BYTES_MIN: usize = 16 * 1024 * 1024;
 
 /// The classes of `notify-keyspace-events`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,9 +61,15 @@ struct Kept {
     settled: usize,
     /// It also counts those that found no room, or were undone.
     bytes: usize,
+    /// What they may borrow from the free memory. It does not change while there are any.
+    spare_bytes: usize,
 }
 
 impl Kept {
+    fn is_complete(&self) -> bool {
+        self.bytes <= EVENTS_BYTES_MIN.max(self.spare_bytes)
+    }
+
     fn add(&mut self, event: KeyEvent) {
         // A command changes its key first, and then says what it has done.
         let is_named_by_it = |last: &&mut KeyEvent| {
@@ -74,7 +80,7 @@ impl Kept {
             return;
         }
         self.bytes += event.memory_bytes();
-        if self.bytes <= EVENTS_BYTES_MAX {
+        if self.is_complete() {
             self.events.push(event);
         }
     }
@@ -122,6 +128,14 @@ impl Store {
         }
     }
 
+    /// The next events may take so much memory.
+    #[inline]
+    pub(crate) fn lend_to_events(&self, spare_bytes: usize) {
+        if let Some(kept) = self.events.kept.as_ref().filter(|it| it.borrow().bytes == 0) {
+            kept.borrow_mut().spare_bytes = spare_bytes;
+        }
+    }
+
     /// Whether somebody listens.
     pub(crate) fn keeps_events(&self) -> bool {
         self.events.kept.is_some()
@@ -138,7 +152,7 @@ impl Store {
                 other.events.kept.clone_from(&self.events.kept);
             }
         }
-        taken.filter(|kept| kept.bytes <= EVENTS_BYTES_MAX).map(|kept| kept.events)
+        taken.filter(Kept::is_complete).map(|kept| kept.events)
     }
 }
 
@@ -176,7 +190,7 @@ mod tests {
         let mut store = Store::default();
         store.take_events(true);
         let key = [0; 4096];
-        for _ in 0..EVENTS_BYTES_MAX / key.len() {
+        for _ in 0..EVENTS_BYTES_MIN / key.len() {
             store.note_event(EventClass::Generic, "del", &key);
         }
         assert_eq!(names(&mut store), None);

@@ -134,7 +134,7 @@ impl Handlers {
             AnswerContext { asked, slot, outbox, node, requests, redis, access, counts };
         // If there is no memory for a transaction's messages, they are lost: its reply is already sent.
         for (channel, message) in client.answer(&mut context, answer) {
-            let _ = self.redis.announce(channel, message, admission);
+            self.redis.announce(channel, message, admission);
         }
         self.streams.note_answer(conn);
     }

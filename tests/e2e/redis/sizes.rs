@@ -399,6 +399,61 @@ fn only_memory_limits_the_words_of_a_command() {
 }
 
 #[test]
+fn short_words_do_not_take_a_nearly_full_node_past_its_limit() {
+    let (cluster, mut client) = single(&["--memory-limit", "256MiB"]);
+    let value = "v".repeat(100_000);
+    (0..1700).for_each(|key| assert_eq!(client.ask(&format!("SET {key} {value}")), "+OK"));
+    for count in [1_000_000, 400_000, 200_000] {
+        for name in ["SUNION", "MGET", "WATCH"] {
+            client.send(&[vec![name], vec!["k"; count]].concat());
+            let reply = client.hear();
+            assert!(count < 1_000_000 || reply.starts_with("-OOM"), "{reply:.200}");
+        }
+    }
+    assert!(cluster.peak_mib(0) < 256, "{} MiB", cluster.peak_mib(0));
+}
+
+#[test]
+fn a_large_write_is_notified_whole_and_a_transaction_finds_its_keys() {
+    let (cluster, mut client) = single(&["--memory-limit", "1GiB"]);
+    let mut subscriber = Resp::connect(&cluster, 0);
+    subscriber.expect(&[("CONFIG SET notify-keyspace-events EA", "+OK")]);
+    subscriber.ask("SUBSCRIBE __keyevent@0__:set");
+    let (count, long) = (200_000, "k".repeat(80));
+    assert_eq!(client.ask(&format!("MSET{}", repeated(&format!(" {long}:#: 1"), count))), "+OK");
+    for number in 0..count {
+        assert_eq!(subscriber.hear(), format!("[message __keyevent@0__:set {long}:{number}:]"));
+    }
+    let found = transaction(&mut client, ["KEYS *:77777:*".to_owned(), "SET a 1".to_owned()]);
+    assert_eq!(found, format!("[[{long}:77777:] +OK]"));
+}
+
+#[test]
+fn a_thousand_small_sets_are_subtracted_from_a_large_one() {
+    let (_cluster, mut client) = single(&[]);
+    client.ask(&format!("SADD all{}", repeated(" #", 100_000)));
+    pipeline(&mut client, (0..1000).map(|it| format!("SADD s{it} {it} {} other", it + 1)));
+    let sets = repeated(" s#", 1000);
+    assert_eq!(client.ask(&format!("SDIFFSTORE rest all{sets}")), ":98999");
+    assert_eq!(client.ask(&format!("ZDIFFSTORE sorted 1001 all{sets}")), ":98999");
+    assert_eq!(client.ask(&format!("SDIFF all{sets}")).split(' ').count(), 98_999);
+    client.expect(&[("SMISMEMBER rest 1000 1001", "[:0 :1]"), ("ZSCORE sorted 1001", "1")]);
+}
+
+#[test]
+fn a_transaction_publishes_many_messages_among_many_patterns() {
+    let (cluster, mut client) = single(&[]);
+    let mut subscriber = Resp::connect(&cluster, 0);
+    subscriber.send_line(&format!("PSUBSCRIBE{}", repeated(" *:user:#", 1000)));
+    (0..1000).for_each(|_| assert!(subscriber.hear().starts_with("[psubscribe")));
+    let counts = transaction(&mut client, (0..2000).map(|it| format!("PUBLISH a:user:{it} m")));
+    assert!(counts == format!("[{}]", [[":1"; 1000], [":0"; 1000]].concat().join(" ")));
+    for it in 0..1000 {
+        assert_eq!(subscriber.hear(), format!("[pmessage *:user:{it} a:user:{it} m]"));
+    }
+}
+
+#[test]
 fn writes_of_many_keys_are_whole_although_they_take_several_turns() {
     let (_cluster, mut client) = single(&[]);
     let set = format!("MSET{}", repeated(" k# #", 30_001));

@@ -9,13 +9,13 @@ impl RedisState {
         self.replay.look(node);
         let is_wanted = self.tracking.clients() > 0 || self.wants_notifications();
         if is_wanted && !node.machine().store().keeps_events() {
-            self.pass_on_key_events(node);
+            self.pass_on_key_events(node, 0);
         }
     }
 
     /// Once per turn. The store keeps events only while somebody wants them. So in the first such turn,
     /// and after a snapshot has replaced the state, they are `None`: anything may have happened.
-    pub fn pass_on_key_events(&mut self, node: &mut Node) {
+    pub fn pass_on_key_events(&mut self, node: &mut Node, spare_bytes: usize) {
         let (is_tracking, notifies) = (self.tracking.clients() > 0, self.wants_notifications());
         let were_kept = node.machine().store().keeps_events();
         let has_waiters = self.blocking.wants_events();
@@ -27,7 +27,9 @@ impl RedisState {
             self.tracking.note_events(events.as_deref(), node.machine().applied_revision());
         }
         match events {
-            Some(events) if notifies => self.pubsub.notify(events, self.setting.notifications),
+            Some(events) if notifies => {
+                self.pubsub.notify(events, self.setting.notifications, spare_bytes)
+            }
             None if notifies && were_kept => self.pubsub.drop_one(),
             _ => {}
         }

@@ -89,11 +89,12 @@ impl RedisState {
         clients: &mut RedisClients<'_>,
         node: &mut Node,
         net: &mut Net,
+        spare_bytes: usize,
         now: Instant,
     ) -> Vec<ConnId> {
         let mut answered = self.streamed.send(clients, node, net, now);
         answered.extend(self.rdb_transfers.send(clients, node, net, now));
-        self.pass_on_key_events(node);
+        self.pass_on_key_events(node, spare_bytes);
         self.tracking.invalidate(clients, node, net);
         self.deliver_published(clients, node.machine().applied(), net, now);
         answered

@@ -22,7 +22,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// The most steps for comparing one channel with all patterns, or one pattern with all channels.
-const MATCHING_STEPS_MAX: usize = 64 * 1024 * 1024;
+const MATCHING_STEPS_MAX: usize = 16 * 1024 * 1024;
 const TOO_MANY_STEPS: &str =
     "ERR comparing all channels would take too long: begin the pattern with plain text";
 /// Messages that wait to be delivered, with the lists of their receivers, in bytes.
@@ -312,11 +312,15 @@ impl PubSub {
         leave(all, name, conn);
     }
 
+    /// Those that have subscribed to the channel itself.
+    pub fn by_name(&self, channel: &[u8]) -> impl ExactSizeIterator<Item = ConnId> {
+        self.channels.get(channel).map(BTreeSet::iter).unwrap_or_default().copied()
+    }
+
     /// Those that have subscribed to the channel, and then once more for each pattern that fits, as
     /// in Redis.
     pub fn audience(&self, channel: &[u8]) -> Audience {
-        let by_name = self.channels.get(channel).into_iter().flatten();
-        let mut receivers: Vec<Receiver> = by_name.map(|conn| (*conn, None)).collect();
+        let mut receivers: Vec<Receiver> = self.by_name(channel).map(|it| (it, None)).collect();
         let patterns = shard_name(channel).is_none().then(|| self.candidates(channel));
         let (mut steps, mut is_complete) = (0, true);
         for (pattern, conns) in patterns.into_iter().flatten() {
@@ -584,7 +588,7 @@ mod tests {
         for users in [10, 10_000] {
             let mut pubsub = PubSub::new(&Total::default(), Duration::ZERO);
             let fast = (0..users).map(|number| (number, format!("user:{number}:*")));
-            let slow = (1..10).map(|number| (20_000, format!("slow:*{number:0200}")));
+            let slow = (1..10).map(|number| (20_000, format!("slow:*{number:0200}*")));
             for (slot, pattern) in fast.chain(slow) {
                 subscribe(&mut pubsub, slot, true, true, &[pattern.as_bytes()]);
             }
@@ -593,7 +597,7 @@ mod tests {
             assert_eq!(told(&pubsub, &[&long("slow:")[..1000], b"1"].concat()), [20_000]);
             let Audience { receivers, work, .. } = pubsub.audience_to_tell(&long("slow:"));
             assert_eq!(receivers, [(ConnId::for_test(30_000), None)]);
-            assert_eq!((pubsub.dropped(), work), (1, (MATCHING_STEPS_MAX + 1) * STEP_WORK));
+            assert!(pubsub.dropped() == 1 && work < 2 * MATCHING_STEPS_MAX * STEP_WORK);
         }
     }
 
@@ -611,8 +615,8 @@ mod tests {
             (names.map(|names| names.len()).ok(), steps)
         };
         assert_eq!(list("a*"), (Some(100), 200));
-        assert_eq!(list("*[:]7?").0, Some(10));
-        let (count, steps) = list(&format!("*{}b", "a".repeat(200)));
+        assert_eq!(list("*:[7]?").0, Some(10));
+        let (count, steps) = list(&format!("*{}b*", "a".repeat(200)));
         assert!(count.is_none() && steps < 2 * MATCHING_STEPS_MAX, "{steps}");
     }
 

@@ -53,11 +53,11 @@ impl RedisState {
 
 impl PubSub {
     /// Queues the events that are wanted. Those that find no room are lost.
-    pub fn notify(&mut self, mut events: Vec<KeyEvent>, wanted: Notifications) {
+    pub fn notify(&mut self, mut events: Vec<KeyEvent>, wanted: Notifications, spare_bytes: usize) {
         events.retain(|event| wanted.covers(event.class));
         let mut fitting = 0;
         while let Some(event) = events.get(fitting)
-            && self.has_room(event.memory_bytes(), 0)
+            && self.has_room(event.memory_bytes(), spare_bytes)
         {
             self.kept.add(event.memory_bytes());
             fitting += 1;

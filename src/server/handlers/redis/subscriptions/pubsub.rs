@@ -106,42 +106,39 @@ impl RedisHandler {
     pub fn publish(&mut self, context: &mut Context<'_>, channel: Name, message: Rc<[u8]>) -> Step {
         let redis = &mut context.shared.redis;
         let audience = redis.pubsub.audience(&channel);
+        redis.charge_publisher(&audience);
         if !audience.is_complete {
-            redis.charge_publisher(&audience);
             let message =
                 "comparing this channel with all patterns would take too long; nothing was done";
             let (code, message) = (FailureCode::TooLarge, message.to_string());
             return context.say_failed(self, Failure { code, message, leader: None });
         }
-        let publication = redis.publication((channel, message), false);
-        match redis.publish_to(audience, publication, context.admission) {
-            Ok(count) => context.say_number(self, count as i64),
-            Err(failure) => context.say_failed(self, failure),
+        let (count, publication) =
+            (audience.receivers.len(), redis.publication((channel, message), false));
+        if let Err(failure) = redis.post(&publication, Some(audience.receivers), context.admission)
+        {
+            return context.say_failed(self, failure);
         }
+        redis.published.push(Outbound::ToAll(publication));
+        context.say_number(self, count as i64)
     }
 }
 
 impl RedisState {
-    /// How many would get a message at this node.
-    pub fn listeners(&mut self, channel: &[u8]) -> usize {
+    /// How many would get a message at this node because of their patterns.
+    pub fn pattern_listeners(&mut self, channel: &[u8]) -> usize {
         let audience = self.pubsub.audience(channel);
         self.charge_publisher(&audience);
-        audience.receivers.len()
+        audience.receivers.iter().filter(|(_, pattern)| pattern.is_some()).count()
     }
 
     fn charge_publisher(&mut self, Audience { receivers, work, .. }: &Audience) {
         self.publishing_work += *work as u64 + receivers.len() as u64 * DELIVERY_WORK;
     }
 
-    /// Sends a message to the subscribers of all members. Returns how many they are here. If there
-    /// is no room for it, nobody gets it.
-    pub fn announce(
-        &mut self,
-        channel: Name,
-        message: Rc<[u8]>,
-        admission: &mut Admission,
-    ) -> Result<usize, Failure> {
-        self.publish_to_all(self.publication((channel, message), false), admission)
+    /// Sends a message whose transaction has taken effect to the subscribers of all members.
+    pub fn announce(&mut self, channel: Name, message: Rc<[u8]>, admission: &mut Admission) {
+        self.publish_to_all(self.publication((channel, message), false), admission);
     }
 
     /// The messages of scripts that have ended, each with the member that has forwarded its script. If
@@ -155,46 +152,51 @@ impl RedisState {
             let publication = self.publication(published, origin.is_some());
             match origin {
                 Some(peer) => self.published.push(Outbound::Through(peer, publication)),
-                None => drop(self.publish_to_all(publication, admission)),
+                None => self.publish_to_all(publication, admission),
             }
         }
     }
 
-    /// As [`RedisState::announce`].
+    /// As [`RedisState::announce`]. A node that has no room for the message loses it.
     pub(crate) fn publish_to_all(
         &mut self,
-        publication: Publication,
-        admission: &mut Admission,
-    ) -> Result<usize, Failure> {
-        let audience = self.pubsub.audience_to_tell(&publication.channel);
-        self.publish_to(audience, publication, admission)
-    }
-
-    fn publish_to(
-        &mut self,
-        audience: Audience,
         mut publication: Publication,
         admission: &mut Admission,
-    ) -> Result<usize, Failure> {
+    ) {
         // This node's later messages must not get ahead of a relayed one.
         self.pubsub.sequencer.note_answered(publication.after);
         publication.is_relayed = false;
-        let Publication { after, channel, message, .. } = publication.clone();
-        let count = audience.receivers.len();
-        self.charge_publisher(&audience);
-        let post = Post { channel, message, receivers: Some(audience.receivers) };
-        if count > 0 {
-            admission.may_keep(post.bytes())?;
-            if !self.pubsub.has_room(post.bytes(), admission.spare_bytes()) {
-                let message =
-                    "too many messages wait to be delivered; nothing was done, try again later";
-                let (code, message) = (FailureCode::Overloaded, message.to_string());
-                return Err(Failure { code, message, leader: None });
-            }
-            self.pubsub.push_after(after, post);
+        // Any number of messages may come in one turn, so patterns are compared when each is delivered.
+        let audience =
+            (self.pubsub.patterns() == 0).then(|| self.pubsub.audience(&publication.channel));
+        audience.iter().for_each(|audience| self.charge_publisher(audience));
+        if self.post(&publication, audience.map(|it| it.receivers), admission).is_err() {
+            self.pubsub.drop_one();
         }
         self.published.push(Outbound::ToAll(publication));
-        Ok(count)
+    }
+
+    /// Queues a message for this node's subscribers.
+    fn post(
+        &mut self,
+        publication: &Publication,
+        receivers: Option<Vec<Receiver>>,
+        admission: &mut Admission,
+    ) -> Result<(), Failure> {
+        if receivers.as_ref().is_some_and(Vec::is_empty) {
+            return Ok(());
+        }
+        let Publication { after, channel, message, .. } = publication.clone();
+        let post = Post { channel, message, receivers };
+        admission.may_keep(post.bytes())?;
+        if !self.pubsub.has_room(post.bytes(), admission.spare_bytes()) {
+            let message =
+                "too many messages wait to be delivered; nothing was done, try again later";
+            let (code, message) = (FailureCode::Overloaded, message.to_string());
+            return Err(Failure { code, message, leader: None });
+        }
+        self.pubsub.push_after(after, post);
+        Ok(())
     }
 
     /// Another member has sent this. If there is no room for it, it is lost.
@@ -204,7 +206,7 @@ impl RedisState {
         admission: &mut Admission,
     ) {
         if publication.is_relayed {
-            return drop(self.publish_to_all(publication, admission));
+            return self.publish_to_all(publication, admission);
         }
         if self.pubsub.clients() == 0 {
             return;

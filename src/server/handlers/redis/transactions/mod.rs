@@ -115,6 +115,11 @@ impl RedisHandler {
             self.collected.fail();
             return context.say_failed(self, failure);
         }
+        let pattern_listeners = if let Action::Local(Local::Publish { channel, .. }) = &action {
+            Some(context.shared.redis.pattern_listeners(channel))
+        } else {
+            None
+        };
         let db = self.collected.queued_db().unwrap_or(self.info.db);
         if let Err(error) = push_queued(context, &mut self.collected, (db, call), action, bytes) {
             self.collected.fail();
@@ -124,6 +129,7 @@ impl RedisHandler {
         queue.has_collections_level |= context.node.has_collections_level();
         queue.read_keys.extend(read_keys().map(Rc::from));
         queue.read_keys_bytes += read_keys_bytes;
+        queue.pattern_listeners.extend(pattern_listeners);
         queue.allocated_bytes += allocated;
         context.say(self, |out, _| put_simple(out, "QUEUED"))
     }
@@ -149,7 +155,8 @@ impl RedisHandler {
             return context.say_error(self, &error);
         }
         let mut ordered = Ordered::default();
-        let Some(mut exec) = self.plan(context, queue.commands, &mut ordered) else {
+        let commands = (queue.commands, queue.pattern_listeners);
+        let Some(mut exec) = self.plan(context, commands, &mut ordered) else {
             let error = "ERR the answers of the transaction would be too long; nothing was done";
             return context.say_error(self, error);
         };
@@ -178,7 +185,7 @@ impl RedisHandler {
         if steps.count() == 0 && watched.watched().count() == 0 {
             for (channel, message) in exec.published {
                 // The replies say for how many it is, not how many are told.
-                let _ = context.shared.redis.announce(channel, message, context.admission);
+                context.shared.redis.announce(channel, message, context.admission);
             }
             return context.say(self, |out, _| {
                 put_array(out, exec.parts.len());
@@ -207,10 +214,11 @@ impl RedisHandler {
     fn plan(
         &mut self,
         context: &mut Context<'_>,
-        commands: Vec<Queued>,
+        (commands, pattern_listeners): (Vec<Queued>, Vec<usize>),
         ordered: &mut Ordered,
     ) -> Option<PendingExec> {
         let (mut planned, mut bytes) = (Vec::new(), 0);
+        let mut pattern_listeners = pattern_listeners.into_iter();
         for command in commands {
             let command = match command {
                 Queued::Step(format) => {
@@ -227,7 +235,8 @@ impl RedisHandler {
             let mut reply = Vec::new();
             // Subscribers get the message only after the transaction has taken effect.
             if let Local::Publish { channel, message } = command {
-                put_integer(&mut reply, context.shared.redis.listeners(&channel) as i64);
+                let by_name = context.shared.redis.pubsub.by_name(&channel).len();
+                put_integer(&mut reply, (by_name + pattern_listeners.next().unwrap_or(0)) as i64);
                 ordered.push(OrderedPart::Publish((channel, message)));
             } else {
                 self.aside = Some(reply);

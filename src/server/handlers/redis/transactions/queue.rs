@@ -53,6 +53,8 @@ pub(super) struct Queue {
     /// The keys that its reads name, for client tracking, and the memory that they take.
     pub(super) read_keys: Vec<Rc<[u8]>>,
     pub(super) read_keys_bytes: usize,
+    /// For each `PUBLISH`, the subscribers whose patterns fit. `EXEC` could not find all in one turn.
+    pub(super) pattern_listeners: Vec<usize>,
     /// The version of the users that allowed them.
     pub(super) users: Index,
     /// The database after the newest queued `SELECT`.
