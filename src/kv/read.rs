@@ -16,7 +16,7 @@ const ITEM_BYTES: usize = 5;
 /// most the product of both lengths. All these steps take some milliseconds, so that a turn stays short.
 /// The reads of a transaction share them.
 pub const RANGE_WORK_MAX: usize = 16 * 1024 * 1024;
-/// The same for a transaction from feature level 8 on. It stays well within an election timeout.
+/// The same for a transaction from feature level 8 on. They are all spent in one turn.
 const TRANSACTION_SEARCH_WORK_MAX: usize = 64 * 1024 * 1024;
 
 /// What a read may still use.

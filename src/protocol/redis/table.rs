@@ -153,9 +153,9 @@ impl<'a> Call<'a> {
         if !row.arity.allows(args.len()) {
             return Err(wrong_number(row.name));
         }
+        let call = row.call(words);
         // Only commands on keys meter their work by the number of their arguments.
         // A client that reconnects subscribes to all its channels with one command.
-        let call = row.call(words);
         let takes_many = || {
             let looks_up_names = ["script|exists", "pubsub|numsub", "pubsub|shardnumsub"];
             !row.keys.is_empty()

@@ -567,6 +567,7 @@ mod tests {
             assert!(
                 found.iter().eq(pubsub.patterns.keys().filter(|it| glob::matches(it, channel)))
             );
+            assert!(pubsub.candidates(channel).len() < 10);
             assert!(work < 10_000, "{work}");
         }
         pubsub.forget(ConnId::for_test(0));
