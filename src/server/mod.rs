@@ -28,6 +28,7 @@ mod prefetch;
 mod publishing;
 mod signals;
 mod sockets;
+mod stopping;
 
 use crate::config::{Config, Password, Tuning};
 use crate::kv::{Answer, DEFAULT_USER};
@@ -52,9 +53,9 @@ use observe::Records;
 use pacing::Pacing;
 use peers::Peers;
 use peers::long_turns::long_turn_for;
-use signals::Stopping;
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
+use stopping::Stopping;
 
 pub use admission::history::history_limits;
 pub use admission::memory::limit_store;
