@@ -13,7 +13,6 @@ use super::handlers::users::Login;
 use super::observe::Surroundings;
 use super::peers::forward_queue::PEER_ANSWERS_BYTES_MAX;
 use super::peers::handshake::{Met, take_frame, take_magic};
-use super::peers::long_turns::long_turn_for;
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::tls::HANDSHAKE_FAILED;
 use crate::net::{ConnId, Net};
@@ -31,7 +30,7 @@ use crate::protocol::redis::resp;
 use crate::raft::NodeId;
 use crate::wal::Disk;
 use log::debug;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 impl<D: Disk> Server<D> {
     /// Bytes have come, or the end of them.
@@ -92,25 +91,6 @@ impl<D: Disk> Server<D> {
             Pause::CloseAfterFlush => self.let_go(conn),
         }
         self.do_what_clients_want(now);
-    }
-
-    /// The turn that completes a large request or frame may be long. A peer that is in the middle of
-    /// one is alive, although its heartbeats wait behind it.
-    #[inline]
-    fn expect_large_message(&mut self, handler: &Handler, incomplete_bytes: usize, now: Instant) {
-        let Some(duration) = long_turn_for(incomplete_bytes + handler.queued_bytes()) else {
-            return;
-        };
-        let leads = self.replica.node().raft().is_leader();
-        self.peers.announce_long_turn(&mut self.net, LongTurn { duration, leads }, now);
-        if let Handler::Peer { peer } = handler {
-            self.excuse_silence(*peer, duration, now);
-        }
-    }
-
-    fn excuse_silence(&mut self, peer: NodeId, duration: Duration, now: Instant) {
-        self.peers.excuse_silence(peer, now + duration);
-        self.replica.inputs().excuse_silence(peer, self.config.ticks(duration));
     }
 
     #[inline]

@@ -27,6 +27,7 @@ mod peers;
 mod prefetch;
 mod publishing;
 mod signals;
+mod silence;
 mod sockets;
 mod stopping;
 

@@ -1,0 +1,35 @@
+//! Which input may keep a node silent for long. `peers/long_turns.rs` says what follows from that.
+
+use super::Server;
+use super::handlers::Handler;
+use super::peers::long_turns::long_turn_for;
+use crate::protocol::binary::long_turn::LongTurn;
+use crate::raft::NodeId;
+use crate::wal::Disk;
+use std::time::{Duration, Instant};
+
+impl<D: Disk> Server<D> {
+    /// The turn that completes a large request or frame may be long. A peer that is in the middle of
+    /// one is alive, although its heartbeats wait behind it.
+    #[inline]
+    pub(super) fn expect_large_message(
+        &mut self,
+        handler: &Handler,
+        incomplete_bytes: usize,
+        now: Instant,
+    ) {
+        let Some(duration) = long_turn_for(incomplete_bytes + handler.queued_bytes()) else {
+            return;
+        };
+        let leads = self.replica.node().raft().is_leader();
+        self.peers.announce_long_turn(&mut self.net, LongTurn { duration, leads }, now);
+        if let Handler::Peer { peer } = handler {
+            self.excuse_silence(*peer, duration, now);
+        }
+    }
+
+    pub(super) fn excuse_silence(&mut self, peer: NodeId, duration: Duration, now: Instant) {
+        self.peers.excuse_silence(peer, now + duration);
+        self.replica.inputs().excuse_silence(peer, self.config.ticks(duration));
+    }
+}
