@@ -26,20 +26,18 @@ pub struct Budget {
     pub answer_bytes: usize,
     /// Steps; see [`RANGE_WORK_MAX`].
     pub(super) work: usize,
-    work_max: usize,
     /// Matching counts the steps that it takes, and not the most that it may take.
     is_metered: bool,
 }
 
 impl Budget {
     pub fn of(answer_bytes: usize) -> Self {
-        Budget { answer_bytes, work: RANGE_WORK_MAX, work_max: RANGE_WORK_MAX, is_metered: false }
+        Budget { answer_bytes, work: RANGE_WORK_MAX, is_metered: false }
     }
 
     /// For a transaction with an allowance, whose `KEYS` has no other way to take longer.
     pub(super) fn metered(answer_bytes: usize) -> Self {
-        let work = TRANSACTION_SEARCH_WORK_MAX;
-        Budget { answer_bytes, work, work_max: work, is_metered: true }
+        Budget { answer_bytes, work: TRANSACTION_SEARCH_WORK_MAX, is_metered: true }
     }
 
     /// Whether the key is wanted and fits. `None`: the steps have run out.
@@ -60,7 +58,8 @@ impl Budget {
 
     /// Steps that were used.
     pub fn worked(&self) -> usize {
-        self.work_max - self.work
+        let work_max = if self.is_metered { TRANSACTION_SEARCH_WORK_MAX } else { RANGE_WORK_MAX };
+        work_max - self.work
     }
 }
 
