@@ -46,6 +46,7 @@ impl<D: Disk> Server<D> {
         }
         let mut handler = handler.unwrap_or(Handler::Undecided);
         self.admission.serve(conn, now);
+        self.expect_unsubscribing(handler.unsubscribing_bytes());
         let pause = loop {
             if self.unread(conn) == 0 {
                 break Pause::NeedMore;
@@ -437,6 +438,8 @@ impl<D: Disk> Server<D> {
     }
 
     fn forget(&mut self, conn: ConnId) {
+        let handler = self.handlers.all.get(&conn);
+        self.expect_unsubscribing(handler.map_or(0, Handler::unsubscribing_bytes));
         self.handlers.forget(conn);
         self.admission.forget(conn);
     }

@@ -286,11 +286,10 @@ impl<D: Disk> Server<D> {
         if self.replica.leaves_all(wanted) {
             return Ok(begun);
         }
-        let (peers, net) = (&mut self.peers, &mut self.net);
         if let Some(duration) = long_turn_for(self.replica.node().largest_unapplied_bytes()) {
-            let leads = self.replica.node().raft().is_leader();
-            peers.announce_long_turn(net, LongTurn { duration, leads }, begun);
+            self.announce_long_turn(duration, begun);
         }
+        let (peers, net) = (&mut self.peers, &mut self.net);
         let (mut sent, mut synced) = (begun, begun);
         let outgoing = self
             .replica

@@ -21,11 +21,29 @@ impl<D: Disk> Server<D> {
         let Some(duration) = long_turn_for(incomplete_bytes + handler.queued_bytes()) else {
             return;
         };
-        let leads = self.replica.node().raft().is_leader();
-        self.peers.announce_long_turn(&mut self.net, LongTurn { duration, leads }, now);
+        self.announce_long_turn(duration, now);
         if let Handler::Peer { peer } = handler {
             self.excuse_silence(*peer, duration, now);
         }
+    }
+
+    /// One short command or the end of a connection ends all its subscriptions, and any number of
+    /// connections may end in one turn.
+    #[inline]
+    pub(super) fn expect_unsubscribing(&mut self, bytes: usize) {
+        if bytes == 0 {
+            return;
+        }
+        let (now, election) = (Instant::now(), self.config.election);
+        let is_late = now - self.net.woke() >= election / 4;
+        if let Some(duration) = long_turn_for(bytes).max(is_late.then_some(election)) {
+            self.announce_long_turn(duration, now);
+        }
+    }
+
+    pub(super) fn announce_long_turn(&mut self, duration: Duration, now: Instant) {
+        let leads = self.replica.node().raft().is_leader();
+        self.peers.announce_long_turn(&mut self.net, LongTurn { duration, leads }, now);
     }
 
     pub(super) fn excuse_silence(&mut self, peer: NodeId, duration: Duration, now: Instant) {

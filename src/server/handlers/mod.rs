@@ -236,6 +236,12 @@ impl Handler {
         if let Handler::Redis(client) = self { client.pending_bytes() } else { 0 }
     }
 
+    /// The work of ending all subscriptions of a Redis client, in bytes.
+    #[inline]
+    pub fn unsubscribing_bytes(&self) -> usize {
+        if let Handler::Redis(client) = self { client.unsubscribing_bytes() } else { 0 }
+    }
+
     /// Whether the other side is a node, or was dialled as one.
     pub fn is_with_node(&self) -> bool {
         matches!(self, Handler::Peer { .. } | Handler::AwaitingWelcome { .. })

@@ -128,6 +128,23 @@ fn a_connection_has_any_number_of_subscriptions() {
 }
 
 #[test]
+fn the_end_of_many_subscriptions_causes_no_election() {
+    // A command with more names would announce a long turn of its own.
+    const NAMES: usize = 10_000;
+    let cluster = Cluster::start(3, &QUICK);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let mut client = Resp::connect(&cluster, leader);
+    for batch in 0..200 {
+        client.ask(&format!("SUBSCRIBE{}", repeated(&format!(" {batch}:#"), NAMES)));
+        (1..NAMES).for_each(|_| assert!(client.hear().starts_with("[subscribe")));
+    }
+    let term = field(&cluster, leader, "raft_term");
+    assert_eq!(client.ask("UNSUBSCRIBE"), "[unsubscribe 0:0 :1999999]");
+    Resp::connect(&cluster, leader).expect(&[("SET k 1", "+OK")]);
+    assert_eq!(field(&cluster, leader, "raft_term"), term);
+}
+
+#[test]
 fn workers_that_read_late_get_their_jobs_although_others_are_closed() {
     const WORKERS: usize = 24;
     let (cluster, mut producer) = single(&["--unread-bytes-max", "8MiB"]);

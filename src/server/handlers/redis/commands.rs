@@ -106,6 +106,12 @@ impl RedisHandler {
         self.collected.bytes() + self.arrived.map_or(0, |it| it.arguments * WORD_BYTES)
     }
 
+    /// `UNSUBSCRIBE` without names has as much to work through as if it named them all.
+    #[inline]
+    pub fn unsubscribing_bytes(&self) -> usize {
+        self.subscriptions.count() * WORD_BYTES
+    }
+
     /// Drops what has come of a command that is too long.
     fn skip_rest(&mut self, context: &mut Context<'_>) -> Step {
         let Some(skip) = &mut self.skip else { return Ok(()) };

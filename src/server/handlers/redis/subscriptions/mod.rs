@@ -75,8 +75,12 @@ pub struct Subscriptions {
 }
 
 impl Subscriptions {
+    pub fn count(&self) -> usize {
+        self.channels + self.patterns + self.shard_channels
+    }
+
     pub fn is_empty(&self) -> bool {
-        self.channels + self.patterns + self.shard_channels == 0
+        self.count() == 0
     }
 
     /// What they take.
