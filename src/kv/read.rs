@@ -16,8 +16,6 @@ const ITEM_BYTES: usize = 5;
 /// most the product of both lengths. All these steps take some milliseconds, so that a turn stays short.
 /// The reads of a transaction share them.
 pub const RANGE_WORK_MAX: usize = 16 * 1024 * 1024;
-/// The same for a transaction from feature level 8 on. They are all spent in one turn.
-const TRANSACTION_SEARCH_WORK_MAX: usize = 64 * 1024 * 1024;
 
 /// What a read may still use.
 #[derive(Debug, Clone, Copy)]
@@ -26,28 +24,11 @@ pub struct Budget {
     pub answer_bytes: usize,
     /// Steps; see [`RANGE_WORK_MAX`].
     pub(super) work: usize,
-    /// Matching counts the steps that it takes, and not the most that it may take.
-    is_metered: bool,
 }
 
 impl Budget {
     pub fn of(answer_bytes: usize) -> Self {
-        Budget { answer_bytes, work: RANGE_WORK_MAX, is_metered: false }
-    }
-
-    /// For a transaction with an allowance, whose `KEYS` has no other way to take longer.
-    pub(super) fn metered(answer_bytes: usize) -> Self {
-        Budget { answer_bytes, work: TRANSACTION_SEARCH_WORK_MAX, is_metered: true }
-    }
-
-    /// Whether the key is wanted and fits. `None`: the steps have run out.
-    fn look_at(&mut self, key: &[u8], is_wanted: bool, pattern: Option<&[u8]>) -> Option<bool> {
-        let (mut steps, pattern) = (Range::KEY_STEPS, pattern.filter(|_| is_wanted));
-        let fits = pattern
-            .map_or(Some(is_wanted), |it| glob::matches_within(it, key, &mut steps, self.work));
-        let left = self.work.checked_sub(steps);
-        self.work = left.unwrap_or(0);
-        left.and(fits)
+        Budget { answer_bytes, work: RANGE_WORK_MAX }
     }
 
     /// Uses some steps, if there are as many.
@@ -58,8 +39,7 @@ impl Budget {
 
     /// Steps that were used.
     pub fn worked(&self) -> usize {
-        let work_max = if self.is_metered { TRANSACTION_SEARCH_WORK_MAX } else { RANGE_WORK_MAX };
-        work_max - self.work
+        RANGE_WORK_MAX - self.work
     }
 }
 
@@ -329,15 +309,11 @@ impl Range {
             let pattern_bytes = self.pattern.as_ref().map_or(0, |pattern| pattern.len());
             let value = value.filter(|_| self.with_values);
             let item_bytes = ITEM_BYTES + key.len() + value.map_or(0, |it| ITEM_BYTES + it.len());
-            let (is_work, fits) = if budget.is_metered && !self.partial {
-                let fits = budget.look_at(key, is_wanted, self.pattern.as_deref());
-                (fits.is_none(), fits == Some(true))
-            } else {
-                let left = budget.work.checked_sub(Self::KEY_STEPS + key.len() * pattern_bytes);
-                budget.work = left.unwrap_or(0);
-                let fits = |pattern: &Rc<[u8]>| glob::matches(pattern, key);
-                (left.is_none(), is_wanted && self.pattern.as_ref().is_none_or(fits))
-            };
+            let left = budget.work.checked_sub(Self::KEY_STEPS + key.len() * pattern_bytes);
+            budget.work = left.unwrap_or(0);
+            let is_work = left.is_none();
+            let fits = is_wanted
+                && self.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
             if is_work || (fits && bytes + item_bytes > bytes_max) {
                 if !self.partial {
                     return Err(self.too_much(is_work, bytes_max));

@@ -2,11 +2,11 @@
 
 use super::op::{Op, Ops, Step};
 use super::read::Budget;
-use super::redis::{Bounds, Db, Invocation, Reading, Run, Sees, Writable};
+use super::redis::{Bounds, Db, Invocation, Listing, Reading, Run, Sees, Writable};
 use super::transaction::STEP_ANSWER_BYTES;
 use super::units::OP_WORK;
 use super::{
-    EntryMoment, Found, Outcome, ReadOp, Refusal, STEPS_MAX, StepOutcome, Steps, Store,
+    EntryMoment, Found, Outcome, Range, ReadOp, Refusal, STEPS_MAX, StepOutcome, Steps, Store,
     Transaction, WriteOp,
 };
 use crate::raft::Index;
@@ -58,6 +58,7 @@ impl KeysDone {
 struct PresentStep {
     command: Option<Run>,
     keys: KeysDone,
+    listing: Option<Box<Listing>>,
 }
 
 /// What an operation that may take several turns has done so far.
@@ -265,17 +266,14 @@ impl StepsDone {
             bounds.reply_bytes = (bounds.reply_bytes / 2).max(Bounds::ALLOWANCE_BYTES_MIN);
             answer_bytes = answer_bytes.min(bounds.reply_bytes);
         }
-        let budget = match bounds.is_allowance {
-            true => Budget::metered(answer_bytes),
-            false => Budget::of(answer_bytes),
-        };
+        let budget = Budget::of(answer_bytes);
         let used = Bounds::default();
         StepsDone { bytes: 0, count: 0, outcomes: Vec::new(), budget, used, bounds, can_undo }
     }
 
     fn resume(
         &mut self,
-        PresentStep { command, keys }: &mut PresentStep,
+        PresentStep { command, keys, listing }: &mut PresentStep,
         store: &mut Store,
         (transaction, at): (&Transaction<'_>, EntryMoment),
         until: u64,
@@ -293,6 +291,12 @@ impl StepsDone {
                     at,
                     until,
                 )?,
+                // Members below level 8 refuse a long `KEYS`, so these must, too.
+                Op::Read(ReadOp::Range(range), Sees::Keys(None))
+                    if self.bounds.is_allowance && range.lists_all() =>
+                {
+                    self.list(listing, store, (step.db, range), until)?
+                }
                 _ => self.operation(keys, store, &step, at, until)?,
             }
             (self.bytes, self.count) = (end, self.count + 1);
@@ -327,6 +331,32 @@ impl StepsDone {
         Ok(())
     }
 
+    /// `KEYS`. Its reply and its work only grow, so where it pauses does not decide whether it ends.
+    fn list(
+        &mut self,
+        paused: &mut Option<Box<Listing>>,
+        store: &mut Store,
+        range: (Db, &Range),
+        until: u64,
+    ) -> Result<(), Stop> {
+        let begin = || Box::new(Listing::new(store, range, self.budget.answer_bytes));
+        let (mut listing, mut steps) = (paused.take().unwrap_or_else(begin), 0);
+        let slice = usize::try_from(until.saturating_sub(store.work())).unwrap_or(usize::MAX);
+        let reply = listing.resume(&mut steps, slice.max(1));
+        store.add_work(OP_WORK + steps as u64);
+        self.used.work += steps as u64;
+        let outcome = match reply {
+            _ if self.bounds.exceeded_by(self.used).is_some() => return Err(Stop::TooLarge),
+            Err(_) => return Err(Stop::TooLarge),
+            Ok(Some(reply)) => StepOutcome::Found(Found::reply(reply)),
+            Ok(None) => {
+                *paused = Some(listing);
+                return Err(Stop::Paused);
+            }
+        };
+        self.add_outcome(outcome)
+    }
+
     fn operation(
         &mut self,
         keys: &mut KeysDone,
@@ -343,6 +373,10 @@ impl StepsDone {
             Op::Read(op, sees) => self.read(store, op, (step.db, sees), at)?,
             _ => keys.resume(store, step, at, until).ok_or(Stop::Paused)?.into_step(),
         };
+        self.add_outcome(outcome)
+    }
+
+    fn add_outcome(&mut self, outcome: StepOutcome) -> Result<(), Stop> {
         // A change that cannot be undone is done, whatever the length of its error.
         match self.budget.answer_bytes.checked_sub(outcome.bytes()) {
             None if self.can_undo => return Err(Stop::TooLarge),

@@ -446,6 +446,20 @@ fn a_large_write_is_notified_whole_and_a_transaction_finds_its_keys() {
 }
 
 #[test]
+fn a_transaction_lists_keys_over_many_turns_and_sees_its_own_writes() {
+    let cluster = Cluster::start(3, &STEADY);
+    let mut client = Resp::connect(&cluster, (cluster.await_voters(&[0, 1, 2]) + 1) % 3);
+    let long = "k".repeat(80);
+    await_condition("long keys", || client.ask(&format!("DEL {}", "k".repeat(60_000))) == ":0");
+    assert_eq!(client.ask(&format!("MSET{}", repeated(&format!(" {long}:#: 1"), 30_000))), "+OK");
+    let commands = (0..50).flat_map(|it| [format!("SADD s:{it}: m"), format!("KEYS *[:]{it}:*")]);
+    let expected: Vec<String> = (0..50).map(|it| format!(":1 [{long}:{it}: s:{it}:]")).collect();
+    assert_eq!(transaction(&mut client, commands), format!("[{}]", expected.join(" ")));
+    let elsewhere = ["SELECT 1", "KEYS *", "SET a 1", "KEYS *"].map(str::to_owned);
+    assert_eq!(transaction(&mut client, elsewhere), "[+OK [] +OK [a]]");
+}
+
+#[test]
 fn a_thousand_small_sets_are_subtracted_from_a_large_one() {
     let (_cluster, mut client) = single(&[]);
     client.ask(&format!("SADD all{}", repeated(" #", 100_000)));
