@@ -46,7 +46,7 @@ impl<D: Disk> Server<D> {
         }
         let mut handler = handler.unwrap_or(Handler::Undecided);
         self.admission.serve(conn, now);
-        self.expect_unsubscribing(handler.unsubscribing_bytes());
+        self.expect_pending_work(handler.pending_bytes());
         let pause = loop {
             if self.unread(conn) == 0 {
                 break Pause::NeedMore;
@@ -439,7 +439,7 @@ impl<D: Disk> Server<D> {
 
     fn forget(&mut self, conn: ConnId) {
         let handler = self.handlers.all.get(&conn);
-        self.expect_unsubscribing(handler.map_or(0, Handler::unsubscribing_bytes));
+        self.expect_pending_work(handler.map_or(0, Handler::pending_bytes));
         self.handlers.forget(conn);
         self.admission.forget(conn);
     }

@@ -18,7 +18,7 @@ impl<D: Disk> Server<D> {
         incomplete_bytes: usize,
         now: Instant,
     ) {
-        let Some(duration) = long_turn_for(incomplete_bytes + handler.queued_bytes()) else {
+        let Some(duration) = long_turn_for(incomplete_bytes + handler.pending_bytes()) else {
             return;
         };
         self.announce_long_turn(duration, now);
@@ -27,16 +27,16 @@ impl<D: Disk> Server<D> {
         }
     }
 
-    /// One short command or the end of a connection ends all its subscriptions, and any number of
-    /// connections may end in one turn.
+    /// One short command, or the end of a connection, may work through all that its client has built up.
+    /// Any number of clients may do so in one turn.
     #[inline]
-    pub(super) fn expect_unsubscribing(&mut self, bytes: usize) {
-        if bytes == 0 {
+    pub(super) fn expect_pending_work(&mut self, pending_bytes: usize) {
+        if pending_bytes == 0 {
             return;
         }
         let (now, election) = (Instant::now(), self.config.election);
         let is_late = now - self.net.woke() >= election / 4;
-        if let Some(duration) = long_turn_for(bytes).max(is_late.then_some(election)) {
+        if let Some(duration) = long_turn_for(pending_bytes).max(is_late.then_some(election)) {
             self.announce_long_turn(duration, now);
         }
     }

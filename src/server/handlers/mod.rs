@@ -230,16 +230,10 @@ impl Handler {
         }
     }
 
-    /// The work that a Redis client has sent ahead of its next command or `EXEC`, in bytes.
+    /// The work that a Redis client has built up for its next command, in bytes.
     #[inline]
-    pub fn queued_bytes(&self) -> usize {
+    pub fn pending_bytes(&self) -> usize {
         if let Handler::Redis(client) = self { client.pending_bytes() } else { 0 }
-    }
-
-    /// The work of ending all subscriptions of a Redis client, in bytes.
-    #[inline]
-    pub fn unsubscribing_bytes(&self) -> usize {
-        if let Handler::Redis(client) = self { client.unsubscribing_bytes() } else { 0 }
     }
 
     /// Whether the other side is a node, or was dialled as one.

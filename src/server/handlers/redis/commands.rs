@@ -100,16 +100,12 @@ impl RedisHandler {
         }
     }
 
-    /// What the next command or `EXEC` has to work through, besides the bytes in the inbox.
+    /// What the next command may have to work through, besides the bytes in the inbox. `EXEC` takes all
+    /// that is queued, and `UNSUBSCRIBE` without names is as much work as if it named them all.
     #[inline]
     pub fn pending_bytes(&self) -> usize {
-        self.collected.bytes() + self.arrived.map_or(0, |it| it.arguments * WORD_BYTES)
-    }
-
-    /// `UNSUBSCRIBE` without names has as much to work through as if it named them all.
-    #[inline]
-    pub fn unsubscribing_bytes(&self) -> usize {
-        self.subscriptions.count() * WORD_BYTES
+        let words = self.arrived.map_or(0, |it| it.arguments) + self.subscriptions.count();
+        self.collected.bytes() + words * WORD_BYTES
     }
 
     /// Drops what has come of a command that is too long.
