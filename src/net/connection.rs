@@ -123,6 +123,8 @@ pub(super) struct Connection {
     pub(super) active_at: Instant,
     /// When one turn last read [`BULK_BYTES_MIN`] or more.
     pub(super) bulk_read_at: Option<Instant>,
+    /// Its outbox is only sent while more of its bytes are unread.
+    pub(super) delays_replies: bool,
     registered: Option<Interest>,
 }
 
@@ -176,6 +178,7 @@ impl Connection {
             newcomer_since: None,
             active_at: now,
             bulk_read_at: None,
+            delays_replies: false,
             registered: None,
         }
     }
@@ -319,6 +322,11 @@ impl Connection {
             Some(transport) => transport.send(&mut self.outbox, is_last),
             None => Ok(Flushed::Everything),
         }
+    }
+
+    /// Whether bytes have arrived that are not consumed, even if they are still in the socket.
+    pub(super) fn has_unread(&self) -> bool {
+        self.is_open() && (!self.inbox.bytes().is_empty() || (self.may_read && !self.half_closed))
     }
 
     /// Bytes that wait to be sent.

@@ -126,9 +126,16 @@ impl Net {
 
     /// Whether bytes have arrived that are not consumed, even if they are still in the socket.
     pub(crate) fn has_unread(&self, conn: ConnId) -> bool {
-        self.known(conn).is_some_and(|it| {
-            it.is_open() && (!it.inbox.bytes().is_empty() || (it.may_read && !it.half_closed))
-        })
+        self.known(conn).is_some_and(|it| it.has_unread())
+    }
+
+    /// While this holds, replies leave only when the client has sent more. So one that waits for them
+    /// falls silent, and one that does not wait is hardly delayed.
+    pub(crate) fn delay_last_replies(&mut self, conn: ConnId, delays_replies: bool) {
+        let Some(connection) = self.open(conn) else { return };
+        if std::mem::replace(&mut connection.delays_replies, delays_replies) && !delays_replies {
+            self.mark_dirty(conn);
+        }
     }
 
     /// Whether bytes have come in bulk in the last `time`, as those of a long pipeline do.

@@ -287,6 +287,7 @@ impl Net {
             }
             left -= if is_client { result.bytes } else { 0 };
             let news = result.bytes > 0 || std::mem::take(&mut connection.announce);
+            let releases_replies = connection.delays_replies && result.bytes > 0;
             let half_closed = connection.half_closed;
             let is_open = connection.phase == Phase::Open;
             let worth_telling = news && (half_closed || !connection.inbox.bytes().is_empty());
@@ -298,6 +299,9 @@ impl Net {
                 connection.acknowledge_handshake();
                 // Its next part, or what had to wait for its end.
                 self.mark_dirty(conn);
+            }
+            if releases_replies {
+                self.flush(conn);
             }
             self.time_newcomer(conn, is_handshaking);
             self.count_held(conn);
@@ -329,7 +333,11 @@ impl Net {
         let now = self.now;
         let Some(connection) = self.get(conn) else { return };
         let waiting = connection.outbox.len();
-        let flushed = connection.flush();
+        let flushed =
+            match connection.delays_replies && connection.is_open() && !connection.has_unread() {
+                true => Ok(Flushed::Part),
+                false => connection.flush(),
+            };
         let (len, max) = (connection.outbox.len(), connection.outbox_max);
         let is_flushing = connection.phase == Phase::Flushing;
         let (counted, unsent) = (connection.counted_unsent, connection.client_unsent());

@@ -20,8 +20,6 @@ const CLOSING_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long it goes on with a pipeline. A client that is cut off sends its writes again. Kubernetes and
 /// systemd wait longer before they kill a process.
 const PIPELINE_TIME_MAX: Duration = Duration::from_secs(20);
-/// The longest gap within a pipeline that it waits for.
-const PIPELINE_GAP_MAX: Duration = Duration::from_secs(1);
 /// A client that takes no reply for so long has stopped reading. Its kernel may buffer megabytes.
 const READING_GAP_MAX: Duration = Duration::from_secs(5);
 
@@ -50,16 +48,10 @@ struct Urgency {
     is_late: bool,
     /// A client that is silent for so long in the middle of a command is cut off.
     silence_max: Option<Duration>,
-    /// What remains of [`PIPELINE_TIME_MAX`].
-    time_left: Duration,
-}
-
-impl Urgency {
-    /// A shorter gap does not end a pipeline. Nothing on the wire marks that end, but a client that
-    /// sends many pipelines pauses longest between two. So this shrinks until it finds that pause.
-    fn pipeline_gap(self) -> Duration {
-        PIPELINE_GAP_MAX.mul_f64(self.time_left.div_duration_f64(PIPELINE_TIME_MAX))
-    }
+    /// A shorter gap does not end a pipeline.
+    pipeline_gap: Duration,
+    /// [`PIPELINE_TIME_MAX`] has passed.
+    is_over: bool,
 }
 
 impl Stopping {
@@ -144,10 +136,11 @@ impl<D: Disk> Server<D> {
         let urgency = Urgency {
             is_late: has_passed(closing_time),
             silence_max: has_passed(closing_time * 2).then_some(closing_time * 2),
-            time_left: (began + PIPELINE_TIME_MAX).saturating_duration_since(now),
+            pipeline_gap: closing_time / 2,
+            is_over: now >= began + PIPELINE_TIME_MAX,
         };
         let are_closed = self.close_between_commands(urgency);
-        if urgency.is_late && !urgency.time_left.is_zero() && self.has_moving_client() {
+        if urgency.is_late && !urgency.is_over && self.has_moving_client() {
             until = until.max(now + closing_time * 2);
             let closing = Some(Closing { began, until });
             self.stopping = Some(Stopping { why, closing, serves_until });
@@ -171,16 +164,16 @@ impl<D: Disk> Server<D> {
     /// it is late, a client is served until it pauses or waits for a job, and has no pop to confirm. A
     /// pipeline is finished. Returns whether all have ended.
     fn close_between_commands(&mut self, urgency: Urgency) -> bool {
-        let Urgency { is_late, silence_max, time_left } = urgency;
+        let Urgency { is_late, silence_max, pipeline_gap, is_over } = urgency;
         self.handlers.redis.is_closed = is_late;
         let mut are_closed = true;
         for conn in self.handlers.all.keys() {
-            let has_more = self.net.has_unread(conn)
-                || self.net.has_sent_bulk_within(conn, urgency.pipeline_gap());
+            let has_sent_bulk = self.net.has_sent_bulk_within(conn, pipeline_gap);
+            let has_more = has_sent_bulk || self.net.has_unread(conn);
             let awaits_replies = self.net.outbox_len(conn) > 0
                 || self.handlers.all.get(&conn).is_some_and(|it| it.owed().answers > 0);
             let is_silent = silence_max.is_some_and(|it| self.net.idle_time(conn) >= it);
-            let is_overdue = time_left.is_zero() || (is_silent && !awaits_replies);
+            let is_overdue = is_over || (is_silent && !awaits_replies);
             let is_quiet = self.net.idle_time(conn) >= QUIET_TIME;
             let client = match self.handlers.all.get_mut(&conn) {
                 Some(Handler::Redis(client)) => client,
@@ -191,6 +184,8 @@ impl<D: Disk> Server<D> {
                 }
                 _ => continue,
             };
+            // Nothing on the wire marks the end of a pipeline, but there a client waits for its replies.
+            self.net.delay_last_replies(conn, is_late && has_sent_bulk && !is_over);
             let pauses = is_quiet || client.command.is_some_and(|row| row.has(Flag::Blocking));
             let is_busy = client.collected.is_queueing()
                 || self.handlers.redis.held_pops.awaits_pop(&client.consumer);

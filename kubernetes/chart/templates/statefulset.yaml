@@ -34,7 +34,7 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      # After SIGTERM, a leader transfers leadership, and exits within four election timeouts (1.2 s).
+      # After SIGTERM, a node serves on for --stop-delay, and finishes its clients' pipelines within 20 s.
       # The rest is for a turn that waits for a slow disk, and for a node that leaves the cluster.
       terminationGracePeriodSeconds: 30
       # Service links would add variables such as RAFT_SERVICE_PORT=tcp://...

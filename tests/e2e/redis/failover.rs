@@ -124,24 +124,52 @@ fn a_stopping_node_finishes_a_pipeline_that_takes_many_election_timeouts() {
     assert!(cluster.await_exit(leader).success());
 }
 
-/// The node has answered each part before the next arrives.
+/// The node has executed each part before the next arrives. Its reply leaves with the next one.
 #[test]
 fn a_stopping_node_finishes_a_pipeline_that_arrives_in_parts() {
-    let mut cluster = Cluster::start(1, &["--election", "300ms"]);
-    cluster.await_leader();
-    let mut client = cluster.connect(0);
-    let mut replies = BufReader::new(client.try_clone().unwrap()).lines();
+    let mut cluster = Cluster::start(3, &["--election", "2s"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let [stopping, other] = others(leader);
+    let (mut client, mut observer) = (cluster.connect(stopping), Resp::connect(&cluster, other));
+    let mut count = 0;
     let mut send_part = || {
         client.write_all(&b"INCR n\r\n".repeat(200)).unwrap();
-        assert!(replies.by_ref().take(200).filter(|it| it.is_ok()).count() == 200);
+        count += 200;
+        await_condition("the part", || observer.ask("GET n") == count.to_string());
     };
     send_part();
-    cluster.ask_to_stop(0);
+    cluster.ask_to_stop(stopping);
     let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(3) {
+    while began.elapsed() < Duration::from_secs(5) {
         send_part();
     }
+    let replies = BufReader::new(client).lines().map(Result::unwrap);
+    assert!(replies.eq((1..=count).map(|number| format!(":{number}"))));
+    assert!(cluster.await_exit(stopping).success());
+}
+
+/// Each of these commands is as long as a part of a pipeline.
+#[test]
+fn a_stopping_node_ends_with_clients_that_wait_for_the_replies_to_long_commands() {
+    let mut cluster = Cluster::start(1, &["--election", "300ms"]);
+    cluster.await_leader();
+    let queues: String = (0..300).map(|queue| format!(" queue:{queue}")).collect();
+    let commands = [format!("RPUSH jobs {}\n", "j".repeat(2000)), format!("BRPOP{queues} 1\n")];
+    let clients = commands.map(|command| {
+        let mut client = cluster.connect(0);
+        let mut replies = BufReader::new(client.try_clone().unwrap()).lines();
+        let mut ask = move || {
+            client.write_all(command.as_bytes()).ok()?;
+            replies.next()?.ok().inspect(|reply| assert!(!reply.starts_with('-'), "{reply}"))
+        };
+        assert!(ask().is_some());
+        std::thread::spawn(move || std::iter::from_fn(ask).count())
+    });
+    let began = Instant::now();
+    cluster.ask_to_stop(0);
     assert!(cluster.await_exit(0).success());
+    assert!(began.elapsed() < Duration::from_secs(15), "it has waited as if for a pipeline");
+    clients.into_iter().for_each(|client| assert!(client.join().is_ok()));
 }
 
 #[test]
