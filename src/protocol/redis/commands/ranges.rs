@@ -12,8 +12,7 @@ pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[]
 const ROWS: &[Row] = &[
     command("keys", exactly(1), Anywhere, "readonly @keyspace @read @slow @dangerous", &[], keys)
         .doc("KEYS pattern", "the keys that match")
-        .differs("In order. In a `MULTI` without scripts, [very many keys](docs/limits.md) are an \
-            error."),
+        .differs("In order."),
     command("scan", at_least(1), NoMulti, "readonly @keyspace @read @slow", &[], scan)
         .doc("SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]",
             "keys in steps, from cursor 0 to cursor 0")
