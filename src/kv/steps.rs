@@ -291,7 +291,7 @@ impl StepsDone {
                     at,
                     until,
                 )?,
-                // Members below level 8 refuse a long `KEYS`, so these must, too.
+                // Below level 8 there is no allowance, and a long `KEYS` is refused as in 0.3.0.
                 Op::Read(ReadOp::Range(range), Sees::Keys(None))
                     if self.bounds.is_allowance && range.lists_all() =>
                 {
