@@ -2,7 +2,7 @@ apiVersion: v2
 name: raftkv
 description: A key/value store that Raft replicates, for data that must not be lost
 type: application
-version: 0.4.0
-appVersion: 0.4.0
+version: 0.5.0
+appVersion: 0.5.0
 kubeVersion: ">=1.29.0-0"
 home: https://raft.github.io/

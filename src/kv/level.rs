@@ -20,11 +20,13 @@ pub(crate) const COLLECTIONS_LEVEL: FeatureLevel = 7;
 /// removes due keys, and the Redis commands whose rows name it.
 /// Only [`Membership::level`] tells whether it is in force.
 pub(crate) const LEVEL_8: FeatureLevel = 8;
+/// The level of release 0.5.0. Like level 8, it is in force only by the members' agreement.
+pub(crate) const LEVEL_9: FeatureLevel = 9;
 /// This program knows them all.
-pub const NEWEST_LEVEL: FeatureLevel = LEVEL_8;
+pub const NEWEST_LEVEL: FeatureLevel = LEVEL_9;
 /// The levels that members can agree on. Version 5 of the protocol only added messages.
-pub(crate) const LEVELS: [FeatureLevel; 6] =
-    [FIRST_LEVEL, 3, USERS_LEVEL, LARGE_LEVEL, COLLECTIONS_LEVEL, LEVEL_8];
+pub(crate) const LEVELS: [FeatureLevel; 7] =
+    [FIRST_LEVEL, 3, USERS_LEVEL, LARGE_LEVEL, COLLECTIONS_LEVEL, LEVEL_8, LEVEL_9];
 
 /// Whether this program knows the level on which the members have agreed.
 pub fn check_members(membership: &Membership) -> Result<(), Malformed> {

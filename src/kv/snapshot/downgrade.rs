@@ -6,17 +6,22 @@
 //! becomes part of the applied index. A state whose users, leases or functions would be lost is not
 //! converted.
 //! For a reader of version 5 only the head changes, because it knows no feature level above 6.
-//! For a program of feature level 7 only the level of the members changes.
+//! For a program of feature level 7 or 8 only the level of the members changes.
 
 use super::{
     Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION, VERSION_OF_KEYS, VERSION_OF_LOADS,
     VERSION_OF_USERS, read_head,
 };
 use crate::kv::level::members_count_versions;
-use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, Sessions, USERS_LEVEL};
+use crate::kv::{
+    COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, Sessions, USERS_LEVEL,
+};
+use crate::payload::put_membership;
 use crate::raft::{Index, Membership};
-use crate::util::codec::Reader;
+use crate::util::codec::{Reader, put_sized};
 
+/// A head begins with its version and four numbers.
+const BEFORE_MEMBERS_BYTES: usize = 1 + 4 * 8;
 /// The bytes of an item besides its key and value: two lengths, its last change and its lifetime.
 const ITEM_BYTES: u64 = 4 + 8 + 8 + 4;
 /// The revision that created an item, and its version.
@@ -24,6 +29,8 @@ const VERSION_BYTES: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct Downgrade {
+    /// The version of the protocol that the reader speaks.
+    protocol: FeatureLevel,
     /// The newest version that the reader knows.
     version: u8,
     /// The length of the snapshot that is converted.
@@ -50,11 +57,12 @@ pub(crate) struct Outline {
 impl Downgrade {
     /// Whether a program that speaks this version of the protocol may need it.
     pub fn is_needed(protocol: FeatureLevel) -> bool {
-        protocol < LEVEL_8
+        protocol < LEVEL_9
     }
 
     pub fn new(protocol: FeatureLevel, source_bytes: u64) -> Self {
         Downgrade {
+            protocol,
             version: match protocol {
                 COLLECTIONS_LEVEL.. => VERSION,
                 LARGE_LEVEL.. => VERSION_OF_LOADS,
@@ -112,6 +120,10 @@ impl Downgrade {
         bytes: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<(), &'static str> {
+        if self.protocol >= LEVEL_8 {
+            self.lower_level(&head, bytes, out);
+            return Ok(());
+        }
         if !head.functions.is_empty() {
             return Err("functions");
         }
@@ -170,6 +182,19 @@ impl Downgrade {
         figures.put(out, &membership, &Sessions::default(), &head.users, &head.leases);
         self.outline = Some(Outline { index, bytes: (out.len() - before) as u64 + self.missing });
         Ok(())
+    }
+
+    /// Copies the `bytes` of a head, with the reader's level for the members.
+    fn lower_level(&mut self, head: &Head, bytes: &[u8], out: &mut Vec<u8>) {
+        let level = head.membership.level.min(self.protocol);
+        let membership = Membership { level, ..Membership::clone(&head.membership) };
+        let before = out.len();
+        out.extend_from_slice(&bytes[..BEFORE_MEMBERS_BYTES]);
+        put_sized(out, |out| put_membership(out, &membership));
+        // The level does not change the length of the members.
+        out.extend_from_slice(&bytes[out.len() - before..]);
+        self.missing = self.source_bytes.saturating_sub(bytes.len() as u64);
+        self.outline = Some(Outline { index: head.figures.applied, bytes: self.source_bytes });
     }
 
     /// Returns the beginning of a length whose end is in the next piece.
