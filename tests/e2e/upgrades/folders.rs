@@ -2,8 +2,8 @@
 //! goes on.
 
 use super::packed::{pack, unpack};
-use super::{ALL, COLLECTIONS_LEVEL, RELEASES, Release, Version, etcd_call};
-use crate::support::processes::{Cluster, STEADY, run};
+use super::{ALL, COLLECTIONS_LEVEL, LEVEL_8, RELEASES, Release, Version, etcd_call};
+use crate::support::processes::{Cluster, STEADY, await_condition, run};
 use crate::support::redis_data::{KEYS, contents, succeed, write_all_types};
 use crate::support::resp::Resp;
 use raftkv::kv::USERS_LEVEL;
@@ -138,6 +138,58 @@ fn check_level_7(release: Release, cluster: &Cluster, prefixes: &[&str]) {
     assert_eq!(found, expected);
 }
 
+/// Writes a library, a user with a selector, a protected queue, and keys through the commands of level 8.
+/// Each node gets some of them, so that the log has forwarded entries.
+fn write_level_8(release: Release, cluster: &Cluster, n: u8) {
+    if release.level < LEVEL_8 {
+        return;
+    }
+    let mut clients = ALL.map(|node| Resp::connect(cluster, node));
+    let function = "function(keys) return redis.call('pfadd', keys[1], 'eve') end";
+    let code = format!("#!lua name=library{n}\nredis.register_function('visit{n}', {function})");
+    clients[0].send(&["FUNCTION", "LOAD", &code]);
+    assert_eq!(clients[0].hear(), format!("library{n}"));
+    let lines = "ACL SETUSER selective@ on nopass (~bits@ +get); QUEUES PROTECT delivered:jobs@; \
+        PFADD visitors@ ann bob; FCALL visit@ 1 visitors@; BITFIELD bits@ SET u8 0 65; \
+        GEOADD places@ 13.361389 38.115556 Palermo; HSETEX fields@ PXAT 4102444800000 FIELDS 2 a 1 b 2; \
+        HGETDEL fields@ FIELDS 1 b; RPUSH jobs@ a b c; LPOP jobs@";
+    for (at, line) in lines.split("; ").enumerate() {
+        cluster.await_same_applied();
+        succeed(&mut clients[at % 3], &line.replace('@', &n.to_string()));
+    }
+    succeed(&mut clients[0], &format!("SET {} long", long_key(n)));
+    await_condition("the pop to be confirmed", || {
+        cluster.info(0).is_some_and(|info| info["held_elements"] == "0")
+    });
+}
+
+/// Too long for the earlier levels.
+fn long_key(n: u8) -> String {
+    n.to_string().repeat(5000)
+}
+
+fn check_level_8(release: Release, cluster: &Cluster, numbers: &[u8]) {
+    if release.level < LEVEL_8 {
+        return;
+    }
+    for n in numbers {
+        let mut client = Resp::connect(cluster, 0);
+        let queues = client.ask("QUEUES LIST");
+        assert!(queues.contains(&format!("jobs{n}")), "{queues}");
+        client.expect(&[
+            (&format!("PFCOUNT visitors{n}"), ":3"),
+            (&format!("FCALL visit{n} 1 visitors{n}"), ":0"),
+            (&format!("GEOHASH places{n} Palermo"), "[sqc8b49rny0]"),
+            (&format!("HPEXPIRETIME fields{n} FIELDS 2 a b"), &format!("[:{FAR} :-2]")),
+            (&format!("LRANGE jobs{n} 0 -1"), "[b c]"),
+            (&format!("GET {}", long_key(*n)), "long"),
+            (&format!("AUTH selective{n} any"), "+OK"),
+            (&format!("GET bits{n}"), "A"),
+        ]);
+        assert!(client.ask("GET colour").starts_with("-NOPERM "));
+    }
+}
+
 fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
     let mut cluster = opened(release, "stopped");
     for node in ALL {
@@ -151,6 +203,7 @@ fn a_stopped_cluster_of_the_previous_release_goes_on(release: Release) {
         check_level_4(release, &cluster, node);
     }
     check_level_7(release, &cluster, &[SAVED, LOADED, LOGGED]);
+    check_level_8(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     let mut client = Resp::connect(&cluster, 0);
     let session = client.ask("GET session");
     // It was carried out by the previous release.
@@ -174,6 +227,7 @@ fn a_killed_cluster_of_the_previous_release_has_all_that_was_answered(release: R
     check_contents(&mut client);
     check_level_4(release, &cluster, 0);
     check_level_7(release, &cluster, &[SAVED, LOADED, LOGGED]);
+    check_level_8(release, &cluster, &[IN_SNAPSHOT, IN_LOG]);
     let hits: usize = client.ask("GET hits").parse().expect("a number");
     assert!(hits >= ANSWERED, "{hits}");
     assert_eq!(client.ask("INCR hits"), format!(":{}", hits + 1));
@@ -190,6 +244,7 @@ fn a_backup_of_the_previous_release_is_restored(release: Release) {
     }
     check_contents(&mut Resp::connect(&cluster, 0));
     check_level_7(release, &cluster, &[SAVED]);
+    check_level_8(release, &cluster, &[IN_SNAPSHOT]);
     if release.level >= USERS_LEVEL {
         check_user_and_keys(&cluster, 0, IN_SNAPSHOT);
     }
@@ -225,6 +280,7 @@ fn write_fixtures(release: Release) {
     if release.level >= COLLECTIONS_LEVEL {
         write_level_7(&cluster, SAVED);
     }
+    write_level_8(release, &cluster, IN_SNAPSHOT);
     // Each leader takes a snapshot for its backup.
     let backup = kept(release, "all.backup");
     let backup = backup.to_str().expect("text");
@@ -242,12 +298,13 @@ fn write_fixtures(release: Release) {
         merge_level_7(release, &cluster);
         write_level_7(&cluster, LOGGED);
     }
+    write_level_8(release, &cluster, IN_LOG);
     cluster.await_same_applied();
     ALL.iter().for_each(|node| assert!(cluster.terminate(*node).success()));
     keep(release, &cluster, "stopped");
 
     ALL.iter().for_each(|node| Version::Released(release).start(&mut cluster, *node));
-    cluster.await_voters(&ALL);
+    await_replayed(&cluster);
     let mut client = Resp::connect(&cluster, 0);
     (0..2 * ANSWERED).for_each(|_| client.send(&["INCR", "hits"]));
     (1..=ANSWERED).for_each(|hits| assert_eq!(client.hear(), format!(":{hits}")));

@@ -11,6 +11,7 @@ macro_rules! for_each_release {
         for_each_release!(@in release_3d80abb, RELEASE_3D80ABB, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_5b691a0, RELEASE_5B691A0, $($(#[$attribute])* $test),*);
         for_each_release!(@in release_a6c336ad, RELEASE_A6C336AD, $($(#[$attribute])* $test),*);
+        for_each_release!(@in release_2287239b, RELEASE_2287239B, $($(#[$attribute])* $test),*);
     };
     (@in $module:ident, $release:ident, $($(#[$attribute:meta])* $test:ident),*) => {
         mod $module {
@@ -41,8 +42,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 const ALL: [usize; 3] = [0, 1, 2];
-/// The library does not export this level.
+/// The library does not export these levels.
 const COLLECTIONS_LEVEL: FeatureLevel = 7;
+const LEVEL_8: FeatureLevel = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Release {
@@ -55,8 +57,9 @@ const RELEASE_CC96E85: Release = Release { commit: "cc96e85", level: FIRST_LEVEL
 const RELEASE_3D80ABB: Release = Release { commit: "3d80abb", level: USERS_LEVEL };
 const RELEASE_5B691A0: Release = Release { commit: "5b691a0", level: LARGE_LEVEL };
 const RELEASE_A6C336AD: Release = Release { commit: "a6c336ad", level: COLLECTIONS_LEVEL };
-const RELEASES: [Release; 4] =
-    [RELEASE_CC96E85, RELEASE_3D80ABB, RELEASE_5B691A0, RELEASE_A6C336AD];
+const RELEASE_2287239B: Release = Release { commit: "2287239b", level: LEVEL_8 };
+const RELEASES: [Release; 5] =
+    [RELEASE_CC96E85, RELEASE_3D80ABB, RELEASE_5B691A0, RELEASE_A6C336AD, RELEASE_2287239B];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Version {

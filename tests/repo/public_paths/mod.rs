@@ -1,5 +1,7 @@
 //! Every public path of a release keeps compiling. What has moved since keeps an alias.
 
+#[path = "2287239b.rs"]
+mod release_2287239b;
 #[path = "3d80abb.rs"]
 mod release_3d80abb;
 #[path = "5b691a0.rs"]

@@ -1,6 +1,8 @@
 //! Rust programs that were written against a release, and that have to compile and work unchanged. They
 //! use every form of the client library that the "Upgrade notes" in CHANGELOG.md do not except.
 
+#[path = "2287239b.rs"]
+mod release_2287239b;
 #[path = "3d80abb.rs"]
 mod release_3d80abb;
 #[path = "5b691a0.rs"]
@@ -34,4 +36,10 @@ fn a_program_for_5b691a0_works() {
 fn a_program_for_a6c336ad_works() {
     let cluster = Cluster::start(1, &[]);
     release_a6c336ad::run(&cluster.address(cluster.await_leader()));
+}
+
+#[test]
+fn a_program_for_2287239b_works() {
+    let cluster = Cluster::start(1, &[]);
+    release_2287239b::run(&cluster.address(cluster.await_leader()));
 }
