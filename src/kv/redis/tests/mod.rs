@@ -5,6 +5,7 @@ mod bounds;
 mod garbage;
 mod pauses;
 mod payloads;
+mod pinned;
 mod snapshots;
 
 use super::{Db, Invocation, RedisOp, Writing, row_named};

@@ -1,5 +1,6 @@
-//! What a release has logged keeps its results. Each file here has entries of every opcode, each with the
-//! outcome, the digest and the revision that the release gave. A replay must give the same.
+//! What a release has logged keeps its results. `a6c336ad.entries` has entries of every opcode up to
+//! feature level 7, each with the outcome, the digest and the revision that the release gave. A replay
+//! must give the same. `src/kv/redis/tests/pinned/` records and replays the files of later releases.
 
 mod entries;
 
@@ -52,7 +53,7 @@ fn the_entries_of_release_a6c336ad_keep_their_results() {
 
 /// Run it in a checkout of the release, and name the file after that. Earlier files never change.
 #[test]
-#[ignore = "writes the entries of a new release: see CONTRIBUTING.md"]
+#[ignore = "writes entries of the feature levels up to 7"]
 fn written_anew() {
     let (mut file, mut machines) = (Vec::new(), [0, 7].map(machine_at));
     let mut generator = entries::Generator::new();

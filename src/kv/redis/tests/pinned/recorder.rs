@@ -1,0 +1,235 @@
+//! Generates the steps of a recording.
+
+use super::super::*;
+use super::{DIRECTORY, ENTRY, READ, RESET, SNAPSHOT, hash, observe};
+use crate::kv::collections::Type;
+use crate::kv::{
+    AddPolicy, Candidate, Envelope, Eviction, Function, FunctionsChange, Holder, LEVEL_8, Library,
+    Protected, QueuesChange, Range, ReadOp, RemoveDue, Stamp, UsersChange,
+};
+use crate::util::codec::{Reader, put_blob, put_u8, put_u32};
+use crate::util::resp::Version;
+
+const EARLIER_ENTRIES: usize = 3000;
+const RANDOM_ENTRIES: usize = 5000;
+/// So many entries lie between two looks at the whole state.
+const INSPECTION_ENTRIES: usize = 50;
+const POPS: &str =
+    "lpop l; rpop l 3; blpop l2 l 0; lmove l l2 left right; zpopmin z 2; bzpopmax z 0";
+/// The digest does not depend on the order of a list, nor on that of any reply.
+const ORDERED: &str =
+    "lrange l 0 -1; lrange l2 0 -1; hgetall h; smembers s; zrange z 0 -1; xrange x - +";
+
+struct Recorder {
+    machine: Machine,
+    rng: fastrand::Rng,
+    file: Vec<u8>,
+}
+
+pub fn record() -> Vec<u8> {
+    let rng = fastrand::Rng::with_seed(1);
+    let mut recorder = Recorder { machine: Machine::default(), rng, file: Vec::new() };
+    for part in [Recorder::earlier_entries, Recorder::random_entries, Recorder::many_keys] {
+        recorder.step(RESET, &[]);
+        part(&mut recorder);
+    }
+    recorder.file
+}
+
+/// The cursor in an encoded result that ends with a reply to `SCAN` or one of its relatives.
+fn cursor_in(result: &[u8]) -> u64 {
+    let text = String::from_utf8_lossy(result);
+    let (_, reply) = text.split_once("*2\r\n").expect("a cursor and a page");
+    reply.lines().nth(1).and_then(|it| it.parse().ok()).expect("a cursor")
+}
+
+impl Recorder {
+    /// Returns the first observation.
+    fn step(&mut self, kind: u8, input: &[u8]) -> Vec<u8> {
+        put_u8(&mut self.file, kind);
+        put_blob(&mut self.file, input);
+        let observations = observe(&mut self.machine, kind, input);
+        observations.iter().for_each(|(_, bytes)| put_u32(&mut self.file, hash(bytes)));
+        observations.into_iter().next().unwrap_or_default().1
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.machine.applied() * ENTRY_MS
+    }
+
+    /// Stamps the command as a leader does, and sometimes treats it as a forwarded one.
+    fn propose(&mut self, mut command: Vec<u8>) -> Vec<u8> {
+        let allowance_bytes = self.rng.bool().then_some(2 << 20);
+        let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes }.encode();
+        if self.rng.u32(0..10) == 0 {
+            let envelope = Envelope { node: 1, id: stamp, reply: &[], command: &command };
+            return self.step(ENTRY, &envelope.seal(stamp));
+        }
+        Command::stamp_in_place(&mut command, stamp);
+        self.step(ENTRY, &command)
+    }
+
+    fn scan(&mut self, db: Db, keys_max: u32, pattern: Option<&str>, only: Option<Type>) {
+        let range = Range {
+            start: [].into(),
+            end: None,
+            reverse: false,
+            pattern: pattern.map(|it| it.as_bytes().into()),
+            with_values: false,
+            keys_max,
+            partial: true,
+        };
+        let mut cursor = 0;
+        loop {
+            let mut read = Vec::new();
+            ReadOp::page(db, cursor, range.clone(), only).encode(&mut read);
+            cursor = cursor_in(&self.step(READ, &read));
+            if cursor == 0 {
+                return;
+            }
+        }
+    }
+
+    fn inspect(&mut self) {
+        self.step(SNAPSHOT, &[]);
+        [0, 2].into_iter().for_each(|db| self.scan(db, 10, None, None));
+    }
+
+    /// These have sessions, leases, users, etcd's transactions and all typed operations.
+    fn earlier_entries(&mut self) {
+        let file = std::fs::read(format!("{DIRECTORY}/a6c336ad.entries")).expect("the fixture");
+        let mut reader = Reader::new(&file);
+        for number in 1..=EARLIER_ENTRIES {
+            self.step(ENTRY, reader.blob("command").expect("the fixture is whole"));
+            for _ in 0..6 {
+                reader.u64("result at an earlier level").expect("the fixture is whole");
+            }
+            if number % INSPECTION_ENTRIES == 0 {
+                self.inspect();
+            }
+        }
+    }
+
+    fn random_entries(&mut self) {
+        for number in 1..=RANDOM_ENTRIES {
+            let command = self.any_entry();
+            self.propose(command);
+            if number % INSPECTION_ENTRIES == 0 {
+                let reads: Vec<&str> = ORDERED.split("; ").collect();
+                self.propose(transaction(&lines(0, &reads), ANSWER_BYTES));
+                self.inspect();
+            }
+        }
+    }
+
+    fn any_entry(&mut self) -> Vec<u8> {
+        let key = KEYS[self.rng.usize(..KEYS.len())];
+        match self.rng.u32(0..100) {
+            0..3 => RemoveDue { stamp: self.now_ms(), key: key.as_bytes() }.to_bytes(),
+            3 => {
+                let (key, mut command) = (key.as_bytes(), Vec::new());
+                let modified = self.machine.store().modified(key) + self.rng.u64(0..2);
+                let candidate = Candidate { db: 0, key: key.into(), modified, bytes: 0 };
+                Eviction::push(&mut command, &candidate);
+                command
+            }
+            4 => self.functions(key).to_bytes(),
+            5 => {
+                let rules = b"reset on nopass (~a* +get) +select|0";
+                Command::Users(UsersChange::Set { name: key, rules }).to_bytes()
+            }
+            6..10 => self.queues().to_bytes(),
+            10..15 => self.held_pop(),
+            15..22 => self.script(),
+            _ => any_command(&mut self.rng),
+        }
+    }
+
+    fn functions(&mut self, name: &str) -> FunctionsChange {
+        let function = Function { name: name[..1].into(), flags: 1, description: None };
+        let library = Library::new(name.into(), b"code".to_vec(), vec![function]);
+        match self.rng.u32(0..8) {
+            0 => FunctionsChange::Add(AddPolicy::Append, vec![library]),
+            1 => FunctionsChange::Add(AddPolicy::Replace, vec![library]),
+            2 => FunctionsChange::Add(AddPolicy::Flush, vec![library]),
+            3 => FunctionsChange::Delete(name.into()),
+            _ => FunctionsChange::Load { replaces: self.rng.bool(), library },
+        }
+    }
+
+    fn queues(&mut self) -> QueuesChange {
+        let patterns = ["delivered:l*", "next-pop:l", "next-pop:z"][self.rng.usize(..3)];
+        let queues = Protected::parse_list(patterns).expect("they are rules");
+        match self.rng.u32(0..10) {
+            0 => QueuesChange::Unprotect(queues),
+            1..4 => QueuesChange::Protect(queues),
+            _ => {
+                let holders = self.machine.queues().holds().map(|hold| hold.holder);
+                let (confirmed, returned) = holders.partition(|_| self.rng.u32(0..4) == 0);
+                QueuesChange::Settle { confirmed, returned }
+            }
+        }
+    }
+
+    fn held_pop(&mut self) -> Vec<u8> {
+        let pop = self.machine.applied();
+        let holder = Holder { node: 1, connection: self.rng.u64(1..4), pop };
+        let holder = holder.to_bytes(self.rng.u64(0..2) * (pop - 1));
+        let line = self.rng.choice(POPS.split("; ").collect::<Vec<_>>()).expect("there are some");
+        with_words(line, |plain| {
+            let pop = Invocation { level: LEVEL_8, holder: Some(&holder), ..plain };
+            encode(RedisOp::to_write(0, Writing::Command(pop)))
+        })
+    }
+
+    /// Commands in RESP3 that have a script's time and seed, with or without a script's reply.
+    fn script(&mut self) -> Vec<u8> {
+        let (watched, mut steps) = (WatchedBuffer::default(), StepBuffer::default());
+        let moment = Some((self.now_ms(), self.rng.u64(..)));
+        let lines = std::iter::repeat_with(|| any_line(&mut self.rng));
+        for (db, line) in lines.filter(|it| it.1.starts_with(char::is_lowercase)).take(2) {
+            with_words(&line, |plain| {
+                let command = Invocation { moment, version: Version::Resp3, ..plain };
+                steps.push(&RedisOp::to_write(db, Writing::Command(command)).into());
+            });
+        }
+        let reply = self.rng.bool().then_some(&b"+reply\r\n"[..]);
+        let (watched, steps) = (watched.watched(), steps.steps());
+        let transaction = Transaction { watched, answer_bytes_max: ANSWER_BYTES, steps, reply };
+        encode(WriteOp::Timed { stamp: 0, op: TimedOp::Transaction(transaction) })
+    }
+
+    /// Enough keys and members for many pages. The keys expire at the same time, a few per entry.
+    fn many_keys(&mut self) {
+        let forms =
+            ["SET # v", "rpush # a", "hset # f v", "sadd # m", "zadd # 1 m", "xadd # * f v"];
+        for number in 0..420 {
+            let key = format!("{}:{number}", "k".repeat(1 + number % 37));
+            let write = forms[number % forms.len()].replace('#', &key);
+            let expiry = format!("PEXPIRE {key} {}", 5000 - self.now_ms());
+            let db = if number % 7 == 0 { 2 } else { 0 };
+            self.propose(transaction(&lines(db, &[&write, &expiry]), ANSWER_BYTES));
+        }
+        self.inspect();
+        self.scan(0, 25, Some("*:1*"), None);
+        self.scan(0, 100, None, Some(Type::List));
+        let fills = [("h", "hset", " m# #"), ("s", "sadd", " m#"), ("z", "zadd", " # m#")];
+        for (key, add, form) in fills {
+            let members: String = (0..700).map(|it| form.replace('#', &it.to_string())).collect();
+            self.propose(single(0, &format!("{add} {key}{members}")));
+            let mut cursor = 0;
+            loop {
+                let page = single(0, &format!("{key}scan {key} {cursor} count 20"));
+                cursor = cursor_in(&self.propose(page));
+                if cursor == 0 {
+                    break;
+                }
+            }
+        }
+        for keys_max in [1, 7, 100, 100, u32::MAX] {
+            self.propose(remove_expired(keys_max));
+            self.inspect();
+        }
+        assert_eq!(self.machine.store().total_keys(), fills.len());
+    }
+}
