@@ -37,7 +37,7 @@
 //! empty ones after it.
 //!
 //! The checksums of the file detect damage. The digest proves that the loaded state equals the frozen
-//! one.
+//! one. At every level it leaves out the order of lists, so that older programs can check it.
 
 mod downgrade;
 #[cfg(feature = "server")]
@@ -98,7 +98,7 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
         applied: machine.applied(),
         clock_ms: machine.clock_ms(),
         keys: store.len() as u64,
-        digest: store.digest(),
+        digest: store.digests().unordered,
         revisions: store.revisions(),
         key_and_value_bytes: store.bytes() as u64,
         loads: machine.loads,
@@ -366,7 +366,7 @@ impl Loader {
         {
             return Err(Malformed("snapshot: number of keys"));
         }
-        if self.store.digest() != head.figures.digest {
+        if self.store.digests().unordered != head.figures.digest {
             return Err(Malformed("snapshot: digest"));
         }
         if self.is_at_once {

@@ -4,16 +4,23 @@
 //! and the accounting of memory know nothing about types. A small collection is packed into one
 //! allocation, and a larger one is a tree. Which of the two a node uses is not part of the state.
 
-use super::element::{Element, joined};
+use super::element::{Element, hash_of, joined};
+use super::order::OrderHash;
 use crate::kv::tree::{self, Tree};
+use std::cell::Cell;
 use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// A packed collection begins with its layout, the number of its elements and their digest. Each element
-/// has the lengths of its key and value in one byte each, and then both.
+/// has the lengths of its key and value in one byte each, and then both. A list ends with the hash of
+/// its order, which does not count as its memory, because replicated results depend on that figure.
 const HEAD_BYTES: usize = 10;
+const ORDER_BYTES: usize = 8;
+/// The memory of a tree without elements. Part of the log's format: a change needs a feature level.
+const TREE_BASE_BYTES: usize = 96;
+/// A search moves the cursor of a list's order once in so many elements.
+const CURSOR_STEP_ELEMENTS: usize = 4096;
 const PACKED_BYTES_MAX: usize = 1024;
 const PACKED_ELEMENTS_MAX: usize = 128;
 
@@ -85,12 +92,18 @@ enum Form {
 struct Large {
     layout: Layout,
     digest: u64,
+    /// Only of a list. Readers may move its cursor.
+    order: Cell<OrderHash>,
     memory_bytes: usize,
     tree: Tree<Element>,
 }
 
-fn hash_of((key, value): Pair<'_>) -> u64 {
-    xxh3_64_with_seed(value, xxh3_64(key))
+/// A packed collection up to its last element, and the hash of its order if it is a list.
+fn split_order(bytes: &[u8]) -> (&[u8], Option<u64>) {
+    match bytes.split_last_chunk().filter(|_| bytes[0] == Layout::List as u8) {
+        Some((rest, order)) => (rest, Some(u64::from_be_bytes(*order))),
+        None => (bytes, None),
+    }
 }
 
 /// The packed element at the front, and the bytes after it.
@@ -110,9 +123,10 @@ fn skip_packed(mut bytes: &[u8], count: usize) -> &[u8] {
 
 impl Collection {
     pub fn new(layout: Layout) -> Self {
-        let mut head = [0; HEAD_BYTES];
-        head[0] = layout as u8;
-        Collection(Form::Packed(head.into()))
+        let mut bytes = [0; HEAD_BYTES + ORDER_BYTES];
+        bytes[0] = layout as u8;
+        let length = if layout == Layout::List { bytes.len() } else { HEAD_BYTES };
+        Collection(Form::Packed(bytes[..length].into()))
     }
 
     pub fn layout(&self) -> Layout {
@@ -156,9 +170,28 @@ impl Collection {
         }
     }
 
+    /// The hash of the order of a list; 0 for other types.
+    pub fn order_hash(&self) -> u64 {
+        match &self.0 {
+            Form::Packed(bytes) => split_order(bytes).1.unwrap_or(0),
+            Form::Large(large) => large.order.get().value,
+        }
+    }
+
+    /// A command that searches a list for a place to change calls this at each rank. The change then
+    /// need not hash all elements up to that place in one turn.
+    #[inline]
+    pub fn approach(&self, rank: usize) {
+        if rank.is_multiple_of(CURSOR_STEP_ELEMENTS)
+            && let Form::Large(large) = &self.0
+        {
+            large.seek(rank);
+        }
+    }
+
     pub fn memory_bytes(&self) -> usize {
         match &self.0 {
-            Form::Packed(bytes) => bytes.len(),
+            Form::Packed(bytes) => split_order(bytes).0.len(),
             Form::Large(large) => large.memory_bytes,
         }
     }
@@ -247,7 +280,13 @@ impl Collection {
 
     fn to_large(&self) -> Large {
         let (layout, tree) = (self.layout(), Tree::default());
-        let mut large = Large { layout, digest: 0, memory_bytes: 2 * size_of::<Large>(), tree };
+        let mut large = Large {
+            layout,
+            digest: 0,
+            order: Cell::default(),
+            memory_bytes: TREE_BASE_BYTES,
+            tree,
+        };
         for (rank, pair) in self.iter(0..self.len()).enumerate() {
             large.splice(rank, false, Some(pair));
         }
@@ -310,6 +349,7 @@ fn splice_packed(
     removes: bool,
     new: Option<Pair<'_>>,
 ) -> Option<Rc<[u8]>> {
+    let (bytes, order) = split_order(bytes);
     let from = skip_packed(&bytes[HEAD_BYTES..], rank);
     let before = &bytes[..bytes.len() - from.len()];
     let (old, after) =
@@ -324,25 +364,52 @@ fn splice_packed(
     {
         return None;
     }
-    let digest = super::number_at(bytes, 2).wrapping_add(new.map_or(0, hash_of));
-    let digest = digest.wrapping_sub(old.map_or(0, hash_of));
+    let (old, new) = (old.map(hash_of), new.map(hash_of));
+    let digest = super::number_at(bytes, 2).wrapping_add(new.unwrap_or(0));
+    let digest = digest.wrapping_sub(old.unwrap_or(0));
+    let order = order.map(OrderHash::of).map(|mut order| {
+        order.seek(rank, usize::from(bytes[1]), |ranks| {
+            let first = if ranks.start == rank { from } else { &bytes[HEAD_BYTES..] };
+            Elements(Source::Packed(first, ranks.len())).map(hash_of)
+        });
+        order.splice(rank, old, new);
+        order.value.to_be_bytes()
+    });
+    let order = order.as_ref().map_or(&[][..], |bytes| bytes);
     let mut head = [bytes[0], count as u8, 0, 0, 0, 0, 0, 0, 0, 0];
     head[2..].copy_from_slice(&digest.to_be_bytes());
-    Some(joined([&head, &before[HEAD_BYTES..], lengths, key, value, after]))
+    Some(joined([&head, &before[HEAD_BYTES..], lengths, key, value, after, order]))
 }
 
 impl Large {
     fn splice(&mut self, rank: usize, removes: bool, new: Option<Pair<'_>>) {
         let element = new.map(|(key, value)| Element::new(key, value));
-        self.digest = self.digest.wrapping_add(new.map_or(0, hash_of));
+        let new = element.as_ref().map(Element::hash);
         self.memory_bytes += element.as_ref().map_or(0, Element::memory_bytes);
+        let is_list = self.layout == Layout::List;
+        if is_list && removes != new.is_some() {
+            self.seek(rank);
+        }
         let old = match (element, removes) {
-            (Some(element), false) => return self.tree.insert(rank, element),
-            (Some(element), true) => std::mem::replace(self.tree.get_mut(rank), element),
-            (None, _) => self.tree.remove(rank),
+            (Some(element), false) => {
+                self.tree.insert(rank, element);
+                None
+            }
+            (Some(element), true) => Some(std::mem::replace(self.tree.get_mut(rank), element)),
+            (None, _) => Some(self.tree.remove(rank)),
         };
-        self.digest = self.digest.wrapping_sub(hash_of(old.pair()));
-        self.memory_bytes -= old.memory_bytes();
+        self.memory_bytes -= old.as_ref().map_or(0, Element::memory_bytes);
+        let old = old.as_ref().map(Element::hash);
+        self.digest = self.digest.wrapping_add(new.unwrap_or(0)).wrapping_sub(old.unwrap_or(0));
+        if is_list {
+            self.order.get_mut().splice(rank, old, new);
+        }
+    }
+
+    fn seek(&self, rank: usize) {
+        let mut order = self.order.get();
+        order.seek(rank, self.tree.len(), |ranks| self.tree.iter(ranks).map(Element::hash));
+        self.order.set(order);
     }
 }
 

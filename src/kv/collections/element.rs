@@ -3,6 +3,7 @@
 use crate::kv::tree::{Keyed, head_of, places_of};
 use std::cmp::Ordering;
 use std::rc::Rc;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// With these, an [`Element`] has 40 bytes.
 const SHORT_PAIR_BYTES_MAX: usize = 37;
@@ -21,7 +22,8 @@ pub(super) enum Element {
     },
     Shared {
         key_len: u32,
-        /// The beginning of the key. It decides most comparisons without a cache miss.
+        /// The beginning of the key. It decides most comparisons without a cache miss. After an empty
+        /// key, as in a list, the second half has the hash of the element.
         head: [u8; HEAD_BYTES],
         bytes: Rc<[u8]>,
     },
@@ -40,6 +42,10 @@ pub(super) fn joined<const N: usize>(parts: [&[u8]; N]) -> Rc<[u8]> {
     all
 }
 
+pub(super) fn hash_of((key, value): super::Pair<'_>) -> u64 {
+    xxh3_64_with_seed(value, xxh3_64(key))
+}
+
 impl Element {
     pub fn new(key: &[u8], value: &[u8]) -> Self {
         let len = key.len() + value.len();
@@ -51,6 +57,9 @@ impl Element {
         }
         let mut head = [0; HEAD_BYTES];
         head.iter_mut().zip(key).for_each(|(to, byte)| *to = *byte);
+        if key.is_empty() {
+            head[HEAD_BYTES / 2..].copy_from_slice(&hash_of((key, value)).to_be_bytes());
+        }
         let bytes = if key.is_empty() { value.into() } else { joined([key, value]) };
         Element::Shared { key_len: key.len() as u32, head, bytes }
     }
@@ -62,6 +71,15 @@ impl Element {
                 bytes[..usize::from(*len)].split_at(usize::from(*key_len))
             }
             Element::Shared { key_len, bytes, .. } => bytes.split_at(*key_len as usize),
+        }
+    }
+
+    /// For an element of a list, the time does not depend on its length.
+    #[inline]
+    pub fn hash(&self) -> u64 {
+        match self {
+            Element::Shared { key_len: 0, head, .. } => super::number_at(head, HEAD_BYTES / 2),
+            _ => hash_of(self.pair()),
         }
     }
 

@@ -10,6 +10,7 @@
 mod collection;
 mod element;
 mod fields;
+mod order;
 mod remains;
 mod saved;
 mod sorted_set;
@@ -22,9 +23,9 @@ pub(super) use saved::{CollectionLoader, CollectionSaver};
 pub(crate) use sorted_set::{Scored, ordered, scored};
 pub(crate) use stream::{Consumer, EntryId, Group, Pending, PendingList, Top};
 
-use super::Key;
 use super::scan_hash::{ScanHash, scan_hash};
 use super::tree::{Keyed, Tree};
+use super::{FeatureLevel, Key, LEVEL_9};
 use crate::raft::Index;
 use element::Element;
 use std::fmt;
@@ -48,6 +49,31 @@ pub(crate) struct Slot {
     pub expires_at: u64,
 }
 
+/// The two parts of the digest of some keys. Each is a sum over those keys.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Digests {
+    pub unordered: u64,
+    pub of_order: u64,
+}
+
+impl Digests {
+    pub fn add(&mut self, other: Digests) {
+        self.unordered = self.unordered.wrapping_add(other.unordered);
+        self.of_order = self.of_order.wrapping_add(other.of_order);
+    }
+
+    fn remove(&mut self, other: Digests) {
+        self.unordered = self.unordered.wrapping_sub(other.unordered);
+        self.of_order = self.of_order.wrapping_sub(other.of_order);
+    }
+
+    /// The digest among members that have agreed on this level.
+    #[inline]
+    pub fn at(self, level: FeatureLevel) -> u64 {
+        self.unordered.wrapping_add(if level >= LEVEL_9 { self.of_order } else { 0 })
+    }
+}
+
 impl Keyed for Slot {
     fn key(&self) -> &[u8] {
         &self.key
@@ -55,10 +81,16 @@ impl Keyed for Slot {
 }
 
 impl Slot {
-    pub(super) fn digest(&self) -> u64 {
+    fn digest(&self) -> u64 {
         let of_elements = self.collection.digest().wrapping_add(self.collection.layout() as u64);
         let of_key = xxh3_64_with_seed(&self.key, of_elements);
         xxh3_64_with_seed(&self.expires_at.to_be_bytes(), of_key)
+    }
+
+    /// [`Slot::digest`], and what the order of a list adds from feature level 9 on.
+    pub(super) fn digests(&self) -> Digests {
+        let unordered = self.digest();
+        Digests { unordered, of_order: self.collection.order_hash().wrapping_mul(unordered | 1) }
     }
 
     pub fn memory_bytes(&self) -> usize {
@@ -84,7 +116,7 @@ pub(crate) struct Collections {
     due: Tree<Element>,
     /// The order of `SCAN`: each key after its hash.
     by_hash: Tree<Element>,
-    digest: u64,
+    digests: Digests,
     memory_bytes: usize,
     /// How many keys expire, and the sum of their times.
     expiring: (usize, u128),
@@ -99,8 +131,8 @@ impl Collections {
         self.len() == 0
     }
 
-    pub fn digest(&self) -> u64 {
-        self.digest
+    pub fn digests(&self) -> Digests {
+        self.digests
     }
 
     pub fn memory_bytes(&self) -> usize {
@@ -180,10 +212,11 @@ impl Collections {
             return Some((slot.collection.clone(), slot.expires_at));
         }
         let slot = self.slots.get_mut(rank);
-        let (digest, due_at) = (slot.digest(), slot.due_at());
+        let due_at = slot.due_at();
+        self.digests.remove(slot.digests());
         let empty = Collection::new(slot.collection.layout());
         let lent = std::mem::replace(&mut slot.collection, empty);
-        self.digest = self.digest.wrapping_sub(digest).wrapping_add(slot.digest());
+        self.digests.add(slot.digests());
         self.memory_bytes =
             self.memory_bytes - lent.memory_bytes() + slot.collection.memory_bytes();
         let (expires_at, now_due_at) = (slot.expires_at, slot.due_at());
@@ -204,11 +237,11 @@ impl Collections {
         let (keys, sum) = self.expiring;
         let (expires, at) = (usize::from(slot.expires_at > 0), u128::from(slot.expires_at));
         if is_added {
-            self.digest = self.digest.wrapping_add(slot.digest());
+            self.digests.add(slot.digests());
             self.memory_bytes += slot.memory_bytes();
             self.expiring = (keys + expires, sum + at);
         } else {
-            self.digest = self.digest.wrapping_sub(slot.digest());
+            self.digests.remove(slot.digests());
             self.memory_bytes -= slot.memory_bytes();
             self.expiring = (keys - expires, sum - at);
         }

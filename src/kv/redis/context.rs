@@ -545,7 +545,9 @@ impl Edit<'_> {
         if ranks.len() == self.len() && !self.is_empty() {
             return self.clear();
         }
-        for rank in ranks.rev() {
+        // A list changes fastest at its ends (`collections/order.rs`).
+        let is_front = ranks.start == 0 && self.key_type() == Type::List;
+        for rank in ranks.rev().map(|rank| if is_front { 0 } else { rank }) {
             let bytes = self.at(rank).map_or(0, |(key, value)| key.len() + value.len());
             self.remove_at(rank);
             self.context.step(bytes).await;

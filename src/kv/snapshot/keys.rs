@@ -6,11 +6,11 @@
 use super::returns::Returns;
 use super::{HEAD_BYTES_MAX, Head, Incomplete, next_item, read_head};
 use crate::kv::blobs::next_field;
-use crate::kv::collections::{CollectionLoader, Collections, Slot};
+use crate::kv::collections::{CollectionLoader, Collections, Digests, Slot};
 use crate::kv::history::HistoryLoader;
 use crate::kv::level::members_count_versions;
-use crate::kv::redis::{DATABASES, Db};
-use crate::kv::store::databases::digest_of_database;
+use crate::kv::redis::DATABASES;
+use crate::kv::store::databases::digests_of_database;
 use crate::kv::{
     Data, EntryMoment, Functions, Key, KeyStat, LARGE_LEVEL, Leases, Protected, Store, Users,
 };
@@ -46,10 +46,10 @@ impl SavedKey {
         self.expires_at = self.lease_ms.map_or(self.expires_at, |ms| now_ms.saturating_add(ms));
     }
 
-    fn digest_of_collection(&self) -> Option<u64> {
+    fn digests_of_collection(&self) -> Option<Digests> {
         let Data::Collection(collection) = &self.data else { return None };
         let (key, collection) = (self.key.clone(), collection.clone());
-        Some(Slot { key, collection, modified: 0, expires_at: self.expires_at }.digest())
+        Some(Slot { key, collection, modified: 0, expires_at: self.expires_at }.digests())
     }
 }
 
@@ -68,21 +68,24 @@ pub(crate) struct SavedState {
 
 /// For each database, the number of its keys and the sum of their digests.
 #[derive(Default)]
-struct Sums([(u64, u64); DATABASES]);
+struct Sums([(u64, Digests); DATABASES]);
 
 impl Sums {
-    fn add(&mut self, db: usize, digest: u64) {
-        self.0[db] = (self.0[db].0 + 1, self.0[db].1.wrapping_add(digest));
+    fn add(&mut self, db: usize, digests: Digests) {
+        self.0[db].0 += 1;
+        self.0[db].1.add(digests);
     }
 
     fn keys(&self) -> u64 {
         self.0.iter().map(|(keys, _)| keys).sum()
     }
 
-    fn digest(&self) -> u64 {
-        let others = self.0.iter().enumerate().skip(1).filter(|(_, (keys, _))| *keys > 0);
-        let others = others.map(|(db, (_, sum))| digest_of_database(db as Db, *sum));
-        others.fold(self.0[0].1, u64::wrapping_add)
+    fn digests(&self) -> Digests {
+        let mut digests = self.0[0].1;
+        for (db, (_, sum)) in (0..).zip(self.0).skip(1).filter(|(_, (keys, _))| *keys > 0) {
+            digests.add(digests_of_database(db, sum));
+        }
+        digests
     }
 }
 
@@ -198,7 +201,7 @@ impl KeyStream {
             // A string of database 0 may be in the way of a job, and these strings come last.
             if let Some(returns) = self.returns.take_if(|_| self.sections.is_empty()) {
                 for saved in returns.finish() {
-                    self.passed.add(saved.db, saved.digest_of_collection().unwrap_or_default());
+                    self.passed.add(saved.db, saved.digests_of_collection().unwrap_or_default());
                     keys.push(saved);
                 }
             }
@@ -213,7 +216,8 @@ impl KeyStream {
                 return Err(Malformed("snapshot: index of a key"));
             }
             *rest = after;
-            let (digest, expires_at) = (item.digest(), item.expires_at());
+            let digest = Digests { unordered: item.digest(), of_order: 0 };
+            let expires_at = item.expires_at();
             let stat = Some(item.stat(has_versions.then_some(0)));
             let data = Data::String(item.value);
             (SavedKey { db, key: key.into(), data, expires_at, lease_ms, stat }, digest)
@@ -221,7 +225,7 @@ impl KeyStream {
             let mut one = Collections::default();
             self.collections.feed(rest, &mut one, 1)?;
             let Some(slot) = one.iter(0..1).next() else { return Ok(false) };
-            (SavedKey::of_slot(db, slot), one.digest())
+            (SavedKey::of_slot(db, slot), one.digests())
         };
         section.left -= 1;
         if self.last.replace(saved.key.clone()).is_some_and(|last| *last >= *saved.key) {
@@ -244,19 +248,19 @@ impl KeyStream {
         if !self.unread.is_empty() || !self.sections.is_empty() {
             return Err(Malformed("snapshot: number of keys"));
         }
-        if self.read.digest() != figures.digest {
+        if self.read.digests().unordered != figures.digest {
             return Err(Malformed("snapshot: digest"));
         }
         let revision = figures.applied_revision();
         self.history.finish(revision)?;
         let summary = SnapshotSummary {
             keys: self.read.keys(),
-            digest: figures.digest,
+            digest: self.read.digests().at(membership.level),
             applied: figures.applied,
             cluster_id: membership.cluster_id,
             is_incomplete: figures.loads.is_incomplete(),
         };
-        let (keys, digest) = (self.passed.keys(), self.passed.digest());
+        let (keys, digest) = (self.passed.keys(), self.passed.digests().at(membership.level));
         let protected = queues.patterns().collect();
         Ok(SavedState { keys, digest, summary, revision, users, leases, functions, protected })
     }

@@ -2,6 +2,7 @@
 //! and a history. It owns a further store for each of the others, up to the highest one that was used.
 
 use super::Store;
+use crate::kv::collections::Digests;
 use crate::kv::redis::Db;
 use crate::raft::Index;
 use std::fmt;
@@ -88,10 +89,19 @@ impl Store {
 
     /// An empty database adds nothing, so nodes agree however many they have in memory.
     #[inline]
-    pub(super) fn digest_of_others(&self) -> u64 {
-        let filled = self.databases().skip(1).filter(|(_, store)| store.key_count() > 0);
-        let digests = filled.map(|(db, store)| digest_of_database(db, store.digest()));
-        digests.fold(0, u64::wrapping_add)
+    pub(crate) fn digests(&self) -> Digests {
+        let mut digests = self.own_digests();
+        for (db, store) in (1..).zip(&self.others.0).filter(|(_, store)| store.key_count() > 0) {
+            digests.add(digests_of_database(db, store.own_digests()));
+        }
+        digests
+    }
+
+    #[inline]
+    fn own_digests(&self) -> Digests {
+        let mut digests = self.collections.digests();
+        digests.add(Digests { unordered: self.contents.digest, of_order: 0 });
+        digests
     }
 
     pub(in crate::kv) fn flush_all(&mut self, at: Index) {
@@ -100,8 +110,9 @@ impl Store {
 }
 
 /// What a database with keys, other than database 0, adds to the digest of the store.
-pub(in crate::kv) fn digest_of_database(db: Db, digest_of_keys: u64) -> u64 {
-    xxh3_64_with_seed(&[db], digest_of_keys)
+pub(in crate::kv) fn digests_of_database(db: Db, of_keys: Digests) -> Digests {
+    let unordered = xxh3_64_with_seed(&[db], of_keys.unordered);
+    Digests { unordered, of_order: of_keys.of_order.wrapping_mul(unordered | 1) }
 }
 
 /// Shows only keys, so equal states look alike.

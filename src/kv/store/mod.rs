@@ -230,9 +230,9 @@ impl Store {
 
     /// A digest that is equal for equal contents, whatever their history: the sum of the hashes of all
     /// keys, in all databases. Each hash covers the key, its value and the time at which it expires.
+    /// From feature level 9 on, it also covers the order of a list.
     pub fn digest(&self) -> u64 {
-        let own = self.contents.digest.wrapping_add(self.collections.digest());
-        if self.others.0.is_empty() { own } else { own.wrapping_add(self.digest_of_others()) }
+        self.digests().at(self.agreed_level())
     }
 
     /// The newest changes.

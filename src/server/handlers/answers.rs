@@ -95,7 +95,10 @@ impl Handlers {
             *index = node.machine().revision_of(*index);
         }
         client.answered(asked.bytes());
-        let reply = ReplyFrame { id, body: ReplyBody::Answer(client.as_understood(answer)) };
+        let reply = ReplyFrame {
+            id,
+            body: ReplyBody::Answer(client.as_understood(answer, node.machine())),
+        };
         frame::put_frame(outbox, |out| reply.encode(out));
         self.streams.note_answer(conn);
     }

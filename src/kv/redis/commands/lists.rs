@@ -134,6 +134,7 @@ pub async fn linsert(cx: &Context, mut args: Args<'_>) -> Done {
             break;
         }
         rank += 1;
+        list.approach(rank);
         cx.step(other.len()).await;
     }
     if rank == list.len() {
@@ -158,6 +159,7 @@ pub async fn lrem(cx: &Context, mut args: Args<'_>) -> Done {
             removed += 1;
         } else {
             kept += 1;
+            list.approach(rank);
         }
         cx.step(bytes).await;
     }

@@ -8,7 +8,7 @@ use super::context::{Context, Question};
 use super::requests::ReplyTo;
 use super::users::{Login, NotAllowed, WRONG_PASSWORD};
 use crate::kv::redis::flush_all;
-use crate::kv::{Answer, Command, Failure, FailureCode, Opcode, Request, WriteOp};
+use crate::kv::{Answer, Command, Failure, FailureCode, Machine, Opcode, Request, WriteOp};
 use crate::node::{RequestKind, Routing, Sequence};
 use crate::protocol::acl::{self, Credentials};
 use crate::protocol::binary::client::{self, ReplyBody, ReplyFrame, RequestBody, RequestFrame};
@@ -58,7 +58,16 @@ impl BinaryClient {
     }
 
     /// An answer of the node in a form that this client can read.
-    pub fn as_understood(&mut self, answer: Answer) -> Answer {
+    pub fn as_understood(&mut self, mut answer: Answer, machine: &Machine) -> Answer {
+        // An older program compares the digest with that of a backup, which ignores the order of lists.
+        if let Answer::Digest { digest, keys, index, .. } = &mut answer
+            && self.older_backup.is_some()
+            && !machine.is_applying()
+        {
+            *digest = machine.store().digests().unordered;
+            *keys = machine.store().total_keys() as u64;
+            *index = machine.applied_revision();
+        }
         if matches!(&answer, Answer::Written { outcome, .. } if outcome.is_wrong_type()) {
             return Answer::Failed(Failure::wrong_type());
         }
