@@ -6,7 +6,7 @@ use super::requests::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::turn::APPLY_ENTRIES_PER_TURN;
 use super::{Node, NodeConfig, PeerMessage};
 use crate::kv::{Answer, FailureCode, FreeBudget, Machine};
-use crate::raft::{Entry, Index, LogRead, NodeId, Position, Raft, SnapshotChunk};
+use crate::raft::{Entry, Index, LogRead, NodeId, Position, Raft, SnapshotChunk, SnapshotRead};
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
@@ -59,6 +59,11 @@ impl Node {
     /// The file of a snapshot that a follower was receiving is gone.
     pub fn snapshot_is_gone(&mut self, position: Position) {
         self.raft.snapshot_is_gone(position);
+    }
+
+    /// See [`crate::raft::Raft::snapshot_read`].
+    pub(crate) fn snapshot_read(&mut self, read: &SnapshotRead, bytes: usize, is_last: bool) {
+        self.raft.snapshot_read(read, bytes, is_last);
     }
 
     /// Asks for a new snapshot, because the newest one cannot be read.

@@ -24,7 +24,13 @@ pub struct Transfer {
     pub position: Position,
     /// Bytes the follower is known to have.
     pub offset: u64,
-    /// A chunk is under way.
+    /// Where the next chunk begins, and whether that is the end of the snapshot.
+    pub next_offset: u64,
+    is_all_sent: bool,
+    /// A further chunk may follow so many bytes in flight. The window grows by each byte that arrives,
+    /// so a follower that takes nothing is sent one chunk at a time.
+    window_bytes: u64,
+    /// No further chunk may be sent now.
     pub awaiting: bool,
     /// Heartbeats since the follower last named another offset.
     silent_heartbeats: u32,
@@ -47,6 +53,9 @@ impl Transfer {
         Transfer {
             position,
             offset: 0,
+            next_offset: 0,
+            is_all_sent: false,
+            window_bytes: 0,
             awaiting: false,
             silent_heartbeats: 0,
             reached: 0,
@@ -60,12 +69,18 @@ impl Transfer {
 
     /// The follower has `offset` bytes. A chunk that was sent twice has two equal answers. If both led
     /// to the next chunk, all later ones would be sent twice too (RFC 1123, 4.2.3.1).
-    pub fn answered(&mut self, offset: u64) {
+    pub fn answered(&mut self, offset: u64, window_bytes_max: u64) {
         if offset == self.offset {
             return;
         }
-        self.offset = offset;
-        self.awaiting = false;
+        let before = std::mem::replace(&mut self.offset, offset);
+        if offset < before {
+            self.rewind();
+        } else {
+            self.window_bytes =
+                self.window_bytes.saturating_add(offset - before).min(window_bytes_max);
+            self.sent(self.next_offset.max(offset), self.is_all_sent && offset < self.next_offset);
+        }
         self.silent_heartbeats = 0;
         if offset > self.reached {
             self.reached = offset;
@@ -73,11 +88,24 @@ impl Transfer {
         }
     }
 
+    /// The chunks up to `end` are sent.
+    pub fn sent(&mut self, end: u64, is_all: bool) {
+        self.next_offset = end;
+        self.is_all_sent = is_all;
+        self.awaiting = is_all || end - self.offset > self.window_bytes;
+    }
+
+    /// The chunks in flight may be lost.
+    fn rewind(&mut self) {
+        self.window_bytes = 0;
+        self.sent(self.offset, false);
+    }
+
     fn heartbeat(&mut self) {
         self.silent_heartbeats = self.silent_heartbeats.saturating_add(1);
         self.stuck_heartbeats = self.stuck_heartbeats.saturating_add(1);
         if self.silent_heartbeats.is_multiple_of(RESEND_HEARTBEATS) {
-            self.awaiting = false;
+            self.rewind();
         }
     }
 }
@@ -232,7 +260,7 @@ impl Progress {
     pub fn found_contact(&mut self) {
         self.lost_contact();
         match &mut self.pace {
-            Pace::Snapshot(transfer) => transfer.awaiting = false,
+            Pace::Snapshot(transfer) => transfer.rewind(),
             pace => *pace = Pace::Probe { awaiting: false },
         }
         self.owes_message = true;

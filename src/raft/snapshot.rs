@@ -1,8 +1,9 @@
 //! Compaction and InstallSnapshot (section 7, Figure 13).
 //!
 //! Raft never sees the bytes of a snapshot, only positions and offsets. When a follower needs entries
-//! that the leader's log no longer has, the leader sends it the newest snapshot, one chunk at a time.
-//! Through `Ready` it asks its caller to read each chunk and send it.
+//! that the leader's log no longer has, the leader sends it the newest snapshot, one chunk per turn.
+//! Through `Ready` it asks its caller to read each chunk and send it. Up to `inflight_bytes_max` are in
+//! flight, so distance does not limit the rate.
 //!
 //! The follower answers how many bytes it has, and the leader goes on from there. So a transfer resumes
 //! after a lost connection, and starts again if the follower threw away what it had. A transfer belongs
@@ -78,8 +79,8 @@ impl Raft {
         self.snapshot.filter(|newest| self.log.connects_to(*newest))
     }
 
-    /// Asks the caller to read the next chunk for `to`, if that needs a snapshot and no chunk is under
-    /// way.
+    /// Asks the caller to read the next chunk for `to`, if that needs a snapshot and its window is not
+    /// full.
     pub(super) fn read_for(&mut self, to: NodeId) {
         let Some(newest) = self.snapshot_to_send() else { return };
         let term = self.hard_state.term;
@@ -93,8 +94,19 @@ impl Raft {
             *transfer = Transfer::new(newest);
         }
         if !std::mem::replace(&mut transfer.awaiting, true) {
-            let Transfer { position, offset, .. } = *transfer;
+            let Transfer { position, next_offset: offset, .. } = *transfer;
             self.snapshot_reads.push(SnapshotRead { to, term, position, offset });
+        }
+    }
+
+    /// The caller has read a chunk of this length, so the next one need not wait for an answer.
+    pub(crate) fn snapshot_read(&mut self, read: &SnapshotRead, bytes: usize, is_last: bool) {
+        if let RoleState::Leader(leadership) = &mut self.role
+            && let Some(progress) = leadership.progress.get_mut(&read.to)
+            && let Pace::Snapshot(transfer) = &mut progress.pace
+            && (transfer.position, transfer.next_offset) == (read.position, read.offset)
+        {
+            transfer.sent(read.offset + bytes as u64, is_last);
         }
     }
 
@@ -106,7 +118,7 @@ impl Raft {
         if let Pace::Snapshot(transfer) = &mut progress.pace
             && transfer.position == position
         {
-            transfer.answered(next);
+            transfer.answered(next, self.config.inflight_bytes_max as u64);
         }
     }
 

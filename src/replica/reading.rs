@@ -66,12 +66,14 @@ impl<D: Disk> Replica<D> {
             }
             Err(error) => return Err(error),
         };
+        let done = offset + data.len() as u64 >= file.payload_bytes;
+        self.node.snapshot_read(&SnapshotRead { offset, ..*read }, data.len(), done);
         let message = Message::InstallSnapshot {
             term,
             last_included_index: position.index,
             last_included_term: position.term,
             offset,
-            done: offset + data.len() as u64 >= file.payload_bytes,
+            done,
             data: data.into(),
         };
         Ok(Some((to, PeerMessage::Raft(message))))

@@ -10,12 +10,30 @@ use crate::kv::{Loader, Machine};
 use crate::raft::{Distrust, Position, SnapshotChunk, Term};
 use crate::wal::{Disk, SnapshotFile, SnapshotKind, WalError};
 
+/// The most pieces that wait behind a gap. The leader sends further ones again.
+const EARLY_PIECES_MAX: usize = 256;
+
 /// A snapshot that a leader sends.
 pub(super) struct Receiving {
     term: Term,
     position: Position,
     /// `None`: memory has become short.
     loader: Option<Loader>,
+    /// Pieces that have come after a gap. With them, a lost piece does not cost the whole window.
+    early: Vec<SnapshotChunk>,
+}
+
+impl Receiving {
+    fn keep_early(&mut self, chunk: SnapshotChunk, bytes_max: usize) {
+        let bytes: usize = self.early.iter().map(|it| it.data.len()).sum();
+        if self.early.len() < EARLY_PIECES_MAX && bytes < bytes_max {
+            self.early.push(chunk);
+        }
+    }
+
+    fn take_early(&mut self, offset: u64) -> Option<SnapshotChunk> {
+        self.early.extract_if(.., |it| it.offset <= offset).filter(|it| it.offset == offset).last()
+    }
 }
 
 impl<D: Disk> Replica<D> {
@@ -56,15 +74,18 @@ impl<D: Disk> Replica<D> {
             self.wal.begin_snapshot(SnapshotKind::Incoming, chunk.position)?;
             let SnapshotChunk { term, position, .. } = chunk;
             let loader = Some(Loader::with_history(self.node.machine().history().limits()));
-            self.receiving = Some(Receiving { term, position, loader });
+            self.receiving = Some(Receiving { term, position, loader, early: Vec::new() });
         }
         let progress = self.wal.snapshot_progress(SnapshotKind::Incoming);
         let have = progress.map_or(0, |(_, bytes)| bytes);
+        let receiving = self.receiving.as_mut().expect("it was just begun");
         if chunk.offset != have {
             self.node.snapshot_received(&chunk, have);
+            if chunk.offset > have {
+                receiving.keep_early(chunk, self.node.config().raft.inflight_bytes_max);
+            }
             return Ok(());
         }
-        let receiving = self.receiving.as_mut().expect("it was just begun");
         if self.node.is_short_of_memory() {
             receiving.loader = None;
         }
@@ -76,7 +97,11 @@ impl<D: Disk> Replica<D> {
         if chunk.done {
             return self.install(&chunk);
         }
-        self.node.snapshot_received(&chunk, have + chunk.data.len() as u64);
+        let have = have + chunk.data.len() as u64;
+        if let Some(next) = receiving.take_early(have) {
+            return self.receive_piece(next);
+        }
+        self.node.snapshot_received(&chunk, have);
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use crate::node::{DiskSpace, PeerMessage};
 use crate::protocol::binary::loaded_script::{LOADED_SCRIPT_VERSION, LoadedScript};
 use crate::protocol::binary::publication::{PUBLICATION_VERSION, Publication};
 use crate::protocol::binary::{frame, peer};
-use crate::raft::{NodeId, number};
+use crate::raft::{Message, NodeId, number};
 use std::time::{Duration, Instant};
 
 /// The most of Raft's messages that wait for a node that is no member, in bytes: short answers, and
@@ -24,6 +24,8 @@ const STATUS_EVERY: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy)]
 enum Lane {
     Raft,
+    /// A snapshot may keep the outbox filled for minutes, so messages for clients follow each piece.
+    Snapshot,
     /// It has the id of a forwarded request.
     Clients(Option<u64>),
 }
@@ -33,9 +35,13 @@ impl Peers {
     /// read, the message is lost, as on any network, and Raft sends again. A message for clients
     /// waits behind earlier ones.
     pub fn send(&mut self, net: &mut Net, to: NodeId, message: &PeerMessage, now: Instant) {
-        let is_for_clients =
-            matches!(message, PeerMessage::Forward { .. } | PeerMessage::ForwardReply { .. });
-        let lane = if is_for_clients { Lane::Clients(request_id(message)) } else { Lane::Raft };
+        let lane = match message {
+            PeerMessage::Forward { .. } | PeerMessage::ForwardReply { .. } => {
+                Lane::Clients(request_id(message))
+            }
+            PeerMessage::Raft(Message::InstallSnapshot { .. }) => Lane::Snapshot,
+            _ => Lane::Raft,
+        };
         self.announce_if_large(net, message);
         self.send_frame(net, to, lane, &|out| peer::encode(message, out), now);
     }
@@ -50,7 +56,7 @@ impl Peers {
         now: Instant,
     ) {
         let (is_for_clients, request) = match lane {
-            Lane::Raft => (false, None),
+            Lane::Raft | Lane::Snapshot => (false, None),
             Lane::Clients(request) => (true, request),
         };
         let max = self.outbox_bytes_max(to);
@@ -76,6 +82,9 @@ impl Peers {
         } else if let Some(outbox) = net.outbox(conn) {
             let before = outbox.len();
             frame::put_frame(outbox, encode);
+            if matches!(lane, Lane::Snapshot) {
+                link.forward_queue.fill(outbox, 0);
+            }
             link.traffic.sent_bytes += (outbox.len() - before) as u64;
         }
     }
