@@ -6,8 +6,8 @@ use super::redis::{Bounds, Db, Invocation, Listing, Reading, Run, Sees, Writable
 use super::transaction::STEP_ANSWER_BYTES;
 use super::units::OP_WORK;
 use super::{
-    EntryMoment, Found, Outcome, Range, ReadOp, Refusal, STEPS_MAX, StepOutcome, Steps, Store,
-    Transaction, WriteOp,
+    EntryMoment, Found, LEVEL_9, Outcome, Range, ReadOp, Refusal, STEPS_MAX, StepOutcome, Steps,
+    Store, Transaction, WriteOp,
 };
 use crate::raft::Index;
 use crate::util::resp::error_reply;
@@ -144,7 +144,8 @@ impl Execution {
         until: u64,
     ) -> Option<Vec<u8>> {
         if !command.1.may_be_given_up() {
-            return run(&mut self.present.command, store, command, (at, 0), self.bounds, until).0;
+            return run(&mut self.present.command, store, command, (at, 0), self.bounds, until)
+                .reply;
         }
         if self.present.command.is_none() {
             store.begin();
@@ -159,7 +160,7 @@ impl Execution {
                 run.fit_into(self.bounds.reply_bytes / 2);
             }
         }
-        let (reply, used, _) =
+        let SliceResult { reply, used, .. } =
             run(&mut self.present.command, store, command, (at, 0), Bounds::NONE, until);
         let Some(error) = self.bounds.exceeded_by(used) else {
             return reply.inspect(|_| store.commit());
@@ -214,8 +215,17 @@ fn moment_of(at: EntryMoment, step: u64) -> (u64, u64) {
     (at.now_ms, at.index ^ step.rotate_right(16))
 }
 
-/// Begins or continues a command. Returns its reply once it has ended, what it has used so far, and
-/// its [`Run::rewritten_bytes`].
+/// How far a command has come.
+struct SliceResult {
+    /// `None`: the command has paused.
+    reply: Option<Vec<u8>>,
+    used: Bounds,
+    /// See [`Run::rewritten_bytes`] and [`Run::is_refused`].
+    rewritten_bytes: usize,
+    is_refused: bool,
+}
+
+/// Begins or continues a command.
 fn run(
     command: &mut Option<Run>,
     store: &mut Store,
@@ -223,7 +233,7 @@ fn run(
     (at, step): (EntryMoment, u64),
     bounds: Bounds,
     until: u64,
-) -> (Option<Vec<u8>>, Bounds, usize) {
+) -> SliceResult {
     let slice = until.saturating_sub(store.work());
     let mut keyspace = Writable(store, at.index);
     let moment = moment_of(at, step);
@@ -234,11 +244,11 @@ fn run(
     let reply_bytes = run.used().reply_bytes.max(reply.as_ref().map_or(0, Vec::len));
     let used = Bounds { reply_bytes, ..run.used() };
     store.add_work(run.work() - work_before);
-    let rewritten_bytes = run.rewritten_bytes;
+    let (rewritten_bytes, is_refused) = (run.rewritten_bytes, run.is_refused());
     if reply.is_some() {
         command.take().into_iter().for_each(|command| store.discard_run(command));
     }
-    (reply, used, rewritten_bytes)
+    SliceResult { reply, used, rewritten_bytes, is_refused }
 }
 
 /// Whether there is only one step, which changes something and answers without a value. This decides
@@ -317,8 +327,12 @@ impl StepsDone {
     ) -> Result<(), Stop> {
         // What can be undone is judged here, for all commands together.
         let bounds = if self.can_undo { Bounds::NONE } else { self.bounds };
-        let (reply, used, rewritten_bytes) =
+        let SliceResult { reply, used, rewritten_bytes, is_refused } =
             run(command, store, invocation, (at, self.count), bounds, until);
+        // A script's step has changed a key at the leader, and the script's reply relies on that.
+        if is_refused && invocation.1.moment.is_some() && store.agreed_level() >= LEVEL_9 {
+            return Err(Stop::TooLarge);
+        }
         let used = self.used.plus(used);
         if self.can_undo && self.bounds.exceeded_by(used).is_some() {
             return Err(Stop::TooLarge);

@@ -13,7 +13,7 @@ use super::Node;
 use super::requests::failure;
 use crate::kv::op::Op;
 use crate::kv::redis::Bounds;
-use crate::kv::{Command, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL};
+use crate::kv::{Command, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL, Stamp};
 use crate::raft::QUEUED_BYTES_MAX;
 use std::cell::Cell;
 
@@ -167,6 +167,18 @@ impl Node {
     pub(crate) fn allowance_bytes(&self) -> Option<usize> {
         let memory = self.capacity.memory.as_ref().filter(|_| self.allows_large_requests())?;
         Some((memory.free_bytes_of_all() / 2).max(ALLOWANCE_BYTES_MIN))
+    }
+
+    /// The allowance of an entry with the effects of a script, exactly as its stamp will say it. Like
+    /// [`Node::script_memory_bytes`], it lets scripts drain a store when nothing is free.
+    pub(super) fn script_allowance_bytes(&self) -> Option<usize> {
+        let least = self.capacity.memory.as_ref()?.lowest_limit_bytes / 32;
+        Some(Stamp::rounded(self.allowance_bytes()?.max(least)))
+    }
+
+    /// The bounds within which every node will apply a write of the script that runs now.
+    pub(crate) fn bounds_of_script_write(&self) -> Bounds {
+        self.script_allowance_bytes().map_or(Bounds::MAX, Bounds::allowance)
     }
 
     /// The bounds of a command that only reads. A reply takes twice its length while its buffer is

@@ -331,6 +331,7 @@ impl Scripts {
             is_full: false,
             time: SCRIPT_TIME_MAX,
             memory_bytes: SCRIPT_MEMORY_MAX,
+            entry_bounds: crate::kv::redis::Bounds::MAX,
         };
         // Compiling has its own time.
         self.load(script)?;

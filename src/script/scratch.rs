@@ -48,6 +48,8 @@ pub(crate) struct Setting {
     pub time: Duration,
     /// What each script may allocate in the interpreter. Their keys and effects may take as much again.
     pub memory_bytes: usize,
+    /// The bounds of their entry. A write that exceeded them here would be given up when it is applied.
+    pub entry_bounds: Bounds,
 }
 
 /// What scripts want to do, and what that depends on.
@@ -263,7 +265,11 @@ impl<'a> Scratch<'a> {
 
     fn run(&mut self, command: (Db, Invocation<'_>), is_read: bool) -> Result<Vec<u8>, String> {
         self.keys.is_read = is_read;
-        let bounds = Bounds::allowance(self.setting.memory_bytes);
+        let mut bounds = Bounds::allowance(self.setting.memory_bytes);
+        if !is_read {
+            bounds.reply_bytes = bounds.reply_bytes.min(self.setting.entry_bounds.reply_bytes);
+            bounds.built_bytes = bounds.built_bytes.min(self.setting.entry_bounds.built_bytes);
+        }
         let mut run = Run::new((command.0, &command.1), self.moment(), &self.keys, bounds);
         let failure = loop {
             let reply = run.resume(&mut self.keys, SLICE_WORK);

@@ -236,6 +236,11 @@ impl Run {
         Bounds { work, reply_bytes, built_bytes, is_allowance: false }
     }
 
+    /// Whether the command has ended with an error before it could change anything.
+    pub fn is_refused(&self) -> bool {
+        self.has_failed && !self.has_written
+    }
+
     /// Why it is beyond its bounds, if it is.
     pub fn excess(&self) -> Option<String> {
         self.bounds.exceeded_by(self.used())

@@ -54,6 +54,8 @@ pub(in crate::node) struct Checked {
     /// At the leader, for a write that has a stamp or loads keys: the earliest expiry time that it may
     /// set.
     earliest_expiry_ms: Option<u64>,
+    /// The write has the effects of a script.
+    is_of_script: bool,
 }
 
 /// Who learns the outcome of an entry from the log if this leader cannot answer (`outcomes.rs`).
@@ -394,6 +396,7 @@ impl Node {
                     growth_bytes,
                     doubtful_bytes,
                     earliest_expiry_ms,
+                    is_of_script: measured_growth.is_some(),
                 }
             }
             Command::Txn(txn) => {
@@ -470,7 +473,12 @@ impl Node {
         if let Err(failure) = self.check_needs(needs) {
             return self.answer(origin, Answer::Failed(failure));
         }
-        let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes: self.allowance_bytes() };
+        let allowance_bytes = if checked.is_of_script {
+            self.script_allowance_bytes()
+        } else {
+            self.allowance_bytes()
+        };
+        let stamp = Stamp { now_ms: self.now_ms(), allowance_bytes };
         match caller {
             Caller::Peer { node, id, term, reply } => {
                 if !self.may_append_for(node, id, term) {

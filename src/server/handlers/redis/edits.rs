@@ -3,7 +3,7 @@
 
 use super::RedisHandler;
 use super::pending::{Pending, Progress};
-use crate::kv::{Answer, Limits, Outcome, Request};
+use crate::kv::{Answer, Limits, Outcome, Request, StepOutcome};
 use crate::node::{RequestKind, request_bytes};
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Action, Call, Edit, Edited, Reply, Scope, Support, answer_to_resp};
@@ -14,6 +14,8 @@ use crate::server::handlers::context::Context;
 const TRIES_MAX: u32 = 16;
 const CHANGED: &str =
     "TRYAGAIN the key is being changed by others all the time; nothing was done, try again";
+const STEP_FAILED: &str =
+    "INDETERMINATE a part of the command was refused; outcome unknown, read its keys";
 
 /// An edit in flight.
 #[derive(Debug)]
@@ -58,6 +60,12 @@ impl Editing {
             });
         };
         if let Some(reply) = self.reply.take() {
+            // The reply was computed before the write, so it counts only if no step has failed.
+            let has_failed = |step: &StepOutcome| {
+                step.as_reply().is_some()
+                    || matches!(step, StepOutcome::Written(Outcome::Refused(_)))
+            };
+            let reply = if steps.iter().any(has_failed) { error_reply(STEP_FAILED) } else { reply };
             return Some(Progress::Reply(reply));
         }
         if steps.iter().any(|step| step.as_reply().is_some())

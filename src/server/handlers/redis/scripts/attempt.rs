@@ -162,8 +162,17 @@ impl Attempt {
             }
         };
         let memory_bytes = node.script_memory_bytes().unwrap_or(usize::MAX / 8);
-        let setting =
-            Setting { limits, now_ms, seed, support, may_search, is_full, time, memory_bytes };
+        let setting = Setting {
+            limits,
+            now_ms,
+            seed,
+            support,
+            may_search,
+            is_full,
+            time,
+            memory_bytes,
+            entry_bounds: node.bounds_of_script_write(),
+        };
         let (users, login) = (node.machine().users(), Login::of_caller(&call.caller));
         let mut host = NodeHost { users, login, pubsub, monitors, denials: Vec::new(), node };
         let known = KnownKeys::All { store: node.machine().store(), unapplied };
