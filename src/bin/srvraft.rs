@@ -69,18 +69,25 @@ fn main() -> ExitCode {
                 Err(why) => format!("{set}-{ordinal} stays a member: {}\n", clean(&why)),
             })
         }
-        Ok(Invocation::Run(config)) => match run(*config) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => {
-                log::error!("{error}");
-                ExitCode::FAILURE
+        Ok(Invocation::Run(config)) => {
+            let tuning =
+                Tuning::from_args(std::env::args_os().skip(1), |it| std::env::var(it).ok());
+            match tuning.map(|tuning| run(*config, &tuning)) {
+                Ok(Ok(())) => ExitCode::SUCCESS,
+                Ok(Err(error)) => {
+                    log::error!("{error}");
+                    ExitCode::FAILURE
+                }
+                Err(error) => refuse_usage(&error),
             }
-        },
-        Err(UsageError(what)) => {
-            complain(&format!("{what}\nsrvraft --help lists all flags"));
-            ExitCode::from(EXIT_USAGE)
         }
+        Err(error) => refuse_usage(&error),
     }
+}
+
+fn refuse_usage(UsageError(what): &UsageError) -> ExitCode {
+    complain(&format!("{what}\nsrvraft --help lists all flags"));
+    ExitCode::from(EXIT_USAGE)
 }
 
 /// Without a flag or a variable, the memory limit is that of the container or the machine.
@@ -203,7 +210,7 @@ fn open_folder(config: &Config) -> Result<Folder, WalError> {
     Ok(Folder { identity, replica, opened, syncs })
 }
 
-fn run(mut config: Config) -> Result<(), ServerError> {
+fn run(mut config: Config, tuning: &Tuning) -> Result<(), ServerError> {
     start_logger(&config);
     limit_store(&mut config).map_err(ServerError::Memory)?;
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -233,8 +240,7 @@ fn run(mut config: Config) -> Result<(), ServerError> {
     // The process ends with the server. To free a million keys first would only take time.
     let mut server =
         ManuallyDrop::new(Server::new(config, identity, replica, syncs, Instant::now())?);
-    let tuning = Tuning::from_args(std::env::args_os().skip(1), |name| std::env::var(name).ok());
-    server.tune(&tuning.expect("the same flags have made the configuration"));
+    server.tune(tuning);
     how_to_connect.iter().for_each(|line| log::info!("{line}"));
     server.run()
 }

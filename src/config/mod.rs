@@ -10,6 +10,7 @@ mod leave;
 mod members;
 mod memory_limit;
 mod parse;
+mod password;
 mod recover;
 mod single;
 mod tls;
@@ -21,10 +22,10 @@ pub(crate) use help::{CHAPTERS, INTRODUCTION, SUMMARY, USAGE, commands};
 pub use leave::LeaveRequest;
 pub use members::{InitialMember, split_name};
 pub use parse::{parse_duration, parse_host_port, parse_size};
+pub(crate) use password::Password;
 pub use recover::RecoverRequest;
 pub(crate) use single::HTTP_PORT_OFFSET;
 pub use tls::TlsConfig;
-pub(crate) use tuning::Password;
 pub use tuning::Tuning;
 
 use crate::kv::{HistoryLimits, Limits};
@@ -57,7 +58,7 @@ pub struct Config {
     /// The number at the end of its name.
     pub number: u64,
     pub cluster: String,
-    /// The secret that nodes must know. `None`: nothing proves who a node is.
+    /// The secret that nodes must know. `None`: the cluster has none.
     pub cluster_secret_file: Option<PathBuf>,
     /// Nodes without a secret are accepted, too.
     pub cluster_secret_optional: bool,

@@ -1,11 +1,13 @@
 //! The flags that are newer than [`super::Config`]. Programs may name all its fields, so it gets no
 //! more.
 
+use super::flags::Raw;
 use super::typed::{self, Typed};
-use super::{UsageError, node_flags, unknown_flag};
-use crate::kv::{Evictable, PasswordHash, Protected};
-use crate::protocol::acl::{PASSWORD_CHARS_MIN, hash_password};
+use super::{Password, UsageError, node_flags, unknown_flag};
+use crate::kv::{Evictable, Protected};
+use crate::util::watched_files::read_file;
 use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,27 +16,34 @@ pub struct Tuning {
     pub(crate) evictable: Evictable,
     pub(crate) stop_delay: Duration,
     pub(crate) protected_queues: Vec<Protected>,
-    pub(crate) password: Option<Password>,
+    /// From `--requirepass`, or from `password_file`.
+    pub(crate) passwords: Vec<Password>,
+    pub(crate) password_file: Option<PathBuf>,
+    pub(crate) join_passwords: Vec<Password>,
+    /// The domain in which nodes find each other by their names, if there is no `--peers`.
+    pub(crate) subdomain: Option<String>,
     pub(crate) is_cluster_mode: bool,
 }
 
-/// What is kept of `--requirepass`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Password {
-    pub hash: PasswordHash,
-    pub is_short: bool,
+fn read_passwords(flag: &str, path: Option<&Path>) -> Result<Vec<Password>, UsageError> {
+    let Some(path) = path else { return Ok(Vec::new()) };
+    let passwords = read_file(path).and_then(|bytes| Password::all_in(&bytes));
+    passwords.map_err(|what| UsageError(format!("{flag}: {what}")))
 }
 
-impl Password {
-    /// As in Redis, an empty one is none.
-    pub(super) fn of(text: &str) -> Option<Password> {
-        let (hash, is_short) = (hash_password(text.as_bytes()), text.len() < PASSWORD_CHARS_MIN);
-        (!text.is_empty()).then_some(Password { hash, is_short })
+fn required_passwords(raw: &Raw) -> Result<Vec<Password>, UsageError> {
+    match (&raw.password, raw.password_file.as_deref()) {
+        (Some(_), Some(_)) => {
+            Err(UsageError("give either --requirepass or --requirepass-file, not both".to_owned()))
+        }
+        (Some(password), None) => Ok(vec![password.clone()]),
+        (None, path) => read_passwords("--requirepass-file", path),
     }
 }
 
 impl Tuning {
-    /// From the same command line and environment as [`super::Config::from_args`].
+    /// From the same command line and environment as [`super::Config::from_args`]. Reads the files
+    /// with passwords.
     pub fn from_args(
         args: impl IntoIterator<Item = OsString>,
         env: impl Fn(&str) -> Option<String>,
@@ -42,11 +51,18 @@ impl Tuning {
         let flags = node_flags();
         match typed::read(&flags, args.into_iter().collect::<Vec<_>>(), &env, unknown_flag)? {
             Typed::Values(raw, _) => Ok(Tuning {
+                passwords: required_passwords(&raw)?,
+                password_file: raw.password_file,
+                join_passwords: read_passwords(
+                    "--join-password-file",
+                    raw.join_password_file.as_deref(),
+                )?,
+                subdomain: env("MISUBDOMINIODNS")
+                    .filter(|it| !it.is_empty() && raw.peers.is_none()),
                 script_timeout: raw.script_timeout,
                 evictable: raw.evictable,
                 stop_delay: raw.stop_delay,
                 protected_queues: raw.protect_queues,
-                password: raw.password,
                 is_cluster_mode: raw.is_cluster_mode,
             }),
             Typed::Help | Typed::Version => Ok(Tuning::default()),

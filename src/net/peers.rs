@@ -14,6 +14,12 @@ impl Net {
         self.dialer.dial(peer, now);
     }
 
+    /// Like `dial`, but without a pause, and also while the peer has a connection to this node.
+    pub(crate) fn call_back(&mut self, peer: u64, now: Instant) {
+        self.now = self.now.max(now);
+        self.dialer.call_back(peer, now);
+    }
+
     /// Adds a peer that was not in the configuration, or changes its address.
     pub fn know_peer(&mut self, address: PeerAddress) {
         self.dialer.know(address);

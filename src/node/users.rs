@@ -29,6 +29,11 @@ impl Node {
         self.machine.applied() >= self.users_known_at.min(self.raft.log().last().index)
     }
 
+    /// Whether this node may have had users before its start that it has not applied again.
+    pub(crate) fn may_lack_users(&self) -> bool {
+        !self.has_caught_up_once() && (!self.knows_users() || self.raft.is_damaged())
+    }
+
     /// Whether this node has a state that it may show.
     pub fn has_state(&self) -> bool {
         self.machine.applied() > 0 && self.divergence.is_none() && self.knows_users()

@@ -11,6 +11,7 @@ use super::handlers::context::Context;
 use super::handlers::redis::blocking::Waking;
 use super::handlers::users::Login;
 use super::observe::Surroundings;
+use super::peers::Evidence;
 use super::peers::forward_queue::PEER_ANSWERS_BYTES_MAX;
 use super::peers::handshake::{Met, take_frame, take_magic};
 use crate::kv::{Answer, Failure, FailureCode};
@@ -18,6 +19,7 @@ use crate::net::tls::HANDSHAKE_FAILED;
 use crate::net::{ConnId, Net};
 use crate::node::{self, Node, PeerMessage};
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
+use crate::protocol::binary::credentials::read_known_members;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::binary::loaded_script::LoadedScript;
 use crate::protocol::binary::long_turn::LongTurn;
@@ -190,9 +192,10 @@ impl<D: Disk> Server<D> {
             Handler::AwaitingWelcome { peer, hello, .. } => {
                 self.peers.take_welcome(&mut self.net, conn, *peer, hello, now)?
             }
-            Handler::AwaitingProof { peer, greetings } => {
-                self.peers.take_proof(&mut self.net, conn, peer, greetings, now)?;
-                Met::Peer(node::Peer::clone(peer))
+            Handler::AwaitingProof { peer, exchange } => {
+                let met = self.peers.take_proof(&mut self.net, conn, peer, exchange, now)?;
+                let Some(met) = met else { return Ok(()) };
+                met
             }
             Handler::Peer { peer } => return self.hear_peer(conn, *peer, now),
             _ => unreachable!("clients are heard elsewhere"),
@@ -206,17 +209,21 @@ impl<D: Disk> Server<D> {
                     self.handlers.access.penalties.hold(conn);
                 }
             }
-            Met::Peer(peer) => self.meet_peer(conn, handler, peer, now),
-            Met::Unproved(peer, greetings) => {
-                *handler = Handler::AwaitingProof { peer, greetings };
+            Met::Peer(peer, evidence) => {
+                *handler = Handler::Peer { peer: peer.id };
+                self.meet_peer(conn, peer, evidence, now);
+            }
+            Met::Unproved(peer, exchange) => {
+                *handler = Handler::AwaitingProof { peer, exchange };
             }
         }
         Ok(())
     }
 
-    fn meet_peer(&mut self, conn: ConnId, handler: &mut Handler, peer: node::Peer, now: Instant) {
-        *handler = Handler::Peer { peer: peer.id };
-        if let Some((replaced, before)) = self.peers.attach(&mut self.net, conn, &peer, now) {
+    fn meet_peer(&mut self, conn: ConnId, peer: node::Peer, evidence: Evidence, now: Instant) {
+        if let Some((replaced, before)) =
+            self.peers.attach(&mut self.net, conn, &peer, evidence, now)
+        {
             self.close(replaced, "replaced by a newer connection", now);
             self.lose_peer(before);
         }
@@ -234,6 +241,10 @@ impl<D: Disk> Server<D> {
             }
             if let Some(limit) = MemoryLimit::decode(payload)? {
                 self.peers.note_memory_limit(from, limit);
+                return Ok(None);
+            }
+            if let Some(members) = read_known_members(payload)? {
+                self.peers.note_known_members(from, members);
                 return Ok(None);
             }
             long_turn = LongTurn::decode(payload)?;

@@ -31,17 +31,16 @@ mod silence;
 mod sockets;
 mod stopping;
 
-use crate::config::{Config, Password, Tuning};
-use crate::kv::{Answer, DEFAULT_USER};
+use crate::config::{Config, Tuning};
+use crate::kv::Answer;
 use crate::net::clock::since_boot;
 use crate::net::notify::notify;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
 use crate::node::{Outgoing, Ticket};
-use crate::protocol::acl::short_password_warning;
 use crate::protocol::binary::long_turn::LongTurn;
 use crate::replica::{Replica, Speech};
 use crate::util::stamp::unix_ms;
-use crate::wal::{Disk, Identity};
+use crate::wal::{Disk, Identity, PASSWORDS_FILE};
 use admission::Admission;
 use admission::history::LONG_HISTORY_TIME;
 use handlers::redis::held_pops::SETTLE_TICKET;
@@ -107,13 +106,6 @@ impl<D: Disk> Server<D> {
             replica.node().raft().log().last().index,
             replica.node().raft().term()
         );
-        if !net.local_addr().ip().is_loopback() && !peers.demands_proof() {
-            warn!(
-                "nothing proves who a node is: anyone who reaches {} can act as a member. Give all \
-                 nodes the same --cluster-secret-file, or certificates",
-                net.local_addr()
-            );
-        }
         let is_leaving = replica.wal().is_leaving().map_err(ServerError::Wal)?;
         let departure = LeaveStage::at_start(is_leaving, now);
         replica.inputs().set_time(unix_ms());
@@ -154,16 +146,23 @@ impl<D: Disk> Server<D> {
         self.stop_delay = tuning.stop_delay;
         self.handlers.redis.held_pops.configure(tuning.protected_queues.clone());
         self.handlers.redis.is_cluster_mode = tuning.is_cluster_mode;
-        if let Some(Password { hash, is_short }) = tuning.password {
-            if is_short {
-                warn!("--requirepass: {}", short_password_warning(DEFAULT_USER));
-            }
-            self.handlers.access.require_password(hash, Instant::now());
-        }
+        let (access, node, now) = (&mut self.handlers.access, self.replica.node(), Instant::now());
+        access.require_password(tuning, self.config.data_dir.join(PASSWORDS_FILE), node, now);
+        self.peers.set_required_passwords(&tuning.passwords, access.lacks_required_password(node));
+        self.peers.set_join_passwords(&tuning.join_passwords);
+        self.peers.set_subdomain(tuning.subdomain.clone());
+        self.peers.follow(&mut self.net, node, now);
     }
 
     /// Runs until a signal asks it to stop.
     pub fn run(&mut self) -> Result<(), ServerError> {
+        if !self.net.local_addr().ip().is_loopback() && !self.peers.demands_proof() {
+            warn!(
+                "nothing proves who a node is: anyone who reaches {} can act as a member. Give all \
+                 nodes the same --requirepass or --cluster-secret-file, or certificates",
+                self.net.local_addr()
+            );
+        }
         notify("READY=1");
         self.measure_memory(0);
         let (mut events, mut ended) = (Vec::new(), Instant::now());

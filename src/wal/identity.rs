@@ -38,6 +38,8 @@ pub const MAX_NAME_BYTES: usize = 255;
 pub const LEAVE_FILE: &str = "leave";
 const LEAVING_FILE: &str = "leaving";
 const LEFT_FILE: &str = "left";
+/// The server keeps the hashes of earlier passwords in it.
+pub(crate) const PASSWORDS_FILE: &str = "passwords";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
@@ -237,6 +239,8 @@ fn empty<D: Disk>(disk: &mut D) -> Result<(), WalError> {
             SET_ASIDE,
             LEAVE_FILE,
             LEAVING_FILE,
+            PASSWORDS_FILE,
+            "passwords.tmp",
         ];
         let series = ["snapshot-", "reserve-"];
         single.contains(&name)

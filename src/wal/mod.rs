@@ -135,6 +135,7 @@ mod snapshots;
 
 pub use disk::{Disk, FileDisk};
 pub use error::WalError;
+pub(crate) use identity::PASSWORDS_FILE;
 pub use identity::{Identity, LEAVE_FILE};
 pub use marker::LOG_BEGINS_ANEW;
 pub use room::SPARES_MAX;

@@ -89,6 +89,10 @@ impl User {
         self.needs_no_password
     }
 
+    pub(crate) fn password_hashes(&self) -> &[PasswordHash] {
+        &self.passwords
+    }
+
     /// Takes the same time for every wrong password.
     pub fn has_password(&self, given: &PasswordHash) -> bool {
         let differs = |known: &PasswordHash| {

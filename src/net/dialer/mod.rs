@@ -158,6 +158,19 @@ impl Dialer {
         }
     }
 
+    /// Dials at once. A connection that the peer has made is in doubt, and so is the address that it
+    /// came from.
+    pub(super) fn call_back(&mut self, peer: u64, now: Instant) {
+        let peer = self.peer(peer);
+        peer.wanted = true;
+        if peer.attached.take().is_some() {
+            peer.last_address = None;
+        }
+        if matches!(peer.state, DialState::Idle | DialState::Ended | DialState::Pausing { .. }) {
+            peer.state = DialState::Pausing { until: now };
+        }
+    }
+
     /// Adds a peer, or changes its address.
     pub(super) fn know(&mut self, address: PeerAddress) {
         match self.peers.get_mut(&address.id) {

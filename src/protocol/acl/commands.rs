@@ -55,9 +55,22 @@ pub(crate) fn short_password_warning(user: &str) -> String {
 
 /// Redis's `requirepass`: `default` gets this password alone, or needs none.
 pub(crate) fn require_password(hash: Option<&PasswordHash>) -> Request {
-    let rules = hash.map_or("nopass".to_owned(), |hash| format!("resetpass #{}", hex(hash)));
+    require_passwords(hash.copied().as_slice())
+}
+
+/// Like `require_password`, but several may overlap.
+pub(crate) fn require_passwords(hashes: &[PasswordHash]) -> Request {
+    let first = if hashes.is_empty() { "nopass" } else { "resetpass" };
+    let rules = hashes.iter().fold(first.to_owned(), |rules, hash| rules + " #" + &hex(hash));
     let change = UsersChange::Set { name: DEFAULT_USER, rules: rules.as_bytes() };
     Request::Write { command: Command::Users(change).to_bytes().into() }
+}
+
+/// Whether the user can give itself every right. Then it gains nothing by running a member.
+pub(crate) fn is_administrator(user: &User) -> bool {
+    let may_change_users =
+        |rules| super::requests::check_subcommand(rules, "acl", "setuser").is_ok();
+    user.is_on() && user.rule_sets().any(may_change_users)
 }
 
 /// What is kept of a password: the same hash as in Redis, so that its rules can be copied. It is fast,

@@ -22,7 +22,9 @@ pub use commands::{
     ACL_HELP, AclQuery, Credentials, PASSWORD_CHARS_MIN, hash_password, put_rules, put_user,
     put_users, user_of,
 };
-pub(crate) use commands::{require_password, short_password_warning};
+pub(crate) use commands::{
+    is_administrator, require_password, require_passwords, short_password_warning,
+};
 pub(crate) use leases::LeaseUse;
 pub(super) use permissions::is_known;
 pub use permissions::{Audited, Denial, check_sets, names_in};

@@ -7,6 +7,7 @@
 pub mod backup;
 pub mod changes;
 pub mod client;
+pub(crate) mod credentials;
 pub mod frame;
 pub mod hello;
 mod limits;

@@ -128,7 +128,7 @@ impl Secrets {
 }
 
 impl Greetings {
-    fn authenticated(&self, by_dialler: bool) -> Vec<u8> {
+    pub(super) fn authenticated(&self, by_dialler: bool) -> Vec<u8> {
         let mut said = Vec::with_capacity(64 + self.hello.len() + self.welcome.len());
         for part in [if by_dialler { BY_DIALLER } else { BY_DIALLED }, &self.hello, &self.welcome] {
             put_blob(&mut said, part);

@@ -31,8 +31,8 @@ pub mod users;
 use crate::config::Config;
 use crate::net::ConnId;
 use crate::node;
+use crate::protocol::binary::credentials::Exchange;
 use crate::protocol::binary::frame::MAGIC;
-use crate::protocol::binary::proof::Greetings;
 use crate::protocol::http1::{Status, put_error};
 use crate::protocol::sniff::{Sniffed, sniff};
 use crate::raft::NodeId;
@@ -64,10 +64,10 @@ pub enum Handler {
         /// The payload of its hello.
         hello: Box<[u8]>,
     },
-    /// Both have said hello. The other side has not yet proved that it knows the cluster's secret.
+    /// Both have said hello. The other side has not yet proved who it is.
     AwaitingProof {
         peer: Box<node::Peer>,
-        greetings: Box<Greetings>,
+        exchange: Box<Exchange>,
     },
     Peer {
         peer: NodeId,

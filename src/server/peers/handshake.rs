@@ -1,29 +1,33 @@
 //! Both sides of a connection say hello first: who they are, and which versions they speak.
 
-use super::Peers;
+use super::call_back::CALLING_BACK;
+use super::logins::ALREADY_CONNECTED;
+use super::secret::new_nonce;
+use super::{Evidence, Peers};
 use crate::kv::Limits;
 use crate::net::{ConnId, Net};
 use crate::node::{self, Standing};
+use crate::protocol::binary::credentials::{AwaitedProof, Exchange, PublicKey, appended_key};
 use crate::protocol::binary::frame::{self, FrameStep};
 use crate::protocol::binary::hello::{
     self, HELLO_BYTES_MAX, Hello, HelloReply, Refused, RefusedCode, Speaker, VERSION_MAX, Welcome,
 };
 use crate::protocol::binary::proof::Greetings;
 use crate::protocol::sniff::{Sniffed, sniff};
-use crate::raft::node_id;
+use crate::raft::{node_id, number};
 use crate::server::admission::{Pause, Step};
 use log::{debug, warn};
 use std::time::Instant;
 
 /// The other side of a connection.
-pub enum Met {
+pub(crate) enum Met {
     /// With the version of the protocol that both speak.
     Client {
         version: u16,
     },
-    Peer(node::Peer),
-    /// It still has to prove that it knows the cluster's secret.
-    Unproved(Box<node::Peer>, Box<Greetings>),
+    Peer(node::Peer, Evidence),
+    /// It still has to prove who it is.
+    Unproved(Box<node::Peer>, Box<Exchange>),
 }
 
 /// The magic bytes come before the first frame.
@@ -99,7 +103,10 @@ impl Peers {
             },
         };
         put_magic(net, conn);
-        put_hello(net, conn, |out| hello.encode(out))
+        put_hello(net, conn, |out| {
+            hello.encode(out);
+            self.key.append(out, &new_nonce());
+        })
     }
 
     /// What the next client hears of this node's standing.
@@ -118,39 +125,15 @@ impl Peers {
         let (hello, payload) = take_frame(net, conn, HELLO_BYTES_MAX, |payload| {
             Hello::decode(payload).map(|hello| (hello, payload.to_vec()))
         })?;
-        let (version, welcome) = match self.answer_hello(net, conn, &hello, crowd, now) {
-            Ok(answered) => answered,
-            Err(refused) => {
-                let claimed = match hello.speaker {
-                    Speaker::Peer { node, .. } => Some(node),
-                    Speaker::Client { .. } => None,
-                };
-                self.note_refused(net, conn, claimed, &refused, now);
-                return Err(Pause::CloseAfterFlush);
-            }
-        };
-        Ok(match hello.speaker {
-            Speaker::Client { name } => {
-                net.mark_spoken(conn);
-                debug!("{conn}: client {name}");
-                Met::Client { version }
-            }
-            Speaker::Peer { node, incarnation, name, standing, address, limits, .. } => {
-                let peer = node::Peer {
-                    id: node_id(node, incarnation),
-                    name,
-                    address,
-                    standing,
-                    limits,
-                    version,
-                };
-                let greetings = welcome.map(|welcome| Greetings {
-                    hello: payload,
-                    welcome,
-                    has_dialled: false,
-                });
-                self.greeted(net, conn, peer, greetings)
-            }
+        put_magic(net, conn);
+        self.answer_hello(net, conn, &hello, payload, crowd, now).map_err(|refused| {
+            let claimed = match hello.speaker {
+                Speaker::Peer { node, .. } => Some(node),
+                Speaker::Client { .. } => None,
+            };
+            self.note_refused(net, conn, claimed, &refused, now);
+            put_hello(net, conn, |out| HelloReply::Refused(refused).encode(out));
+            Pause::CloseAfterFlush
         })
     }
 
@@ -166,6 +149,7 @@ impl Peers {
         let (reply, payload) = take_frame(net, conn, HELLO_BYTES_MAX, |payload| {
             HelloReply::decode(payload).map(|reply| (reply, payload.to_vec()))
         })?;
+        let key = appended_key(&payload, |out| reply.encode(out));
         let welcome = match reply {
             HelloReply::Welcome(welcome) => welcome,
             HelloReply::Refused(refused) => {
@@ -182,11 +166,8 @@ impl Peers {
             self.note_refusal(peer, &format!("its welcome is refused: {refused}"));
             return Err(Pause::Close(refused.to_string()));
         }
-        let greetings = welcome.nonce.map(|_| Greetings {
-            hello: hello.to_vec(),
-            welcome: payload,
-            has_dialled: true,
-        });
+        let greetings = Greetings { hello: hello.to_vec(), welcome: payload, has_dialled: true };
+        let awaits = self.awaited_proof(welcome.nonce.is_some(), key);
         let version = welcome.version;
         let Welcome { name, address, standing, key_bytes_max, value_bytes_max, .. } = welcome;
         let limits = Some(Limits { key_bytes_max, value_bytes_max });
@@ -198,51 +179,95 @@ impl Peers {
             limits,
             version,
         };
-        Ok(self.greeted(net, conn, peer, greetings))
+        match awaits {
+            Some(AwaitedProof::Credentials { key }) => {
+                if self.note_found(net, peer.id, key) {
+                    net.mark_spoken(conn);
+                    return Err(Pause::Close(ALREADY_CONNECTED.into()));
+                }
+                self.send_credentials(net, conn, &greetings, true);
+            }
+            Some(_) => self.send_proof_of_secret(net, conn, &greetings),
+            None => {}
+        }
+        if let Some(awaits) = awaits {
+            return Ok(Met::Unproved(Box::new(peer), Box::new(Exchange { greetings, awaits })));
+        }
+        let at = number(peer.id);
+        self.meet_without_key(net, conn, peer, true, now).map_err(|refused| {
+            self.note_refusal(at, &format!("its welcome is refused: {refused}"));
+            Pause::Close(refused.to_string())
+        })
     }
 
-    /// Answers a hello. Returns the version that both speak from here on, and the payload of the
-    /// answer if both have to prove that they know a secret. An error was sent as a refusal.
+    /// Sends the welcome, unless the hello is refused.
     fn answer_hello(
         &mut self,
         net: &mut Net,
         conn: ConnId,
         hello: &Hello,
+        payload: Vec<u8>,
         crowd: Option<Refused>,
         now: Instant,
-    ) -> Result<(u16, Option<Vec<u8>>), Refused> {
-        let judged = match crowd {
+    ) -> Result<Met, Refused> {
+        let version = match crowd {
             Some(refused) if matches!(hello.speaker, Speaker::Client { .. }) => Err(refused),
             _ => hello::judge(hello, &self.us()),
+        }?;
+        let mut welcome = Welcome { version, ..self.welcome.clone() };
+        let (peer, nonce) = match hello.speaker.clone() {
+            Speaker::Client { name } => {
+                self.judge_encryption(net, conn)?;
+                welcome.standing = self.standing_for_clients;
+                put_hello(net, conn, |out| HelloReply::Welcome(welcome).encode(out));
+                net.mark_spoken(conn);
+                debug!("{conn}: client {name}");
+                return Ok(Met::Client { version });
+            }
+            Speaker::Peer { node, incarnation, name, standing, address, limits, nonce } => {
+                let id = node_id(node, incarnation);
+                self.judge_secret(nonce.as_ref())?;
+                self.judge_certificate(net, conn, (id, &name))?;
+                self.judge_place(node, incarnation, standing, now)?;
+                (node::Peer { id, name, address, standing, limits, version }, nonce)
+            }
         };
-        let judged = match (&hello.speaker, judged) {
-            (Speaker::Peer { node, incarnation, name, standing, nonce, .. }, Ok(version)) => self
-                .judge_secret(nonce.as_ref())
-                .and_then(|()| {
-                    self.judge_certificate(net, conn, (node_id(*node, *incarnation), name))
-                })
-                .and_then(|()| self.judge_place(*node, *incarnation, *standing, now))
-                .map(|()| (version, nonce.and_then(|_| self.nonce()))),
-            (Speaker::Client { .. }, judged) => judged
-                .and_then(|version| self.judge_encryption(net, conn).map(|()| (version, None))),
-            (_, Err(refused)) => Err(refused),
+        let key = appended_key(&payload, |out| hello.encode(out));
+        let Some(awaits) = self.awaited_proof(nonce.is_some(), key) else {
+            let met = self.meet_without_key(net, conn, peer, false, now)?;
+            put_hello(net, conn, |out| HelloReply::Welcome(welcome).encode(out));
+            return Ok(met);
         };
-        let standing = match &hello.speaker {
-            Speaker::Peer { .. } => self.welcome.standing,
-            Speaker::Client { .. } => self.standing_for_clients,
-        };
-        let reply = match &judged {
-            Ok((version, nonce)) => HelloReply::Welcome(Welcome {
-                version: *version,
-                nonce: *nonce,
-                standing,
-                ..self.welcome.clone()
-            }),
-            Err(refused) => HelloReply::Refused(refused.clone()),
-        };
-        put_magic(net, conn);
-        let payload = put_hello(net, conn, |out| reply.encode(out));
-        judged.map(|(version, nonce)| (version, nonce.map(|_| payload)))
+        welcome.nonce = nonce.and_then(|_| self.nonce());
+        let welcome = put_hello(net, conn, |out| {
+            HelloReply::Welcome(welcome).encode(out);
+            if key.is_some() {
+                self.key.append(out, &new_nonce());
+            }
+        });
+        let greetings = Greetings { hello: payload, welcome, has_dialled: false };
+        Ok(Met::Unproved(Box::new(peer), Box::new(Exchange { greetings, awaits })))
+    }
+
+    /// What follows the hellos, by what the other side has. `None`: nothing, as with older releases.
+    fn awaited_proof(&self, has_secret: bool, key: Option<PublicKey>) -> Option<AwaitedProof> {
+        if has_secret && self.secret.is_some() {
+            return Some(AwaitedProof::Secret);
+        }
+        key.map(|key| AwaitedProof::Credentials { key })
+    }
+
+    fn meet_without_key(
+        &mut self,
+        net: &mut Net,
+        conn: ConnId,
+        peer: node::Peer,
+        has_dialled: bool,
+        now: Instant,
+    ) -> Result<Met, Refused> {
+        let is_proved = self.judge_login(net, conn, &peer, has_dialled, None, now)?;
+        net.mark_spoken(conn);
+        Ok(Met::Peer(peer, Evidence { key: None, is_proved, has_dialled }))
     }
 
     /// Whether the node that answered is the one that was dialled.
@@ -298,6 +323,9 @@ impl Peers {
         refused: &Refused,
         now: Instant,
     ) {
+        if refused.code == CALLING_BACK {
+            return;
+        }
         let from = net.remote_addr(conn).map_or("?".to_string(), |at| at.ip().to_string());
         let what = format!("a connection from {from} is refused: {refused}");
         if self.refusals.is_news(&what, claimed.is_some(), now) {

@@ -4,12 +4,25 @@ use super::forward_queue::ForwardQueue;
 use super::traffic::Traffic;
 use crate::net::ConnId;
 use crate::node::Standing;
+use crate::protocol::binary::credentials::PublicKey;
 use crate::raft::{Membership, NodeId};
 use log::{debug, info};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// A connection that ends sooner, without a message, was not wanted by the other side.
 pub const BRIEF: Duration = Duration::from_secs(1);
+
+/// What a handshake has shown of the other node.
+#[derive(Clone, Copy, Default)]
+pub struct Evidence {
+    /// That of its process. `None`: the two have not exchanged credentials.
+    pub key: Option<PublicKey>,
+    /// By the secret, a certificate, a password or its address.
+    pub is_proved: bool,
+    /// This node has made the connection.
+    pub has_dialled: bool,
+}
 
 pub struct Link {
     pub name: String,
@@ -21,6 +34,12 @@ pub struct Link {
     pub id: Option<NodeId>,
     /// Its place in a cluster, as it said.
     pub standing: Standing,
+    pub evidence: Evidence,
+    /// Since when the connection is not read, because it waits for its proof.
+    pub checked_since: Option<Instant>,
+    /// The members that it has named on this connection, and those that this node has named.
+    pub known_members: Option<Membership>,
+    pub sent_members: Option<Rc<Membership>>,
     /// Its version knows published messages.
     pub takes_published: bool,
     /// It sends its status regularly. Version 0.1.0 does not.
@@ -59,6 +78,10 @@ impl Link {
             conn: None,
             id: None,
             standing: Standing::Empty,
+            evidence: Evidence::default(),
+            checked_since: None,
+            known_members: None,
+            sent_members: None,
             takes_published: false,
             tells_status: false,
             may_have_ended: false,
@@ -75,6 +98,11 @@ impl Link {
             idle_ticks: 0,
             traffic: Traffic::new(now),
         }
+    }
+
+    /// Whether this process is connected.
+    pub fn leads_to(&self, id: NodeId, key: PublicKey) -> bool {
+        self.conn.is_some() && self.id == Some(id) && self.evidence.key == Some(key)
     }
 
     /// Whether the node is a member, or expected as one.

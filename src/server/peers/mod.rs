@@ -6,10 +6,12 @@
 //! listens there. "Refused" means that the process has ended, which is worth knowing before any
 //! timeout.
 
+mod call_back;
 mod certificates;
 pub mod forward_queue;
 pub mod handshake;
 mod link;
+mod logins;
 pub mod long_turns;
 mod reach;
 mod refusals;
@@ -22,19 +24,23 @@ use crate::config::{Config, parse_host_port};
 use crate::kv::{FIRST_LEVEL, FeatureLevel};
 use crate::net::{ConnId, Net, PeerAddress};
 use crate::node::{self, Node, Standing};
+use crate::protocol::binary::credentials::ProcessKey;
 use crate::protocol::binary::hello::{VERSION_MAX, Welcome};
 use crate::protocol::binary::{client_frame_bytes_max, peer_frame_bytes_max};
 use crate::raft::{Distrust, Membership, NodeId, number};
 use crate::wal::Identity;
+use call_back::CallBacks;
 use certificates::Certificates;
 use link::{BRIEF, Link};
 use log::{error, info};
+use logins::Logins;
 use refusals::Refusals;
 use secret::SecretFile;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+pub use link::Evidence;
 pub use reach::Reach;
 pub use traffic::Traffic;
 
@@ -83,10 +89,13 @@ pub struct Peers {
     welcome: Welcome,
     /// The standing that clients hear, as of this moment.
     standing_for_clients: Standing,
-    /// `None`: nothing proves who a node is.
+    /// `None`: the cluster has no secret.
     secret: Option<SecretFile>,
     /// `None`: this node does not speak TLS.
     certificates: Option<Certificates>,
+    key: ProcessKey,
+    logins: Logins,
+    call_backs: CallBacks,
     /// What waits for a peer of Raft's messages, and for all peers. More of them are lost, as on a
     /// network that loses messages.
     raft_bytes_max: usize,
@@ -158,6 +167,9 @@ impl Peers {
             welcome,
             secret,
             certificates,
+            key: ProcessKey::from_seed(&secret::new_nonce()),
+            logins: Logins::default(),
+            call_backs: CallBacks::new(config),
             raft_bytes_max: raft_bytes_max(config),
             raft_bytes_of_all_max: config.buffers_bytes_max / RAFT_PART,
             pass_on_within: config.request_timeout * 3 / 4,
@@ -187,9 +199,15 @@ impl Peers {
         self.is_removed
     }
 
+    /// Takes over what the node knows of members and users.
+    pub fn follow(&mut self, net: &mut Net, node: &Node, now: Instant) {
+        self.follow_members(net, node, now);
+        self.follow_logins(net, node, now);
+    }
+
     /// Takes over who belongs to the cluster. Of two members the one with the higher number dials
     /// the other. A leader also dials its learners, which may not know it yet.
-    pub fn follow(&mut self, net: &mut Net, node: &Node, now: Instant) {
+    fn follow_members(&mut self, net: &mut Net, node: &Node, now: Instant) {
         let raft = node.raft();
         let standing = node.standing();
         if std::mem::replace(&mut self.welcome.standing, standing) != standing {
@@ -278,6 +296,7 @@ impl Peers {
         net: &mut Net,
         conn: ConnId,
         peer: &node::Peer,
+        evidence: Evidence,
         now: Instant,
     ) -> Option<(ConnId, NodeId)> {
         let number = number(peer.id);
@@ -298,6 +317,11 @@ impl Peers {
         }
         let link = self.peers.get_mut(&number).expect("it was just there");
         link.standing = peer.standing;
+        link.evidence = evidence;
+        link.checked_since = None;
+        link.known_members = None;
+        link.sent_members = None;
+        self.call_backs.callers.remove(&number);
         // Both came with the same version.
         link.takes_published = peer.tells_standing();
         link.tells_status = peer.tells_standing();
@@ -332,6 +356,7 @@ impl Peers {
     ) -> Option<NodeId> {
         let (number, link) = self.peers.iter_mut().find(|(_, link)| link.conn == Some(conn))?;
         link.conn = None;
+        self.call_backs.callers.remove(number);
         link.forward_queue.clear(&mut self.not_sent);
         link.may_have_ended = by_other_side;
         self.news.extend(link.disconnected(&self.membership, reason, now));
@@ -371,6 +396,7 @@ impl Peers {
 
     /// Returns the node whose process has ended, if the failure tells that.
     pub fn dial_failed(&mut self, peer: u64, refused: bool, reason: &str) -> Option<NodeId> {
+        self.fail_check(peer);
         let link = self.peers.get_mut(&peer)?;
         if link.last_trouble != reason {
             info!("{} cannot be reached: {reason}", link.name);
@@ -392,6 +418,7 @@ impl Peers {
 
     pub fn tick(&mut self, net: &mut Net, now: Instant) {
         self.dial_overdue(net, now);
+        self.tick_call_backs(net, now);
         self.secret.iter_mut().for_each(|secret| secret.look(now));
         self.certificates.iter_mut().for_each(|certificates| certificates.look(net, now));
         for link in self.peers.values_mut() {

@@ -6,7 +6,7 @@
 //! enough for a proof, so a node that skips the comment still gets along with them.
 
 use super::Peers;
-use super::handshake::{Met, put_hello, take_frame};
+use super::handshake::{put_hello, take_frame};
 use crate::config::Config;
 use crate::net::{ConnId, Net};
 use crate::node;
@@ -94,7 +94,7 @@ fn parse_comments(file: &WatchedFiles, path: &Path) -> Option<Secrets> {
     Some(secrets.with_alias(&String::from_utf8_lossy(bytes)))
 }
 
-fn new_nonce() -> Nonce {
+pub(super) fn new_nonce() -> Nonce {
     let mut nonce = [0; NONCE_BYTES];
     SystemRandom::new().fill(&mut nonce).expect("the kernel has random numbers");
     nonce
@@ -103,10 +103,10 @@ fn new_nonce() -> Nonce {
 impl Peers {
     /// Whether nodes have to prove who they are.
     pub fn demands_proof(&self) -> bool {
-        self.demands_secret() || self.demands_certificates()
+        self.demands_secret() || self.demands_certificates() || self.logins.demand_proof
     }
 
-    fn demands_secret(&self) -> bool {
+    pub(super) fn demands_secret(&self) -> bool {
         self.secret.as_ref().is_some_and(|secret| !secret.is_optional)
     }
 
@@ -127,27 +127,14 @@ impl Peers {
         Err(Refused { code: RefusedCode::Secret, reason })
     }
 
-    /// Both have said hello. With a secret, the node that has dialled now proves that it knows it.
-    pub(super) fn greeted(
-        &self,
-        net: &mut Net,
-        conn: ConnId,
-        peer: node::Peer,
-        greetings: Option<Greetings>,
-    ) -> Met {
-        let Some((greetings, secret)) = greetings.zip(self.secret.as_ref()) else {
-            net.mark_spoken(conn);
-            return Met::Peer(peer);
-        };
-        if greetings.has_dialled {
-            let proof = secret.secrets.prove(&greetings);
-            put_hello(net, conn, |out| proof.encode(out));
-        }
-        Met::Unproved(Box::new(peer), Box::new(greetings))
+    /// The node that has dialled proves first that it knows the secret.
+    pub(super) fn send_proof_of_secret(&self, net: &mut Net, conn: ConnId, greetings: &Greetings) {
+        let proof = self.secret.as_ref().expect("it has sent a nonce").secrets.prove(greetings);
+        put_hello(net, conn, |out| proof.encode(out));
     }
 
     /// Takes the other side's proof. The node that was dialled answers with its own.
-    pub fn take_proof(
+    pub(super) fn take_proof_of_secret(
         &mut self,
         net: &mut Net,
         conn: ConnId,

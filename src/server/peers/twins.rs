@@ -59,7 +59,7 @@ impl Peers {
 
     /// Whether a node is a member. A leader knows all of them. Another node may be behind, and
     /// believes the node itself.
-    fn belongs(&self, id: NodeId, standing: Standing) -> bool {
+    pub(super) fn belongs(&self, id: NodeId, standing: Standing) -> bool {
         let says_so = match (standing, self.welcome.standing) {
             (Standing::Member { cluster_id }, Standing::Member { cluster_id: ours }) => {
                 cluster_id == ours

@@ -4,6 +4,7 @@
 pub mod audit_trail;
 pub mod denials;
 pub mod leases;
+mod password_history;
 pub mod penalties;
 mod queries;
 mod required;

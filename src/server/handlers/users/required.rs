@@ -1,41 +1,121 @@
-//! `--requirepass`: once after its start, a node gives the user `default` this password, through the
-//! log.
+//! `--requirepass`: after its start, and when the file of `--requirepass-file` changes, a node gives the
+//! user `default` these passwords, through the log. It leaves out those that the cluster has replaced
+//! ([`super::password_history`]).
 //!
 //! Until that entry is applied, `default` may still be open to everybody. So the node holds its clients
 //! meanwhile, and answers only probes.
 
 use super::Login;
+use super::password_history::PasswordHistory;
+use crate::config::{Password, Tuning};
 use crate::kv::{Answer, DEFAULT_USER, PasswordHash};
 use crate::net::ConnId;
-use crate::node::{Node, Routing};
-use crate::protocol::acl::require_password;
+use crate::node::{Node, Routing, Standing};
+use crate::protocol::acl::{require_passwords, short_password_warning};
 use crate::raft::Index;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::requests::Requests;
 use crate::server::handlers::requests::{Recipient, ReplyTo};
 use crate::server::handlers::users::Access;
+use crate::util::watched_files::WatchedFiles;
 use log::{info, warn};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// A password that the cluster may not have yet.
-#[derive(Debug)]
 pub struct RequiredPassword {
-    hash: PasswordHash,
+    /// Empty without the flags.
+    passwords: Vec<Password>,
+    file: Option<WatchedFiles>,
+    history: PasswordHistory,
+    /// The version of the users that the history has seen.
+    users_version: Index,
     stage: Stage,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 enum Stage {
     NotBefore(Instant),
     InFlight,
     Written(Index),
+    Settled,
+}
+
+fn hashes(passwords: &[Password]) -> Vec<PasswordHash> {
+    passwords.iter().map(|password| password.hash).collect()
+}
+
+impl RequiredPassword {
+    fn begin(&mut self, passwords: Vec<Password>, now: Instant) {
+        if passwords != self.passwords {
+            if passwords.iter().any(Password::is_short) {
+                warn!("--requirepass: {}", short_password_warning(DEFAULT_USER));
+            }
+            self.passwords = passwords;
+            self.stage = Stage::NotBefore(now);
+        }
+    }
+
+    fn look_at_file(&mut self, now: Instant) {
+        let Some(file) = &mut self.file else { return };
+        if !matches!(self.stage, Stage::Settled | Stage::NotBefore(_)) || !file.have_changed(now) {
+            return;
+        }
+        match file.contents().and_then(|contents| Password::all_in(&contents[0])) {
+            Ok(passwords) => self.begin(passwords, now),
+            Err(what) => warn!("--requirepass-file: {what}; the passwords stay as they are"),
+        }
+    }
+
+    /// The passwords that `default` shall get. `None`: it keeps those that it has.
+    fn change(&self, node: &Node) -> Option<Vec<PasswordHash>> {
+        let (default, setting) =
+            (node.machine().users().get(DEFAULT_USER)?, hashes(&self.passwords));
+        if default.needs_no_password() {
+            return Some(setting);
+        }
+        let is_alone = node.raft().membership().members.len() == 1;
+        let wanted = self.history.wanted(&setting, default.password_hashes(), is_alone);
+        if setting.iter().any(|hash| !wanted.contains(hash)) {
+            warn!(
+                "a password of --requirepass is ignored, because the cluster has another one by now: \
+                 correct the setting, or change the cluster's with CONFIG SET requirepass"
+            );
+        }
+        (wanted != default.password_hashes()).then_some(wanted)
+    }
 }
 
 impl Access {
-    pub fn require_password(&mut self, hash: PasswordHash, now: Instant) {
-        self.required = Some(RequiredPassword { hash, stage: Stage::NotBefore(now) });
+    /// `history`: the file in which this node remembers earlier passwords.
+    pub fn require_password(
+        &mut self,
+        tuning: &Tuning,
+        history: PathBuf,
+        node: &Node,
+        now: Instant,
+    ) {
+        let has_data = !matches!(node.standing(), Standing::Empty | Standing::Contacted);
+        // A pipe can be read only once.
+        let path = tuning.password_file.clone().filter(|path| path.is_file());
+        let mut file = path.map(|path| WatchedFiles::open(vec![path], now));
+        if let Some(file) = &mut file {
+            // The file may have changed while the node read its log.
+            file.forget();
+        }
+        let required = self.required.insert(RequiredPassword {
+            passwords: Vec::new(),
+            file,
+            history: PasswordHistory::open(history, has_data, &hashes(&tuning.passwords)),
+            users_version: 0,
+            stage: Stage::Settled,
+        });
+        required.begin(tuning.passwords.clone(), now);
+    }
+
+    pub(crate) fn required_passwords(&self) -> &[Password] {
+        self.required.as_ref().map_or(&[], |required| &required.passwords)
     }
 
     /// Once per tick. Returns the connections that were held, and may go on.
@@ -45,28 +125,34 @@ impl Access {
         node: &mut Node,
         now: Instant,
     ) -> Vec<ConnId> {
-        let Some(RequiredPassword { hash, stage }) = &mut self.required else {
-            return Vec::new();
-        };
-        let default = node.machine().users().get(DEFAULT_USER);
-        match *stage {
+        let Some(required) = &mut self.required else { return Vec::new() };
+        let users = node.machine().users();
+        if std::mem::replace(&mut required.users_version, users.version()) != users.version()
+            && let Some(default) = users.get(DEFAULT_USER)
+        {
+            required.history.note_seen(default.password_hashes());
+        }
+        required.look_at_file(now);
+        match required.stage {
             Stage::Written(index) if index <= node.machine().applied() => {
                 info!("the user {DEFAULT_USER} now has the password of --requirepass");
             }
-            Stage::NotBefore(time) if time <= now && node.has_caught_up_once() => {
-                // The user's other passwords stay then, because they may be part of a rotation.
-                if !default.is_some_and(|user| user.has_password(hash)) {
-                    *stage = Stage::InFlight;
-                    let request = require_password(Some(hash));
+            Stage::NotBefore(time)
+                if time <= now && node.has_caught_up_once() && node.has_state() =>
+            {
+                if let Some(wanted) = required.change(node) {
+                    required.stage = Stage::InFlight;
+                    let request = require_passwords(&wanted);
                     let recipient = Recipient::new(ConnId::NONE, ReplyTo::RequiredPassword, now);
                     let routing = Routing::Forward { client: 0, after: 0 };
                     requests.submit(node, &mut Login::of_operator(), recipient, request, routing);
                     return Vec::new();
                 }
             }
-            Stage::NotBefore(_) | Stage::InFlight | Stage::Written(_) => return Vec::new(),
+            _ => return Vec::new(),
         }
-        self.required = None;
+        required.history.note_setting(&hashes(&required.passwords));
+        required.stage = Stage::Settled;
         self.penalties.release().into_iter().collect()
     }
 
@@ -87,7 +173,8 @@ impl Access {
     /// Whether a client would get in without the password of `--requirepass`.
     pub fn lacks_required_password(&self, node: &Node) -> bool {
         let default = || node.machine().users().get(DEFAULT_USER);
-        self.required.is_some() && default().is_some_and(|it| it.needs_no_password())
+        self.required.as_ref().is_some_and(|it| it.stage != Stage::Settled)
+            && default().is_some_and(|it| it.needs_no_password())
     }
 }
 

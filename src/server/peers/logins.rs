@@ -1,0 +1,248 @@
+//! Once clients must log in, nodes need a proof too, also without a secret or certificates.
+//!
+//! There are two proofs ([`credentials`](crate::protocol::binary::credentials) has the messages):
+//!
+//! - **The address.** This node has dialled a member's address, and has found that process there
+//!   ([`call_back`](super::call_back)). This needs no setting and no common state, so it holds for
+//!   older releases, for lost disks, and for members that have missed a change of passwords. Without TLS,
+//!   whoever holds such an address receives the passwords of clients anyway.
+//! - **An administrator's password.** A new node needs it, because nobody knows its address yet.
+//!
+//! A node with `--requirepass` also wants the password from a new data directory at a known address.
+//!
+//! Nodes exchange credentials while nobody must log in, too. So their connections can be proved later,
+//! and need not be closed then. Passwords go only to a node that is proved.
+
+use super::Peers;
+use super::call_back::CALLING_BACK;
+use super::handshake::{Met, put_hello, take_frame};
+use super::link::{BRIEF, Evidence};
+use crate::config::Password;
+use crate::kv::{DEFAULT_USER, PasswordHash, User, Users};
+use crate::net::{ConnId, Net};
+use crate::node::{self, Node};
+use crate::protocol::acl::is_administrator;
+use crate::protocol::binary::credentials::{
+    AwaitedProof, CREDENTIALS_BYTES_MAX, CREDENTIALS_VERSION, Exchange, ExchangeMessage,
+    NodeCredentials, PublicKey,
+};
+use crate::protocol::binary::hello::{Refused, RefusedCode};
+use crate::protocol::binary::proof::Greetings;
+use crate::raft::{Index, number};
+use crate::server::admission::Pause;
+use std::time::Instant;
+
+pub(super) const ALREADY_CONNECTED: &str = "the two nodes are connected already";
+
+/// What the users and this node's flags mean for other nodes.
+#[derive(Default)]
+pub(super) struct Logins {
+    /// Whether other nodes need one of the two proofs.
+    pub demand_proof: bool,
+    /// Those of `--requirepass`, and those of `--join-password-file`.
+    required: Vec<Password>,
+    for_joining: Vec<Password>,
+    /// The cluster is about to get the password of `--requirepass`.
+    awaits_required: bool,
+    /// The version of the users from which the next three fields come.
+    users_version: Index,
+    are_required: bool,
+    of_administrators: Vec<PasswordHash>,
+    of_default: Vec<PasswordHash>,
+    /// If not, these passwords may have been replaced long ago.
+    are_current: bool,
+}
+
+impl Logins {
+    fn read(&mut self, users: &Users) {
+        let default = users.get(DEFAULT_USER).expect("this user always exists");
+        let administrators = users.iter().map(|(_, user)| user).filter(|it| is_administrator(it));
+        self.users_version = users.version();
+        self.are_required = !(default.needs_no_password() && is_administrator(default));
+        self.of_administrators = administrators.flat_map(User::password_hashes).copied().collect();
+        self.of_default = default.password_hashes().to_vec();
+    }
+}
+
+impl Peers {
+    pub(crate) fn set_join_passwords(&mut self, passwords: &[Password]) {
+        self.logins.for_joining = passwords.to_vec();
+    }
+
+    /// `is_awaited`: the user `default` has no password yet.
+    pub(crate) fn set_required_passwords(&mut self, passwords: &[Password], is_awaited: bool) {
+        if self.logins.required != passwords {
+            self.logins.required = passwords.to_vec();
+        }
+        self.logins.awaits_required = is_awaited;
+    }
+
+    pub(super) fn follow_logins(&mut self, net: &mut Net, node: &Node, now: Instant) {
+        if self.demands_secret() || self.demands_certificates() {
+            return;
+        }
+        let (logins, users) = (&mut self.logins, node.machine().users());
+        if logins.users_version != users.version() {
+            logins.read(users);
+        }
+        logins.are_current = node.has_caught_up_once() && node.has_state();
+        // A node that replays its log, or has dropped its state, passes through older users.
+        let is_unsure = !logins.are_current && (logins.demand_proof || node.may_lack_users());
+        let demand_proof = logins.are_required || logins.awaits_required || is_unsure;
+        if std::mem::replace(&mut logins.demand_proof, demand_proof) != demand_proof {
+            self.check_links(net, now);
+        }
+    }
+
+    /// `is_proved`: the other side is. Anybody else could test guesses against the passwords.
+    pub(super) fn send_credentials(
+        &self,
+        net: &mut Net,
+        conn: ConnId,
+        greetings: &Greetings,
+        is_proved: bool,
+    ) {
+        let passwords = self.logins.required.iter().chain(&self.logins.for_joining);
+        let passwords = passwords.filter(|_| is_proved).map(Password::as_bytes);
+        let credentials = NodeCredentials::new(greetings, &self.key, passwords);
+        put_hello(net, conn, |out| ExchangeMessage::Credentials(credentials).encode(out));
+    }
+
+    /// Takes the next message of a handshake after the hellos. `None`: another one follows.
+    pub(crate) fn take_proof(
+        &mut self,
+        net: &mut Net,
+        conn: ConnId,
+        peer: &node::Peer,
+        exchange: &mut Exchange,
+        now: Instant,
+    ) -> Result<Option<Met>, Pause> {
+        let (greetings, has_dialled) = (&exchange.greetings, exchange.greetings.has_dialled);
+        if let AwaitedProof::Secret = exchange.awaits {
+            self.take_proof_of_secret(net, conn, peer, greetings, now)?;
+            let evidence = Evidence { key: None, is_proved: true, has_dialled };
+            return Ok(Some(Met::Peer(peer.clone(), evidence)));
+        }
+        let message = take_frame(net, conn, CREDENTIALS_BYTES_MAX, ExchangeMessage::decode)?;
+        let (key, is_proved) = match (exchange.awaits, message) {
+            (AwaitedProof::Credentials { key }, ExchangeMessage::Credentials(credentials)) => {
+                if !credentials.is_signed_by(greetings, &key) {
+                    return Err(Pause::Close("the signature of its hello is wrong".into()));
+                }
+                let shown = Shown { greetings, credentials: &credentials, key };
+                let judged = self.judge_login(net, conn, peer, has_dialled, Some(shown), now);
+                let is_proved = judged.map_err(|it| self.refuse(net, conn, peer, it, now))?;
+                if !has_dialled {
+                    self.send_credentials(net, conn, greetings, is_proved);
+                    exchange.awaits = AwaitedProof::Acceptance { key, is_proved };
+                    return Ok(None);
+                }
+                (key, is_proved)
+            }
+            (AwaitedProof::Acceptance { key, is_proved }, ExchangeMessage::Accepted)
+                if is_proved || !self.logins.demand_proof =>
+            {
+                (key, is_proved)
+            }
+            (awaited, ExchangeMessage::Refused(refused)) => {
+                let is_proved = matches!(awaited, AwaitedProof::Acceptance { is_proved: true, .. });
+                if (has_dialled || is_proved) && refused.code != CALLING_BACK {
+                    self.note_refusal(number(peer.id), &format!("it refuses this node: {refused}"));
+                }
+                return Err(Pause::Close(refused.to_string()));
+            }
+            _ => return Err(Pause::Close("it has not proved who it is".into())),
+        };
+        if self.is_second_connection(peer, key, has_dialled, now) {
+            return Err(Pause::Close(ALREADY_CONNECTED.into()));
+        }
+        // Another node may have taken its place meanwhile.
+        if let Err(refused) = self.judge_place(number(peer.id), peer.id, peer.standing, now) {
+            return Err(Pause::Close(refused.to_string()));
+        }
+        if has_dialled {
+            put_hello(net, conn, |out| ExchangeMessage::Accepted.encode(out));
+        }
+        net.mark_spoken(conn);
+        Ok(Some(Met::Peer(peer.clone(), Evidence { key: Some(key), is_proved, has_dialled })))
+    }
+
+    /// Two nodes may dial each other at once. If both handshakes end, both nodes keep the connection that
+    /// the one with the higher number has made.
+    fn is_second_connection(
+        &self,
+        peer: &node::Peer,
+        key: PublicKey,
+        has_dialled: bool,
+        now: Instant,
+    ) -> bool {
+        let Some(link) = self.peers.get(&number(peer.id)) else { return false };
+        let is_preferred = link.evidence.has_dialled
+            && self.identity.node > number(peer.id)
+            && now < link.attached_at + BRIEF;
+        link.leads_to(peer.id, key) && (has_dialled || is_preferred)
+    }
+
+    fn refuse(
+        &mut self,
+        net: &mut Net,
+        conn: ConnId,
+        peer: &node::Peer,
+        refused: Refused,
+        now: Instant,
+    ) -> Pause {
+        self.note_refused(net, conn, Some(number(peer.id)), &refused, now);
+        put_hello(net, conn, |out| ExchangeMessage::Refused(refused).encode(out));
+        Pause::CloseAfterFlush
+    }
+
+    /// Returns whether the other node is proved, and refuses it if it has to be. Older releases show
+    /// nothing.
+    pub(super) fn judge_login(
+        &mut self,
+        net: &mut Net,
+        conn: ConnId,
+        peer: &node::Peer,
+        has_dialled: bool,
+        shown: Option<Shown<'_>>,
+        now: Instant,
+    ) -> Result<bool, Refused> {
+        let logins = &self.logins;
+        let has_certificate =
+            || net.has_extended_key_usage(conn) && net.judge_node(conn, &peer.name).is_ok();
+        let has_password =
+            |it: Shown<'_>| it.credentials.has_password(it.greetings, &logins.of_administrators);
+        if (logins.are_current && shown.is_some_and(has_password)) || has_certificate() {
+            return Ok(true);
+        }
+        let is_at_address = has_dialled || shown.is_some_and(|it| self.was_found(peer, it.key));
+        if !logins.demand_proof {
+            return Ok(is_at_address);
+        }
+        if !is_at_address {
+            return Err(self.refuse_unproved(net, peer, now));
+        }
+        if logins.required.is_empty() || self.belongs(peer.id, peer.standing) {
+            return Ok(true);
+        }
+        let mut hashes = [&logins.of_default[..], &logins.of_administrators].concat();
+        hashes.extend(logins.required.iter().map(|password| password.hash));
+        let is_older = peer.version.max(self.membership.level) < CREDENTIALS_VERSION;
+        if shown.map_or(is_older, |it| it.credentials.has_hash(it.greetings, &hashes)) {
+            return Ok(true);
+        }
+        let reason = format!(
+            "{} lacks the password of {}: give every node the same --requirepass",
+            peer.name, self.identity.name
+        );
+        Err(Refused { code: RefusedCode::Secret, reason })
+    }
+}
+
+/// The credentials of another node, whose signature fits its key.
+#[derive(Clone, Copy)]
+pub(super) struct Shown<'a> {
+    greetings: &'a Greetings,
+    credentials: &'a NodeCredentials,
+    key: PublicKey,
+}
