@@ -368,3 +368,20 @@ fn hgetex_returns_fields_and_changes_their_expiry_times() {
         ("EXISTS h", ":0"),
     ]);
 }
+
+#[test]
+fn the_digest_covers_the_order_of_a_list() {
+    let cluster = Cluster::start(1, &[]);
+    let mut client = Resp::connect(&cluster, cluster.await_leader());
+    let mut digest_after = |lines: &[&str]| {
+        assert!(client.pipeline(lines).iter().all(|reply| !reply.starts_with('-')));
+        let digest = cluster.info(0).expect("it answers")["digest"].clone();
+        assert!(client.ask("DIGEST").contains(&digest));
+        digest
+    };
+    for select in ["SELECT 0", "SELECT 3"] {
+        let first = digest_after(&[select, "RPUSH q a a b a"]);
+        assert_ne!(digest_after(&["LMOVE q q LEFT RIGHT"]), first);
+        assert_eq!(digest_after(&["LMOVE q q RIGHT LEFT"]), first);
+    }
+}

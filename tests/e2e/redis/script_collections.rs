@@ -170,3 +170,27 @@ fn a_script_that_only_reads_may_sort_by_patterns() {
     client.expect(&[("RPUSH ids 2 1", ":2"), ("MSET w1 a w2 b", "+OK")]);
     client.expect(&[("EVAL_RO return(redis.call('sort_ro','ids','get','w*')) 0", "[a b]")]);
 }
+
+/// The leader has the memory for each of these bitmaps, and the smallest voter only for the first.
+#[test]
+fn a_script_is_acknowledged_only_if_the_smallest_voter_can_apply_it() {
+    let mut cluster = Cluster::stopped(3, &["--election", "2s"]);
+    for (node, limit) in ["2GiB", "2GiB", "128MiB"].into_iter().enumerate() {
+        let mut command = cluster.command(node);
+        command.args(["--memory-limit", limit, "--value-bytes-max", "64MiB"]);
+        cluster.start_command(node, command);
+    }
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let mut client = Resp::connect(&cluster, 1);
+    if leader != 0 {
+        client.expect(&[("RAFT TRANSFER raft-0", "+OK")]);
+    }
+    let mut set = |key: &str, bit: usize| {
+        let reply =
+            client.ask(&format!("EVAL return(redis.call('setbit',KEYS[1],{bit},1)) 1 {key}"));
+        (reply, client.ask(&format!("GETBIT {key} {bit}")))
+    };
+    assert_eq!(set("small", 8 << 20), (":0".to_owned(), ":1".to_owned()));
+    let (reply, bit) = set("large", 480 << 20);
+    assert!(reply.contains("OOM") && bit == ":0", "{reply}, {bit}");
+}

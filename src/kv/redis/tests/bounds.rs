@@ -176,3 +176,25 @@ fn a_snapshot_has_bounded_pieces_and_frees_slowly_what_only_it_has_kept() {
     assert!(bytes > 100 * MEMBERS, "the snapshot has {bytes} bytes");
     assert!(calls_to_free(&mut machine) >= 5 * MEMBERS / FREED_PER_CALL);
 }
+
+#[test]
+fn a_script_whose_only_step_exceeds_its_bounds_is_refused_from_level_9_on() {
+    use crate::kv::steps::Execution;
+    use crate::kv::{EntryMoment, LEVEL_8, LEVEL_9, Refusal, Store};
+    let (watched, mut steps) = (WatchedBuffer::default(), StepBuffer::default());
+    with_words("setbit k 8000 1", |it| {
+        let scripted = Invocation { moment: Some((1, 1)), is_slow: false, ..it };
+        steps.push(&RedisOp::to_write(0, Writing::Command(scripted)).into());
+    });
+    let (watched, steps, reply) = (watched.watched(), steps.steps(), Some(&b"done"[..]));
+    let script = Transaction { watched, answer_bytes_max: ANSWER_BYTES, steps, reply };
+    let op = WriteOp::Timed { stamp: 0, op: TimedOp::Transaction(script) };
+    for level in [LEVEL_8, LEVEL_9] {
+        let (mut store, at) = (Store::default(), EntryMoment { index: 1, now_ms: 1 });
+        store.set_agreed_level(level);
+        let mut execution = Execution::within(Bounds::allowance(500));
+        let outcome = execution.resume(&mut store, (&op.ops(), at), u64::MAX);
+        let is_refused = outcome == Some(Outcome::Refused(Refusal::TransactionTooLarge));
+        assert_eq!((is_refused, store.total_keys()), (level == LEVEL_9, 0), "{outcome:?}");
+    }
+}
