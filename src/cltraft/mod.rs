@@ -203,20 +203,13 @@ fn login(user: &CliUser) -> Result<(String, String), String> {
 }
 
 fn credentials(files: &TlsFiles) -> Result<Arc<TlsCredentials>, String> {
-    credentials_with(files, TlsCredentials::new).map(Arc::new)
-}
-
-fn credentials_with(
-    files: &TlsFiles,
-    new: fn(&Pem<'_>) -> Result<TlsCredentials, String>,
-) -> Result<TlsCredentials, String> {
     let ca = read_file(&files.ca)?;
     let own = match &files.own {
         Some((certificate, key)) => Some((read_file(certificate)?, read_file(key)?)),
         None => None,
     };
     let own = own.as_ref().map(|(certificate, key)| (&certificate[..], &key[..]));
-    new(&Pem { ca: &ca, own })
+    TlsCredentials::new(&Pem { ca: &ca, own }).map(Arc::new)
 }
 
 fn one_request(

@@ -127,7 +127,9 @@ pub use read::{Budget, RANGE_WORK_MAX, versions_not_counted};
 #[cfg(feature = "server")]
 pub use redis::rdb::rewrite_rdb;
 #[cfg(feature = "server")]
-pub(crate) use redis::rdb::{RdbFormat, RdbItem, RdbReader, RdbStream, RdbWriter};
+pub(crate) use redis::rdb::{
+    DetachedStore, RdbFormat, RdbItem, RdbReader, RdbRole, RdbStream, RdbWriter,
+};
 pub use request::{
     Answer, BackupPart, BackupRequest, Failure, FailureCode, Found, FoundLease, KeyStat,
     LeaderHint, LeaseRequest, MemberRequest, Range, ReadOp, Request, STORE_IS_FULL,

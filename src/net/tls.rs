@@ -8,6 +8,7 @@ mod credentials;
 mod der;
 mod expiry;
 mod names;
+#[cfg(feature = "server")]
 mod other_stores;
 #[cfg(feature = "server")]
 mod p521;
@@ -15,6 +16,8 @@ mod pem_files;
 
 pub use credentials::{Pem, TlsCredentials};
 pub(crate) use expiry::ChainEnd;
+#[cfg(feature = "server")]
+pub(crate) use other_stores::{StoreTls, StoreTrust, Verification};
 pub(crate) use pem_files::tidy_pem;
 
 use super::buffer::{Flushed, Outbox};

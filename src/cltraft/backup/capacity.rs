@@ -60,10 +60,6 @@ impl Footprint {
         self.add(KeyFootprint::of_string(key, value));
     }
 
-    pub fn add_collection(&mut self, key: &[u8], collection: &Collection) {
-        self.add(KeyFootprint::of_collection(key, collection));
-    }
-
     pub fn add(&mut self, key: KeyFootprint) {
         self.store_bytes += key.store_bytes;
         self.snapshot_bytes += key.snapshot_bytes;

@@ -156,7 +156,7 @@ fn fetch(
 }
 
 /// Writes a backup to `out`, and shows each of its keys to `visit`.
-fn take(
+pub(super) fn take(
     client: &mut Client,
     out: impl Write,
     mut visit: impl FnMut(SavedKey),

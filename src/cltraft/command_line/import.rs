@@ -2,11 +2,11 @@
 
 use super::backups::{FileName, file_of};
 use super::login::{CliUser, PasswordFrom};
-use super::tls::TlsFiles;
+use super::source_url::SourceUrl;
 use super::typed::Given;
-use super::url::{REDIS_PORT, RedisUrl};
 use crate::client::parse_address;
 use crate::kv::DEFAULT_USER;
+use crate::net::tls::Verification;
 use std::fmt;
 use std::path::PathBuf;
 
@@ -22,6 +22,16 @@ pub(crate) struct ImportPlan {
     /// Leave out what the cluster cannot take, instead of refusing `--replace` or `--follow`.
     pub is_partial: bool,
     pub is_dry_run: bool,
+    /// Add to the keys that the cluster has.
+    pub merge: Option<OnConflict>,
+}
+
+/// What a merge does with a key that the cluster has with other contents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnConflict {
+    Refuse,
+    Keep,
+    Overwrite,
 }
 
 #[derive(Debug)]
@@ -43,8 +53,8 @@ pub(crate) enum RedisStep {
 
 #[derive(Debug)]
 pub(crate) struct RedisSource {
-    pub endpoint: Endpoint,
-    pub tls: Option<TlsFiles>,
+    pub endpoint: RedisAddress,
+    pub tls: Option<SourceTls>,
     pub user: Option<CliUser>,
     pub step: RedisStep,
 }
@@ -52,7 +62,7 @@ pub(crate) struct RedisSource {
 #[derive(Debug)]
 pub(crate) struct EtcdSource {
     pub endpoints: Vec<Endpoint>,
-    pub tls: Option<TlsFiles>,
+    pub tls: Option<SourceTls>,
     pub user: Option<CliUser>,
 }
 
@@ -70,6 +80,37 @@ impl fmt::Display for Endpoint {
             false => write!(f, "{}:{}", self.host, self.port),
         }
     }
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum RedisAddress {
+    Tcp(Endpoint),
+    Unix(PathBuf),
+}
+
+impl fmt::Display for RedisAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RedisAddress::Tcp(endpoint) => endpoint.fmt(f),
+            RedisAddress::Unix(path) => path.display().fmt(f),
+        }
+    }
+}
+
+/// TLS towards the source. The default trusts the system's CAs.
+#[derive(Debug, Default)]
+pub(crate) struct SourceTls {
+    /// The file of `--redis-cacert` or `--etcd-cacert`, which replaces all other CAs.
+    pub only_ca: Option<PathBuf>,
+    /// These three come from a URL. As in redis-py, they add to the system's CAs.
+    pub ca_file: Option<PathBuf>,
+    pub ca_directory: Option<PathBuf>,
+    pub ca_text: Option<String>,
+    /// The client's certificate and its key.
+    pub own: Option<(PathBuf, PathBuf)>,
+    pub verification: Verification,
+    /// The names of the URL's other options of TLS.
+    pub ignored_options: Vec<String>,
 }
 
 pub(super) fn import(
@@ -99,19 +140,37 @@ pub(super) fn import(
         return Err(format!("takes --{option} only with --from-redis or --from-rdb"));
     }
     let (is_partial, is_dry_run) = (given.has("partial"), given.has("dry-run"));
-    Ok(ImportPlan { source, replaces: given.has("replace"), is_partial, is_dry_run })
+    let merge = merge_policy(given)?;
+    Ok(ImportPlan { source, replaces: given.has("replace"), is_partial, is_dry_run, merge })
+}
+
+fn merge_policy(given: &Given) -> Result<Option<OnConflict>, String> {
+    let policy = match given.text("on-conflict") {
+        None if !given.has("merge") => return Ok(None),
+        _ if !given.has("merge") => return Err("takes --on-conflict only with --merge".to_owned()),
+        None | Some("refuse") => OnConflict::Refuse,
+        Some("keep") => OnConflict::Keep,
+        Some("overwrite") => OnConflict::Overwrite,
+        Some(_) => return Err("takes refuse, keep or overwrite after --on-conflict".to_owned()),
+    };
+    match ["replace", "cut-over", "follow", "from-etcd"].into_iter().find(|it| given.has(it)) {
+        None => Ok(Some(policy)),
+        Some(first @ ("follow" | "from-etcd")) => Err(format!(
+            "takes --{first} only for the first source: import that one, and then --merge the others"
+        )),
+        Some(other) => Err(format!("takes --merge without --{other}")),
+    }
 }
 
 /// `store` is the first word of the options.
-fn tls_files(given: &Given, store: &str) -> Result<Option<TlsFiles>, String> {
+fn tls_files(given: &Given, store: &str) -> Result<Option<SourceTls>, String> {
     let file = |option| given.text(&format!("{store}-{option}")).map(PathBuf::from);
     match (file("cacert"), file("cert"), file("key")) {
         (None, None, None) => Ok(None),
-        (Some(ca), None, None) => Ok(Some(TlsFiles { ca, own: None })),
-        (Some(ca), Some(certificate), Some(key)) => {
-            Ok(Some(TlsFiles { ca, own: Some((certificate, key)) }))
+        (only_ca, certificate, key) if certificate.is_some() == key.is_some() => {
+            Ok(Some(SourceTls { only_ca, own: certificate.zip(key), ..SourceTls::default() }))
         }
-        _ => Err(format!("needs --{store}-cacert, --{store}-cert and --{store}-key together")),
+        _ => Err(format!("needs --{store}-cert and --{store}-key together")),
     }
 }
 
@@ -141,6 +200,7 @@ fn etcd_source(
     };
     let endpoints = parse_endpoints(endpoints, tls.is_some())
         .map_err(|why| format!("cannot use --from-etcd: {why}"))?;
+    let tls = tls.or_else(|| endpoints.iter().any(|it| it.has_tls).then(SourceTls::default));
     Ok(EtcdSource { endpoints, tls, user })
 }
 
@@ -149,8 +209,7 @@ fn redis_source(
     given: &Given,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<RedisSource, String> {
-    let tls = tls_files(given, "redis")?;
-    let url = parse_redis_address(address, tls.is_some())
+    let url = SourceUrl::parse(address, tls_files(given, "redis")?)
         .map_err(|why| format!("cannot use --from-redis: {why}"))?;
     let name = given.text("redis-user").or(url.user.as_deref());
     let password =
@@ -167,27 +226,12 @@ fn redis_source(
         }
         _ => return Err("takes --cut-over without --follow and --dry-run".to_owned()),
     };
-    let endpoint = Endpoint { host: url.host, port: url.port, has_tls: url.has_tls };
     Ok(RedisSource {
-        endpoint,
-        tls,
+        endpoint: url.address,
+        tls: url.tls,
         user: password.map(|password| CliUser { name, password }),
         step,
     })
-}
-
-/// All databases are copied, whichever one a URL names. An error never repeats a password in it.
-fn parse_redis_address(text: &str, has_ca: bool) -> Result<RedisUrl, String> {
-    match RedisUrl::parse(text)? {
-        Some(url) if url.has_tls == has_ca => Ok(url),
-        Some(_) if has_ca => Err("with --redis-cacert, a URL begins with rediss://".to_owned()),
-        Some(_) => Err("TLS needs --redis-cacert".to_owned()),
-        None if text.ends_with(".rdb") => Err("a file belongs after --from-rdb".to_owned()),
-        None => {
-            let (host, port) = parse_address(text.trim_end_matches('/'), Some(REDIS_PORT))?;
-            Ok(RedisUrl { host, port, has_tls: has_ca, user: None, password: None, db: 0 })
-        }
-    }
 }
 
 /// Endpoints as `etcdctl` takes them. One without a scheme has TLS if there is a CA. An error never
@@ -202,8 +246,7 @@ fn parse_endpoints(list: &str, has_ca: bool) -> Result<Vec<Endpoint>, String> {
         let (has_tls, address) = match text.split_once("://") {
             None => (has_ca, text),
             Some(("http", address)) => (false, address),
-            Some(("https", address)) if has_ca => (true, address),
-            Some(("https", _)) => return Err(format!("{text} needs --etcd-cacert")),
+            Some(("https", address)) => (true, address),
             Some(_) => return Err(format!("{text}: an endpoint begins with http:// or https://")),
         };
         let (host, port) = parse_address(address.trim_end_matches('/'), Some(ETCD_PORT))?;
@@ -217,26 +260,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_of_redis_may_be_a_url() {
-        let parsed = |text, has_ca| {
-            parse_redis_address(text, has_ca)
-                .map(|it| (format!("{} {}", it.host, it.port), it.has_tls))
-        };
-        assert_eq!(parsed("redis://:secret@a/3", false), Ok(("a 6379".to_owned(), false)));
-        assert_eq!(parsed("[::1]:1", true), Ok(("::1 1".to_owned(), true)));
-        for wrong in ["rediss://:secret@a", "a?password=secret", "http://a", "dump.rdb"] {
-            assert!(!parsed(wrong, false).unwrap_err().contains("secret"), "{wrong}");
-        }
-        assert!(parsed("redis://a", true).is_err());
-    }
-
-    #[test]
     fn endpoints_are_written_as_for_etcdctl() {
         let parsed = parse_endpoints("https://[::1]:1/, http://a, b:2", true).unwrap();
         let shown: Vec<_> = parsed.iter().map(|it| (it.to_string(), it.has_tls)).collect();
         let expected = [("[::1]:1", true), ("a:2379", false), ("b:2", true)];
         assert_eq!(shown, expected.map(|(address, has_tls)| (address.to_owned(), has_tls)));
-        assert!(parse_endpoints("https://a", false).unwrap_err().contains("--etcd-cacert"));
+        assert!(parse_endpoints("https://a", false).unwrap()[0].has_tls);
         assert!(parse_endpoints("unix://a", false).is_err() && parse_endpoints("", false).is_err());
     }
 

@@ -15,6 +15,7 @@ pub mod login;
 pub mod man;
 pub mod plans;
 pub mod servers;
+mod source_url;
 mod spec;
 pub mod suggest;
 pub mod table;

@@ -14,7 +14,7 @@ pub(super) struct RedisUrl {
 }
 
 /// Replaces each `%` and its two digits.
-fn decoded(text: &str) -> Result<Option<String>, &'static str> {
+pub(super) fn decoded(text: &str) -> Result<Option<String>, &'static str> {
     const WRONG: &str = "in the user and the password of a URL, write % as %25";
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();

@@ -2,9 +2,9 @@
 
 use super::grpc::{CallError, GrpcConnection};
 use crate::cltraft::command_line::import::{Endpoint, EtcdSource};
-use crate::cltraft::{credentials_with, login};
+use crate::cltraft::login;
 use crate::kv::{LEASE_TTL_MS_MAX, LeaseId, LoadedKey, LoadedLease, Stay};
-use crate::net::tls::TlsCredentials;
+use crate::net::tls::StoreTls;
 use crate::protocol::etcd::queue::{has_more, parts};
 use crate::protocol::etcd::{number_in, revision_in};
 use crate::raft::Index;
@@ -35,7 +35,7 @@ const MS_PER_SECOND: u64 = 1000;
 
 pub(super) struct Etcd<'a> {
     source: &'a EtcdSource,
-    tls: Option<TlsCredentials>,
+    tls: Option<StoreTls>,
     /// A name and its password.
     user: Option<(String, String)>,
     /// The endpoint to use, and the connection to it with its token.
@@ -47,8 +47,7 @@ pub(super) struct Etcd<'a> {
 
 impl<'a> Etcd<'a> {
     pub fn new(source: &'a EtcdSource) -> Result<Self, String> {
-        let tls =
-            source.tls.as_ref().map(|files| credentials_with(files, TlsCredentials::for_grpc));
+        let tls = source.tls.as_ref().map(|tls| tls.load(&[b"h2"]));
         let (tls, user) = (tls.transpose(), source.user.as_ref().map(login).transpose());
         let of_etcd = |why| format!("for etcd, {why}");
         let (tls, user) = (tls.map_err(of_etcd)?, user.map_err(of_etcd)?);

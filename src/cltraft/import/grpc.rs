@@ -2,7 +2,7 @@
 
 use super::socket::{Stream, connect, in_words};
 use crate::cltraft::command_line::import::Endpoint;
-use crate::net::tls::TlsCredentials;
+use crate::net::tls::StoreTls;
 use crate::protocol::etcd::message_prefix;
 use crate::protocol::http2::{Http2Client, Http2Response};
 use std::io::{self, Read, Write};
@@ -39,8 +39,8 @@ pub(super) struct GrpcConnection {
 }
 
 impl GrpcConnection {
-    pub fn open(endpoint: &Endpoint, tls: Option<&TlsCredentials>) -> Result<Self, CallError> {
-        let stream = connect(endpoint, tls)?;
+    pub fn open(endpoint: &Endpoint, tls: Option<&StoreTls>) -> Result<Self, CallError> {
+        let stream = connect(endpoint, tls, None)?;
         let scheme = if endpoint.has_tls { "https" } else { "http" };
         let (mut outbox, authority) = (Vec::new(), endpoint.to_string());
         let http2 = Http2Client::new(&mut outbox);

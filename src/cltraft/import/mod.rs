@@ -8,6 +8,7 @@ mod grpc;
 mod redis;
 mod socket;
 pub(super) mod spool;
+mod tls;
 
 use super::backup::capacity::{Capacity, Footprint};
 use super::backup::load::{KeySink, Loading};
@@ -17,12 +18,13 @@ use super::progress::ProgressLine;
 use super::{Exit, complain};
 use crate::client::{Client, ClientConfig};
 use crate::cltraft::command_line::args::Output;
-use crate::cltraft::command_line::import::{EtcdSource, ImportPlan, RedisStep, Source};
+use crate::cltraft::command_line::import::{EtcdSource, ImportPlan, OnConflict, RedisStep, Source};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::{ExistingKeys, LeaseId};
 use crate::raft::Index;
 use etcd::Etcd;
+use redis::settings::UncopiedSetting;
 use spool::Spool;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -65,11 +67,16 @@ pub fn import(
     out: &mut dyn Write,
 ) -> Result<Exit, CliError> {
     let to = &mut To { output, out };
+    if let Source::Redis(source) = &plan.source
+        && let Some(tls) = &source.tls
+    {
+        tls.warn();
+    }
     let exit = match &plan.source {
         Source::Etcd(source) => {
             from_etcd(client, config, (source, existing_keys(plan)), output, to.out)
         }
-        Source::Rdb(file) => redis::snapshot::import(client, config, (file, plan), to),
+        Source::Rdb(file) => redis::files::import(client, config, file, plan, to),
         Source::Redis(source) => match source.step {
             RedisStep::Copy => redis::import(client, config, (source, plan), to),
             RedisStep::Follow => redis::follow::follow(client, config, (source, plan), to),
@@ -93,6 +100,9 @@ struct Target {
     keys: u64,
     loading: Loading,
     is_dry_run: bool,
+    merge: Option<OnConflict>,
+    /// In a dry run: the source's settings that the cluster does not get.
+    uncopied_settings: Vec<UncopiedSetting>,
 }
 
 impl Target {
@@ -104,6 +114,8 @@ impl Target {
             keys,
             loading: Loading::new(),
             is_dry_run: false,
+            merge: None,
+            uncopied_settings: Vec::new(),
         };
         // The cluster decides that in the end, but reading the source may take long.
         match keys > 0 && existing == ExistingKeys::Refuse && !target.capacity.may_be_incomplete() {
@@ -113,13 +125,17 @@ impl Target {
     }
 
     fn for_redis(client: &mut Client, plan: &ImportPlan) -> Result<Self, CliError> {
-        let existing = if plan.is_dry_run { ExistingKeys::Replace } else { existing_keys(plan) };
-        let target = Target::inspect(client, existing)?;
-        // That check is a write, which may raise the feature level.
-        if !plan.is_dry_run {
+        let accepts_keys = plan.is_dry_run || plan.merge.is_some();
+        let existing = if accepts_keys { ExistingKeys::Resume } else { existing_keys(plan) };
+        let mut target = Target::inspect(client, existing)?;
+        if plan.is_dry_run {
+            target.uncopied_settings =
+                UncopiedSetting::all_of(&plan.source).map_err(nothing_done)?;
+        } else {
+            // That check is a write, which may raise the feature level.
             check_support(client, "Redis has collections and databases")?;
         }
-        Ok(Target { is_dry_run: plan.is_dry_run, ..target })
+        Ok(Target { is_dry_run: plan.is_dry_run, merge: plan.merge, ..target })
     }
 
     fn spool(&self) -> Spool {
@@ -145,7 +161,8 @@ impl Target {
 
     fn has_keys(&self) -> CliError {
         CliError::Input(format!(
-            "the cluster has {} keys: nothing was done; --replace removes them first",
+            "the cluster has {} keys: nothing was done; --replace removes them first, and --merge \
+             adds the keys of a Redis to them",
             self.keys
         ))
     }

@@ -1,10 +1,12 @@
 //! A blocking connection to the source of an import, with or without TLS.
 
 use crate::cltraft::command_line::import::Endpoint;
-use crate::net::tls::{TlsCredentials, TlsStream};
+use crate::net::tls::{StoreTls, TlsStream};
 use crate::net::{ResolverConfig, resolve_blocking};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// How long to wait for a connection.
@@ -14,24 +16,39 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 pub(super) trait Stream: Read + Write + Send {
-    fn tcp(&self) -> &TcpStream;
+    fn limit_silence(&self, timeout: Duration) -> io::Result<()>;
 }
 
 impl Stream for TcpStream {
-    fn tcp(&self) -> &TcpStream {
-        self
+    fn limit_silence(&self, timeout: Duration) -> io::Result<()> {
+        self.set_read_timeout(Some(timeout))
+    }
+}
+
+impl Stream for UnixStream {
+    fn limit_silence(&self, timeout: Duration) -> io::Result<()> {
+        self.set_read_timeout(Some(timeout))
     }
 }
 
 impl Stream for TlsStream<TcpStream> {
-    fn tcp(&self) -> &TcpStream {
-        self.socket()
+    fn limit_silence(&self, timeout: Duration) -> io::Result<()> {
+        self.socket().set_read_timeout(Some(timeout))
     }
 }
 
+pub(super) fn connect_unix(path: &Path) -> io::Result<Box<dyn Stream>> {
+    let socket = UnixStream::connect(path)?;
+    socket.set_read_timeout(Some(SILENCE_MAX))?;
+    socket.set_write_timeout(Some(SILENCE_MAX))?;
+    Ok(Box::new(socket))
+}
+
+/// The certificate must be for `certified_name`, or else for the endpoint's host.
 pub(super) fn connect(
     endpoint: &Endpoint,
-    tls: Option<&TlsCredentials>,
+    tls: Option<&StoreTls>,
+    certified_name: Option<&str>,
 ) -> io::Result<Box<dyn Stream>> {
     let (Endpoint { host, port, .. }, until) = (endpoint, Instant::now() + CONNECT_TIMEOUT);
     let addresses = resolve_blocking(host, *port, &ResolverConfig::default(), until);
@@ -43,8 +60,9 @@ pub(super) fn connect(
     socket.set_nodelay(true)?;
     socket.set_read_timeout(Some(SILENCE_MAX))?;
     socket.set_write_timeout(Some(SILENCE_MAX))?;
-    let Some(credentials) = tls.filter(|_| endpoint.has_tls) else { return Ok(Box::new(socket)) };
-    let mut stream = TlsStream::connect(socket, credentials, host).map_err(io::Error::other)?;
+    let Some(tls) = tls.filter(|_| endpoint.has_tls) else { return Ok(Box::new(socket)) };
+    let mut stream =
+        tls.connect(socket, certified_name.unwrap_or(host)).map_err(io::Error::other)?;
     stream.shake_hands()?;
     Ok(Box::new(stream))
 }

@@ -6,7 +6,6 @@
 
 use super::der::CertificateFields;
 use super::expiry::{ChainEnd, end_of_chain};
-use super::other_stores::StoreVerifier;
 use super::pem_files::{self, certificates};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
@@ -75,42 +74,6 @@ impl TlsCredentials {
         let server = server(clients.clone(), provider, own.clone(), key).map_err(unfit)?;
         let (client, server) = (Arc::new(client), Some(Arc::new(server)));
         Ok(TlsCredentials { client, server, nodes, clients, own, cas })
-    }
-
-    /// For a client of etcd, which needs HTTP/2, and may speak nothing newer than TLS 1.2.
-    pub(crate) fn for_grpc(pem: &Pem<'_>) -> Result<Self, String> {
-        Self::for_other_store(pem, vec![b"h2".to_vec()])
-    }
-
-    /// For a client of Redis, which may speak nothing newer than TLS 1.2 either.
-    pub(crate) fn for_redis(pem: &Pem<'_>) -> Result<Self, String> {
-        Self::for_other_store(pem, Vec::new())
-    }
-
-    fn for_other_store(pem: &Pem<'_>, protocols: Vec<Vec<u8>>) -> Result<Self, String> {
-        let credentials = Self::new(&Pem { own: None, ..*pem })?;
-        let provider = Arc::new(CryptoProvider {
-            cipher_suites: ring::ALL_CIPHER_SUITES.to_vec(),
-            #[cfg(feature = "server")]
-            signature_verification_algorithms: *super::p521::ALGORITHMS,
-            ..provider()
-        });
-        let own = match pem.own {
-            Some((chain, key)) => {
-                Some((certificates("the certificate", chain)?, pem_files::key(key, &provider)?))
-            }
-            None => None,
-        };
-        let cas = credentials.cas.clone();
-        let usual =
-            WebPkiServerVerifier::builder_with_provider(roots(&cas)?.into(), provider.clone())
-                .build()
-                .map_err(|error| format!("the CA: {error}"))?;
-        let mut client = StoreVerifier { usual, cas, provider }
-            .into_config(own)
-            .map_err(|error| format!("certificate and key do not fit: {}", in_words(error)))?;
-        client.alpn_protocols = protocols;
-        Ok(TlsCredentials { client: Arc::new(client), ..credentials })
     }
 
     /// Whether the own certificate is that of the node with this name, and valid now.

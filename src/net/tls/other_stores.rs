@@ -1,15 +1,20 @@
 //! TLS towards etcd and Redis, for `cltraft import`. It accepts what `etcdctl` accepts, and rustls by
 //! itself does not: a server whose certificate is in the CA file, or is marked as that of a CA, as
-//! `openssl req -x509` makes them. Names, dates and the purpose are checked all the same.
+//! `openssl req -x509` makes them. Names, dates and the purpose are checked all the same, unless the
+//! user asks for another [`Verification`].
 
+use super::credentials::{in_words, provider, server_name};
 use super::der::{OBJECT_IDENTIFIER, SEQUENCE, next, next_of};
+use super::{TlsCredentials, TlsStream, p521, pem_files};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::CryptoProvider;
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{ClientConnection, RootCertStore};
+use std::net::TcpStream;
 use std::sync::Arc;
 use webpki::{EndEntityCert, anchor_from_trusted_cert};
 
@@ -19,16 +24,93 @@ const EXTENDED_KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x25];
 const ANY_USAGE: &[u8] = &[0x55, 0x1d, 0x25, 0x00];
 const SERVER_AUTH: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01];
 
-#[derive(Debug)]
-pub(super) struct StoreVerifier {
-    pub usual: Arc<WebPkiServerVerifier>,
+/// What is verified of the server's certificate.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Verification {
+    #[default]
+    ChainAndName,
+    Chain,
+    /// The connection is encrypted, but anybody may be at its other end.
+    None,
+}
+
+pub(crate) struct StoreTrust {
     pub cas: Vec<CertificateDer<'static>>,
-    pub provider: Arc<CryptoProvider>,
+    pub verification: Verification,
+}
+
+impl StoreTrust {
+    pub fn add_pem(&mut self, file: &[u8]) -> Result<(), String> {
+        self.cas.extend(pem_files::certificates("the CA", file)?);
+        Ok(())
+    }
+}
+
+/// The settings of a client.
+pub(crate) struct StoreTls(Arc<ClientConfig>);
+
+impl From<&TlsCredentials> for StoreTls {
+    fn from(credentials: &TlsCredentials) -> Self {
+        StoreTls(credentials.client.clone())
+    }
+}
+
+impl StoreTls {
+    /// `own` is a certificate chain and its key, in PEM. `protocols` are those of ALPN.
+    pub fn new(
+        trust: StoreTrust,
+        own: Option<(&[u8], &[u8])>,
+        protocols: &[&[u8]],
+    ) -> Result<Self, String> {
+        let verifier = StoreVerifier::new(trust)?;
+        let own = match own {
+            Some((chain, key)) => Some((
+                pem_files::certificates("the certificate", chain)?,
+                pem_files::key(key, &verifier.provider)?,
+            )),
+            None => None,
+        };
+        let mut config = verifier
+            .into_config(own)
+            .map_err(|error| format!("certificate and key do not fit: {}", in_words(error)))?;
+        config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
+        Ok(StoreTls(Arc::new(config)))
+    }
+
+    pub fn connect(&self, socket: TcpStream, name: &str) -> Result<TlsStream<TcpStream>, String> {
+        let session = ClientConnection::new(self.0.clone(), server_name(name)?);
+        Ok(TlsStream::new(socket, session.map_err(in_words)?.into()))
+    }
+}
+
+#[derive(Debug)]
+struct StoreVerifier {
+    /// `None` with [`Verification::None`].
+    usual: Option<Arc<WebPkiServerVerifier>>,
+    checks_name: bool,
+    cas: Vec<CertificateDer<'static>>,
+    provider: Arc<CryptoProvider>,
 }
 
 impl StoreVerifier {
+    fn new(StoreTrust { cas, verification }: StoreTrust) -> Result<Self, String> {
+        let provider = Arc::new(CryptoProvider {
+            cipher_suites: ring::ALL_CIPHER_SUITES.to_vec(),
+            signature_verification_algorithms: *p521::ALGORITHMS,
+            ..provider()
+        });
+        // A system's bundle may have some certificates that rustls cannot read.
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(cas.iter().cloned());
+        let builder = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone());
+        let usual = (verification != Verification::None).then(|| builder.build()).transpose();
+        let usual = usual.map_err(|_| "the CA: it has no usable certificate")?;
+        let checks_name = verification == Verification::ChainAndName;
+        Ok(StoreVerifier { usual, checks_name, cas, provider })
+    }
+
     /// With TLS 1.2 and 1.3, and perhaps with a certificate chain and its key.
-    pub fn into_config(
+    fn into_config(
         self,
         own: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
     ) -> Result<ClientConfig, Error> {
@@ -70,7 +152,12 @@ impl ServerCertVerifier for StoreVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let error = match self.usual.verify_server_cert(own, between, name, ocsp_response, now) {
+        let Some(usual) = &self.usual else { return Ok(ServerCertVerified::assertion()) };
+        let error = match usual.verify_server_cert(own, between, name, ocsp_response, now) {
+            // rustls checks the name last, which a test confirms.
+            Err(Error::InvalidCertificate(
+                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+            )) if !self.checks_name => return Ok(ServerCertVerified::assertion()),
             Err(Error::InvalidCertificate(error)) => error,
             verified => return verified,
         };
@@ -90,7 +177,9 @@ impl ServerCertVerifier for StoreVerifier {
         if !parts.is_for_servers() {
             return Err(CertificateError::InvalidPurpose.into());
         }
-        verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+        if self.checks_name {
+            verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+        }
         Ok(ServerCertVerified::assertion())
     }
 
@@ -100,7 +189,9 @@ impl ServerCertVerifier for StoreVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls12_signature(message, certificate, signature)
+        // The signature of an unverified key proves nothing, and rustls may be unable to read that key.
+        let Some(usual) = &self.usual else { return Ok(HandshakeSignatureValid::assertion()) };
+        usual.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -109,11 +200,12 @@ impl ServerCertVerifier for StoreVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls13_signature(message, certificate, signature)
+        let Some(usual) = &self.usual else { return Ok(HandshakeSignatureValid::assertion()) };
+        usual.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }
 
@@ -158,7 +250,6 @@ impl<'a> SignedParts<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::credentials::{in_words, provider};
     use super::*;
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
     use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, Issuer, KeyPair};
@@ -172,11 +263,17 @@ mod tests {
 
     /// Why it is refused, or nothing.
     fn refusal(own: &Certificate, ca: &Certificate, name: &str) -> String {
-        let (provider, mut roots) = (Arc::new(provider()), rustls::RootCertStore::empty());
-        roots.add(ca.der().clone()).unwrap();
-        let usual = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone());
-        let verifier =
-            StoreVerifier { usual: usual.build().unwrap(), cas: vec![ca.der().clone()], provider };
+        refusal_with(Verification::ChainAndName, own, ca, name)
+    }
+
+    fn refusal_with(
+        verification: Verification,
+        own: &Certificate,
+        ca: &Certificate,
+        name: &str,
+    ) -> String {
+        let trust = StoreTrust { cas: vec![ca.der().clone()], verification };
+        let verifier = StoreVerifier::new(trust).unwrap();
         let name = ServerName::try_from(name).unwrap();
         let verified = verifier.verify_server_cert(own.der(), &[], &name, &[], UnixTime::now());
         verified.err().map(in_words).unwrap_or_default()
@@ -210,6 +307,10 @@ mod tests {
         {
             assert_eq!([&ca, &own].map(|trusted| refusal(&own, trusted, "etcd")), ["", ""]);
             assert!(refusal(&own, &other, "etcd").contains("another CA"));
+            assert_eq!(refusal_with(Verification::Chain, &own, &ca, "other"), "");
+            assert!(
+                refusal_with(Verification::Chain, &own, &other, "other").contains("another CA")
+            );
         }
         assert!(refusal(&other, &ca, "etcd").contains("another CA"));
         let ended = signed(marked_as_ca(|it| {

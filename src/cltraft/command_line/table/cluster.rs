@@ -246,7 +246,7 @@ pub(crate) const IMPORT: CommandRow = CommandRow {
     forms: &[
         ("--from-etcd ENDPOINTS", "copy the keys and leases of etcd into a cluster"),
         ("--from-redis ADDRESS", "copy all databases of Redis or Valkey into a cluster"),
-        ("--from-rdb FILE", "copy all databases of an RDB file into a cluster"),
+        ("--from-rdb FILE", "copy an RDB file or an append-only file into a cluster"),
     ],
     options: &[
         option("from-etcd", "ENDPOINTS", "members of etcd, as for etcdctl --endpoints"),
@@ -259,7 +259,7 @@ pub(crate) const IMPORT: CommandRow = CommandRow {
             "FILE",
             "a file with the password (else from ETCDCTL_PASSWORD)",
         ),
-        option("from-redis", "ADDRESS", "HOST[:PORT] or redis://... of Redis or Valkey"),
+        option("from-redis", "ADDRESS", "HOST[:PORT], or a URL as for redis-py"),
         option("follow", "", "act as a replica of Redis, and apply its writes until --cut-over"),
         option("cut-over", "", "pause Redis's writers, and end the import that follows it"),
         option("force", "", "with --cut-over: even if Sidekiq may lose running jobs"),
@@ -272,16 +272,26 @@ pub(crate) const IMPORT: CommandRow = CommandRow {
         option("redis-key", "FILE", "its private key"),
         option("redis-user", "NAME", "a user of Redis who may read all keys, and run INFO"),
         option("redis-password-file", "FILE", "a file with the password (else from REDISCLI_AUTH)"),
-        option("from-rdb", "FILE", "a file such as dump.rdb; '-' is standard input"),
+        option(
+            "from-rdb",
+            "FILE",
+            "dump.rdb or appendonlydir, also gzipped; '-' is standard input",
+        ),
         option("dry-run", "", "only say whether Redis's data fit, and what raftkv lacks"),
         option("partial", "", "with --replace or --follow: leave out what cannot be copied"),
+        option("merge", "", "add to the keys that the cluster has"),
+        option(
+            "on-conflict",
+            "WHAT",
+            "with --merge: refuse (default), keep or overwrite keys that differ",
+        ),
         option("replace", "", "remove all keys of the cluster first"),
     ],
     about: "\
 From etcd, it copies one revision: all keys with their revisions and versions, and all leases
 with their ids and the time that they have left. The cluster's revisions go on above those of
 etcd. From Redis, it copies databases 0 to 15 with expiry times and consumer groups, and names
-the keys that it cannot take. Redis must not be in cluster mode.
+the keys that it cannot take. Any node of a Redis Cluster stands for all its shards.
 
 It only reads from the source. Stop the source's clients first, because later writes are not
 copied. Neither are users, roles and older revisions. It keeps the copy in a temporary file
@@ -293,8 +303,9 @@ pauses Redis's writers for 24 hours, and exits with 0 when the cluster has their
 Until then, no key expires in the cluster, and no other client may write to it. A job that runs
 at the cut-over cannot return to its queue, so --cut-over refuses until Sidekiq is quiet.
 
-Without --replace, a cluster with keys is refused. Until the end, the cluster is marked as
-incomplete, and refuses etcd's clients. After an interruption, run the command again.
+A cluster with keys needs --replace or --merge. A merge first names the keys that both stores
+have with other contents. Any other import marks the cluster as incomplete until its end, so
+that it refuses etcd's clients. After an interruption, run the command again.
 
 Exit status: 0 if the copy is complete; 1 if clients have changed the source meanwhile, if keys
 were left out, or if a replica has lost its master; 3 if the cluster was not changed; 4 if it
@@ -307,6 +318,7 @@ failed half-way.
         "cltraft import --from-redis redis://10.0.1.1:6379 --follow",
         "cltraft import --from-redis redis://10.0.1.1:6379 --cut-over",
         "cltraft import --from-rdb dump.rdb --dry-run",
+        "cltraft import --from-rdb /var/lib/redis/appendonlydir --merge",
     ],
 };
 

@@ -76,7 +76,7 @@ impl Budget {
 }
 
 /// `None`: Redis does not tell it, as hosted servers do not.
-fn setting(redis: &mut RedisConnection, name: &str) -> Result<Option<String>, String> {
+pub(super) fn setting(redis: &mut RedisConnection, name: &str) -> Result<Option<String>, String> {
     let reply = redis.ask(&[b"CONFIG", b"GET", name.as_bytes()])?;
     let value = reply.field(name).and_then(Reply::bytes).ok();
     Ok(value.map(|bytes| String::from_utf8_lossy(bytes).into_owned()))

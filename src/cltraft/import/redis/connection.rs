@@ -1,10 +1,10 @@
 //! A blocking connection to Redis that pipelines commands, in RESP2.
 
-use super::super::socket::{Stream, connect, in_words};
-use crate::cltraft::command_line::import::{Endpoint, RedisSource};
-use crate::cltraft::{credentials_with, login};
+use super::super::socket::{Stream, connect, connect_unix, in_words};
+use crate::cltraft::command_line::import::{Endpoint, RedisAddress, RedisSource};
+use crate::cltraft::login;
 use crate::kv::DEFAULT_USER;
-use crate::net::tls::TlsCredentials;
+use crate::net::tls::{StoreTls, TlsCredentials};
 use crate::util::resp::{put_array, put_bulk};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::str::FromStr;
@@ -15,6 +15,8 @@ const READ_BYTES: usize = 256 * 1024;
 const LINE_BYTES_MAX: u64 = 64 * 1024;
 const DEPTH_MAX: usize = 8;
 
+const OTHER_CERTIFICATES: &str = "--redis-cacert names another CA, and ?ssl_check_hostname=false in the \
+    URL accepts another name";
 pub(super) const UNEXPECTED: &str = "Redis has sent an unexpected reply";
 
 #[derive(Debug, PartialEq, Eq)]
@@ -64,6 +66,19 @@ impl Reply {
     }
 }
 
+/// One way to a server of the source.
+pub(super) struct Route {
+    pub address: RedisAddress,
+    /// The name in the server's certificate, if that is not its host.
+    pub certified_name: Option<String>,
+}
+
+impl Route {
+    pub fn to(source: &RedisSource) -> Self {
+        Route { address: source.endpoint.clone(), certified_name: None }
+    }
+}
+
 pub(super) struct RedisConnection {
     stream: BufReader<Box<dyn Stream>>,
     /// Who it is, and its address.
@@ -73,12 +88,26 @@ pub(super) struct RedisConnection {
 
 impl RedisConnection {
     pub fn open(source: &RedisSource) -> Result<Self, String> {
+        RedisConnection::open_by(source, &Route::to(source))
+    }
+
+    pub fn open_by(source: &RedisSource, route: &Route) -> Result<Self, String> {
         let of_redis = |why| format!("for Redis, {why}");
-        let tls =
-            source.tls.as_ref().map(|files| credentials_with(files, TlsCredentials::for_redis));
+        let tls = source.tls.as_ref().map(|tls| tls.load(&[]));
         let tls = tls.transpose().map_err(of_redis)?;
         let user = source.user.as_ref().map(login).transpose().map_err(of_redis)?;
-        let mut redis = RedisConnection::to("Redis", &source.endpoint, tls.as_ref())?;
+        let stream = match &route.address {
+            RedisAddress::Tcp(endpoint) => {
+                connect(endpoint, tls.as_ref(), route.certified_name.as_deref())
+            }
+            RedisAddress::Unix(path) => connect_unix(path),
+        };
+        let is_untrusted =
+            stream.as_ref().is_err_and(|error| error.kind() == ErrorKind::InvalidData);
+        let mut redis = RedisConnection::over(stream, format!("Redis at {}", route.address))
+            .map_err(
+                |why| if is_untrusted { format!("{why} ({OTHER_CERTIFICATES})") } else { why },
+            )?;
         if let Some((name, password)) = user {
             let name = (name != DEFAULT_USER).then_some(name.as_bytes());
             let words = [Some(&b"AUTH"[..]), name, Some(password.as_bytes())];
@@ -95,15 +124,19 @@ impl RedisConnection {
         endpoint: &Endpoint,
         tls: Option<&TlsCredentials>,
     ) -> Result<Self, String> {
-        let server = format!("{who} at {endpoint}");
-        let stream = connect(endpoint, tls)
-            .map_err(|error| format!("cannot reach {server}: {}", in_words(&error)))?;
+        let stream = connect(endpoint, tls.map(StoreTls::from).as_ref(), None);
+        RedisConnection::over(stream, format!("{who} at {endpoint}"))
+    }
+
+    fn over(stream: io::Result<Box<dyn Stream>>, server: String) -> Result<Self, String> {
+        let stream =
+            stream.map_err(|error| format!("cannot reach {server}: {}", in_words(&error)))?;
         let stream = BufReader::with_capacity(READ_BYTES, stream);
         Ok(RedisConnection { stream, server, outbox: Vec::new() })
     }
 
     pub fn set_read_timeout(&mut self, timeout: Duration) -> io::Result<()> {
-        self.stream.get_ref().tcp().set_read_timeout(Some(timeout))
+        self.stream.get_ref().limit_silence(timeout)
     }
 
     /// For what a master sends its replica, which is no reply.

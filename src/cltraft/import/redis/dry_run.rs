@@ -12,8 +12,18 @@ use crate::protocol::acl::names_in;
 use std::collections::BTreeSet;
 
 /// Replicas, Sentinels and operators send these commands. No application depends on them.
-const OF_OPERATIONS: [&str; 8] =
-    ["psync", "sync", "replconf", "replicaof", "slaveof", "failover", "latency", "memory"];
+const OF_OPERATIONS: [&str; 10] = [
+    "psync",
+    "sync",
+    "replconf",
+    "replicaof",
+    "slaveof",
+    "failover",
+    "latency",
+    "memory",
+    "cluster",
+    "restore-asking",
+];
 
 /// The commands that Redis has counted and raftkv lacks, with their calls. Redis 6.2 does not count
 /// subcommands.
@@ -29,7 +39,7 @@ fn missing_commands(info: &Info) -> Vec<(&str, u64)> {
 /// `info` is that of the source, unless it is a file.
 pub(super) fn report(
     target: &Target,
-    Counts { footprint, copied, refused, .. }: &Counts,
+    Counts { footprint, copied, refused, gaps, merge, .. }: &Counts,
     info: Option<&Info>,
     to: &mut To<'_>,
 ) -> Result<Exit, CliError> {
@@ -42,8 +52,13 @@ pub(super) fn report(
             (Ok(()), Some(limit)) => format!("the data fit: {} of {limit}", format_bytes(bytes)),
             (Ok(()), None) => format!("the data take {}; no limit is known", format_bytes(bytes)),
         });
-        if target.keys > 0 {
-            lines.push(format!("the cluster has {} keys, which --replace removes", target.keys));
+        if let Some(policy) = target.merge {
+            lines.extend((merge.conflicts > 0).then(|| merge.conflicts_in_words(policy)));
+        } else if target.keys > 0 {
+            lines.push(format!(
+                "the cluster has {} keys, which --replace removes and --merge keeps",
+                target.keys
+            ));
         }
         match missing.as_deref() {
             None => {}
@@ -53,6 +68,7 @@ pub(super) fn report(
                 format!("raftkv lacks {name}, of which Redis has counted {calls} calls")
             })),
         }
+        lines.extend(target.uncopied_settings.iter().map(|it| it.in_words()));
         lines.join("\n") + "\nthis was a dry run: nothing was changed\n"
     };
     to.say(text, || {
@@ -61,8 +77,13 @@ pub(super) fn report(
         };
         let object = Object::default().with("keys", *copied).with("refused", *refused);
         let object = object.with("store_bytes", bytes).with("store_bytes_max", limit);
-        object.with("fits", fit.is_ok()).with_all("missing", missing.iter().flatten().map(command))
+        object
+            .with("fits", fit.is_ok())
+            .with_all("missing", missing.iter().flatten().map(command))
+            .with("conflicts", merge.conflicts)
+            .with_all("settings", target.uncopied_settings.iter().map(|it| it.to_json()))
     })?;
-    let lacks_nothing = *refused == 0 && missing.is_none_or(|it| it.is_empty());
+    let lacks_nothing =
+        refused + gaps == 0 && merge.takes_all(target) && missing.is_none_or(|it| it.is_empty());
     Ok(if fit.is_ok() && lacks_nothing { Exit::Done } else { Exit::No })
 }

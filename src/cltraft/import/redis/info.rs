@@ -94,8 +94,29 @@ impl Info {
         self.get(name).parse().unwrap_or(0)
     }
 
-    /// Why this server cannot be a source. `oldest` is the major and the minor version that will do.
+    pub fn is_redis_cluster(&self) -> bool {
+        let modes = [self.get("redis_mode"), self.get("server_mode")];
+        !self.is_raftkv() && (modes.contains(&"cluster") || self.get("cluster_enabled") == "1")
+    }
+
+    fn is_raftkv(&self) -> bool {
+        self.0.contains_key("raft_snapshot_index")
+    }
+
+    /// Why this server cannot be the whole source.
     pub fn check(&self, oldest: (u32, u32)) -> Result<(), String> {
+        if self.is_redis_cluster() {
+            return Err(
+                "this Redis is in cluster mode, which --follow cannot read: stop its clients, \
+                and import without --follow"
+                    .to_owned(),
+            );
+        }
+        self.check_shard(oldest)
+    }
+
+    /// Why this server cannot be read. `oldest` is the major and the minor version that will do.
+    pub fn check_shard(&self, oldest: (u32, u32)) -> Result<(), String> {
         let mut numbers = self.get("redis_version").split('.').map_while(|it| it.parse().ok());
         self.check_state()?;
         match numbers.next().zip(numbers.next()).is_some_and(|version| version >= oldest) {
@@ -110,12 +131,8 @@ impl Info {
 
     fn check_state(&self) -> Result<(), &'static str> {
         let modes = [self.get("redis_mode"), self.get("server_mode")];
-        if self.0.contains_key("raft_snapshot_index") {
+        if self.is_raftkv() {
             Err("--from-redis names a node of raftkv: use cltraft backup and cltraft restore")
-        } else if modes.contains(&"cluster") || self.get("cluster_enabled") == "1" {
-            Err(
-                "this Redis is in cluster mode, and has only a part of the keys: that is not supported",
-            )
         } else if modes.contains(&"sentinel") {
             Err("--from-redis names a Sentinel: name its master")
         } else if self.get("loading") == "1" {
@@ -161,6 +178,16 @@ impl Info {
         self.0.iter().filter_map(|(name, value)| {
             Some((name.strip_prefix("cmdstat_")?, first_number(value, "calls")?))
         })
+    }
+
+    /// A report that has only the calls of all these servers together.
+    pub fn total_calls<'a>(all: impl Iterator<Item = &'a Info>) -> Info {
+        let mut total = Info(BTreeMap::new());
+        for (command, calls) in all.flat_map(Info::calls) {
+            let calls = calls.saturating_add(total.calls_of(command));
+            total.0.insert(format!("cmdstat_{command}"), format!("calls={calls}"));
+        }
+        total
     }
 
     fn calls_of(&self, command: &str) -> u64 {

@@ -6,10 +6,12 @@
 //! expiry time of a key is a record before it.
 
 mod reader;
+mod store;
 mod stream;
 mod writer;
 
-pub(crate) use reader::{RdbItem, RdbReader};
+pub(crate) use reader::{RdbItem, RdbReader, RdbRole};
+pub(crate) use store::DetachedStore;
 pub(crate) use stream::RdbStream;
 pub(crate) use writer::{RdbFormat, RdbWriter};
 

@@ -29,6 +29,34 @@ pub(crate) enum RdbItem {
     Library(Vec<u8>),
 }
 
+/// What an RDB file says that it is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RdbRole {
+    Snapshot,
+    /// Up to Redis 6.2: the beginning of an append-only file, whose commands follow in the same file.
+    Preamble,
+    /// The first file of an append-only directory, whose commands are in other files.
+    Base,
+}
+
+impl RdbRole {
+    /// Reads the properties at the beginning of a file.
+    pub fn of(head: &[u8]) -> Self {
+        let cx = detached_context(0);
+        let mut input = Input::new(&cx, head.get(NAME_BYTES..).unwrap_or_default());
+        while let Ok([PROPERTY]) = input.array()
+            && let (Ok(name), Ok(value)) = (input.element(), input.element())
+        {
+            match (&name[..], &value[..]) {
+                (b"aof-preamble", b"1") => return RdbRole::Preamble,
+                (b"aof-base", b"1") => return RdbRole::Base,
+                _ => {}
+            }
+        }
+        RdbRole::Snapshot
+    }
+}
+
 enum Record {
     Item(RdbItem),
     Database(usize),
@@ -57,6 +85,7 @@ pub(crate) struct RdbReader {
     /// That of the next key.
     expires_at: u64,
     has_ended: bool,
+    is_preamble: bool,
 }
 
 impl RdbReader {
@@ -74,7 +103,27 @@ impl RdbReader {
             db: 0,
             expires_at: 0,
             has_ended: false,
+            is_preamble: false,
         }
+    }
+
+    /// For a file in which commands may follow. Those may give an expired field a later time.
+    pub fn of_preamble() -> Self {
+        RdbReader { is_preamble: true, ..RdbReader::new(0) }
+    }
+
+    /// Whether a preamble has ended, so that [`RdbReader::unread`] is the beginning of the commands.
+    pub fn is_at_commands(&self) -> bool {
+        self.is_preamble && self.has_ended
+    }
+
+    pub fn unread(&self) -> &[u8] {
+        &self.bytes[self.read..]
+    }
+
+    /// Where [`RdbReader::unread`] begins in the file.
+    pub fn offset(&self) -> u64 {
+        self.offset
     }
 
     /// An empty piece is the end of the file.
@@ -89,7 +138,9 @@ impl RdbReader {
     pub fn next_item(&mut self) -> Result<Option<RdbItem>, String> {
         loop {
             let unread = &self.bytes[self.read..];
-            if self.has_ended {
+            if self.is_at_commands() {
+                return Ok(None);
+            } else if self.has_ended {
                 return self.check_rest(unread).map(|()| None);
             } else if unread.len() < self.awaited_bytes && !self.has_all_bytes {
                 return Ok(None);
@@ -151,7 +202,7 @@ impl RdbReader {
         };
         match has_length && rest.iter().all(u8::is_ascii_hexdigit) {
             true => Ok(()),
-            false => Err(self.damaged("there are bytes after its end, as in an append-only file")),
+            false => Err(self.damaged("there are bytes after its end")),
         }
     }
 
@@ -211,7 +262,6 @@ fn version_of(file: &[u8]) -> Result<u16, String> {
     match digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok()) {
         Some(version @ VERSION_MIN..) => Ok(version),
         Some(version) => Err(format!("has version {version} of the RDB format, which is too old")),
-        None if file.starts_with(b"\x1f\x8b") => Err("is compressed: unpack it first".to_owned()),
         None => Err("is no RDB file of Redis or Valkey".to_owned()),
     }
 }

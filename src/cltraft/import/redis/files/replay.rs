@@ -1,0 +1,188 @@
+//! Executes the commands of an append-only file in this process. So the cluster gets only the final
+//! keys, and only after the whole file is known to be sound and to fit.
+//!
+//! A key whose time has passed may get a later time further on, and the file has a `DEL` for each key
+//! that did expire. So nothing expires during the replay, as in Redis.
+
+use super::super::libraries::library_name;
+use crate::kv::redis::{DATABASES, Db, dumped_libraries};
+use crate::kv::{Command, DetachedStore, Limits, Request};
+use crate::protocol::redis::resp::Version;
+use crate::protocol::redis::{Action, Call, Local, Scope, Support, find};
+
+/// Only the final keys have to be within the limits of the cluster.
+const REDIS_LIMITS: Limits = Limits { key_bytes_max: 512 << 20, value_bytes_max: 512 << 20 };
+/// A time before every expiry time, in milliseconds of Unix time.
+const EARLIEST_MS: u64 = 1;
+
+const NO_WRITE: &str = "it is no write that the import can replay";
+
+pub(super) struct Replay {
+    pub store: DetachedStore,
+    pub libraries: Vec<Vec<u8>>,
+    /// The database of the next command.
+    pub db: usize,
+    now_ms: u64,
+}
+
+fn is(word: &[u8], names: &[&str]) -> bool {
+    names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+fn number(word: &[u8]) -> Option<usize> {
+    str::from_utf8(word).ok()?.parse().ok()
+}
+
+/// Whether a command has a duration, which counts from now, or notes the time in a stream.
+fn needs_present_time(name: &[u8], args: &[&[u8]]) -> bool {
+    let options = match (name, args) {
+        (b"expire" | b"pexpire" | b"hexpire" | b"hpexpire" | b"setex" | b"psetex", _) => {
+            return true;
+        }
+        (b"restore", [_, ttl, _, options @ ..]) => {
+            return *ttl != b"0" && !options.iter().any(|word| is(word, &["absttl"]));
+        }
+        (b"set", [_, _, options @ ..]) | (b"getex" | b"hgetex" | b"hsetex", [_, options @ ..]) => {
+            options
+        }
+        (b"msetex", [count, rest @ ..]) => {
+            rest.get(number(count).unwrap_or(0).saturating_mul(2)..).unwrap_or_default()
+        }
+        _ => return name.starts_with(b"x"),
+    };
+    let mut pairs = options.windows(2).take_while(|pair| !is(pair[0], &["fields"]));
+    pairs.any(|pair| is(pair[0], &["ex", "px"]) && number(pair[1]).is_some())
+}
+
+/// Redis logs `XADD` and `XTRIM` with an exact threshold, and leaves in a `LIMIT` that no client may
+/// combine with that. It has also decided whether an entry with a producer's id is a duplicate.
+fn without_decided_options<'a>(words: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    let (mut words, mut at) = (words.to_vec(), 2);
+    while let Some([option, next, rest @ ..]) = words.get(at..) {
+        if is(option, &["limit", "idmpauto"]) {
+            words.drain(at..at + 2);
+        } else if is(option, &["idmp"]) && !rest.is_empty() {
+            words.drain(at..at + 3);
+        } else if is(option, &["maxlen", "minid"]) {
+            at += if is(next, &["=", "~"]) { 3 } else { 2 };
+        } else if is(option, &["nomkstream", "keepref", "delref", "acked"]) {
+            at += 1;
+        } else {
+            break;
+        }
+    }
+    words
+}
+
+impl Replay {
+    pub fn new(now_ms: u64) -> Self {
+        Replay { store: DetachedStore::new(), libraries: Vec::new(), db: 0, now_ms }
+    }
+
+    /// The error says why the command is left out.
+    pub fn execute(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        let (name, args) = (words[0].to_ascii_lowercase(), &words[1..]);
+        let now_ms = if needs_present_time(&name, args) { self.now_ms } else { EARLIEST_MS };
+        match (&name[..], args) {
+            (b"select", [db]) => {
+                self.db = number(db).ok_or(NO_WRITE)?;
+                Ok(())
+            }
+            (b"ping" | b"publish" | b"spublish" | b"script", _) => Ok(()),
+            // As from an RDB file, a stream comes without what it remembers of idempotent producers.
+            (b"xcfgset" | b"xidmprecord", _) => Ok(()),
+            (b"function", [action, rest @ ..]) => self.change_libraries(action, rest),
+            (b"flushall" | b"swapdb", _) => self.write(0, words, now_ms),
+            _ if self.db >= DATABASES => Err(format!("the last database is {}", DATABASES - 1)),
+            _ if find(&name).is_none() => Err("raftkv lacks that command".to_owned()),
+            (b"xadd" | b"xtrim", _) => {
+                self.write(self.db as Db, &without_decided_options(words), now_ms)
+            }
+            _ => self.write(self.db as Db, words, now_ms),
+        }
+    }
+
+    fn write(&mut self, db: Db, words: &[&[u8]], now_ms: u64) -> Result<(), String> {
+        let scope = Scope { db, support: Support::InUse, ..Scope::default() };
+        let (command, format) = match Call::new(words)?.action_in(scope, &REDIS_LIMITS) {
+            Action::Store { request: Request::Write { command }, format } => (command, format),
+            // Redis logs a `PFCOUNT` that has updated its cache.
+            Action::Store { request: Request::Read(_), .. } if is(words[0], &["pfcount"]) => {
+                return Ok(());
+            }
+            Action::Local(Local::Error(error)) => return Err(error),
+            _ => return Err(NO_WRITE.to_owned()),
+        };
+        let Ok(Command::Write { request: None, op }) = Command::decode(&command) else {
+            return Err(NO_WRITE.to_owned());
+        };
+        let mut reply = Vec::new();
+        format.put_step(&self.store.execute(&op, now_ms), Version::Resp2, &mut reply);
+        match reply.strip_prefix(b"-") {
+            Some(error) => Err(String::from_utf8_lossy(error.trim_ascii_end()).into_owned()),
+            None => Ok(()),
+        }
+    }
+
+    /// Redis logs only the changes that have succeeded.
+    fn change_libraries(&mut self, action: &[u8], args: &[&[u8]]) -> Result<(), String> {
+        match (&action.to_ascii_lowercase()[..], args) {
+            (b"flush", _) => self.libraries.clear(),
+            (b"delete", [name]) => self.libraries.retain(|code| library_name(code) != *name),
+            (b"load", [.., code]) => self.add_library(code.to_vec()),
+            (b"restore", [payload, policy @ ..]) => {
+                if policy.iter().any(|word| is(word, &["flush"])) {
+                    self.libraries.clear();
+                }
+                for code in dumped_libraries(payload)? {
+                    self.add_library(code);
+                }
+            }
+            _ => return Err(NO_WRITE.to_owned()),
+        }
+        Ok(())
+    }
+
+    pub fn add_library(&mut self, code: Vec<u8>) {
+        self.libraries.retain(|other| library_name(other) != library_name(&code));
+        self.libraries.push(code);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn execute(replay: &mut Replay, line: &str) -> Result<(), String> {
+        replay.execute(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_time_that_has_passed_removes_nothing_and_a_duration_counts_from_now() {
+        for (lines, expires_at) in [
+            ("SET a ex PXAT 5, SET a 2 KEEPTTL, INCR a, PEXPIREAT a 9000 GT", 9000),
+            ("RPUSH a x, PEXPIREAT a 5, RENAME a b, PERSIST b", 0),
+            ("HSETEX a PXAT 5 FIELDS 1 ex 1, HPERSIST a FIELDS 1 ex", 0),
+            ("SET a 1 NX PX 7", 1007),
+            ("SELECT 3, SADD a 1, EXPIRE a 2", 3000),
+        ] {
+            let mut replay = Replay::new(1000);
+            for line in lines.split(", ") {
+                assert_eq!(execute(&mut replay, line), Ok(()), "{line}");
+            }
+            let times: Vec<_> = replay.store.keys().map(|key| key.expires_at).collect();
+            assert_eq!(times, [expires_at], "{lines}");
+        }
+    }
+
+    #[test]
+    fn a_command_that_fails_or_is_no_write_is_reported() {
+        let mut replay = Replay::new(1000);
+        assert_eq!(execute(&mut replay, "SET a x"), Ok(()));
+        for line in
+            ["INCR a", "LPUSH a 1", "SET a", "JSON.SET b $ 1", "EVAL return 0", "ACL DELUSER a"]
+        {
+            assert!(execute(&mut replay, line).is_err(), "{line}");
+        }
+    }
+}

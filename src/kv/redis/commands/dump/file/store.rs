@@ -1,0 +1,56 @@
+//! A store outside any node, on which `cltraft import` replays an append-only file. It runs the state
+//! machine's own code, without bounds. No key expires in it.
+
+use crate::kv::op::{Op, Ops, Step};
+use crate::kv::redis::{Bounds, Db, Run, Writable};
+use crate::kv::{
+    Data, EntryMoment, Found, FreeBudget, NEWEST_LEVEL, SavedKey, Stay, StepOutcome, Store, Stored,
+    WriteOp,
+};
+use crate::raft::Index;
+
+pub(crate) struct DetachedStore {
+    store: Store,
+    index: Index,
+}
+
+impl DetachedStore {
+    pub fn new() -> Self {
+        let mut store = Store::scratch();
+        store.set_agreed_level(NEWEST_LEVEL);
+        DetachedStore { store, index: 1 }
+    }
+
+    /// The key's database must exist in raftkv.
+    pub fn insert(&mut self, saved: SavedKey) {
+        if !matches!(&saved.data, Data::Collection(collection) if collection.is_empty()) {
+            let stored = Stored { data: saved.data, stay: Stay::until(saved.expires_at) };
+            self.store.database_mut(saved.db as Db).place_stored(&saved.key, stored, self.index);
+        }
+    }
+
+    pub fn execute(&mut self, op: &WriteOp<'_>, now_ms: u64) -> StepOutcome {
+        self.index += 1;
+        let index = self.index;
+        let outcome = match op.ops() {
+            Ops::One(Step { db, op: Op::Command(invocation), .. }) => {
+                let keyspace = &mut Writable(&mut self.store, index);
+                let mut run = Run::new((db, &invocation), (now_ms, index), keyspace, Bounds::NONE);
+                let reply = run.resume(keyspace, u64::MAX).expect("nothing pauses without a limit");
+                StepOutcome::Found(Found::reply(reply))
+            }
+            ops => self.store.apply_ops(&ops, EntryMoment { index, now_ms }).into_step(),
+        };
+        self.store.free_some(FreeBudget::of(usize::MAX, usize::MAX));
+        outcome
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = SavedKey> {
+        self.store.databases().flat_map(|(db, store)| {
+            store.keys_of_all_types(b"", None).map(move |(key, _)| {
+                let Stored { data, stay } = store.stored(key).expect("the key was just listed");
+                SavedKey::new(db.into(), key.clone(), data, stay.expires_at())
+            })
+        })
+    }
+}
