@@ -1,4 +1,4 @@
-//! TLS 1.3 below all protocols, on the same port.
+//! TLS below all protocols, on the same port. Nodes dial with TLS 1.3, and accept TLS 1.2 too.
 //!
 //! A [`TlsStream`] reads and writes plain bytes, as its socket would. It never waits. It says
 //! `WouldBlock` when the socket has no more, or takes no more. rustls does the cryptography and keeps

@@ -15,7 +15,7 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::version::TLS13;
+use rustls::version::{TLS12, TLS13};
 use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,8 +136,12 @@ fn server(
     own: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ServerConfig, rustls::Error> {
-    let mut server = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13])?
+    // Some proxies and older runtimes speak nothing newer. These suites all have ECDHE and an AEAD.
+    let mut provider = Arc::unwrap_or_clone(provider);
+    let of_tls_12 = ring::ALL_CIPHER_SUITES.iter().filter(|suite| suite.version() == &TLS12);
+    provider.cipher_suites.extend(of_tls_12);
+    let mut server = ServerConfig::builder_with_provider(provider.into())
+        .with_protocol_versions(&[&TLS13, &TLS12])?
         .with_client_cert_verifier(clients)
         .with_single_cert(own, key)?;
     // Clients of gRPC insist on the second one. Browsers take the first.

@@ -1,5 +1,6 @@
 //! Real processes that speak TLS with each other and with clients.
 
+mod older_clients;
 mod unusual;
 
 use crate::support::certificates::Certificates;
