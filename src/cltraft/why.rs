@@ -1,6 +1,6 @@
 //! `cltraft why`: what is wrong, as the nodes themselves say it.
 
-use super::status::ServerReport;
+use super::status::{ServerReport, login_advice, without_status};
 use super::table::line;
 use crate::json::Object;
 
@@ -31,7 +31,9 @@ pub fn text(reports: &[ServerReport]) -> String {
     for report in reports {
         let (health, lines) = match ServerWords::of(report) {
             Ok(words) => (words.health, words.lines),
-            Err(reason) => (super::status::without_status(reason), vec![reason]),
+            Err(reason) => {
+                (without_status(reason), [reason].into_iter().chain(login_advice(reason)).collect())
+            }
         };
         text.push_str(&(line(&format!("{}: {health}", report.server)) + "\n"));
         lines.iter().for_each(|words| text.push_str(&(line(&format!("  {words}")) + "\n")));

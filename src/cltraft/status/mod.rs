@@ -128,6 +128,12 @@ pub fn table(reports: &[ServerReport]) -> String {
     aligned(&rows)
 }
 
+/// What to do about a server that has not told its status for this reason, if a login can help.
+pub(super) fn login_advice(reason: &str) -> Option<&'static str> {
+    (without_status(reason) != "unreachable")
+        .then_some("log in with --user and --password-file, or with a URL")
+}
+
 /// What to call a server that has not told its status for this reason.
 pub(super) fn without_status(reason: &str) -> &'static str {
     match reason {
@@ -194,13 +200,11 @@ pub fn warnings(reports: &[ServerReport]) -> Vec<String> {
     let answered: Vec<StatusFields<'_>> = reports.iter().filter_map(StatusFields::of).collect();
     if answered.is_empty() {
         let mut reasons = reports.iter().filter_map(|report| report.answer.as_ref().err());
-        let warning = match reasons.any(|reason| without_status(reason) != "unreachable") {
-            true => {
-                "no server told its status: log in with --user and --password-file, or with a URL"
-            }
-            false => "no server answered",
+        let warning = match reasons.find_map(|reason| login_advice(reason)) {
+            Some(advice) => format!("no server told its status: {advice}"),
+            None => "no server answered".to_owned(),
         };
-        return vec![warning.to_owned()];
+        return vec![warning];
     }
     let mut warnings = Vec::new();
     warnings.extend(no_majority(reports.len(), &answered));

@@ -236,6 +236,8 @@ fn cltraft_and_http_have_the_same_users() {
     assert!(status == Some(0) && !said.contains("failed"), "{said}");
     for (user, words, why) in [
         (None, &["get", "app:a"][..], "NOAUTH"),
+        (None, &["status"], "log in with --user"),
+        (None, &["why"], "log in with --user"),
         (app, &["get", "b"], "NOPERM No permissions to access a key"),
         (app, &["member", "remove", "raft-0"], "'raft|remove' command"),
         (Some(("app", ROOT)), &["get", "app:a"], "WRONGPASS"),

@@ -138,7 +138,7 @@ fn check_level_7(release: Release, cluster: &Cluster, prefixes: &[&str]) {
     assert_eq!(found, expected);
 }
 
-/// Writes a library, a user with a selector, a protected queue, and keys through the commands of level 8.
+/// Writes a library, a user with a selector, a protected queue, and keys with the commands of level 8.
 /// Each node gets some of them, so that the log has forwarded entries.
 fn write_level_8(release: Release, cluster: &Cluster, n: u8) {
     if release.level < LEVEL_8 {
