@@ -10,12 +10,13 @@
 //! A loaded key is no event, because its revision is in the past. So each step ends the history, and
 //! whoever follows the changes has to read the keys again.
 //!
-//! An import that follows a Redis is behind it. A key whose time has come here may have got a later one
-//! there, and Redis sends the removal of every key that expires. So nothing expires during such a load.
-//! Its id begins with [`FOLLOWING_TAG`], which has this effect from feature level 8 on.
-//!
 //! That concerns the strings of database 0. All other keys have no revisions to keep (`load/intake.rs`).
+//!
+//! An import that follows a Redis is behind it. A key whose time has come here may have got a later one
+//! there, and Redis sends the removal of every key that expires. So nothing expires while it follows
+//! (`load/following.rs`). Release 0.4.0 follows within one load, whose id begins with [`FOLLOWING_TAG`].
 
+pub(crate) mod following;
 mod intake;
 
 pub(super) use intake::Intake;
@@ -25,11 +26,12 @@ use super::lifetime::leases::{read_lease_id, read_ttl};
 use super::opcode::Opcode;
 use super::units::{BYTES_PER_WORK, OP_WORK};
 use super::{
-    COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, Item, LARGE_LEVEL, LEASES_MAX, Lease,
-    LeaseId, Needs, Outcome, Refusal, Stay, Store, WriteOp,
+    COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, Item, LARGE_LEVEL, LEASES_MAX, LEVEL_9,
+    Lease, LeaseId, Needs, Outcome, Refusal, Stay, Store, WriteOp,
 };
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
+use following::{FollowState, FollowStep};
 
 const LOAD: u8 = Opcode::Load as u8;
 /// The highest revision that a load can have. Clients have signed numbers, and the log goes on after it.
@@ -38,8 +40,8 @@ const LOADED_REVISION_MAX: Index = 1 << 62;
 pub(crate) const LOADED_ITEMS_MAX: usize = 1024;
 
 /// The first 40 bits of the id of a load that follows its source. A random id has them once in 10^12.
-pub(crate) const FOLLOWING_TAG: u64 = 0xF0_110E_D0F0;
-pub(crate) const FOLLOWING_TAG_SHIFT: u32 = 24;
+const FOLLOWING_TAG: u64 = 0xF0_110E_D0F0;
+const FOLLOWING_TAG_SHIFT: u32 = 24;
 
 const BEGIN: u8 = 0;
 const LEASES: u8 = 1;
@@ -49,6 +51,11 @@ const RAISE: u8 = 4;
 const OPEN: u8 = 5;
 const RECORDS: u8 = 6;
 const CLOSE: u8 = 7;
+const FOLLOW: u8 = 8;
+
+/// Flags of [`Loads`] in a snapshot. The second one needs feature level 9.
+const HAS_OTHER_WRITES: u8 = 1;
+const HAS_IMPORT: u8 = 2;
 
 /// One entry of a load. Its outcome is [`Outcome::Swapped`]: whether it was accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +96,7 @@ pub(crate) enum LoadStep<'a> {
     /// Ends the sequence, as `Finish` does. If there is none, it only shows that the cluster knows
     /// records.
     Close,
+    Follow(FollowStep<'a>),
 }
 
 /// What a load does if the store has keys that no load has written.
@@ -200,8 +208,11 @@ impl<'a> Load<'a> {
 
     /// The oldest version of the protocol whose nodes can apply this step.
     pub(super) fn level(command: &[u8]) -> FeatureLevel {
-        let step = command.get(1 + size_of::<u64>());
-        if step.is_some_and(|step| *step >= OPEN) { COLLECTIONS_LEVEL } else { LARGE_LEVEL }
+        match command.get(1 + size_of::<u64>()) {
+            Some(FOLLOW..) => LEVEL_9,
+            Some(OPEN..) => COLLECTIONS_LEVEL,
+            _ => LARGE_LEVEL,
+        }
     }
 
     /// Keys, leases or records that are encoded one after the other may be appended to the result.
@@ -238,6 +249,10 @@ impl<'a> Load<'a> {
                 records.iter().for_each(|record| record.encode(&mut out));
             }
             LoadStep::Close => put_u8(&mut out, CLOSE),
+            LoadStep::Follow(step) => {
+                put_u8(&mut out, FOLLOW);
+                step.encode(&mut out);
+            }
         }
         out
     }
@@ -266,6 +281,7 @@ impl<'a> Load<'a> {
                 records: read_items(&mut reader, LOADED_RECORDS_MAX, Record::read)?,
             },
             CLOSE => LoadStep::Close,
+            FOLLOW => LoadStep::Follow(FollowStep::read(&mut reader)?),
             _ => return Err(Malformed("step of a load")),
         };
         reader.finish("command: bytes after its end")?;
@@ -279,6 +295,12 @@ impl<'a> Load<'a> {
         let key = pairs.clone().map(|(key, _)| key).max_by_key(|key| key.len())?;
         let value = pairs.map(|(_, value)| value).max_by_key(|value| value.len())?;
         Some(Command::Write { request: None, op: WriteOp::Put { key, value } })
+    }
+
+    /// The encoded change of functions that it carries.
+    pub fn functions_change(&self) -> Option<&'a [u8]> {
+        let LoadStep::Follow(FollowStep::Functions(change)) = self.step else { return None };
+        Some(change)
     }
 
     fn keys(&self) -> &[LoadedKey<'a>] {
@@ -311,6 +333,7 @@ pub(super) struct Loads {
     incomplete: u64,
     /// Other writes have changed keys since that load began.
     has_other_writes: bool,
+    pub import: Option<FollowState>,
 }
 
 impl Loads {
@@ -319,7 +342,7 @@ impl Loads {
     }
 
     #[inline]
-    pub fn is_following(&self) -> bool {
+    pub fn has_following_tag(&self) -> bool {
         self.incomplete >> FOLLOWING_TAG_SHIFT == FOLLOWING_TAG
     }
 
@@ -341,19 +364,35 @@ impl Loads {
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_u64(out, self.revision_offset);
         put_u64(out, self.incomplete);
-        put_bool(out, self.has_other_writes);
+        let flag = |is_set, flag| if is_set { flag } else { 0 };
+        put_u8(
+            out,
+            flag(self.has_other_writes, HAS_OTHER_WRITES) | flag(self.import.is_some(), HAS_IMPORT),
+        );
+        if let Some(import) = &self.import {
+            import.encode(out);
+        }
     }
 
     pub fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        Ok(Loads {
-            revision_offset: read_revision(reader)?,
-            incomplete: reader.u64("id of a load")?,
-            has_other_writes: reader.bool("whether others wrote during a load")?,
-        })
+        const FLAGS: &str = "flags of a load";
+        let revision_offset = read_revision(reader)?;
+        let incomplete = reader.u64("id of a load")?;
+        let flags = reader.u8(FLAGS)?;
+        if flags & !(HAS_OTHER_WRITES | HAS_IMPORT) != 0 {
+            return Err(Malformed(FLAGS));
+        }
+        let has_other_writes = flags & HAS_OTHER_WRITES != 0;
+        let import = (flags & HAS_IMPORT != 0).then(|| FollowState::read(reader)).transpose()?;
+        Ok(Loads { revision_offset, incomplete, has_other_writes, import })
     }
 
-    /// Applies the entry with this log index.
-    pub fn apply(&mut self, load: &Load<'_>, index: Index, store: &mut Store) -> Outcome {
+    /// Whether the incomplete load may hold the only copy of a Redis, which no rerun brings back.
+    fn may_be_only_copy(&self, store: &Store) -> bool {
+        self.has_following_tag() && store.agreed_level() >= LEVEL_9
+    }
+
+    fn apply_step(&mut self, load: &Load<'_>, index: Index, store: &mut Store) -> Outcome {
         store.add_work(OP_WORK);
         // Each step leaves both revisions equal, and any other write of a key raises the newest.
         // While records arrive, `note_command` knows better: a key that expires is no write.
@@ -369,12 +408,13 @@ impl Loads {
                 self.has_other_writes = has_other_writes && self.is_incomplete();
                 return Outcome::Swapped(self.apply_records(load, index, store));
             }
+            LoadStep::Follow(_) => unreachable!("`apply` takes these steps"),
             LoadStep::Begin { .. } if self.incomplete == load.id => return Outcome::Swapped(true),
             LoadStep::Begin { above, existing } => {
                 let replaces = *existing == ExistingKeys::Replace;
                 let empties = replaces
                     || store.total_keys() == 0
-                    || (self.is_incomplete() && !has_other_writes);
+                    || (self.is_incomplete() && !has_other_writes && !self.may_be_only_copy(store));
                 let resumes = *existing == ExistingKeys::Resume && self.is_incomplete();
                 if !store.counts_versions() || !(empties || resumes) {
                     return Outcome::Swapped(false);

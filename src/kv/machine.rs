@@ -5,7 +5,8 @@ use super::Envelope;
 use super::etcd::Reply;
 use super::history::{HistoryLimits, HistorySaver};
 use super::level::{check_members, members_count_versions};
-use super::load::{Load, Loads};
+use super::load::following::{FollowState, FollowStep};
+use super::load::{Load, LoadStep, Loads};
 use super::op::{Op, Ops, Step};
 use super::redis::Run;
 use super::redis::waiting::{Attempt, Attempts};
@@ -93,7 +94,7 @@ impl Machine {
                 None
             }
             Payload::Command(_) if Load::is_one(bytes) => {
-                let outcome = self.loads.apply(&Load::decode(bytes)?, entry.index, &mut self.store);
+                let outcome = self.load(&Load::decode(bytes)?, entry.index)?;
                 Some(Executed { index: entry.index, outcome })
             }
             Payload::Command(_) if RemoveDue::is_one(bytes) && self.is_expiry_suspended() => None,
@@ -106,13 +107,13 @@ impl Machine {
                 };
                 Some(Executed { index: entry.index, outcome })
             }
+            Payload::Command(_) if Eviction::is_one(bytes) && self.is_following() => None,
             Payload::Command(_) if Eviction::is_one(bytes) => {
                 let keys = Eviction::decode(bytes)?.apply(&mut self.store, revision);
                 Some(Executed { index: entry.index, outcome: Outcome::Counter(keys) })
             }
             Payload::Command(_) if FunctionsChange::is_one(bytes) => {
-                let outcome = self.functions.apply(FunctionsChange::decode(bytes)?);
-                self.store.add_work(OP_WORK * self.functions.count() as u64);
+                let outcome = self.change_functions(bytes, !self.is_following())?;
                 Some(Executed { index: entry.index, outcome })
             }
             Payload::Command(_) if QueuesChange::is_one(bytes) => {
@@ -141,6 +142,29 @@ impl Machine {
         };
         self.applied = entry.index;
         Ok(Progress::Whole(executed))
+    }
+
+    fn load(&mut self, load: &Load<'_>, index: Index) -> Result<Outcome, Malformed> {
+        let outcome = self.loads.apply(load, index, &mut self.store, &mut self.sessions);
+        let is_accepted = outcome == Outcome::Swapped(true);
+        if let Some(change) = load.functions_change() {
+            return self.change_functions(change, is_accepted);
+        }
+        // A job that was popped before must not return into the copy.
+        if is_accepted && matches!(load.step, LoadStep::Follow(FollowStep::Begin { .. })) {
+            let flush = Ops::One(Step { db: 0, names_db: true, op: Op::FlushAll });
+            self.queues.note_write(&flush, &outcome, index);
+        }
+        Ok(outcome)
+    }
+
+    fn change_functions(&mut self, change: &[u8], may_write: bool) -> Result<Outcome, Malformed> {
+        if !may_write {
+            return Ok(Outcome::read_only());
+        }
+        let outcome = self.functions.apply(FunctionsChange::decode(change)?);
+        self.store.add_work(OP_WORK * self.functions.count() as u64);
+        Ok(outcome)
     }
 
     /// Whether the entry after [`Machine::applied`] is partly applied. Then nobody may read the keys,
@@ -195,6 +219,10 @@ impl Machine {
 
     fn set_membership(&mut self, revision: Index, membership: Rc<Membership>) {
         self.store.set_agreed_level(membership.level);
+        // Older nodes could not read how the last import has ended.
+        if membership.level < super::LEVEL_9 && !self.is_following() {
+            self.forget_import();
+        }
         self.membership = membership;
         let counts = members_count_versions(&self.membership);
         if counts != self.counts_versions() {
@@ -250,6 +278,9 @@ impl Machine {
         command: Command<'_>,
         is_answered: bool,
     ) -> Option<Executed> {
+        if self.is_read_only_for(&command) {
+            return Some(Executed { index, outcome: Outcome::read_only() });
+        }
         let resumable = match command {
             Command::Txn(txn) if txn.is_unlimited() => {
                 self.store.history_mut().note_etcd_write();
@@ -521,6 +552,9 @@ impl Machine {
 
     /// The oldest version of the protocol whose nodes can read this state.
     pub fn level(&self) -> FeatureLevel {
+        if self.loads.import.is_some() {
+            return super::LEVEL_9.max(self.membership.level);
+        }
         if !self.functions.is_empty() || !self.queues.is_empty() || self.users.have_selectors() {
             return LEVEL_8.max(self.membership.level);
         }
@@ -622,7 +656,28 @@ impl Machine {
     /// Whether nothing expires, because an import follows its source (`load.rs`).
     #[inline]
     pub(crate) fn is_expiry_suspended(&self) -> bool {
-        self.loads.is_following() && self.store.agreed_level() >= super::LEVEL_8
+        self.is_following()
+            || (self.loads.has_following_tag() && self.store.agreed_level() >= super::LEVEL_8)
+    }
+
+    /// Whether the cluster is a read-only replica of a Redis (`load/following.rs`).
+    #[inline]
+    pub(crate) fn is_following(&self) -> bool {
+        self.loads.active_import().is_some()
+    }
+
+    #[inline]
+    pub(crate) fn is_read_only_for(&self, command: &Command<'_>) -> bool {
+        self.loads.active_import().is_some_and(|import| import.refuses(command))
+    }
+
+    pub(crate) fn last_import(&self) -> Option<&FollowState> {
+        self.loads.import.as_ref()
+    }
+
+    /// Also ends the following, for a backup that begins another cluster.
+    pub(crate) fn forget_import(&mut self) {
+        self.loads.forget_import(&mut self.sessions);
     }
 
     /// The index of the newest entry that was applied.

@@ -109,12 +109,11 @@ pub use lifetime::timed::{EXPIRED_PER_ENTRY_MAX, EXPIRES_AT_MAX, Expiry, TimeCon
 pub use lifetime::{EntryMoment, Stay};
 pub(crate) use limits::Counts;
 pub use limits::{KEY_BYTES_MAX, Limits, READ_KEYS_MAX, VALUE_BYTES_MAX};
+pub(crate) use load::following;
 pub(crate) use load::{
     Destination, ExistingKeys, LOADED_ITEMS_MAX, LOADED_RECORDS_MAX, Load, LoadStep, LoadedKey,
     LoadedLease, Record,
 };
-#[cfg(feature = "server")]
-pub(crate) use load::{FOLLOWING_TAG, FOLLOWING_TAG_SHIFT};
 pub use machine::Machine;
 pub(crate) use machine::Progress;
 pub(crate) use opcode::Opcode;

@@ -60,6 +60,21 @@ impl Sessions {
         self.by_use.insert(index, index);
     }
 
+    /// The entry with this index counts as a use of the session.
+    pub(super) fn touch(&mut self, id: u64, index: Index) {
+        if let Some(session) = self.by_id.get_mut(&id) {
+            self.by_use.remove(&session.used_at);
+            self.by_use.insert(index, id);
+            session.used_at = index;
+        }
+    }
+
+    pub(super) fn close(&mut self, id: u64) {
+        if let Some(session) = self.by_id.remove(&id) {
+            self.by_use.remove(&session.used_at);
+        }
+    }
+
     pub fn seen(&self, request: RequestId) -> Seen {
         let Some(session) = self.by_id.get(&request.session) else { return Seen::UnknownSession };
         match &session.executed {

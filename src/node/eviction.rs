@@ -116,7 +116,10 @@ impl Node {
     fn try_to_evict(&mut self) -> bool {
         self.evictions.forget_ended(self.raft.term(), self.machine.applied());
         // A restore compares the keys with its backup at the end.
-        if self.raft.membership().level < LEVEL_8 || self.machine.is_incomplete() {
+        if self.raft.membership().level < LEVEL_8
+            || self.machine.is_incomplete()
+            || self.machine.is_following()
+        {
             return false;
         }
         let Some(mark) = self.capacity.eviction_mark().filter(|_| self.raft.is_leader()) else {

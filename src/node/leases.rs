@@ -14,6 +14,7 @@
 
 use super::requests::{failure, incomplete};
 use super::{Node, Origin};
+use crate::kv::following::FollowStep;
 use crate::kv::{
     Answer, Command, EndedLeases, Executed, Failure, FailureCode, Found, FoundLease,
     LEASE_KEYS_MAX, Lease, LeaseChange, LeaseId, LeaseRequest, Load, LoadStep, Outcome,
@@ -136,7 +137,9 @@ impl Node {
 
     fn leases_loaded(&mut self, step: &LoadStep<'_>) {
         match step {
-            LoadStep::Begin { .. } => self.count_leases_anew(),
+            LoadStep::Begin { .. } | LoadStep::Follow(FollowStep::Begin { .. }) => {
+                self.count_leases_anew()
+            }
             LoadStep::Leases(leases) => {
                 for loaded in leases {
                     let whole = Lease { ttl_ms: loaded.ttl_ms, granted_at: 0 };
@@ -154,6 +157,7 @@ impl Node {
             | LoadStep::Raise { .. }
             | LoadStep::Open
             | LoadStep::Records { .. }
+            | LoadStep::Follow(_)
             | LoadStep::Close => {}
         }
     }

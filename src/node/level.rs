@@ -153,6 +153,10 @@ impl Node {
                 format!("there are the levels {}", LEVELS.map(|it| it.to_string()).join(", "));
             return Err(failure(FailureCode::NotPossible, format!("{what}; nothing was done")));
         }
+        if level < crate::kv::LEVEL_9 && self.machine.is_following() {
+            let what = "the cluster follows a Redis, which needs level 9: cut over first";
+            return Err(failure(FailureCode::NotPossible, format!("{what}; nothing was done")));
+        }
         self.check_level(level).map(|()| agreed(level))
     }
 

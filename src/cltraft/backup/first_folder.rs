@@ -118,6 +118,7 @@ fn begin_cluster(
         ..Membership::default()
     };
     let position = Position { index: machine.applied_revision() + INDEX_JUMP, term: FOUNDING_TERM };
+    machine.forget_import();
     machine.begin_cluster(position.index, Rc::new(membership));
     write_first_snapshot(&mut wal, &mut machine, position).map_err(not_done)?;
     // A start of the node would do the rest after this.

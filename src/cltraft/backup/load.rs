@@ -4,10 +4,7 @@
 use super::super::commands::CliError;
 use super::window::Window;
 use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded};
-use crate::kv::{
-    ExistingKeys, FOLLOWING_TAG, FOLLOWING_TAG_SHIFT, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey,
-    LoadedLease,
-};
+use crate::kv::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
 use crate::raft::Index;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -35,18 +32,6 @@ pub(in crate::cltraft) struct Loading {
 impl Loading {
     pub fn new() -> Self {
         Loading { id: fastrand::u64(1..) }
-    }
-
-    /// A load during which nothing expires.
-    pub fn following() -> Self {
-        Loading {
-            id: FOLLOWING_TAG << FOLLOWING_TAG_SHIFT | fastrand::u64(..1 << FOLLOWING_TAG_SHIFT),
-        }
-    }
-
-    /// Fails if this load is no longer the cluster's.
-    pub fn check_owner(self, client: &mut Client) -> Result<(), String> {
-        write(client, Load { id: self.id, step: LoadStep::Leases(Vec::new()) }.to_bytes())
     }
 
     /// Revisions go on above `above`. Returns false if the cluster has keys, and nothing was done.

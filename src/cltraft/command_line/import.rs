@@ -22,6 +22,8 @@ pub(crate) struct ImportPlan {
     /// Leave out what the cluster cannot take, instead of refusing `--replace` or `--follow`.
     pub is_partial: bool,
     pub is_dry_run: bool,
+    /// Cut over, or replace the copy of another Redis, although that may lose data.
+    pub is_forced: bool,
     /// Add to the keys that the cluster has.
     pub merge: Option<OnConflict>,
 }
@@ -45,10 +47,7 @@ pub(crate) enum Source {
 pub(crate) enum RedisStep {
     Copy,
     Follow,
-    /// If it `is_forced`, running workers do not keep it from pausing Redis.
-    CutOver {
-        is_forced: bool,
-    },
+    CutOver,
 }
 
 #[derive(Debug)]
@@ -132,8 +131,9 @@ pub(super) fn import(
             return Err(format!("takes --{option} only with --from-{store}"));
         }
     }
-    if given.has("force") && !given.has("cut-over") {
-        return Err("takes --force only with --cut-over".to_owned());
+    let may_force = given.has("cut-over") || (given.has("follow") && given.has("replace"));
+    if given.has("force") && !may_force {
+        return Err("takes --force only with --cut-over, or with --follow --replace".to_owned());
     }
     let of_redis = ["partial", "dry-run"].into_iter().find(|option| given.has(option));
     if let Some(option) = of_redis.filter(|_| given.has("from-etcd")) {
@@ -141,7 +141,15 @@ pub(super) fn import(
     }
     let (is_partial, is_dry_run) = (given.has("partial"), given.has("dry-run"));
     let merge = merge_policy(given)?;
-    Ok(ImportPlan { source, replaces: given.has("replace"), is_partial, is_dry_run, merge })
+    let is_forced = given.has("force");
+    Ok(ImportPlan {
+        source,
+        replaces: given.has("replace"),
+        is_partial,
+        is_dry_run,
+        is_forced,
+        merge,
+    })
 }
 
 fn merge_policy(given: &Given) -> Result<Option<OnConflict>, String> {
@@ -221,9 +229,7 @@ fn redis_source(
     let step = match (given.has("follow"), given.has("cut-over")) {
         (false, false) => RedisStep::Copy,
         (true, false) => RedisStep::Follow,
-        (false, true) if !given.has("dry-run") => {
-            RedisStep::CutOver { is_forced: given.has("force") }
-        }
+        (false, true) if !given.has("dry-run") => RedisStep::CutOver,
         _ => return Err("takes --cut-over without --follow and --dry-run".to_owned()),
     };
     Ok(RedisSource {

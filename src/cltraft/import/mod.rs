@@ -80,9 +80,7 @@ pub fn import(
         Source::Redis(source) => match source.step {
             RedisStep::Copy => redis::import(client, config, (source, plan), to),
             RedisStep::Follow => redis::follow::follow(client, config, (source, plan), to),
-            RedisStep::CutOver { is_forced } => {
-                redis::follow::cut_over(client, config, (source, is_forced), to)
-            }
+            RedisStep::CutOver => redis::follow::cut_over(client, config, (source, plan), to),
         },
     }?;
     unless_enough(to.out.flush())?;

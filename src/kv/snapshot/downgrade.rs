@@ -12,6 +12,7 @@ use super::{
     Figures, HEAD_BYTES_MAX, Head, Incomplete, VERSION, VERSION_OF_KEYS, VERSION_OF_LOADS,
     VERSION_OF_USERS, read_head,
 };
+use crate::kv::following::FollowState;
 use crate::kv::level::members_count_versions;
 use crate::kv::{
     COLLECTIONS_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, Sessions, USERS_LEVEL,
@@ -52,6 +53,16 @@ pub(crate) struct Downgrade {
 pub(crate) struct Outline {
     pub index: Index,
     pub bytes: u64,
+}
+
+/// A head and its `bytes` without the state of an import, which no restore needs.
+fn without_import(mut head: Head, bytes: &[u8]) -> (Head, Vec<u8>) {
+    head.figures.loads.import = None;
+    let mut shorter = Vec::new();
+    head.figures.put(&mut shorter, &head.membership, &head.sessions, &head.users, &head.leases);
+    let rest = bytes.get(shorter.len() + FollowState::ENCODED_BYTES..);
+    shorter.extend_from_slice(rest.unwrap_or_default());
+    (head, shorter)
 }
 
 impl Downgrade {
@@ -120,6 +131,11 @@ impl Downgrade {
         bytes: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<(), &'static str> {
+        if head.figures.loads.import.is_some() {
+            let (head, shorter) = without_import(head, bytes);
+            self.source_bytes = self.source_bytes.saturating_sub(FollowState::ENCODED_BYTES as u64);
+            return self.convert_head(head, &shorter, out);
+        }
         if self.protocol >= LEVEL_8 {
             self.lower_level(&head, bytes, out);
             return Ok(());

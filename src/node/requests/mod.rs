@@ -360,6 +360,10 @@ impl Node {
     ) -> Result<Checked, Failure> {
         let (store, limits) = (self.machine.store(), &self.config.limits);
         let command = limits.decode_with(bytes, self.counts())?;
+        // Apply would refuse it too. A node that is behind may have missed the cut-over.
+        if self.machine.is_read_only_for(&command) && self.has_applied_all_answered() {
+            return Err(Failure::read_only());
+        }
         self.check_memory_for(&command, bytes.len())?;
         self.limits.smallest().check(&command, bytes.len(), limits)?;
         // Other nodes leave it to their leader whether there is space.
@@ -421,6 +425,10 @@ impl Node {
                 self.capacity.check_within(beyond, &put, &self.machine, pending)?;
             }
         }
+        if let Some(change) = load.functions_change() {
+            self.cluster_limits().limits.check_functions(change)?;
+        }
+        self.check_agreed_level(Command::level(bytes))?;
         self.check_level(Command::level(bytes))?;
         self.check_versions()?;
         let (needs, growth_bytes) = (load.needs(), load.growth_bytes());
@@ -620,7 +628,7 @@ impl Node {
 
     pub(in crate::node) fn answer_written(&mut self, origin: Origin, executed: Executed) {
         let Executed { index, outcome } = executed;
-        self.answer(origin, Answer::Written { outcome, index, leader: number(self.raft.id()) });
+        self.answer(origin, Answer::of_entry(outcome, index, number(self.raft.id())));
     }
 
     pub(in crate::node) fn answer_changed(&mut self, origin: Origin, index: Index) {

@@ -235,7 +235,7 @@ impl Node {
     fn complete_write(&mut self, id: u64, executed: Option<Executed>) {
         if let Some((Executed { index, outcome }, it)) = executed.zip(self.forwards.by_id.get(&id))
         {
-            self.end_forward(id, Answer::Written { outcome, index, leader: number(it.to.0) });
+            self.end_forward(id, Answer::of_entry(outcome, index, number(it.to.0)));
         }
     }
 

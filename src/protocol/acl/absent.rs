@@ -5,7 +5,7 @@
 const COMMANDS: &str = "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems \
     arlen armget armset arnext arop arring arscan arseek arset cluster clusterscan commandlog \
     debug failover hotkeys increx migrate module pfdebug pfselftest \
-    psync replicaof restore-asking sentinel slaveof trimslots vadd vcard vdim vemb \
+    psync restore-asking sentinel trimslots vadd vcard vdim vemb \
     vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord xnack";
 
 const SUBCOMMANDS: &str = "acl|load acl|save client|capa client|import-source \

@@ -3,6 +3,7 @@
 
 use super::permissions::{Audited, BACKUP, Denial, Subject, check_all_keys};
 use crate::kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_range};
+use crate::kv::following::FollowStep;
 use crate::kv::op::{Op, Ops, Report, Step};
 use crate::kv::{
     BackupRequest, Command, FunctionsChange, Key, KeyAccess, LeaseChange, LeaseRequest, Load,
@@ -61,6 +62,10 @@ pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
     match request {
         Request::Get { key } => check(user, "get", [&**key], KeyAccess::READ),
         Request::Write { command } if Load::is_one(command) => {
+            if let Ok(Load { step: LoadStep::Follow(_), .. }) = Load::decode(command) {
+                check_name(user, "replicaof")?;
+                check_subcommand(user, "function", "restore")?;
+            }
             check_name(user, "flushall")?;
             check_name(user, "set")?;
             check_subcommand(user, "lease", "grant").and(check_all_keys(user))
@@ -111,6 +116,9 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
                 LoadStep::Leases(_) => ("lease", "grant", None),
                 LoadStep::Keys(keys) => ("mset", "", Some(keys.first()?.key)),
                 LoadStep::Records { .. } => ("restore", "", None),
+                LoadStep::Follow(FollowStep::Functions(_)) => ("function", "restore", None),
+                LoadStep::Follow(FollowStep::KeepAlive) => return None,
+                LoadStep::Follow(_) => ("replicaof", "", None),
                 LoadStep::Finish { .. }
                 | LoadStep::Raise { .. }
                 | LoadStep::Open

@@ -18,7 +18,7 @@ const UNSUPPORTED: [(&str, &str); 6] = [
         "vector sets",
     ),
     (
-        "replicaof slaveof psync",
+        "psync",
         "Redis's replication; `cltraft import` copies a Redis, `cltraft export` writes an RDB file, and \
          `cltraft member` adds a node",
     ),

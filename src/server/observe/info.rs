@@ -8,6 +8,7 @@
 use super::View;
 use super::problems::Problem;
 use super::{log_lines, process};
+use crate::kv::following::{FollowStage, FollowedRedis};
 use crate::kv::parked_elements;
 use crate::lines::{self, clean};
 use crate::node::{DiskSpace, NoGrowth};
@@ -344,7 +345,6 @@ impl View<'_> {
             ("raft_snapshot_in_progress", &is_taking_snapshot),
             ("disk_space", &storage.space.name()),
             ("growth_refused", &node.no_growth().map_or("", NoGrowth::name)),
-            ("restore_unfinished", &u8::from(node.machine().is_incomplete())),
             ("raft_damaged", &u8::from(raft.is_damaged())),
             ("slowest_flush_milliseconds", &self.records.slowest_flush.as_millis()),
             ("slowest_turn_milliseconds", &self.records.turns.slowest.as_millis()),
@@ -353,6 +353,7 @@ impl View<'_> {
                 &self.records.turns.slowest_unsynced.as_millis(),
             ),
         ]);
+        section.extend(self.load_fields());
         // The space that the log and the snapshots could take, whatever they take now.
         section.extend(storage.room.map(|room| {
             let snapshots = newest.map_or(0, |file| file.payload_bytes) * storage.snapshots as u64;
@@ -360,6 +361,30 @@ impl View<'_> {
             let bytes = (room.free + storage.log_bytes + snapshots).saturating_sub(reserve);
             ("disk_capacity_bytes".to_owned(), bytes.to_string())
         }));
+        section
+    }
+
+    /// `cltraft restore` and `cltraft import` decide by these.
+    fn load_fields(&self) -> Vec<(String, String)> {
+        let machine = self.node.machine();
+        let state = match machine.last_import().map(|import| import.stage) {
+            _ if machine.is_expiry_suspended() && machine.is_incomplete() => "copying",
+            Some(FollowStage::Active) => "following",
+            Some(FollowStage::CutOver) => "cut_over",
+            Some(FollowStage::Promoted) => "promoted",
+            None => "none",
+        };
+        let mut section = fields(&[
+            ("restore_unfinished", &u8::from(machine.is_incomplete() || machine.is_following())),
+            ("import_state", &state),
+        ]);
+        if let Some(import) = machine.last_import() {
+            let FollowedRedis { history, address } = import.redis;
+            section.extend(fields(&[
+                ("import_ids", &format!("{:x},{history:x},{address:x}", import.id)),
+                ("import_cut_overs_cancelled", &import.attempt),
+            ]));
+        }
         section
     }
 

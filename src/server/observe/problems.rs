@@ -226,8 +226,13 @@ impl View<'_> {
             add(ProblemKind::StoreFull, NoGrowth::Store.in_words().to_string());
         }
         if node.machine().is_expiry_suspended() {
-            let what = "an import follows a Redis, and no key expires: cut over, or run it again if it \
-                has ended, or remove all keys (FLUSHALL)";
+            let what = if node.machine().is_incomplete() {
+                "an import that follows a Redis is incomplete: wait for it, or run it again. If Redis \
+                 is lost, `cltraft import --cut-over --force --partial` keeps what has arrived"
+            } else {
+                "the cluster follows a Redis, so it is read-only and no key expires: end that with \
+                 `cltraft import --cut-over`, and add --force if Redis is lost"
+            };
             add(ProblemKind::LoadIncomplete, what.to_string());
         } else if node.machine().is_incomplete() {
             let what = "a restore or an import is incomplete: wait for it, run it again, or remove all \

@@ -262,7 +262,7 @@ pub(crate) const IMPORT: CommandRow = CommandRow {
         option("from-redis", "ADDRESS", "HOST[:PORT], or a URL as for redis-py"),
         option("follow", "", "act as a replica of Redis, and apply its writes until --cut-over"),
         option("cut-over", "", "pause Redis's writers, and end the import that follows it"),
-        option("force", "", "with --cut-over: even if Sidekiq may lose running jobs"),
+        option("force", "", "with --cut-over: even without Redis, or if jobs may be lost"),
         option(
             "redis-cacert",
             "FILE",
@@ -300,8 +300,12 @@ copied. Neither are users, roles and older revisions. It keeps the copy in a tem
 With --follow, Redis's clients go on. The import loads a snapshot, applies every later write,
 and shows its lag. To end it, run the same command with --cut-over in place of --follow. That
 pauses Redis's writers for 24 hours, and exits with 0 when the cluster has their last write.
-Until then, no key expires in the cluster, and no other client may write to it. A job that runs
+Until then, no key expires in the cluster, and other clients' writes get READONLY. A job that runs
 at the cut-over cannot return to its queue, so --cut-over refuses until Sidekiq is quiet.
+
+If Redis or the import is lost, --cut-over --force makes the cluster writable with what it has,
+and exits with 1. An incomplete first copy also needs --partial. To start over with a Redis that
+has restarted, take a backup, and then run --follow --replace --force, which removes the copy.
 
 A cluster with keys needs --replace or --merge. A merge first names the keys that both stores
 have with other contents. Any other import marks the cluster as incomplete until its end, so

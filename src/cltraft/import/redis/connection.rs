@@ -92,6 +92,15 @@ impl RedisConnection {
     }
 
     pub fn open_by(source: &RedisSource, route: &Route) -> Result<Self, String> {
+        RedisConnection::open_within(source, route, None)
+    }
+
+    /// The `timeout` applies to each reply, from that of the login on.
+    pub fn open_within(
+        source: &RedisSource,
+        route: &Route,
+        timeout: Option<Duration>,
+    ) -> Result<Self, String> {
         let of_redis = |why| format!("for Redis, {why}");
         let tls = source.tls.as_ref().map(|tls| tls.load(&[]));
         let tls = tls.transpose().map_err(of_redis)?;
@@ -108,6 +117,9 @@ impl RedisConnection {
             .map_err(
                 |why| if is_untrusted { format!("{why} ({OTHER_CERTIFICATES})") } else { why },
             )?;
+        if let Some(timeout) = timeout {
+            redis.set_read_timeout(timeout).map_err(|error| redis.failed(&error))?;
+        }
         if let Some((name, password)) = user {
             let name = (name != DEFAULT_USER).then_some(name.as_bytes());
             let words = [Some(&b"AUTH"[..]), name, Some(password.as_bytes())];

@@ -1,6 +1,7 @@
 //! Sends Redis's commands to the cluster's leader, through failovers.
 //!
 //! A batch of writes is one transaction of a session, which executes it once however often it is sent.
+//! A batch that the cluster refuses as too large is split.
 //! Changes of functions cannot be in a transaction, so they are sent in a form that may be repeated.
 
 use super::connection::{RedisConnection, Reply};
@@ -18,8 +19,22 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Errors after which another attempt may succeed.
 const PASSING: [&str; 3] = ["TRYAGAIN", "CLUSTERDOWN", "INDETERMINATE"];
-/// The reply to a retry. A session remembers only short replies.
+/// Replies to a retry. A session remembers only short replies.
 const WAS_EXECUTED: &str = "ERR this request was executed";
+const WAS_UNDONE: &str = "ERR the transaction is too much work";
+/// The reply to a command that would make a transaction too long.
+const NO_ROOM: &str = "ERR no room for the command";
+const IS_FULL: &str = "OOM command not allowed";
+/// A node that refuses a command after so many queued bytes may lack the memory for more.
+const LARGE_QUEUE_BYTES: usize = 1024 * 1024;
+/// A node stops reading from a client that leaves many more replies unread.
+const UNANSWERED_COMMANDS_MAX: usize = 4096;
+
+enum BatchOutcome {
+    /// With a message for each command that has failed.
+    Executed(Vec<String>),
+    TooLarge(String),
+}
 
 enum Failure {
     Passing(String),
@@ -33,9 +48,13 @@ impl From<String> for Failure {
     }
 }
 
+fn is_passing(error: &str) -> bool {
+    PASSING.iter().any(|it| error.starts_with(it))
+}
+
 fn accepted(reply: Reply, what: impl FnOnce() -> String) -> Result<Reply, Failure> {
     match reply {
-        Reply::Error(error) if PASSING.iter().any(|it| error.starts_with(it)) => Err(error.into()),
+        Reply::Error(error) if is_passing(&error) => Err(error.into()),
         Reply::Error(error) => {
             Err(Failure::Lasting(format!("the cluster refuses {}: {error}", what())))
         }
@@ -46,19 +65,55 @@ fn accepted(reply: Reply, what: impl FnOnce() -> String) -> Result<Reply, Failur
 pub(super) struct Session {
     config: ClientConfig,
     leader: Option<RedisConnection>,
-    id: Option<Vec<u8>>,
+    /// The id of the import that the cluster follows, if this is its session.
+    import: Option<u64>,
+    id: Option<u64>,
     sequence: u64,
 }
 
 impl Session {
     pub fn new(config: &ClientConfig) -> Self {
-        Session { config: config.clone(), leader: None, id: None, sequence: 0 }
+        Session { config: config.clone(), leader: None, import: None, id: None, sequence: 0 }
+    }
+
+    pub fn of_import(config: &ClientConfig, import: u64) -> Self {
+        Session { import: Some(import), ..Session::new(config) }
+    }
+
+    /// Returns the id of the session.
+    pub fn open(&mut self, client: &mut Client) -> Result<u64, String> {
+        if let Some(id) = self.id {
+            return Ok(id);
+        }
+        let id = self.retry(client, |leader| {
+            Ok(accepted(leader.ask(&[b"SESSION", b"OPEN"])?, || "a session".to_owned())?
+                .number()?)
+        })?;
+        Ok(*self.id.insert(id))
     }
 
     /// Returns a message for each command that has failed, while the others were done.
     pub fn execute(&mut self, client: &mut Client, batch: &Batch) -> Result<Vec<String>, String> {
         self.sequence += 1;
-        self.retry(client, |session, leader| session.attempt(leader, batch))
+        let (id, sequence) = (self.open(client)?.to_string(), self.sequence.to_string());
+        let request = [b"SESSION", id.as_bytes(), sequence.as_bytes()];
+        let why = match self.retry(client, |leader| attempt(leader, request, batch))? {
+            BatchOutcome::Executed(errors) => return Ok(errors),
+            BatchOutcome::TooLarge(why) => why,
+        };
+        // The connection may be in the middle of the transaction.
+        self.leader = None;
+        if self.retry(client, |leader| was_executed(leader, request))? {
+            return Ok(Vec::new());
+        }
+        let last = batch.command_in_words(batch.commands - 1);
+        let Some([first, second]) = batch.split() else {
+            return Ok(vec![format!("{last} fails in the cluster: {why}")]);
+        };
+        if batch.is_one_transaction() {
+            complain(&format!("the transaction that ends with {last} is applied in parts: {why}"));
+        }
+        Ok([self.execute(client, &first)?, self.execute(client, &second)?].concat())
     }
 
     /// `words` follow `FUNCTION`. Returns a message if the cluster refuses the change.
@@ -74,7 +129,7 @@ impl Session {
             [_, payload, ..] if is(b"restore") && !flushes => &[b"RESTORE", payload, b"REPLACE"],
             _ => words,
         };
-        self.retry(client, |_, leader| {
+        self.retry(client, |leader| {
             let reply = leader.ask(&[&[&b"FUNCTION"[..]], repeatable].concat())?;
             match accepted(reply, || "a change of functions".to_owned()) {
                 Err(Failure::Lasting(why)) => {
@@ -131,12 +186,12 @@ impl Session {
     fn retry<T>(
         &mut self,
         client: &mut Client,
-        attempt: impl Fn(&mut Self, &mut RedisConnection) -> Result<T, Failure>,
+        attempt: impl Fn(&mut RedisConnection) -> Result<T, Failure>,
     ) -> Result<T, String> {
         let mut told = String::new();
         loop {
             let leader = self.leader.take().map_or_else(|| self.connect(client), Ok);
-            match leader.and_then(|mut leader| Ok((attempt(self, &mut leader)?, leader))) {
+            match leader.and_then(|mut leader| Ok((attempt(&mut leader)?, leader))) {
                 Ok((result, leader)) => {
                     self.leader = Some(leader);
                     return Ok(result);
@@ -163,44 +218,63 @@ impl Session {
             let reply = leader.ask(&[b"AUTH", name.as_bytes(), password.as_bytes()])?;
             accepted(reply, || "the login".to_owned())?;
         }
+        if let Some(id) = self.import {
+            let reply = leader.ask(&[b"REPLCONF", b"import-id", id.to_string().as_bytes()])?;
+            accepted(reply, || "the import".to_owned())?;
+        }
         Ok(leader)
     }
+}
 
-    fn attempt(
-        &mut self,
-        leader: &mut RedisConnection,
-        batch: &Batch,
-    ) -> Result<Vec<String>, Failure> {
-        let id = match &self.id {
-            Some(id) => id,
-            None => {
-                let id = accepted(leader.ask(&[b"SESSION", b"OPEN"])?, || "a session".to_owned())?;
-                self.id.insert(id.bytes()?.to_vec())
-            }
-        };
-        // If an overloaded node refused `MULTI` in a pipeline, it would execute the commands one by one.
-        accepted(leader.ask(&[b"MULTI"])?, || "MULTI".to_owned())?;
-        leader.send_encoded(&batch.encoded);
-        for at in 0..batch.commands {
-            accepted(leader.receive()?, || batch.command_in_words(at))?;
-        }
-        let errors =
-            match leader.ask(&[b"SESSION", id, self.sequence.to_string().as_bytes(), b"EXEC"])? {
-                Reply::Error(error) if error.starts_with(WAS_EXECUTED) => Vec::new(),
-                // Every command was queued, so the users have changed meanwhile.
-                Reply::Error(error) if error.starts_with("EXECABORT") => return Err(error.into()),
-                reply => {
-                    let replies = accepted(reply, || "a transaction of Redis's writes".to_owned())?;
-                    let failed = |(at, reply): (usize, &Reply)| match reply {
-                        Reply::Error(error) => Some(format!(
-                            "{} fails in the cluster: {error}",
-                            batch.command_in_words(at)
-                        )),
-                        _ => None,
-                    };
-                    replies.items()?.iter().enumerate().filter_map(failed).collect()
+/// `request`: the words that put a command into the session.
+fn attempt(
+    leader: &mut RedisConnection,
+    request: [&[u8]; 3],
+    batch: &Batch,
+) -> Result<BatchOutcome, Failure> {
+    // If an overloaded node refused `MULTI` in a pipeline, it would execute the commands one by one.
+    accepted(leader.ask(&[b"MULTI"])?, || "MULTI".to_owned())?;
+    let commands: Vec<_> = batch.each_command().map(|(_, encoded)| encoded).enumerate().collect();
+    let mut queued_bytes = 0;
+    for commands in commands.chunks(UNANSWERED_COMMANDS_MAX) {
+        commands.iter().for_each(|(_, command)| leader.send_encoded(command));
+        for (at, command) in commands {
+            let is_large = queued_bytes > LARGE_QUEUE_BYTES && batch.writes > 1;
+            match leader.receive()? {
+                Reply::Error(error) if is_large || error.starts_with(NO_ROOM) => {
+                    return Ok(BatchOutcome::TooLarge(error));
                 }
+                reply => accepted(reply, || batch.command_in_words(*at))?,
             };
-        Ok(errors)
+            queued_bytes += command.len();
+        }
+    }
+    let replies = match leader.ask(&[&request[..], &[b"EXEC"]].concat())? {
+        Reply::Error(error) if error.starts_with(WAS_EXECUTED) => Reply::Array(Vec::new()),
+        // Every command was queued, so the users have changed meanwhile.
+        Reply::Error(error) if error.starts_with("EXECABORT") => return Err(error.into()),
+        // Many limits concern a whole transaction. `was_executed` finds a session that has ended.
+        Reply::Error(error) if !is_passing(&error) && !error.starts_with(IS_FULL) => {
+            return Ok(BatchOutcome::TooLarge(error));
+        }
+        reply => accepted(reply, || "a transaction of Redis's writes".to_owned())?,
+    };
+    let failed = |(at, reply): (usize, &Reply)| match reply {
+        Reply::Error(error) => {
+            Some(format!("{} fails in the cluster: {error}", batch.command_in_words(at)))
+        }
+        _ => None,
+    };
+    Ok(BatchOutcome::Executed(replies.items()?.iter().enumerate().filter_map(failed).collect()))
+}
+
+/// An attempt whose reply was lost may have executed a batch that a later attempt finds too large. A
+/// write without an effect, under the same number, gets that outcome or rules it out for good.
+fn was_executed(leader: &mut RedisConnection, request: [&[u8]; 3]) -> Result<bool, Failure> {
+    let absent = fastrand::u128(..).to_be_bytes();
+    match leader.ask(&[&request[..], &[b"DEL", &absent]].concat())? {
+        Reply::Error(error) if error.starts_with(WAS_EXECUTED) => Ok(true),
+        Reply::Error(error) if error.starts_with(WAS_UNDONE) => Ok(false),
+        reply => Ok(matches!(accepted(reply, || "Redis's writes".to_owned())?, Reply::Array(_))),
     }
 }

@@ -1,9 +1,11 @@
-//! What operators type. Each command concerns only the node that gets it.
+//! What operators type. Each command but `REPLICAOF` concerns only the node that gets it.
 
 use super::prelude::*;
-use crate::kv::parse_integer;
+use crate::kv::following::FollowStep;
+use crate::kv::{LEVEL_9, Outcome, Request, StepOutcome, parse_integer};
 use crate::protocol::acl::guards;
-use crate::protocol::redis::REDIS_VERSION;
+use crate::protocol::redis::resp::{put_error, put_simple};
+use crate::protocol::redis::{Format, REDIS_VERSION};
 use std::time::Duration;
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
@@ -29,7 +31,16 @@ const ROWS: &[Row] = &[
         .doc("LASTSAVE", "the time of this node's last snapshot, or of its start"),
     command("replconf", at_least(0), TopLevel, "@admin @slow @dangerous", &[], replconf)
         .doc("REPLCONF option value [option value ...]", "say what SYNC is to send")
-        .differs("Only `capa`, `rdb-only` and `rdb-filter-only functions`, which `redis-cli` sends."),
+        .differs("Only `capa`, `rdb-only` and `rdb-filter-only functions`, which `redis-cli` sends, \
+            and `import-id`, which `cltraft import` sends."),
+    command("replicaof", exactly(2), TopLevel, "@admin @slow @dangerous", &[], replicaof)
+        .doc("REPLICAOF NO ONE", "stop following a Redis, keep the keys, and take writes")
+        .differs("It concerns the whole cluster, and refuses an incomplete first copy. Only \
+            [`cltraft import --follow`](docs/move-from-redis.md) begins to follow.")
+        .needs_level(LEVEL_9),
+    command("slaveof", exactly(2), TopLevel, "@admin @slow @dangerous", &[], replicaof)
+        .doc("SLAVEOF NO ONE", "the same as REPLICAOF")
+        .needs_level(LEVEL_9),
     command("sync", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::SendRdb))
         .doc("SYNC", "receive an RDB file with the keys of one moment")
         .differs("Only for [`redis-cli --rdb`](docs/move-from-redis.md#with-redis-cli), so no writes \
@@ -85,6 +96,11 @@ const MODULE: &[Row] = &[
 pub(crate) const NO_REPLICAS: &str = "ERR raftkv has no replicas of Redis: nothing was done. It sends \
     an RDB file to `redis-cli --rdb` of Redis 6.2 or later, and `cltraft member` adds a node";
 
+const NO_MASTER: &str = "ERR raftkv does not support Redis's replication by this command; `cltraft \
+    import --follow` follows a Redis, and `cltraft member` adds a node; nothing was done";
+const INCOMPLETE_COPY: &str = "ERR the first copy of Redis has not ended, so the cluster may lack keys. \
+    `cltraft import --cut-over --force --partial` keeps those that it has; nothing was done";
+
 const NO_MODULES: &str =
     "ERR raftkv does not support modules, such as JSON, search, Bloom filters and time series";
 
@@ -114,6 +130,8 @@ pub(crate) enum Admin {
     /// `REPLCONF`
     ChooseRdb(Vec<RdbOption>),
     SendRdb,
+    /// The connection belongs to the import whose load has this id.
+    Import(u64),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -188,7 +206,24 @@ fn waitaof(args: &mut Args<'_>) -> Parsed {
     admin(Admin::WaitForDisk { timeout: if needs_local { timeout } else { Some(Duration::ZERO) } })
 }
 
+fn replicaof(args: &mut Args<'_>) -> Parsed {
+    if !(args.accept("no") && args.accept("one")) {
+        return Err(NO_MASTER.to_owned());
+    }
+    let promote = FollowStep::Promote { keeps_incomplete: false };
+    let format = Format::with(|outcome, _, out| match outcome {
+        StepOutcome::Written(Outcome::Swapped(true)) => put_simple(out, "OK"),
+        _ => put_error(out, INCOMPLETE_COPY),
+    });
+    ask(Request::Write { command: promote.to_command(FollowStep::ANY_IMPORT).into() }, format)
+}
+
 fn replconf(args: &mut Args<'_>) -> Parsed {
+    if args.accept("import-id") {
+        let id = str::from_utf8(args.value()?).ok().and_then(|id| id.parse().ok());
+        args.end()?;
+        return admin(Admin::Import(id.filter(|id| *id != 0).ok_or_else(syntax_error)?));
+    }
     let mut options = Vec::new();
     while let Some(option) = args.option() {
         match (&*option, &args.value()?.to_ascii_lowercase()[..]) {

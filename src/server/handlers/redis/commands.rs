@@ -7,6 +7,7 @@ use super::RedisHandler;
 use super::clients::CommandName;
 use super::pending::Pending;
 use super::subscriptions::ChannelKind::{Ordinary, Shard};
+use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::{Answer, FailureCode, ReadOp, Request};
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{self, ARGUMENTS_MAX, TextLimits, TextStep, Version};
@@ -133,6 +134,9 @@ impl RedisHandler {
             Ok(call) => call,
             Err(error) => return self.refuse_command(context, words, &error),
         };
+        if context.node.machine().is_following() && self.is_refused_by_replica(context, &call)? {
+            return self.refuse_command(context, words, READ_ONLY_REPLICA);
+        }
         let mut action = call.action_in(self.scope(context), &context.node.cluster_limits().limits);
         if self.collected.is_queueing()
             && let Some(error) = call.subcommand_error(&action)
@@ -402,6 +406,7 @@ impl RedisHandler {
 
     fn reset(&mut self, context: &mut Context<'_>) -> Step {
         self.info.reset();
+        self.import = None;
         self.collected.forget();
         context.stop_listening(self);
         context.shared.redis.tracking.forget(context.conn);

@@ -85,6 +85,8 @@ pub struct RedisHandler {
     pub subscriptions: Subscriptions,
     pub is_monitor: bool,
     rdb_options: admin::RdbOptions,
+    /// The id of the import that the connection claims to belong to.
+    import: Option<u64>,
     unanswered: Unanswered,
     /// The newest command, unless it was refused. Its errors count as its failures.
     pub(crate) command: Option<&'static redis::Row>,
@@ -116,6 +118,7 @@ impl RedisHandler {
             subscriptions: Subscriptions::default(),
             is_monitor: false,
             rdb_options: admin::RdbOptions::default(),
+            import: None,
             unanswered: Unanswered::default(),
             command: None,
         }

@@ -116,7 +116,7 @@ impl RedisHandler {
 
     /// Sends a barrier, which has no reply. If it fails, the command goes on all the same, so that
     /// a node without a leader still answers.
-    fn catch_up(&mut self, context: &mut Context<'_>) {
+    pub(super) fn catch_up(&mut self, context: &mut Context<'_>) {
         self.written_earlier = self.written_earlier.max(std::mem::take(&mut self.written));
         self.submit(context, Pending::CatchUp, RequestKind::Alone, Request::barrier());
     }

@@ -54,7 +54,6 @@ fn a_command_that_stays_out_says_so() {
         ("ft.search index a", "modules"),
         ("BF.ADD a b", "modules"),
         ("VSIM a ELE b", "vector sets"),
-        ("REPLICAOF host 6379", "Redis's replication"),
         ("PSYNC ? -1", "Redis's replication"),
     ] {
         let name = line.split(' ').next().unwrap();

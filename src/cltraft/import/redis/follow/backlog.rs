@@ -13,8 +13,10 @@ const TICK: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub(super) enum StreamEnd {
-    /// Redis cannot go on where the connection was lost.
-    Gap,
+    /// Redis cannot go on where the connection was lost, although it still has this history.
+    Gap {
+        history: String,
+    },
     Failed(String),
     Unwanted,
 }

@@ -20,8 +20,8 @@ const ACK_INTERVAL: Duration = Duration::from_secs(1);
 const STREAM_SILENCE_MAX: Duration = Duration::from_secs(30);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
-const OTHER_HISTORY: &str = "Redis has restarted, or is another one now, and may have lost writes that \
-    the cluster has. To copy what Redis has now, run the command again with --replace";
+pub(super) const OTHER_HISTORY: &str =
+    "Redis has restarted, or is another one now, and may have lost writes that the cluster has";
 
 pub(super) struct Link<'a> {
     source: &'a RedisSource,
@@ -62,6 +62,10 @@ impl<'a> Link<'a> {
         let [_, history, offset] = words.try_into().map_err(|_| UNEXPECTED)?;
         let offset = offset.parse().map_err(|_| UNEXPECTED)?;
         Ok(Link { source, name: name.to_owned(), redis, history, offset })
+    }
+
+    pub fn history(&self) -> &str {
+        &self.history
     }
 
     pub fn offset(&self) -> u64 {
@@ -151,7 +155,9 @@ impl<'a> Link<'a> {
                 self.redis = redis;
                 complain("Redis goes on where it was lost");
             }
-            [_, history, _] if *history == self.history => backlog.end(StreamEnd::Gap),
+            [_, history, _] if *history == self.history => {
+                backlog.end(StreamEnd::Gap { history: history.clone() })
+            }
             _ => backlog.end(StreamEnd::Failed(OTHER_HISTORY.to_owned())),
         }
         Ok(())

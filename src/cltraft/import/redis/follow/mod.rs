@@ -6,12 +6,17 @@
 //! Redis -> link.rs, in a thread -> backlog.rs -> writes.rs -> ../session.rs -> the cluster
 //! ```
 //!
-//! All of that is one load, during which nothing expires in the cluster (`kv/load.rs`). `cut_over.rs`
-//! pauses Redis's writers and puts a message into the stream. The load ends at that message.
+//! Meanwhile the cluster is read-only for all others, and nothing expires in it
+//! (`kv/load/following.rs`). That outlasts this process. `cut_over.rs` ends it with all writes of Redis,
+//! and `promote.rs` with those that have arrived.
 
 mod backlog;
+mod commit;
 mod cut_over;
 mod link;
+mod pause;
+mod promote;
+mod state;
 mod workers;
 pub(super) mod writes;
 
@@ -24,21 +29,23 @@ use super::session::Session;
 use super::snapshot::{self, Counts, RdbSource};
 use super::{NOT_COPIED, check_complete, dry_run};
 use crate::client::{Client, ClientConfig};
-use crate::cltraft::backup::load::{Loading, incomplete, write_all};
+use crate::cltraft::backup::load::{Loading, write_all};
 use crate::cltraft::command_line::import::{ImportPlan, RedisSource};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::progress::ProgressLine;
 use crate::cltraft::{Exit, complain};
 use crate::json::Object;
-use crate::kv::{ExistingKeys, LEVEL_8};
+use crate::kv::following::FollowStep;
+use crate::kv::{LEVEL_9, Load, LoadStep};
 use backlog::{Backlog, Lag, StreamEnd};
-use link::Link;
+use link::{Link, OTHER_HISTORY};
+use state::{ImportPhase, ImportState, identify, propose};
 use std::thread;
 use std::time::{Duration, Instant};
 use writes::Writes;
 
-/// How often the import checks that nobody has taken over its load.
+/// How often the import checks that the cluster still follows it.
 const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The import has caught up if no write has waited for longer.
 const CAUGHT_UP_LAG: Duration = Duration::from_millis(500);
@@ -51,6 +58,13 @@ const CAUGHT_UP: &str = "the cluster has caught up with Redis. To end the import
     with --cut-over in place of --follow";
 const COPY_AGAIN: &str = "Redis no longer has the writes that the import has missed, so the copy begins \
     again. A larger repl-backlog-size avoids that";
+const NOT_FOLLOWED: &str = "the cluster no longer follows this import";
+const HAS_WHOLE_COPY: &str = "The move is not done. The cluster keeps its copy, and stays read-only. If \
+    Redis still has its data, run this command again. Otherwise make the copy writable, with \
+    --cut-over --force in place of --follow";
+const HAS_PART: &str = "The move is not done. The cluster has only a part of the keys, and stays \
+    read-only. If Redis still has its data, run this command again. Otherwise keep that part, with \
+    --cut-over --force --partial in place of --follow";
 
 /// What Redis calls the import among its replicas, and the message that ends it.
 fn replica_name(client: &Client) -> String {
@@ -99,6 +113,8 @@ struct Following<'a> {
     /// Keys of the snapshot, and writes, that the cluster lacks.
     left_out: u64,
     applied_writes: u64,
+    /// The cut-over for which this process may have paused Redis for good.
+    open_attempt: Option<u64>,
 }
 
 pub(in crate::cltraft::import) fn follow(
@@ -108,14 +124,13 @@ pub(in crate::cltraft::import) fn follow(
     to: &mut To<'_>,
 ) -> Result<Exit, CliError> {
     let info = RedisConnection::open(source).and_then(|mut redis| master_info(&mut redis));
-    let (info, mut target) = (info.map_err(nothing_done)?, Target::for_redis(client, plan)?);
-    if target.capacity.feature_level().is_none_or(|level| level < LEVEL_8) {
+    let (info, target) = (info.map_err(nothing_done)?, Target::for_redis(client, plan)?);
+    if target.capacity.feature_level().is_none_or(|level| level < LEVEL_9) {
         let why =
-            "--follow needs feature level 8 (cltraft member level 8), and a user who may run INFO";
+            "--follow needs feature level 9 (cltraft member level 9), and a user who may run INFO";
         return Err(nothing_done(why.to_owned()));
     }
     check_backlog(&info).map_err(nothing_done)?;
-    target.loading = Loading::following();
     let config = ClientConfig { total_timeout: None, seed: fastrand::u64(..), ..config.clone() };
     let mut following = Following {
         source,
@@ -128,23 +143,19 @@ pub(in crate::cltraft::import) fn follow(
         progress: ProgressLine::on_stderr(),
         left_out: 0,
         applied_writes: 0,
+        open_attempt: None,
     };
-    let mut copy = following.copy().map_err(nothing_done)?;
+    let copy = following.copy().map_err(nothing_done)?;
     if plan.is_dry_run {
         return dry_run::report(&following.target, &copy.counts, Some(&info), to);
     }
     check_complete(copy.counts.refused, plan)?;
-    following.target.begin(client, copy.counts.footprint.clone(), 0)?;
-    let keys = loop {
-        let followed = following.load_and_apply(copy);
-        following.progress.end();
-        match followed.map_err(incomplete)? {
-            Some(keys) => break keys,
-            None => copy = following.begin_again().map_err(incomplete)?,
-        }
+    let session = following.begin(client, &copy)?;
+    let keys = match following.run(copy, session) {
+        Ok(keys) => keys,
+        Err(why) => return following.explain_end(client, &why),
     };
-    let Following { target, left_out, applied_writes: writes, mut client, .. } = following;
-    target.loading.finish(&mut client, 0)?;
+    let Following { left_out, applied_writes: writes, .. } = following;
     to.say(
         || format!("cut over with {keys} keys, after {writes} writes; {left_out} left out\n"),
         || Object::default().with("keys", keys).with("writes", writes).with("refused", left_out),
@@ -158,6 +169,16 @@ struct SnapshotCopy<'a> {
     link: Link<'a>,
     spool: super::Spool,
     counts: Counts,
+}
+
+enum StreamOutcome {
+    CutOver {
+        keys: u64,
+    },
+    /// See [`StreamEnd::Gap`].
+    Gap {
+        history: String,
+    },
 }
 
 impl<'a> Following<'a> {
@@ -181,21 +202,104 @@ impl<'a> Following<'a> {
         }
     }
 
-    fn begin_again(&mut self) -> Result<SnapshotCopy<'a>, String> {
+    /// Empties the cluster for the first copy. Returns the only session that may write from then on.
+    fn begin(&mut self, client: &mut Client, copy: &SnapshotCopy<'_>) -> Result<Session, CliError> {
+        let redis = identify(self.source, copy.link.history());
+        let earlier = Some(ImportState::read(client)?).filter(ImportState::is_active);
+        // A Redis with the same history has every write that the earlier import has copied.
+        let is_rerun = earlier.is_some_and(|it| it.redis.history == redis.history);
+        if earlier.is_some() && !is_rerun {
+            self.check_only_copy(client.digest()?.keys, copy.counts.copied)?;
+        }
+        let replaces = self.plan.replaces || is_rerun;
+        let mut footprint = copy.counts.footprint.clone();
+        if !replaces {
+            self.target.capacity.add_present_leases(client, &mut footprint)?;
+        }
+        self.target.capacity.check(&footprint).map_err(nothing_done)?;
+        let id = self.target.loading.id;
+        let mut writer = Session::of_import(&self.config, id);
+        let session = writer.open(client).map_err(nothing_done)?;
+        let successor_of = earlier.map_or(0, |it| it.id);
+        if !propose(client, id, FollowStep::Begin { session, redis, replaces, successor_of })? {
+            return Err(self.target.has_keys());
+        }
+        Ok(writer)
+    }
+
+    /// The cluster has `ours` keys from another history of Redis. Even `--replace` may only be left over
+    /// from the first run, so it does not replace them with fewer.
+    fn check_only_copy(&self, ours: u64, theirs: u64) -> Result<(), CliError> {
+        if ours == 0 || (self.plan.replaces && (theirs >= ours || self.plan.is_forced)) {
+            return Ok(());
+        }
+        Err(nothing_done(format!(
+            "{OTHER_HISTORY}. Redis has {theirs} keys, and the {ours} keys of the cluster may be the \
+             only copy. To keep them, run this command with --cut-over --force in place of --follow. \
+             `cltraft help import` says how to start over"
+        )))
+    }
+
+    /// Returns the number of keys at the cut-over.
+    fn run(&mut self, mut copy: SnapshotCopy<'a>, mut session: Session) -> Result<u64, String> {
+        loop {
+            let followed = self.load_and_apply(copy, session);
+            self.progress.end();
+            match followed? {
+                StreamOutcome::CutOver { keys } => return Ok(keys),
+                StreamOutcome::Gap { history } => (copy, session) = self.begin_again(&history)?,
+            }
+        }
+    }
+
+    /// Says in which state an import that cannot go on leaves the cluster.
+    fn explain_end(&self, client: &mut Client, why: &str) -> Result<Exit, CliError> {
+        let state = ImportState::read(client).map(|state| state.phase);
+        Err(CliError::Unknown(match state {
+            Ok(ImportPhase::Promoted) => {
+                complain(&format!(
+                    "{NOT_FOLLOWED}: it was made writable, and lacks Redis's later writes"
+                ));
+                return Ok(Exit::No);
+            }
+            _ if why == NOT_FOLLOWED => format!("{why}: another restore or import has begun"),
+            Ok(ImportPhase::Following) => format!("{why}\n{HAS_WHOLE_COPY}"),
+            Ok(ImportPhase::Copying) => format!("{why}\n{HAS_PART}"),
+            _ => format!(
+                "{why}; outcome unknown. `cltraft why` says whether the cluster still follows"
+            ),
+        }))
+    }
+
+    /// The cluster keeps its copy until the whole new snapshot is here.
+    fn begin_again(&mut self, history: &str) -> Result<(SnapshotCopy<'a>, Session), String> {
         complain(COPY_AGAIN);
-        let earlier = std::mem::replace(&mut self.target.loading, Loading::following());
+        let successor_of = std::mem::replace(&mut self.target.loading, Loading::new()).id;
         let copy = self.copy()?;
+        if copy.link.history() != history {
+            return Err(OTHER_HISTORY.to_owned());
+        }
         if copy.counts.refused > 0 && !self.plan.is_partial {
             return Err("the cluster cannot take the keys that are named above".to_owned());
         }
         self.target.capacity.check(&copy.counts.footprint)?;
-        earlier.check_owner(&mut self.client)?;
-        let begun = self.target.loading.begin(&mut self.client, 0, ExistingKeys::Replace);
-        begun.map(|_| copy).map_err(|error| error.to_string())
+        let mut writer = Session::of_import(&self.config, self.target.loading.id);
+        let (session, redis) = (writer.open(&mut self.client)?, identify(self.source, history));
+        if !self.propose(FollowStep::Begin { session, redis, replaces: true, successor_of })? {
+            return Err(NOT_FOLLOWED.to_owned());
+        }
+        Ok((copy, writer))
     }
 
-    /// Returns the number of keys at the cut-over, or `None` if the stream has a gap.
-    fn load_and_apply(&mut self, copy: SnapshotCopy<'_>) -> Result<Option<u64>, String> {
+    fn check_followed(&mut self) -> Result<(), String> {
+        if self.propose(FollowStep::KeepAlive)? { Ok(()) } else { Err(NOT_FOLLOWED.to_owned()) }
+    }
+
+    fn load_and_apply(
+        &mut self,
+        copy: SnapshotCopy<'_>,
+        session: Session,
+    ) -> Result<StreamOutcome, String> {
         let SnapshotCopy { link, spool, counts } = copy;
         let (offset, backlog) = (link.offset(), &Backlog::new(link.offset()));
         self.left_out = counts.refused;
@@ -204,27 +308,32 @@ impl<'a> Following<'a> {
             scope.spawn(move || link.receive(backlog));
             let loaded =
                 write_all(&mut self.client, &self.config, |send| spool.replay(send).map(|()| 0));
-            let applied = loaded.and_then(|_| {
-                complain(&format!("{} keys loaded; following Redis's writes", counts.copied));
-                self.apply(backlog, offset, &counts.libraries)
-            });
+            let applied = loaded.and_then(|_| self.apply(session, backlog, offset, &counts));
             backlog.end(StreamEnd::Unwanted);
-            applied
+            self.cancel_open_attempt();
+            // The cluster refuses an import that it no longer follows in many ways.
+            applied.or_else(|why| self.check_followed().and(Err(why)))
         })
     }
 
     fn apply(
         &mut self,
+        mut session: Session,
         backlog: &Backlog,
         offset: u64,
-        libraries: &[Vec<u8>],
-    ) -> Result<Option<u64>, String> {
+        counts: &Counts,
+    ) -> Result<StreamOutcome, String> {
         let (limits, is_partial) = (&self.target.capacity.limits, self.plan.is_partial);
         let mut writes = Writes::new(offset, &self.name, limits, is_partial);
-        let mut session = Session::new(&self.config);
-        for _ in 0..session.load_libraries(&mut self.client, libraries, self.plan.replaces)? {
+        for _ in
+            0..session.load_libraries(&mut self.client, &counts.libraries, self.plan.replaces)?
+        {
             writes.leave_out("the library that is named above is missing".to_owned())?;
         }
+        let finish = Load { id: self.target.loading.id, step: LoadStep::Finish { above: 0 } };
+        self.client.load(finish.to_bytes()).map_err(|error| error.to_string())?;
+        self.check_followed()?;
+        complain(&format!("{} keys loaded; following Redis's writes", counts.copied));
         let (mut checked_at, mut has_caught_up) = (Instant::now(), false);
         loop {
             let batch = writes.take_batch()?;
@@ -239,14 +348,12 @@ impl<'a> Following<'a> {
                 refusal.into_iter().try_for_each(|why| writes.leave_out(why))?;
             }
             backlog.note_applied(batch.end_offset);
-            if writes.is_at_cut_over()
-                && let Some(keys) = self.compare(backlog, writes.left_out())?
-            {
+            if let Some(keys) = self.commit(&mut writes, batch.end_offset)? {
                 self.left_out += writes.left_out();
-                return Ok(Some(keys));
+                return Ok(StreamOutcome::CutOver { keys });
             }
             if checked_at.elapsed() > OWNER_CHECK_INTERVAL {
-                self.target.loading.check_owner(&mut self.client)?;
+                self.check_followed()?;
                 checked_at = Instant::now();
             }
             self.show(&backlog.lag(), &mut has_caught_up);
@@ -254,7 +361,8 @@ impl<'a> Following<'a> {
                 match backlog.take(writes.unread()) {
                     Ok(()) => {}
                     Err(StreamEnd::Failed(why)) => return Err(why),
-                    Err(StreamEnd::Gap | StreamEnd::Unwanted) => return Ok(None),
+                    Err(StreamEnd::Gap { history }) => return Ok(StreamOutcome::Gap { history }),
+                    Err(StreamEnd::Unwanted) => unreachable!("only this thread ends the stream so"),
                 }
             }
         }
@@ -273,32 +381,5 @@ impl<'a> Following<'a> {
             }
             false => format!("lag unknown, because Redis is lost; {writes} writes applied"),
         });
-    }
-
-    /// At the message of a cut-over: the number of keys, unless Redis has sent more since. Neither store
-    /// removes expired keys now, so both must have equally many.
-    fn compare(&mut self, backlog: &Backlog, left_out: u64) -> Result<Option<u64>, String> {
-        let keys = self.client.digest().map_err(|error| error.to_string())?.keys;
-        // A Redis that has gone since the pause has no later writes either.
-        let Ok(info) = RedisConnection::open(self.source).and_then(|mut it| Info::of(&mut it))
-        else {
-            return Ok((backlog.lag().bytes == 0).then_some(keys));
-        };
-        let theirs: u64 = info.databases().map(|(_, keys)| keys).sum();
-        if info.number("master_repl_offset") > backlog.applied() {
-            Ok(None)
-        } else if theirs == keys || self.left_out + left_out > 0 {
-            if let evicted @ 1.. = info.since(self.first_info, "evicted_keys") {
-                complain(&format!(
-                    "Redis has evicted {evicted} keys meanwhile, so both stores lack them"
-                ));
-            }
-            Ok(Some(keys))
-        } else {
-            Err(format!(
-                "Redis has {theirs} keys, and the cluster has {keys}: has a client written to the \
-                 cluster? CLIENT UNPAUSE lets Redis's writers go on"
-            ))
-        }
     }
 }

@@ -1,5 +1,6 @@
 //! Turns Redis's stream into batches of commands for the cluster. A batch never ends within a
-//! transaction or a script, whose effects Redis sends between `MULTI` and `EXEC`.
+//! transaction or a script, whose effects Redis sends between `MULTI` and `EXEC`, unless the cluster has
+//! refused that transaction as too large ([`Batch::split`]).
 //!
 //! Redis has already replaced what depends on chance or on its clock. But an expiry time may have passed
 //! before its command gets here, and that would remove a key which a later command keeps alive. So the
@@ -9,7 +10,7 @@
 use super::cut_over::CHANNEL;
 use crate::cltraft::complain;
 use crate::kv::redis::DATABASES;
-use crate::kv::{Limits, STEP_ANSWER_BYTES};
+use crate::kv::{Limits, STEP_ANSWER_BYTES, parse_integer};
 use crate::protocol::redis::find;
 use crate::util::resp::{put_array, put_bulk};
 
@@ -88,13 +89,55 @@ pub(in crate::cltraft::import::redis) struct Batch {
     pub function_changes: Vec<Vec<Vec<u8>>>,
     /// Where they end in Redis's stream.
     pub end_offset: u64,
+    /// The number of commands up to the end of each write, and of each transaction.
+    write_ends: Vec<usize>,
+    transaction_ends: Vec<usize>,
 }
 
 impl Batch {
+    /// The words of each command, and its encoding.
+    pub fn each_command(&self) -> impl Iterator<Item = (Words<'_>, &[u8])> {
+        let mut rest = &self.encoded[..];
+        std::iter::from_fn(move || {
+            let (words, after) = next_command(rest).ok()??;
+            Some((words, rest.split_off(..rest.len() - after.len())?))
+        })
+    }
+
+    pub fn is_one_transaction(&self) -> bool {
+        self.transaction_ends.len() == 1
+    }
+
+    /// Two halves, with whole transactions if there are several. `None`: it is one write.
+    pub fn split(&self) -> Option<[Batch; 2]> {
+        let ends =
+            [&self.transaction_ends, &self.write_ends].into_iter().find(|it| it.len() > 1)?;
+        let middle = ends[ends.len() / 2 - 1];
+        // The parts of a transaction have no end of one.
+        let has_transactions = self.transaction_ends.len() > 1;
+        let mut halves = [Batch::default(), Batch::default()];
+        let mut select = Words::new();
+        for (at, (words, _)) in self.each_command().enumerate() {
+            let half = &mut halves[usize::from(at >= middle)];
+            if words[0] == b"SELECT" {
+                select.clone_from(&words);
+            } else if at == middle && !select.is_empty() {
+                half.push(&[&select]);
+            }
+            half.push(&[&words]);
+            if self.write_ends.binary_search(&(at + 1)).is_ok() {
+                half.writes += 1;
+                half.write_ends.push(half.commands);
+            }
+            if has_transactions && self.transaction_ends.binary_search(&(at + 1)).is_ok() {
+                half.transaction_ends.push(half.commands);
+            }
+        }
+        Some(halves)
+    }
+
     pub fn command_in_words(&self, at: usize) -> String {
-        let next = |bytes| next_command(bytes).ok().flatten();
-        let mut commands = std::iter::successors(next(&self.encoded), |(_, rest)| next(rest));
-        commands.nth(at).map_or_else(String::new, |(words, _)| in_words(&words))
+        self.each_command().nth(at).map_or_else(String::new, |(words, _)| in_words(&words))
     }
 
     /// One command, which is these parts together.
@@ -104,7 +147,12 @@ impl Batch {
         self.commands += 1;
     }
 
+    /// `later` is one transaction.
     fn append(&mut self, later: &mut Batch) {
+        self.write_ends.extend(later.write_ends.drain(..).map(|end| self.commands + end));
+        if later.writes > 0 {
+            self.transaction_ends.push(self.commands + later.commands);
+        }
         self.encoded.append(&mut later.encoded);
         self.function_changes.append(&mut later.function_changes);
         self.commands += std::mem::take(&mut later.commands);
@@ -113,7 +161,12 @@ impl Batch {
 
     /// `name` is in lower case.
     fn push_write(&mut self, name: &[u8], words: &[&[u8]]) {
+        self.translate(name, words);
         self.writes += 1;
+        self.write_ends.push(self.commands);
+    }
+
+    fn translate(&mut self, name: &[u8], words: &[&[u8]]) {
         match (name, words) {
             (b"pexpireat" | b"expireat", [name, key, time, ..]) => {
                 // Redis sends it only if its condition has held.
@@ -124,8 +177,7 @@ impl Batch {
             (b"hpexpireat", [command, key, time, _, word, b"1", field])
                 if is(word, &["fields"]) =>
             {
-                self.writes -= 1;
-                self.push_write(name, &[command, key, time, word, b"1", field]);
+                self.translate(name, &[command, key, time, word, b"1", field]);
             }
             (b"hpexpireat", [name, key, time, fields @ ..])
                 if fields.first().is_some_and(|word| is(word, &["fields"])) =>
@@ -166,9 +218,25 @@ impl Batch {
                     ]);
                 }
             }
+            (b"lpop" | b"rpop" | b"zpopmin" | b"zpopmax", [_, _, _]) => {
+                self.push_removal(name, words)
+            }
             (b"xadd" | b"xtrim", _) => self.push_without_limit(words),
             _ => self.push(&[words]),
         }
+    }
+
+    /// Nobody reads the reply to a pop with a count, and it may be longer than the cluster allows.
+    fn push_removal(&mut self, name: &[u8], words: &[&[u8]]) {
+        let Some(count @ 1..) = parse_integer(words[2]) else { return self.push(&[words]) };
+        let (command, first, last) = match name {
+            b"lpop" => ("LTRIM", count, -1),
+            b"rpop" => ("LTRIM", 0, -count - 1),
+            b"zpopmin" => ("ZREMRANGEBYRANK", 0, count - 1),
+            _ => ("ZREMRANGEBYRANK", -count, -1),
+        };
+        let (first, last) = (first.to_string(), last.to_string());
+        self.push(&[&[command.as_bytes(), words[1], first.as_bytes(), last.as_bytes()]]);
     }
 
     /// Replaces an absolute time among the options from `at` on. Returns the command that sets such a
@@ -227,9 +295,9 @@ pub(super) struct Writes {
     db: usize,
     first_db: Option<usize>,
     selected: Option<usize>,
-    /// The message that ends this import.
+    /// Messages for this import begin with it.
     name: Vec<u8>,
-    is_at_cut_over: bool,
+    cut_over_attempt: Option<u64>,
     is_partial: bool,
     left_out: u64,
     bytes_max: usize,
@@ -250,7 +318,7 @@ impl Writes {
             first_db: None,
             selected: None,
             name: name.into(),
-            is_at_cut_over: false,
+            cut_over_attempt: None,
             is_partial,
             left_out: 0,
             // The rest is for the last transaction, and for what a node adds to each command.
@@ -269,9 +337,13 @@ impl Writes {
         self.needs_bytes
     }
 
-    /// Whether the message of a cut-over has come, and no write after it.
-    pub fn is_at_cut_over(&self) -> bool {
-        self.is_at_cut_over && self.offset == self.whole_offset
+    /// The number of the requested cut-over, unless a write or its cancellation has come since.
+    pub fn cut_over_attempt(&self) -> Option<u64> {
+        self.cut_over_attempt.filter(|_| self.offset == self.whole_offset)
+    }
+
+    pub fn forget_cut_over(&mut self) {
+        self.cut_over_attempt = None;
     }
 
     pub fn left_out(&self) -> u64 {
@@ -321,15 +393,22 @@ impl Writes {
             (b"multi", _) => self.is_in_transaction = true,
             (b"exec", _) => self.is_in_transaction = false,
             (b"select", [db]) => self.db = number(db).ok_or(NOT_COMMANDS)?,
-            (b"publish", [CHANNEL, message]) => self.is_at_cut_over |= *message == self.name,
+            (b"publish", [CHANNEL, message]) => match message.strip_prefix(&self.name[..]) {
+                Some([b' ', attempt @ ..]) => {
+                    self.cut_over_attempt = number(attempt).map(|it| it as u64)
+                }
+                // Release 0.4.0 does not number its attempts.
+                Some([]) => self.cut_over_attempt = Some(0),
+                _ => {}
+            },
             // The subscribers are at Redis.
             (b"ping" | b"replconf" | b"publish" | b"spublish" | b"script", _) => {}
             (b"function", words) => {
-                self.is_at_cut_over = false;
+                self.forget_cut_over();
                 self.unfinished.function_changes.push(words.iter().map(|it| it.to_vec()).collect());
             }
             _ => {
-                self.is_at_cut_over = false;
+                self.forget_cut_over();
                 if find(&name).is_none() {
                     return self.leave_out(format!(
                         "Redis has run {}, which raftkv lacks",
@@ -366,7 +445,8 @@ mod tests {
     fn stream(lines: &str) -> Vec<u8> {
         let mut batch = Batch::default();
         for line in lines.split(", ") {
-            batch.push(&[&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()]);
+            let words: Vec<_> = line.split(' ').map(|word| word.replace('_', " ")).collect();
+            batch.push(&[&words.iter().map(String::as_bytes).collect::<Vec<_>>()]);
         }
         batch.encoded
     }
@@ -391,6 +471,19 @@ mod tests {
             let second = stream("SELECT 2, INCR b, SELECT 3, INCR c");
             assert_eq!(batches, [(stream(first), first_bytes), (second, bytes.len())]);
         }
+    }
+
+    #[test]
+    fn a_batch_is_split_between_transactions_first_and_never_within_a_write() {
+        let lines = "SELECT 2, INCR a, PING, MULTI, INCR b, SELECT 3, INCR c, SET d 1 PXAT 5, EXEC";
+        let mut rest = writes_of(lines).take_batch().unwrap();
+        for expected in ["SELECT 2, INCR a", "SELECT 2, INCR b", "SELECT 3, INCR c"] {
+            let [first, second] = rest.split().unwrap();
+            assert_eq!(first.encoded, stream(expected));
+            rest = second;
+        }
+        assert_eq!(rest.encoded, stream("SELECT 3, SET d 1 PX 1, PEXPIREAT d 5 GT"));
+        assert!(rest.split().is_none());
     }
 
     #[test]
@@ -424,11 +517,13 @@ mod tests {
         for (lines, is_cut_over) in [
             ("INCR a, MULTI, PUBLISH raftkv:cut-over me, EXEC, PING", true),
             ("PUBLISH raftkv:cut-over another", false),
+            ("PUBLISH raftkv:cut-over me_7, PUBLISH raftkv:cut-over probe", true),
+            ("PUBLISH raftkv:cut-over me_7, PUBLISH raftkv:cut-over me_cancel", false),
             ("PUBLISH raftkv:cut-over me, INCR a", false),
         ] {
             let mut writes = writes_of(lines);
             writes.take_batch().unwrap();
-            assert_eq!(writes.is_at_cut_over(), is_cut_over, "{lines}");
+            assert_eq!(writes.cut_over_attempt().is_some(), is_cut_over, "{lines}");
         }
     }
 

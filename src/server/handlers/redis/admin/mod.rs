@@ -7,6 +7,7 @@ mod latency;
 mod monitor;
 pub(super) mod oversight;
 mod rdb;
+mod replica;
 mod saves;
 
 pub use latency::Latency;
@@ -63,6 +64,10 @@ impl RedisHandler {
             Admin::MemoryStats => context.say_about(self, &Question::MemoryStats),
             Admin::ChooseRdb(options) => {
                 options.into_iter().for_each(|option| self.rdb_options.set(option));
+                context.say_ok(self)
+            }
+            Admin::Import(id) => {
+                self.import = Some(id);
                 context.say_ok(self)
             }
             Admin::SendRdb => self.ask_for_rdb(context),

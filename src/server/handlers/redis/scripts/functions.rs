@@ -2,6 +2,7 @@
 //! state, after a barrier ([`RedisHandler::may_lack_script`]).
 
 use super::WORK_PER_NANOSECOND;
+use crate::kv::following::FollowStep;
 use crate::kv::{
     AddPolicy, FUNCTIONS_CHANGE_BYTES_MAX, FunctionsChange, LEVEL_8, Library, Request,
     too_many_functions,
@@ -53,6 +54,10 @@ impl RedisHandler {
         };
         match change.map(|change| change.to_bytes()) {
             Ok(command) if command.len() <= FUNCTIONS_CHANGE_BYTES_MAX => {
+                let command = match self.import {
+                    Some(id) => FollowStep::Functions(&command).to_command(id),
+                    None => command,
+                };
                 let request = Request::Write { command: command.into() };
                 self.submit(context, Pending::Shape(Shape::Plain), RequestKind::Alone, request);
                 Ok(())

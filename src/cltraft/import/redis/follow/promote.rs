@@ -1,0 +1,116 @@
+//! `--cut-over --force` without Redis or without the import: the cluster keeps what it has, as a
+//! replica does after `REPLICAOF NO ONE`.
+
+use super::super::connection::RedisConnection;
+use super::super::info::Info;
+use super::cut_over::{CutOver, STILL_PAUSED};
+use super::pause::{connect, pause_for_good, unpause, while_paused};
+use super::state::{ImportPhase, ImportState, identify, propose};
+use crate::client::ClientError;
+use crate::cltraft::commands::{CliError, To, nothing_done};
+use crate::cltraft::{Exit, complain};
+use crate::json::Object;
+use crate::kv::following::FollowStep;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// An import has ended, or has nothing left, if so many polls in a row find the same keys. Counting
+/// polls leaves out the time in which the cluster has no leader.
+const QUIET_POLLS: u32 = 40;
+const QUIET_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+const INCOMPLETE: &str = "the first copy has not ended, so the cluster may lack any key. Wait for the \
+    import, or run it again. If Redis is lost, add --partial to keep the keys that have arrived";
+const STILL_APPLYING: &str = "the import still applies writes, which the cluster would lose. Try again \
+    later or with a longer --timeout, or stop the import first";
+
+impl CutOver<'_> {
+    /// A mistyped address must not pause some other Redis for a day.
+    pub(super) fn reach_followed_redis(&self) -> Result<RedisConnection, String> {
+        let mut redis = connect(self.source)?;
+        let found = identify(self.source, Info::of_replication(&mut redis)?.get("master_replid"));
+        if found.history != self.import.redis.history && found.address != self.import.redis.address
+        {
+            return Err("the cluster has followed another Redis".to_owned());
+        }
+        Ok(redis)
+    }
+
+    pub(super) fn promote(
+        &mut self,
+        mut redis: Result<RedisConnection, String>,
+        keeps_incomplete: bool,
+        to: &mut To<'_>,
+    ) -> Result<Exit, CliError> {
+        let keys = match &mut redis {
+            Ok(redis) => {
+                self.check_whole(keeps_incomplete)?;
+                while_paused(redis, || self.await_last_write())?
+            }
+            Err(_) => self.await_last_write()?,
+        };
+        let is_whole = self.check_whole(keeps_incomplete)?;
+        let paused = redis.and_then(|mut redis| pause_for_good(&mut redis));
+        let step = FollowStep::Promote { keeps_incomplete };
+        let refusal = match propose(self.client, FollowStep::ANY_IMPORT, step) {
+            Ok(true) => None,
+            Ok(false) => Some(nothing_done(INCOMPLETE.to_owned())),
+            Err(error @ ClientError::NotDone { .. }) => Some(error.into()),
+            Err(error) => {
+                let advice = "Redis's writers may be paused. Run this command again";
+                return Err(CliError::Unknown(format!("{error}\n{advice}")));
+            }
+        };
+        if let Some(refusal) = refusal {
+            if paused.is_ok()
+                && let Err(why) = unpause(self.source)
+            {
+                complain(&format!(
+                    "Redis's writers are still paused. Send it CLIENT UNPAUSE: {why}"
+                ));
+            }
+            return Err(refusal);
+        }
+        let lacks = if is_whole { "the last writes" } else { "any part" };
+        to.say(
+            || {
+                format!(
+                    "the cluster takes writes now, with {keys} keys; it may lack {lacks} of Redis\n"
+                )
+            },
+            || Object::default().with("keys", keys).with("redis_paused", paused.is_ok()),
+        )?;
+        match paused {
+            Ok(()) => complain(STILL_PAUSED),
+            Err(why) => {
+                complain(&format!("Redis is not paused, so keep clients away from it: {why}"))
+            }
+        }
+        Ok(Exit::No)
+    }
+
+    /// Returns whether the first copy has ended.
+    fn check_whole(&mut self, keeps_incomplete: bool) -> Result<bool, CliError> {
+        match ImportState::read(&mut self.interruptible)?.phase {
+            ImportPhase::Copying if !keeps_incomplete => Err(nothing_done(INCOMPLETE.to_owned())),
+            phase => Ok(phase != ImportPhase::Copying),
+        }
+    }
+
+    /// An import that has lost Redis may hold the only copy of many writes. Returns the number of keys.
+    fn await_last_write(&mut self) -> Result<u64, CliError> {
+        let began = Instant::now();
+        let mut last = self.interruptible.digest()?;
+        let mut quiet_polls = 0;
+        while quiet_polls < QUIET_POLLS {
+            thread::sleep(QUIET_POLL_INTERVAL);
+            let now = self.interruptible.digest()?;
+            quiet_polls = if now.digest == last.digest { quiet_polls + 1 } else { 0 };
+            if quiet_polls == 0 && self.is_over(began) {
+                return Err(nothing_done(STILL_APPLYING.to_owned()));
+            }
+            last = now;
+        }
+        Ok(last.keys)
+    }
+}

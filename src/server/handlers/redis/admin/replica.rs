@@ -1,0 +1,35 @@
+//! Refuses writes as early as a replica of Redis does, while the cluster follows an import
+//! (`kv/load/following.rs`): before `MULTI` queues them, and before a pop blocks.
+//!
+//! Only apply protects the keys. So it does no harm if this node is behind, or if a client falsely
+//! claims to be the import.
+
+use crate::node::RequestKind;
+use crate::protocol::redis::{Call, Flag};
+use crate::server::admission::Pause;
+use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::RedisHandler;
+
+impl RedisHandler {
+    /// Called while this node's state follows an import. A follower first catches up, because it must
+    /// not refuse a write that comes just after the cut-over.
+    #[cold]
+    pub(in crate::server::handlers::redis) fn is_refused_by_replica(
+        &mut self,
+        context: &mut Context<'_>,
+        call: &Call<'_>,
+    ) -> Result<bool, Pause> {
+        if self.import.is_some() || !call.row.has(Flag::Write) {
+            return Ok(false);
+        }
+        // An earlier command of the pipeline may be `REPLICAOF NO ONE`.
+        if !self.scripts.is_empty() || self.sequence.must_wait(RequestKind::Alone, None) {
+            return Err(self.stall());
+        }
+        if self.caught_up.take().is_none() && !context.node.has_applied_all_answered() {
+            self.catch_up(context);
+            return Err(self.stall());
+        }
+        Ok(true)
+    }
+}
