@@ -1,5 +1,6 @@
 //! Permissions and tokens, across protocols and nodes.
 
+pub(crate) mod nodes;
 mod permissions;
 
 use crate::support::processes::forger::{Forger, member};
@@ -92,8 +93,9 @@ fn a_token_works_at_every_node_and_none_follows_from_the_hash() {
 fn the_tokens_of_older_nodes_count_only_while_such_a_member_is_connected() {
     let (mut cluster, leader) = start_with_users(&[]);
     let sealed = token(&cluster, leader, "root");
+    // While everybody may change users, the older member needs no proof.
     log_in(&cluster, leader, "root")
-        .expect(&[("ACL SETUSER default reset on nopass +info", "+OK")]);
+        .expect(&[("ACL SETUSER default reset on nopass +info +acl|setuser", "+OK")]);
     // A cluster that has such a member has not agreed on a newer level.
     let mut config = raftkv::client::ClientConfig::new([cluster.address(leader)]);
     config.user = Some(("root".to_owned(), PASSWORD.to_owned()));

@@ -33,6 +33,7 @@ mod level_8;
 mod mixed;
 mod older_clients;
 mod packed;
+mod password;
 mod programs;
 
 use crate::support::processes::Cluster;
