@@ -40,7 +40,8 @@ for program in srvraft cltraft; do
     "$programs/cltraft" completion fish "$program" >"$files/completions/$program.fish"
 done
 install -m 644 README.md CHANGELOG.md LICENSE "$files/"
-install -m 644 packaging/debian/{raftkv.service,default} "$files/systemd/"
+install -m 644 packaging/debian/raftkv.service "$files/systemd/"
+install -m 600 packaging/debian/default "$files/systemd/"
 
 name=raftkv-$version-linux-$architecture
 image_tar "$dist/$name.tar" 0 --directory "$staged" --transform "s/^raftkv/$name/" raftkv

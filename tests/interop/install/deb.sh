@@ -27,6 +27,12 @@ systemd-analyze security --offline=true --threshold=20 "$unit" | tail -n 1
 
 "$here/try.py" service "$unit"
 
+# Others cannot read the settings, also after the upgrade of a package that let them.
+[[ $(stat -c %a /etc/default/raftkv) == 600 ]]
+chmod 644 /etc/default/raftkv
+dpkg --install "$package"
+[[ $(stat -c %a /etc/default/raftkv) == 640 ]]
+
 dpkg --purge raftkv
 # Nothing but its owner may delete what was stored.
 [[ ! -e /usr/bin/srvraft && ! -e /etc/default/raftkv && -n $(ls /var/lib/raftkv) ]]
