@@ -1,5 +1,9 @@
 //! `cltraft import` from a real Valkey or Redis.
 
+mod addresses;
+mod append_only;
+mod sharded;
+
 use crate::support::certificates::Certificates;
 use crate::support::link::Link;
 use crate::support::processes::{Cluster, STEADY, await_condition, free_ports, run};
@@ -16,10 +20,38 @@ fn started(flags: &[&str]) -> Cluster {
 }
 
 fn import(cluster: &Cluster, address: &str, options: &[&str]) -> Command {
+    import_with(cluster, &[&["--from-redis", address], options].concat())
+}
+
+/// Runs beside the data directory.
+fn import_with(cluster: &Cluster, options: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
-    command.env_clear().args(["--servers", &cluster.address(0), "import", "--from-redis", address]);
-    command.args(options);
+    command.env_clear().args(["--servers", &cluster.address(0), "import"]).args(options);
+    command.current_dir(cluster.data_dir(0).join(".."));
     command
+}
+
+/// Starts a server in a new directory with this name, beside the data directory.
+fn start_in(cluster: &Cluster, name: &str, program: &str, flags: &str) -> Valkey {
+    let directory = cluster.data_dir(0).with_file_name(name);
+    std::fs::create_dir(&directory).expect("a new directory");
+    let flags = ["--dir", directory.to_str().expect("text")].into_iter().chain(flags.split(' '));
+    Valkey::start_program(program, &flags.collect::<Vec<_>>())
+}
+
+fn succeed_all(client: &mut Resp, lines: &str) {
+    for line in lines.split(", ") {
+        succeed(client, line);
+    }
+}
+
+/// The library has one function of its own name.
+fn load_library(client: &mut Resp, name: &str, result: u32) {
+    let code = format!(
+        "#!lua name={name}\nredis.register_function('{name}', function() return {result} end)"
+    );
+    client.send(&["FUNCTION", "LOAD", "REPLACE", &code]);
+    assert_eq!(client.hear(), name);
 }
 
 fn expect(command: &mut Command, status: i32, parts: &[&str]) {
@@ -93,12 +125,6 @@ fn what_cannot_be_imported_is_named() {
     let mut plain = import(&cluster, &source.address(), &["--output", "json"]);
     expect(&mut plain, 1, &[r#""keys":1,"refused":4"#]);
 
-    let nodes = cluster.data_dir(0).with_extension("nodes");
-    let (nodes, bus) = (nodes.to_str().expect("text"), free_ports(1)[0].to_string());
-    let flags =
-        ["--cluster-enabled", "yes", "--cluster-config-file", nodes, "--cluster-port", &bus];
-    let sharded = Valkey::start_program("redis-server", &flags);
-    expect(&mut import(&cluster, &sharded.address(), &["--replace"]), 3, &["cluster mode"]);
     expect(&mut import(&cluster, &cluster.address(0), &["--replace"]), 3, &["a node of raftkv"]);
     Resp::connect(&cluster, 0).expect(&[("KEYS *", "[fits]")]);
 }
@@ -292,4 +318,77 @@ fn a_replica_is_complete_only_while_it_follows_its_master() {
     drop(master);
     await_condition("the loss", || at_replica.ask("INFO").contains("master_link_status:down"));
     expect(&mut importing(), 1, &["1 keys imported", "has lost its master"]);
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_merge_names_its_conflicts_before_it_changes_anything() {
+    let (cluster, source) = (started(&[]), Valkey::start_redis());
+    let (mut ours, mut redis) = (Resp::connect(&cluster, 0), Resp::over(source.connect()));
+    succeed_all(&mut ours, "SET own 1, SADD same a b, RPUSH queue a b, SET timed 1");
+    succeed_all(&mut redis, "SADD same b a, RPUSH queue b a, SET timed 1 EX 9999");
+    succeed(&mut redis, &format!("RPUSH long{}", " x".repeat(10_000)));
+    succeed_all(&mut redis, "SELECT 1, SET own 2");
+    load_library(&mut ours, "both", 1);
+    load_library(&mut redis, "both", 2);
+    let merge =
+        |options: &[&str]| import(&cluster, &source.address(), &[&["--merge"], options].concat());
+    let (before, named) =
+        (contents(&mut ours, true), ["\"queue\"", "\"timed\"", "library both", "3 keys or"]);
+    expect(&mut merge(&["--dry-run"]), 1, &named);
+    expect(&mut merge(&[]), 3, &named);
+    assert_eq!(contents(&mut ours, true), before);
+
+    expect(&mut merge(&["--on-conflict", "keep"]), 1, &named);
+    ours.expect(&[("LRANGE queue 0 -1", "[a b]"), ("LLEN long", ":10000"), ("FCALL both 0", ":1")]);
+    expect(&mut merge(&["--on-conflict", "overwrite"]), 0, &named);
+    expect(&mut merge(&[]), 0, &["5 keys imported"]);
+    ours.expect(&[("FCALL both 0", ":2"), ("GETDEL own", "1")]);
+    assert_eq!(contents(&mut ours, false), contents(&mut redis, false));
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_merge_must_fit_beside_the_keys_of_the_cluster() {
+    let (cluster, source) = (started(&["--store-bytes-max", "100KiB"]), Valkey::start_redis());
+    let (mut ours, mut redis) = (Resp::connect(&cluster, 0), Resp::over(source.connect()));
+    for n in 0..60 {
+        succeed(&mut ours, &format!("SETRANGE own{n} 1000 x"));
+        succeed(&mut redis, &format!("SETRANGE new{n} 1000 x"));
+    }
+    expect(&mut import(&cluster, &source.address(), &["--merge"]), 3, &["do not fit"]);
+    ours.expect(&[("DBSIZE", ":60"), ("FLUSHALL", "+OK")]);
+    // The keys that the first run has brought do not count twice.
+    for _ in 0..2 {
+        expect(&mut import(&cluster, &source.address(), &["--merge"]), 0, &["60 keys"]);
+    }
+}
+
+#[test]
+#[ignore = "needs redis-server and valkey-server"]
+fn a_dry_run_names_the_settings_that_stay_behind() {
+    let cluster = started(&[]);
+    for source in [Valkey::start(), Valkey::start_redis()] {
+        let mut redis = Resp::over(source.connect());
+        let (_, said, _) = run(&mut import(&cluster, &source.address(), &["--dry-run"]));
+        assert!(
+            said.contains("dry run") && !said.contains("users") && !said.contains("policy"),
+            "{said}"
+        );
+        succeed(&mut redis, "ACL SETUSER ann on >secret ~* +@read +info +select");
+        succeed(&mut redis, "CONFIG SET maxmemory-policy allkeys-lfu notify-keyspace-events xE");
+        succeed(&mut redis, "CONFIG SET requirepass secret repl-diskless-sync-delay 0");
+        let url = |user| format!("redis://{user}:secret@{}", source.address());
+        let named = [
+            "maxmemory-policy allkeys-lfu",
+            "notify-keyspace-events xE",
+            "users ann;",
+            "requirepass (hidden)",
+        ];
+        expect(&mut import(&cluster, &url(""), &["--dry-run"]), 0, &named);
+        expect(&mut import(&cluster, &url(""), &["--dry-run", "--follow"]), 0, &named);
+        let hidden =
+            [r#""value":"allkeys-lfu""#, r#"events","value":null"#, r#""users","value":null"#];
+        expect(&mut import(&cluster, &url("ann"), &["--dry-run", "--output", "json"]), 0, &hidden);
+    }
 }
