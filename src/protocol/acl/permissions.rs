@@ -3,11 +3,9 @@
 use crate::kv::User;
 use crate::protocol::redis::table::{CATEGORIES, Call, Categories, Flag, Row, rows};
 
-/// A backup has no Redis command, but rules may name it.
-pub(super) const BACKUP: Subject = Subject {
-    name: "backup",
-    categories: Categories::of("@keyspace @read @admin @slow @dangerous"),
-};
+/// A backup has no Redis command, but rules may name it. Its categories are those of `SYNC`.
+pub(super) const BACKUP: Subject =
+    Subject { name: "backup", categories: Categories::of("@admin @slow @dangerous") };
 
 /// Why a user may not do something.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -84,8 +84,7 @@ pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
         }
         Request::Digest => check_name(user, "digest"),
         Request::Read(op) => check_step(user, &op.step()),
-        // A backup has all values, and the hashes of all passwords.
-        Request::Backup(_) => BACKUP.check(user).and(check_prefix(user, b"")),
+        Request::Backup(_) => check_backup(user),
         Request::Member(request) => check_subcommand(user, "raft", member_subcommand(request)),
         Request::Lease(LeaseRequest::KeepAlive { .. }) => {
             check_subcommand(user, "lease", "keepalive")
@@ -93,6 +92,17 @@ pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
         Request::Lease(LeaseRequest::Find { .. }) => check_subcommand(user, "lease", "ttl"),
         Request::Lease(LeaseRequest::List) => check_subcommand(user, "lease", "list"),
     }
+}
+
+/// A backup has all values, and the hashes of all passwords. So a category allows it only to a user who
+/// may read those hashes anyway. Other users need the rule `+backup` itself.
+fn check_backup(user: &User) -> Result<(), Denial> {
+    BACKUP.check(user)?;
+    let sees_hashes = check_users(user).or_else(|_| check_subcommand(user, "acl", "list")).is_ok();
+    if !sees_hashes && !user.command_rules().split(' ').any(|rule| rule == "+backup") {
+        return Err(Denial::Command("backup".to_owned()));
+    }
+    check_prefix(user, b"")
 }
 
 fn member_subcommand(request: &MemberRequest) -> &'static str {

@@ -229,6 +229,10 @@ fn a_request_about_keys_that_it_does_not_name_needs_a_rule_for_all_of_them() {
     for (rules, expected) in [
         ("~* +backup", Ok(())),
         ("~* +@admin", Ok(())),
+        ("~* +@all -acl +backup", Ok(())),
+        ("~* +@read", Err(Denial::Command("backup".to_owned()))),
+        ("~* +@keyspace", Err(Denial::Command("backup".to_owned()))),
+        ("~* +@all -acl", Err(Denial::Command("backup".to_owned()))),
         ("~* +@all -@dangerous", Err(Denial::Command("backup".to_owned()))),
     ] {
         assert_eq!(check_request(&user(rules), &backup), expected, "{rules}");
