@@ -243,7 +243,7 @@ fn one_request(
             backup::restore_first_folder(&mut client, file, plan, servers, to)
         }
         CliCommand::Restore { file, to: RestoreTo::Cluster(old) } => {
-            backup::restore(&mut client, config, (file, *old), args.output, &mut out)
+            backup::restore(&mut client, config, file, *old, args, &mut out)
         }
         CliCommand::Check { file } => backup::check(file, args.output, &mut out),
         CliCommand::Certs(plan) => certs::make(plan, &mut out),

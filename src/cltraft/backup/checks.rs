@@ -6,9 +6,9 @@ use super::capacity::{Capacity, Footprint, KeyFootprint, MergePeaks};
 use super::records::is_record;
 use super::source::VerifiedBackup;
 use super::take;
-use crate::client::{Client, ClientError, ErrorCause};
+use crate::client::Client;
 use crate::cltraft::command_line::backups::OldKeys;
-use crate::kv::{AuthAction, AuthChange, Leases, SavedKey, Users};
+use crate::kv::{Leases, SavedKey};
 use crate::util::stamp::unix_ms;
 use std::io;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -115,21 +115,6 @@ fn follow_merge(
         })?;
     }
     Ok(peaks)
-}
-
-/// Users are restored last. A change of a user who does not exist needs the same permission and the same
-/// feature level, and has no effect.
-pub(super) fn check_users(client: &mut Client, users: &Users) -> Result<(), CliError> {
-    if users.are_initial() {
-        return Ok(());
-    }
-    let name = &format!("nobody-{:x}", fastrand::u128(..));
-    match client.change_user(AuthChange { action: AuthAction::ChangeUser, name, value: b"off" }) {
-        Ok(_) | Err(ClientError::NotDone { why: ErrorCause::Refused(_), .. }) => Ok(()),
-        // A denial would have come at once.
-        Err(error) if *error.why() == ErrorCause::NotRepeated => Ok(()),
-        Err(error) => Err(nothing_done(format!("the backup has users, and {}", error.why()))),
-    }
 }
 
 /// Before a restore as ordinary writes. Ending a lease that does not exist needs the same feature level

@@ -12,6 +12,7 @@ pub(super) mod records;
 mod restore;
 mod rotation;
 mod source;
+mod users;
 mod window;
 
 use super::commands::CliError;

@@ -11,23 +11,23 @@ use super::super::commands::{CliError, nothing_done, unless_enough};
 use super::super::table::cell;
 use super::super::{Exit, complain};
 use super::capacity::Capacity;
-use super::checks::{check_fit, check_leases, check_users};
+use super::checks::{check_fit, check_leases};
 use super::functions::{check_functions, restore_functions};
 use super::load::{KeySink, Loading, SendStep, raise_revision, write};
 use super::name_of;
 use super::queues::{check_queues, restore_queues};
 use super::records::{RecordSink, check_support, is_record};
 use super::source::VerifiedBackup;
+use super::users::BackupUsers;
 use super::window::Window;
 use crate::client::{Client, ClientConfig, ClientError, Digest, ErrorCause, Written, is_denial};
-use crate::cltraft::command_line::args::Output;
+use crate::cltraft::command_line::args::{Options, Output};
 use crate::cltraft::command_line::backups::{FileName, OldKeys};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::{
-    AddPolicy, Blobs, DEFAULT_USER, Data, ExistingKeys, Expiry, KeyStat, Lease, LeaseId, Leases,
-    Limits, LoadedKey, LoadedLease, READ_KEYS_MAX, Range, Refusal, SavedKey, SavedState, Stay,
-    Users,
+    AddPolicy, Blobs, Data, ExistingKeys, Expiry, KeyStat, Lease, LeaseId, Leases, Limits,
+    LoadedKey, LoadedLease, READ_KEYS_MAX, Range, Refusal, SavedKey, SavedState, Stay,
 };
 use crate::raft::Index;
 use crate::replica::INDEX_JUMP;
@@ -51,8 +51,9 @@ const TOLD_KEYS_MAX: usize = 5;
 pub fn restore(
     client: &mut Client,
     config: &ClientConfig,
-    (file, old): (&FileName, OldKeys),
-    output: Output,
+    file: &FileName,
+    old: OldKeys,
+    options: &Options,
     out: &mut dyn Write,
 ) -> Result<Exit, CliError> {
     let (mut expiring, mut has_records) = (0, false);
@@ -68,7 +69,8 @@ pub fn restore(
     }
     let capacity = Capacity::of(client)?;
     check_fit(client, &capacity, (&mut backup, leases), old)?;
-    check_users(client, users)?;
+    let users = BackupUsers { users, replace_logins: options.with_users };
+    users.check(client)?;
     check_functions(client, functions, &capacity.limits)?;
     check_queues(client, &state.protected)?;
     let record_limits = has_records.then_some(capacity.limits);
@@ -99,8 +101,8 @@ pub fn restore(
     // A library of another name may have a function of the same name.
     let policy = if old == OldKeys::Replace { AddPolicy::Flush } else { AddPolicy::Replace };
     restore_functions(client, functions, policy)?;
-    restore_users(client, config, users)?;
-    unless_enough(report(file, (keys, digest), &after, output, out))?;
+    users.restore(client, config).map_err(perhaps_done)?;
+    unless_enough(report(file, (keys, digest), &after, options.output, out))?;
     if after.digest == digest {
         return Ok(Exit::Done);
     }
@@ -331,40 +333,6 @@ fn restore_lease(client: &mut Client, id: LeaseId, lease: Lease) -> Result<(), C
         Err(ClientError::NotDone { why: ErrorCause::Refused(Refusal::LeaseExists), .. }) => Ok(()),
         granted => granted.map_err(perhaps_done),
     }
-}
-
-/// Users and roles of the same name are replaced. This client's own user comes last, because it may
-/// lose its permission.
-fn restore_users(
-    client: &mut Client,
-    config: &ClientConfig,
-    users: &Users,
-) -> Result<(), ClientError> {
-    if users.are_initial() {
-        return Ok(());
-    }
-    for (name, role) in users.roles() {
-        client.set_role(name, role).map_err(perhaps_done)?;
-    }
-    let own = config.user.as_ref().map_or(DEFAULT_USER, |(name, _)| name);
-    let (last, others): (Vec<_>, Vec<_>) = users.iter().partition(|(name, _)| *name == own);
-    for (name, user) in others.into_iter().chain(last) {
-        if name == DEFAULT_USER && user.needs_no_password() && user.is_on() && needs_login(config) {
-            complain(
-                "the user default stays as it is, because the backup's would open the cluster",
-            );
-        } else {
-            client.set_user(name, &user.rules()).map_err(perhaps_done)?;
-            complain(&format!("the user {} has the backup's rules and passwords now", cell(name)));
-        }
-    }
-    Ok(())
-}
-
-/// In doubt, the cluster counts as closed.
-fn needs_login(config: &ClientConfig) -> bool {
-    config.user.is_some()
-        && Client::new(ClientConfig { user: None, ..config.clone() }).digest().is_err()
 }
 
 struct KeyBatch {

@@ -45,6 +45,8 @@ pub(crate) struct Options {
     pub lang: Lang,
     pub output: Output,
     pub user: Option<CliUser>,
+    /// An option of `restore`, for which the frozen [`CliCommand`] has no field.
+    pub with_users: bool,
 }
 
 /// What a command line asks for. Programs match on [`CliCommand`], so it is frozen, and a new command is
@@ -264,7 +266,11 @@ pub(crate) fn read(
     let timeout = given.duration("timeout")?.unwrap_or(DEFAULT_TIMEOUT);
     let timeout = (!timeout.is_zero()).then_some(timeout);
     let are_servers_guessed = servers::are_guessed(given.text("servers"), env);
-    Ok((Options { servers, are_servers_guessed, tls, timeout, lang, output, user }, action))
+    let with_users = given.has("with-users");
+    Ok((
+        Options { servers, are_servers_guessed, tls, timeout, lang, output, user, with_users },
+        action,
+    ))
 }
 
 /// What a URL says besides its address and its login must not be ignored.

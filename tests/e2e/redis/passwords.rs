@@ -71,9 +71,10 @@ fn the_backup_of_an_open_cluster_does_not_open_another() {
     Resp::connect(&target, 0).expect(&[("CONFIG SET requirepass secret", "+OK")]);
     let file = source.data_dir(0).with_extension("backup");
     let url = format!("redis://:secret@{}", target.address(0));
-    for (server, verb) in [(source.address(0), "backup"), (url, "restore")] {
+    for (server, verb) in [(source.address(0), "backup"), (url, "restore --with-users")] {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_cltraft"));
-        let (status, _, said) = run(command.args(["--servers", &server, verb]).arg(&file));
+        let (status, _, said) =
+            run(command.args(["--servers", &server]).args(verb.split(' ')).arg(&file));
         assert_eq!(status, Some(0), "{said}");
     }
     let mut client = Resp::connect(&target, 0);

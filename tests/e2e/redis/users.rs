@@ -292,6 +292,48 @@ fn a_backup_has_the_users_and_restores_them() {
     );
 }
 
+#[test]
+fn a_restore_brings_back_no_password_and_no_user_unless_it_is_asked_to() {
+    let cluster = Cluster::start(3, &crate::support::processes::STEADY);
+    let leader = cluster.await_voters(&ALL);
+    lock(&mut Resp::connect(&cluster, leader));
+    let mut root = log_in(&cluster, leader, "root", ROOT);
+    root.expect(&[("SET a 1", "+OK"), ("ACL SETUSER gone on >left +get", "+OK")]);
+    let file = cluster.data_dir(0).with_extension("backup");
+    let succeeds = |user, words: &[&str]| {
+        let (status, said) =
+            cltraft(&cluster, Some(user), &[words, &[file.to_str().unwrap()]].concat());
+        assert_eq!(status, Some(0), "{words:?}: {said}");
+        said
+    };
+    let await_login = |line: &str| {
+        await_condition("raft-0 to know the login", || {
+            Resp::connect(&cluster, 0).ask(line) == "+OK"
+        });
+    };
+    await_login("AUTH gone left");
+    succeeds(("root", ROOT), &["backup"]);
+    root.expect(&[
+        ("ACL DELUSER gone", ":1"),
+        ("ACL SETUSER root resetpass >new", "+OK"),
+        ("ACL SETUSER app on >app ~* +@all -acl", "+OK"),
+    ]);
+    await_login("AUTH app app");
+    let users = root.ask("ACL LIST");
+    for user in [("root", "new"), ("app", "app")] {
+        for words in [&["restore"][..], &["restore", "--merge"], &["restore", "--replace"]] {
+            root.expect(&[("DEL a", ":1")]);
+            assert!(succeeds(user, words).contains("keeps its own users"));
+            root.expect(&[("GET a", "1"), ("ACL LIST", &users)]);
+        }
+    }
+    let words = ["restore", "--replace", "--with-users", file.to_str().unwrap()];
+    let (status, said) = cltraft(&cluster, Some(("app", "app")), &words);
+    assert!(status == Some(3) && said.contains("NOPERM"), "{said}");
+    succeeds(("root", "new"), &words[..3]);
+    log_in(&cluster, leader, "root", ROOT).expect(&[("ACL USERS", "[app default gone root]")]);
+}
+
 /// The way back for an operator who has lost the password.
 #[test]
 fn a_local_admin_may_do_everything_whatever_the_users_are() {

@@ -59,3 +59,24 @@ fn its_backup_works_until_the_state_has_something_newer(release: Release) {
         _ => drop(succeeds(older, &cluster, &["backup", "--force", file])),
     }
 }
+
+#[test]
+#[ignore = "needs the releases: RAFTKV_RELEASES=$(scripts/releases.sh)"]
+fn a_restore_by_release_2287239b_brings_no_password_back() {
+    let (cluster, older) = (started(), Version::Released(super::RELEASE_2287239B));
+    let file = cluster.data_dir(0).with_extension("backup");
+    let cltraft = |password: &str, words: &[&str]| {
+        run(older.cltraft(&cluster, words).arg(&file).env("RAFTKV_PASSWORD", password))
+    };
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("CONFIG SET requirepass old", "+OK"), ("SET a 1", "+OK")]);
+    assert_eq!(cltraft("old", &["backup"]).0, Some(0));
+    assert_eq!(cltraft("old", &["restore", "--replace"]).0, Some(0));
+    client.expect(&[("CONFIG SET requirepass new", "+OK")]);
+    for option in ["--replace", "--merge"] {
+        client.expect(&[("SET a 2", "+OK")]);
+        let (status, _, errors) = cltraft("new", &["restore", option]);
+        assert!(status == Some(4) && errors.contains("keeps its own users"), "{errors}");
+        client.expect(&[("AUTH new", "+OK"), ("GET a", "1")]);
+    }
+}

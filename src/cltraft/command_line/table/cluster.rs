@@ -165,6 +165,7 @@ pub const RESTORE: CommandRow = CommandRow {
             "",
             "keep the cluster's keys, and overwrite only those that the backup has, too",
         ),
+        option("with-users", "", "restore users and passwords, even if the cluster has its own"),
         option(
             "data-dir",
             "DIR",
@@ -178,7 +179,8 @@ Checks all of FILE, and then writes its keys and values into the cluster. They k
 revisions, versions and leases, and the cluster's revisions go on above those of the backup.
 Without an option, a cluster with keys is refused, with exit status 3. At the end it compares
 the cluster's digest with that of the backup. Members, sessions and the cluster's id are not
-restored. '-' as FILE is standard input.
+restored. Neither are users, if the cluster has a password or users of its own. '-' as FILE is
+standard input.
 
 --replace first removes all keys and leases, at one moment. Until the end, clients do not find
 keys that are not yet restored. They may write meanwhile. What they write stays, and the

@@ -2,6 +2,7 @@
 //! and are answered in any order, by their ids.
 
 mod older_backup;
+mod older_restore;
 
 use super::change_streams::ChangeStream;
 use super::context::{Context, Question};
@@ -17,6 +18,7 @@ use crate::protocol::binary::frame::{self, FrameStep, Skip};
 use crate::server::admission::memory::{Charge, Total};
 use crate::server::admission::{Owed, Pause, Step};
 use older_backup::OlderBackup;
+use older_restore::OlderRestore;
 
 /// Stands for all binary clients in a [`Routing`]. No Redis client has this number.
 const BINARY_CLIENT: u64 = u64::MAX - 1;
@@ -37,6 +39,7 @@ pub struct BinaryClient {
     skip: Option<Skip>,
     /// Only for a client of an older release.
     older_backup: Option<OlderBackup>,
+    older_restore: Option<OlderRestore>,
 }
 
 impl BinaryClient {
@@ -54,6 +57,7 @@ impl BinaryClient {
             login,
             skip: None,
             older_backup,
+            older_restore: OlderRestore::for_client(protocol),
         }
     }
 
@@ -186,6 +190,11 @@ impl BinaryClient {
                         Ok(converted) => *step = converted,
                         Err(answer) => return reply(context, id, ReplyBody::Answer(answer)),
                     }
+                }
+                if let Some(restore) = &mut self.older_restore
+                    && let Err(failure) = restore.check(&request, context.node.machine().users())
+                {
+                    return reply_failed(context, id, failure);
                 }
                 widen_flush(&mut request);
                 let (address, now) = (context.remote.ip(), context.now);
