@@ -22,7 +22,7 @@ use simple_logger::SimpleLogger;
 use std::io::{ErrorKind, Write};
 use std::mem::ManuallyDrop;
 use std::process::ExitCode;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -236,12 +236,8 @@ fn run(mut config: Config, tuning: &Tuning) -> Result<(), ServerError> {
     if let Some(damage) = opened.damaged {
         log::error!("{damage}; this node does not vote until the leader has sent it again");
     }
-    let how_to_connect = config.how_to_connect();
     // The process ends with the server. To free a million keys first would only take time.
-    let mut server =
-        ManuallyDrop::new(Server::new(config, identity, replica, syncs, Instant::now())?);
-    server.tune(tuning);
-    how_to_connect.iter().for_each(|line| log::info!("{line}"));
+    let mut server = ManuallyDrop::new(Server::tuned(config, tuning, identity, replica, syncs)?);
     server.run()
 }
 

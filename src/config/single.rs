@@ -2,7 +2,7 @@
 //! loopback address.
 
 use super::flags::Raw;
-use super::{Config, NAME_VARIABLE, PORT, variable};
+use super::{Config, NAME_VARIABLE, PORT, Tuning, variable};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The name of the first member of any cluster, so that the node can grow into one.
@@ -52,10 +52,22 @@ fn on_this_machine(address: SocketAddr) -> SocketAddr {
 }
 
 impl Config {
+    /// Whether the node listens on every address, and has taken loopback for its own.
+    pub(crate) fn is_address_guessed(&self, tuning: &Tuning) -> bool {
+        !tuning.has_address
+            && self.listen.ip().is_unspecified()
+            && self.advertise.parse() == Ok(on_this_machine(self.listen))
+    }
+
     /// Log lines for somebody who tries a single node. Other nodes have none.
     pub fn how_to_connect(&self) -> Vec<String> {
+        self.how_to_connect_with(self.http)
+    }
+
+    /// The same, if the page is at this address.
+    pub(crate) fn how_to_connect_with(&self, page: Option<SocketAddr>) -> Vec<String> {
         let is_single = self.members.keys().eq([&self.number]) && self.tls.is_none();
-        let Some(http) = self.http.filter(|http| is_single && http.port() != 0) else {
+        let Some(http) = page.filter(|http| is_single && http.port() != 0) else {
             return Vec::new();
         };
         let own = on_this_machine(self.listen);

@@ -23,6 +23,10 @@ pub struct Tuning {
     /// The domain in which nodes find each other by their names, if there is no `--peers`.
     pub(crate) subdomain: Option<String>,
     pub(crate) is_cluster_mode: bool,
+    /// Whether `--advertise` or `--peers` was given. A single node's `Config` has defaults for both.
+    pub(crate) has_address: bool,
+    /// The same for `--http`.
+    pub(crate) has_http: bool,
 }
 
 fn read_passwords(flag: &str, path: Option<&Path>) -> Result<Vec<Password>, UsageError> {
@@ -64,6 +68,8 @@ impl Tuning {
                 stop_delay: raw.stop_delay,
                 protected_queues: raw.protect_queues,
                 is_cluster_mode: raw.is_cluster_mode,
+                has_address: raw.advertise.is_some() || raw.peers.is_some(),
+                has_http: raw.http.is_some(),
             }),
             Typed::Help | Typed::Version => Ok(Tuning::default()),
         }

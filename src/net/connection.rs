@@ -201,7 +201,7 @@ impl Connection {
         self.transport.is_none()
     }
 
-    fn socket(&self) -> Option<&TcpStream> {
+    pub(super) fn socket(&self) -> Option<&TcpStream> {
         self.transport.as_ref().map(Transport::socket)
     }
 

@@ -461,6 +461,11 @@ impl Net {
     pub fn remote_addr(&self, conn: ConnId) -> Option<SocketAddr> {
         self.known(conn).map(|known| known.remote)
     }
+
+    /// This node's end of a connection.
+    pub(crate) fn reached_addr(&self, conn: ConnId) -> Option<SocketAddr> {
+        self.known(conn)?.socket()?.local_addr().ok()
+    }
 }
 
 /// What happened to a connection, in words, because error numbers mean nothing to most people.

@@ -43,6 +43,7 @@ impl<D: Disk> Server<D> {
             records: &self.records,
             is_stopping: self.stopping.is_some(),
             is_encrypted: false,
+            asking: None,
             now,
         }
     }

@@ -85,7 +85,38 @@ pub struct Server<D: Disk> {
 
 impl<D: Disk> Server<D> {
     pub fn new(
+        config: Config,
+        identity: Identity,
+        replica: Replica<D>,
+        syncs: Syncs,
+        now: Instant,
+    ) -> Result<Self, ServerError> {
+        Self::open(config, false, identity, replica, syncs, now)
+    }
+
+    /// [`Server::new`] and [`Server::tune`] in one step, in which the tuning also concerns the sockets.
+    /// A single node logs how to connect to it.
+    pub fn tuned(
+        config: Config,
+        tuning: &Tuning,
+        identity: Identity,
+        replica: Replica<D>,
+        syncs: Syncs,
+    ) -> Result<Self, ServerError> {
+        let wants_page = config.http.is_some();
+        let mut server =
+            Self::open(config, !tuning.has_http, identity, replica, syncs, Instant::now())?;
+        server.tune(tuning);
+        let page = server.config.http.or(wants_page.then_some(server.config.listen));
+        for line in server.config.how_to_connect_with(page) {
+            info!("{line}");
+        }
+        Ok(server)
+    }
+
+    fn open(
         mut config: Config,
+        is_http_optional: bool,
         identity: Identity,
         mut replica: Replica<D>,
         syncs: Syncs,
@@ -93,7 +124,9 @@ impl<D: Disk> Server<D> {
     ) -> Result<Self, ServerError> {
         config.connections_max =
             admission::open_files::connections_possible(&config).map_err(ServerError::Files)?;
-        let (mut net, http_port) = sockets::open(&config, now).map_err(ServerError::Listen)?;
+        let (mut net, http_port) =
+            sockets::open(&config, is_http_optional, now).map_err(ServerError::Listen)?;
+        config.http = config.http.filter(|_| http_port != 0);
         let standing = replica.node().standing();
         let mut peers = Peers::new(&config, identity, standing, http_port, &mut net, now)
             .map_err(ServerError::Credentials)?;
@@ -146,6 +179,7 @@ impl<D: Disk> Server<D> {
         self.stop_delay = tuning.stop_delay;
         self.handlers.redis.held_pops.configure(tuning.protected_queues.clone());
         self.handlers.redis.is_cluster_mode = tuning.is_cluster_mode;
+        self.handlers.is_address_guessed = self.config.is_address_guessed(tuning);
         let (access, node, now) = (&mut self.handlers.access, self.replica.node(), Instant::now());
         access.require_password(tuning, self.config.data_dir.join(PASSWORDS_FILE), node, now);
         self.peers.set_required_passwords(&tuning.passwords, access.lacks_required_password(node));

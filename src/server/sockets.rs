@@ -7,7 +7,7 @@ use crate::net::{Net, NetConfig, ResolverConfig};
 use crate::protocol::binary::frame;
 use crate::protocol::binary::{PEER_FRAME_BYTES_MAX, peer_frame_bytes_max};
 use crate::protocol::redis::resp::TextLimits;
-use log::info;
+use log::{info, warn};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -15,11 +15,21 @@ use std::time::{Duration, Instant};
 const KEPT_ROOM_PART: usize = 16;
 
 /// Listens for nodes and clients, and for HTTP alone if that is wanted. Returns the port of the
-/// latter, or 0.
-pub fn open(config: &Config, now: Instant) -> io::Result<(Net, u16)> {
+/// latter, or 0. A port that nobody has asked for `is_http_optional`, and does not stop the start.
+pub fn open(config: &Config, is_http_optional: bool, now: Instant) -> io::Result<(Net, u16)> {
     let mut net = Net::new(net_config(config), now)?;
     let Some(address) = config.http else { return Ok((net, 0)) };
-    let address = net.listen_for_http(address)?;
+    let address = match net.listen_for_http(address) {
+        Err(error) if is_http_optional => {
+            warn!(
+                "the page is only on the main port, because {address} cannot be used ({}); --http gives \
+                 it another address",
+                error.kind()
+            );
+            return Ok((net, 0));
+        }
+        address => address?,
+    };
     info!("{} serves its page, probes and metrics on http://{address}/", config.name);
     Ok((net, address.port()))
 }

@@ -47,10 +47,13 @@ pub enum Question<'a> {
     IsForeign(&'a http1::HttpRequest),
     /// Whether `/health` fails. The answer is empty if it does not.
     IsUnhealthy,
+    /// The address at which this client finds the node again, as plain text.
+    OwnAddress,
 }
 
 /// The state at the moment of a question.
 pub struct Moment<'a> {
+    pub conn: ConnId,
     pub node: &'a Node,
     pub handlers: &'a Handlers,
     pub admission: &'a Admission,
@@ -151,6 +154,7 @@ impl Context<'_> {
     /// The answer to a question about this node. `client`: a Redis client that asks.
     pub fn answer_about(&self, question: &Question<'_>, client: Option<&RedisHandler>) -> Vec<u8> {
         let moment = Moment {
+            conn: self.conn,
             node: self.node,
             handlers: self.shared,
             admission: self.admission,

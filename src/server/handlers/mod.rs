@@ -90,6 +90,8 @@ pub struct Handlers {
     pub counts: ClientCounts,
     /// The address that clients dial.
     local_address: SocketAddr,
+    /// The node listens on every address, and nobody has said which one is its own.
+    pub is_address_guessed: bool,
     /// Redis connections since the start.
     redis_clients: u64,
     /// An empty buffer for the next replies.
@@ -253,6 +255,7 @@ impl Handlers {
             access: Access::default(),
             counts: ClientCounts::default(),
             local_address,
+            is_address_guessed: false,
             redis_clients: 0,
             scratch: Vec::new(),
         }

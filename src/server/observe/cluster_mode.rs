@@ -71,7 +71,7 @@ impl View<'_> {
         let nodes = members.iter().filter_map(|(id, member)| {
             Some(ShardNode {
                 id: self.run_id(*id),
-                address: MasterAddress::of(member)?,
+                address: self.member_address(*id, member)?,
                 is_master: Some(*id) == raft.leader() && is_up(*id),
                 is_myself: *id == raft.id(),
                 is_up: is_up(*id),

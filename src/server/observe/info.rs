@@ -282,7 +282,7 @@ impl View<'_> {
         let membership = self.node.raft().membership();
         let member = |(id, member): (&NodeId, &Member)| {
             let counts = if member.is_voter { "voter" } else { "learner" };
-            let place = place(*id, &member.address);
+            let place = place(*id, &self.address_for_client(*id, &member.address));
             (format!("member_{}", member.name), format!("{counts},{place}"))
         };
         let applicants = self.node.applicants();

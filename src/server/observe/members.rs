@@ -74,7 +74,7 @@ impl View<'_> {
         MemberView {
             name: self.config.name.clone(),
             number: number(raft.id()),
-            address: self.config.advertise.clone(),
+            address: self.address_for_client(self.node.raft().id(), &self.config.advertise),
             counts_as: self.counts_as(Some(raft.id())),
             role: self.role().name(),
             is_self: true,

@@ -3,6 +3,7 @@
 //! Answers come from a [`View`], which can change nothing. [`Records`] is what a node remembers for
 //! them.
 
+mod addresses;
 pub mod alarms;
 mod client_list;
 mod cluster_mode;
@@ -29,7 +30,7 @@ pub mod timed_disk;
 mod why;
 
 use crate::config::Config;
-use crate::net::Net;
+use crate::net::{ConnId, Net};
 use crate::node::{DiskSpace, Node};
 use crate::protocol::binary::client::{ReplyBody, ReplyFrame};
 use crate::protocol::binary::frame;
@@ -81,6 +82,8 @@ pub struct View<'a> {
     pub is_stopping: bool,
     /// Whether the client that asks speaks TLS.
     pub is_encrypted: bool,
+    /// The connection of a client that may dial the addresses that it is told.
+    pub asking: Option<ConnId>,
     pub now: Instant,
 }
 
@@ -149,6 +152,8 @@ impl About for Surroundings<'_> {
             records,
             is_stopping,
             is_encrypted,
+            // The page links to the port of `--http`, which may listen on loopback only.
+            asking: (!matches!(question, Question::Http(_))).then_some(moment.conn),
             now,
         };
         let mut text = |text: &str| resp::put_text(out, version, text);
@@ -174,6 +179,7 @@ impl About for Surroundings<'_> {
                 frame::put_frame(out, |out| reply.encode(out));
             }
             Question::Http(request) => view.respond(request, out),
+            Question::OwnAddress => out.extend(view.own_address_for_client().bytes()),
             Question::IsUnhealthy => out.extend((!view.is_healthy()).then_some(b'1')),
             Question::IsForeign(request) => {
                 let refusal = request.host.as_ref().and_then(|host| view.refuse_host(host));

@@ -24,8 +24,8 @@ pub struct MasterAddress {
 }
 
 impl MasterAddress {
-    pub(super) fn of(member: &Member) -> Option<MasterAddress> {
-        let (host, port) = parse_host_port(&member.address).ok()?;
+    fn parse(address: &str) -> Option<MasterAddress> {
+        let (host, port) = parse_host_port(address).ok()?;
         Some(MasterAddress { host, port })
     }
 }
@@ -52,16 +52,25 @@ pub fn master_names(cluster: &str) -> Vec<String> {
 /// The address of the leader, if it is known.
 pub fn leader_place(node: &Node) -> Option<MasterAddress> {
     let raft = node.raft();
-    MasterAddress::of(raft.membership().members.get(&raft.leader()?)?)
+    MasterAddress::parse(&raft.membership().members.get(&raft.leader()?)?.address)
 }
 
 impl View<'_> {
+    pub(super) fn member_address(&self, id: NodeId, member: &Member) -> Option<MasterAddress> {
+        MasterAddress::parse(&self.address_for_client(id, &member.address))
+    }
+
+    fn leader_address(&self) -> Option<MasterAddress> {
+        let leader = self.node.raft().leader()?;
+        self.member_address(leader, self.node.raft().membership().members.get(&leader)?)
+    }
+
     pub(super) fn put_sentinel(&self, query: &SentinelQuery, version: Version, out: &mut Vec<u8>) {
         let names = master_names(&self.config.cluster);
         let known = |name: &[u8]| names.iter().find(|known| known.as_bytes() == name);
         match query {
             // As in Redis, also of a name that nobody knows.
-            SentinelQuery::MasterAddress(name) => match leader_place(self.node) {
+            SentinelQuery::MasterAddress(name) => match self.leader_address() {
                 Some(place) if known(name).is_some() => {
                     put_array(out, 2);
                     put_bulk(out, place.host.as_bytes());
@@ -109,13 +118,13 @@ impl View<'_> {
         let others = members.filter(move |(id, _)| Some(**id) != raft.leader());
         others.filter_map(move |(id, member)| {
             let is_up = *id == raft.id() || node.is_connected(*id);
-            Some((*id, MasterAddress::of(member)?, is_up))
+            Some((*id, self.member_address(*id, member)?, is_up))
         })
     }
 
     fn master_fields(&self, name: &str) -> InstanceFields {
         let raft = self.node.raft();
-        let leader = leader_place(self.node);
+        let leader = self.leader_address();
         let flags = if leader.is_some() { "master" } else { "master,s_down,o_down" };
         let run_id = raft.leader().map_or(String::new(), |id| self.run_id(id));
         let membership = raft.membership();
@@ -161,7 +170,7 @@ impl View<'_> {
     }
 
     fn replicas(&self) -> Vec<InstanceFields> {
-        let master = leader_place(self.node);
+        let master = self.leader_address();
         let matches = self.node.raft().match_indexes();
         let fields_of = |(id, place, is_up): (NodeId, MasterAddress, bool)| {
             let name = format!("{}:{}", place.host, place.port);
@@ -202,7 +211,7 @@ impl View<'_> {
         let members = node.raft().membership().members.iter();
         let others = members.filter(|(id, _)| **id != node.raft().id());
         let fields_of = |(id, member): (&NodeId, &Member)| {
-            let place = MasterAddress::of(member)?;
+            let place = self.member_address(*id, member)?;
             let flags = if node.is_connected(*id) { "sentinel" } else { "sentinel,s_down" };
             let run_id = self.run_id(*id);
             let mut fields = self.instance(&run_id.clone(), &place, run_id, flags);
@@ -266,7 +275,7 @@ impl View<'_> {
             }
             return;
         }
-        let place = leader_place(self.node).unwrap_or_default();
+        let place = self.leader_address().unwrap_or_default();
         put_array(out, 5);
         put_bulk(out, b"slave");
         put_bulk(out, place.host.as_bytes());
@@ -299,7 +308,7 @@ impl View<'_> {
                 .extend(fields(&[("master_replid", &history), ("master_repl_offset", &applied)]));
             return section;
         }
-        let MasterAddress { host, port } = leader_place(self.node).unwrap_or_default();
+        let MasterAddress { host, port } = self.leader_address().unwrap_or_default();
         let link = if self.is_linked() { "up" } else { "down" };
         fields(&[
             ("role", &"slave"),

@@ -12,5 +12,6 @@ mod port;
 mod rdb_transfers;
 mod refusals;
 mod run_sh;
+mod single_node;
 mod users;
 mod verify;

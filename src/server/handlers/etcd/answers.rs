@@ -2,7 +2,7 @@
 
 use super::EtcdCalls;
 use super::locks::part;
-use super::maintenance::Schemes;
+use super::maintenance::MemberUrls;
 use super::pending::PendingCall;
 use super::{CallId, EtcdClient, maintenance, responder};
 use crate::kv::{Answer, Failure, Found, FoundLease, Outcome, Refusal};
@@ -81,7 +81,7 @@ impl EtcdClient {
         let Some(call) = self.calls.get(&id) else { return 0 };
         let mut revision = 0;
         let has_own_revision = revision_of(call.method, &answer, node).is_some();
-        match answer_of(call.method, about, answer, node, self.schemes) {
+        match answer_of(call.method, about, answer, node, &self.urls) {
             Ok(mut message) => {
                 // The leader's answers to writes may be ahead of this node's state.
                 if !has_own_revision && etcd::revision_in(&message) < told {
@@ -103,7 +103,7 @@ pub(super) fn answer_of(
     about: u64,
     answer: Answer,
     node: &Node,
-    schemes: Schemes,
+    urls: &MemberUrls,
 ) -> Result<Vec<u8>, RpcStatus> {
     let responder = responder(node);
     let revision = revision_of(method, &answer, node).unwrap_or(node.machine().store().revision());
@@ -158,9 +158,9 @@ pub(super) fn answer_of(
         Answer::Member { .. } => match method {
             Method::MoveLeader => {}
             Method::MemberAdd => {
-                maintenance::put_new_member(node, schemes, (about, "", true), &mut message);
+                maintenance::put_new_member(node, urls, (about, "", true), &mut message);
             }
-            _ => maintenance::put_members(node, schemes, 2, &mut message),
+            _ => maintenance::put_members(node, urls, 2, &mut message),
         },
         _ => return Err(RpcStatus::invalid("the node has answered something else".to_owned())),
     }

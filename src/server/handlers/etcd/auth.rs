@@ -91,7 +91,7 @@ impl EtcdCalls<'_> {
         etcd::put_header(&mut answer, &responder(node), node.machine().store().revision());
         match method {
             Method::MemberList => {
-                put_members(node, client.schemes, 2, &mut answer);
+                put_members(node, &client.urls, 2, &mut answer);
                 return Ok(AuthStep::Answer(answer));
             }
             Method::AuthStatus => {

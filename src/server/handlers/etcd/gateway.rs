@@ -89,7 +89,8 @@ impl EtcdClient {
     }
 
     fn begin_json_call(&mut self, context: &mut Context<'_>, method: Method, head: &RequestHead) {
-        let HttpRequest { token, credentials, .. } = &head.request;
+        let HttpRequest { token, credentials, host, .. } = &head.request;
+        self.urls.note_authority(context, host.as_deref().unwrap_or_default());
         let options = CallOptions {
             token: token.as_deref(),
             credentials: credentials.as_ref(),

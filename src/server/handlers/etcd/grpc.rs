@@ -61,6 +61,7 @@ impl EtcdClient {
         if self.health.begin(id, &head.path) {
             return self.take_health_data(context, id, &[], is_end);
         }
+        self.urls.note_authority(context, &head.authority);
         let said = head.header("token").or(head.header("authorization"));
         let credentials = said.and_then(|value| http1::authorization(value.as_bytes()));
         let options = CallOptions {

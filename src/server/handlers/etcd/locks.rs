@@ -5,7 +5,7 @@
 //! ([`super::withdrawals`]).
 
 use super::EtcdCalls;
-use super::maintenance::Schemes;
+use super::maintenance::MemberUrls;
 use super::pending::PendingCall;
 use super::watches::{Watch, WatchedKeys};
 use super::withdrawals::{
@@ -160,7 +160,7 @@ impl Waiter {
                 {
                     self.queued = None;
                 }
-                return super::answers::answer_of(method, 0, other, node, Schemes::default())
+                return super::answers::answer_of(method, 0, other, node, &MemberUrls::default())
                     .map(WaitStep::Done);
             }
         };

@@ -445,7 +445,7 @@ impl EtcdCalls<'_> {
             ) => {
                 let (is_there, index) = (lease.is_some(), *index);
                 long.head =
-                    answer_of(call.method, *id, answer, node, client.schemes).unwrap_or_default();
+                    answer_of(call.method, *id, answer, node, &client.urls).unwrap_or_default();
                 if !is_there {
                     long.reply = Some(Reply::default());
                 }

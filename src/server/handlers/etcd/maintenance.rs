@@ -2,6 +2,7 @@
 //! some calls have nothing to do.
 
 use super::{CallId, DispatchResult, Dispatched, EtcdClient, hashes};
+use crate::config::parse_host_port;
 use crate::kv::{MemberRequest, Request};
 use crate::net::tls::TlsMode;
 use crate::node::Node;
@@ -10,7 +11,7 @@ use crate::protocol::etcd::answers::{self, EtcdMember, StatusAnswer};
 use crate::protocol::etcd::requests::{self, AlarmRequest};
 use crate::protocol::etcd::{self, Method, RpcStatus};
 use crate::raft::{Member, NodeId};
-use crate::server::handlers::context::Context;
+use crate::server::handlers::context::{Context, Question};
 use crate::util::protobuf::put_bytes;
 
 /// The version of etcd whose API this is. Clients decide by it what they may ask; `docs/etcd.md` lists
@@ -19,20 +20,36 @@ pub const ETCD_VERSION: &str = "3.6.14";
 /// etcd gives the versions of its cluster and of its storage without a patch level.
 pub const ETCD_CLUSTER_VERSION: &str = "3.6.0";
 
-/// Whether the URLs of members begin with `https`.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Schemes {
+/// What the URLs of members depend on, for one connection.
+#[derive(Debug, Default)]
+pub(super) struct MemberUrls {
+    /// Where the client finds this node again.
+    own_address: String,
     peers_have_tls: bool,
     /// Clients such as Patroni replace their endpoints by the members' URLs. So each gets the scheme
     /// that it speaks: while a cluster gets or loses TLS, it may not know the other one.
     client_has_tls: bool,
 }
 
-impl Schemes {
+impl MemberUrls {
     pub fn of(context: &Context<'_>) -> Self {
         let peers = context.config.tls.as_ref().map(|tls| tls.peers);
         let peers_have_tls = peers.is_some_and(|mode| mode != TlsMode::Off);
-        Schemes { peers_have_tls, client_has_tls: context.is_encrypted }
+        let own_address = context.answer_about(&Question::OwnAddress, None);
+        let own_address = String::from_utf8_lossy(&own_address).into_owned();
+        MemberUrls { own_address, peers_have_tls, client_has_tls: context.is_encrypted }
+    }
+
+    /// A request says which host and port its client has dialled. Unlike the address of the socket,
+    /// those are also right behind a container's published port.
+    pub fn note_authority(&mut self, context: &Context<'_>, authority: &str) {
+        let is_address = || {
+            let has_port = |(_, port)| authority.ends_with(&format!(":{port}"));
+            parse_host_port(authority).is_ok_and(has_port)
+        };
+        if context.shared.is_address_guessed && authority != self.own_address && is_address() {
+            authority.clone_into(&mut self.own_address);
+        }
     }
 }
 
@@ -61,11 +78,11 @@ impl EtcdClient {
             Method::MemberList if requests::requested_number(message)? != 0 => {
                 return self.dispatch_later(context, id, message);
             }
-            Method::MemberList => put_members(context.node, self.schemes, 2, &mut answer),
+            Method::MemberList => put_members(context.node, &self.urls, 2, &mut answer),
             Method::MemberAdd => return self.add_member(context, id, message, answer),
             Method::MemberUpdate => {
                 check_new_address(context, message)?;
-                put_members(context.node, self.schemes, 2, &mut answer);
+                put_members(context.node, &self.urls, 2, &mut answer);
             }
             Method::Status => put_status(context, &mut answer),
             // Below feature level 4 there are no revisions, and only the present state has a hash.
@@ -137,7 +154,7 @@ impl EtcdClient {
             self.may(context, id, &request)?;
             const IS_LEARNER: u64 = 2;
             let is_learner = etcd::number_in(message, IS_LEARNER) != 0;
-            put_new_member(context.node, self.schemes, (new, address, is_learner), &mut answer);
+            put_new_member(context.node, &self.urls, (new, address, is_learner), &mut answer);
             return Ok(Dispatched::Answered(answer));
         }
         if new == 0 {
@@ -209,16 +226,16 @@ fn put_status(context: &Context<'_>, out: &mut Vec<u8>) {
 /// The answer to MemberAdd: the new member, and all of them.
 pub(super) fn put_new_member(
     node: &Node,
-    schemes: Schemes,
+    urls: &MemberUrls,
     (id, address, is_learner): (NodeId, &str, bool),
     out: &mut Vec<u8>,
 ) {
     let members = &node.raft().membership().members;
     let address = members.get(&id).map_or(address, |member| &member.address);
-    let url = &url_of(address, schemes.peers_have_tls);
+    let url = &url_of(address, urls.peers_have_tls);
     let new = EtcdMember { id, name: "", peer_url: url, client_url: "", is_learner };
     new.put(2, out);
-    put_members(node, schemes, 3, out);
+    put_members(node, urls, 3, out);
     if !members.contains_key(&id) {
         new.put(3, out);
     }
@@ -229,10 +246,11 @@ fn url_of(address: &str, has_tls: bool) -> String {
 }
 
 /// `field`: their place in the answer.
-pub(super) fn put_members(node: &Node, schemes: Schemes, field: u64, out: &mut Vec<u8>) {
+pub(super) fn put_members(node: &Node, urls: &MemberUrls, field: u64, out: &mut Vec<u8>) {
     for (id, member) in &node.raft().membership().members {
-        let peer_url = &url_of(&member.address, schemes.peers_have_tls);
-        let client_url = &url_of(&member.address, schemes.client_has_tls);
+        let peer_url = &url_of(&member.address, urls.peers_have_tls);
+        let address = if *id == node.raft().id() { &urls.own_address } else { &member.address };
+        let client_url = &url_of(address, urls.client_has_tls);
         let is_learner = !member.is_voter;
         let member = EtcdMember { id: *id, name: &member.name, peer_url, client_url, is_learner };
         member.put(field, out);

@@ -50,7 +50,7 @@ use crate::server::admission::{Owed, Pause, Step};
 use call_metrics::CallMeter;
 use gateway::OpenBody;
 use health::HealthCalls;
-use maintenance::Schemes;
+use maintenance::MemberUrls;
 use pending::PendingCall;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -117,7 +117,7 @@ pub struct EtcdClient {
     number: u64,
     /// It closes once its answers are out.
     is_leaving: bool,
-    schemes: Schemes,
+    urls: MemberUrls,
     remote: SocketAddr,
 }
 
@@ -361,7 +361,7 @@ impl Context<'_> {
             held: Charge::new(&self.admission.backlog.held),
             number,
             is_leaving: false,
-            schemes: Schemes::of(self),
+            urls: MemberUrls::of(self),
             remote: self.remote,
         }
     }

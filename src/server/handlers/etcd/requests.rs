@@ -196,7 +196,7 @@ impl EtcdClient {
                 let is_renewal = method == Method::LeaseKeepAlive;
                 let found = if is_renewal { Found::Renewed(vec![0]) } else { Found::Lease(None) };
                 let answer = crate::kv::Answer::Found { found, index: 0, leader: 0 };
-                answer_of(method, 0, answer, context.node, self.schemes).map(Dispatched::Answered)
+                answer_of(method, 0, answer, context.node, &self.urls).map(Dispatched::Answered)
             }
             _ => {
                 let request = match method {
