@@ -40,6 +40,8 @@ const LEAVING_FILE: &str = "leaving";
 const LEFT_FILE: &str = "left";
 /// The server keeps the hashes of earlier passwords in it.
 pub(crate) const PASSWORDS_FILE: &str = "passwords";
+/// That file for a node that has had no `--requirepass` yet, and so takes any as a new one.
+pub(crate) const NO_EARLIER_PASSWORDS: &str = "raftkv passwords 1\nsetting\nseen\n";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {

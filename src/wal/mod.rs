@@ -135,8 +135,8 @@ mod snapshots;
 
 pub use disk::{Disk, FileDisk};
 pub use error::WalError;
-pub(crate) use identity::PASSWORDS_FILE;
 pub use identity::{Identity, LEAVE_FILE};
+pub(crate) use identity::{NO_EARLIER_PASSWORDS, PASSWORDS_FILE};
 pub use marker::LOG_BEGINS_ANEW;
 pub use room::SPARES_MAX;
 pub use segment::VERSION as LOG_VERSION;

@@ -33,10 +33,13 @@ use crate::node::{REREAD_BYTES, Standing};
 use crate::raft::{FOUNDING_TERM, HardState, Member, Membership, Position, node_id};
 use crate::replica::{INDEX_JUMP, write_first_snapshot};
 use crate::wal::{
-    Disk, FileDisk, Identity, SnapshotKind, Wal, WalConfig, WalError, holds_snapshot,
+    Disk, FileDisk, Identity, NO_EARLIER_PASSWORDS, PASSWORDS_FILE, SnapshotKind, Wal, WalConfig,
+    WalError, holds_snapshot,
 };
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::Write;
+use std::path::Path;
 use std::rc::Rc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -120,6 +123,7 @@ fn begin_cluster(
     let position = Position { index: machine.applied_revision() + INDEX_JUMP, term: FOUNDING_TERM };
     machine.forget_import();
     machine.begin_cluster(position.index, Rc::new(membership));
+    prefer_configured_password(data_dir)?;
     write_first_snapshot(&mut wal, &mut machine, position).map_err(not_done)?;
     // A start of the node would do the rest after this.
     wal.finish_snapshot(SnapshotKind::Own).map_err(perhaps_done)?;
@@ -127,6 +131,19 @@ fn begin_cluster(
     wal.reset(position);
     wal.sync().map_err(perhaps_done)?;
     Ok(Ok(machine.store().total_keys() as u64))
+}
+
+/// The node's `--requirepass` is newer than the backup. Without this file, the node would take that
+/// setting for one that the cluster has replaced, and keep the backup's password.
+fn prefer_configured_password(data_dir: &Path) -> Result<(), CliError> {
+    let path = data_dir.join(PASSWORDS_FILE);
+    let written = File::create(&path).and_then(|mut file| {
+        file.write_all(NO_EARLIER_PASSWORDS.as_bytes())?;
+        file.sync_all()
+    });
+    written.map_err(|error| {
+        CliError::Input(format!("cannot write {}: {error}; no cluster was begun", path.display()))
+    })
 }
 
 fn perhaps_done(error: WalError) -> CliError {

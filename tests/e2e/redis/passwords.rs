@@ -81,3 +81,31 @@ fn the_backup_of_an_open_cluster_does_not_open_another() {
     assert!(client.ask("GET a").starts_with("-NOAUTH"));
     client.expect(&[("AUTH secret", "+OK"), ("AUTH exporter metrics", "+OK")]);
 }
+
+#[test]
+fn a_cluster_that_begins_with_a_backup_takes_the_configured_password() {
+    let source = Cluster::start(1, &QUICK);
+    Resp::connect(&source, source.await_leader())
+        .expect(&[("SET a 1", "+OK"), ("CONFIG SET requirepass old", "+OK")]);
+    let file = source.data_dir(0).with_extension("backup");
+    let cltraft = |servers: &str, words: &[&str]| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_cltraft"));
+        let (status, _, said) = run(command.args(["--servers", servers]).args(words).arg(&file));
+        assert_eq!(status, Some(0), "{said}");
+    };
+    cltraft(&format!("redis://:old@{}", source.address(0)), &["backup"]);
+
+    let mut cluster = Cluster::stopped(3, &[&STEADY[..], &["--requirepass", "new"]].concat());
+    [1, 2].into_iter().for_each(|node| cluster.start_node(node));
+    let (servers, directory) = ([0, 1, 2].map(|node| cluster.address(node)), cluster.data_dir(0));
+    let directory = directory.to_str().expect("text");
+    cltraft(&servers.join(","), &["restore", "--name", "raft-0", "--data-dir", directory]);
+    cluster.start_node(0);
+    cluster.await_log(0, "listens on");
+    for node in 0..3 {
+        await_condition("the node to serve with the new password", || {
+            Resp::connect(&cluster, node).pipeline(&["AUTH new", "GET a"]) == ["+OK", "1"]
+        });
+    }
+    assert!(Resp::connect(&cluster, 0).ask("AUTH old").starts_with("-WRONGPASS"));
+}
