@@ -82,10 +82,12 @@ impl<D: Disk> Server<D> {
     }
 
     /// Many libraries send a whole pipeline before they read a reply. So a client that has stopped
-    /// reading is read from all the same, although its commands wait.
+    /// reading is read from all the same, although its commands wait. That needs a login.
     pub(super) fn read_ahead(&mut self) {
         for conn in self.admission.next_stalled() {
-            if matches!(self.handlers.all.get(&conn), Some(Handler::Redis(_))) {
+            if let Some(Handler::Redis(client)) = self.handlers.all.get(&conn)
+                && client.info.login.is_known(self.replica.node().machine().users())
+            {
                 self.net.read_ahead_if_stuck(conn);
             }
         }

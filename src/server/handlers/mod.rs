@@ -26,6 +26,7 @@ pub mod requests;
 mod table;
 #[cfg(test)]
 mod tests;
+mod unauthenticated;
 pub mod users;
 
 use crate::config::Config;

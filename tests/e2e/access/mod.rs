@@ -1,7 +1,9 @@
 //! Permissions and tokens, across protocols and nodes.
 
+mod hashes;
 pub(crate) mod nodes;
 mod permissions;
+mod unauthenticated;
 
 use crate::support::processes::forger::{Forger, member};
 use crate::support::processes::{Cluster, STEADY, await_condition};

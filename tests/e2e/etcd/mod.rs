@@ -10,6 +10,7 @@ mod locks;
 mod mixed_locks;
 mod moving;
 mod transports;
+mod unauthenticated;
 mod watches;
 
 use crate::support::processes::{Cluster, QUICK, await_condition, run};

@@ -7,6 +7,7 @@ mod older_restore;
 use super::change_streams::ChangeStream;
 use super::context::{Context, Question};
 use super::requests::ReplyTo;
+use super::unauthenticated::UNAUTHENTICATED_REQUEST_BYTES_MAX;
 use super::users::{Login, NotAllowed, WRONG_PASSWORD};
 use crate::kv::redis::flush_all;
 use crate::kv::{Answer, Command, Failure, FailureCode, Machine, Opcode, Request, WriteOp};
@@ -113,13 +114,23 @@ impl BinaryClient {
         if context.is_full(self.owed) {
             return Err(Pause::Stalled);
         }
-        let bytes_max = client_frame_bytes_max(&context.config.limits);
+        if context.holds_too_much_for(&self.login, 0) && self.owed.answers == 0 {
+            return Err(Pause::CloseAfterFlush);
+        }
+        let mut bytes_max = client_frame_bytes_max(&context.config.limits);
+        if context.limits_request_of(&self.login) {
+            bytes_max = UNAUTHENTICATED_REQUEST_BYTES_MAX;
+        }
         let (request, consumed) = match frame::next_frame(context.unread, bytes_max) {
             Ok(FrameStep::NeedMore { .. }) => return Err(Pause::NeedMore),
             Ok(FrameStep::Frame { payload, consumed }) => (RequestFrame::decode(payload), consumed),
             Ok(FrameStep::Oversized { head, payload_bytes, skip }) => {
                 self.skip = Some(skip);
-                let failure = context.config.limits.frame_too_large(payload_bytes);
+                let failure = if context.is_unauthenticated(&self.login) {
+                    self.failure_of(&NotAllowed::NotLoggedIn)
+                } else {
+                    context.config.limits.frame_too_large(payload_bytes)
+                };
                 return match client::request_id(head) {
                     Some(id) => reply_failed(context, id, failure),
                     None => Err(Pause::Close(failure.message)),
@@ -149,6 +160,11 @@ impl BinaryClient {
         }
     }
 
+    fn failure_of(&self, refused: &NotAllowed) -> Failure {
+        let message = format!("{}; nothing was done", refused.error(self.login.name()));
+        Failure { code: FailureCode::NotPossible, message, leader: None }
+    }
+
     fn dispatch(&mut self, context: &mut Context<'_>, id: u64, body: RequestBody) -> Step {
         if let RequestBody::LogIn { user, password } = &body {
             return self.log_in_binary(
@@ -161,9 +177,7 @@ impl BinaryClient {
             if let NotAllowed::Denied(denial) = &refused {
                 context.note_denial(self.login.name(), None, denial, "toplevel");
             }
-            let message = format!("{}; nothing was done", refused.error(self.login.name()));
-            let code = FailureCode::NotPossible;
-            return reply_failed(context, id, Failure { code, message, leader: None });
+            return reply_failed(context, id, self.failure_of(&refused));
         }
         if let RequestBody::Ask(request) = &body {
             context.audit(self.login.name(), || acl::audited_request(request));

@@ -166,6 +166,7 @@ impl EtcdClient {
         let mut request = HttpRequest::new(&head.path, &head.authority, is_head);
         let said = head.header("authorization").unwrap_or_default();
         request.credentials = http1::authorization(said.as_bytes());
+        self.has_logged_in |= context.has_right_password(&request);
         context.login = self.login.clone();
         let response = context.answer_http(&request);
         let CallWire::Grpc(http2) = &mut self.wire else { return };

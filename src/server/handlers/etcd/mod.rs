@@ -89,6 +89,8 @@ pub struct EtcdClient {
     deferred: VecDeque<(CallId, Request)>,
     /// As the connection says. A call may have a token of another user.
     login: Login,
+    /// One of its requests has had a valid token or password.
+    has_logged_in: bool,
     /// Requests without an answer, and their bytes with those of the expected answers.
     owed: Owed,
     uploads: Uploads,
@@ -347,6 +349,7 @@ impl Context<'_> {
             health: HealthCalls::default(),
             deferred: VecDeque::new(),
             login: std::mem::take(&mut self.login).for_etcd(),
+            has_logged_in: false,
             owed: Owed::default(),
             uploads: Uploads::new(self.admission),
             body: None,
@@ -381,6 +384,10 @@ impl EtcdClient {
         if self.is_blocked() || context.is_full(self.owed()) {
             return Err(Pause::Stalled);
         }
+        let kept_bytes = self.held.bytes() + self.kept.bytes();
+        if !self.has_logged_in && context.holds_too_much_for(&self.login, kept_bytes) {
+            return Err(Pause::CloseAfterFlush);
+        }
         let step = match &self.wire {
             CallWire::Grpc(_) => self.receive_grpc(context),
             CallWire::Json(_) => self.receive_json(context),
@@ -414,6 +421,7 @@ impl EtcdClient {
             return Err(leaderless::status_without_leader(method, context.node));
         }
         let login = Self::caller(context, options.token, options.credentials)?;
+        self.has_logged_in |= login.is_some();
         let deadline = wait.and_then(|wait| context.now.checked_add(wait));
         if let Some(deadline) = deadline {
             self.deadlines.insert((deadline, id));

@@ -157,10 +157,13 @@ impl EtcdClient {
 
 impl EtcdClient {
     /// The next message of a call has at most `bytes` bytes, and is not short. It gets a grant now or
-    /// in a later turn.
+    /// in a later turn, unless the call lacks a login.
     pub(super) fn ask_for_grant(&mut self, context: &mut Context<'_>, id: CallId, bytes: usize) {
         if self.uploads.is_granted(id) || self.uploads.waiting.contains_key(&id) {
             return;
+        }
+        if context.is_unauthenticated(self.login_of(id)) {
+            return self.take_message(context, id, Err(RpcStatus::NO_USER));
         }
         let budget = &context.admission.uploads;
         if budget.waiting.is_empty()

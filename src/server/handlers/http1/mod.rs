@@ -68,6 +68,9 @@ impl Context<'_> {
                 if self.is_crowded && !self.is_http_only {
                     request.connection = AfterAnswer::Close;
                 }
+                if self.holds_too_much_for(&self.login, 0) && !self.has_right_password(&request) {
+                    request.connection = AfterAnswer::Close;
+                }
                 let response = self.answer_http(&request);
                 self.out.extend_from_slice(&response);
                 match request.connection {

@@ -17,6 +17,8 @@ use crate::protocol::redis::{
 };
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::{Context, Question};
+use crate::server::handlers::unauthenticated::UNAUTHENTICATED_REQUEST_BYTES_MAX;
+use crate::server::handlers::users::NOT_LOGGED_IN;
 use crate::util::stamp::unix_time;
 
 /// A command before it is parsed.
@@ -53,14 +55,25 @@ impl RedisHandler {
         if context.is_full(self.owed()) {
             return Err(Pause::Stalled);
         }
+        if context.holds_too_much_for(&self.info.login, 0) {
+            return context.last_words(self, NOT_LOGGED_IN);
+        }
         if self.take_gets(context) {
             return Ok(());
         }
+        self.take_command(context)
+    }
+
+    #[inline]
+    fn take_command(&mut self, context: &mut Context<'_>) -> Step {
         let is_line = context.unread.first() != Some(&b'*');
         let mut words = Vec::new();
         let mut limits = TextLimits::new(&context.config.limits);
         let (configured, affordable) = (limits.command_bytes_max, context.request_bytes_max());
         limits.command_bytes_max = configured.min(affordable);
+        if context.limits_request_of(&self.info.login) {
+            limits.command_bytes_max = UNAUTHENTICATED_REQUEST_BYTES_MAX;
+        }
         limits.arguments_max = affordable / WORD_BYTES;
         if self.arrived.as_mut().is_some_and(|it| it.is_incomplete(context.unread, &limits)) {
             return Err(Pause::NeedMore);
@@ -79,6 +92,9 @@ impl RedisHandler {
                 context.consume(consumed);
                 self.skip = Some(skip);
                 self.collected.fail();
+                if context.is_unauthenticated(&self.info.login) {
+                    return context.say_error(self, NOT_LOGGED_IN);
+                }
                 let lacks_memory = error.contains(" arguments, ")
                     || (affordable < configured && error.starts_with("ERR command of"));
                 context.say_error(self, if lacks_memory { NO_MEMORY } else { &error })

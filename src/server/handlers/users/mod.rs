@@ -42,7 +42,7 @@ impl Access {
 /// With this name, a client takes the node for a Redis Sentinel, and gets a sentinel's answers.
 const SENTINEL_USER: &str = "sentinel";
 
-const NOT_LOGGED_IN: &str = "NOAUTH Authentication required.";
+pub const NOT_LOGGED_IN: &str = "NOAUTH Authentication required.";
 pub const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 /// In place of a refused login, while the node may not have applied the user or its password yet.
 const USERS_NOT_LOADED: &str =

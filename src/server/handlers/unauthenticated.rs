@@ -1,0 +1,40 @@
+//! What a connection can make this node hold before it has logged in.
+//!
+//! A long request is dropped as it arrives, and gets the error that a short one would get. A login takes
+//! effect before the next request is read, so a long write may follow it in the same pipeline. A
+//! connection that piles up replies or calls is closed, as in Redis.
+//!
+//! The sizes are compared first, so that other requests do not pay for a look at the users.
+
+use super::context::Context;
+use super::users::Login;
+use crate::protocol::acl;
+use crate::protocol::http1::HttpRequest;
+
+/// The longest request in RESP or in the binary protocol. Each password for an inline `AUTH` fits.
+pub const UNAUTHENTICATED_REQUEST_BYTES_MAX: usize = 64 * 1024;
+/// Limit of the unread replies and the open calls of one connection.
+const UNAUTHENTICATED_HELD_BYTES_MAX: usize = 512 * 1024;
+
+impl Context<'_> {
+    pub fn is_unauthenticated(&self, login: &Login) -> bool {
+        !login.is_known(self.node.machine().users())
+    }
+
+    /// Whether [`UNAUTHENTICATED_REQUEST_BYTES_MAX`] has to be applied to the next request.
+    #[inline]
+    pub fn limits_request_of(&self, login: &Login) -> bool {
+        self.unread.len() > UNAUTHENTICATED_REQUEST_BYTES_MAX && self.is_unauthenticated(login)
+    }
+
+    /// Whether to close the connection. `kept_bytes` is what its handler holds besides the outbox.
+    #[inline]
+    pub fn holds_too_much_for(&self, login: &Login, kept_bytes: usize) -> bool {
+        self.unsent + kept_bytes > UNAUTHENTICATED_HELD_BYTES_MAX && self.is_unauthenticated(login)
+    }
+
+    pub fn has_right_password(&self, request: &HttpRequest) -> bool {
+        let users = self.node.machine().users();
+        request.credentials.as_ref().is_some_and(|it| acl::user_of(users, it).is_some())
+    }
+}
