@@ -7,6 +7,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConnection, RootCertStore, StreamOwned};
 
 #[test]
+#[expect(deprecated, reason = "its successor does not use ring")]
 fn a_client_with_tls_1_2_logs_in_by_its_certificate_and_writes_a_long_value() {
     let (certificates, mut cluster) = (Certificates::new(), Cluster::stopped(1, &STEADY));
     certificates.make(&["--nodes", "", "--clients", "older"]);
