@@ -89,7 +89,7 @@ pub(crate) enum LoadStep<'a> {
     Records {
         /// The first one is 1.
         sequence: u64,
-        /// Existing keys are replaced. Otherwise they stay.
+        /// Existing keys are replaced. Otherwise they stay, and outside a load they fail the step.
         overwrites: bool,
         records: Vec<Record<'a>>,
     },
@@ -466,7 +466,9 @@ impl Loads {
             LoadStep::Close if is_open => store.reset_intake(0),
             LoadStep::Records { sequence, overwrites, records } => {
                 let at = index + self.revision_offset;
-                return (*overwrites || self.incomplete == load.id)
+                return (*overwrites
+                    || self.incomplete == load.id
+                    || store.may_merge(*sequence, records))
                     && store.take_in((load.id, *sequence), (records, *overwrites), at);
             }
             _ => {}
@@ -481,6 +483,19 @@ impl Loads {
 }
 
 impl Store {
+    /// From feature level 9 on, records outside a load may insist that their keys are new. So a merge
+    /// never replaces what a client has written since its check. A repeated step does nothing anyway.
+    fn may_merge(&self, sequence: u64, records: &[Record<'_>]) -> bool {
+        let exists = |record: &Record<'_>| match record {
+            Record::String(to, _) | Record::End(to) => {
+                self.database(to.db).is_some_and(|store| store.stay_of(to.key).is_some())
+            }
+            Record::Begin(_) | Record::Element(..) | Record::More(_) => false,
+        };
+        self.agreed_level() >= LEVEL_9
+            && (sequence <= self.intake.sequence || !records.iter().any(exists))
+    }
+
     /// Returns false, and does nothing, if there would be too many.
     fn load_leases(&mut self, leases: &[LoadedLease], granted_at: Index) -> bool {
         let new = leases.iter().filter(|lease| self.leases.get(lease.id).is_none()).count();

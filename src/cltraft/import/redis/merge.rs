@@ -3,7 +3,7 @@
 //! The import notes a fingerprint of each key of the source, and then reads a backup of the cluster. A
 //! key that is in both with other contents is a conflict. A key with the same contents is skipped, so an
 //! interrupted merge can be repeated. The records go to the cluster outside a load, and each key appears
-//! in one moment.
+//! in one moment. The cluster refuses the record of a key that a client has created since the backup.
 
 use super::super::Target;
 use super::super::spool::Spool;
@@ -18,7 +18,7 @@ use crate::cltraft::command_line::import::OnConflict;
 use crate::cltraft::commands::{CliError, nothing_done};
 use crate::cltraft::complain;
 use crate::kv::collections::Type;
-use crate::kv::{Data, Load, LoadStep, Record, SavedKey};
+use crate::kv::{Data, LEVEL_9, Load, LoadStep, Record, SavedKey};
 use std::collections::HashMap;
 use std::io;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
@@ -73,7 +73,9 @@ impl Counts {
     ) -> Result<(), CliError> {
         let Some(policy) = target.merge else { return Ok(()) };
         self.footprint = self.merge.compare(client, policy).inspect_err(|_| {
-            complain("--merge needs a backup of the cluster to find conflicts, so the import is not done");
+            complain(
+                "--merge needs a backup of the cluster to find conflicts: the import is not done",
+            );
         })?;
         if policy == OnConflict::Keep {
             self.copied -= self.merge.conflicts;
@@ -168,12 +170,14 @@ impl MergePlan {
         target: &Target,
         spool: Spool,
     ) -> Result<(), CliError> {
-        let mut position = 0;
+        let can_refuse = target.capacity.feature_level().is_some_and(|level| level >= LEVEL_9);
+        let (mut position, mut has_sent_records) = (0, false);
         let merged = write_all(client, config, |send| {
             let sent = spool.replay(&mut |step| {
                 let mut load = Load::decode(&step).map_err(|error| error.to_string())?;
                 if let LoadStep::Records { overwrites, records, .. } = &mut load.step {
-                    *overwrites = true;
+                    *overwrites = target.merge == Some(OnConflict::Overwrite) || !can_refuse;
+                    has_sent_records = true;
                     records.retain(|record| {
                         let is_skipped = self.keys[position].is_skipped;
                         position +=
@@ -188,8 +192,12 @@ impl MergePlan {
             sent.and(closed).map(|()| 0)
         });
         merged.map(drop).map_err(|why| {
+            if !has_sent_records {
+                return nothing_done(why);
+            }
             CliError::Unknown(format!(
-                "{why}; outcome unknown\nThe cluster may have a part of the source: run the command again"
+                "{why}; outcome unknown\nA merge also stops at a key that a client has created \
+                 meanwhile. The cluster may have a part of the source: run the command again"
             ))
         })
     }
