@@ -29,8 +29,8 @@ const SCANNED_KEY_BYTES: usize = 1024;
 /// How often the import checks that Redis has not begun to evict.
 const EVICTION_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-const BE_IDLE: &str = "Redis should be idle during the copy: what its clients write now may be \
-    lost, unless you add --follow";
+const BE_IDLE: &str =
+    "Redis should be idle during the copy: what its clients write now may be lost";
 const IMPORT_AGAIN: &str = "Stop its clients, and import again with";
 const LOST_MASTER: &str = "this replica has lost its master, so the copy may lack the master's later \
     writes. If the master runs, import from it with";
@@ -45,7 +45,8 @@ pub(in crate::cltraft::import) fn import(
     let rounds: Vec<_> = shards.iter_mut().map(prepare).collect::<Result<_, _>>()?;
     let target = Target::for_redis(client, plan)?;
     if !plan.is_dry_run {
-        complain(BE_IDLE);
+        let can_follow = plan.merge.is_none() && !shards[0].info.is_redis_cluster();
+        complain(&[BE_IDLE, if can_follow { ", unless you add --follow" } else { "" }].concat());
     }
     let (spool, mut counts) = read_all(source, &mut shards, &rounds, &target)?;
     counts.plan_merge(client, config, &target)?;

@@ -8,6 +8,7 @@ use super::info::Info;
 use crate::cltraft::command_line::import::{RedisSource, Source};
 use crate::json::Object;
 use crate::kv::DEFAULT_USER;
+use crate::kv::redis::DATABASES;
 use crate::lines::clean;
 
 const EVICTION: &str = "raftkv evicts only the keys that --evictable names";
@@ -73,7 +74,11 @@ fn of_server(source: &RedisSource) -> Result<Vec<UncopiedSetting>, String> {
             "cluster-enabled" => info.is_redis_cluster().then(|| "yes".to_owned()),
             _ => Some(info.get(&name.replace('-', "_")).to_owned()).filter(|it| !it.is_empty()),
         });
-        if value.as_ref().map_or(VITAL.contains(&(name, advice)), |value| value != default) {
+        let matters = |value: &String| match name {
+            "databases" => value.parse().is_ok_and(|count: usize| count > DATABASES),
+            _ => value != default,
+        };
+        if value.as_ref().map_or(VITAL.contains(&(name, advice)), matters) {
             found.push(UncopiedSetting { name, value, advice });
         }
     }
