@@ -15,6 +15,7 @@ mod session;
 pub(super) mod settings;
 mod shards;
 mod snapshot;
+mod words;
 
 pub(super) use scan::import;
 

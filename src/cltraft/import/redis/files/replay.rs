@@ -5,6 +5,7 @@
 //! that did expire. So nothing expires during the replay, as in Redis.
 
 use super::super::libraries::library_name;
+use super::super::words::{is, number, without_decided_options};
 use crate::kv::redis::{DATABASES, Db, dumped_libraries};
 use crate::kv::{Command, DetachedStore, Limits, Request};
 use crate::protocol::redis::resp::Version;
@@ -23,14 +24,6 @@ pub(super) struct Replay {
     /// The database of the next command.
     pub db: usize,
     now_ms: u64,
-}
-
-fn is(word: &[u8], names: &[&str]) -> bool {
-    names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
-}
-
-fn number(word: &[u8]) -> Option<usize> {
-    str::from_utf8(word).ok()?.parse().ok()
 }
 
 /// Whether a command has a duration, which counts from now, or notes the time in a stream.
@@ -54,26 +47,6 @@ fn needs_present_time(name: &[u8], args: &[&[u8]]) -> bool {
     pairs.any(|pair| is(pair[0], &["ex", "px"]) && number(pair[1]).is_some())
 }
 
-/// Redis logs `XADD` and `XTRIM` with an exact threshold, and leaves in a `LIMIT` that no client may
-/// combine with that. It has also decided whether an entry with a producer's id is a duplicate.
-fn without_decided_options<'a>(words: &[&'a [u8]]) -> Vec<&'a [u8]> {
-    let (mut words, mut at) = (words.to_vec(), 2);
-    while let Some([option, next, rest @ ..]) = words.get(at..) {
-        if is(option, &["limit", "idmpauto"]) {
-            words.drain(at..at + 2);
-        } else if is(option, &["idmp"]) && !rest.is_empty() {
-            words.drain(at..at + 3);
-        } else if is(option, &["maxlen", "minid"]) {
-            at += if is(next, &["=", "~"]) { 3 } else { 2 };
-        } else if is(option, &["nomkstream", "keepref", "delref", "acked"]) {
-            at += 1;
-        } else {
-            break;
-        }
-    }
-    words
-}
-
 impl Replay {
     pub fn new(now_ms: u64) -> Self {
         Replay { store: DetachedStore::new(), libraries: Vec::new(), db: 0, now_ms }
@@ -89,6 +62,8 @@ impl Replay {
                 Ok(())
             }
             (b"ping" | b"publish" | b"spublish" | b"script", _) => Ok(()),
+            // A rewrite of Redis 6.2 may begin within a transaction, and leave only its end.
+            (b"exec", []) => Ok(()),
             // As from an RDB file, a stream comes without what it remembers of idempotent producers.
             (b"xcfgset" | b"xidmprecord", _) => Ok(()),
             (b"function", [action, rest @ ..]) => self.change_libraries(action, rest),
@@ -163,7 +138,7 @@ mod tests {
             ("SET a ex PXAT 5, SET a 2 KEEPTTL, INCR a, PEXPIREAT a 9000 GT", 9000),
             ("RPUSH a x, PEXPIREAT a 5, RENAME a b, PERSIST b", 0),
             ("HSETEX a PXAT 5 FIELDS 1 ex 1, HPERSIST a FIELDS 1 ex", 0),
-            ("SET a 1 NX PX 7", 1007),
+            ("EXEC, SET a 1 NX PX 7", 1007),
             ("SELECT 3, SADD a 1, EXPIRE a 2", 3000),
         ] {
             let mut replay = Replay::new(1000);

@@ -7,6 +7,7 @@
 //! key first gets one millisecond, and then its time if that is later. It stays either way, because
 //! nothing expires before the cut-over.
 
+use super::super::words::{is, number, without_decided_options};
 use super::cut_over::CHANNEL;
 use crate::cltraft::complain;
 use crate::kv::redis::DATABASES;
@@ -68,14 +69,6 @@ fn next_command(mut bytes: &[u8]) -> Result<Option<(Words<'_>, &[u8])>, &'static
 fn in_words(words: &[&[u8]]) -> String {
     let shown = |word: &&[u8]| word[..word.len().min(SHOWN_WORD_BYTES)].escape_ascii().to_string();
     words.iter().take(2).map(shown).collect::<Vec<_>>().join(" ")
-}
-
-fn number(word: &[u8]) -> Option<usize> {
-    str::from_utf8(word).ok()?.parse().ok()
-}
-
-fn is(word: &[u8], names: &[&str]) -> bool {
-    names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 /// Commands in RESP, for one transaction of the cluster.
@@ -221,7 +214,7 @@ impl Batch {
             (b"lpop" | b"rpop" | b"zpopmin" | b"zpopmax", [_, _, _]) => {
                 self.push_removal(name, words)
             }
-            (b"xadd" | b"xtrim", _) => self.push_without_limit(words),
+            (b"xadd" | b"xtrim", _) => self.push(&[&without_decided_options(words)]),
             _ => self.push(&[words]),
         }
     }
@@ -260,25 +253,6 @@ impl Batch {
         }
         self.push(&[words]);
         None
-    }
-
-    /// Redis makes the threshold of a trim exact, and leaves in its `LIMIT`, which only a replica may
-    /// combine with that. It has also decided whether an entry with a producer's id is a duplicate.
-    fn push_without_limit(&mut self, words: &[&[u8]]) {
-        let mut at = 2;
-        while let Some([option, next, rest @ ..]) = words.get(at..) {
-            if is(option, &["limit", "idmpauto", "idmp"]) {
-                let rest = rest.get(usize::from(is(option, &["idmp"]))..).unwrap_or_default();
-                return self.push_without_limit(&[&words[..at], rest].concat());
-            } else if is(option, &["maxlen", "minid"]) {
-                at += if is(next, &["=", "~"]) { 3 } else { 2 };
-            } else if is(option, &["nomkstream", "keepref", "delref", "acked"]) {
-                at += 1;
-            } else {
-                break;
-            }
-        }
-        self.push(&[words]);
     }
 }
 
