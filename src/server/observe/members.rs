@@ -137,7 +137,8 @@ impl View<'_> {
                     Some(leader) => {
                         put_array(out, 2);
                         put_bulk(out, leader.name.as_bytes());
-                        put_bulk(out, leader.address.as_bytes());
+                        let id = self.node.raft().leader().unwrap_or_default();
+                        put_bulk(out, self.address_for_client(id, &leader.address).as_bytes());
                     }
                     None => put_null(out, version),
                 }
