@@ -37,7 +37,10 @@ fn a_long_command_is_refused_at_its_beginning_but_may_follow_auth_in_a_pipeline(
 
 #[test]
 fn a_long_frame_is_refused_at_its_beginning_but_may_follow_a_login_in_a_pipeline() {
-    let cluster = closed_node();
+    let cluster = Cluster::start(1, &STEADY);
+    let mut admin = Resp::connect(&cluster, cluster.await_leader());
+    let (mut client, _) = Forger::connect(&cluster, 0, Speaker::Client { name: "test".into() });
+    admin.expect(&[(&format!("CONFIG SET requirepass {PASSWORD}"), "+OK")]);
     let frame = |body| {
         let mut bytes = Vec::new();
         put_frame(&mut bytes, |out| RequestFrame { id: 1, body }.encode(out));
@@ -50,7 +53,6 @@ fn a_long_frame_is_refused_at_its_beginning_but_may_follow_a_login_in_a_pipeline
     let reply =
         |client: &mut Forger| ReplyFrame::decode(&client.next_payload().unwrap()).unwrap().body;
 
-    let (mut client, _) = Forger::connect(&cluster, 0, Speaker::Client { name: "test".into() });
     client.send_bytes(&put[..BEGINNING_BYTES]);
     let refusal = format!("{:?}", reply(&mut client));
     assert!(refusal.contains(NO_AUTH), "{refusal}");
