@@ -1,5 +1,9 @@
 //! Moves from a real Redis or Valkey while it is written to, and back.
 
+mod gate;
+mod losses;
+mod replica;
+
 use crate::support::processes::{
     Cluster, QUICK, STEADY, await_condition, free_ports, run, wait_for_exit,
 };
@@ -20,6 +24,7 @@ const URL: &str = "redis://10.0.1.1:6379";
 const NODE_URL: &str = "redis://10.0.0.1:6000";
 const FOLLOW: &str = "cltraft import --from-redis $REDIS_URL --follow";
 const CUT_OVER: &str = "cltraft import --from-redis $REDIS_URL --cut-over --timeout 30s";
+const FORCE: &str = "cltraft import --from-redis $REDIS_URL --cut-over --timeout 30s --force";
 
 /// Debian's Redis, the newest Redis, and Valkey.
 fn programs() -> [String; 3] {
@@ -84,6 +89,18 @@ impl Move {
         Resp::over(self.source.connect())
     }
 
+    /// A connection to a follower, if there is one.
+    fn ours(&self) -> Resp {
+        let leader = self.cluster.await_leader();
+        let follower = self.cluster.running().into_iter().find(|node| *node != leader);
+        Resp::connect(&self.cluster, follower.unwrap_or(leader))
+    }
+
+    fn stop_redis(&self) {
+        self.redis().send_line("SHUTDOWN NOSAVE NOW");
+        await_condition("Redis's end", || TcpStream::connect(self.source.address()).is_err());
+    }
+
     fn shell(&self, line: &str) -> Command {
         let servers: Vec<_> = (0..self.cluster.size()).map(|it| self.cluster.address(it)).collect();
         let mut shell = Command::new("bash");
@@ -117,6 +134,11 @@ impl Move {
         follower.await_words("caught up");
         follower
     }
+}
+
+fn expect_read_only(client: &mut Resp, line: &str) {
+    let reply = client.ask(line);
+    assert!(reply.starts_with("-READONLY You can't write against"), "{line}: {reply}");
 }
 
 fn load_function(redis: &mut Resp, name: &str) {
@@ -261,13 +283,8 @@ fn only_redis_decides_what_expires_until_the_cut_over() {
     await_condition("the time", || redis.ask("EXISTS held") == ":0");
     follower.signal(Signal::CONT);
     await_condition("the keys", || ours.ask("GET kept") == "1");
-    succeed(&mut ours, "SET clock 1 PX 20");
-    await_condition("the time", || ours.ask("PTTL clock") == ":0");
-    ours.expect(&[
-        ("GET held", "1"),
-        ("EVAL return(redis.call('get','held')) 0", "1"),
-        ("DEL clock", ":1"),
-    ]);
+    await_condition("the time", || ours.ask("PTTL held") == ":0");
+    ours.expect(&[("GET held", "1"), ("EVAL return(redis.call('get','held')) 0", "1")]);
     succeed(&mut redis, "CLIENT UNPAUSE");
     await_condition("Redis's removal", || ours.ask("EXISTS held") == ":0");
     moving.expect(CUT_OVER, 0, "");
@@ -278,7 +295,7 @@ fn only_redis_decides_what_expires_until_the_cut_over() {
 
 #[test]
 #[ignore = "needs redis-server"]
-fn a_gap_means_a_new_copy_and_a_foreign_write_means_no_cut_over() {
+fn a_gap_means_a_new_copy() {
     let moving = Move::new(&programs()[1], Cluster::start(1, &STEADY));
     let (mut redis, mut ours) = (moving.redis(), Resp::connect(&moving.cluster, 0));
     moving.expect(CUT_OVER, 3, "no import");
@@ -294,14 +311,9 @@ fn a_gap_means_a_new_copy_and_a_foreign_write_means_no_cut_over() {
     follower.signal(Signal::CONT);
     follower.await_words("the copy begins again");
     await_condition("the new copy", || ours.ask("KEYS *") == "[new]");
-    succeed(&mut ours, "SET foreign 1");
-    let _cut_over = moving.spawn(CUT_OVER);
-    follower.expect_exit(4);
-    assert!(
-        follower.said().contains("Redis has 1 keys, and the cluster has 2"),
-        "{}",
-        follower.said()
-    );
+    expect_read_only(&mut ours, "SET foreign 1");
+    moving.expect(CUT_OVER, 0, "has all writes");
+    follower.expect_exit(0);
     moving.expect(&format!("{FOLLOW} --dry-run"), 0, "1 keys can be imported");
     succeed(&mut redis, "PFSELFTEST");
     moving.expect(&format!("{FOLLOW} --replace --dry-run"), 1, "raftkv lacks PFSELFTEST");
