@@ -25,6 +25,7 @@ use crate::cltraft::command_line::args::{Options, Output};
 use crate::cltraft::command_line::backups::{FileName, OldKeys};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
+use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::{
     AddPolicy, Blobs, Data, ExistingKeys, Expiry, KeyStat, Lease, LeaseId, Leases, Limits,
     LoadedKey, LoadedLease, READ_KEYS_MAX, Range, Refusal, SavedKey, SavedState, Stay,
@@ -181,6 +182,10 @@ fn begin(
         Ok(false) if old == OldKeys::Refuse => return Err(has_keys()),
         Ok(false) => raise_revision(client, above)?,
         Err(ClientError::NotDone { why: ErrorCause::Rejected(why), .. }) => {
+            // The keys may be the only copy of a Redis, so no message suggests removing them.
+            if why.contains(READ_ONLY_REPLICA) {
+                return Err(CliError::Input(why));
+            }
             if keys > 0 && old == OldKeys::Refuse {
                 return Err(has_keys());
             }

@@ -22,8 +22,8 @@ const PASSING: [&str; 3] = ["TRYAGAIN", "CLUSTERDOWN", "INDETERMINATE"];
 /// Replies to a retry. A session remembers only short replies.
 const WAS_EXECUTED: &str = "ERR this request was executed";
 const WAS_UNDONE: &str = "ERR the transaction is too much work";
-/// The reply to a command that would make a transaction too long.
-const NO_ROOM: &str = "ERR no room for the command";
+/// Parts of the errors for a transaction or a command that exceeds a limit or the free memory.
+const TOO_LARGE: [&str; 3] = ["no room for the command", "ERR command of", " of this size"];
 const IS_FULL: &str = "OOM command not allowed";
 /// A node that refuses a command after so many queued bytes may lack the memory for more.
 const LARGE_QUEUE_BYTES: usize = 1024 * 1024;
@@ -50,6 +50,10 @@ impl From<String> for Failure {
 
 fn is_passing(error: &str) -> bool {
     PASSING.iter().any(|it| error.starts_with(it))
+}
+
+fn is_too_large(error: &str) -> bool {
+    TOO_LARGE.iter().any(|it| error.contains(it))
 }
 
 fn accepted(reply: Reply, what: impl FnOnce() -> String) -> Result<Reply, Failure> {
@@ -241,7 +245,7 @@ fn attempt(
         for (at, command) in commands {
             let is_large = queued_bytes > LARGE_QUEUE_BYTES && batch.writes > 1;
             match leader.receive()? {
-                Reply::Error(error) if is_large || error.starts_with(NO_ROOM) => {
+                Reply::Error(error) if is_large || is_too_large(&error) => {
                     return Ok(BatchOutcome::TooLarge(error));
                 }
                 reply => accepted(reply, || batch.command_in_words(*at))?,
@@ -253,7 +257,8 @@ fn attempt(
         Reply::Error(error) if error.starts_with(WAS_EXECUTED) => Reply::Array(Vec::new()),
         // Every command was queued, so the users have changed meanwhile.
         Reply::Error(error) if error.starts_with("EXECABORT") => return Err(error.into()),
-        // Many limits concern a whole transaction. `was_executed` finds a session that has ended.
+        Reply::Error(error) if is_too_large(&error) => return Ok(BatchOutcome::TooLarge(error)),
+        // Further limits concern a whole transaction. `was_executed` finds a session that has ended.
         Reply::Error(error) if !is_passing(&error) && !error.starts_with(IS_FULL) => {
             return Ok(BatchOutcome::TooLarge(error));
         }

@@ -39,7 +39,7 @@ fn only_the_import_writes_and_only_until_the_promotion() {
     }
     moving.expect("cltraft backup copy", 0, "");
     moving.expect("cltraft export --rdb copy.rdb", 0, "");
-    for line in ["put a 2", "restore copy --merge", "import --from-rdb copy.rdb"] {
+    for line in ["put a 2", "restore copy", "restore copy --merge", "import --from-rdb copy.rdb"] {
         moving.expect(&format!("cltraft {line}"), 3, "READONLY");
     }
     moving.expect("cltraft member level 8", 3, "cut over first");
@@ -75,9 +75,28 @@ fn no_rerun_replaces_the_copy_with_a_redis_that_has_lost_its_keys() {
     moving.expect(FOLLOW, 3, "only copy");
     moving.expect(&format!("{FOLLOW} --replace"), 3, "only copy");
     moving.expect("cltraft import --from-redis $REDIS_URL", 3, "READONLY");
+    succeed(&mut moving.ours(), "REPLICAOF NO ONE");
+    moving.expect(&format!("{FOLLOW} --replace"), 3, "only copy");
     moving.ours().expect(&[("DBSIZE", ":2")]);
     moving.spawn(&format!("{FOLLOW} --replace --force")).await_words("caught up");
     moving.ours().expect(&[("DBSIZE", ":0")]);
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn writes_and_replies_that_exceed_the_free_memory_arrive_in_parts() {
+    let flags = [&STEADY[..], &["--memory-limit", "256MiB"]].concat();
+    let moving = Move::new(&programs()[1], Cluster::start(1, &flags));
+    let (mut redis, mut ours, _import) = (moving.redis(), moving.ours(), moving.follow());
+    for (script, length) in [
+        ("for n = 1, 900 do redis.call('rpush', 'jobs', string.rep('x', 100000)) end", ":900"),
+        ("for n = 1, 899 do redis.call('rpop', 'jobs') end", ":1"),
+    ] {
+        redis.send(&["EVAL", script, "0"]);
+        assert!(!redis.hear().starts_with('-'));
+        await_condition(script, || ours.ask("LLEN jobs") == length);
+    }
+    moving.expect(CUT_OVER, 0, "has all writes");
 }
 
 #[test]
@@ -90,12 +109,15 @@ fn batches_transactions_and_pops_that_are_too_large_arrive_in_parts() {
     succeed(&mut redis, "SELECT 3");
     for script in [
         "for n = 1, 200 do redis.call('rpush', 'jobs', n .. string.rep('x', 20000)) end",
+        "local all = {} for n = 1, 200 do all[n] = n .. string.rep('x', 20000) end \
+         redis.call('lpush', 'bulk', unpack(all))",
         "for n = 1, 9000 do redis.call('zincrby', 'scores', n, n % 10) end",
     ] {
         redis.send(&["EVAL", script, "0"]);
         assert!(!redis.hear().starts_with('-'));
     }
     redis.pipeline(&["LPOP jobs 90", "RPOP jobs 100", "ZPOPMIN scores 2", "ZPOPMAX scores 3"]);
+    succeed(&mut redis, "LTRIM bulk 98 102");
     // The cluster cannot have a script and a flush in one transaction.
     redis.pipeline(&["SELECT 4", "HSET h a 1 b 2", "HEXPIRE h 900 NX FIELDS 2 a b", "FLUSHDB"]);
     import.signal(Signal::CONT);

@@ -205,11 +205,12 @@ impl<'a> Following<'a> {
     /// Empties the cluster for the first copy. Returns the only session that may write from then on.
     fn begin(&mut self, client: &mut Client, copy: &SnapshotCopy<'_>) -> Result<Session, CliError> {
         let redis = identify(self.source, copy.link.history());
-        let earlier = Some(ImportState::read(client)?).filter(ImportState::is_active);
+        let last = ImportState::read(client)?;
+        let earlier = Some(last).filter(ImportState::is_active);
         // A Redis with the same history has every write that the earlier import has copied.
         let is_rerun = earlier.is_some_and(|it| it.redis.history == redis.history);
-        if earlier.is_some() && !is_rerun {
-            self.check_only_copy(client.digest()?.keys, copy.counts.copied)?;
+        if last.phase != ImportPhase::None && last.redis.history != redis.history {
+            self.check_only_copy(&last, client.digest()?.keys, copy.counts.copied)?;
         }
         let replaces = self.plan.replaces || is_rerun;
         let mut footprint = copy.counts.footprint.clone();
@@ -229,14 +230,18 @@ impl<'a> Following<'a> {
 
     /// The cluster has `ours` keys from another history of Redis. Even `--replace` may only be left over
     /// from the first run, so it does not replace them with fewer.
-    fn check_only_copy(&self, ours: u64, theirs: u64) -> Result<(), CliError> {
+    fn check_only_copy(&self, last: &ImportState, ours: u64, theirs: u64) -> Result<(), CliError> {
         if ours == 0 || (self.plan.replaces && (theirs >= ours || self.plan.is_forced)) {
             return Ok(());
         }
+        let advice = if last.is_active() {
+            "To keep them, run this command with --cut-over --force in place of --follow"
+        } else {
+            "The cluster takes writes already"
+        };
         Err(nothing_done(format!(
             "{OTHER_HISTORY}. Redis has {theirs} keys, and the {ours} keys of the cluster may be the \
-             only copy. To keep them, run this command with --cut-over --force in place of --follow. \
-             `cltraft help import` says how to start over"
+             only copy. {advice}. `cltraft help import` says how to start over"
         )))
     }
 

@@ -101,10 +101,10 @@ impl Batch {
         self.transaction_ends.len() == 1
     }
 
-    /// Two halves, with whole transactions if there are several. `None`: it is one write.
+    /// Two halves, with whole transactions if there are several. `None`: it is one indivisible write.
     pub fn split(&self) -> Option<[Batch; 2]> {
-        let ends =
-            [&self.transaction_ends, &self.write_ends].into_iter().find(|it| it.len() > 1)?;
+        let ends = [&self.transaction_ends, &self.write_ends].into_iter().find(|it| it.len() > 1);
+        let Some(ends) = ends else { return self.split_arguments() };
         let middle = ends[ends.len() / 2 - 1];
         // The parts of a transaction have no end of one.
         let has_transactions = self.transaction_ends.len() > 1;
@@ -127,6 +127,33 @@ impl Batch {
             }
         }
         Some(halves)
+    }
+
+    /// Splits a single write that does the same with each of many keys or elements.
+    fn split_arguments(&self) -> Option<[Batch; 2]> {
+        let commands: Vec<_> = self.each_command().map(|(words, _)| words).collect();
+        let [select, words] = &commands[..] else { return None };
+        let (fixed, per_item) = match &words[0].to_ascii_lowercase()[..] {
+            b"del" | b"unlink" => (1, 1),
+            b"mset" => (1, 2),
+            b"lpush" | b"rpush" | b"lpushx" | b"rpushx" | b"sadd" | b"pfadd" => (2, 1),
+            b"srem" | b"hdel" | b"zrem" | b"xdel" => (2, 1),
+            b"hset" | b"hmset" => (2, 2),
+            b"zadd" => {
+                let is_option = |word: &&&[u8]| is(word, &["nx", "xx", "gt", "lt", "ch", "incr"]);
+                (2 + words.iter().skip(2).take_while(is_option).count(), 2)
+            }
+            _ => return None,
+        };
+        let (head, items) = words.split_at_checked(fixed)?;
+        let (first, second) = items.split_at(items.len() / per_item / 2 * per_item);
+        let half = |items| {
+            let mut half = Batch { writes: 1, ..Batch::default() };
+            half.push(&[select]);
+            half.push(&[head, items]);
+            half
+        };
+        (!first.is_empty()).then(|| [half(first), half(second)])
     }
 
     pub fn command_in_words(&self, at: usize) -> String {
@@ -448,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_split_between_transactions_first_and_never_within_a_write() {
+    fn a_batch_is_split_between_transactions_first_and_never_before_an_expiry_time() {
         let lines = "SELECT 2, INCR a, PING, MULTI, INCR b, SELECT 3, INCR c, SET d 1 PXAT 5, EXEC";
         let mut rest = writes_of(lines).take_batch().unwrap();
         for expected in ["SELECT 2, INCR a", "SELECT 2, INCR b", "SELECT 3, INCR c"] {
@@ -458,6 +485,20 @@ mod tests {
         }
         assert_eq!(rest.encoded, stream("SELECT 3, SET d 1 PX 1, PEXPIREAT d 5 GT"));
         assert!(rest.split().is_none());
+    }
+
+    #[test]
+    fn a_write_of_many_items_is_split_between_them() {
+        for (whole, first, second) in [
+            ("LPUSH k a b c", "LPUSH k a", "LPUSH k b c"),
+            ("MSET a 1 b 2 c 3", "MSET a 1", "MSET b 2 c 3"),
+            ("ZADD nx GT CH 1 a 2 b", "ZADD nx GT CH 1 a", "ZADD nx GT CH 2 b"),
+        ] {
+            let halves = writes_of(whole).take_batch().unwrap().split().unwrap();
+            assert!(halves[0].split().is_none());
+            let expected = [first, second].map(|it| stream(&format!("SELECT 0, {it}")));
+            assert_eq!(halves.map(|half| half.encoded), expected);
+        }
     }
 
     #[test]
