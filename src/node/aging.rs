@@ -56,15 +56,15 @@ impl Node {
     }
 
     pub(super) fn forget_old_changes(&mut self) {
+        let (now, newest) = (self.elapsed_ticks(), self.machine.newest_change());
         let Aging { change_ticks_max, long_ticks_max, changes, .. } = &mut self.aging;
         let forgets_all = *change_ticks_max > 0;
         let ticks_max = if forgets_all { change_ticks_max } else { long_ticks_max };
         if *ticks_max == 0 {
             return;
         }
-        let (now, newest) = (self.now_ticks, self.machine.newest_change());
-        let is_new = changes.back().is_none_or(|(_, index)| *index < newest);
-        if is_new && now.is_multiple_of((*ticks_max / HISTORY_STEPS).max(1)) {
+        let step = (*ticks_max / HISTORY_STEPS).max(1);
+        if changes.back().is_none_or(|(at, index)| *index < newest && at + step <= now) {
             changes.push_back((now, newest));
         }
         while let Some(&(at, upto)) = changes.front()

@@ -3,8 +3,8 @@
 //! A lease never ends before its time to live has passed since its owner *sent* the last renewal that
 //! was answered. That holds whatever happens:
 //!
-//! - The leader counts ticks, and no wall clock. After a pause, ticks are missing, so a lease ends
-//!   later.
+//! - The leader counts ticks, and no wall clock. It counts the ticks that a long turn has missed before
+//!   it takes in further renewals (`clock.rs`).
 //! - A new leader gives every lease its whole time again. A renewal is answered only if its leader
 //!   proves that it still led after the renewal had come. So a newer leader began to count later than
 //!   that.
@@ -22,6 +22,7 @@ use crate::kv::{
 };
 use crate::raft::{Index, Payload, Position, number};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// The most leases that one entry ends. The next entry ends more.
 const ENDED_PER_ENTRY_MAX: usize = 1024;
@@ -37,6 +38,11 @@ pub(super) struct LeaseTimers {
     ending: Option<(Position, Vec<LeaseId>)>,
     /// The milliseconds that loaded leases have left. They count from the end of the load.
     loaded: BTreeMap<LeaseId, u64>,
+    /// The leases that were granted or renewed since the last tick.
+    fresh: BTreeSet<LeaseId>,
+    /// Renewals that came during a long turn may still be unread. So leases end by the tick at which that
+    /// turn began, until this range of ticks is over.
+    backlog: Range<u64>,
 }
 
 #[derive(Debug)]
@@ -47,14 +53,29 @@ struct Timer {
 }
 
 impl LeaseTimers {
+    /// The last turn has missed so many ticks. What came meanwhile is read within `reading_ticks`.
+    pub fn miss_ticks(&mut self, missed: u64, now_ticks: u64, reading_ticks: u64) {
+        // Their owners were answered only at the end of that turn.
+        for id in std::mem::take(&mut self.fresh) {
+            self.timers
+                .entry(id)
+                .and_modify(|it| it.ends_at_ticks = it.ends_at_ticks.saturating_add(missed));
+        }
+        if missed > 0 && now_ticks + reading_ticks >= self.backlog.end {
+            self.backlog = now_ticks - missed..now_ticks + reading_ticks + 1;
+        }
+    }
+
     fn begin(&mut self, id: LeaseId, ends_at_ticks: u64) {
         self.end(id);
         self.timers.insert(id, Timer { ends_at_ticks, queued_at_ticks: ends_at_ticks });
         self.queue.insert((ends_at_ticks, id));
+        self.fresh.insert(id);
     }
 
     fn end(&mut self, id: LeaseId) {
         self.loaded.remove(&id);
+        self.fresh.remove(&id);
         if let Some(timer) = self.timers.remove(&id) {
             self.queue.remove(&(timer.queued_at_ticks, id));
         }
@@ -62,6 +83,8 @@ impl LeaseTimers {
 
     /// Leases whose time is over. They come again at the next tick, until they have ended.
     fn due(&mut self, now_ticks: u64, keys_of: impl Fn(LeaseId) -> usize) -> Vec<LeaseId> {
+        let now_ticks =
+            if self.backlog.contains(&now_ticks) { self.backlog.start } else { now_ticks };
         let (mut due, mut keys) = (Vec::new(), 0);
         for _ in 0..LOOKS_PER_TURN {
             let Some(&(at, id)) = self.queue.first().filter(|(at, _)| *at <= now_ticks) else {
@@ -89,7 +112,9 @@ impl Node {
     fn lease_ends_at(&self, lease: Lease) -> u64 {
         let ticks = (u128::from(lease.ttl_ms) * 1000).div_ceil(self.config.tick.as_micros().max(1));
         // The present tick is partly over, and a late one may be followed by another at once.
-        self.now_ticks.saturating_add(u64::try_from(ticks).unwrap_or(u64::MAX)).saturating_add(2)
+        self.elapsed_ticks()
+            .saturating_add(u64::try_from(ticks).unwrap_or(u64::MAX))
+            .saturating_add(2)
     }
 
     /// This node has begun to lead, or has ceased to.
@@ -173,7 +198,7 @@ impl Node {
             return;
         }
         let store = self.machine.store();
-        let mut due = self.lease_timers.due(self.now_ticks, |id| store.leased_keys(id));
+        let mut due = self.lease_timers.due(self.elapsed_ticks(), |id| store.leased_keys(id));
         if !due.is_empty() {
             // A renewal that came in time may still wait for entries behind a large one.
             let renewed = self.reads.renewed_leases();
@@ -248,6 +273,7 @@ impl Node {
         let ends_at = self.lease_ends_at(lease);
         self.lease_timers.timers.get_mut(&id)?.ends_at_ticks = ends_at;
         self.lease_timers.loaded.remove(&id);
+        self.lease_timers.fresh.insert(id);
         Some(lease.ttl_ms)
     }
 
@@ -258,7 +284,7 @@ impl Node {
         else {
             return Ok(Found::Lease(None));
         };
-        let left_ticks = timer.ends_at_ticks.saturating_sub(self.now_ticks);
+        let left_ticks = timer.ends_at_ticks.saturating_sub(self.elapsed_ticks());
         let left_ms = u128::from(left_ticks) * self.config.tick.as_micros() / 1000;
         let left_ms = u64::try_from(left_ms).unwrap_or(u64::MAX).min(lease.ttl_ms);
         let (mut keys, mut bytes) = (Vec::new(), 0);

@@ -24,10 +24,18 @@ impl Node {
         self.raft.forget_leader(peer);
     }
 
-    /// Whether the leader works on a long script or a large entry. That time does not count towards
-    /// the timeouts of requests.
-    pub(super) fn is_leader_busy(&self) -> bool {
-        self.machine.is_applying() || self.raft.is_leader_excused()
+    /// A member has said that its long turn is over.
+    pub(crate) fn end_excuse(&mut self, peer: NodeId) {
+        self.raft.end_excuse(peer);
+    }
+
+    /// Ticks in which the leader works on a long script or a large entry do not count towards the
+    /// timeouts of requests.
+    pub(super) fn excuse_busy_leader(&mut self, ticks: u64) {
+        if ticks > 0 && (self.machine.is_applying() || self.raft.is_leader_excused()) {
+            self.forwards.postpone(ticks);
+            self.own_reads.postpone(ticks);
+        }
     }
 
     /// Whether this node works on a long entry that has come since its start.
@@ -50,7 +58,8 @@ impl Node {
     #[inline]
     pub(crate) fn largest_unapplied_bytes(&self) -> usize {
         let LargeEntries { last, longest_bytes } = self.large_entries;
-        let is_pending = last > self.machine.applied() && self.raft.leader().is_some();
+        let finished = self.machine.applied().min(self.raft.log().durable_index());
+        let is_pending = last > finished && self.raft.leader().is_some();
         if is_pending { longest_bytes } else { 0 }
     }
 

@@ -21,6 +21,7 @@
 mod aging;
 mod audit;
 mod backups;
+mod clock;
 mod divergence;
 mod eviction;
 mod expiry;
@@ -196,7 +197,7 @@ pub struct NodeConfig {
     pub limits: Limits,
     /// How many ticks a forwarded request waits for the leader's answer.
     pub forward_timeout_ticks: u64,
-    /// The least time between two ticks.
+    /// The length of a tick.
     pub tick: Duration,
     /// Log bytes after which a snapshot is taken.
     pub snapshot_log_bytes: usize,
@@ -211,6 +212,7 @@ pub struct Node {
     machine: Machine,
     config: NodeConfig,
     now_ticks: u64,
+    missed_ticks: clock::MissedTicks,
     /// In milliseconds of Unix time.
     wall_ms: u64,
     aging: Aging,
@@ -311,6 +313,7 @@ impl Node {
             limits: AnnouncedLimits::new(config.limits),
             config,
             now_ticks: 0,
+            missed_ticks: clock::MissedTicks::default(),
             wall_ms: 0,
             aging: Aging::default(),
             expirations: Expirations::default(),
@@ -439,6 +442,7 @@ impl Node {
         self.now_ticks += 1;
         self.raft.tick();
         self.request_promises();
+        self.excuse_busy_leader(1);
         self.expire_forwards();
         self.expire_own_reads();
         self.notice_lost_leadership();

@@ -208,8 +208,21 @@ impl Raft {
             _ if self.is_leader_excused() => {}
             _ => self.tick_election(),
         }
+        self.shorten_excuses(1);
+    }
+
+    /// This node was too busy for so many ticks. They say nothing about the silence of others.
+    pub(crate) fn miss_ticks(&mut self, missed: u64) {
+        if let RoleState::Leader(leadership) = &mut self.role {
+            leadership.heartbeat_elapsed_ticks +=
+                missed.min(self.config.heartbeat_ticks.into()) as u32;
+        }
+        self.shorten_excuses(missed);
+    }
+
+    fn shorten_excuses(&mut self, passed: u64) {
         self.excused.retain(|_, ticks| {
-            *ticks -= 1;
+            *ticks = ticks.saturating_sub(passed);
             *ticks > 0
         });
     }
@@ -220,6 +233,16 @@ impl Raft {
         if ticks > 0 && self.membership().contains(peer) {
             let excused = self.excused.entry(peer).or_default();
             *excused = ticks.max(*excused);
+        }
+    }
+
+    /// The long turn of a member is over, so its silence counts from now on.
+    pub(crate) fn end_excuse(&mut self, peer: NodeId) {
+        self.excused.remove(&peer);
+        if let RoleState::Leader(leadership) = &mut self.role {
+            leadership.progress.entry(peer).and_modify(|progress| progress.is_active = true);
+        } else if self.leader() == Some(peer) {
+            self.election_elapsed_ticks = 0;
         }
     }
 

@@ -28,6 +28,7 @@ use crate::protocol::binary::peer;
 use crate::protocol::binary::ping::Ping;
 use crate::protocol::binary::publication::Publication;
 use crate::protocol::binary::setting::SharedSetting;
+use crate::protocol::binary::sync_time::SyncTime;
 use crate::protocol::redis::resp;
 use crate::raft::NodeId;
 use crate::wal::Disk;
@@ -48,7 +49,7 @@ impl<D: Disk> Server<D> {
         }
         let mut handler = handler.unwrap_or(Handler::Undecided);
         self.admission.serve(conn, now);
-        self.expect_pending_work(handler.pending_bytes());
+        self.expect_input(self.unread(conn), handler.pending_bytes(), now);
         let pause = loop {
             if self.unread(conn) == 0 {
                 break Pause::NeedMore;
@@ -233,7 +234,7 @@ impl<D: Disk> Server<D> {
     fn hear_peer(&mut self, conn: ConnId, from: NodeId, now: Instant) -> Step {
         let (unread, mut ping, mut setting, mut publication) =
             (self.unread(conn), None, None, None);
-        let mut long_turn = None;
+        let (mut long_turn, mut sync_time) = (None, None);
         let message = take_frame(&mut self.net, conn, PEER_FRAME_BYTES_MAX, |payload| {
             if let Some(script) = LoadedScript::decode(payload)? {
                 self.handlers.redis.scripts.adopt(script);
@@ -248,7 +249,8 @@ impl<D: Disk> Server<D> {
                 return Ok(None);
             }
             long_turn = LongTurn::decode(payload)?;
-            if long_turn.is_some() {
+            sync_time = SyncTime::decode(payload)?;
+            if long_turn.is_some() || sync_time.is_some() {
                 return Ok(None);
             }
             ping = Ping::decode(payload)?;
@@ -261,11 +263,11 @@ impl<D: Disk> Server<D> {
             self.peers.rejected += u64::from(matches!(pause, Pause::Close(_)));
         })?;
         let bytes = unread - self.unread(conn);
-        if let Some(LongTurn { duration, leads }) = long_turn {
-            if !leads {
-                self.replica.inputs().peer_does_not_lead(from);
-            }
-            self.excuse_silence(from, duration, now);
+        if let Some(turn) = long_turn {
+            self.receive_long_turn(from, turn, now);
+        }
+        if let Some(time) = sync_time {
+            self.receive_sync_time(from, time, now);
         }
         if let Some(ping) = ping {
             self.peers.receive_ping(&mut self.net, from, ping, now);

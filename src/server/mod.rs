@@ -1,8 +1,8 @@
 //! The turn of the loop: the only place that joins network, clock and replica.
 //!
 //! One turn waits, takes in what has arrived (which changes only memory), lets time pass, flushes
-//! (persist, then speak), and sends. Time passes by one tick at most, and after the input, so that
-//! a slow disk does not look like a dead leader.
+//! (persist, then speak), and sends. A turn has one tick at most, and after the input, so that
+//! a slow disk does not look like a dead leader. `node/clock.rs` says what becomes of missed ticks.
 //!
 //! The modules below do the work, and none of them uses this file:
 //!
@@ -28,6 +28,7 @@ mod prefetch;
 mod publishing;
 mod signals;
 mod silence;
+mod slow_leader;
 mod sockets;
 mod stopping;
 
@@ -53,6 +54,7 @@ use observe::Records;
 use pacing::Pacing;
 use peers::Peers;
 use peers::long_turns::long_turn_for;
+use slow_leader::DiskSpeeds;
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
 use stopping::Stopping;
@@ -74,6 +76,7 @@ pub struct Server<D: Disk> {
     handlers: Handlers,
     admission: Admission,
     pacing: Pacing,
+    disk_speeds: DiskSpeeds,
     records: Records,
     next_tick: Instant,
     next_look: Instant,
@@ -165,6 +168,7 @@ impl<D: Disk> Server<D> {
             net,
             peers,
             pacing: Pacing::default(),
+            disk_speeds: DiskSpeeds::default(),
             records: Records::new(syncs, now),
             terminal: Terminal::of_this_process(),
             stopping: None,
@@ -204,6 +208,7 @@ impl<D: Disk> Server<D> {
             let deadline = self.deadline(ended);
             self.net.wait(deadline, ended, &mut events).map_err(ServerError::Poll)?;
             let now = self.net.woke();
+            let next_tick = self.count_ticks(Instant::now());
             self.look_for_pause(deadline, now);
             self.replica.inputs().set_time(unix_ms());
             // Only `wait` reads from sockets, so this is later than the arrival of every request that
@@ -219,7 +224,10 @@ impl<D: Disk> Server<D> {
                     event => self.handle(event, now),
                 }
             }
-            self.tick(now);
+            if let Some(next_tick) = next_tick {
+                self.next_tick = next_tick;
+                self.tick(now);
+            }
             self.handlers.redis.listen_for_key_events(self.replica.inputs());
             self.share_scripts(now);
             self.run_scripts();
@@ -273,11 +281,20 @@ impl<D: Disk> Server<D> {
         }
     }
 
-    fn tick(&mut self, now: Instant) {
+    /// Tells the node of the ticks that it has missed. If this turn has a tick, returns the time of the next.
+    fn count_ticks(&mut self, now: Instant) -> Option<Instant> {
         if now < self.next_tick {
-            return;
+            return None;
         }
+        let (late, tick) = ((now - self.next_tick).as_nanos(), self.config.tick().as_nanos());
+        self.replica.inputs().miss_ticks((late / tick) as u64);
+        Some(now + Duration::from_nanos((tick - late % tick) as u64))
+    }
+
+    fn tick(&mut self, now: Instant) {
         self.replica.inputs().tick();
+        self.peers.end_long_turns(&mut self.net, self.replica.node().raft().is_leader(), now);
+        self.report_sync_time(now);
         self.peers.tick(&mut self.net, now);
         self.peers.tell_status(&mut self.net, self.records.storage.space, now);
         self.drop_not_sent();
@@ -294,7 +311,6 @@ impl<D: Disk> Server<D> {
         }
         // Lines that standard error did not take, and how many they were.
         log::logger().flush();
-        self.next_tick = (self.next_tick + self.config.tick()).max(now);
     }
 
     fn run_scripts(&mut self) {
@@ -346,6 +362,7 @@ impl<D: Disk> Server<D> {
         }
         if self.replica.written().0 > 0 && synced > sent {
             self.pacing.synced(synced - sent, synced);
+            self.disk_speeds.note_sync(synced - sent);
         }
         let now = Instant::now();
         for (to, message) in outgoing.messages {

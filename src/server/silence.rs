@@ -23,8 +23,18 @@ impl<D: Disk> Server<D> {
         };
         self.announce_long_turn(duration, now);
         if let Handler::Peer { peer } = handler {
-            self.excuse_silence(*peer, duration, now);
+            // Each further part of the frame renews this, and nobody announces its end.
+            self.excuse_silence(*peer, duration.min(self.config.election), now);
         }
+    }
+
+    /// The bytes that complete a large message may come long after the others.
+    #[inline]
+    pub(super) fn expect_input(&mut self, unread_bytes: usize, pending_bytes: usize, now: Instant) {
+        if let Some(duration) = long_turn_for(unread_bytes + pending_bytes) {
+            self.announce_long_turn(duration, now);
+        }
+        self.expect_pending_work(pending_bytes);
     }
 
     /// One short command, or the end of a connection, may work through all that its client has built up.
@@ -46,7 +56,19 @@ impl<D: Disk> Server<D> {
         self.peers.announce_long_turn(&mut self.net, LongTurn { duration, leads }, now);
     }
 
-    pub(super) fn excuse_silence(&mut self, peer: NodeId, duration: Duration, now: Instant) {
+    pub(super) fn receive_long_turn(&mut self, peer: NodeId, turn: LongTurn, now: Instant) {
+        if !turn.leads {
+            self.replica.inputs().peer_does_not_lead(peer);
+        }
+        if turn.duration.is_zero() {
+            self.peers.end_excuse(peer, now);
+            self.replica.inputs().end_excuse(peer);
+        } else {
+            self.excuse_silence(peer, turn.duration, now);
+        }
+    }
+
+    fn excuse_silence(&mut self, peer: NodeId, duration: Duration, now: Instant) {
         self.peers.excuse_silence(peer, now + duration);
         self.replica.inputs().excuse_silence(peer, self.config.ticks(duration));
     }

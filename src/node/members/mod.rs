@@ -69,6 +69,8 @@ struct Cluster<'a> {
     peers: &'a mut Peers,
     config: &'a NodeConfig,
     now_ticks: u64,
+    /// Ticks that were missed just before this one.
+    missed_ticks: u64,
     ids: &'a mut RequestIds,
     held: &'a mut Held,
     messages: &'a mut Vec<(NodeId, PeerMessage)>,
@@ -77,7 +79,7 @@ struct Cluster<'a> {
 impl Cluster<'_> {
     /// What may get lost is repeated as often as heartbeats are.
     fn is_heartbeat_due(&self) -> bool {
-        self.now_ticks.is_multiple_of(u64::from(self.config.raft.heartbeat_ticks))
+        self.now_ticks % u64::from(self.config.raft.heartbeat_ticks) <= self.missed_ticks
     }
 
     fn election_ticks_max(&self) -> u64 {
@@ -93,8 +95,9 @@ impl Cluster<'_> {
 
 impl Node {
     fn members_and_cluster(&mut self) -> (&mut Members, Cluster<'_>) {
-        let Node { members, raft, peers, config, now_ticks, ids, held, messages, .. } = self;
-        (members, Cluster { raft, peers, config, now_ticks: *now_ticks, ids, held, messages })
+        let (now_ticks, missed_ticks) = (self.now_ticks, self.missed_ticks.counted_lately);
+        let Node { members, raft, peers, config, ids, held, messages, .. } = self;
+        (members, Cluster { raft, peers, config, now_ticks, missed_ticks, ids, held, messages })
     }
 
     // Inputs.
@@ -119,6 +122,18 @@ impl Node {
         let is_disk_low = self.capacity.is_disk_low();
         let (members, mut cluster) = self.members_and_cluster();
         members.disk_transfer.tick(is_disk_low, &mut cluster);
+    }
+
+    /// Begins a leadership transfer to this voter, if it could take over now. Returns whether it has begun.
+    pub(crate) fn transfer_if_fit(&mut self, voter: NodeId) -> bool {
+        !self.raft.is_handing_over()
+            && self
+                .raft
+                .match_indexes()
+                .into_iter()
+                .any(|(id, index)| id == voter && index >= self.raft.commit_index())
+            && transfer::may_lead(voter, &self.raft, &self.peers)
+            && self.members_and_cluster().1.transfer_leadership(Some(voter)).is_ok()
     }
 
     pub(super) fn accept_first_entry(&mut self, first: Rc<Membership>) {

@@ -110,13 +110,15 @@ impl DiskTransfer {
     }
 }
 
+/// Whether the node is a voter that answers, and has free disk space.
+pub(super) fn may_lead(id: NodeId, raft: &Raft, peers: &Peers) -> bool {
+    raft.membership().is_voter(id)
+        && raft.was_heard_lately(id)
+        && peers.status(id).is_some_and(|status| status.disk == DiskSpace::Ok)
+}
+
 /// The voter with free disk space whose log lacks least.
 pub(super) fn voter_with_disk_space(raft: &Raft, peers: &Peers) -> Option<NodeId> {
-    let may_lead = |id: NodeId| {
-        raft.membership().is_voter(id)
-            && raft.was_heard_lately(id)
-            && peers.status(id).is_some_and(|status| status.disk == DiskSpace::Ok)
-    };
-    let candidates = raft.match_indexes().into_iter().filter(|(id, _)| may_lead(*id));
+    let candidates = raft.match_indexes().into_iter().filter(|(id, _)| may_lead(*id, raft, peers));
     candidates.max_by_key(|(_, index)| *index).map(|(id, _)| id)
 }

@@ -76,6 +76,10 @@ impl Forwards {
         }
     }
 
+    pub fn postpone(&mut self, ticks: u64) {
+        self.by_id.values_mut().for_each(|forwarded| forwarded.deadline_ticks += ticks);
+    }
+
     fn first_expired(&self, now_ticks: u64) -> Option<u64> {
         let (id, forwarded) = self.by_id.first_key_value()?;
         (forwarded.deadline_ticks <= now_ticks).then_some(*id)
@@ -335,9 +339,6 @@ impl Node {
     }
 
     pub(in crate::node) fn expire_forwards(&mut self) {
-        if self.is_leader_busy() {
-            self.forwards.by_id.values_mut().for_each(|forwarded| forwarded.deadline_ticks += 1);
-        }
         while let Some(id) = self.forwards.first_expired(self.now_ticks) {
             self.fail_forward(id, "the leader did not answer in time");
         }

@@ -76,6 +76,10 @@ pub(in crate::node) fn may_be_read_here(request: &Request) -> bool {
 }
 
 impl OwnReads {
+    pub fn postpone(&mut self, ticks: u64) {
+        self.waiting.iter_mut().for_each(|read| read.came_at_ticks += ticks);
+    }
+
     pub fn len(&self) -> usize {
         self.waiting.len()
     }
@@ -250,9 +254,6 @@ impl Node {
     /// If this node is far behind, the leader carries out the reads. If there is none for too long,
     /// they fail.
     pub(in crate::node) fn expire_own_reads(&mut self) {
-        if self.is_leader_busy() {
-            self.own_reads.waiting.iter_mut().for_each(|read| read.came_at_ticks += 1);
-        }
         let Some(oldest) = self.own_reads.waiting.front() else { return };
         let waited_ticks = self.now_ticks - oldest.came_at_ticks;
         let timeout_ticks = self.config.forward_timeout_ticks;

@@ -20,6 +20,7 @@ pub mod proof;
 pub(crate) mod publication;
 pub(crate) mod scripts;
 pub(crate) mod setting;
+pub(crate) mod sync_time;
 
 pub use limits::{
     PEER_BATCH_BYTES_MAX, PEER_FRAME_BYTES_MAX, client_frame_bytes_max, peer_frame_bytes_max,

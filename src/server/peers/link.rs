@@ -57,6 +57,8 @@ pub struct Link {
     pub heard_at: Instant,
     /// Until then its silence means nothing, because it has announced a long turn.
     pub excused_until: Instant,
+    /// After so many further ticks without long work, this node takes back its own announcement.
+    pub long_turn_ticks: u8,
     /// A message has come on this connection.
     pub heard: bool,
     /// The last connection was brief. The next ones are not logged until one lasts.
@@ -91,6 +93,7 @@ impl Link {
             lost_at: now,
             heard_at: now,
             excused_until: now,
+            long_turn_ticks: 0,
             heard: false,
             brief: false,
             forward_queue: ForwardQueue::default(),

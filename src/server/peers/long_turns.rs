@@ -2,15 +2,17 @@
 //!
 //! A node has one thread, so it sends no heartbeat while it copies or syncs a large entry, and none can
 //! overtake a large frame. It therefore announces such work before it begins, and the other members do
-//! not count its silence meanwhile. A process that ends is still noticed at once.
+//! not count its silence meanwhile. A process that ends is still noticed at once. Once the work is done,
+//! the node announces a turn of no length, so that a hang is noticed as fast as ever.
 
 use super::Peers;
+use super::link::Link;
 use crate::kv::Request;
 use crate::net::Net;
 use crate::node::PeerMessage;
 use crate::protocol::binary::frame;
 use crate::protocol::binary::long_turn::{LONG_TURN_MAX, LONG_TURN_VERSION, LongTurn};
-use crate::raft::{Message, NodeId, number};
+use crate::raft::{Membership, Message, NodeId, number};
 use std::time::{Duration, Instant};
 
 /// A message or an entry of fewer bytes needs no announcement.
@@ -19,6 +21,8 @@ const LONG_TURN_BYTES_MIN: usize = 2 * 1024 * 1024;
 const LONG_TURN_BYTES_PER_MS: usize = 8 * 1024;
 /// An announcement is not repeated for less than this.
 const ANNOUNCEMENT_STEP: Duration = Duration::from_millis(50);
+/// Work that takes several turns announces each. It is done after so many ticks without an announcement.
+const QUIET_TICKS: u8 = 3;
 
 /// How long a turn with a message or an entry of this length may take, if that is long.
 #[inline]
@@ -27,24 +31,45 @@ pub fn long_turn_for(bytes: usize) -> Option<Duration> {
     (bytes >= LONG_TURN_BYTES_MIN).then(|| duration().min(LONG_TURN_MAX))
 }
 
+fn send(turn: LongTurn, link: &mut Link, members: &Membership, net: &mut Net) {
+    let is_member = link.id.is_some_and(|id| members.contains(id));
+    let takes_it = is_member && link.traffic.protocol >= Some(LONG_TURN_VERSION);
+    let Some(outbox) = link.conn.filter(|_| takes_it).and_then(|conn| net.outbox(conn)) else {
+        return;
+    };
+    let before = outbox.len();
+    frame::put_frame(outbox, |out| turn.encode(out));
+    link.traffic.sent_bytes += (outbox.len() - before) as u64;
+}
+
 impl Peers {
     /// Tells the other members at once that this node may be silent for so long.
     pub(crate) fn announce_long_turn(&mut self, net: &mut Net, turn: LongTurn, now: Instant) {
+        self.peers.values_mut().for_each(|link| link.long_turn_ticks = QUIET_TICKS);
         let until = now + turn.duration.min(LONG_TURN_MAX);
         if until < self.announced_until + ANNOUNCEMENT_STEP {
             return;
         }
         self.announced_until = until;
         for link in self.peers.values_mut() {
-            let is_member = link.id.is_some_and(|id| self.membership.contains(id));
-            let takes_it = is_member && link.traffic.protocol >= Some(LONG_TURN_VERSION);
-            let conn = link.conn.filter(|_| takes_it);
-            let Some(outbox) = conn.and_then(|conn| net.outbox(conn)) else { continue };
-            let before = outbox.len();
-            frame::put_frame(outbox, |out| turn.encode(out));
-            link.traffic.sent_bytes += (outbox.len() - before) as u64;
+            send(turn, link, &self.membership, net);
         }
         net.push();
+    }
+
+    /// Once a tick: tells the members if the announced work is done. The message follows the large
+    /// frames that are still on their way.
+    pub(crate) fn end_long_turns(&mut self, net: &mut Net, leads: bool, now: Instant) {
+        for link in self.peers.values_mut() {
+            if link.long_turn_ticks == 0 || !link.forward_queue.is_empty() {
+                continue;
+            }
+            link.long_turn_ticks -= 1;
+            if link.long_turn_ticks == 0 {
+                send(LongTurn { duration: Duration::ZERO, leads }, link, &self.membership, net);
+                self.announced_until = now;
+            }
+        }
     }
 
     /// A large write may be sent long after it came: again to a new leader, or to a follower that lags.
@@ -63,6 +88,10 @@ impl Peers {
         if let Some(duration) = long_turn_for(bytes) {
             self.announce_long_turn(net, LongTurn { duration, leads }, Instant::now());
         }
+    }
+
+    pub fn end_excuse(&mut self, peer: NodeId, now: Instant) {
+        self.peers.entry(number(peer)).and_modify(|link| link.excused_until = now);
     }
 
     /// A peer does not count as silent before this time.

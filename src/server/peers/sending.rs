@@ -8,6 +8,7 @@ use crate::net::Net;
 use crate::node::{DiskSpace, PeerMessage};
 use crate::protocol::binary::loaded_script::{LOADED_SCRIPT_VERSION, LoadedScript};
 use crate::protocol::binary::publication::{PUBLICATION_VERSION, Publication};
+use crate::protocol::binary::sync_time::{SYNC_TIME_VERSION, SyncTime};
 use crate::protocol::binary::{frame, peer};
 use crate::raft::{Message, NodeId, number};
 use std::time::{Duration, Instant};
@@ -213,6 +214,20 @@ impl Peers {
             self.send(net, id, &status, now);
         }
         self.ping_members(net, now);
+    }
+
+    /// An older leader is not told.
+    pub(crate) fn send_sync_time(
+        &mut self,
+        net: &mut Net,
+        leader: NodeId,
+        time: SyncTime,
+        now: Instant,
+    ) {
+        let link = self.peers.get(&number(leader)).filter(|link| link.conn.is_some());
+        if link.is_some_and(|link| link.traffic.protocol >= Some(SYNC_TIME_VERSION)) {
+            self.send_frame(net, leader, Lane::Raft, &|out| time.encode(out), now);
+        }
     }
 
     /// Bytes that wait to be sent to this peer for clients.

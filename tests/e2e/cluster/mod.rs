@@ -13,6 +13,7 @@ mod memory;
 mod operators;
 mod secret;
 mod signals;
+mod slow_disk;
 mod storage;
 mod storm;
 mod trouble;

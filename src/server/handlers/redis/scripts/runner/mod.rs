@@ -242,8 +242,8 @@ impl ScriptRunner {
                 self.run_under_older_leader(until, context, &mut published)
             }
         }
-        // A turn counts one tick at most. Without a pause, a series of slow scripts would slow the
-        // node's clock, and with it heartbeats and leases.
+        // Without a pause, a series of slow scripts would leave other clients one turn between two of
+        // them, and a request needs several.
         let ended = Instant::now();
         self.ran_until = ended;
         if ended - began >= PULSE_EVERY.max(self.tick) {

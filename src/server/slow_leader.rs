@@ -1,0 +1,119 @@
+//! A leader whose disk is far slower than a follower's transfers leadership.
+//!
+//! A node has one thread, so all clients of the cluster wait while the leader syncs. A slow follower
+//! delays only its own clients. Each follower therefore reports the time of its syncs, and the leader
+//! compares it with its own.
+
+use super::Server;
+use crate::protocol::binary::sync_time::SyncTime;
+use crate::raft::NodeId;
+use crate::wal::Disk;
+use log::warn;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+/// A disk is judged by the median of so many syncs, which a large entry or a pause does not move.
+const SYNCS_KEPT: usize = 9;
+/// Faster syncs are not worth a transfer.
+const SLOW_SYNC: Duration = Duration::from_millis(20);
+/// The disk of a successor is at least so many times as fast.
+const SPEED_FACTOR: u32 = 5;
+const REPORT_EVERY: Duration = Duration::from_millis(250);
+/// So many reports in a row must show a faster disk. One may date from before all disks became slow.
+const REPORTS_NEEDED: u32 = 3;
+/// Writes wait during a transfer, so a node begins no further one for so long.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(super) struct DiskSpeeds {
+    /// This node's newest syncs of the log.
+    syncs: VecDeque<Duration>,
+    /// For each voter, the reports in a row that have shown a far faster disk.
+    faster: BTreeMap<NodeId, u32>,
+    reported_at: Option<Instant>,
+    transferred_at: Option<Instant>,
+}
+
+impl DiskSpeeds {
+    #[inline]
+    pub fn note_sync(&mut self, took: Duration) {
+        self.syncs.truncate(SYNCS_KEPT - 1);
+        self.syncs.push_front(took);
+    }
+
+    /// Missing syncs count as fast ones.
+    fn median(&self) -> Duration {
+        let mut syncs = Vec::from(self.syncs.clone());
+        syncs.resize(SYNCS_KEPT, Duration::ZERO);
+        *syncs.select_nth_unstable(SYNCS_KEPT / 2).1
+    }
+
+    /// A disk that has just become slow must not attract the leadership, so its newest sync counts too.
+    fn report(&self) -> Option<SyncTime> {
+        self.syncs.front().map(|newest| SyncTime(self.median().max(*newest)))
+    }
+
+    /// Returns whether the voter should lead instead of this node.
+    fn note_report(&mut self, voter: NodeId, time: Duration) -> bool {
+        if self.median() < SLOW_SYNC.max(time * SPEED_FACTOR) {
+            self.faster.remove(&voter);
+            return false;
+        }
+        let reports = self.faster.entry(voter).or_default();
+        *reports = reports.saturating_add(1);
+        *reports >= REPORTS_NEEDED
+    }
+}
+
+impl<D: Disk> Server<D> {
+    /// Once a tick.
+    pub(super) fn report_sync_time(&mut self, now: Instant) {
+        let (speeds, raft) = (&mut self.disk_speeds, self.replica.node().raft());
+        if raft.is_leader() || speeds.reported_at.is_some_and(|at| now < at + REPORT_EVERY) {
+            return;
+        }
+        speeds.reported_at = Some(now);
+        speeds.faster.clear();
+        if let (Some(leader), Some(time), None) = (raft.leader(), speeds.report(), &self.stopping) {
+            self.peers.send_sync_time(&mut self.net, leader, time, now);
+        }
+    }
+
+    pub(super) fn receive_sync_time(&mut self, from: NodeId, time: SyncTime, now: Instant) {
+        let (speeds, node) = (&mut self.disk_speeds, self.replica.inputs());
+        if node.raft().membership().is_voter(from)
+            && speeds.note_report(from, time.0)
+            && speeds.transferred_at.is_none_or(|at| now >= at + RETRY_DELAY)
+            && node.transfer_if_fit(from)
+        {
+            speeds.transferred_at = Some(now);
+            let (name, own) = (&node.raft().membership().members[&from].name, speeds.median());
+            warn!(
+                "a sync takes {own:.1?} here and {:.1?} at {name}, so this node transfers leadership. \
+                 Check this disk",
+                time.0
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The number of the first report after which a leader with these syncs would transfer.
+    fn transfers_at(syncs_ms: &[u64], reports_ms: &[u64]) -> Option<usize> {
+        let mut speeds = DiskSpeeds::default();
+        syncs_ms.iter().for_each(|ms| speeds.note_sync(Duration::from_millis(*ms)));
+        reports_ms.iter().position(|ms| speeds.note_report(2, Duration::from_millis(*ms)))
+    }
+
+    #[test]
+    fn only_a_disk_that_stays_slow_beside_a_fast_one_loses_the_leadership() {
+        assert_eq!(transfers_at(&[100; 5], &[2; 9]), Some(2));
+        assert_eq!(transfers_at(&[100; 9], &[2, 2, 100, 2, 100]), None, "all disks are slow");
+        assert_eq!(transfers_at(&[1, 900, 1, 1, 900, 900, 1, 1, 900], &[1; 9]), None, "outliers");
+        assert_eq!(transfers_at(&[10; 9], &[0; 9]), None, "fast enough");
+        assert_eq!(transfers_at(&[[100; 9], [1; 9]].concat(), &[1; 9]), None, "it has recovered");
+    }
+}
