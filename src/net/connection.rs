@@ -100,6 +100,9 @@ pub(super) struct Connection {
     pub(super) may_read: bool,
     /// The poll has reported the end, so reading must go on until it finds that.
     pub(super) may_end: bool,
+    /// When the poll has first reported the end, and when bytes were last read.
+    pub(super) hung_up_at: Option<Instant>,
+    pub(super) read_at: Instant,
     pub(super) paused: bool,
     /// It is read from although it is paused.
     pub(super) is_read_ahead: bool,
@@ -166,6 +169,8 @@ impl Connection {
             is_provided_for: false,
             may_read: false,
             may_end: false,
+            hung_up_at: None,
+            read_at: now,
             paused: false,
             is_read_ahead: false,
             half_closed: false,

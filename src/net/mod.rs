@@ -445,6 +445,12 @@ impl Net {
         self.known(conn).is_none_or(|known| !known.is_open() || known.half_closed || known.may_end)
     }
 
+    /// Whether the other side, which has hung up, did so with its last bytes, and not after waiting.
+    pub(crate) fn has_hung_up_at_once(&self, conn: ConnId) -> bool {
+        const AT_ONCE: Duration = Duration::from_millis(200);
+        self.known(conn).is_some_and(|it| it.hung_up_at.is_none_or(|at| at < it.read_at + AT_ONCE))
+    }
+
     /// Whether the other side has acknowledged all bytes. `None`: the kernel has them, and does not say.
     pub(crate) fn has_delivered(&self, conn: ConnId) -> Option<bool> {
         let sent = self.known(conn).filter(|_| self.outbox_len(conn) == 0);

@@ -121,6 +121,7 @@ impl Net {
     }
 
     fn on_connection_event(&mut self, conn: ConnId, event: &Event) {
+        let now = self.now;
         let Some(connection) = self.get(conn) else { return };
         if connection.phase == Phase::Connecting {
             return self.finish_connecting(conn);
@@ -128,6 +129,9 @@ impl Net {
         if event.is_readable() || event.is_read_closed() || event.is_error() {
             connection.may_read = true;
             connection.may_end |= event.is_read_closed() || event.is_error();
+            if connection.may_end {
+                connection.hung_up_at.get_or_insert(now);
+            }
             if event.is_error() && !connection.wants_reading() {
                 // This connection is not being read, so reading cannot find the error.
                 if let Some(error) = connection.pending_error() {
@@ -281,6 +285,7 @@ impl Net {
             self.received_bytes += result.bytes as u64;
             if result.bytes > 0 {
                 connection.active_at = self.now;
+                connection.read_at = self.now;
             }
             if result.bytes >= BULK_BYTES_MIN {
                 connection.bulk_read_at = Some(self.now);

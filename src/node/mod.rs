@@ -83,7 +83,7 @@ pub use requests::pending_writes::PENDING_WORK_MAX;
 use requests::pending_writes::{PendingWrite, PendingWrites};
 use requests::reads::Reads;
 use requests::scripts::ScriptRouting;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -234,6 +234,7 @@ pub struct Node {
     /// answers.
     forwarded: BTreeMap<NodeId, usize>,
     held: Held,
+    abandoned: BTreeSet<Ticket>,
     peers: Peers,
     members: Members,
     audit: Audit,
@@ -329,6 +330,7 @@ impl Node {
             scripts: ScriptRouting::default(),
             forwarded: BTreeMap::new(),
             held: Held::default(),
+            abandoned: BTreeSet::new(),
             peers: Peers::default(),
             audit: Audit::default(),
             snapshot_is_due: false,

@@ -15,6 +15,7 @@
 //! `connections.rs` joins a socket with its handler, and `housekeeping.rs` has what is done after a
 //! turn.
 
+mod abandoned;
 mod admission;
 mod connections;
 mod error;
@@ -80,6 +81,8 @@ pub struct Server<D: Disk> {
     records: Records,
     next_tick: Instant,
     next_look: Instant,
+    /// Whether requests waited for a leader in the last turn.
+    awaits_leader: bool,
     terminal: Terminal,
     stopping: Option<Stopping>,
     stop_delay: Duration,
@@ -163,6 +166,7 @@ impl<D: Disk> Server<D> {
             admission,
             next_tick: now + config.tick(),
             next_look: now,
+            awaits_leader: false,
             config,
             replica,
             net,
@@ -224,6 +228,7 @@ impl<D: Disk> Server<D> {
                     event => self.handle(event, now),
                 }
             }
+            self.drop_abandoned(next_tick.is_some());
             if let Some(next_tick) = next_tick {
                 self.next_tick = next_tick;
                 self.tick(now);

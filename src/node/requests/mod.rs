@@ -1,6 +1,7 @@
 //! Requests and their answers: which the leader carries out, which are forwarded to it, and which wait
 //! while leadership changes hands.
 
+mod abandoned;
 mod commands;
 pub(in crate::node) mod forwards;
 pub(in crate::node) mod held;
@@ -194,6 +195,13 @@ impl Node {
             return 0;
         }
         match (self.raft.leader(), origin, routing) {
+            _ if self.has_client_left(origin) => {
+                let what = "the client has left while its request waited; nothing was done";
+                self.answer(
+                    origin,
+                    Answer::Failed(failure(FailureCode::NoLeader, what.to_owned())),
+                );
+            }
             (Some(leader), ..)
                 if leader == self.raft.id() && !self.is_allowed_still(origin, &request) =>
             {

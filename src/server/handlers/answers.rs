@@ -24,6 +24,7 @@ impl Handlers {
         admission: &mut Admission,
     ) -> Recipient {
         let asked = self.requests.take(ticket);
+        node.release_ticket(ticket);
         if matches!(answer, Answer::Failed(_))
             && let Some(reply) = node.take_streamed_reply(ticket)
         {

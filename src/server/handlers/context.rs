@@ -121,6 +121,7 @@ impl Context<'_> {
     pub fn new_redis_client(&mut self) -> RedisHandler {
         self.has_spoken = true;
         let mut info = self.shared.new_client_info(self.remote, self.now);
+        info.sends_lines = self.unread.first() != Some(&b'*');
         info.login = match self.config.local_admin && self.config.is_local(self.remote.ip()) {
             true => Login::of_operator(),
             false => std::mem::take(&mut self.login),

@@ -101,6 +101,12 @@ impl Requests {
         self.asked.iter().filter(|(_, asked)| asked.is_write).count()
     }
 
+    /// Who waits for each write.
+    pub fn writers(&self) -> impl Iterator<Item = (Ticket, Recipient)> {
+        let writes = self.asked.iter().filter(|(_, asked)| asked.is_write);
+        writes.map(|(ticket, asked)| (ticket as Ticket, asked.recipient))
+    }
+
     /// Tickets of all requests, and whether each is a write.
     pub fn tickets(&self) -> Vec<(Ticket, bool)> {
         self.asked.iter().map(|(ticket, asked)| (ticket as Ticket, asked.is_write)).collect()

@@ -1,5 +1,6 @@
 //! Redis's protocol at real nodes.
 
+mod abandoned;
 mod admin;
 mod bitmaps;
 mod blocking;

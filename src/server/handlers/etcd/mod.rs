@@ -198,6 +198,10 @@ impl EtcdClient {
         self.body.is_some() && self.calls.values().all(|call| !call.method.hears_many())
     }
 
+    pub fn has_call(&self, id: CallId) -> bool {
+        self.calls.contains_key(&id)
+    }
+
     /// Whether it waits for nothing.
     pub fn is_idle(&self) -> bool {
         self.calls.is_empty() && self.health.is_empty()

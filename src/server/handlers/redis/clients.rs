@@ -33,6 +33,8 @@ pub struct ClientInfo {
     pub library_version: String,
     /// `READONLY`: this node answers reads from its own state.
     pub read_only: bool,
+    /// The first command came as a line of text, as from `nc`.
+    pub sends_lines: bool,
     pub no_evict: bool,
     pub no_touch: bool,
     pub login: Login,
@@ -92,6 +94,7 @@ impl ClientInfo {
             library_name: String::new(),
             library_version: String::new(),
             read_only: false,
+            sends_lines: false,
             no_evict: false,
             no_touch: false,
             login: Login::default(),

@@ -29,7 +29,7 @@ pub struct RedisState {
     pub(super) replay: Replay,
     pub slow_log: SlowLog,
     pub(super) tracking: Tracking,
-    pub(super) oversight: Oversight,
+    pub oversight: Oversight,
     pub saves: Saves,
     pub rdb_transfers: RdbTransfers,
     pub streamed: StreamedReplies,

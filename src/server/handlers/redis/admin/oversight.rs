@@ -28,6 +28,10 @@ impl Oversight {
         self.is_active
     }
 
+    pub fn has_pause(&self) -> bool {
+        self.pause.is_some()
+    }
+
     /// The audit leaves out reads.
     pub fn sees_reads(&self) -> bool {
         !self.monitors.is_empty() || self.pause.is_some()
