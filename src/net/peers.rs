@@ -20,6 +20,11 @@ impl Net {
         self.dialer.call_back(peer, now);
     }
 
+    /// The peer is about to dial this node, so the next attempt waits a moment instead of crossing it.
+    pub(crate) fn await_call_back(&mut self, peer: u64) {
+        self.dialer.await_call_back(peer);
+    }
+
     /// Adds a peer that was not in the configuration, or changes its address.
     pub fn know_peer(&mut self, address: PeerAddress) {
         self.dialer.know(address);

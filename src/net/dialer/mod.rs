@@ -171,6 +171,13 @@ impl Dialer {
         }
     }
 
+    /// Skips the prompt attempts, and the shortest pause.
+    pub(super) fn await_call_back(&mut self, peer: u64) {
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.failures = peer.failures.max(PROMPT_ATTEMPTS + 1);
+        }
+    }
+
     /// Adds a peer, or changes its address.
     pub(super) fn know(&mut self, address: PeerAddress) {
         match self.peers.get_mut(&address.id) {

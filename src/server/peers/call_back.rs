@@ -129,6 +129,15 @@ impl Peers {
         Refused { code: RefusedCode::Secret, reason }
     }
 
+    /// Takes back the proof of connected callers that this node has not found at their addresses.
+    pub(super) fn doubt_callers(&mut self) {
+        for (at, link) in &mut self.peers {
+            if let Some(process) = link.id.zip(link.evidence.key) {
+                link.evidence.is_proved &= self.call_backs.found.get(at) == Some(&process);
+            }
+        }
+    }
+
     /// Proves the connections from the time when none needed a proof, or closes them. They are not read
     /// meanwhile. To close them all would interrupt the requests that followers have forwarded.
     pub(super) fn check_links(&mut self, net: &mut Net, now: Instant) {

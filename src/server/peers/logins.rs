@@ -20,7 +20,7 @@ use super::link::{BRIEF, Evidence};
 use crate::config::Password;
 use crate::kv::{DEFAULT_USER, PasswordHash, User, Users};
 use crate::net::{ConnId, Net};
-use crate::node::{self, Node};
+use crate::node::{self, Node, Standing};
 use crate::protocol::acl::is_administrator;
 use crate::protocol::binary::credentials::{
     AwaitedProof, CREDENTIALS_BYTES_MAX, CREDENTIALS_VERSION, Exchange, ExchangeMessage,
@@ -51,6 +51,7 @@ pub(super) struct Logins {
     of_default: Vec<PasswordHash>,
     /// If not, these passwords may have been replaced long ago.
     are_current: bool,
+    has_caught_up: bool,
 }
 
 impl Logins {
@@ -85,11 +86,17 @@ impl Peers {
         if logins.users_version != users.version() {
             logins.read(users);
         }
+        let is_first_catch_up = node.has_caught_up_once() && !logins.has_caught_up;
+        logins.has_caught_up |= is_first_catch_up;
         logins.are_current = node.has_caught_up_once() && node.has_state();
         // A node that replays its log, or has dropped its state, passes through older users.
         let is_unsure = !logins.are_current && (logins.demand_proof || node.may_lack_users());
         let demand_proof = logins.are_required || logins.awaits_required || is_unsure;
-        if std::mem::replace(&mut logins.demand_proof, demand_proof) != demand_proof {
+        let has_changed = std::mem::replace(&mut logins.demand_proof, demand_proof) != demand_proof;
+        if is_first_catch_up && !logins.required.is_empty() {
+            self.doubt_callers();
+        }
+        if has_changed || is_first_catch_up {
             self.check_links(net, now);
         }
     }
@@ -146,7 +153,9 @@ impl Peers {
             }
             (awaited, ExchangeMessage::Refused(refused)) => {
                 let is_proved = matches!(awaited, AwaitedProof::Acceptance { is_proved: true, .. });
-                if (has_dialled || is_proved) && refused.code != CALLING_BACK {
+                if has_dialled && refused.code == CALLING_BACK {
+                    net.await_call_back(number(peer.id));
+                } else if has_dialled || is_proved {
                     self.note_refusal(number(peer.id), &format!("it refuses this node: {refused}"));
                 }
                 return Err(Pause::Close(refused.to_string()));
@@ -196,6 +205,16 @@ impl Peers {
         Pause::CloseAfterFlush
     }
 
+    /// An empty node has to hear of a cluster that lives on in members whose addresses it lacks, or it
+    /// would bootstrap a second one. It can judge them only by its own flag, which may be outdated. So
+    /// [`Peers::doubt_callers`] follows when it has caught up.
+    fn may_introduce_cluster(&self, peer: &node::Peer, shown: Shown<'_>) -> bool {
+        let hashes: Vec<_> = self.logins.required.iter().map(|password| password.hash).collect();
+        self.membership.members.is_empty()
+            && matches!(peer.standing, Standing::Member { .. })
+            && shown.credentials.has_password(shown.greetings, &hashes)
+    }
+
     /// Returns whether the other node is proved, and refuses it if it has to be. Older releases show
     /// nothing.
     pub(super) fn judge_login(
@@ -219,7 +238,7 @@ impl Peers {
         if !logins.demand_proof {
             return Ok(is_at_address);
         }
-        if !is_at_address {
+        if !is_at_address && !shown.is_some_and(|it| self.may_introduce_cluster(peer, it)) {
             return Err(self.refuse_unproved(net, peer, now));
         }
         if logins.required.is_empty() || self.belongs(peer.id, peer.standing) {

@@ -459,19 +459,22 @@ fn a_mistake_in_one_nodes_peers_does_not_fill_anothers_log() {
     command.args(["--peers", &peers]);
     cluster.start_command(2, command);
     await_condition("the wrong one to try again and again", || {
-        cluster.log(1).matches("raft-2 is disconnected again").count() >= 3
+        cluster.log(1).matches("WrongNode").count() >= 5
     });
     let log = cluster.log(1);
-    assert_eq!(log.matches("raft-2 is connected").count(), 1, "{log}");
-    assert_eq!(log.matches("raft-2 is disconnected:").count(), 1, "{log}");
+    assert_eq!(log.matches("raft-2: it refuses this node").count(), 1, "{log}");
+    assert!(
+        !log.contains("raft-2 is connected") && !log.contains("raft-2 is disconnected"),
+        "{log}"
+    );
     assert!(cluster.log(2).contains("number 1 is raf-1 to raft-2, not raft-1"));
     let info = cluster.info(1).expect("it answers");
-    assert!(info["peer_raft-2"].contains("its own log may say why"), "{}", info["peer_raft-2"]);
+    assert!(info["peer_raft-2"].contains("number 1 is raf-1"), "{}", info["peer_raft-2"]);
     cluster.kill(2);
     cluster.start_node(2);
     cluster.await_leader();
     await_condition("the right one to be welcome", || {
-        cluster.log(1).matches("raft-2 is connected").count() == 2
+        cluster.log(1).contains("raft-2 is connected")
     });
 }
 
