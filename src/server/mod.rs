@@ -426,7 +426,7 @@ impl<D: Disk> Server<D> {
 
     /// Sends what clients get without asking: changes, messages, news of old keys.
     fn send_unasked(&mut self, now: Instant) {
-        self.handlers.apply_users(self.replica.node().machine().users());
+        self.handlers.apply_users(self.replica.node());
         // Users who have lost a permission get nothing more.
         self.do_what_clients_want(now);
         let Server { handlers, replica, net, config, admission, .. } = self;

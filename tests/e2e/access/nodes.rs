@@ -6,6 +6,7 @@ use crate::support::resp::Resp;
 use raftkv::node::Standing;
 use raftkv::protocol::binary::hello::{HelloReply, VERSION_MAX};
 use std::fs;
+use std::io::Read;
 use std::net::TcpStream;
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -227,4 +228,33 @@ fn two_lines_of_a_file_overlap() {
     file(&cluster, "new\n");
     await_condition("the old password to end without a restart", || is_wrong(&cluster, 0, "old"));
     await_serving(&cluster, &[0, 1], "new");
+}
+
+#[test]
+fn an_empty_node_hears_of_its_cluster_from_a_member_whose_address_it_lacks() {
+    let flags = ["--requirepass", "secret"];
+    let mut cluster = Cluster::with_joiners(3, 2, &TIMEOUTS);
+    ALL.iter().for_each(|node| start(&mut cluster, *node, &flags));
+    await_serving(&cluster, &ALL, "secret");
+    cluster.kill(1);
+    lose_disk(&mut cluster, 0, &[&flags[..], &["--log-level", "debug"]].concat());
+    cluster.await_log(0, "raft-2 is connected");
+}
+
+#[test]
+fn a_login_with_a_replaced_password_ends_when_its_node_has_caught_up() {
+    let mut cluster = three(&STEADY, &["--requirepass", "old"]);
+    await_serving(&cluster, &ALL, "old");
+    assert_eq!(ask(&cluster, 2, "old", "SAVE"), "+OK");
+    let mut earlier = Resp::connect(&cluster, 0);
+    earlier.expect(&[("AUTH old", "+OK"), ("CONFIG SET requirepass new", "+OK")]);
+    await_serving(&cluster, &ALL, "new");
+    earlier.expect(&[("GET a", "1")]);
+    ALL.iter().for_each(|node| cluster.kill(*node));
+    start(&mut cluster, 2, &[]);
+    let mut stream = cluster.connect(2);
+    Resp::over(stream.try_clone().expect("a second handle")).expect(&[("AUTH old", "+OK")]);
+    start(&mut cluster, 0, &[]);
+    await_serving(&cluster, &[0, 2], "new");
+    assert_eq!(stream.read(&mut [0]).expect("the connection is closed"), 0);
 }

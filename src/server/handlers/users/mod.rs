@@ -29,6 +29,8 @@ pub struct Access {
     audit: Option<audit_trail::AuditTrail>,
     /// The version of the users that open connections were checked against.
     users_version: crate::raft::Index,
+    /// The node had caught up with the cluster at that check.
+    has_caught_up: bool,
     pub penalties: penalties::Penalties,
     required: Option<required::RequiredPassword>,
 }
@@ -64,6 +66,8 @@ pub struct Login {
     is_of_etcd: bool,
     /// The version of the users at which it was allowed to do everything.
     unrestricted_at: Option<Index>,
+    /// The start of the hash of the password with which it has logged in.
+    password: Option<[u8; 8]>,
 }
 
 #[derive(Debug, Clone)]
@@ -218,7 +222,15 @@ impl Login {
         let named = NamedUser::new(name, user);
         let certified = self.certified.take();
         *self = Login { named: (!is_open).then_some(named), certified, ..Login::default() };
+        self.password = wanted.password.first_chunk().copied();
         Ok(())
+    }
+
+    /// Whether the password of its login would be refused now.
+    fn has_lost_password(&self, user: &User) -> bool {
+        let is_gone =
+            |start: [u8; 8]| !user.password_hashes().iter().any(|it| it.starts_with(&start));
+        !user.needs_no_password() && self.password.is_some_and(is_gone)
     }
 }
 

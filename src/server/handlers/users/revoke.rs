@@ -2,7 +2,8 @@
 //! client that gets messages without asking would go on getting them. So its connection is closed if it
 //! could not begin that again. Redis does the same, and also closes the connections of deleted users.
 
-use crate::kv::{User, Users};
+use crate::kv::User;
+use crate::node::Node;
 use crate::protocol::acl;
 use crate::protocol::redis::Call;
 use crate::server::handlers::{Handler, Handlers};
@@ -11,7 +12,10 @@ const NO_LONGER: &str = "its user may no longer do what it does";
 
 impl Handlers {
     /// Once a turn: closes connections that have lost their user, or what they listen to.
-    pub fn apply_users(&mut self, users: &Users) {
+    pub fn apply_users(&mut self, node: &Node) {
+        let users = node.machine().users();
+        let had_caught_up =
+            std::mem::replace(&mut self.access.has_caught_up, node.has_caught_up_once());
         if users.version() == std::mem::replace(&mut self.access.users_version, users.version()) {
             return;
         }
@@ -31,6 +35,8 @@ impl Handlers {
                 return None;
             }
             let may_stay = match login.user(users) {
+                // After its start, a node accepts the passwords of its snapshot, which may be replaced.
+                Some(user) if !had_caught_up && login.has_lost_password(user) => false,
                 Some(user) => !is_listening || self.may_listen(conn, handler, user),
                 // It may log in, if its user was not deleted.
                 None => !is_listening && users.get(login.name()).is_some(),
