@@ -1,8 +1,8 @@
 //! A restore by the `cltraft` of an older release, which ends by writing all users of its backup.
 //!
 //! Only a restore or an import sends steps of a load. If the cluster has logins of its own at such a
-//! step, the same connection may not change them afterwards. It may repeat them, so a restore whose users
-//! are still the cluster's succeeds as before.
+//! step, the same connection may not change them afterwards. It may repeat them, so a restore whose
+//! users are still the cluster's succeeds as before.
 
 use crate::kv::{
     AuthAction, AuthChange, Command, DEFAULT_USER, Failure, FailureCode, LEVEL_9, Load, Request,
