@@ -1,7 +1,7 @@
 use super::*;
 use crate::kv::collections::Layout;
 use crate::kv::redis::{Invocation, RedisOp, Writing};
-use crate::kv::{Loader, Machine, TimedOp, VERSIONS_LEVEL};
+use crate::kv::{Loader, Machine, RequestId, TimedOp, VERSIONS_LEVEL};
 use crate::raft::{Entry, Membership, Payload};
 use std::rc::Rc;
 
@@ -80,6 +80,113 @@ fn no_entry_removes_an_expired_key_while_a_load_follows() {
     assert!(accepts(&mut machine, id, LoadStep::Finish { above: 0 }));
     write(&mut machine, sweep(1));
     assert_eq!(machine.store().total_keys(), 0);
+}
+
+fn set_level(machine: &mut Machine, level: FeatureLevel) {
+    apply(machine, Payload::Members(Rc::new(Membership { level, ..Membership::default() })));
+}
+
+fn follows(machine: &mut Machine, id: u64, step: FollowStep<'_>) -> bool {
+    apply(machine, Payload::Command(step.to_command(id).into())) == Some(Outcome::Swapped(true))
+}
+
+fn follow(session: u64, successor_of: u64) -> FollowStep<'static> {
+    FollowStep::Begin { session, redis: Default::default(), replaces: true, successor_of }
+}
+
+/// A machine in the first copy of import 7, and the session of that import.
+fn replica() -> (Machine, u64) {
+    let mut machine = machine();
+    set_level(&mut machine, LEVEL_9);
+    apply(&mut machine, Payload::Command(Command::OpenSession.to_bytes().into()));
+    let session = machine.applied();
+    assert!(follows(&mut machine, 7, follow(session, 0)));
+    (machine, session)
+}
+
+fn may_put(machine: &mut Machine, session: Option<u64>) -> bool {
+    let request = session.map(|session| RequestId { session, sequence: machine.applied() });
+    let command = Command::Write { request, op: WriteOp::Put { key: b"k", value: b"v" } };
+    apply(machine, Payload::Command(command.to_bytes().into())) == Some(Outcome::Put)
+}
+
+#[test]
+fn either_the_import_may_write_or_all_others() {
+    let (mut machine, session) = replica();
+    let promote = FollowStep::Promote { keeps_incomplete: false };
+    write(&mut machine, WriteOp::Flush);
+    assert!(!follows(&mut machine, 1, promote));
+    assert!(accepts(&mut machine, 7, LoadStep::Finish { above: 0 }));
+    let mut machine = reloaded(&mut machine);
+    assert!(may_put(&mut machine, Some(session)) && !may_put(&mut machine, None));
+    assert!(!accepts(&mut machine, 8, begin(0)) && !accepts(&mut machine, 8, LoadStep::Open));
+    assert!(follows(&mut machine, 1, promote));
+    assert!(!may_put(&mut machine, Some(session)) && may_put(&mut machine, None));
+    // Neither a late copy of its first step nor a copy after a gap empties the store.
+    assert!(!follows(&mut machine, 7, follow(session, 0)));
+    assert!(!follows(&mut machine, 8, follow(session, 7)));
+    assert!(!follows(&mut machine, 7, FollowStep::CutOver { attempt: 0 }));
+    assert_eq!(machine.store().total_keys(), 1);
+    set_level(&mut machine, LEVEL_9 - 1);
+    assert_eq!(machine.level(), LEVEL_9 - 1);
+}
+
+#[test]
+fn a_cut_over_is_either_done_or_cancelled() {
+    let (mut machine, _) = replica();
+    assert!(!follows(&mut machine, 7, FollowStep::CutOver { attempt: 0 }));
+    assert!(accepts(&mut machine, 7, LoadStep::Finish { above: 0 }));
+    for (step, is_accepted) in [
+        (FollowStep::Cancel { attempt: 0 }, true),
+        (FollowStep::Cancel { attempt: 0 }, true),
+        (FollowStep::CutOver { attempt: 0 }, false),
+        (FollowStep::CutOver { attempt: 1 }, true),
+        (FollowStep::Cancel { attempt: 1 }, false),
+        (FollowStep::CutOver { attempt: 1 }, true),
+    ] {
+        assert_eq!(follows(&mut machine, 7, step), is_accepted, "{step:?}");
+        machine = reloaded(&mut machine);
+    }
+}
+
+#[test]
+fn the_sessions_of_others_do_not_displace_that_of_an_idle_import() {
+    let (mut machine, session) = replica();
+    for _ in 0..crate::kv::SESSIONS_MAX {
+        apply(&mut machine, Payload::Command(Command::OpenSession.to_bytes().into()));
+        assert!(follows(&mut machine, 7, FollowStep::KeepAlive));
+    }
+    assert!(may_put(&mut machine, Some(session)));
+}
+
+#[test]
+fn a_backup_for_an_older_client_has_the_keys_and_no_import() {
+    let (mut machine, session) = replica();
+    assert!(accepts(&mut machine, 7, LoadStep::Finish { above: 0 }));
+    assert!(may_put(&mut machine, Some(session)));
+    machine.begin_snapshot();
+    let (snapshot, _) = machine.snapshot_piece(usize::MAX);
+    for protocol in [VERSIONS_LEVEL, LARGE_LEVEL, COLLECTIONS_LEVEL, LEVEL_9 - 1] {
+        let mut downgrade = crate::kv::Downgrade::new(protocol, snapshot.len() as u64);
+        let (mut older, mut loader) = (Vec::new(), Loader::default());
+        downgrade.feed(&snapshot, &mut older).expect("it can be converted");
+        assert_eq!(downgrade.outline().map(|it| it.bytes), Some(older.len() as u64));
+        loader.feed(&older).expect("a valid piece");
+        let loaded = loader.finish().expect("a whole snapshot");
+        assert_eq!((loaded.last_import(), loaded.store().total_keys()), (None, 1));
+    }
+}
+
+#[test]
+fn the_copy_of_an_older_import_can_be_kept() {
+    let (mut machine, id) = (machine(), FOLLOWING_TAG << FOLLOWING_TAG_SHIFT);
+    assert!(accepts(&mut machine, id, begin(100)));
+    assert!(accepts(&mut machine, id, keys(b"k", Stay::until(5))));
+    set_level(&mut machine, LEVEL_9);
+    assert!(!accepts(&mut machine, id + 1, begin(0)));
+    assert!(!follows(&mut machine, 1, FollowStep::Promote { keeps_incomplete: false }));
+    assert!(follows(&mut machine, 1, FollowStep::Promote { keeps_incomplete: true }));
+    assert!(!machine.is_expiry_suspended() && machine.store().total_keys() == 1);
 }
 
 #[test]
