@@ -27,7 +27,7 @@ use crate::cltraft::command_line::units::format_bytes;
 use crate::json::Object;
 use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::{
-    AddPolicy, Blobs, Data, ExistingKeys, Expiry, KeyStat, Lease, LeaseId, Leases, Limits,
+    AddPolicy, Blobs, Data, ExistingKeys, Expiry, KeyStat, LEVEL_9, Lease, LeaseId, Leases, Limits,
     LoadedKey, LoadedLease, READ_KEYS_MAX, Range, Refusal, SavedKey, SavedState, Stay,
 };
 use crate::raft::Index;
@@ -63,7 +63,7 @@ pub fn restore(
         has_records |= is_record(&saved);
         Ok(())
     })?;
-    let SavedState { keys, digest, ref users, ref leases, ref functions, .. } = state;
+    let SavedState { keys, digests, ref users, ref leases, ref functions, .. } = state;
     let mut before = client.digest()?.keys;
     if has_records {
         check_support(client, "the backup has collections, or keys outside database 0")?;
@@ -103,6 +103,8 @@ pub fn restore(
     let policy = if old == OldKeys::Replace { AddPolicy::Flush } else { AddPolicy::Replace };
     restore_functions(client, functions, policy)?;
     users.restore(client, config).map_err(perhaps_done)?;
+    // Only from level 9 on does the digest of the cluster cover the order of lists.
+    let digest = if after.digest == digests.unordered { after.digest } else { digests.at(LEVEL_9) };
     unless_enough(report(file, (keys, digest), &after, options.output, out))?;
     if after.digest == digest {
         return Ok(Exit::Done);

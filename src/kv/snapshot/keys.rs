@@ -57,7 +57,7 @@ impl SavedKey {
 pub(crate) struct SavedState {
     /// With the held jobs in their queues, if the stream has returned them.
     pub keys: u64,
-    pub digest: u64,
+    pub digests: Digests,
     pub summary: SnapshotSummary,
     pub revision: Index,
     pub users: Users,
@@ -260,8 +260,8 @@ impl KeyStream {
             cluster_id: membership.cluster_id,
             is_incomplete: figures.loads.is_incomplete(),
         };
-        let (keys, digest) = (self.passed.keys(), self.passed.digests().at(membership.level));
+        let (keys, digests) = (self.passed.keys(), self.passed.digests());
         let protected = queues.patterns().collect();
-        Ok(SavedState { keys, digest, summary, revision, users, leases, functions, protected })
+        Ok(SavedState { keys, digests, summary, revision, users, leases, functions, protected })
     }
 }
