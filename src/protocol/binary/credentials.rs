@@ -1,8 +1,8 @@
 //! What two nodes without a common secret show each other after their hellos.
 //!
-//! Every process draws a key pair, and appends the public key to its `Hello` and `Welcome`. The node that
-//! has dialled signs both payloads. So a node that has once found a key at a member's address recognises
-//! that process when it dials.
+//! Every process draws a key pair, and appends the public key to its `Hello` and `Welcome`. The node
+//! that has dialled signs both payloads. So a node that has once found a key at a member's address
+//! recognises that process when it dials.
 //!
 //! A password travels encrypted, under a key that follows from its hash and from both payloads. The
 //! receiver has the hash, so it can decrypt the password and check it. The hash alone, as `ACL LIST` and

@@ -1,5 +1,5 @@
-//! The proof by address ([`logins`](super::logins)). Anybody can dial this node under a member's name. So
-//! this node refuses a caller that it does not know, and dials the member's address instead. That
+//! The proof by address ([`logins`](super::logins)). Anybody can dial this node under a member's name.
+//! So this node refuses a caller that it does not know, and dials the member's address instead. That
 //! connection serves both. The key that it finds there proves later calls of the same process.
 //!
 //! An address counts if it comes from the configuration, from the log, or from a member that is proved.

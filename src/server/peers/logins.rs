@@ -4,8 +4,8 @@
 //!
 //! - **The address.** This node has dialled a member's address, and has found that process there
 //!   ([`call_back`](super::call_back)). This needs no setting and no common state, so it holds for
-//!   older releases, for lost disks, and for members that have missed a change of passwords. Without TLS,
-//!   whoever holds such an address receives the passwords of clients anyway.
+//!   older releases, for lost disks, and for members that have missed a change of passwords. Without
+//!   TLS, whoever holds such an address receives the passwords of clients anyway.
 //! - **An administrator's password.** A new node needs it, because nobody knows its address yet.
 //!
 //! A node with `--requirepass` also wants the password from a new data directory at a known address.
@@ -176,8 +176,8 @@ impl Peers {
         Ok(Some(Met::Peer(peer.clone(), Evidence { key: Some(key), is_proved, has_dialled })))
     }
 
-    /// Two nodes may dial each other at once. If both handshakes end, both nodes keep the connection that
-    /// the one with the higher number has made.
+    /// Two nodes may dial each other at once. If both handshakes end, both nodes keep the connection
+    /// that the one with the higher number has made.
     fn is_second_connection(
         &self,
         peer: &node::Peer,

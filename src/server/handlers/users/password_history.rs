@@ -1,8 +1,8 @@
 //! Tells a new `--requirepass` from one that the cluster has replaced.
 //!
-//! The state has only the present passwords of `default`. So each node keeps the earlier ones that it has
-//! seen, and its own last setting, in a file of its data directory. That works at every feature level, and
-//! no backup or restore touches it. Without the file, the setting counts as an old one.
+//! The state has only the present passwords of `default`. So each node keeps the earlier ones that it
+//! has seen, and its own last setting, in a file of its data directory. That works at every feature
+//! level, and no backup or restore touches it. Without the file, the setting counts as an old one.
 //!
 //! ```text
 //! raftkv passwords 1
@@ -60,8 +60,9 @@ impl PasswordHistory {
         }
     }
 
-    /// The passwords that `default` shall have in place of the `present` ones. `is_alone`: the cluster has
-    /// no other member, so a setting that goes back to an earlier password is not one that was left behind.
+    /// The passwords that `default` shall have in place of the `present` ones. `is_alone`: the cluster
+    /// has no other member, so a setting that goes back to an earlier password is not one that was left
+    /// behind.
     pub(super) fn wanted(
         &self,
         setting: &[PasswordHash],
