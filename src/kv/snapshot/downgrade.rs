@@ -111,7 +111,14 @@ impl Downgrade {
             match read_head(&mut reader) {
                 Ok(head) => {
                     let (bytes, after) = rest.split_at(rest.len() - reader.rest().len());
-                    self.convert_head(head, bytes, out)?;
+                    if head.figures.loads.import.is_some() {
+                        let (head, shorter) = without_import(head, bytes);
+                        self.source_bytes =
+                            self.source_bytes.saturating_sub(FollowState::ENCODED_BYTES as u64);
+                        self.convert_head(head, &shorter, out)?;
+                    } else {
+                        self.convert_head(head, bytes, out)?;
+                    }
                     rest = after;
                 }
                 Err(Incomplete::NeedMore) if rest.len() < HEAD_BYTES_MAX => {
@@ -131,11 +138,6 @@ impl Downgrade {
         bytes: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<(), &'static str> {
-        if head.figures.loads.import.is_some() {
-            let (head, shorter) = without_import(head, bytes);
-            self.source_bytes = self.source_bytes.saturating_sub(FollowState::ENCODED_BYTES as u64);
-            return self.convert_head(head, &shorter, out);
-        }
         if self.protocol >= LEVEL_8 {
             self.lower_level(&head, bytes, out);
             return Ok(());
