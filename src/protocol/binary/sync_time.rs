@@ -7,7 +7,7 @@ use std::time::Duration;
 /// The first version of the peer protocol that has it.
 pub(crate) const SYNC_TIME_VERSION: FeatureLevel = LEVEL_9;
 
-const SYNC_TIME: u8 = 0x72;
+const SYNC_TIME: u8 = 0x75;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SyncTime(pub Duration);
@@ -35,7 +35,7 @@ mod tests {
     fn the_bytes_are_the_documented_ones() {
         let (time, mut bytes) = (SyncTime(Duration::from_micros(258)), Vec::new());
         time.encode(&mut bytes);
-        assert_eq!(bytes, b"\x72\0\0\x01\x02");
+        assert_eq!(bytes, b"\x75\0\0\x01\x02");
         assert_eq!(SyncTime::decode(&bytes), Ok(Some(time)));
         (1..bytes.len()).for_each(|end| assert!(SyncTime::decode(&bytes[..end]).is_err()));
     }
