@@ -19,7 +19,8 @@ pub(super) struct MissedTicks {
 }
 
 impl Node {
-    /// A tick is due, and so many before it were missed. The caller has read its clock after its sockets.
+    /// A tick is due, and so many before it were missed. The caller has read its clock after its
+    /// sockets.
     pub(crate) fn miss_ticks(&mut self, missed: u64) {
         let counted = missed.min(self.config.raft.election_ticks_min.into());
         self.now_ticks += counted;

@@ -40,8 +40,8 @@ pub(super) struct LeaseTimers {
     loaded: BTreeMap<LeaseId, u64>,
     /// The leases that were granted or renewed since the last tick.
     fresh: BTreeSet<LeaseId>,
-    /// Renewals that came during a long turn may still be unread. So leases end by the tick at which that
-    /// turn began, until this range of ticks is over.
+    /// Renewals that came during a long turn may still be unread. So leases end by the tick at which
+    /// that turn began, until this range of ticks is over.
     backlog: Range<u64>,
 }
 

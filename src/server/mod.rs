@@ -286,7 +286,8 @@ impl<D: Disk> Server<D> {
         }
     }
 
-    /// Tells the node of the ticks that it has missed. If this turn has a tick, returns the time of the next.
+    /// Tells the node of the ticks that it has missed. If this turn has a tick, returns the time of the
+    /// next.
     fn count_ticks(&mut self, now: Instant) -> Option<Instant> {
         if now < self.next_tick {
             return None;

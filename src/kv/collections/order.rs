@@ -7,8 +7,8 @@
 
 use std::ops::Range;
 
-/// Part of the replicated digest: a change needs a feature level. The number is 5 modulo 8, so its powers
-/// repeat only after 2^62 ranks.
+/// Part of the replicated digest: a change needs a feature level. The number is 5 modulo 8, so its
+/// powers repeat only after 2^62 ranks.
 const BASE: u64 = 0x9e37_79b9_7f4a_7c15;
 const INVERSE_OF_BASE: u64 = 0xf1de_83e1_9937_733d;
 const _: () = assert!(BASE.wrapping_mul(INVERSE_OF_BASE) == 1);

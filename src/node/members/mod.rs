@@ -124,7 +124,8 @@ impl Node {
         members.disk_transfer.tick(is_disk_low, &mut cluster);
     }
 
-    /// Begins a leadership transfer to this voter, if it could take over now. Returns whether it has begun.
+    /// Begins a leadership transfer to this voter, if it could take over now. Returns whether it has
+    /// begun.
     pub(crate) fn transfer_if_fit(&mut self, voter: NodeId) -> bool {
         !self.raft.is_handing_over()
             && self
