@@ -12,6 +12,7 @@
 //! clients. `new_cluster.rs` writes the state of a cluster that begins from a backup or a recovery.
 
 mod leaving;
+mod logged_users;
 mod new_cluster;
 mod reading;
 mod receiving;

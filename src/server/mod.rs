@@ -188,8 +188,13 @@ impl<D: Disk> Server<D> {
         self.handlers.redis.held_pops.configure(tuning.protected_queues.clone());
         self.handlers.redis.is_cluster_mode = tuning.is_cluster_mode;
         self.handlers.is_address_guessed = self.config.is_address_guessed(tuning);
+        let logged = self.replica.logged_users();
+        if let Some(logged) = &logged {
+            self.peers.set_logged_users(&logged.users);
+        }
         let (access, node, now) = (&mut self.handlers.access, self.replica.node(), Instant::now());
-        access.require_password(tuning, self.config.data_dir.join(PASSWORDS_FILE), node, now);
+        let history = self.config.data_dir.join(PASSWORDS_FILE);
+        access.require_password(tuning, history, logged.and_then(|it| it.all_passwords), node, now);
         self.peers.set_required_passwords(&tuning.passwords, access.lacks_required_password(node));
         self.peers.set_join_passwords(&tuning.join_passwords);
         self.peers.set_subdomain(tuning.subdomain.clone());

@@ -87,7 +87,7 @@ impl<'a> UsersChange<'a> {
 }
 
 impl Users {
-    pub(in crate::kv) fn carry_out(&mut self, change: UsersChange<'_>, at: Index) -> Outcome {
+    pub(crate) fn carry_out(&mut self, change: UsersChange<'_>, at: Index) -> Outcome {
         let done = match change {
             UsersChange::Set { name, rules } => self.set(name, rules, at),
             UsersChange::Delete { names } => {

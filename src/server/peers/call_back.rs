@@ -187,9 +187,7 @@ impl Peers {
             now < it.last_at + CALLER_TIMEOUT || !self.end_call(net, *at, &it.name)
         });
         self.call_backs.callers = callers;
-        if self.logins.demand_proof {
-            self.send_known_members(net);
-        }
+        self.send_known_members(net);
     }
 
     /// Undoes what a caller has made the dialer do. Returns false while an attempt is still in flight.
@@ -210,12 +208,14 @@ impl Peers {
         true
     }
 
-    /// A node whose log is behind may not know the leader's address, and would refuse it for ever.
+    /// A node whose log is behind may not know the leader's address, and would refuse it for ever. It may
+    /// demand proof although this node does not: its log is damaged, or it has `--requirepass` first.
     fn send_known_members(&mut self, net: &mut Net) {
         for link in self.peers.values_mut() {
             let has_them =
                 link.sent_members.as_ref().is_some_and(|it| Rc::ptr_eq(it, &self.membership));
-            let takes_them = link.evidence.is_proved && link.evidence.key.is_some();
+            let may_know_them = link.evidence.is_proved || !self.logins.demand_proof;
+            let takes_them = may_know_them && link.evidence.key.is_some();
             if has_them || !takes_them || self.membership.members.is_empty() {
                 continue;
             }

@@ -52,6 +52,8 @@ pub(super) struct Logins {
     /// If not, these passwords may have been replaced long ago.
     are_current: bool,
     has_caught_up: bool,
+    /// The version of the users at the end of the log with which this node started, if that was whole.
+    logged_version: Option<Index>,
 }
 
 impl Logins {
@@ -66,6 +68,13 @@ impl Logins {
 }
 
 impl Peers {
+    /// These users count until the node has applied its log.
+    pub(crate) fn set_logged_users(&mut self, users: &Users) {
+        self.logins.read(users);
+        self.logins.logged_version = Some(users.version());
+        self.logins.demand_proof &= self.logins.are_required;
+    }
+
     pub(crate) fn set_join_passwords(&mut self, passwords: &[Password]) {
         self.logins.for_joining = passwords.to_vec();
     }
@@ -83,17 +92,23 @@ impl Peers {
             return;
         }
         let (logins, users) = (&mut self.logins, node.machine().users());
-        if logins.users_version != users.version() {
+        let has_log = logins.logged_version.is_some();
+        if logins.users_version != users.version() && !(has_log && node.may_lack_users()) {
             logins.read(users);
         }
         let is_first_catch_up = node.has_caught_up_once() && !logins.has_caught_up;
         logins.has_caught_up |= is_first_catch_up;
         logins.are_current = node.has_caught_up_once() && node.has_state();
         // A node that replays its log, or has dropped its state, passes through older users.
-        let is_unsure = !logins.are_current && (logins.demand_proof || node.may_lack_users());
+        let may_lack_users = !has_log && node.may_lack_users();
+        let is_unsure = !logins.are_current && (logins.demand_proof || may_lack_users);
         let demand_proof = logins.are_required || logins.awaits_required || is_unsure;
         let has_changed = std::mem::replace(&mut logins.demand_proof, demand_proof) != demand_proof;
-        if is_first_catch_up && !logins.required.is_empty() {
+        let may_have_misjudged = match logins.logged_version {
+            Some(version) => version != users.version(),
+            None => !logins.required.is_empty(),
+        };
+        if is_first_catch_up && may_have_misjudged {
             self.doubt_callers();
         }
         if has_changed || is_first_catch_up {
@@ -231,7 +246,12 @@ impl Peers {
             || net.has_extended_key_usage(conn) && net.judge_node(conn, &peer.name).is_ok();
         let has_password =
             |it: Shown<'_>| it.credentials.has_password(it.greetings, &logins.of_administrators);
-        if (logins.are_current && shown.is_some_and(has_password)) || has_certificate() {
+        // A node cannot catch up without its leader, which may be at a new address. So it judges members
+        // by the passwords that it knew before its start, as it would if it had only been cut off.
+        let is_resuming = logins.logged_version.is_some() && !logins.has_caught_up;
+        let knows_passwords =
+            logins.are_current || (is_resuming && self.belongs(peer.id, peer.standing));
+        if (knows_passwords && shown.is_some_and(has_password)) || has_certificate() {
             return Ok(true);
         }
         let is_at_address = has_dialled || shown.is_some_and(|it| self.was_found(peer, it.key));

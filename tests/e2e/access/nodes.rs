@@ -228,6 +228,15 @@ fn two_lines_of_a_file_overlap() {
     file(&cluster, "new\n");
     await_condition("the old password to end without a restart", || is_wrong(&cluster, 0, "old"));
     await_serving(&cluster, &[0, 1], "new");
+    // A client was forgotten, so the overlap begins again.
+    await_condition("raft-1 to have read the file", || {
+        let history =
+            fs::read_to_string(cluster.data_dir(1).join("passwords")).expect("it is there");
+        history.lines().nth(1).is_some_and(|setting| setting.matches('#').count() == 1)
+    });
+    file(&cluster, "old\nnew\n");
+    restart(&mut cluster, 1, &flags);
+    await_serving(&cluster, &[0, 1], "old");
 }
 
 #[test]
@@ -257,4 +266,61 @@ fn a_login_with_a_replaced_password_ends_when_its_node_has_caught_up() {
     start(&mut cluster, 0, &[]);
     await_serving(&cluster, &[0, 2], "new");
     assert_eq!(stream.read(&mut [0]).expect("the connection is closed"), 0);
+}
+
+#[test]
+fn a_restarted_node_accepts_a_member_that_has_moved_with_its_data() {
+    for password in ["", "secret"] {
+        let flags = ["--requirepass", password];
+        // An open cluster takes any password.
+        let login = "default secret";
+        let mut cluster = three(&TIMEOUTS, &flags);
+        await_serving(&cluster, &ALL, login);
+        assert_eq!(ask(&cluster, 0, login, "ACL SETUSER shop on >weak +get"), "+OK");
+        await_serving(&cluster, &ALL, login);
+        ALL.iter().for_each(|node| cluster.kill(*node));
+        start(&mut cluster, 0, &flags);
+        cluster.move_to(2, "127.0.0.2");
+        start(&mut cluster, 2, &flags);
+        await_serving(&cluster, &[0, 2], login);
+    }
+}
+
+#[test]
+fn a_node_of_an_open_cluster_finds_a_leader_that_has_joined_while_it_was_down() {
+    let login = "default secret";
+    let mut cluster = three(&TIMEOUTS, &[]);
+    cluster.await_voters(&ALL);
+    cluster.kill(0);
+    start(&mut cluster, 3, &[]);
+    await_serving(&cluster, &[1, 2, 3], login);
+    await_condition("raft-3 to lead", || {
+        ask(&cluster, 1, login, "RAFT TRANSFER raft-3");
+        cluster.await_leader() == 3
+    });
+    start(&mut cluster, 0, &["--requirepass", "secret"]);
+    cluster.await_log(0, "now has the password of --requirepass");
+}
+
+#[test]
+fn the_first_start_after_an_upgrade_tells_a_new_password_from_a_replaced_one() {
+    let mut cluster = Cluster::stopped(1, &TIMEOUTS);
+    let upgrade = |cluster: &mut Cluster, flags: &[&str]| {
+        cluster.kill(0);
+        fs::remove_file(cluster.data_dir(0).join("passwords")).expect("older releases lack it");
+        start(cluster, 0, flags);
+    };
+    start(&mut cluster, 0, &["--requirepass", "first"]);
+    await_serving(&cluster, &[0], "first");
+    upgrade(&mut cluster, &["--requirepass", "second"]);
+    await_serving(&cluster, &[0], "second");
+    for command in ["PING", "SAVE"] {
+        assert!(ask(&cluster, 0, "second", command).starts_with('+'));
+        upgrade(&mut cluster, &["--requirepass", "first"]);
+        cluster.await_log(0, IGNORED);
+    }
+    let path = file(&cluster, "second\nthird\n");
+    upgrade(&mut cluster, &["--requirepass-file", &path]);
+    await_serving(&cluster, &[0], "third");
+    await_serving(&cluster, &[0], "second");
 }

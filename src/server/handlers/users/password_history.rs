@@ -2,7 +2,8 @@
 //!
 //! The state has only the present passwords of `default`. So each node keeps the earlier ones that it
 //! has seen, and its own last setting, in a file of its data directory. That works at every feature
-//! level, and no backup or restore touches it. Without the file, the setting counts as an old one.
+//! level, and no backup or restore touches it. Without the file, the setting counts as an old one,
+//! unless the log shows that the cluster has never had it.
 //!
 //! ```text
 //! raftkv passwords 1
@@ -12,6 +13,7 @@
 
 use crate::kv::{PasswordHash, Rule, hex};
 use log::warn;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -32,12 +34,25 @@ pub(crate) struct PasswordHistory {
 
 impl PasswordHistory {
     /// `has_data`: if not, the file is left from a start that joined no cluster, and does not count.
-    pub(crate) fn open(path: PathBuf, has_data: bool, setting: &[PasswordHash]) -> Self {
+    pub(crate) fn open(
+        path: PathBuf,
+        has_data: bool,
+        setting: &[PasswordHash],
+        logged: Option<BTreeSet<PasswordHash>>,
+    ) -> Self {
         let text = fs::read_to_string(&path).ok();
         if let Some([setting, seen]) = text.as_deref().filter(|_| has_data).and_then(parse) {
             return PasswordHistory { path, setting, seen };
         }
-        let history = PasswordHistory { path, setting: setting.to_vec(), seen: setting.to_vec() };
+        let mut history =
+            PasswordHistory { path, setting: setting.to_vec(), seen: setting.to_vec() };
+        if let Some(logged) = logged.filter(|_| has_data) {
+            history.setting.retain(|hash| logged.contains(hash));
+            history.seen = logged.into_iter().collect();
+        } else if has_data {
+            // The releases without this file took only one password, so a second line is new.
+            history.setting.truncate(1);
+        }
         if text.is_some() || !setting.is_empty() {
             history.save();
         }
@@ -71,7 +86,9 @@ impl PasswordHistory {
     ) -> Vec<PasswordHash> {
         let (added, invalid) = (without(setting, &self.setting), without(setting, present));
         let valid = without(setting, &invalid);
-        let new = without(&added, if is_alone { present } else { &self.seen });
+        // Whoever adds a line beside a valid one knows the present password, and wants an overlap.
+        let begins_overlap = valid.iter().any(|hash| self.setting.contains(hash));
+        let new = without(&added, if is_alone || begins_overlap { present } else { &self.seen });
         if !new.is_empty() {
             return [valid, new].concat();
         }

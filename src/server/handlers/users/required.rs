@@ -19,6 +19,7 @@ use crate::server::handlers::requests::{Recipient, ReplyTo};
 use crate::server::handlers::users::Access;
 use crate::util::watched_files::WatchedFiles;
 use log::{info, warn};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -88,11 +89,13 @@ impl RequiredPassword {
 }
 
 impl Access {
-    /// `history`: the file in which this node remembers earlier passwords.
+    /// `history`: the file in which this node remembers earlier passwords. `logged`: all that the cluster
+    /// has had, if the log still tells.
     pub fn require_password(
         &mut self,
         tuning: &Tuning,
         history: PathBuf,
+        logged: Option<BTreeSet<PasswordHash>>,
         node: &Node,
         now: Instant,
     ) {
@@ -107,7 +110,7 @@ impl Access {
         let required = self.required.insert(RequiredPassword {
             passwords: Vec::new(),
             file,
-            history: PasswordHistory::open(history, has_data, &hashes(&tuning.passwords)),
+            history: PasswordHistory::open(history, has_data, &hashes(&tuning.passwords), logged),
             users_version: 0,
             stage: Stage::Settled,
         });
