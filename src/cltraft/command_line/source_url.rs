@@ -202,7 +202,7 @@ mod tests {
         for wrong in [
             "a?password=secret",
             "http://:secret@a",
-            "redis://a?password=secret%",
+            "redis://a?password=secret%ff",
             "redis://:secret@a?ssl_cert_reqs=required",
             "rediss://a?ssl_cert_reqs=secret",
             "unix://:secret@a",

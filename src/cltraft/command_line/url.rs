@@ -13,14 +13,18 @@ pub(super) struct RedisUrl {
     pub db: u32,
 }
 
-/// Replaces each `%` and its two digits.
+/// Replaces each `%` and its two digits. As in redis-py, any other `%` stands for itself.
 pub(super) fn decoded(text: &str) -> Result<Option<String>, &'static str> {
     const WRONG: &str = "in the user and the password of a URL, write % as %25";
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
-        let (digits, rest) = part.split_at_checked(2).ok_or(WRONG)?;
-        bytes.push(u8::from_str_radix(digits, 16).map_err(|_| WRONG)?);
+        let digit = |at: usize| char::from(*part.as_bytes().get(at)?).to_digit(16);
+        let (byte, rest) = match (digit(0), digit(1)) {
+            (Some(high), Some(low)) => ((high * 16 + low) as u8, &part[2..]),
+            _ => (b'%', part),
+        };
+        bytes.push(byte);
         bytes.extend_from_slice(rest.as_bytes());
     }
     let text = String::from_utf8(bytes).map_err(|_| WRONG)?;
@@ -90,7 +94,7 @@ mod tests {
             "redis://a?password=secret",
             "http://:secret@a",
             "secret@a",
-            "redis://secret%@a",
+            "redis://secret%ff@a",
         ] {
             assert!(RedisUrl::parse(wrong).is_err_and(|why| !why.contains("secret")), "{wrong}");
         }

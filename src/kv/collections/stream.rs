@@ -152,6 +152,15 @@ impl Collection {
         }
     }
 
+    /// All elements of a stream, without the times of its consumers and deliveries.
+    pub fn timeless_elements(&self) -> impl Iterator<Item = Pair<'_>> {
+        self.iter(0..self.len()).map(|(key, value)| match key {
+            [CONSUMER, ..] => (key, skip(value, 16)),
+            [PENDING, ..] => (key, skip(value, 8)),
+            _ => (key, value),
+        })
+    }
+
     pub fn entry_ranks(&self) -> Range<usize> {
         // Without groups, the entries follow the first element.
         let has_no_groups =

@@ -86,13 +86,29 @@ fn a_url_has_the_login_and_no_key_is_left_out_silently() {
     succeed(&mut client, "RPUSH jobs a");
     expect(&cluster, "scan", 0, &["a\t1\n", "also has 1 collections"]);
 
-    succeed(&mut client, "ACL SETUSER default resetpass >0123456789abcdef@0123456789");
+    succeed(&mut client, "ACL SETUSER default resetpass >0123456789abcdef@0123456789%x%");
     for command in ["status", "why"] {
         assert!(!expect(&cluster, command, 3, &["needs a login"]).contains("unreachable"));
     }
-    let url =
-        format!("--servers redis://default:0123456789abcdef%400123456789@{}", cluster.address(0));
+    let url = format!(
+        "--servers redis://default:0123456789abcdef%400123456789%x%@{}",
+        cluster.address(0)
+    );
     assert_eq!(expect(&cluster, &format!("{url} get a"), 0, &[]), "1\n");
     expect(&cluster, &format!("{url}/3 digest"), 0, &["keys=2"]);
     expect(&cluster, &format!("{url}/3 get a"), 2, &["only database 0"]);
+}
+
+#[test]
+fn a_merge_is_repeated_although_the_times_of_consumers_differ() {
+    let cluster = started(&[]);
+    let mut client = Resp::connect(&cluster, 0);
+    for line in ["XADD s 1-1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g ann STREAMS s >"] {
+        succeed(&mut client, line);
+    }
+    expect(&cluster, "export --rdb a.rdb", 0, &[]);
+    succeed(&mut client, "XCLAIM s g ann 0 1-1 TIME 5 JUSTID");
+    expect(&cluster, "import --from-rdb a.rdb --merge", 0, &[]);
+    succeed(&mut client, "XCLAIM s g ann 0 1-1 RETRYCOUNT 7");
+    expect(&cluster, "import --from-rdb a.rdb --merge", 3, &["conflict"]);
 }

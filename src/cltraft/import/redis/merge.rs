@@ -57,6 +57,10 @@ fn fingerprint(saved: &SavedKey) -> u64 {
             .fields(0..it.cardinality()))
         .map(|pair| chain(it.field_deadline(pair.0).unwrap_or(0), pair))
         .fold(0, u64::wrapping_add),
+        // Redis reports these times as ages, or does not log them, so each reading finds other ones.
+        Data::Collection(it) if it.key_type() == Type::Stream => {
+            it.timeless_elements().fold(0, chain)
+        }
         Data::Collection(it) => it.iter(0..it.len()).fold(0, chain),
     };
     let rest = [saved.data.key_type() as u64, saved.expires_at, saved.lease_ms.unwrap_or(0)];
