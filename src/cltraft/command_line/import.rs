@@ -41,6 +41,8 @@ pub(crate) enum Source {
     Etcd(EtcdSource),
     Redis(RedisSource),
     Rdb(FileName),
+    /// `--cut-over --force` needs no address.
+    LostRedis,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -121,11 +123,18 @@ pub(super) fn import(
         (Some(endpoints), None, None) => Source::Etcd(etcd_source(endpoints, given, env)?),
         (None, Some(address), None) => Source::Redis(redis_source(address, given, env)?),
         (None, None, Some(file)) => Source::Rdb(file_of(file)),
+        (None, None, None) if given.has("cut-over") && given.has("force") => {
+            if given.has("dry-run") {
+                return Err("takes --cut-over without --dry-run".to_owned());
+            }
+            Source::LostRedis
+        }
         (None, None, None) => return Err("needs a source".to_owned()),
         _ => return Err("takes only one source".to_owned()),
     };
     let of_store = |store| SOURCE_OPTIONS.iter().map(move |it| (format!("{store}-{it}"), store));
-    let steps = ["follow", "cut-over"].map(|option| (option.to_owned(), "redis"));
+    let cut_over = (!matches!(source, Source::LostRedis)).then_some("cut-over");
+    let steps = ["follow"].into_iter().chain(cut_over).map(|option| (option.to_owned(), "redis"));
     for (option, store) in of_store("etcd").chain(of_store("redis")).chain(steps) {
         if given.has(&option) && !given.has(&format!("from-{store}")) {
             return Err(format!("takes --{option} only with --from-{store}"));

@@ -77,6 +77,7 @@ pub fn import(
             from_etcd(client, config, (source, existing_keys(plan)), output, to.out)
         }
         Source::Rdb(file) => redis::files::import(client, config, file, plan, to),
+        Source::LostRedis => redis::follow::cut_over_without_redis(client, config, plan, to),
         Source::Redis(source) => match source.step {
             RedisStep::Copy => redis::import(client, config, (source, plan), to),
             RedisStep::Follow => redis::follow::follow(client, config, (source, plan), to),

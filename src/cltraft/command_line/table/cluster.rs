@@ -306,8 +306,9 @@ Until then, no key expires in the cluster, and other clients' writes get READONL
 at the cut-over cannot return to its queue, so --cut-over refuses until Sidekiq is quiet.
 
 If Redis or the import is lost, --cut-over --force makes the cluster writable with what it has,
-and exits with 1. An incomplete first copy also needs --partial. To start over with a Redis that
-has restarted, take a backup, and then run --follow --replace --force, which removes the copy.
+and exits with 1. Without --from-redis, it leaves Redis alone. An incomplete first copy also needs
+--partial. To start over after a move, or with a Redis that has restarted, take a backup, and then
+run --follow --replace --force, which removes the copy.
 
 A cluster with keys needs --replace or --merge. A merge first names the keys that both stores
 have with other contents. Any other import marks the cluster as incomplete until its end, so

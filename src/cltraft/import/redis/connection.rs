@@ -18,6 +18,16 @@ const DEPTH_MAX: usize = 8;
 const OTHER_CERTIFICATES: &str = "--redis-cacert names another CA, and ?ssl_check_hostname=false in the \
     URL accepts another name";
 pub(super) const UNEXPECTED: &str = "Redis has sent an unexpected reply";
+pub(super) const NEEDS_PASSWORD: &str =
+    "Redis needs a password: in the URL, --redis-password-file, or REDISCLI_AUTH";
+const REFUSED_LOGIN: &str = "Redis has refused the login";
+const UNUSABLE_FILE: &str = "for Redis,";
+
+/// Whether an error is about the credentials, and so gives no reason to think that Redis is lost.
+pub(super) fn is_access_error(why: &str) -> bool {
+    let parts = [NEEDS_PASSWORD, REFUSED_LOGIN, UNUSABLE_FILE, OTHER_CERTIFICATES, "NOPERM"];
+    parts.iter().any(|part| why.contains(part))
+}
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Reply {
@@ -101,7 +111,7 @@ impl RedisConnection {
         route: &Route,
         timeout: Option<Duration>,
     ) -> Result<Self, String> {
-        let of_redis = |why| format!("for Redis, {why}");
+        let of_redis = |why| format!("{UNUSABLE_FILE} {why}");
         let tls = source.tls.as_ref().map(|tls| tls.load(&[]));
         let tls = tls.transpose().map_err(of_redis)?;
         let user = source.user.as_ref().map(login).transpose().map_err(of_redis)?;
@@ -205,7 +215,7 @@ fn auth_error_in_words(error: &str) -> String {
     ];
     let known = KNOWN.iter().find(|(start, _)| error.starts_with(start));
     let why = known.map_or("its error is not shown, because it may repeat the password", |it| it.1);
-    format!("Redis has refused the login: {why}")
+    format!("{REFUSED_LOGIN}: {why}")
 }
 
 fn closed() -> io::Error {

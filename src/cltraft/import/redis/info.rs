@@ -1,7 +1,7 @@
 //! What Redis says of itself, and whether two of its reports show that its keys have changed between
 //! them.
 
-use super::connection::{RedisConnection, Reply};
+use super::connection::{NEEDS_PASSWORD, RedisConnection, Reply};
 use crate::protocol::redis::find;
 use std::collections::BTreeMap;
 
@@ -72,10 +72,7 @@ impl Info {
     fn of_section(redis: &mut RedisConnection, section: &[u8]) -> Result<Self, String> {
         let reply = redis.ask(&[b"INFO", section])?;
         if matches!(&reply, Reply::Error(error) if error.starts_with("NOAUTH")) {
-            return Err(
-                "Redis needs a password: in the URL, --redis-password-file, or REDISCLI_AUTH"
-                    .to_owned(),
-            );
+            return Err(NEEDS_PASSWORD.to_owned());
         }
         Ok(Info::parse(&String::from_utf8_lossy(reply.bytes()?)))
     }

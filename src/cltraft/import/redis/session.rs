@@ -172,18 +172,15 @@ impl Session {
         Ok(refused)
     }
 
-    /// Reads from the leader, in one attempt.
+    /// Reads from the leader, on the first connection that works. A balancer may lead to a lost node.
     pub fn read<T>(
-        &self,
+        &mut self,
         client: &mut Client,
         read: impl FnOnce(&mut RedisConnection) -> Result<T, String>,
     ) -> Result<T, String> {
-        match self.connect(client) {
-            Ok(mut leader) => {
-                read(&mut leader).map_err(|why| format!("cannot read the cluster: {why}"))
-            }
-            Err(Failure::Passing(why) | Failure::Lasting(why)) => Err(why),
-        }
+        self.retry(client, |leader| Ok(leader.ask(&[b"PING"])?))?;
+        let mut leader = self.leader.take().expect("it has just answered");
+        read(&mut leader).map_err(|why| format!("cannot read the cluster: {why}"))
     }
 
     /// Only a connection that has worked is kept.

@@ -22,14 +22,23 @@ pub struct Gate {
 
 impl Gate {
     pub fn to(server: String, marker: Option<&'static str>) -> Self {
+        Gate::serving_every(1, server, marker)
+    }
+
+    /// Like a balancer that has lost one of its two nodes.
+    pub fn closing_every_other(server: String) -> Self {
+        Gate::serving_every(2, server, None)
+    }
+
+    fn serving_every(nth: usize, server: String, marker: Option<&'static str>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();
         let gate = Gate { address, state: Arc::default() };
         let state = Arc::clone(&gate.state);
         thread::spawn(move || {
-            for client in
-                listener.incoming().flatten().take_while(|_| !state.is_dropped.load(SeqCst))
-            {
+            let clients =
+                listener.incoming().flatten().take_while(|_| !state.is_dropped.load(SeqCst));
+            for client in clients.step_by(nth) {
                 let Ok(server) = TcpStream::connect(&server) else { continue };
                 let state = Arc::clone(&state);
                 thread::spawn(move || state.serve(&client, &server, marker));

@@ -221,3 +221,40 @@ fn force_pauses_only_the_followed_redis() {
         }
     }
 }
+
+#[test]
+#[ignore = "needs redis-server"]
+fn redis_is_not_paused_for_a_part_of_the_first_copy() {
+    let Halted { moving, import, gates: _closed, .. } = Halted::at(FirstCopy);
+    drop(import);
+    moving.expect(&format!("{FORCE} --partial"), 1, "not paused");
+    succeed(&mut moving.redis(), "SET a 1");
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_redis_that_refuses_the_user_is_not_lost() {
+    let moving = Move::new(&programs()[1], Cluster::start(1, &STEADY));
+    let mut redis = moving.redis();
+    succeed(&mut redis, "ACL SETUSER ann on >right +info +psync +replconf +multi");
+    succeed(&mut redis, "CONFIG SET requirepass other");
+    let with = |line: &str, login| {
+        line.replace("$REDIS_URL", &format!("redis://{login}{}", moving.source.address()))
+    };
+    let import = moving.spawn(&with(FOLLOW, "ann:right@"));
+    import.await_words("caught up");
+    assert!(import.said().contains("+client|unpause before the cut-over"), "{}", import.said());
+    for login in ["", "ann:wrong@", "ann:right@"] {
+        moving.expect(&with(FORCE, login), 3, "Redis may still take writes");
+        expect_read_only(&mut moving.ours(), "SET a 1");
+    }
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_cut_over_passes_a_balancer_with_a_lost_node() {
+    let moving = Move::new(&programs()[1], Cluster::start(1, &STEADY));
+    let (_import, balancer) =
+        (moving.follow(), Gate::closing_every_other(moving.cluster.address(0)));
+    moving.expect(&format!("{CUT_OVER} --servers {}", balancer.address), 0, "has all writes");
+}

@@ -126,3 +126,24 @@ fn batches_transactions_and_pops_that_are_too_large_arrive_in_parts() {
     assert!(import.said().contains("is applied in parts"), "{}", import.said());
     assert!(contents(&mut moving.ours(), false) == contents(&mut redis, false));
 }
+
+#[test]
+#[ignore = "needs redis-server"]
+fn the_commands_of_a_finished_move_are_repeated_without_harm() {
+    let moving = Move::new(&programs()[1], Cluster::start(1, &STEADY));
+    succeed(&mut moving.redis(), "SET a old");
+    let (_import, mut ours, again) =
+        (moving.follow(), moving.ours(), format!("{FOLLOW} --replace"));
+    moving.expect(CUT_OVER, 0, "has all writes");
+    succeed(&mut ours, "SET a new");
+    moving.expect(CUT_OVER, 0, "an earlier cut-over");
+    moving.expect(&again, 3, "only copy");
+    ours.expect(&[("GET a", "new")]);
+
+    succeed(&mut moving.redis(), "CLIENT UNPAUSE");
+    moving.expect(CUT_OVER, 3, "no import is running");
+    moving.spawn(&again).await_words("caught up");
+    succeed(&mut ours, "REPLICAOF NO ONE");
+    moving.expect(&again, 3, "only copy");
+    moving.spawn(&format!("{again} --force")).await_words("caught up");
+}

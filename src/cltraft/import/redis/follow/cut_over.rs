@@ -14,8 +14,9 @@
 
 use super::super::connection::RedisConnection;
 use super::super::info::Info;
-use super::pause::{SHORT_PAUSE, connect, execute, unpause, while_paused};
-use super::state::{ImportPhase, ImportState, propose};
+use super::pause::{SHORT_PAUSE, connect, execute, is_paused, unpause, while_paused};
+use super::promote::Promotion;
+use super::state::{ImportPhase, ImportState, identify, propose};
 use super::workers::check_workers;
 use super::{CAUGHT_UP_LAG, master_info, replica_name};
 use crate::client::{Client, ClientConfig};
@@ -44,13 +45,13 @@ const IF_LOST: &str =
 const OLDER_IMPORT: &str = "cltraft 0.4.0 has begun this import: cut over with that release. If Redis \
     is lost, --force --partial keeps what the cluster has";
 
-pub(super) struct CutOver<'a> {
+struct CutOver<'a> {
     /// For the steps that must be done after a signal too.
-    pub client: &'a mut Client,
-    pub interruptible: Client,
-    pub source: &'a RedisSource,
+    client: &'a mut Client,
+    interruptible: Client,
+    source: &'a RedisSource,
     /// As it was before the pause.
-    pub import: ImportState,
+    import: ImportState,
     config: &'a ClientConfig,
     signals: Arc<Signals>,
     name: String,
@@ -63,6 +64,18 @@ pub(in crate::cltraft::import) fn cut_over(
     to: &mut To<'_>,
 ) -> Result<Exit, CliError> {
     let import = ImportState::read(client)?;
+    // A command that was killed may have left the import to complete the cut-over.
+    if import.phase == ImportPhase::CutOver
+        && reach_followed_redis(source, &import).is_ok()
+        && is_paused(source) == Ok(true)
+    {
+        to.say(
+            || "the cluster has all writes of Redis, since an earlier cut-over\n".to_owned(),
+            || Object::default().with("milliseconds", 0_u64),
+        )?;
+        complain(STILL_PAUSED);
+        return Ok(Exit::Done);
+    }
     check_running(&import, plan).map_err(|why| nothing_done(why.to_owned()))?;
     let signals = Signals::install().map_err(|error| format!("cannot handle signals: {error}"));
     let signals = Arc::new(signals.map_err(nothing_done)?);
@@ -78,7 +91,7 @@ pub(in crate::cltraft::import) fn cut_over(
         Err(why) => return Err(nothing_done(format!("{why}. {IF_LOST}"))),
         Ok(Err(CliError::Input(why))) if plan.is_forced && cut_over.wait().is_ok() => {
             complain(&format!("{why}\n--force goes on without the import"));
-            return cut_over.promote(cut_over.reach_followed_redis(), plan.is_partial, to);
+            return cut_over.promote(reach_followed_redis(source, &import), plan.is_partial, to);
         }
         Ok(done) => done?,
     };
@@ -89,6 +102,32 @@ pub(in crate::cltraft::import) fn cut_over(
     )?;
     complain(STILL_PAUSED);
     Ok(Exit::Done)
+}
+
+pub(in crate::cltraft::import) fn cut_over_without_redis(
+    client: &mut Client,
+    config: &ClientConfig,
+    plan: &ImportPlan,
+    to: &mut To<'_>,
+) -> Result<Exit, CliError> {
+    check_running(&ImportState::read(client)?, plan).map_err(|why| nothing_done(why.to_owned()))?;
+    // There is no pause to undo, so a signal may end the process.
+    let interruptible = Client::new(config.clone());
+    let mut promotion = Promotion { client, interruptible, timeout: config.total_timeout };
+    promotion.run(Err("the command has no --from-redis".to_owned()), plan.is_partial, to)
+}
+
+/// A mistyped address must not pause some other Redis for a day.
+fn reach_followed_redis(
+    source: &RedisSource,
+    import: &ImportState,
+) -> Result<RedisConnection, String> {
+    let mut redis = connect(source)?;
+    let found = identify(source, Info::of_replication(&mut redis)?.get("master_replid"));
+    if found.history != import.redis.history && found.address != import.redis.address {
+        return Err("the cluster has followed another Redis".to_owned());
+    }
+    Ok(redis)
 }
 
 fn check_running(import: &ImportState, plan: &ImportPlan) -> Result<(), &'static str> {
@@ -112,7 +151,18 @@ fn reach_master(source: &RedisSource) -> Result<(RedisConnection, Info), String>
 }
 
 impl CutOver<'_> {
-    pub fn is_over(&self, since: Instant) -> bool {
+    fn promote(
+        self,
+        redis: Result<RedisConnection, String>,
+        keeps_incomplete: bool,
+        to: &mut To<'_>,
+    ) -> Result<Exit, CliError> {
+        let CutOver { client, interruptible, source, config, .. } = self;
+        let mut promotion = Promotion { client, interruptible, timeout: config.total_timeout };
+        promotion.run(redis.map(|redis| (redis, source)), keeps_incomplete, to)
+    }
+
+    fn is_over(&self, since: Instant) -> bool {
         self.config.total_timeout.is_some_and(|it| since.elapsed() > it)
     }
 

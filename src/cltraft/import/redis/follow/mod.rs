@@ -20,7 +20,7 @@ mod state;
 mod workers;
 pub(super) mod writes;
 
-pub(in crate::cltraft::import) use cut_over::cut_over;
+pub(in crate::cltraft::import) use cut_over::{cut_over, cut_over_without_redis};
 
 use super::super::Target;
 use super::connection::RedisConnection;
@@ -58,6 +58,8 @@ const CAUGHT_UP: &str = "the cluster has caught up with Redis. To end the import
     with --cut-over in place of --follow";
 const COPY_AGAIN: &str = "Redis no longer has the writes that the import has missed, so the copy begins \
     again. A larger repl-backlog-size avoids that";
+const HAS_MOVED: &str = "the move from this Redis has ended, and the cluster has the only copy of the \
+    writes since then. `cltraft help import` says how to start over";
 const NOT_FOLLOWED: &str = "the cluster no longer follows this import";
 const HAS_WHOLE_COPY: &str = "The move is not done. The cluster keeps its copy, and stays read-only. If \
     Redis still has its data, run this command again. Otherwise make the copy writable, with \
@@ -131,6 +133,7 @@ pub(in crate::cltraft::import) fn follow(
         return Err(nothing_done(why.to_owned()));
     }
     check_backlog(&info).map_err(nothing_done)?;
+    pause::warn_of_permissions(source);
     let config = ClientConfig { total_timeout: None, seed: fastrand::u64(..), ..config.clone() };
     let mut following = Following {
         source,
@@ -211,6 +214,8 @@ impl<'a> Following<'a> {
         let is_rerun = earlier.is_some_and(|it| it.redis.history == redis.history);
         if last.phase != ImportPhase::None && last.redis.history != redis.history {
             self.check_only_copy(&last, client.digest()?.keys, copy.counts.copied)?;
+        } else if !self.plan.is_forced && client.digest()?.keys > 0 && self.has_moved(&last) {
+            return Err(nothing_done(HAS_MOVED.to_owned()));
         }
         let replaces = self.plan.replaces || is_rerun;
         let mut footprint = copy.counts.footprint.clone();
@@ -226,6 +231,16 @@ impl<'a> Following<'a> {
             return Err(self.target.has_keys());
         }
         Ok(writer)
+    }
+
+    /// Whether the application may use the cluster by now. A supervisor restarts an import that has
+    /// ended, with the `--replace` of its first run. After a rehearsal, somebody has unpaused Redis.
+    fn has_moved(&self, last: &ImportState) -> bool {
+        match last.phase {
+            ImportPhase::Promoted => true,
+            ImportPhase::CutOver => pause::is_paused(self.source) != Ok(false),
+            ImportPhase::None | ImportPhase::Copying | ImportPhase::Following => false,
+        }
     }
 
     /// The cluster has `ours` keys from another history of Redis. Even `--replace` may only be left over

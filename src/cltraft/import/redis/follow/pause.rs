@@ -1,7 +1,12 @@
 //! Pauses Redis's writers: for as long as this process asks for it, or for good.
 
-use super::super::connection::{RedisConnection, Route};
+use super::super::connection::{RedisConnection, Route, is_access_error};
+use super::super::info::Info;
+use super::cut_over::CHANNEL;
 use crate::cltraft::command_line::import::RedisSource;
+use crate::cltraft::complain;
+use crate::kv::DEFAULT_USER;
+use std::io::ErrorKind;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
@@ -10,6 +15,7 @@ use std::time::Duration;
 const FINAL_PAUSE: &[&[u8]] = &[b"CLIENT", b"PAUSE", b"86400000", b"WRITE"];
 /// Redis keeps the later end of two pauses, so this one never shortens the final one.
 pub(super) const SHORT_PAUSE: &[&[u8]] = &[b"CLIENT", b"PAUSE", b"1500", b"WRITE"];
+const UNPAUSE: &[&[u8]] = &[b"CLIENT", b"UNPAUSE"];
 const PAUSE_RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 /// Longer than a short pause, so that a write outlasts one.
 const REDIS_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,7 +35,41 @@ pub(super) fn pause_for_good(redis: &mut RedisConnection) -> Result<(), String> 
 
 /// Only for a caller who knows that the cluster stays read-only.
 pub(super) fn unpause(source: &RedisSource) -> Result<(), String> {
-    execute(&mut connect(source)?, &[b"CLIENT", b"UNPAUSE"])
+    execute(&mut connect(source)?, UNPAUSE)
+}
+
+/// Redis does not report a pause. But it then defers a message, while it answers other clients.
+pub(super) fn is_paused(source: &RedisSource) -> Result<bool, String> {
+    let mut redis = connect(source)?;
+    redis.send(&[b"PUBLISH", CHANNEL, b"probe"]);
+    let sent = redis.flush().and_then(|()| redis.set_read_timeout(REDIS_REPLY_TIMEOUT / 2));
+    sent.map_err(|error| error.to_string())?;
+    // A Redis that was only busy replies in the second round.
+    for _ in 0..2 {
+        let error = redis.stream().fill_buf().err().map(|error| error.kind());
+        if !matches!(error, Some(ErrorKind::WouldBlock | ErrorKind::TimedOut)) {
+            return redis.receive()?.bytes().map(|_| false);
+        }
+        Info::of_replication(&mut connect(source)?)?;
+    }
+    Ok(true)
+}
+
+/// Tells long before the cut-over what a user lacks for it. Redis checks the permissions when it queues
+/// a command, and discards the transaction with the connection.
+pub(super) fn warn_of_permissions(source: &RedisSource) {
+    if source.user.as_ref().is_none_or(|user| user.name == DEFAULT_USER) {
+        return;
+    }
+    let commands = [&[&b"MULTI"[..]][..], SHORT_PAUSE, UNPAUSE];
+    let queued = connect(source)
+        .and_then(|mut redis| commands.iter().try_for_each(|words| execute(&mut redis, words)));
+    if let Some(why) = queued.err().filter(|why| is_access_error(why)) {
+        complain(&format!(
+            "warning: give this user +multi +client|pause +client|unpause before the cut-over, which \
+             may otherwise fail or leave Redis paused. {why}"
+        ));
+    }
 }
 
 /// Renews a short pause until `work` ends, so Redis goes on by itself if this process is killed. The

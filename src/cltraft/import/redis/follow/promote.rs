@@ -1,12 +1,12 @@
 //! `--cut-over --force` without Redis or without the import: the cluster keeps what it has, as a
 //! replica does after `REPLICAOF NO ONE`.
 
-use super::super::connection::RedisConnection;
-use super::super::info::Info;
-use super::cut_over::{CutOver, STILL_PAUSED};
-use super::pause::{connect, pause_for_good, unpause, while_paused};
-use super::state::{ImportPhase, ImportState, identify, propose};
-use crate::client::ClientError;
+use super::super::connection::{RedisConnection, is_access_error};
+use super::cut_over::STILL_PAUSED;
+use super::pause::{pause_for_good, unpause, while_paused};
+use super::state::{ImportPhase, ImportState, propose};
+use crate::client::{Client, ClientError};
+use crate::cltraft::command_line::import::RedisSource;
 use crate::cltraft::commands::{CliError, To, nothing_done};
 use crate::cltraft::{Exit, complain};
 use crate::json::Object;
@@ -23,34 +23,38 @@ const INCOMPLETE: &str = "the first copy has not ended, so the cluster may lack 
     import, or run it again. If Redis is lost, add --partial to keep the keys that have arrived";
 const STILL_APPLYING: &str = "the import still applies writes, which the cluster would lose. Try again \
     later or with a longer --timeout, or stop the import first";
+const MAY_BE_RUNNING: &str = "Redis may still take writes, so correct that. To make the cluster \
+    writable regardless, run `cltraft import --cut-over --force` without --from-redis";
+const HAS_MORE: &str = "the cluster has only a part of its keys";
 
-impl CutOver<'_> {
-    /// A mistyped address must not pause some other Redis for a day.
-    pub(super) fn reach_followed_redis(&self) -> Result<RedisConnection, String> {
-        let mut redis = connect(self.source)?;
-        let found = identify(self.source, Info::of_replication(&mut redis)?.get("master_replid"));
-        if found.history != self.import.redis.history && found.address != self.import.redis.address
-        {
-            return Err("the cluster has followed another Redis".to_owned());
-        }
-        Ok(redis)
-    }
+pub(super) struct Promotion<'a> {
+    /// For the steps that must be done after a signal too.
+    pub client: &'a mut Client,
+    pub interruptible: Client,
+    pub timeout: Option<Duration>,
+}
 
-    pub(super) fn promote(
+impl Promotion<'_> {
+    /// An error in `redis` says why Redis cannot be paused.
+    pub fn run(
         &mut self,
-        mut redis: Result<RedisConnection, String>,
+        mut redis: Result<(RedisConnection, &RedisSource), String>,
         keeps_incomplete: bool,
         to: &mut To<'_>,
     ) -> Result<Exit, CliError> {
+        check_access(&redis)?;
+        // Whoever gives up a move during the first copy goes on using Redis.
+        if redis.is_ok() && !self.check_whole(keeps_incomplete)? {
+            redis = Err(HAS_MORE.to_owned());
+        }
         let keys = match &mut redis {
-            Ok(redis) => {
-                self.check_whole(keeps_incomplete)?;
-                while_paused(redis, || self.await_last_write())?
-            }
+            Ok((redis, _)) => while_paused(redis, || self.await_last_write())?,
             Err(_) => self.await_last_write()?,
         };
         let is_whole = self.check_whole(keeps_incomplete)?;
-        let paused = redis.and_then(|mut redis| pause_for_good(&mut redis));
+        let paused =
+            redis.and_then(|(mut redis, source)| pause_for_good(&mut redis).map(|()| source));
+        check_access(&paused)?;
         let step = FollowStep::Promote { keeps_incomplete };
         let refusal = match propose(self.client, FollowStep::ANY_IMPORT, step) {
             Ok(true) => None,
@@ -62,8 +66,8 @@ impl CutOver<'_> {
             }
         };
         if let Some(refusal) = refusal {
-            if paused.is_ok()
-                && let Err(why) = unpause(self.source)
+            if let Ok(source) = paused
+                && let Err(why) = unpause(source)
             {
                 complain(&format!(
                     "Redis's writers are still paused. Send it CLIENT UNPAUSE: {why}"
@@ -81,9 +85,9 @@ impl CutOver<'_> {
             || Object::default().with("keys", keys).with("redis_paused", paused.is_ok()),
         )?;
         match paused {
-            Ok(()) => complain(STILL_PAUSED),
+            Ok(_) => complain(STILL_PAUSED),
             Err(why) => {
-                complain(&format!("Redis is not paused, so keep clients away from it: {why}"))
+                complain(&format!("Redis is not paused, so let clients use only one store: {why}"))
             }
         }
         Ok(Exit::No)
@@ -106,11 +110,19 @@ impl CutOver<'_> {
             thread::sleep(QUIET_POLL_INTERVAL);
             let now = self.interruptible.digest()?;
             quiet_polls = if now.digest == last.digest { quiet_polls + 1 } else { 0 };
-            if quiet_polls == 0 && self.is_over(began) {
+            if quiet_polls == 0 && self.timeout.is_some_and(|it| began.elapsed() > it) {
                 return Err(nothing_done(STILL_APPLYING.to_owned()));
             }
             last = now;
         }
         Ok(last.keys)
+    }
+}
+
+/// A forgotten password must not leave two stores that take writes.
+fn check_access<T>(at_redis: &Result<T, String>) -> Result<(), CliError> {
+    match at_redis {
+        Err(why) if is_access_error(why) => Err(nothing_done(format!("{why}. {MAY_BE_RUNNING}"))),
+        _ => Ok(()),
     }
 }
