@@ -30,6 +30,7 @@ mod folders;
 mod level_6;
 mod level_7;
 mod level_8;
+mod level_9;
 mod mixed;
 mod older_clients;
 mod packed;
