@@ -89,8 +89,8 @@ impl RequiredPassword {
 }
 
 impl Access {
-    /// `history`: the file in which this node remembers earlier passwords. `logged`: all that the cluster
-    /// has had, if the log still tells.
+    /// `history`: the file in which this node remembers earlier passwords. `logged`: all that the
+    /// cluster has had, if the log still tells.
     pub fn require_password(
         &mut self,
         tuning: &Tuning,
