@@ -209,7 +209,7 @@ impl Peers {
     }
 
     /// A node whose log is behind may not know the leader's address, and would refuse it for ever. It
-    /// may demand proof although this node does not: its log is damaged, or it has `--requirepass` first.
+    /// may demand proof although this one does not: its log is damaged, or it has `--requirepass` first.
     fn send_known_members(&mut self, net: &mut Net) {
         for link in self.peers.values_mut() {
             let has_them =
