@@ -28,6 +28,11 @@ pub mod cltraft;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod config;
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod host;
+#[cfg(not(feature = "simulation"))]
+mod host;
 #[doc(hidden)]
 pub mod json;
 #[cfg(feature = "server")]
@@ -71,8 +76,8 @@ pub mod version;
 pub mod wal;
 
 /// Small pieces that several subsystems share: encodings, units, and files that people edit. None of
-/// them has state of its own or uses another module. They are declared here, so that the released paths
-/// at the end do not make `src/util/` depend on the modules above it.
+/// them has state of its own or uses a module but `host`. They are declared here, so that the released
+/// paths at the end do not make `src/util/` depend on the modules above it.
 #[doc(hidden)]
 pub mod util {
     pub mod base64;

@@ -7,11 +7,11 @@ use super::buffer::{Flushed, Inbox, Outbox};
 use super::tls::{FIRST_BYTE, TlsCredentials, TlsStream};
 use super::transport::Transport;
 use super::{ConnId, HTTP_SILENT_TIMEOUT};
-use mio::net::TcpStream;
+use crate::host::sockets::TcpStream;
 use mio::{Interest, Registry};
-use socket2::{SockRef, TcpKeepalive};
+use socket2::TcpKeepalive;
 use std::io::{self, ErrorKind, Read};
-use std::net::{Shutdown, SocketAddr};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// Unanswered probes show within 4 s that a peer has vanished.
@@ -242,9 +242,11 @@ impl Connection {
     /// The client's last part of a handshake has no answer, so the kernel would wait 40 ms before it
     /// acknowledges it. And many clients send nothing more until then (Nagle's algorithm).
     pub(super) fn acknowledge_handshake(&self) {
-        if let Some(socket) = self.socket().filter(|_| !self.is_handshaking()) {
+        if let Some(socket) =
+            self.socket().filter(|_| !self.is_handshaking()).and_then(TcpStream::options)
+        {
             // A socket that cannot do this has ended, and the next read tells.
-            let _ = SockRef::from(socket).set_tcp_quickack(true);
+            let _ = socket.set_tcp_quickack(true);
         }
     }
 
@@ -392,11 +394,7 @@ impl Connection {
     }
 
     pub(super) fn is_acknowledged(&self) -> Option<bool> {
-        let socket = self.socket()?;
-        let ends = socket.local_addr().ok().zip(socket.peer_addr().ok());
-        let bytes = ends.and_then(|it| super::acknowledged::unacknowledged_bytes(it.0, it.1));
-        // A socket that was reset has dropped its bytes, and has no peer.
-        if socket.peer_addr().is_err() { Some(false) } else { bytes.map(|bytes| bytes == 0) }
+        self.socket()?.is_acknowledged()
     }
 
     /// The result of the dial; `None` while it goes on.
@@ -419,23 +417,22 @@ impl Connection {
 
     /// Tells the other side that no more will come.
     pub(super) fn shut_our_side(&self) -> io::Result<()> {
-        self.socket().map_or(Ok(()), |socket| socket.shutdown(Shutdown::Write))
+        self.socket().map_or(Ok(()), TcpStream::shut_sending)
     }
 
     /// The kernel ends the connection if sent bytes stay unacknowledged for so long.
     pub(super) fn set_user_timeout(&self, timeout: Duration) -> io::Result<()> {
-        self.socket().map_or(Ok(()), |it| SockRef::from(it).set_tcp_user_timeout(Some(timeout)))
+        self.socket().map_or(Ok(()), |it| it.set_user_timeout(timeout))
     }
 
     /// Small messages leave at once, and a vanished peer is noticed soon: probes find an idle one, and
     /// `user_timeout` one that owes acknowledgements.
     pub(super) fn set_peer_options(&self, user_timeout: Duration) -> io::Result<()> {
-        let Some(socket) = self.socket() else { return Ok(()) };
-        socket.set_nodelay(true)?;
-        let socket = SockRef::from(socket);
+        self.set_user_timeout(user_timeout)?;
+        let Some(socket) = self.socket().and_then(TcpStream::options) else { return Ok(()) };
+        socket.set_tcp_nodelay(true)?;
         socket.set_tcp_notsent_lowat(UNSENT_IN_KERNEL)?;
-        socket.set_tcp_keepalive(&PEER_KEEPALIVE.params())?;
-        socket.set_tcp_user_timeout(Some(user_timeout))
+        socket.set_tcp_keepalive(&PEER_KEEPALIVE.params())
     }
 }
 

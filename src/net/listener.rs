@@ -11,8 +11,9 @@
 //! them.
 
 use super::connection::{CLIENT_KEEPALIVE, CLIENT_UNSENT_IN_KERNEL};
+use crate::host::return_if_simulated;
+use crate::host::sockets::{TcpListener, TcpStream};
 use log::{info, warn};
-use mio::net::{TcpListener, TcpStream};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -76,6 +77,7 @@ pub(super) fn listen(address: &str) -> io::Result<TcpListener> {
 }
 
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    return_if_simulated!(|host| Ok(TcpListener::Simulated(host.listen())));
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     // A restarted node must not wait until the kernel has forgotten the old connections.
     socket.set_reuse_address(true)?;
@@ -90,7 +92,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.set_tcp_keepalive(&CLIENT_KEEPALIVE.params())?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
-    Ok(TcpListener::from_std(socket.into()))
+    Ok(TcpListener::Kernel(mio::net::TcpListener::from_std(socket.into())))
 }
 
 impl Acceptor {
@@ -236,7 +238,6 @@ fn open_reserve() -> Option<File> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use socket2::SockRef;
 
     /// The connections that are accepted from the queue now.
     fn accepted(acceptor: &mut Acceptor) -> Vec<TcpStream> {
@@ -255,7 +256,7 @@ mod tests {
     fn accepted_sockets_have_what_was_set_on_the_listening_one() {
         let (mut acceptor, _clients) = acceptor_and_clients(1);
         let streams = accepted(&mut acceptor);
-        let socket = SockRef::from(&streams[0]);
+        let socket = streams[0].options().unwrap();
         assert!(socket.tcp_nodelay().unwrap());
         assert!(socket.keepalive().unwrap());
         assert_eq!(socket.tcp_notsent_lowat().unwrap(), CLIENT_UNSENT_IN_KERNEL);

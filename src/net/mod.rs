@@ -14,9 +14,7 @@
 //! - Every buffer has a limit. Nothing is read into a full inbox until the caller consumes something. An
 //!   outbox that grows to twice its limit closes its connection; the caller should prevent that.
 
-mod acknowledged;
 mod buffer;
-pub(crate) mod clock;
 mod connection;
 mod counts;
 mod dialer;
@@ -252,7 +250,7 @@ impl Net {
         let mut listener = listener::listen(&config.listen)?;
         let local_addr = listener.local_addr()?;
         let mut signals = signals::install()?;
-        poll.registry().register(&mut listener, LISTENER_TOKEN, Interest::READABLE)?;
+        listener.watch(poll.registry(), LISTENER_TOKEN)?;
         poll.registry().register(&mut signals, SIGNAL_TOKEN, Interest::READABLE)?;
         Ok(Net {
             poll,
@@ -295,7 +293,7 @@ impl Net {
     pub fn listen_for_http(&mut self, address: SocketAddr) -> io::Result<SocketAddr> {
         let mut listener = listener::listen(&address.to_string())?;
         let local_addr = listener.local_addr()?;
-        self.poll.registry().register(&mut listener, HTTP_LISTENER_TOKEN, Interest::READABLE)?;
+        listener.watch(self.poll.registry(), HTTP_LISTENER_TOKEN)?;
         self.http_acceptor = Some(Acceptor::new(listener, usize::MAX));
         Ok(local_addr)
     }

@@ -14,6 +14,7 @@
 //! the machine goes down. SIGTTOU cannot be caught usefully: it comes back with every write. So
 //! lines of the log that would cause it are dropped ([`crate::lines`]).
 
+use crate::host::return_if_simulated;
 use rustix::fs::{Mode, OFlags, open};
 use rustix::process::Signal;
 use signal_hook::consts::{
@@ -69,6 +70,7 @@ pub fn signal_name(signal: i32) -> String {
 
 /// As `kill` does it.
 pub fn ask_this_process_to_stop() {
+    return_if_simulated!(|host| host.raise(SIGTERM));
     // It can only fail for a signal that does not exist.
     let _ = signal_hook::low_level::raise(SIGTERM);
 }
@@ -85,6 +87,7 @@ pub fn catch_early_signals() {
 
 /// Catches all signals that a node answers, as events of its loop.
 pub(super) fn install() -> io::Result<Signals> {
+    return_if_simulated!(|_| Signals::new([0; 0]));
     // Under `nohup`, SIGHUP stays ignored.
     let hangup = (!is_ignored(SIGHUP)).then_some(SIGHUP);
     Signals::new(STOPPING.into_iter().chain(OTHERS).chain(hangup))

@@ -106,7 +106,7 @@ impl Net {
         self.tls_of(conn)?.certificates().first().and_then(names::user_of)
     }
 
-    fn tls_of(&self, conn: ConnId) -> Option<&TlsStream<mio::net::TcpStream>> {
+    fn tls_of(&self, conn: ConnId) -> Option<&TlsStream<crate::host::sockets::TcpStream>> {
         self.known(conn).and_then(Connection::tls)
     }
 }

@@ -8,11 +8,12 @@ use super::{
     CLOSED_BY_OTHER_SIDE, ConnId, DNS_TOKEN, HTTP_CONNECTIONS_MAX, HTTP_LISTENER_TOKEN,
     LISTENER_TOKEN, Net, NetEvent, SIGNAL_TOKEN, in_words,
 };
+use crate::host::sockets::TcpStream;
+use crate::host::{self, return_if_simulated};
 use mio::event::Event;
-use mio::net::TcpStream;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Bytes read from one connection per turn, so that a busy one does not delay the others.
 const READ_PER_TURN: usize = 256 * 1024;
@@ -28,6 +29,27 @@ const HANDSHAKES_PER_TURN: usize = 20;
 /// Connections are checked for time-outs at most this often per silent timeout.
 const SWEEPS_PER_TIMEOUT: u32 = 16;
 
+/// What the poll says about a connection.
+#[derive(Clone, Copy)]
+struct Readiness {
+    is_readable: bool,
+    is_writable: bool,
+    is_read_closed: bool,
+    is_error: bool,
+}
+
+impl Readiness {
+    #[inline]
+    fn of(event: &Event) -> Self {
+        Readiness {
+            is_readable: event.is_readable(),
+            is_writable: event.is_writable(),
+            is_read_closed: event.is_read_closed(),
+            is_error: event.is_error(),
+        }
+    }
+}
+
 impl Net {
     /// Waits for events, at most until `deadline`, and replaces the content of `events` with them. May
     /// return early without events. `now` is the time of the call.
@@ -40,20 +62,31 @@ impl Net {
         now: Instant,
         events: &mut Vec<NetEvent>,
     ) -> io::Result<()> {
-        events.clear();
-        let busy = now.saturating_duration_since(self.woke);
+        let timeout = self.prepare_wait(deadline, now);
+        self.wait_for(timeout, events)
+    }
+
+    /// The first half of [`Net::wait`]. Returns how long the poll may block.
+    #[inline]
+    pub(crate) fn prepare_wait(&mut self, deadline: Instant, now: Instant) -> Duration {
         self.now = now;
         self.free_slots();
         self.run_timers();
         self.admit();
-        let timeout = self.next_deadline(deadline).saturating_duration_since(now);
-        match self.poll.poll(&mut self.ready, Some(timeout)) {
-            Ok(()) => self.on_events(),
-            // A signal interrupted the wait. Its byte is in the pipe for the next time.
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-        self.woke = Instant::now();
+        self.next_deadline(deadline).saturating_duration_since(now)
+    }
+
+    /// The second half. A simulator has let the time pass before it calls this.
+    pub(crate) fn wait_for(
+        &mut self,
+        timeout: Duration,
+        events: &mut Vec<NetEvent>,
+    ) -> io::Result<()> {
+        events.clear();
+        let now = self.now;
+        let busy = now.saturating_duration_since(self.woke);
+        self.poll(timeout)?;
+        self.woke = host::now();
         let idle = self.woke.saturating_duration_since(now);
         self.acceptors().for_each(|acceptor| acceptor.earn(busy, idle));
         self.accept();
@@ -101,6 +134,38 @@ impl Net {
         std::iter::once(&mut self.acceptor).chain(&mut self.http_acceptor)
     }
 
+    fn poll(&mut self, timeout: Duration) -> io::Result<()> {
+        return_if_simulated!(|host| {
+            host.take_events().into_iter().for_each(|event| self.on_simulated_event(event));
+            Ok(())
+        });
+        match self.poll.poll(&mut self.ready, Some(timeout)) {
+            Ok(()) => self.on_events(),
+            // A signal interrupted the wait. Its byte is in the pipe for the next time.
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    #[cfg(feature = "simulation")]
+    fn on_simulated_event(&mut self, event: host::simulation::Event) {
+        use host::simulation::Event;
+        match event {
+            Event::Dialled => self.acceptor.ready = true,
+            Event::Signal(number) => self.queued.push(NetEvent::Signal(number)),
+            Event::Socket { token, has_hung_up, has_failed } => {
+                let event = Readiness {
+                    is_readable: true,
+                    is_writable: true,
+                    is_read_closed: has_hung_up,
+                    is_error: has_failed,
+                };
+                self.on_connection_event(ConnId::from_token(mio::Token(token)), event);
+            }
+        }
+    }
+
     fn on_events(&mut self) {
         let ready = std::mem::replace(&mut self.ready, mio::Events::with_capacity(0));
         ready.iter().for_each(|event| self.on_event(event));
@@ -116,23 +181,23 @@ impl Net {
             SIGNAL_TOKEN => self.queued.extend(self.signals.pending().map(NetEvent::Signal)),
             // The dialer checks its sockets in every turn.
             DNS_TOKEN => {}
-            token => self.on_connection_event(ConnId::from_token(token), event),
+            token => self.on_connection_event(ConnId::from_token(token), Readiness::of(event)),
         }
     }
 
-    fn on_connection_event(&mut self, conn: ConnId, event: &Event) {
+    fn on_connection_event(&mut self, conn: ConnId, event: Readiness) {
         let now = self.now;
         let Some(connection) = self.get(conn) else { return };
         if connection.phase == Phase::Connecting {
             return self.finish_connecting(conn);
         }
-        if event.is_readable() || event.is_read_closed() || event.is_error() {
+        if event.is_readable || event.is_read_closed || event.is_error {
             connection.may_read = true;
-            connection.may_end |= event.is_read_closed() || event.is_error();
+            connection.may_end |= event.is_read_closed || event.is_error;
             if connection.may_end {
                 connection.hung_up_at.get_or_insert(now);
             }
-            if event.is_error() && !connection.wants_reading() {
+            if event.is_error && !connection.wants_reading() {
                 // This connection is not being read, so reading cannot find the error.
                 if let Some(error) = connection.pending_error() {
                     return self.fail(conn, &error);
@@ -140,7 +205,7 @@ impl Net {
             }
             self.list_readable(conn);
         }
-        if event.is_writable() {
+        if event.is_writable {
             self.flush(conn);
         }
     }

@@ -3,7 +3,7 @@
 //! The node does nothing else meanwhile, and so it sends no heartbeats. Instead the clock calls a
 //! [`Pulse`] at short intervals, with which the server tells the other members that it still works.
 
-use rustix::time::{ClockId, clock_gettime};
+use crate::host;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,7 @@ pub struct Clock {
 
 impl Clock {
     pub fn start(time_max: Duration) -> Self {
-        let (began, cpu_deadline, is_over) = (Instant::now(), Cell::new(None), Cell::new(false));
+        let (began, cpu_deadline, is_over) = (host::now(), Cell::new(None), Cell::new(false));
         Clock { time_max, began, next_look: Cell::new(began + UNMEASURED), cpu_deadline, is_over }
     }
 
@@ -45,12 +45,12 @@ impl Clock {
 
     #[inline]
     pub fn has_time(&self, pulse: Pulse<'_>) -> bool {
-        let now = Instant::now();
+        let now = host::now();
         now < self.next_look.get() || self.look(now, pulse)
     }
 
     fn look(&self, now: Instant, pulse: Pulse<'_>) -> bool {
-        let cpu = cpu_time();
+        let cpu = host::cpu_time();
         let first = || cpu.saturating_add(self.time_max).saturating_sub(UNMEASURED);
         let deadline = self.cpu_deadline.get().unwrap_or_else(first);
         self.cpu_deadline.set(Some(deadline));
@@ -71,7 +71,7 @@ impl Clock {
     /// For work that cannot be given up.
     pub fn keep_pulse(&self, pulse: Pulse<'_>) {
         if self.cpu_deadline.get().is_some() {
-            self.announce(Instant::now(), pulse);
+            self.announce(host::now(), pulse);
         }
     }
 
@@ -83,10 +83,4 @@ impl Clock {
             self.time_max
         )
     }
-}
-
-/// Of this thread.
-pub fn cpu_time() -> Duration {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
 }

@@ -1,11 +1,11 @@
 //! The functions in Rust that `prelude.lua` hands to scripts or builds on.
 
-use super::clock::cpu_time;
 use super::format::before_zero;
 use super::json_options::{JSON_SETTERS, JsonOptions, configure};
 use super::meter::Meter;
 use super::native::{self, Call, ErrorReply, as_number, describe};
 use super::{format, json, msgpack, strings, structs};
+use crate::host::cpu_time;
 use crate::kv::hex;
 use crate::protocol::redis::REDIS_VERSION;
 use crate::protocol::redis::resp::Version;

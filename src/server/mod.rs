@@ -34,8 +34,8 @@ mod sockets;
 mod stopping;
 
 use crate::config::{Config, Tuning};
+use crate::host;
 use crate::kv::Answer;
-use crate::net::clock::since_boot;
 use crate::net::notify::notify;
 use crate::net::{ConnId, Net, NetEvent, Terminal};
 use crate::node::{Outgoing, Ticket};
@@ -79,6 +79,8 @@ pub struct Server<D: Disk> {
     pacing: Pacing,
     disk_speeds: DiskSpeeds,
     records: Records,
+    /// The latest end of the present wait.
+    wakes_at: Instant,
     next_tick: Instant,
     next_look: Instant,
     /// Whether requests waited for a leader in the last turn.
@@ -111,7 +113,7 @@ impl<D: Disk> Server<D> {
     ) -> Result<Self, ServerError> {
         let wants_page = config.http.is_some();
         let mut server =
-            Self::open(config, !tuning.has_http, identity, replica, syncs, Instant::now())?;
+            Self::open(config, !tuning.has_http, identity, replica, syncs, host::now())?;
         server.tune(tuning);
         let page = server.config.http.or(wants_page.then_some(server.config.listen));
         for line in server.config.how_to_connect_with(page) {
@@ -166,6 +168,7 @@ impl<D: Disk> Server<D> {
             admission,
             next_tick: now + config.tick(),
             next_look: now,
+            wakes_at: now,
             awaits_leader: false,
             config,
             replica,
@@ -192,7 +195,7 @@ impl<D: Disk> Server<D> {
         if let Some(logged) = &logged {
             self.peers.set_logged_users(&logged.users);
         }
-        let (access, node, now) = (&mut self.handlers.access, self.replica.node(), Instant::now());
+        let (access, node, now) = (&mut self.handlers.access, self.replica.node(), host::now());
         let history = self.config.data_dir.join(PASSWORDS_FILE);
         access.require_password(tuning, history, logged.and_then(|it| it.all_passwords), node, now);
         self.peers.set_required_passwords(&tuning.passwords, access.lacks_required_password(node));
@@ -212,49 +215,73 @@ impl<D: Disk> Server<D> {
         }
         notify("READY=1");
         self.measure_memory(0);
-        let (mut events, mut ended) = (Vec::new(), Instant::now());
-        loop {
-            let deadline = self.deadline(ended);
-            self.net.wait(deadline, ended, &mut events).map_err(ServerError::Poll)?;
-            let now = self.net.woke();
-            let next_tick = self.count_ticks(Instant::now());
-            self.look_for_pause(deadline, now);
-            self.replica.inputs().set_time(unix_ms());
-            // Only `wait` reads from sockets, so this is later than the arrival of every request that
-            // this turn serves. `now` is not: the process may have been paused between it and the reads.
-            self.replica.inputs().set_clock(since_boot());
-            self.prefetch(&events);
-            for event in events.drain(..) {
-                match event {
-                    NetEvent::Signal(number) if self.signalled(number, now) => {
-                        self.stop();
-                        return Ok(());
-                    }
-                    event => self.handle(event, now),
-                }
-            }
-            self.drop_abandoned(next_tick.is_some());
-            if let Some(next_tick) = next_tick {
-                self.next_tick = next_tick;
-                self.tick(now);
-            }
-            self.handlers.redis.listen_for_key_events(self.replica.inputs());
-            self.share_scripts(now);
-            self.run_scripts();
-            self.send_published();
-            let flushed = self.flush()?;
-            self.look_for_stall(now, flushed);
-            self.send_unasked(flushed);
-            // Clients that go on asking must not keep a node from its end.
-            if self.may_stop(now) {
-                self.stop();
-                return Ok(());
-            }
-            self.serve_waiting(flushed);
-            self.push();
-            ended = Instant::now();
-            self.turned(now, ended);
+        self.wakes_at = host::now();
+        let (mut events, mut timeout) = (Vec::new(), Duration::ZERO);
+        while let Some(next) = self.turn(timeout, &mut events)? {
+            timeout = next;
         }
+        Ok(())
+    }
+
+    /// One turn, for a simulator that has done the waiting. Returns what [`Server::turn`] does.
+    #[cfg(feature = "simulation")]
+    pub fn simulated_turn(&mut self) -> Result<Option<Duration>, ServerError> {
+        self.turn(Duration::ZERO, &mut Vec::new())
+    }
+
+    #[cfg(feature = "simulation")]
+    pub fn node(&self) -> &crate::node::Node {
+        self.replica.node()
+    }
+
+    /// Returns how long the next turn may wait for input, or `None` if the node has stopped.
+    #[inline]
+    fn turn(
+        &mut self,
+        timeout: Duration,
+        events: &mut Vec<NetEvent>,
+    ) -> Result<Option<Duration>, ServerError> {
+        self.net.wait_for(timeout, events).map_err(ServerError::Poll)?;
+        let now = self.net.woke();
+        let next_tick = self.count_ticks(host::now());
+        self.look_for_pause(self.wakes_at, now);
+        self.replica.inputs().set_time(unix_ms());
+        // Only `wait` reads from sockets, so this is later than the arrival of every request that
+        // this turn serves. `now` is not: the process may have been paused between it and the reads.
+        self.replica.inputs().set_clock(host::since_boot());
+        self.prefetch(events);
+        for event in events.drain(..) {
+            match event {
+                NetEvent::Signal(number) if self.signalled(number, now) => {
+                    self.stop();
+                    return Ok(None);
+                }
+                event => self.handle(event, now),
+            }
+        }
+        self.drop_abandoned(next_tick.is_some());
+        if let Some(next_tick) = next_tick {
+            self.next_tick = next_tick;
+            self.tick(now);
+        }
+        self.handlers.redis.listen_for_key_events(self.replica.inputs());
+        self.share_scripts(now);
+        self.run_scripts();
+        self.send_published();
+        let flushed = self.flush()?;
+        self.look_for_stall(now, flushed);
+        self.send_unasked(flushed);
+        // Clients that go on asking must not keep a node from its end.
+        if self.may_stop(now) {
+            self.stop();
+            return Ok(None);
+        }
+        self.serve_waiting(flushed);
+        self.push();
+        let ended = host::now();
+        self.turned(now, ended);
+        self.wakes_at = self.deadline(ended);
+        Ok(Some(self.net.prepare_wait(self.wakes_at, ended)))
     }
 
     /// How long the next wait may last.
@@ -332,7 +359,7 @@ impl<D: Disk> Server<D> {
             let leads = replica.node().raft().is_leader();
             let pulse = |duration| {
                 let (peers, net) = &mut *links.borrow_mut();
-                peers.announce_long_turn(net, LongTurn { duration, leads }, Instant::now());
+                peers.announce_long_turn(net, LongTurn { duration, leads }, host::now());
             };
             handlers.redis.run_scripts(replica.inputs(), &is_backlogged, &pulse, admission);
         }
@@ -341,7 +368,7 @@ impl<D: Disk> Server<D> {
     /// Persists new entries, then sends the messages that depend on them, and answers clients.
     /// Returns the time at which the answers were there.
     fn flush(&mut self) -> Result<Instant, ServerError> {
-        let begun = Instant::now();
+        let begun = host::now();
         let wanted = self.pacing.wanted(self.replica.inputs(), self.net.woke(), begun);
         if self.replica.leaves_all(wanted) {
             return Ok(begun);
@@ -356,7 +383,7 @@ impl<D: Disk> Server<D> {
             .flush(wanted, |speech| {
                 let is_early = matches!(speech, Speech::Early(_));
                 if !is_early {
-                    synced = Instant::now();
+                    synced = host::now();
                 }
                 let (Speech::Early(messages) | Speech::Durable(messages)) = speech;
                 for (to, message) in messages {
@@ -364,7 +391,7 @@ impl<D: Disk> Server<D> {
                 }
                 peers.push(net);
                 if is_early {
-                    sent = Instant::now();
+                    sent = host::now();
                 }
             })
             .map_err(ServerError::Replica)?;
@@ -375,7 +402,7 @@ impl<D: Disk> Server<D> {
             self.pacing.synced(synced - sent, synced);
             self.disk_speeds.note_sync(synced - sent);
         }
-        let now = Instant::now();
+        let now = host::now();
         for (to, message) in outgoing.messages {
             self.peers.send(&mut self.net, to, &message, now);
         }
@@ -405,7 +432,7 @@ impl<D: Disk> Server<D> {
         if has_scripts {
             self.send_published();
             // A script may have run meanwhile, and messages of that age would be given up at once.
-            let now = Instant::now();
+            let now = host::now();
             let Outgoing { messages, answers } = self.replica.inputs().take_outgoing();
             for (to, message) in messages {
                 self.peers.send(&mut self.net, to, &message, now);

@@ -3,6 +3,7 @@
 
 use super::Server;
 use super::handlers::redis::Outbound;
+use crate::host;
 use crate::protocol::binary::publication::Publication;
 use crate::raft::NodeId;
 use crate::wal::Disk;
@@ -19,7 +20,7 @@ impl<D: Disk> Server<D> {
     pub(super) fn send_published(&mut self) {
         while self.handlers.redis.has_published() {
             // The turn may have begun seconds ago, and messages of that age would be given up at once.
-            let now = Instant::now();
+            let now = host::now();
             self.replica.inputs().spread_commit();
             let mut unsent = self.handlers.redis.take_published().into_iter();
             let mut bytes: usize = unsent.as_slice().iter().map(Outbound::bytes).sum();

@@ -3,6 +3,7 @@
 use super::Server;
 use super::handlers::Handler;
 use super::peers::long_turns::long_turn_for;
+use crate::host;
 use crate::protocol::binary::long_turn::LongTurn;
 use crate::raft::NodeId;
 use crate::wal::Disk;
@@ -44,7 +45,7 @@ impl<D: Disk> Server<D> {
         if pending_bytes == 0 {
             return;
         }
-        let (now, election) = (Instant::now(), self.config.election);
+        let (now, election) = (host::now(), self.config.election);
         let is_late = now - self.net.woke() >= election / 4;
         if let Some(duration) = long_turn_for(pending_bytes).max(is_late.then_some(election)) {
             self.announce_long_turn(duration, now);

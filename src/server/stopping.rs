@@ -2,6 +2,7 @@
 
 use super::Server;
 use super::handlers::Handler;
+use crate::host;
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::notify::notify;
 use crate::net::signal_name;
@@ -224,7 +225,7 @@ impl<D: Disk> Server<D> {
                 (FailureCode::ShuttingDown, "the node stops; nothing was done, ask another node")
             };
             let failure = Failure { code, message: message.to_string(), leader: None };
-            self.answer(ticket, Answer::Failed(failure), Instant::now());
+            self.answer(ticket, Answer::Failed(failure), host::now());
         }
         self.push();
         if self.has_left() {

@@ -1,17 +1,13 @@
 //! The wall clock: as a number, and as the time at the beginning of a log line. That is in UTC, so that
 //! the lines of several nodes can be compared.
 
+pub use crate::host::unix_time;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The last millisecond of the year 9999, after which RFC 3339 has no time.
 const LATEST: Duration = Duration::from_millis(253_402_300_799_999);
 
-/// The time since 1970. A clock before that is wrong, and counts as 1970.
-pub fn unix_time() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
-/// The same in milliseconds.
+/// [`unix_time`] in milliseconds.
 pub fn unix_ms() -> u64 {
     u64::try_from(unix_time().as_millis()).unwrap_or(u64::MAX)
 }

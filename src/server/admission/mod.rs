@@ -23,6 +23,7 @@ pub mod stalled;
 pub mod uploads;
 
 use crate::config::Config;
+use crate::host;
 use crate::kv::{Answer, Command, Failure, FailureCode, Request};
 use crate::net::{ConnId, Net};
 use crate::protocol::binary::hello::Refused;
@@ -107,7 +108,7 @@ impl Admission {
             under_way_max: config.under_way_bytes_max(),
             longest_request_bytes: config.limits.value_bytes_max as usize,
             late: 0,
-            sessions: SessionRate::new(Instant::now()),
+            sessions: SessionRate::new(host::now()),
             clients_max: config.connections_max,
             pipeline_max: config.client_pipeline_max,
         }
@@ -148,7 +149,7 @@ impl Admission {
 
     /// The clients have waited for a long script, which is no sign of overload.
     pub fn excuse_delay(&mut self) {
-        self.queue.end_turn(0, Instant::now());
+        self.queue.end_turn(0, host::now());
     }
 
     /// Whether to reject the next request of the present client.

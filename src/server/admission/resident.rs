@@ -48,6 +48,7 @@ impl ResidentMeter {
 
     /// Without the pages of files, which the kernel can drop.
     pub fn bytes(&self) -> Option<usize> {
+        crate::host::return_if_simulated!(|host| Some(host.resident_bytes()));
         let mut text = [0; 128];
         let length = self.0.as_ref()?.read_at(&mut text, 0).ok()?;
         let fields = str::from_utf8(&text[..length]).ok()?.split(' ').skip(1);

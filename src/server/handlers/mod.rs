@@ -30,6 +30,7 @@ mod unauthenticated;
 pub mod users;
 
 use crate::config::Config;
+use crate::host;
 use crate::net::ConnId;
 use crate::node;
 use crate::protocol::binary::credentials::Exchange;
@@ -302,7 +303,7 @@ impl Handlers {
     /// The connection has ended. Its requests stay until the node answers them.
     pub fn forget(&mut self, conn: ConnId) {
         if let Some(Handler::Redis(client)) = self.all.remove(&conn) {
-            self.redis.held_pops.end(&client.consumer, Instant::now());
+            self.redis.held_pops.end(&client.consumer, host::now());
         }
         self.streams.forget(conn);
         self.etcd.forget(conn);

@@ -1,5 +1,6 @@
 //! A disk whose syncs are timed, for the metrics and for slow turns.
 
+use crate::host;
 use crate::protocol::http1::exposition::Decimal;
 use crate::protocol::http1::histogram::{ETCD_DISK_SECONDS, Histogram, SECONDS};
 use crate::server::observe::page::Times;
@@ -110,21 +111,21 @@ impl<D: Disk> TimedDisk<D> {
     }
 
     fn timed<T>(&mut self, sync: impl FnOnce(&mut D) -> T) -> (T, Duration) {
-        let begun = Instant::now();
+        let begun = host::now();
         let result = sync(&mut self.disk);
-        (result, self.syncs.borrow_mut().synced(begun.elapsed()))
+        (result, self.syncs.borrow_mut().synced(host::now().duration_since(begun)))
     }
 
     /// What is no sync.
     fn worked<T>(&mut self, work: impl FnOnce(&mut D) -> T) -> T {
-        let begun = Instant::now();
+        let begun = host::now();
         let result = work(&mut self.disk);
         self.worked_since(begun);
         result
     }
 
     fn worked_since(&self, begun: Instant) {
-        self.syncs.borrow_mut().turn.files += begun.elapsed();
+        self.syncs.borrow_mut().turn.files += host::now().duration_since(begun);
     }
 }
 
@@ -140,7 +141,7 @@ impl<D: Disk> Disk for TimedDisk<D> {
     }
 
     fn read_at(&self, name: &str, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        let begun = Instant::now();
+        let begun = host::now();
         let result = self.disk.read_at(name, offset, bytes);
         self.worked_since(begun);
         result
@@ -155,9 +156,9 @@ impl<D: Disk> Disk for TimedDisk<D> {
     }
 
     fn write_at(&mut self, file: &mut Self::File, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let begun = Instant::now();
+        let begun = host::now();
         let result = self.disk.write_at(&mut file.file, offset, bytes);
-        self.syncs.borrow_mut().written(begun.elapsed());
+        self.syncs.borrow_mut().written(host::now().duration_since(begun));
         result
     }
 

@@ -7,6 +7,7 @@
 
 use super::Peers;
 use super::link::Link;
+use crate::host;
 use crate::kv::Request;
 use crate::net::Net;
 use crate::node::PeerMessage;
@@ -86,7 +87,7 @@ impl Peers {
             _ => return,
         };
         if let Some(duration) = long_turn_for(bytes) {
-            self.announce_long_turn(net, LongTurn { duration, leads }, Instant::now());
+            self.announce_long_turn(net, LongTurn { duration, leads }, host::now());
         }
     }
 

@@ -8,6 +8,7 @@
 use super::Peers;
 use super::handshake::{put_hello, take_frame};
 use crate::config::Config;
+use crate::host;
 use crate::net::{ConnId, Net};
 use crate::node;
 use crate::protocol::binary::hello::{HELLO_BYTES_MAX, HelloReply, Refused, RefusedCode};
@@ -17,7 +18,6 @@ use crate::server::admission::Pause;
 use crate::util::text_file::{plain_string, secret_lines};
 use crate::util::watched_files::WatchedFiles;
 use log::{info, warn};
-use ring::rand::{SecureRandom, SystemRandom};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -96,7 +96,7 @@ fn parse_comments(file: &WatchedFiles, path: &Path) -> Option<Secrets> {
 
 pub(super) fn new_nonce() -> Nonce {
     let mut nonce = [0; NONCE_BYTES];
-    SystemRandom::new().fill(&mut nonce).expect("the kernel has random numbers");
+    host::fill_secret(&mut nonce);
     nonce
 }
 

@@ -4,6 +4,7 @@
 //! a meter that is dropped before [`CallMeter::finish`] counts its call as cancelled. Hence started
 //! minus handled is always the number of open calls.
 
+use crate::host;
 use crate::protocol::etcd::{Code, Method};
 use crate::protocol::http1::exposition::Decimal;
 use crate::protocol::http1::histogram::{GRPC_SECONDS, Histogram};
@@ -127,6 +128,6 @@ impl Drop for CallMeter {
     fn drop(&mut self) {
         let mut metrics = self.metrics.borrow_mut();
         metrics.handled[self.code as usize] += 1;
-        metrics.seconds.observe(Decimal::seconds(self.started_at.elapsed()));
+        metrics.seconds.observe(Decimal::seconds(host::now().duration_since(self.started_at)));
     }
 }

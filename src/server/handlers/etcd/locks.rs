@@ -12,6 +12,7 @@ use super::withdrawals::{
     AbandonedKeys, CREATED, QueuedKey, compare, is_transient, own_and_holder,
 };
 use super::{CallId, DispatchResult, EtcdClient, responder};
+use crate::host;
 use crate::kv::{Answer, Command, EtcdError, Found, LeaseChange, Outcome, ReadOp, Request};
 use crate::net::{ConnId, Net};
 use crate::node::{Node, Routing};
@@ -318,7 +319,7 @@ impl EtcdCalls<'_> {
         let may_hear = read.is_some_and(|read| client.may_still(id, &read, node.machine().users()));
         let Some(call) = client.calls.get_mut(&id) else { return };
         let Some(waiter) = call.pending.waiter() else { return };
-        let now = Instant::now();
+        let now = host::now();
         let ended = |code, message: &'static str| Err(RpcStatus { code, message: message.into() });
         let step = match waiter.go_on(answer, call.method, node) {
             Err(status) => Err(status),

@@ -39,6 +39,7 @@ mod withdrawals;
 
 use super::context::Context;
 use super::users::Login;
+use crate::host;
 use crate::kv::{Request, User, Users};
 use crate::net::{ConnId, Net};
 use crate::node::{Node, request_bytes};
@@ -465,7 +466,7 @@ impl EtcdClient {
         let heard = match message {
             Err(status) => Err(status),
             // Nobody would receive the answer, so a write is better not done.
-            Ok(_) if call.deadline.is_some_and(|deadline| deadline <= Instant::now()) => {
+            Ok(_) if call.deadline.is_some_and(|deadline| deadline <= host::now()) => {
                 Err(RpcStatus::DEADLINE_EXCEEDED)
             }
             Ok(message) => {

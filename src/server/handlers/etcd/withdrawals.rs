@@ -10,6 +10,7 @@
 //! a log entry, and the entry has a random mark of the call. A key that several calls have written
 //! is also removed once all of them have ended here without the lock ([`AbandonedWrites`]).
 
+use crate::host;
 use crate::kv::{Answer, Command, Envelope, FailureCode, Outcome, Request};
 use crate::net::ConnId;
 use crate::node::{Node, Routing};
@@ -317,7 +318,7 @@ impl Withdrawals {
         };
         match is_done {
             true => drop(self.all.remove(id)),
-            false => self.submit(id, requests, node, Instant::now()),
+            false => self.submit(id, requests, node, host::now()),
         }
     }
 }

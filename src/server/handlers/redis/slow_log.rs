@@ -8,6 +8,7 @@
 
 use super::RedisHandler;
 use super::clients::ClientInfo;
+use crate::host;
 use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
 use crate::protocol::redis::{Call, Flag, Setting, SlowLogQuery};
 use crate::server::admission::Step;
@@ -277,7 +278,7 @@ impl RedisHandler {
         if self.collected.is_queueing() {
             return;
         }
-        let took = context.now.elapsed();
+        let took = host::now().duration_since(context.now);
         if log.is_slow(took) {
             let mut words = Vec::new();
             put_words(&mut words, call);

@@ -1,5 +1,6 @@
 //! `ACL`, as far as this node answers it from its own state.
 
+use crate::host;
 use crate::kv::hex;
 use crate::protocol::acl::{self, ACL_HELP, AclQuery, LeaseUse};
 use crate::protocol::redis::resp;
@@ -7,7 +8,6 @@ use crate::protocol::redis::{self, Action, Call};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
-use ring::rand::{SecureRandom, SystemRandom};
 
 impl RedisHandler {
     pub fn answer_acl(&mut self, context: &mut Context<'_>, query: AclQuery) -> Step {
@@ -70,7 +70,7 @@ fn try_command(
 
 fn new_password(digits: usize) -> String {
     let mut random = vec![0; digits.div_ceil(2)];
-    SystemRandom::new().fill(&mut random).expect("the kernel has random numbers");
+    host::fill_secret(&mut random);
     let mut password = hex(&random);
     password.truncate(digits);
     password

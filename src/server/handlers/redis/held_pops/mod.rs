@@ -11,6 +11,7 @@ mod settling;
 pub use settling::SETTLE_TICKET;
 
 use super::RedisHandler;
+use crate::host;
 use crate::kv::redis::{Invocation, RedisOp, Writing};
 use crate::kv::{Answer, Command, FailureCode, Holder, LEVEL_8, Protected, Request, is_pop};
 use crate::net::{ConnId, Net};
@@ -83,7 +84,7 @@ impl HeldPops {
             is_protecting: false,
             is_closing: false,
             answered: 0,
-            next_look: Instant::now(),
+            next_look: host::now(),
             silent_since: BTreeMap::new(),
         }
     }
@@ -239,7 +240,7 @@ impl RedisHandler {
         // The client may never have got its elements, or drops them because it could not record them.
         held.for_each_open(&self.consumer, |receipts| {
             if lacks_majority || receipts.taker == Taker::Scheduler {
-                receipts.ended_at = Some(Instant::now());
+                receipts.ended_at = Some(host::now());
             }
         });
         let is_sent_away = code == FailureCode::NoLeader && held.is_protecting;

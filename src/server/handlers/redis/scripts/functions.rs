@@ -2,6 +2,7 @@
 //! state, after a barrier ([`RedisHandler::may_lack_script`]).
 
 use super::WORK_PER_NANOSECOND;
+use crate::host;
 use crate::kv::following::FollowStep;
 use crate::kv::{
     AddPolicy, FUNCTIONS_CHANGE_BYTES_MAX, FunctionsChange, LEVEL_8, Library, Request,
@@ -15,7 +16,6 @@ use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::pending::Pending;
 use std::rc::Rc;
-use std::time::Instant;
 
 const IN_TRANSACTION: &str = "ERR a transaction cannot remove functions; nothing was removed";
 
@@ -70,8 +70,9 @@ impl RedisHandler {
 
 /// The client pays for the time of running them.
 fn examine(context: &mut Context<'_>, codes: Vec<Vec<u8>>) -> Result<Vec<Rc<Library>>, String> {
-    let began = Instant::now();
+    let began = host::now();
     let libraries = context.shared.redis.scripts.examine_libraries(codes);
-    context.shared.requests.work += began.elapsed().as_nanos() as u64 * WORK_PER_NANOSECOND;
+    context.shared.requests.work +=
+        host::now().duration_since(began).as_nanos() as u64 * WORK_PER_NANOSECOND;
     libraries
 }

@@ -14,6 +14,7 @@ mod transaction;
 use super::RedisHandler;
 use super::pending::Pending;
 use super::transactions::pending::PendingExec;
+use crate::host;
 use crate::kv::redis::Db;
 use crate::kv::{Answer, LEVEL_8, Request, RequestId};
 use crate::node::{Node, RequestKind, Ticket};
@@ -32,7 +33,6 @@ use crate::util::stamp::unix_ms;
 use pipeline::PendingScript;
 use runner::RunnerContext;
 use std::rc::Rc;
-use std::time::Instant;
 
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 const NO_MEMORY: &str = "OOM the loaded scripts would take more memory than is free (--memory-limit); \
@@ -221,9 +221,10 @@ fn follows_leader(node: &Node) -> bool {
 
 /// The client pays for the time of compiling.
 fn load_script(context: &mut Context<'_>, script: &Rc<Script>) -> Result<(), String> {
-    let began = Instant::now();
+    let began = host::now();
     let loaded = context.shared.redis.scripts.load(script);
-    context.shared.requests.work += began.elapsed().as_nanos() as u64 * WORK_PER_NANOSECOND;
+    context.shared.requests.work +=
+        host::now().duration_since(began).as_nanos() as u64 * WORK_PER_NANOSECOND;
     loaded
 }
 

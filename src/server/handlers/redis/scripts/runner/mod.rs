@@ -19,6 +19,7 @@ mod older_leader;
 
 use super::attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site};
 use crate::config::{Config, Tuning};
+use crate::host;
 use crate::kv::{
     Answer, Failure, FailureCode, Found, Key, Outcome, ReadOp, Request, STEPS_MAX, Store, UsedKey,
     WATCHED_KEYS_MAX,
@@ -147,7 +148,7 @@ impl ScriptRunner {
             heartbeat: config.heartbeat,
             wait_max: config.request_timeout / 2,
             excused: Duration::ZERO,
-            ran_until: Instant::now(),
+            ran_until: host::now(),
             time_max: Tuning::default().script_timeout,
         }
     }
@@ -201,7 +202,7 @@ impl ScriptRunner {
 
     /// Once per turn, before the flush. Returns the messages of scripts that have ended.
     pub fn run(&mut self, context: &mut RunnerContext<'_>) -> Messages {
-        let (began, mut published) = (Instant::now(), Vec::new());
+        let (began, mut published) = (host::now(), Vec::new());
         let waited = began - std::mem::replace(&mut self.ran_until, began);
         // A node that runs has a turn in every tick.
         let was_paused = waited > self.wait_max / 4;
@@ -244,7 +245,7 @@ impl ScriptRunner {
         }
         // Without a pause, a series of slow scripts would leave other clients one turn between two of
         // them, and a request needs several.
-        let ended = Instant::now();
+        let ended = host::now();
         self.ran_until = ended;
         if ended - began >= PULSE_EVERY.max(self.tick) {
             self.excused += ended - began;
@@ -333,7 +334,7 @@ impl ScriptRunner {
             context.node.set_time(job.met_due_key_at.unwrap_or(wall_ms));
             published.extend(self.run_at_leader(job, term, context));
             context.node.set_time(wall_ms);
-            if Instant::now() >= until {
+            if host::now() >= until {
                 break;
             }
         }

@@ -9,6 +9,7 @@
 use super::{
     Awaited, InFlight, Job, Messages, ReplyForm, RunnerContext, ScriptRunner, attempt_id, finish,
 };
+use crate::host;
 use crate::kv::{Answer, Key, Request};
 use crate::node::{Node, Routing, Ticket};
 use crate::raft::Index;
@@ -51,7 +52,7 @@ impl ScriptRunner {
         }
         let Some(CatchUp { asked_at, .. }) = self.catch_up.take() else {
             let (ticket, read) = (self.next_ticket(), Request::barrier());
-            self.catch_up = Some(CatchUp { ticket, asked_at: Instant::now(), index: None });
+            self.catch_up = Some(CatchUp { ticket, asked_at: host::now(), index: None });
             context.node.request(ticket, read, Routing::Forward { client: RUNNER, after: 0 });
             return;
         };
@@ -62,7 +63,7 @@ impl ScriptRunner {
                 context.node.reroute_script(job.request);
             } else if has_time && job.arrived <= asked_at && !job.uses_any(&written) {
                 published.extend(self.run_at_follower(job, &mut written, context));
-                has_time = self.has_capacity() && Instant::now() < until;
+                has_time = self.has_capacity() && host::now() < until;
             } else {
                 self.queue.push_back(job);
             }

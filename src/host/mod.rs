@@ -1,0 +1,61 @@
+//! The seam between a server and its machine: clocks, sockets, signals, secrets and the resident memory.
+//!
+//! In an ordinary build, each function here is its system call, and the module is private. With the
+//! feature `simulation`, which only the tests enable, a thread can run a server on a simulated machine.
+//! The two other inputs need no code here: the disk is the parameter `D` of the server, and other
+//! randomness comes from `fastrand`'s generator of the thread, which a simulator seeds.
+
+mod acknowledged;
+#[cfg(feature = "simulation")]
+pub mod simulation;
+pub(crate) mod sockets;
+
+use ring::rand::{SecureRandom, SystemRandom};
+use rustix::time::{ClockId, clock_gettime};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// Returns from the function with this value, if the thread runs a simulated machine.
+macro_rules! return_if_simulated {
+    (|$host:pat_param| $value:expr) => {
+        #[cfg(feature = "simulation")]
+        if let Some($host) = $crate::host::simulation::current() {
+            return $value;
+        }
+    };
+}
+pub(crate) use return_if_simulated;
+
+/// The monotonic clock.
+#[inline]
+pub fn now() -> Instant {
+    return_if_simulated!(|host| *simulation::BOOT + host.since_boot());
+    Instant::now()
+}
+
+/// The time since the machine started. Unlike [`now`], it goes on while the machine is suspended.
+pub(crate) fn since_boot() -> Duration {
+    read_clock(ClockId::Boottime)
+}
+
+/// The CPU time of this thread.
+pub(crate) fn cpu_time() -> Duration {
+    read_clock(ClockId::ThreadCPUTime)
+}
+
+#[inline]
+fn read_clock(clock: ClockId) -> Duration {
+    return_if_simulated!(|host| host.since_boot());
+    Duration::try_from(clock_gettime(clock)).expect("these clocks begin at zero")
+}
+
+/// The time since 1970. A clock before that is wrong, and counts as 1970.
+pub fn unix_time() -> Duration {
+    return_if_simulated!(|host| host.unix_time());
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Fills a key, a nonce or a password with random bytes that nobody can predict.
+pub(crate) fn fill_secret(bytes: &mut [u8]) {
+    return_if_simulated!(|_| fastrand::fill(bytes));
+    SystemRandom::new().fill(bytes).expect("the kernel has random numbers");
+}

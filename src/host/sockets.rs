@@ -1,0 +1,153 @@
+//! The TCP sockets of a server. In an ordinary build each enum has one variant, and so costs nothing.
+
+use super::return_if_simulated;
+use mio::event::Source;
+use mio::{Interest, Registry, Token};
+use socket2::SockRef;
+use std::io::{self, IoSlice, Read, Write};
+use std::net::{Shutdown, SocketAddr};
+use std::time::Duration;
+
+#[derive(Debug)]
+pub(crate) enum TcpListener {
+    Kernel(mio::net::TcpListener),
+    #[cfg(feature = "simulation")]
+    Simulated(Box<dyn super::simulation::Listener>),
+}
+
+pub(crate) enum TcpStream {
+    Kernel(mio::net::TcpStream),
+    #[cfg(feature = "simulation")]
+    Simulated(Box<dyn super::simulation::Socket>),
+}
+
+/// Evaluates an expression for a socket of the kernel, and the same or another for a simulated one.
+macro_rules! either {
+    ($self:ident, |$socket:ident| $both:expr) => {
+        either!($self, |$socket| $both, |$socket| $both)
+    };
+    ($self:ident, |$kernel:ident| $real:expr, |$simulated:pat_param| $other:expr) => {
+        match $self {
+            Self::Kernel($kernel) => $real,
+            #[cfg(feature = "simulation")]
+            Self::Simulated($simulated) => $other,
+        }
+    };
+}
+
+impl TcpListener {
+    pub fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        either!(
+            self,
+            |it| it.accept().map(|(stream, remote)| (TcpStream::Kernel(stream), remote)),
+            |it| {
+                let stream = it.accept()?;
+                stream.peer_addr().map(|remote| (TcpStream::Simulated(stream), remote))
+            }
+        )
+    }
+
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        either!(self, |it| it.local_addr())
+    }
+
+    pub fn watch(&mut self, registry: &Registry, token: Token) -> io::Result<()> {
+        either!(self, |it| registry.register(it, token, Interest::READABLE), |_| Ok(()))
+    }
+}
+
+impl TcpStream {
+    pub fn connect(to: SocketAddr) -> io::Result<Self> {
+        return_if_simulated!(|host| Ok(TcpStream::Simulated(host.connect(to))));
+        mio::net::TcpStream::connect(to).map(TcpStream::Kernel)
+    }
+
+    /// `None`: the socket is simulated, and has no options to tune.
+    pub fn options(&self) -> Option<SockRef<'_>> {
+        either!(self, |it| Some(SockRef::from(it)), |_| None)
+    }
+
+    pub fn set_user_timeout(&self, timeout: Duration) -> io::Result<()> {
+        either!(self, |it| SockRef::from(it).set_tcp_user_timeout(Some(timeout))?, |it| it
+            .set_user_timeout(timeout));
+        Ok(())
+    }
+
+    pub fn shut_sending(&self) -> io::Result<()> {
+        either!(self, |it| it.shutdown(Shutdown::Write)?, |it| it.shut_sending());
+        Ok(())
+    }
+
+    /// Whether the other side has acknowledged all bytes. `None`: the kernel does not say.
+    pub fn is_acknowledged(&self) -> Option<bool> {
+        either!(self, |it| is_acknowledged(it), |it| Some(it.is_acknowledged()))
+    }
+
+    pub fn peek(&self, place: &mut [u8]) -> io::Result<usize> {
+        either!(self, |it| it.peek(place))
+    }
+
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        either!(self, |it| it.local_addr())
+    }
+
+    pub fn peer_addr(&self) -> io::Result<SocketAddr> {
+        either!(self, |it| it.peer_addr())
+    }
+
+    pub fn take_error(&self) -> io::Result<Option<io::Error>> {
+        either!(self, |it| it.take_error())
+    }
+}
+
+fn is_acknowledged(socket: &mio::net::TcpStream) -> Option<bool> {
+    let ends = socket.local_addr().ok().zip(socket.peer_addr().ok());
+    let bytes = ends.and_then(|it| super::acknowledged::unacknowledged_bytes(it.0, it.1));
+    // A socket that was reset has dropped its bytes, and has no peer.
+    if socket.peer_addr().is_err() { Some(false) } else { bytes.map(|bytes| bytes == 0) }
+}
+
+impl Read for TcpStream {
+    #[inline]
+    fn read(&mut self, place: &mut [u8]) -> io::Result<usize> {
+        either!(self, |it| it.read(place))
+    }
+}
+
+impl Write for TcpStream {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        either!(self, |it| it.write(bytes))
+    }
+
+    #[inline]
+    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        either!(self, |it| it.write_vectored(parts))
+    }
+
+    #[inline]
+    fn flush(&mut self) -> io::Result<()> {
+        either!(self, |it| it.flush())
+    }
+}
+
+impl Source for TcpStream {
+    fn register(&mut self, registry: &Registry, token: Token, wanted: Interest) -> io::Result<()> {
+        either!(self, |it| it.register(registry, token, wanted)?, |it| it.watch(token.0));
+        Ok(())
+    }
+
+    fn reregister(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        wanted: Interest,
+    ) -> io::Result<()> {
+        either!(self, |it| it.reregister(registry, token, wanted)?, |it| it.watch(token.0));
+        Ok(())
+    }
+
+    fn deregister(&mut self, registry: &Registry) -> io::Result<()> {
+        either!(self, |it| it.deregister(registry), |_| Ok(()))
+    }
+}
