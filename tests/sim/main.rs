@@ -1,17 +1,18 @@
 //! Whole clusters in a simulated world: the real `Replica`, with the worst networks, disks, clocks and
-//! clients. One seed makes one run, and repeats it exactly.
+//! clients. One seed makes one run, and repeats it exactly. `server/` does the same for the whole `Server`.
 //!
 //! - `cargo test --test sim`: some hundred runs, from a random seed that the test prints
 //! - `SIM_SEED=7 cargo test --test sim`: that run; `SIM_TRACE=1` also prints its events
 //! - `SIM_RUNS=20000`: this many runs, from `SIM_SEED` or a random seed on
 //! - `SIM_SECONDS=60`: as many runs as begin within this time
+//! - `SIM_FAILURES=20`: go on until so many runs have failed
 //! - `SIM_THREADS=1`: so many runs at once
 //! - `--profile sim`: compiles for longer, and runs faster
 //!
 //! Without `SIM_SEED`, each call simulates new clusters, so the latest change need not be the cause of
 //! a failure.
 //!
-//! # What no run reaches
+//! # What no run of `Replica` reaches
 //!
 //! - The real disk, and the file `leave`: `tests/e2e/cluster/`, `tests/core/wal/`,
 //!   `tests/core/replica/`.
@@ -52,6 +53,8 @@
 #[path = "../support"]
 mod support {
     pub mod mem_disk;
+    pub mod resp;
+    pub use crate::server::processes;
 }
 
 mod budget;
@@ -84,17 +87,14 @@ mod redis;
 mod reference;
 mod revisions;
 mod schedule;
+mod seeds;
+mod server;
 mod trace;
 mod turn;
 mod world;
 
 use faults::Counts;
-use std::collections::BTreeSet;
-use std::io::Write;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use seeds::say;
 use world::{Report, run};
 
 /// Runs if `SIM_RUNS` does not say otherwise.
@@ -102,19 +102,12 @@ const RUNS: u64 = 500;
 /// This many runs have every kind of fault. The rarest one, a change of members that is truncated,
 /// happens in 1 run out of 170.
 const RUNS_THAT_MEET_ALL: u64 = 2000;
-/// Seeds that the second test runs twice.
-const REPEATED: u64 = 10;
-/// Runs at once, if `SIM_THREADS` does not say otherwise.
-const THREADS: u64 = 2;
 /// If more runs than one out of this many have no answer in time, the faults are too many.
 const RUNS_PER_VOID_ONE: u64 = 100;
-/// Random seeds are short, so that people can type them.
-const SEED_MAX: u64 = 1_000_000_000;
 
 /// The sum of many runs.
 #[derive(Debug, Default)]
 struct Sum {
-    runs: u64,
     faults: Counts,
     events: u64,
     terms_led: u64,
@@ -125,12 +118,10 @@ struct Sum {
     slowest_calm: (u64, u64),
     undecided: u64,
     void: u64,
-    failures: Vec<(u64, String)>,
 }
 
 impl Sum {
     fn add(&mut self, seed: u64, report: &Report) {
-        self.runs += 1;
         self.faults.merge(&report.faults);
         self.events += report.events;
         self.terms_led += report.terms_led;
@@ -143,80 +134,17 @@ impl Sum {
     }
 }
 
-/// An environment variable that is a number.
-fn number(name: &str) -> Option<u64> {
-    let text = std::env::var(name).ok()?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{name} is {text:?}, which is not a number")))
-}
-
-/// Prints past the test harness, which hides the output of tests that pass.
-fn say(line: &str) {
-    let _ = writeln!(std::io::stderr(), "{line}");
-}
-
-fn try_run(seed: u64, is_told: bool) -> Result<Report, String> {
-    catch_unwind(AssertUnwindSafe(|| run(seed, is_told))).map_err(|panic| {
-        let text = panic.downcast_ref::<String>().cloned();
-        text.or_else(|| panic.downcast_ref::<&str>().map(|text| text.to_string()))
-            .unwrap_or_else(|| "a panic without a message".to_owned())
-    })
-}
-
-/// Runs up to `runs` seeds from `first` on, until one fails or the time is over.
-fn run_all(first: u64, runs: u64, end: Option<Instant>, is_told: bool) -> Sum {
-    let (next, has_failed) = (AtomicU64::new(0), AtomicBool::new(false));
-    let sum = Mutex::new(Sum::default());
-    std::thread::scope(|scope| {
-        for _ in 0..number("SIM_THREADS").unwrap_or(THREADS) {
-            scope.spawn(|| {
-                let is_over = || end.is_some_and(|end| Instant::now() >= end);
-                while !has_failed.load(Ordering::Relaxed) && !is_over() {
-                    let offset = next.fetch_add(1, Ordering::Relaxed);
-                    if offset >= runs {
-                        return;
-                    }
-                    let seed = first.wrapping_add(offset);
-                    let result = try_run(seed, is_told);
-                    let mut sum = sum.lock().expect("no run panics with the lock");
-                    match result {
-                        Ok(report) => sum.add(seed, &report),
-                        Err(rule) => {
-                            has_failed.store(true, Ordering::Relaxed);
-                            sum.failures.push((seed, rule));
-                        }
-                    }
-                }
-            });
-        }
-    });
-    sum.into_inner().expect("no run panics with the lock")
-}
-
 #[test]
 fn clusters_keep_every_promise_under_every_fault() {
-    let (seed, seconds) = (number("SIM_SEED"), number("SIM_SECONDS"));
-    let runs = number("SIM_RUNS").unwrap_or(match (seconds, seed) {
-        (Some(_), _) => u64::MAX,
-        (None, Some(_)) => 1,
-        (None, None) => RUNS,
-    });
-    let first = seed.unwrap_or_else(|| fastrand::u64(..SEED_MAX));
-    let begun = Instant::now();
-    let end = seconds.map(|seconds| begun + Duration::from_secs(seconds));
-    let is_told = number("SIM_TRACE").is_some_and(|value| value > 0);
-    let mut sum = run_all(first, runs, end, is_told && runs == 1);
-    sum.failures.sort_unstable();
-    if let Some((seed, rule)) = sum.failures.first() {
-        say(&format!("SIM_SEED={seed} breaks a rule: {rule}\nit was run {}", seed - first + 1));
-        panic!("SIM_SEED={seed} {rule}");
-    }
-    let Sum { runs, faults, events, terms_led, committed, answered, unknown, .. } = sum;
+    let mut sum = Sum::default();
+    let search = seeds::search(RUNS, run, |seed, report| sum.add(seed, &report));
+    let runs = search.runs;
+    let Sum { faults, events, terms_led, committed, answered, unknown, .. } = sum;
     say(&format!(
-        "\n{runs} runs from SIM_SEED={first} in {:.1} s: {events} events, {terms_led} terms with a \
+        "\n{search}: {events} events, {terms_led} terms with a \
          leader, {committed} entries, {answered} answers, {unknown} unknown outcomes; well again \
          within {} ms (SIM_SEED={}); {} histories too unclear to decide; {} runs without an \
          answer before the faults ended\n{faults}",
-        begun.elapsed().as_secs_f64(),
         sum.slowest_calm.0 / 1000,
         sum.slowest_calm.1,
         sum.undecided,
@@ -231,13 +159,5 @@ fn clusters_keep_every_promise_under_every_fault() {
 
 #[test]
 fn a_seed_repeats_a_run_exactly() {
-    let first = number("SIM_SEED").unwrap_or_else(|| fastrand::u64(..SEED_MAX));
-    let mut hashes = BTreeSet::new();
-    for seed in first..first + REPEATED {
-        let [one, two] = [(); 2]
-            .map(|()| try_run(seed, false).unwrap_or_else(|e| panic!("SIM_SEED={seed} {e}")));
-        assert_eq!(one, two, "SIM_SEED={seed}");
-        hashes.insert(one.hash);
-    }
-    assert_eq!(hashes.len() as u64, REPEATED, "different seeds from {first} on, different runs");
+    seeds::assert_repeated(run, |report| report.hash);
 }

@@ -1,7 +1,7 @@
 //! The events that have not happened yet, in the order of their times. If two have the same time, the
 //! one that was scheduled first comes first.
 
-use super::world::{Event, Micros};
+use super::world::Micros;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -11,14 +11,19 @@ const NUMBER_BITS: u32 = 28;
 /// The latest time that fits: 19 hours. No run gets there.
 const NEVER: Micros = u64::MAX >> NUMBER_BITS;
 
-#[derive(Default)]
-pub struct Schedule {
+pub struct Schedule<Event> {
     places: BinaryHeap<Reverse<u64>>,
     /// By their numbers. `None` has happened.
     events: Vec<Option<Box<Event>>>,
 }
 
-impl Schedule {
+impl<Event> Default for Schedule<Event> {
+    fn default() -> Self {
+        Schedule { places: BinaryHeap::new(), events: Vec::new() }
+    }
+}
+
+impl<Event> Schedule<Event> {
     /// Events so far, with those that have happened.
     pub fn count(&self) -> u64 {
         self.events.len() as u64

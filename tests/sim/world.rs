@@ -194,7 +194,7 @@ pub struct Host {
 pub struct World {
     pub swarm: Swarm,
     pub now: Micros,
-    events: Schedule,
+    events: Schedule<Event>,
     pub hosts: Vec<Host>,
     pub network: Network,
     pub transfers: Transfers,

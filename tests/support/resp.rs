@@ -1,11 +1,11 @@
-//! A very small RESP client for tests with real processes.
+//! A very small RESP client for tests with real or simulated servers.
 
-use crate::support::processes::Cluster;
+use crate::support::processes::{Cluster, Stream};
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::net::Shutdown;
 
 pub struct Resp {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Stream>,
 }
 
 /// A reply as text: `+OK`, `:1`, a bulk string as it is, `(nil)`, an aggregate in brackets.
@@ -21,7 +21,7 @@ impl Resp {
         Resp::over(cluster.connect(node))
     }
 
-    pub fn over(stream: TcpStream) -> Self {
+    pub fn over(stream: Stream) -> Self {
         Resp { stream: BufReader::new(stream) }
     }
 

@@ -5,16 +5,18 @@
 
 pub mod forger;
 pub mod http;
+mod observed;
 pub mod redis;
+
+pub use observed::{Info, QUICK, STEADY};
+pub use std::net::TcpStream as Stream;
 
 use raftkv::client::{Client, ClientConfig};
 use raftkv::net::ResolverConfig;
 use rustix::process::{Pid, Signal, kill_process};
 use socket2::{Domain, Socket, Type};
-use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -23,12 +25,6 @@ use std::time::{Duration, Instant};
 
 /// On a machine that works at all, no condition here takes longer.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-
-/// Elections after a crash are quick. But no disk that stands still for a moment costs a leader its place.
-pub const QUICK: [&str; 4] = ["--heartbeat", "20ms", "--election", "500ms"];
-
-/// With these timeouts, no node campaigns only because the machine is busy.
-pub const STEADY: [&str; 4] = ["--heartbeat", "100ms", "--election", "2s"];
 
 pub struct Cluster {
     dir: PathBuf,
@@ -42,8 +38,6 @@ pub struct Cluster {
     nodes: Vec<Option<Child>>,
     flags: Vec<String>,
 }
-
-pub type Info = BTreeMap<String, String>;
 
 impl Cluster {
     /// Starts `size` nodes, each with these flags.
@@ -250,83 +244,13 @@ impl Cluster {
     }
 
     pub fn connect(&self, node: usize) -> TcpStream {
-        let stream = TcpStream::connect(self.address(node)).expect("the node accepts");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout is set");
-        stream
+        self.try_connect(node).expect("the node accepts")
     }
 
-    /// What `echo LINES | nc HOST PORT` prints.
-    pub fn nc(&self, node: usize, lines: &str) -> String {
-        try_nc(&self.address(node), lines).expect("the node answers and closes")
-    }
-
-    /// The fields of `INFO`, or `None` while the node does not answer.
-    pub fn info(&self, node: usize) -> Option<Info> {
-        let text = try_nc(&self.address(node), "INFO\n").ok()?;
-        let pair = |line: &str| {
-            line.split_once(':').map(|(name, value)| (name.to_string(), value.to_string()))
-        };
-        let info: Info = text.lines().filter_map(pair).collect();
-        info.contains_key("raft_role").then_some(info)
-    }
-
-    /// Waits until all running nodes agree on a leader that says so itself, and returns it.
-    pub fn await_leader(&self) -> usize {
-        let running = self.running();
-        self.await_leader_among(&running)
-    }
-
-    pub fn await_leader_among(&self, nodes: &[usize]) -> usize {
-        let mut leader = None;
-        await_condition(&format!("nodes {nodes:?} to agree on a leader"), || {
-            let infos: Option<Vec<Info>> = nodes.iter().map(|node| self.info(*node)).collect();
-            let Some(infos) = infos else { return false };
-            let said: Vec<&str> = infos.iter().map(|info| info["raft_leader"].as_str()).collect();
-            let Ok(named) = said[0].parse::<usize>() else { return false };
-            let terms_agree = infos.iter().all(|info| info["raft_term"] == infos[0]["raft_term"]);
-            let leads = nodes
-                .iter()
-                .position(|node| *node == named)
-                .is_some_and(|at| infos[at]["raft_role"] == "leader");
-            leader = Some(named);
-            leads && terms_agree && said.iter().all(|other| *other == said[0])
-        });
-        leader.expect("the condition held")
-    }
-
-    /// Waits until exactly these nodes are members, all of them are voters, and all follow one leader.
-    pub fn await_voters(&self, voters: &[usize]) -> usize {
-        let names: Vec<String> = voters.iter().map(|node| format!("member_raft-{node}")).collect();
-        await_condition(&format!("{voters:?} to be the voters"), || {
-            voters.iter().all(|node| {
-                let Some(info) = self.info(*node) else { return false };
-                let listed = info.keys().filter(|key| key.starts_with("member_")).count();
-                let votes = |name: &String| {
-                    info.get(name).is_some_and(|member| member.starts_with("voter,"))
-                };
-                let role = info["raft_role"].as_str();
-                listed == names.len()
-                    && names.iter().all(votes)
-                    && ["leader", "follower"].contains(&role)
-            })
-        });
-        self.await_leader_among(voters)
-    }
-
-    /// Waits until every running node has applied as much as the others, and returns how much.
-    pub fn await_same_applied(&self) -> u64 {
-        let mut applied = Vec::new();
-        await_condition("all nodes to apply the same", || {
-            let number = |info: &Info, name: &str| info[name].parse::<u64>().expect("a number");
-            let infos: Option<Vec<Info>> =
-                self.running().into_iter().map(|node| self.info(node)).collect();
-            let Some(infos) = infos else { return false };
-            applied = infos.iter().map(|info| number(info, "raft_last_applied")).collect();
-            let last: Vec<u64> =
-                infos.iter().map(|info| number(info, "raft_last_log_index")).collect();
-            applied.iter().chain(&last).all(|index| *index == applied[0])
-        });
-        applied[0]
+    fn try_connect(&self, node: usize) -> std::io::Result<TcpStream> {
+        let stream = TcpStream::connect(self.address(node))?;
+        stream.set_read_timeout(Some(PATIENCE))?;
+        Ok(stream)
     }
 
     /// A client that knows all nodes, and keeps trying for [`PATIENCE`].
@@ -383,16 +307,6 @@ fn is_free(port: u16) -> bool {
     let probe = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     probe.set_reuse_address(true).expect("every socket has this option");
     probe.bind(&SocketAddr::from(([127, 0, 0, 1], port)).into()).is_ok()
-}
-
-fn try_nc(address: &str, lines: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.write_all(lines.as_bytes())?;
-    stream.shutdown(Shutdown::Write)?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
 }
 
 /// Waits until `holds` returns true.

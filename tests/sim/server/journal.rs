@@ -1,0 +1,75 @@
+//! What the checks know beyond what clients see: the committed log, and who had a leader when.
+//!
+//! Each write has a *tag* such as `<17>` among its words, and no later tag follows it in its entry. So
+//! the log proposes an order of the writes, which `oracle.rs` then proves or refutes.
+
+use crate::world::Micros;
+use raftkv::kv::{LeaseId, Machine, Outcome};
+use raftkv::raft::{Payload, Raft, Term};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+#[derive(Default)]
+pub struct Journal {
+    pub state: Machine,
+    /// The tags of the entries that took effect.
+    pub tags: Vec<usize>,
+    /// For each lease, the end of the turn that committed its removal.
+    pub leases: BTreeMap<LeaseId, Option<Micros>>,
+    /// For the nodes that know no leader: from the end of their first such turn to the start of the
+    /// last.
+    pub leaderless: BTreeMap<usize, Range<Micros>>,
+    /// The last time that a node knew no leader, or a term began.
+    pub unsettled_at: Micros,
+    term: Term,
+}
+
+pub fn tag(number: usize) -> String {
+    format!("<{number:06}>")
+}
+
+pub fn last_tag(bytes: &[u8]) -> Option<usize> {
+    let number =
+        |it: &[u8]| str::from_utf8(it.strip_prefix(b"<")?.strip_suffix(b">")?).ok()?.parse().ok();
+    bytes.windows(tag(0).len()).rev().find_map(number)
+}
+
+impl Journal {
+    pub fn observe(&mut self, node: usize, raft: &Raft, turn: Range<Micros>) {
+        if raft.leader().is_none() || raft.term() > self.term {
+            self.unsettled_at = turn.end.max(self.unsettled_at);
+            self.term = raft.term().max(self.term);
+        }
+        match raft.leader() {
+            None => self.leaderless.entry(node).or_insert(turn.end..turn.end).end = turn.start,
+            Some(_) => drop(self.leaderless.remove(&node)),
+        }
+        for index in self.state.applied() + 1..=raft.commit_index() {
+            let entry = raft
+                .log()
+                .get(index)
+                .expect("the first node that commits an entry has it in memory");
+            let executed = self.state.apply(entry).expect("a committed entry can be applied");
+            if let (Payload::Command(command), Some(executed)) = (&entry.payload, executed)
+                && has_taken_effect(command, &executed.outcome)
+            {
+                self.tags.extend(last_tag(command));
+            }
+            let leases = self.state.store().leases();
+            self.leases.extend(leases.iter().map(|(id, _)| (id, None)));
+            for (_, ended) in self.leases.iter_mut().filter(|(id, _)| leases.get(**id).is_none()) {
+                ended.get_or_insert(turn.end);
+            }
+        }
+    }
+}
+
+/// A script that has met a conflict, and a blocking pop that has found nothing, get a further entry.
+fn has_taken_effect(command: &[u8], outcome: &Outcome) -> bool {
+    let is_blocking = || command.windows(5).any(|it| it == b"blpop" || it == b"bzpop");
+    match outcome {
+        Outcome::Transaction(None) | Outcome::Refused(_) => false,
+        Outcome::Etcd(Ok(reply)) => !(reply == b"*-1\r\n" && is_blocking()),
+        _ => true,
+    }
+}

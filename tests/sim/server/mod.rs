@@ -1,0 +1,230 @@
+//! Whole servers in a simulated world: the real `Server` with its handlers, scripts and network code,
+//! and clients that speak real bytes at any node. `src/host/` is the seam.
+//!
+//! `cargo test --test sim servers_behave` takes the variables of `main.rs`. A run draws the same `Swarm`
+//! as one of the faster simulator, and uses its disk. `scenarios/` has tests without random faults, in
+//! which time costs nothing.
+//!
+//! No run has TLS, logins, DNS, the binary protocol of clients, or a change of members. The resident
+//! memory is a figure that the run sets.
+
+mod client;
+mod cluster;
+mod etcd;
+mod grpc;
+mod journal;
+mod listeners;
+mod logging;
+mod machine;
+mod nemesis;
+mod oracle;
+mod pipelines;
+pub mod processes;
+mod scenarios;
+mod tcp;
+
+use crate::faults::Swarm;
+use crate::seeds::{self, say};
+use crate::trace::Trace;
+use crate::world::{MS, Micros};
+use client::Client;
+use cluster::{Cluster, Task, join};
+use oracle::{Operation, Outcome};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Runs if `SIM_RUNS` does not say otherwise.
+const RUNS: u64 = 100;
+/// What so many runs must have seen, or else a check never applies.
+const EXPECTED: [&str; 7] = [
+    "a cache is right",
+    "a lease ends on time",
+    "a subscriber has all messages",
+    "a watch has all changes",
+    "an abandoned operation",
+    "an answered operation",
+    "workers have all jobs",
+];
+
+type Counts = BTreeMap<String, u64>;
+
+/// What the clients and the faults of one run share.
+struct Run {
+    cluster: Cluster,
+    swarm: Swarm,
+    has_unequal_memory: bool,
+    history: RefCell<Vec<Operation>>,
+    counts: RefCell<Counts>,
+    /// From then on, no fault and no write begins.
+    healed_at: Micros,
+    is_calm: Cell<bool>,
+    /// The faults that may keep a leader from its work now, and when the last one has ceased to.
+    disturbances: Cell<u32>,
+    recovered_at: Cell<Micros>,
+    restarting: RefCell<BTreeSet<usize>>,
+}
+
+impl Run {
+    fn draw(seed: u64, is_told: bool) -> Run {
+        let mut swarm = Swarm::draw(&mut fastrand::Rng::with_seed(seed));
+        swarm.strikes.retain(|(strike, _)| nemesis::STRIKES.contains(strike));
+        let cluster = Cluster::stopped(seed, swarm.nodes as usize, &[], Trace::new(is_told));
+        cluster.tcp.borrow_mut().latency = swarm.latency;
+        // One kind alone leaves the checks of time in force for longer.
+        if fastrand::u8(..4) == 0 {
+            swarm.strikes = Vec::from_iter(fastrand::choice(nemesis::STRIKES).zip(Some(50 * MS)));
+        }
+        let has_unequal_memory = swarm.nodes > 1 && fastrand::u8(..6) == 0;
+        let any = |choices: [&'static str; 2]| choices[fastrand::usize(..2)];
+        let flags = [
+            ["--lease-reads", if swarm.lease_reads { "on" } else { "off" }],
+            ["--snapshot-log-bytes", any(["16KiB", "1MiB"])],
+            ["--request-timeout", any(["1s", "5s"])],
+            ["--notify-keyspace-events", any(["KEA", "Ex"])],
+        ];
+        for (number, node) in cluster.nodes.iter().enumerate() {
+            let is_small = has_unequal_memory && number == 1;
+            let memory = ["--memory-limit", if is_small { "96MiB" } else { "1GiB" }];
+            node.flags.replace(
+                flags.iter().chain([&memory]).flatten().map(|it| it.to_string()).collect(),
+            );
+            node.machine.resident_bytes.set(if is_small { 70 << 20 } else { 86 << 20 });
+            node.machine
+                .disk_latency
+                .set(fastrand::u64(swarm.disk_latency.0..=swarm.disk_latency.1));
+            cluster.start_node(number);
+        }
+        cluster.run(cluster.await_leader());
+        let healed_at = cluster.now() + swarm.duration;
+        let (history, counts, is_calm, disturbances, recovered_at, restarting) = Default::default();
+        Run {
+            cluster,
+            swarm,
+            has_unequal_memory,
+            history,
+            counts,
+            healed_at,
+            is_calm,
+            disturbances,
+            recovered_at,
+            restarting,
+        }
+    }
+
+    fn count(&self, what: &str) {
+        *self.counts.borrow_mut().entry(what.to_owned()).or_default() += 1;
+    }
+
+    fn is_healed(&self) -> bool {
+        self.cluster.now() >= self.healed_at
+    }
+
+    /// Whether all faults have ended, and the cluster has had time to recover.
+    fn is_calm(&self) -> bool {
+        self.is_calm.get()
+    }
+
+    async fn await_calm(&self) {
+        self.cluster.await_condition("the end of the faults", async || self.is_calm()).await;
+    }
+
+    fn disturbed_at(&self) -> Micros {
+        let recovered_at =
+            if self.disturbances.get() > 0 { Micros::MAX } else { self.recovered_at.get() };
+        recovered_at.max(self.cluster.journal.borrow().unsettled_at)
+    }
+
+    /// As through a balancer, after a short delay.
+    async fn connect(&self) -> Client<'_> {
+        self.cluster.sleep(fastrand::u64(MS..50 * MS)).await;
+        let mut client = self.cluster.connect(fastrand::usize(..self.cluster.nodes.len()));
+        client.timeout = [100, 300, 1000, 10_000][fastrand::usize(..4)] * MS;
+        client
+    }
+
+    /// Adds an operation to the history. Returns its number and its commands.
+    fn begin(&self, connection: usize, template: &str) -> (usize, Vec<String>) {
+        let mut history = self.history.borrow_mut();
+        let tagged = template.replace('#', &journal::tag(history.len()));
+        let lines: Vec<String> = tagged.split(';').map(str::to_owned).collect();
+        let (is_write, sent_at) = (template.contains('#'), self.cluster.now());
+        history.push(Operation {
+            connection,
+            lines: lines.clone(),
+            is_write,
+            sent_at,
+            outcome: Outcome::Unknown,
+        });
+        (history.len() - 1, lines)
+    }
+
+    /// The client has just given up. What its node could not pass on before it knew that must never run.
+    async fn abandon(&self, node: usize, operations: impl IntoIterator<Item = usize>) {
+        let known_at = self.cluster.now() + self.swarm.latency.1 + 30 * MS;
+        self.cluster.sleep(known_at + 20 * MS - self.cluster.now()).await;
+        let Some(leaderless) = self.cluster.journal.borrow().leaderless.get(&node).cloned() else {
+            return;
+        };
+        for number in operations {
+            let operation = &mut self.history.borrow_mut()[number];
+            if operation.outcome == Outcome::Unknown
+                && leaderless.contains(&operation.sent_at)
+                && leaderless.contains(&known_at)
+            {
+                operation.outcome =
+                    Outcome::NotDone("its client left while it waited for a leader".to_owned());
+                self.count("an abandoned operation");
+            }
+        }
+    }
+}
+
+/// Returns a hash of all bytes that were sent, and what has happened how often.
+fn run(seed: u64, is_told: bool) -> (u64, Counts) {
+    logging::print_lines(is_told);
+    let run = &Run::draw(seed, is_told);
+    let mut tasks: Vec<Task<'_>> = vec![
+        Box::pin(listeners::publish_and_subscribe(run)),
+        Box::pin(listeners::cache(run)),
+        Box::pin(listeners::work_on_protected_queue(run)),
+        Box::pin(etcd::put_and_get(run)),
+        Box::pin(etcd::watch(run)),
+        Box::pin(etcd::own_leases(run)),
+    ];
+    tasks.retain(|_| fastrand::u8(..3) > 0);
+    tasks.extend(
+        (0..run.swarm.clients.min(4)).map(|_| Box::pin(pipelines::send_pipelines(run)) as Task<'_>),
+    );
+    tasks.push(Box::pin(pipelines::read_everything(run)));
+    tasks.push(Box::pin(nemesis::strike_and_heal(run)));
+    run.cluster.run(join(tasks));
+    logging::print_lines(false);
+    let history = run.history.borrow();
+    oracle::check(&history, &run.cluster.journal.borrow().tags);
+    for operation in history.iter() {
+        run.count(match operation.outcome {
+            Outcome::Done { .. } => "an answered operation",
+            Outcome::NotDone(_) => "an operation that was not done",
+            Outcome::Unknown => "an operation with an unknown outcome",
+        });
+    }
+    (run.cluster.tcp.borrow().trace.hash(), run.counts.take())
+}
+
+#[test]
+fn servers_behave_as_one_under_every_fault() {
+    let mut sum = Counts::new();
+    let search = seeds::search(RUNS, run, |_, (_, counts)| {
+        counts.into_iter().for_each(|(what, times)| *sum.entry(what).or_default() += times);
+    });
+    let lines: String = sum.iter().map(|(what, times)| format!("\n{times:>10}  {what}")).collect();
+    say(&format!("\nwhole servers, {search}:{lines}"));
+    for what in EXPECTED.iter().filter(|_| search.runs >= 3 * RUNS) {
+        assert!(sum.contains_key(*what), "never happened: {what}");
+    }
+}
+
+#[test]
+fn a_seed_repeats_every_byte_of_whole_servers() {
+    seeds::assert_repeated(run, |(hash, _)| *hash);
+}

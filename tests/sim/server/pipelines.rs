@@ -1,0 +1,191 @@
+//! Clients that send pipelines of all families of commands to any node, time out, and leave.
+
+use super::Run;
+use super::client::{Client, Lost};
+use super::oracle::Outcome;
+use crate::world::MS;
+
+/// `#` becomes the tag, `?` one of two digits, and `;` separates the commands of one operation. A write
+/// that takes no value names its tag as a further key or member.
+const WRITES: &[&str] = &[
+    "SET s? #",
+    "SET s? # GET",
+    "SET s? # NX",
+    "SET s? # XX PX 100000000",
+    "APPEND s? #",
+    "MSET s0 # s1 #",
+    "SETRANGE s? 3 #",
+    "DEL s? #",
+    "UNLINK l? h? #",
+    "DEL t? z? x #",
+    "LPUSH l? #",
+    "RPUSH l? a #",
+    "LSET l? 0 #",
+    "LINSERT l? BEFORE a #",
+    "LMPOP 2 l? # LEFT COUNT 2",
+    "HSET h? f? #",
+    "HSETNX h? f? #",
+    "HDEL h? f? #",
+    "SADD t? m? #",
+    "SREM t? m? #",
+    "SINTERSTORE t? t? #",
+    "ZADD z? ? #",
+    "ZMPOP 2 z? # MIN",
+    "ZUNIONSTORE z0 2 z1 #",
+    "XADD x MAXLEN 3 1-* f #",
+    "PFADD p #",
+    "GEOADD z? 1? 4? #",
+    "SELECT 3;SET s? # GET;SELECT 0",
+    "SELECT 3;LPUSH l? #;SELECT 0",
+    "MULTI;INCR n;GET s?;LMOVE l? l? LEFT RIGHT;DEL #;EXEC",
+    "MULTI;HINCRBY h? n 1;SETBIT b 1? ?;PING;COPY s0 s1 REPLACE;DEL #;EXEC",
+    "WATCH s0 l0;GET s0;LLEN l0;MULTI;SET s? #;EXEC",
+    "EVAL local\tn=redis.call('incr','n')redis.call('rpush',KEYS[1],n..ARGV[1])return(n) 1 l? #",
+    "EVAL local\tv=redis.call('lpop',KEYS[1])redis.call('set',KEYS[2],ARGV[1])return(v) 2 l? s? #",
+    "MULTI;INCR n;EVAL return(redis.call('incrby','n',2)) 0;SET s? #;EXEC",
+    "BLPOP l? # 0.05",
+    "BZPOPMIN z? # 0.05",
+];
+const READS: &[&str] = &[
+    "GET s?",
+    "GET s?",
+    "GET n",
+    "MGET s0 s1",
+    "STRLEN s?",
+    "GETRANGE s? 2 9",
+    "EXISTS s? l? h?",
+    "TYPE z?",
+    "LRANGE l? 0 -1",
+    "LLEN l?",
+    "HGETALL h?",
+    "SCARD t?",
+    "SORT_RO t? ALPHA",
+    "ZRANGE z? 0 -1 WITHSCORES",
+    "XRANGE x - +",
+    "XREAD STREAMS x 0",
+    "BITCOUNT b",
+    "KEYS [hl][01]",
+    "STRLEN large",
+    "SELECT 3;GET s?;SELECT 0",
+    "MULTI;GET n;LLEN l?;EXEC",
+    "EVAL return{redis.call('get','n'),redis.call('llen',KEYS[1])} 1 l?",
+    "ECHO ?",
+];
+/// More than the smallest voter of a run with unequal memory can apply.
+const LARGE_WRITE: &str = "EVAL return(redis.call('setrange',KEYS[1],3300000,ARGV[1])) 1 large #";
+/// Their replies depend on the node. They must keep their place in a pipeline, and harm nothing.
+const LOCAL: &[&str] = &[
+    "INFO raft",
+    "ROLE",
+    "CLIENT LIST",
+    "CLIENT SETNAME a",
+    "SLOWLOG GET 1",
+    "DBSIZE",
+    "SCAN 0",
+    "RANDOMKEY",
+    "WAIT 1 10",
+    "SCRIPT LOAD return(?)",
+    "PUBSUB CHANNELS",
+    "PUBLISH other ?",
+    "TIME",
+    "LATENCY LATEST",
+    "SET volatile? 1 PX 2?",
+    "GET volatile?",
+    "ACL WHOAMI",
+    "ACL LIST",
+    "FUNCTION LIST",
+    "QUEUES LIST",
+    "BGSAVE",
+    "WHY",
+];
+
+/// `None`: its reply is not checked.
+type Sent = (Option<usize>, Vec<String>);
+
+fn judge(lines: &[String], replies: Vec<String>, run: &Run) -> Outcome {
+    let has = |codes: &[&str]| {
+        replies.iter().any(|it| it.starts_with('-') && codes.iter().any(|code| it.contains(code)))
+    };
+    let last = replies.last().expect("an operation has a command");
+    let is_void =
+        last == "(nil)" && ["WATCH", "BLPOP", "BZPOP"].iter().any(|it| lines[0].starts_with(it));
+    let has_failed = has(&["TRYAGAIN", "CLUSTERDOWN", "OOM", "EXECABORT", "nothing was done"]);
+    // A read between `WATCH` and `MULTI` may fail by itself.
+    if has(&["INDETERMINATE"])
+        || (has_failed && lines[0].starts_with("WATCH") && last.starts_with('['))
+    {
+        Outcome::Unknown
+    } else if has_failed || is_void {
+        Outcome::NotDone(replies.join(" "))
+    } else {
+        Outcome::Done { replies, at: run.cluster.now() }
+    }
+}
+
+async fn exchange(run: &Run, client: &mut Client<'_>, sent: &[Sent]) -> Result<(), Lost> {
+    client.send(&sent.iter().flat_map(|(_, lines)| lines).collect::<Vec<_>>());
+    for (number, lines) in sent {
+        let outcome = judge(lines, client.receive_many(lines.len()).await?, run);
+        if let Some(number) = number {
+            run.history.borrow_mut()[*number].outcome = outcome;
+        }
+    }
+    Ok(())
+}
+
+fn draw(run: &Run, client: &Client<'_>, templates: &[&str]) -> Sent {
+    let template = templates[fastrand::usize(..templates.len())];
+    let filled: String =
+        template.chars().map(|it| if it == '?' { fastrand::digit(2) } else { it }).collect();
+    if LOCAL.contains(&template) {
+        return (None, vec![filled]);
+    }
+    let (number, lines) = run.begin(client.id, &filled);
+    (Some(number), lines)
+}
+
+pub async fn send_pipelines(run: &Run) {
+    // With few kinds of commands, each pair of them meets often.
+    let share = fastrand::f64();
+    let mut templates = [WRITES, READS, LOCAL].concat();
+    templates.retain(|_| fastrand::f64() < share);
+    templates.push(WRITES[0]);
+    if run.has_unequal_memory {
+        let mut client = run.connect().await;
+        let sent = [draw(run, &client, &[LARGE_WRITE])];
+        // Without a reply, its outcome stays unknown.
+        exchange(run, &mut client, &sent).await.ok();
+    }
+    let depth = fastrand::usize(1..=12);
+    while !run.is_healed() {
+        let mut client = run.connect().await;
+        while !run.is_healed() {
+            let sent: Vec<Sent> =
+                (0..fastrand::usize(1..=depth)).map(|_| draw(run, &client, &templates)).collect();
+            if exchange(run, &mut client, &sent).await.is_err() {
+                let node = client.node;
+                drop(client);
+                run.abandon(node, sent.iter().filter_map(|it| it.0)).await;
+                break;
+            }
+            run.cluster.sleep(fastrand::u64(..=run.swarm.think * depth as u64) + MS).await;
+        }
+    }
+}
+
+/// After the faults, every node answers every read.
+pub async fn read_everything(run: &Run) {
+    run.await_calm().await;
+    for node in 0..run.cluster.nodes.len() {
+        let mut client = run.cluster.connect(node);
+        let sent: Vec<Sent> = READS.iter().map(|read| draw(run, &client, &[read])).collect();
+        exchange(run, &mut client, &sent).await.expect("a node answers after the faults");
+        for number in sent.iter().filter_map(|it| it.0) {
+            let read = &run.history.borrow()[number];
+            assert!(
+                matches!(read.outcome, Outcome::Done { .. }),
+                "fails after the faults: {read:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! How long things take on slow disks, and around long turns.
+
+use crate::support::processes::{Cluster, await_condition, sleep, unix_time};
+use crate::support::resp::Resp;
+use crate::world::MS;
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[test]
+fn a_leader_that_hangs_after_a_long_turn_is_replaced_as_fast_as_ever() {
+    let cluster = Cluster::start(3, &["--memory-limit", "1GiB"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let mut client = Resp::connect(&cluster, (leader + 1) % 3);
+    client.expect(&[(&format!("SET large {}", "x".repeat(24 << 20)), "+OK"), ("INCR n", ":1")]);
+    cluster.await_same_applied();
+    sleep(SECOND / 10);
+    cluster.pause(leader);
+    let began = unix_time();
+    client.expect(&[("INCR n", ":2")]);
+    assert!(unix_time() - began < SECOND, "{:?}", unix_time() - began);
+}
+
+#[test]
+fn a_renewal_that_waits_behind_a_long_script_keeps_its_lease() {
+    let cluster = Cluster::start(3, &[]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let [mut busy, mut owner] = [leader, (leader + 1) % 3].map(|it| Resp::connect(&cluster, it));
+    owner.expect(&[("LEASE GRANT 2 7", ":7")]);
+    cluster.machine(leader).cpu_step.set(500);
+    busy.send(&["EVAL", "while true do end", "0"]);
+    sleep(SECOND);
+    owner.expect(&[("LEASE KEEPALIVE 7", ":2")]);
+    assert!(busy.hear().contains("takes too long"));
+    sleep(SECOND);
+    owner.expect(&[("LEASE KEEPALIVE 7", ":2")]);
+}
+
+#[test]
+fn equally_slow_disks_keep_their_leader_and_end_a_lease_on_time() {
+    let cluster = Cluster::start(3, &["--election", "1s"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    (0..3).for_each(|node| cluster.machine(node).disk_latency.set(50 * MS));
+    let (mut client, began) = (Resp::connect(&cluster, leader), unix_time());
+    client.expect(&[("LEASE GRANT 5 7", ":7"), ("SET lock 1 LEASE 7", "+OK")]);
+    await_condition("the end of the lease", || client.ask("SET lock 2 NX") == "+OK");
+    assert!((5 * SECOND..6 * SECOND).contains(&(unix_time() - began)), "{:?}", unix_time() - began);
+    assert_eq!(cluster.await_leader(), leader);
+}
+
+#[test]
+fn a_line_waits_for_a_leader_only_if_its_client_closes_without_waiting() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.await_voters(&[0, 1, 2]);
+    [1, 2].into_iter().for_each(|node| cluster.kill(node));
+    await_condition("no leader", || cluster.info(0).expect("it answers")["raft_role"] != "leader");
+    let [mut pipe, mut person] = [(); 2].map(|()| Resp::connect(&cluster, 0));
+    person.send_line("INCR n");
+    pipe.send_line("INCR n");
+    pipe.shut_sending();
+    sleep(SECOND);
+    person.shut_sending();
+    assert!(person.is_over());
+    cluster.start_node(1);
+    assert_eq!(pipe.hear(), ":1");
+    Resp::connect(&cluster, 1).expect(&[("INCR n", ":2")]);
+}
