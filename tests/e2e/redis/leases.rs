@@ -1,6 +1,6 @@
 //! Leases, locks and elections on real clusters, with Redis's protocol, the client library and `cltraft`.
 
-use crate::support::processes::{Cluster, PATIENCE, QUICK, STEADY, await_condition, run};
+use crate::support::processes::{Cluster, PATIENCE, QUICK, STEADY, run};
 use crate::support::resp::Resp;
 use raftkv::client::{ClientConfig, Lock, LockError, LockRequest};
 use std::io::{BufRead, BufReader, Read};
@@ -8,8 +8,6 @@ use std::ops::ControlFlow;
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
-
-const NOT_IN_SCRIPTS: &str = "ERR This Redis command is not allowed from script";
 
 fn config(cluster: &Cluster) -> ClientConfig {
     let servers = (0..cluster.size()).map(|node| cluster.address(node));
@@ -21,80 +19,6 @@ fn cltraft(cluster: &Cluster, words: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
     command.env("RAFTKV_SERVERS", servers.join(",")).args(words);
     command
-}
-
-#[test]
-fn every_node_serves_leases_and_their_keys() {
-    let cluster = Cluster::start(3, &QUICK);
-    cluster.await_leader();
-    for node in 0..3 {
-        let mut client = Resp::connect(&cluster, node);
-        client.expect(&[
-            ("LEASE GRANT 20 7", ":7"),
-            ("LEASE GRANT 20 7", "-ERR there is a lease with this id already"),
-            ("SET a 1 LEASE 7", "+OK"),
-            ("INCR a", ":2"),
-            ("RENAME a b", "+OK"),
-            ("EVAL return(redis.call('append',KEYS[1],'x')) 1 b", ":2"),
-            ("TTL b", ":-1"),
-            ("LEASE KEEPALIVE 7", ":20"),
-            ("LEASE KEEPALIVE 7 8 7", "[:20 :-2 :20]"),
-            ("LEASE TTL 7 KEYS", "[:20 :20 [b]]"),
-            ("LEASE LIST", "[:7]"),
-            ("MULTI", "+OK"),
-            ("SET c 1 LEASE 7", "+QUEUED"),
-            ("SET d 1 LEASE 8", "+QUEUED"),
-            ("EXEC", "[+OK -ERR there is no such lease, or it has ended]"),
-            ("LEASE REVOKE 7", ":2"),
-            ("EXISTS b c d", ":0"),
-            ("LEASE TTL 7", ":-2"),
-            ("LEASE KEEPALIVE 7", "-ERR there is no such lease, or it has ended"),
-            ("SET a 1 LEASE 7", "-ERR there is no such lease, or it has ended"),
-            ("SET a 1 LEASE 7 EX 5", "-ERR syntax error"),
-        ]);
-    }
-    let mut client = Resp::connect(&cluster, 0);
-    let id = client.ask("LEASE GRANT 1");
-    client.ask(&format!("SET a 1 LEASE {}", &id[1..]));
-    await_condition("the key goes with its lease", || client.ask("EXISTS a") == ":0");
-}
-
-#[test]
-fn every_node_knows_how_often_a_key_has_changed_also_after_a_restart() {
-    let mut cluster = Cluster::start(3, &QUICK);
-    cluster.await_leader();
-    let mut client = Resp::connect(&cluster, 0);
-    client.expect(&[
-        ("LEASE GRANT 20 7", ":7"),
-        ("SET a 1 LEASE 7", "+OK"),
-        ("INCR a", ":2"),
-        ("STAT b", "(nil2)"),
-        ("MULTI", "+OK"),
-        ("STAT a", "-ERR Command not allowed inside a transaction"),
-        ("DISCARD", "+OK"),
-        ("EVAL return(redis.pcall('stat',KEYS[1]).err) 1 a", NOT_IN_SCRIPTS),
-    ]);
-    let stat = client.ask("STAT a");
-    assert!(stat.ends_with("version :2 lease :7 expires_at_ms :0 value_bytes :1]"), "{stat}");
-    cluster.kill(2);
-    cluster.start_node(2);
-    cluster.await_leader();
-    (0..3).for_each(|node| assert_eq!(Resp::connect(&cluster, node).ask("STAT a"), stat));
-}
-
-/// Leases are in the log, so they are there after a restart. Their time begins anew.
-#[test]
-fn leases_survive_a_restart_of_all_nodes() {
-    let mut cluster = Cluster::start(3, &QUICK);
-    cluster.await_leader();
-    let mut client = Resp::connect(&cluster, 0);
-    client.expect(&[("LEASE GRANT 3 7", ":7"), ("SET a 1 LEASE 7", "+OK")]);
-    (0..3).for_each(|node| cluster.kill(node));
-    (0..3).for_each(|node| cluster.start_node(node));
-    cluster.await_leader();
-    let mut client = Resp::connect(&cluster, 1);
-    client.expect(&[("GET a", "1"), ("LEASE KEEPALIVE 7", ":3")]);
-    await_condition("the key goes with its lease", || client.ask("EXISTS a") == ":0");
 }
 
 /// While the leader is killed again and again, no two clients have the lock at the same time, and the

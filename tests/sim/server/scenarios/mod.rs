@@ -1,3 +1,9 @@
 //! Tests of whole servers that wait for time to pass, or that measure it.
 
+mod blocking;
+mod expiry;
+mod held_pops;
+mod leases;
 mod timing;
+mod tracking;
+mod watch;

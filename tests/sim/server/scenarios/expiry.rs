@@ -1,13 +1,12 @@
 //! A command that is sent after the expiry time of a key or a field does not meet it, in any protocol.
 
 use crate::support::processes::http::etcd_call;
-use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
+use crate::support::processes::{Cluster, QUICK, STEADY, await_condition, sleep, unix_time};
 use crate::support::resp::Resp;
-use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 fn unix_ms() -> u128 {
-    SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis()
+    unix_time().as_millis()
 }
 
 /// Runs the commands, in which `AT!` stands for a time just ahead, and returns as soon as that has come.
@@ -18,7 +17,7 @@ fn expire(client: &mut Resp, commands: &[&str]) {
         let reply = client.ask(&command.replace("AT!", &at.to_string()));
         assert!(!reply.starts_with('-') || reply.contains("no such key"), "{command}: {reply}");
     }
-    thread::sleep(Duration::from_millis(at.saturating_sub(unix_ms()) as u64));
+    sleep(Duration::from_millis(at.saturating_sub(unix_ms()) as u64));
 }
 
 const STRING: &[&str] = &["SET k 41 PXAT AT!"];

@@ -1,0 +1,272 @@
+//! Clients that wait in `BLPOP`, `XREAD BLOCK` and their relatives.
+
+use crate::support::processes::http::metrics;
+use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
+use crate::support::resp::Resp;
+
+/// Returns the leader and then the followers.
+fn three_nodes(flags: &[&str]) -> (Cluster, [usize; 3]) {
+    let cluster = Cluster::start(3, flags);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    // The first collection raises the feature level.
+    Resp::connect(&cluster, leader).expect(&[("RPUSH first 1", ":1")]);
+    (cluster, [0, 1, 2].map(|after| (leader + after) % 3))
+}
+
+fn one_node() -> (Cluster, Resp) {
+    let cluster = Cluster::start(1, &QUICK);
+    cluster.await_leader();
+    let client = Resp::connect(&cluster, 0);
+    (cluster, client)
+}
+
+fn number(cluster: &Cluster, node: usize, field: &str) -> usize {
+    cluster.info(node).expect("the node answers")[field].parse().expect("a number")
+}
+
+fn await_blocked(cluster: &Cluster, node: usize, clients: usize) {
+    await_condition(&format!("{clients} blocked clients at node {node}"), || {
+        number(cluster, node, "blocked_clients") == clients
+    });
+}
+
+fn block_on(cluster: &Cluster, node: usize, client: &mut Resp, lines: &str) {
+    let before = number(cluster, node, "blocked_clients");
+    client.send_line(lines);
+    await_blocked(cluster, node, before + 1);
+}
+
+fn blocked(cluster: &Cluster, node: usize, lines: &str) -> Resp {
+    let mut client = Resp::connect(cluster, node);
+    block_on(cluster, node, &mut client, lines);
+    client
+}
+
+#[test]
+fn every_blocking_command_waits_for_its_key_at_a_leader_and_at_a_follower() {
+    let (cluster, [leader, follower, other]) = three_nodes(&STEADY);
+    let mut writer = Resp::connect(&cluster, other);
+    for node in [leader, follower] {
+        writer.expect(&[("FLUSHALL", "+OK"), ("XGROUP CREATE s g $ MKSTREAM", "+OK")]);
+        for (waiting, waking, reply) in [
+            ("BLPOP none l none 0", "RPUSH l a", "[l a]"),
+            ("BRPOP l 100", "RPUSH l a", "[l a]"),
+            ("BLMPOP 0 2 none l LEFT COUNT 5", "RPUSH l a b", "[l [a b]]"),
+            ("BLMOVE l m LEFT RIGHT 0", "RPUSH l b", "b"),
+            ("BRPOPLPUSH l m 0", "RPUSH l a", "a"),
+            ("BLPOP l 0", "COPY m l", "[l a]"),
+            ("BLPOP sorted 0", "SORT m ALPHA DESC STORE sorted", "[sorted b]"),
+            ("BLPOP renamed 0", "RENAME m renamed", "[renamed a]"),
+            ("SELECT 1\nBLPOP l 0", "MOVE l 1", "[l b]"),
+            ("BZPOPMIN z 0", "ZADD z 1 a", "[z a 1]"),
+            ("BZPOPMAX z 0", "ZADD z 2 b", "[z b 2]"),
+            ("BZMPOP 0 1 z MAX COUNT 2", "ZADD z 1 a 2 b", "[z [[b 2] [a 1]]]"),
+            ("XREADGROUP GROUP g c BLOCK 0 STREAMS s >", "XADD s 1 f v", "[[s [[1-0 [f v]]]]]"),
+            ("XREAD BLOCK 0 STREAMS none s $ $", "XADD s 2 f v", "[[s [[2-0 [f v]]]]]"),
+            ("XREAD BLOCK 0 STREAMS new +", "XADD new 3 f v", "[[new [[3-0 [f v]]]]]"),
+        ] {
+            let mut waiter = blocked(&cluster, node, waiting);
+            assert!(!writer.ask(waking).starts_with('-'), "{waking}");
+            if waiting.starts_with("SELECT") {
+                assert_eq!(waiter.hear(), "+OK");
+            }
+            assert_eq!(waiter.hear(), reply, "{waiting}");
+        }
+    }
+}
+
+#[test]
+fn errors_timeouts_and_transactions_are_as_in_redis() {
+    let (cluster, mut client) = one_node();
+    client.expect(&[("SET text 1", "+OK"), ("BLPOP l -1", "-ERR timeout is negative")]);
+    assert!(client.ask("BLPOP l text 0").starts_with("-WRONGTYPE"));
+    assert!(client.ask("XREADGROUP GROUP g c BLOCK 0 STREAMS s >").starts_with("-NOGROUP"));
+    assert!(client.ask("XREAD BLOCK 0 STREAMS a b $").starts_with("-ERR Unbalanced 'xread' "));
+    assert_eq!(cluster.nc(0, "RPUSH l a\nBLPOP l 0.001\n"), ":1\r\n*2\r\n$1\r\nl\r\n$1\r\na\r\n");
+    client.expect(&[("MULTI", "+OK"), ("BLPOP l 0", "+QUEUED"), ("EXEC", "[(nil2)]")]);
+    client.send_line("BLMOVE l m LEFT LEFT 0.01\nXREAD BLOCK 10 STREAMS s $\nQUIT");
+    assert_eq!(client.hear_all_text(), "*-1\r\n*-1\r\n+OK\r\n");
+
+    let mut waiter = blocked(&cluster, 0, "BLPOP l 0\nSET later 1");
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("SET l 1", "+OK"), ("DEL l", ":1"), ("ZADD l 1 a", ":1"), ("DEL l", ":1")]);
+    client.expect(&[("GET later", "(nil2)"), ("RPUSH l a", ":1")]);
+    assert_eq!([waiter.hear(), waiter.hear()], ["[l a]", "+OK"]);
+
+    for (ending, error) in [
+        ("XGROUP DESTROY s g", "-NOGROUP"),
+        ("DEL s", "-NOGROUP"),
+        ("RENAME s t", "-NOGROUP"),
+        ("PEXPIRE s 1", "-NOGROUP"),
+        ("FLUSHALL", "-NOGROUP"),
+        ("SET s 1", "-WRONGTYPE"),
+    ] {
+        client.expect(&[("XGROUP CREATE s g $ MKSTREAM", "+OK")]);
+        block_on(&cluster, 0, &mut waiter, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
+        client.ask(ending);
+        assert!(waiter.hear().starts_with(error), "{ending}");
+    }
+}
+
+#[test]
+fn idle_waiters_cost_no_log_entry_and_each_element_costs_one() {
+    const WAITERS: usize = 300;
+    let (cluster, [leader, follower, _]) = three_nodes(&STEADY);
+    let entries = || number(&cluster, leader, "raft_last_log_index");
+    let mut writer = Resp::connect(&cluster, leader);
+    writer
+        .expect(&[("XGROUP CREATE s g $ MKSTREAM", "+OK"), ("XGROUP CREATECONSUMER s g c", ":1")]);
+    // Beginning to wait may take an entry, which notes that the consumer was seen.
+    let mut consumers =
+        [(); 3].map(|()| blocked(&cluster, follower, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >"));
+    let before = entries();
+    let mut waiters: Vec<Resp> =
+        (0..WAITERS).map(|_| blocked(&cluster, follower, "BLPOP jobs 0")).collect();
+    let mut readers = [(); 3].map(|()| blocked(&cluster, follower, "XREAD BLOCK 0 STREAMS s $"));
+    for _ in 0..5 {
+        writer.expect(&[("BRPOP jobs 0.01", "(nil2)"), ("XREAD BLOCK 10 STREAMS s $", "(nil2)")]);
+    }
+    assert_eq!(entries(), before);
+    assert_eq!(number(&cluster, follower, "total_blocking_keys"), 2);
+    assert_eq!(metrics(&cluster, follower)["raftkv_blocked_clients"], (WAITERS + 6) as f64);
+
+    writer.expect(&[("RPUSH jobs 0 1 2", ":3"), ("XADD s 1 f v", "1-0")]);
+    for (at, waiter) in waiters.iter_mut().take(3).enumerate() {
+        assert_eq!(waiter.hear(), format!("[jobs {at}]"), "the oldest comes first");
+    }
+    for reader in readers.iter_mut().chain(&mut consumers[..1]) {
+        assert_eq!(reader.hear(), "[[s [[1-0 [f v]]]]]");
+    }
+    cluster.await_same_applied();
+    assert_eq!(entries(), before + 2 + 3 + 1);
+    assert_eq!(number(&cluster, follower, "blocked_clients"), WAITERS - 3 + 2);
+}
+
+#[test]
+fn one_client_waits_for_many_keys_and_pays_for_their_memory() {
+    let (cluster, mut client) = one_node();
+    let keys: Vec<String> = (0..20_000).map(|at| format!("k{at}")).collect();
+    let command = |count: usize| {
+        let keys = keys[..count].iter().map(String::as_str);
+        ["BLPOP"].into_iter().chain(keys).chain(["0"]).collect::<Vec<_>>()
+    };
+    let mut waiter = Resp::connect(&cluster, 0);
+    waiter.send(&command(20_000));
+    assert!(waiter.hear().starts_with("-ERR a command waits for at most"));
+    waiter.send(&command(10_000));
+    await_condition("it is parked", || number(&cluster, 0, "total_blocking_keys") == 10_000);
+    let list = client.ask("CLIENT LIST");
+    let line = list.lines().find(|line| line.contains(" flags=b ")).expect("it has the flag");
+    let bytes = line.split(' ').find_map(|field| field.strip_prefix("tot-mem=")).expect("a field");
+    assert!(bytes.parse::<usize>().expect("a number") > 1_000_000, "{line}");
+    client.expect(&[("RPUSH k9999 a", ":1")]);
+    assert_eq!(waiter.hear(), "[k9999 a]");
+    assert_eq!(number(&cluster, 0, "total_blocking_keys"), 0);
+}
+
+#[test]
+fn waiters_are_unblocked_killed_and_bound_by_new_acl_rules_but_never_idle() {
+    let cluster = Cluster::start(1, &[&QUICK[..], &["--client-idle-timeout", "2s"]].concat());
+    cluster.await_leader();
+    let (mut waiter, mut idle) = (Resp::connect(&cluster, 0), Resp::connect(&cluster, 0));
+    let id = waiter.ask("CLIENT ID")[1..].to_owned();
+    block_on(&cluster, 0, &mut waiter, "BLPOP l 0\nPING");
+    idle.expect(&[("PING", "+PONG")]);
+    assert!(idle.is_over());
+
+    let ask = |line: &str| Resp::connect(&cluster, 0).ask(line);
+    assert_eq!(ask(&format!("CLIENT UNBLOCK {id}")), ":1");
+    assert_eq!([waiter.hear(), waiter.hear()], ["(nil2)", "+PONG"]);
+    assert_eq!(ask(&format!("CLIENT UNBLOCK {id}")), ":0");
+    block_on(&cluster, 0, &mut waiter, "BLPOP l 0");
+    assert_eq!(ask(&format!("CLIENT UNBLOCK {id} ERROR")), ":1");
+    assert!(waiter.hear().starts_with("-UNBLOCKED"));
+    block_on(&cluster, 0, &mut waiter, "BLPOP l 0");
+    assert_eq!(ask(&format!("CLIENT KILL ID {id}")), ":1");
+    assert!(waiter.is_over());
+
+    let password = ask("ACL GENPASS");
+    assert_eq!(ask(&format!("ACL SETUSER worker on >{password} ~l +@all")), "+OK");
+    let mut denied = blocked(&cluster, 0, &format!("AUTH worker {password}\nBLPOP l 0"));
+    let mut next = blocked(&cluster, 0, "BLPOP l 0");
+    assert_eq!([ask("ACL SETUSER worker resetkeys"), ask("RPUSH l a")], ["+OK", ":1"]);
+    assert_eq!(denied.hear(), "+OK");
+    assert!(denied.hear().starts_with("-NOPERM"));
+    assert_eq!(next.hear(), "[l a]");
+}
+
+#[test]
+fn a_session_waits_and_pops_once_under_its_number() {
+    let (cluster, [leader, follower, _]) = three_nodes(&STEADY);
+    let mut client = Resp::connect(&cluster, leader);
+    let session = client.ask("SESSION OPEN");
+    let (pop, late) =
+        (format!("SESSION {session} 1 BLPOP l 0"), format!("SESSION {session} 2 BLPOP l 0.01"));
+    let mut waiter = blocked(&cluster, follower, &pop);
+    client.expect(&[("RPUSH l a", ":1")]);
+    assert_eq!(waiter.hear(), "[l a]");
+    client.expect(&[(&pop, "[l a]"), ("RPUSH l b", ":1"), (&pop, "[l a]"), ("LPOP l", "b")]);
+    waiter.expect(&[(&late, "(nil2)")]);
+    client.expect(&[("RPUSH l c", ":1"), (&late, "(nil2)"), ("LLEN l", ":1")]);
+}
+
+#[test]
+fn a_waiter_at_a_follower_does_not_notice_a_new_leader() {
+    let (mut cluster, [leader, follower, other]) = three_nodes(&QUICK);
+    let mut popper = blocked(&cluster, follower, "BLPOP jobs 0");
+    let mut reader = blocked(&cluster, other, "XREAD BLOCK 0 STREAMS s $");
+    cluster.kill(leader);
+    let mut newcomer = blocked(&cluster, follower, "BLPOP jobs 0");
+    let mut writer = Resp::connect(&cluster, cluster.await_leader());
+    writer.expect(&[("RPUSH jobs a b", ":2"), ("XADD s 1 f v", "1-0")]);
+    assert_eq!([popper.hear(), newcomer.hear()], ["[jobs a]", "[jobs b]"]);
+    assert_eq!(reader.hear(), "[[s [[1-0 [f v]]]]]");
+}
+
+#[test]
+fn waiters_time_out_when_the_node_stops_and_get_an_error_without_a_majority() {
+    let (mut cluster, [leader, follower, other]) = three_nodes(&QUICK);
+    let mut waiters = [other, leader].map(|node| blocked(&cluster, node, "BLPOP jobs 0"));
+    assert!(cluster.terminate(other).success());
+    cluster.pause(follower);
+    assert_eq!(waiters[0].hear(), "(nil2)");
+    let error = waiters[1].hear();
+    assert!(error.starts_with("-CLUSTERDOWN") && error.contains("nothing was done"), "{error}");
+    assert!(waiters[1].ask("BLPOP jobs 0").starts_with("-CLUSTERDOWN"));
+}
+
+#[test]
+fn an_element_that_comes_in_a_snapshot_wakes_its_waiter() {
+    let small = ["--snapshot-log-bytes", "--segment-bytes", "--inflight-bytes-max"];
+    let small = small.map(|flag| [flag, "64KiB"]).concat();
+    let (cluster, [leader, follower, _]) = three_nodes(&[&STEADY[..], &small].concat());
+    let mut waiter = blocked(&cluster, follower, "BLPOP jobs 0");
+    cluster.pause(follower);
+    let (mut writer, value) = (Resp::connect(&cluster, leader), "x".repeat(50_000));
+    let mut fill = |writes: usize| {
+        (0..writes).for_each(|_| writer.expect(&[(&format!("SET filler {value}"), "+OK")]));
+    };
+    // More than the leader sends without an acknowledgement.
+    fill(20);
+    Resp::connect(&cluster, leader).expect(&[("RPUSH jobs a", ":1")]);
+    let pushed = number(&cluster, leader, "raft_last_log_index");
+    await_condition("the leader to discard the entry", || {
+        fill(4);
+        number(&cluster, leader, "raft_log_first_index") > pushed
+    });
+    cluster.resume(follower);
+    assert_eq!(waiter.hear(), "[jobs a]");
+}
+
+#[test]
+fn a_consumer_that_polls_is_seen() {
+    let cluster = Cluster::start(3, &STEADY);
+    let mut client = Resp::connect(&cluster, (cluster.await_leader() + 1) % 3);
+    client
+        .expect(&[("XGROUP CREATE x g $ MKSTREAM", "+OK"), ("XGROUP CREATECONSUMER x g c", ":1")]);
+    let before = client.ask("XINFO STREAM x FULL");
+    await_condition("its seen-time changes", || {
+        client.expect(&[("XREADGROUP GROUP g c BLOCK 20 STREAMS x >", "(nil2)")]);
+        client.ask("XINFO STREAM x FULL") != before
+    });
+}

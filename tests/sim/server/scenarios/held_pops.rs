@@ -1,0 +1,160 @@
+//! Protected queues: what confirms a pop, and what gives its elements back.
+
+use crate::support::processes::{Cluster, STEADY, await_condition};
+use crate::support::resp::Resp;
+
+fn await_held(cluster: &Cluster, node: usize, held: usize) {
+    let has = || cluster.info(node).is_some_and(|info| info["held_elements"] == held.to_string());
+    await_condition(&format!("{held} held elements"), has);
+}
+
+#[test]
+fn the_pops_of_a_killed_node_return_whether_it_comes_back_or_not() {
+    let mut cluster = Cluster::start(3, &[&STEADY[..], &["--protect-queues", "celery"]].concat());
+    for comes_back in [true, false] {
+        let leader = cluster.await_voters(&[0, 1, 2]);
+        let (victim, mut client) = ((leader + 1) % 3, Resp::connect(&cluster, leader));
+        let mut worker = Resp::connect(&cluster, victim);
+        await_condition("the protection", || worker.ask("QUEUES LIST").contains("celery"));
+        worker.expect(&[("RPUSH celery job", ":1"), ("BRPOP celery 0", "[celery job]")]);
+        cluster.kill(victim);
+        if comes_back {
+            cluster.start_node(victim);
+        }
+        await_held(&cluster, leader, 0);
+        client.expect(&[("LRANGE celery 0 -1", "[job]"), ("DEL celery", ":1")]);
+    }
+}
+
+#[test]
+fn a_stopping_node_takes_confirmations_and_hands_out_no_more_jobs() {
+    let mut cluster = Cluster::start(3, &[&STEADY[..], &["--protect-queues", "celery"]].concat());
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let (victim, mut client) = ((leader + 1) % 3, Resp::connect(&cluster, leader));
+    let mut worker = Resp::connect(&cluster, victim);
+    await_condition("the protection", || worker.ask("QUEUES LIST").contains("celery"));
+    worker.expect(&[("RPUSH celery next polled done", ":3"), ("BRPOP celery 0", "[celery done]")]);
+    let mut poller = Resp::connect(&cluster, victim);
+    poller.expect(&[("RPOP celery", "polled")]);
+    cluster.ask_to_stop(victim);
+    cluster.await_log(victim, "stops: SIGTERM");
+    poller.send_line("RPOP celery");
+    worker.expect(&[("BRPOP celery 0", "(nil2)")]);
+    assert!(poller.is_over() && worker.is_over() && cluster.await_exit(victim).success());
+    await_held(&cluster, leader, 0);
+    client.expect(&[("LRANGE celery 0 -1", "[next]")]);
+}
+
+#[test]
+fn a_stopping_node_does_not_cut_a_pipeline_at_its_pop() {
+    let (mut cluster, leader, victim) = protecting("celery");
+    let mut worker = Resp::connect(&cluster, victim);
+    await_condition("the protection", || worker.ask("QUEUES LIST").contains("celery"));
+    worker.expect(&[("RPUSH celery next last first", ":3"), ("RPOP celery", "first")]);
+    cluster.ask_to_stop(victim);
+    cluster.await_log(victim, "stops: SIGTERM");
+    assert_eq!(worker.pipeline(&["INCR n", "RPOP celery"]), [":1", "last"]);
+    worker.send_line("RPOP celery");
+    assert!(worker.is_over() && cluster.await_exit(victim).success());
+    await_held(&cluster, leader, 0);
+    Resp::connect(&cluster, leader).expect(&[("LRANGE celery 0 -1", "[next]")]);
+}
+
+#[test]
+fn del_drops_the_holds_of_a_queue_but_getdel_does_not() {
+    let (cluster, leader, _) = protecting("celery");
+    let mut client = Resp::connect(&cluster, leader);
+    for (removal, left) in [("DEL celery", "[]"), ("GETDEL celery", "[a b]")] {
+        let mut worker = Resp::connect(&cluster, leader);
+        worker.expect(&[("RPUSH celery a b", ":2"), ("RPOP celery", "b")]);
+        client.ask(removal);
+        drop(worker);
+        await_held(&cluster, leader, 0);
+        client.expect(&[("LRANGE celery 0 -1", left)]);
+    }
+}
+
+#[test]
+fn without_a_majority_redis_py_is_disconnected_and_other_clients_get_an_error() {
+    let flags = ["--election", "1s", "--request-timeout", "2s"];
+    let mut cluster = Cluster::start(3, &flags);
+    let node = (cluster.await_leader() + 1) % 3;
+    let (mut python, mut other) = (Resp::connect(&cluster, node), Resp::connect(&cluster, node));
+    other.expect(&[("QUEUES PROTECT rq", ":1")]);
+    python.expect(&[("CLIENT SETINFO LIB-NAME redis-py", "+OK")]);
+    python.send_line("BLPOP rq:queue:a 0");
+    [1, 2].into_iter().for_each(|next| cluster.kill((node + next) % 3));
+    assert!(other.ask("GET a").starts_with("-CLUSTERDOWN"));
+    assert!(python.is_over());
+    assert!(other.is_over(), "it is to find another node");
+    // Celery records its jobs on a connection that never pops.
+    let mut python = Resp::connect(&cluster, node);
+    python.expect(&[("CLIENT SETINFO LIB-NAME redis-py", "+OK")]);
+    python.send_line("GET unacked_mutex");
+    assert!(python.is_over());
+}
+
+/// Three nodes that protect the queues of these libraries, their leader and a follower.
+fn protecting(libraries: &str) -> (Cluster, usize, usize) {
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let follower = (leader + 1) % 3;
+    let reply = Resp::connect(&cluster, follower).ask(&format!("QUEUES PROTECT {libraries}"));
+    assert!(reply.starts_with(':'), "{reply}");
+    (cluster, leader, follower)
+}
+
+#[test]
+fn the_due_jobs_that_a_script_has_taken_return_if_its_node_fails() {
+    let (mut cluster, leader, victim) = protecting("sidekiq huey");
+    let (mut sidekiq, mut huey) =
+        (Resp::connect(&cluster, victim), Resp::connect(&cluster, victim));
+    let take = |job| format!("EVAL return(redis.call('zrem',KEYS[1],'{job}')) 1 retry");
+    let take_due = "EVAL return(redis.call('zremrangebyscore',KEYS[1],'-inf',2)) 1 huey.schedule.a";
+    sidekiq.expect(&[
+        ("ZADD retry 1 pushed 2.5 taken 3 later 4 cancelled", ":4"),
+        (&take("cancelled"), ":1"),
+        (&take("missing"), ":0"),
+        (&take("pushed"), ":1"),
+        (&take("taken"), ":1"),
+        ("ZRANGE retry 0 -1", "[later]"),
+    ]);
+    huey.expect(&[
+        ("SELECT 1", "+OK"),
+        ("ZADD huey.schedule.a 1 a 2 b 3 c", ":3"),
+        (take_due, ":2"),
+    ]);
+    // A worker that borrows the connection confirms nothing for the scheduler.
+    huey.expect(&[("BRPOP huey.redis.a 0.01", "(nil2)")]);
+    await_held(&cluster, leader, 3);
+    cluster.kill(victim);
+    cluster.start_node(victim);
+    await_held(&cluster, leader, 0);
+    let mut client = Resp::connect(&cluster, leader);
+    client.expect(&[("ZRANGE retry 0 -1 WITHSCORES", "[taken 2.5 later 3]"), ("SELECT 1", "+OK")]);
+    client.expect(&[(take_due, ":2"), (take_due, ":0")]);
+    await_held(&cluster, leader, 0);
+    client.expect(&[("ZRANGE huey.schedule.a 0 -1", "[c]")]);
+    let moves =
+        "EVAL return(redis.call('zrem',KEYS[1],'c')+redis.call('lpush','q','c')) 1 huey.schedule.a";
+    client.expect(&[(moves, ":2")]);
+    assert_eq!(cluster.info(leader).expect("it answers")["held_elements"], "0");
+}
+
+#[test]
+fn a_job_returns_if_the_next_command_of_its_worker_finds_no_majority() {
+    let mut cluster = Cluster::start(3, &["--election", "1s", "--request-timeout", "2s"]);
+    let node = (cluster.await_voters(&[0, 1, 2]) + 1) % 3;
+    let (others, mut worker) = ([(node + 1) % 3, (node + 2) % 3], Resp::connect(&cluster, node));
+    worker.expect(&[
+        ("QUEUES PROTECT rq", ":1"),
+        ("RPUSH rq:queue:a 7", ":1"),
+        ("LPOP rq:queue:a", "7"),
+    ]);
+    await_held(&cluster, node, 1);
+    others.into_iter().for_each(|other| cluster.kill(other));
+    assert!(worker.ask("HGETALL rq:job:7").starts_with("-CLUSTERDOWN"));
+    others.into_iter().for_each(|other| cluster.start_node(other));
+    await_held(&cluster, node, 0);
+    Resp::connect(&cluster, node).expect(&[("LRANGE rq:queue:a 0 -1", "[7]")]);
+}
