@@ -32,7 +32,12 @@ pub struct Transfer {
     window_bytes: u64,
     /// No further chunk may be sent now.
     pub awaiting: bool,
-    /// Heartbeats since the follower last named another offset.
+    /// The offset when the window was last fitted to the link, and the heartbeats since.
+    fitted_at: u64,
+    unfitted_heartbeats: u32,
+    /// The follower has answered something since the last heartbeat.
+    is_heard: bool,
+    /// Heartbeats that the follower has answered since it last named another offset.
     silent_heartbeats: u32,
     /// The most bytes that the follower has ever had. It may throw them away again when its disk has no
     /// room for the rest.
@@ -41,8 +46,12 @@ pub struct Transfer {
     stuck_heartbeats: u32,
 }
 
-/// A chunk that was not answered for this many heartbeats is sent again.
+/// A chunk is sent again if the follower has answered this many heartbeats, but not the chunk. Silence
+/// alone proves no loss, because on a slow link the heartbeats wait behind the chunks.
 const RESEND_HEARTBEATS: u32 = 4;
+/// The window shrinks to what the link has carried in this many heartbeats. More would only delay the
+/// answers to the follower's clients.
+const WINDOW_HEARTBEATS: u32 = 4;
 /// A follower that has made no progress for this many heartbeats does not hold up the next snapshot,
 /// even if it answers.
 const ALIVE_HEARTBEATS: u32 = 200;
@@ -56,6 +65,9 @@ impl Transfer {
             next_offset: 0,
             is_all_sent: false,
             window_bytes: 0,
+            fitted_at: 0,
+            unfitted_heartbeats: 0,
+            is_heard: false,
             awaiting: false,
             silent_heartbeats: 0,
             reached: 0,
@@ -102,9 +114,15 @@ impl Transfer {
     }
 
     fn heartbeat(&mut self) {
-        self.silent_heartbeats = self.silent_heartbeats.saturating_add(1);
         self.stuck_heartbeats = self.stuck_heartbeats.saturating_add(1);
-        if self.silent_heartbeats.is_multiple_of(RESEND_HEARTBEATS) {
+        self.unfitted_heartbeats = (self.unfitted_heartbeats + 1) % WINDOW_HEARTBEATS;
+        if self.unfitted_heartbeats == 0 {
+            self.window_bytes = self.window_bytes.min(self.offset.saturating_sub(self.fitted_at));
+            self.fitted_at = self.offset;
+        }
+        self.silent_heartbeats += u32::from(std::mem::take(&mut self.is_heard));
+        if self.silent_heartbeats == RESEND_HEARTBEATS {
+            self.silent_heartbeats = 0;
             self.rewind();
         }
     }
@@ -150,6 +168,9 @@ impl Progress {
         self.is_active = true;
         self.silent_ticks = 0;
         self.has_answered = true;
+        if let Pace::Snapshot(transfer) = &mut self.pace {
+            transfer.is_heard = true;
+        }
     }
 
     /// Whether the follower accepts entries, and has answered since the heartbeat before the last.

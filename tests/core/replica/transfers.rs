@@ -262,14 +262,14 @@ fn a_follower_that_gets_the_newest_snapshot_does_not_delay_the_next_one() {
     assert!(replica.node().is_sending_snapshot() && replica.storage().is_taking_snapshot);
 }
 
-/// A round trip takes 8 ticks here, and each tick has two turns.
+/// A round trip takes 8 ticks here, and each tick has two turns. One takes longer, as on a stalled link.
 #[test]
 fn a_round_trip_carries_many_pieces_and_none_twice() {
     let mut replica = leader_with_snapshot(&MemDisk::default());
     let (mut behind, mut offsets, mut most) = (Behind::default(), Vec::new(), 0);
-    for _ in 0..20 {
+    for round in 0..20 {
         let before = offsets.len();
-        (0..8).for_each(|_| tick(&mut replica, &mut behind, false));
+        (0..if round == 3 { 60 } else { 8 }).for_each(|_| tick(&mut replica, &mut behind, false));
         for message in std::mem::take(&mut behind.inbox) {
             if let Message::InstallSnapshot { offset: offset @ 1.., .. } = message {
                 offsets.push(offset);

@@ -103,10 +103,17 @@ fn a_transfer_continues_after_a_lost_connection_and_repeats_lost_pieces() {
     let reads = turn(&mut raft).snapshot_reads;
     assert_eq!(reads, [SnapshotRead { to: 3, term: 2, position: at(5, 1), offset: 100 }]);
     let mut again = Vec::new();
-    for _ in 0..50 {
+    for tick in 0..100 {
         raft.tick();
         step(&mut raft, 2, accepted(2, 6));
+        if tick >= 50 {
+            step(&mut raft, 3, rejected(2, 3, (1, 1)));
+        }
         again.extend(turn(&mut raft).snapshot_reads);
+        assert!(
+            tick >= 50 || again.is_empty(),
+            "only answered heartbeats show that the piece is lost"
+        );
     }
     assert!((1..=10).contains(&again.len()), "now and then: {again:?}");
     assert!(again.iter().all(|read| read.offset == 100));
