@@ -117,8 +117,18 @@ impl Net {
 
     /// Reads from a paused client that does not read its replies, as long as there is memory to spare.
     pub(crate) fn read_ahead_if_stuck(&mut self, conn: ConnId) {
-        let is_stuck = !self.intake.is_scarce() && self.idle_time(conn) >= STUCK_TIME;
-        if let Some(connection) = self.open(conn).filter(|it| is_stuck && !it.outbox.is_empty()) {
+        if self.idle_time(conn) >= STUCK_TIME
+            && self.open(conn).is_some_and(|it| !it.outbox.is_empty())
+        {
+            self.read_ahead(conn);
+        }
+    }
+
+    /// Reads from a paused client, as long as there is memory to spare.
+    pub(crate) fn read_ahead(&mut self, conn: ConnId) {
+        if !self.intake.is_scarce()
+            && let Some(connection) = self.open(conn)
+        {
             connection.is_read_ahead = true;
             self.list_readable(conn);
         }

@@ -445,7 +445,7 @@ impl Net {
 
     /// Whether the other side, which has hung up, did so with its last bytes, and not after waiting.
     pub(crate) fn has_hung_up_at_once(&self, conn: ConnId) -> bool {
-        const AT_ONCE: Duration = Duration::from_millis(200);
+        const AT_ONCE: Duration = Duration::from_millis(50);
         self.known(conn).is_some_and(|it| it.hung_up_at.is_none_or(|at| at < it.read_at + AT_ONCE))
     }
 

@@ -4,41 +4,94 @@
 //! or replace a later one. A write that has reached a leader's log cannot be taken back, but it is not
 //! repeated if that entry is lost.
 //!
-//! TCP does not tell a client that has left from one that has only closed its sending half. As in Redis,
-//! both count as gone. The exception is `echo SET a 1 | nc`, which sends lines and closes at once.
+//! Requests also wait while their node stands still, and the other nodes go on without it.
+//!
+//! TCP does not tell a client that has left from one that has only closed its sending half. But one that
+//! closes with its last bytes has not timed out. It keeps its requests through a short wait, and through
+//! any wait if it sends lines, as `echo SET a 1 | nc` does.
 
 use super::Server;
 use super::handlers::Handler;
 use super::handlers::requests::{Recipient, ReplyTo};
 use crate::net::ConnId;
+use crate::protocol::redis::resp::put_error;
 use crate::wal::Disk;
+use std::time::{Duration, Instant};
+
+/// A leadership transfer takes less, and hardly any client times out sooner.
+const SHORT_WAIT: Duration = Duration::from_millis(500);
+/// The time in which a node reads what has come while it stood still.
+const BACKLOG_TIME: Duration = Duration::from_millis(200);
+const GIVEN_UP: &str =
+    "INDETERMINATE the connection was closed while its commands waited; outcome unknown";
+
+#[derive(Debug, Default)]
+pub(super) struct Waiting {
+    /// Since when requests wait for a leader.
+    since: Option<Instant>,
+    /// Until then, unread requests may be older than [`SHORT_WAIT`].
+    backlog_until: Option<Instant>,
+}
+
+fn sends_lines(handler: &Handler) -> bool {
+    matches!(handler, Handler::Redis(client) if client.info.sends_lines)
+}
 
 impl<D: Disk> Server<D> {
+    /// A tick has come so much too late.
+    pub(super) fn note_lateness(&mut self, late: Duration, now: Instant) {
+        self.waiting.backlog_until.take_if(|until| *until + late <= now);
+        if late >= SHORT_WAIT && self.replica.node().raft().membership().members.len() > 1 {
+            self.waiting.backlog_until = Some(now + BACKLOG_TIME);
+        }
+    }
+
+    /// Whether the client has left while this node stood still, so that its requests must stay unread.
+    #[inline]
+    pub(super) fn has_left_unread(&self, conn: ConnId, handler: &Handler) -> bool {
+        self.waiting.backlog_until.is_some()
+            && matches!(handler, Handler::Redis(_) | Handler::Binary(_) | Handler::Etcd(_))
+            && !sends_lines(handler)
+            && self.net.has_hung_up(conn)
+    }
+
     /// Once per turn, before the flush can repeat a request. Costs nothing while the leader answers.
     #[inline]
-    pub(super) fn drop_abandoned(&mut self, has_tick: bool) {
-        let awaits_leader = self.replica.node().awaits_leader();
-        let has_begun = !std::mem::replace(&mut self.awaits_leader, awaits_leader);
-        if awaits_leader && (has_tick || has_begun) {
-            self.close_departed(true);
+    pub(super) fn drop_abandoned(&mut self, has_tick: bool, now: Instant) {
+        let before = self.waiting.since;
+        self.waiting.since = self.replica.node().awaits_leader().then(|| before.unwrap_or(now));
+        if self.waiting.since.is_some() && (has_tick || before.is_none()) {
+            self.close_departed(now);
             self.abandon_writes();
         } else if has_tick && self.handlers.redis.oversight.has_pause() {
-            self.close_departed(false);
+            self.close_departed(now);
         }
     }
 
     /// Closing also drops the rest of a pipeline, which must not run without its beginning.
-    fn close_departed(&mut self, awaits_leader: bool) {
-        let Server { handlers, net, .. } = self;
-        let is_departed = |&(conn, handler): &(ConnId, &Handler)| {
-            let is_waiting = (awaits_leader && handler.owed().answers > 0)
-                || handlers.access.penalties.holds(conn);
-            let sends_lines = matches!(handler, Handler::Redis(client) if client.info.sends_lines);
-            is_waiting && net.has_hung_up(conn) && !(sends_lines && net.has_hung_up_at_once(conn))
-        };
-        let departed: Vec<ConnId> =
-            handlers.all.iter().filter(is_departed).map(|(conn, _)| conn).collect();
-        for conn in departed {
+    fn close_departed(&mut self, now: Instant) {
+        let Server { handlers, net, replica, waiting, .. } = self;
+        let is_short = waiting.since.is_some_and(|since| now < since + SHORT_WAIT);
+        let (users, mut departed) = (replica.node().machine().users(), Vec::new());
+        for (conn, handler) in handlers.all.iter() {
+            let awaits_leader = waiting.since.is_some() && handler.owed().answers > 0;
+            if !awaits_leader && !handlers.access.penalties.holds(conn) {
+                continue;
+            }
+            let is_short = is_short && net.idle_time(conn) < SHORT_WAIT;
+            let may_listen = (is_short || sends_lines(handler)) && net.has_hung_up_at_once(conn);
+            if net.has_hung_up(conn) && !may_listen {
+                departed.push((conn, sends_lines(handler)));
+            } else if matches!(handler, Handler::Redis(client) if client.info.login.is_known(users))
+            {
+                // The end of the connection may wait behind the rest of a long pipeline.
+                net.read_ahead(conn);
+            }
+        }
+        for (conn, sends_lines) in departed {
+            if sends_lines && let Some(outbox) = self.net.outbox(conn) {
+                put_error(outbox, GIVEN_UP);
+            }
             self.let_go(conn);
         }
     }

@@ -59,6 +59,7 @@ impl<D: Disk> Server<D> {
                 | Handler::AwaitingHello
                 | Handler::AwaitingWelcome { .. }
                 | Handler::AwaitingProof { .. } => self.hear_node(conn, &mut handler, now),
+                _ if self.has_left_unread(conn, &handler) => Err(Pause::CloseAfterFlush),
                 _ => self.hear_client(conn, &mut handler, now),
             };
             if let Err(pause) = step {

@@ -83,8 +83,7 @@ pub struct Server<D: Disk> {
     wakes_at: Instant,
     next_tick: Instant,
     next_look: Instant,
-    /// Whether requests waited for a leader in the last turn.
-    awaits_leader: bool,
+    waiting: abandoned::Waiting,
     terminal: Terminal,
     stopping: Option<Stopping>,
     stop_delay: Duration,
@@ -169,7 +168,7 @@ impl<D: Disk> Server<D> {
             next_tick: now + config.tick(),
             next_look: now,
             wakes_at: now,
-            awaits_leader: false,
+            waiting: abandoned::Waiting::default(),
             config,
             replica,
             net,
@@ -259,7 +258,7 @@ impl<D: Disk> Server<D> {
                 event => self.handle(event, now),
             }
         }
-        self.drop_abandoned(next_tick.is_some());
+        self.drop_abandoned(next_tick.is_some(), now);
         if let Some(next_tick) = next_tick {
             self.next_tick = next_tick;
             self.tick(now);
@@ -324,6 +323,7 @@ impl<D: Disk> Server<D> {
         if now < self.next_tick {
             return None;
         }
+        self.note_lateness(now - self.next_tick, now);
         let (late, tick) = ((now - self.next_tick).as_nanos(), self.config.tick().as_nanos());
         self.replica.inputs().miss_ticks((late / tick) as u64);
         Some(now + Duration::from_nanos((tick - late % tick) as u64))

@@ -1,6 +1,6 @@
 //! Requests that still wait when their client leaves.
 
-use crate::support::processes::{Cluster, await_condition};
+use crate::support::processes::Cluster;
 use crate::support::resp::Resp;
 use std::io::{Read, Write};
 use std::net::Shutdown;
@@ -43,18 +43,6 @@ fn what_waits_for_a_leader_ends_with_its_connection_unless_it_comes_from_a_pipe(
     cluster.start_node(third);
     assert_eq!(pipe.hear(), "+OK");
     client.expect(&[("KEYS *", "[jobs piped]"), ("LRANGE jobs 0 -1", "[kept]")]);
-}
-
-#[test]
-fn a_write_that_a_frozen_leader_has_lost_is_not_repeated_for_a_client_that_has_left() {
-    let cluster = Cluster::start(3, &FLAGS);
-    let leader = cluster.await_voters(&[0, 1, 2]);
-    let node = (leader + 1) % 3;
-    cluster.pause(leader);
-    let state = format!("/proc/{}/stat", cluster.process_id(leader));
-    await_condition("the pause", || std::fs::read_to_string(&state).unwrap().contains(") T "));
-    abandon(&cluster, node, &["INCR n"]);
-    Resp::connect(&cluster, node).expect(&[("INCR n", ":1"), ("INCR n", ":2")]);
 }
 
 #[test]

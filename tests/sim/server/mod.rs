@@ -161,6 +161,9 @@ impl Run {
     /// The client has just given up. What its node could not pass on before it knew that must never run.
     async fn abandon(&self, node: usize, operations: impl IntoIterator<Item = usize>) {
         let known_at = self.cluster.now() + self.swarm.latency.1 + 30 * MS;
+        // A slow node may take the client for one that has closed at once, which has half a second.
+        let since = self.cluster.journal.borrow().leaderless.get(&node).map_or(0, |it| it.start);
+        let known_at = known_at.max(since + 530 * MS);
         self.cluster.sleep(known_at + 20 * MS - self.cluster.now()).await;
         let Some(leaderless) = self.cluster.journal.borrow().leaderless.get(&node).cloned() else {
             return;

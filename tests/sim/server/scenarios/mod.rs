@@ -1,5 +1,6 @@
 //! Tests of whole servers that wait for time to pass, or that measure it.
 
+mod abandoned;
 mod blocking;
 mod expiry;
 mod held_pops;

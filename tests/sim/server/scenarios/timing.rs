@@ -47,21 +47,3 @@ fn equally_slow_disks_keep_their_leader_and_end_a_lease_on_time() {
     assert!((5 * SECOND..6 * SECOND).contains(&(unix_time() - began)), "{:?}", unix_time() - began);
     assert_eq!(cluster.await_leader(), leader);
 }
-
-#[test]
-fn a_line_waits_for_a_leader_only_if_its_client_closes_without_waiting() {
-    let mut cluster = Cluster::start(3, &[]);
-    cluster.await_voters(&[0, 1, 2]);
-    [1, 2].into_iter().for_each(|node| cluster.kill(node));
-    await_condition("no leader", || cluster.info(0).expect("it answers")["raft_role"] != "leader");
-    let [mut pipe, mut person] = [(); 2].map(|()| Resp::connect(&cluster, 0));
-    person.send_line("INCR n");
-    pipe.send_line("INCR n");
-    pipe.shut_sending();
-    sleep(SECOND);
-    person.shut_sending();
-    assert!(person.is_over());
-    cluster.start_node(1);
-    assert_eq!(pipe.hear(), ":1");
-    Resp::connect(&cluster, 1).expect(&[("INCR n", ":2")]);
-}
