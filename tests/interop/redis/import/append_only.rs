@@ -91,6 +91,7 @@ fn only_whole_files_give_status_0() {
         ("truncate -s -14 a.3.incr.aof; import . --partial", 1, "ends within", "[first second]"),
         ("sed -i s/INCR/A.BC/ a.3.incr.aof; import .", 3, "cannot replay A.BC third", unchanged),
         ("tar cz . | import -", 3, "packed with tar", unchanged),
+        ("import ../redis", 3, "two copies", unchanged),
         ("true | import -", 3, "no commands", unchanged),
     ] {
         succeed_all(&mut ours, "FLUSHALL, SET precious 1");

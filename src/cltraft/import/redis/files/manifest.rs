@@ -98,7 +98,7 @@ fn warn_of(other: &Path) {
     ));
 }
 
-/// Like Redis, this prefers the append-only file to the RDB file.
+/// Does not choose between an append-only file and an RDB file, because either may be outdated.
 fn choose_in(directory: &Path) -> Result<PathBuf, String> {
     let name = directory.display();
     fs::read_dir(directory).map_err(|error| format!("cannot open {name}: {error}"))?;
@@ -110,7 +110,11 @@ fn choose_in(directory: &Path) -> Result<PathBuf, String> {
     } else if found.is_empty() {
         found = snapshots;
     } else if let Some(snapshot) = snapshots.iter().find(|path| !is_named_as_part(path)) {
-        warn_of(snapshot);
+        return Err(format!(
+            "{name} has two copies: name {} if Redis ran with appendonly yes, and otherwise {}",
+            found[0].display(),
+            snapshot.display()
+        ));
     }
     match &found[..] {
         [] => Err(format!("{name} has no append-only file and no RDB file")),
