@@ -64,7 +64,8 @@ impl Node {
             return;
         }
         let step = (*ticks_max / HISTORY_STEPS).max(1);
-        if changes.back().is_none_or(|(at, index)| *index < newest && at + step <= now) {
+        let is_new = changes.back().is_none_or(|(_, index)| *index < newest);
+        if is_new && now % step <= self.missed_ticks.counted_lately {
             changes.push_back((now, newest));
         }
         while let Some(&(at, upto)) = changes.front()
