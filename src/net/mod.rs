@@ -443,6 +443,12 @@ impl Net {
         self.known(conn).is_none_or(|known| !known.is_open() || known.half_closed || known.may_end)
     }
 
+    /// Like `has_hung_up`, but also asks the socket. The poll has not yet reported on a new connection.
+    pub(crate) fn has_hung_up_by_now(&self, conn: ConnId) -> bool {
+        let peeked = self.known(conn).and_then(Connection::socket).map(|it| it.peek(&mut [0]));
+        self.has_hung_up(conn) || matches!(peeked, Some(Ok(0)))
+    }
+
     /// Whether the other side, which has hung up, did so with its last bytes, and not after waiting.
     pub(crate) fn has_hung_up_at_once(&self, conn: ConnId) -> bool {
         const AT_ONCE: Duration = Duration::from_millis(50);

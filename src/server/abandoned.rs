@@ -52,7 +52,7 @@ impl<D: Disk> Server<D> {
         self.waiting.backlog_until.is_some()
             && matches!(handler, Handler::Redis(_) | Handler::Binary(_) | Handler::Etcd(_))
             && !sends_lines(handler)
-            && self.net.has_hung_up(conn)
+            && self.net.has_hung_up_by_now(conn)
     }
 
     /// Once per turn, before the flush can repeat a request. Costs nothing while the leader answers.
