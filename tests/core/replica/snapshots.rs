@@ -90,11 +90,12 @@ fn pieces_that_arrive_twice_or_too_early_are_written_once() {
     let last = (newer.1.len() - 1) / PIECE_BYTES * PIECE_BYTES;
     for offset in pieces(&newer.1).take_while(|offset| *offset < last) {
         assert_eq!(send(&mut replica, 2, piece(newer, 1, last)), Some(offset as u64), "too early");
-        let after = Some((offset + PIECE_BYTES) as u64);
+        // The early piece was kept, so the one before it completes the snapshot.
+        let after = Some((offset + PIECE_BYTES) as u64).filter(|it| *it < last as u64);
         for _ in 0..2 {
             assert_eq!(send(&mut replica, 2, piece(newer, 1, offset)), after);
         }
-        assert!(!is_at(&replica, newer));
+        assert_eq!(is_at(&replica, newer), after.is_none());
     }
     for _ in 0..2 {
         send(&mut replica, 2, piece(newer, 1, last));

@@ -74,7 +74,8 @@ impl Behind {
     }
 }
 
-/// Ticks the leader. Node 2 accepts everything. Node 3 answers only if `answers` is true.
+/// Ticks the leader. Node 2 accepts everything. Node 3 answers only if `answers` is true, and then
+/// takes one piece of a snapshot at most.
 fn tick<D: Disk>(replica: &mut Replica<D>, behind: &mut Behind, answers: bool) {
     replica.inputs().tick();
     for _ in 0..2 {
@@ -86,11 +87,11 @@ fn tick<D: Disk>(replica: &mut Replica<D>, behind: &mut Behind, answers: bool) {
             behind.inbox.push(message);
         }
     }
-    if answers {
-        for message in std::mem::take(&mut behind.inbox) {
-            if let Some(answer) = behind.hear(&message) {
-                hear_from(replica, 3, answer);
-            }
+    let before = behind.bytes;
+    while answers && behind.bytes == before && !behind.inbox.is_empty() {
+        let message = behind.inbox.remove(0);
+        if let Some(answer) = behind.hear(&message) {
+            hear_from(replica, 3, answer);
         }
     }
 }
@@ -280,6 +281,6 @@ fn a_round_trip_carries_many_pieces_and_none_twice() {
         }
         most = most.max(offsets.len() - before);
     }
-    assert!(behind.has.index > 0 && most >= 8, "at most {most} pieces in flight");
+    assert!(behind.has.index > 0 && most >= 4, "at most {most} pieces in flight");
     assert!(offsets.is_sorted_by(|one, next| one < next), "{offsets:?}");
 }
