@@ -30,6 +30,7 @@ tests() {
 search_seeds() {
     SIM_SECONDS=$DURATION_SECONDS SIM_THREADS=$(nproc) \
         tests --profile sim --test sim -- --exact clusters_keep_every_promise_under_every_fault
+    SIM_SECONDS=$DURATION_SECONDS SIM_THREADS=$(nproc) tests --profile sim --test sim -- servers_behave
 }
 
 # Every order of events in worlds that are too large for each change.

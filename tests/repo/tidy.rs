@@ -71,6 +71,23 @@ fn planted_bugs_fit_the_source() {
     none("write it anew", &broken.map(|path| path.display().to_string()).collect::<Vec<_>>());
 }
 
+/// Otherwise a seed would not repeat a run of whole servers.
+#[test]
+fn a_server_takes_time_and_secrets_only_from_its_host() {
+    let is_simulated = |it: &Source| {
+        ["src/server/", "src/script/", "src/net/turn.rs"]
+            .iter()
+            .any(|path| it.path.starts_with(path))
+    };
+    let bypasses = |it: &Source| {
+        ["Instant::now", "SystemTime::now", ".elapsed()", "SystemRandom"]
+            .iter()
+            .any(|call| it.text.contains(call))
+    };
+    let found = sources().into_iter().filter(is_simulated).filter(bypasses);
+    none("use src/host/", &found.map(|it| it.path).collect::<Vec<_>>());
+}
+
 #[test]
 fn functions_and_lines_are_short() {
     let (sources, mut found) = (sources(), Vec::new());
