@@ -213,7 +213,7 @@ fn replicaof(args: &mut Args<'_>) -> Parsed {
     let promote = FollowStep::Promote { keeps_incomplete: false };
     let format = Format::with(|outcome, _, out| match outcome {
         StepOutcome::Written(Outcome::Swapped(true)) => put_simple(out, "OK"),
-        _ => put_error(out, INCOMPLETE_COPY),
+        StepOutcome::Written(_) | StepOutcome::Found(_) => put_error(out, INCOMPLETE_COPY),
     });
     ask(Request::Write { command: promote.to_command(FollowStep::ANY_IMPORT).into() }, format)
 }
