@@ -4,7 +4,9 @@
 
 use super::peers::Peers;
 use super::{Node, Peer};
-use crate::kv::{Command, Counts, Failure, LEVEL_8, Limits};
+use crate::kv::{
+    Command, Counts, Failure, LEVEL_8, Limits, Request, TimedOp, Transaction, WriteOp,
+};
 use crate::raft::{Membership, NodeId};
 use std::collections::BTreeMap;
 
@@ -157,6 +159,25 @@ impl Node {
             self.config.limits = self.limits.own;
         }
         self.limits.update(self.raft.membership());
+    }
+
+    /// A transaction names the longest reply that it may have. A node that has just started does not
+    /// know the smaller limit of its leader yet, so the leader lowers that figure. Returns whether it
+    /// did.
+    #[cold]
+    pub(super) fn lower_reply_limit(&self, request: &mut Request) -> bool {
+        let answer_bytes_max = self.config.limits.answer_bytes_max() as u32;
+        if let Request::Write { command } = request
+            && let Ok(Command::Write { request, op }) = Command::decode(command)
+            && let WriteOp::Timed { stamp, op: TimedOp::Transaction(transaction) } = op
+            && transaction.answer_bytes_max > answer_bytes_max
+        {
+            let op = TimedOp::Transaction(Transaction { answer_bytes_max, ..transaction });
+            *command =
+                Command::Write { request, op: WriteOp::Timed { stamp, op } }.to_bytes().into();
+            return true;
+        }
+        false
     }
 
     /// Whether a request may have any number of steps and keys, and any amount of work.

@@ -247,14 +247,17 @@ impl Node {
         &mut self,
         from: NodeId,
         id: u64,
-        request: Request,
+        mut request: Request,
         users: Index,
     ) {
         let (term, users) = TermTag::unpack(users);
         if let Some(term) = term.filter(|_| !request.is_write()) {
             return self.append_fence(from, id, term);
         }
-        let checked = self.check(&request);
+        let mut checked = self.check(&request);
+        if checked.is_err() && term.is_some() && self.lower_reply_limit(&mut request) {
+            checked = self.check(&request);
+        }
         let answer_bytes = checked.as_ref().map_or(0, |checked| checked.answer_bytes);
         let answer_bytes = long_outcomes::sent_bytes(&request, answer_bytes);
         let bytes = request_bytes(&request) + answer_bytes + self.value_bytes(&request);

@@ -107,6 +107,7 @@ impl Cluster {
         let flags = node.flags.borrow();
         let args: Vec<OsString> =
             line.split(' ').chain(flags.iter().map(|it| &**it)).map(Into::into).collect();
+        super::logging::enter(number, self.now());
         let disk = node.machine.disk.borrow().clone();
         let server = simulation::on(node.machine.clone(), || open(&args, disk));
         node.server.replace(Some(

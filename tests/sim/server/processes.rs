@@ -59,6 +59,11 @@ impl Cluster {
         &self.0.nodes[node].machine
     }
 
+    /// The node's next process has these flags instead.
+    pub fn set_flags(&mut self, node: usize, flags: &[&str]) {
+        self.0.nodes[node].flags.replace(flags.iter().map(|it| it.to_string()).collect());
+    }
+
     pub fn start_node(&mut self, node: usize) {
         self.0.start_node(node);
     }

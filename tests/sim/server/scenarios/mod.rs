@@ -5,6 +5,7 @@ mod blocking;
 mod expiry;
 mod held_pops;
 mod leases;
+mod restarts;
 mod timing;
 mod tracking;
 mod watch;

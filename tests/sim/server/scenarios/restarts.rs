@@ -1,0 +1,22 @@
+//! Requests that reach a node before it has met the other members.
+
+use crate::support::processes::{Cluster, sleep};
+use crate::support::resp::Resp;
+use std::time::Duration;
+
+#[test]
+fn a_transaction_at_a_starting_node_is_taken_by_a_leader_with_less_memory() {
+    let mut cluster = Cluster::start(3, &["--memory-limit", "96MiB", "--election", "2s"]);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let (node, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
+    cluster.kill(node);
+    cluster.set_flags(node, &["--memory-limit", "1GiB", "--election", "2s"]);
+    others.into_iter().for_each(|it| cluster.pause(it));
+    cluster.start_node(node);
+    let mut client = Resp::connect(&cluster, node);
+    client.expect(&[("MULTI", "+OK"), ("INCR n", "+QUEUED")]);
+    client.send(&["EXEC"]);
+    sleep(Duration::from_millis(100));
+    others.into_iter().for_each(|it| cluster.resume(it));
+    assert_eq!(client.hear(), "[:1]");
+}
