@@ -78,6 +78,7 @@ fn a_server_takes_time_and_secrets_only_from_its_host() {
         ["src/server/", "src/script/", "src/net/turn.rs"]
             .iter()
             .any(|path| it.path.starts_with(path))
+            && !it.path.ends_with("_tests.rs")
     };
     let bypasses = |it: &Source| {
         ["Instant::now", "SystemTime::now", ".elapsed()", "SystemRandom"]

@@ -218,6 +218,9 @@ fn a_leader_without_room_spares_the_snapshot_that_it_sends_until_another_one_fre
         tick(&mut replica, &mut Behind::default(), false);
     }
     let mut behind = Behind::default();
+    while behind.bytes == 0 {
+        tick(&mut replica, &mut behind, true);
+    }
     let mut ticks = 0;
     let mut tick_slowly = |replica: &mut Replica<SmallDisk>| {
         ticks += 1;
