@@ -138,11 +138,11 @@ build_static() {
     # Without the remapping, the paths of this machine would make two builds of one commit differ.
     RUSTFLAGS="${RUSTFLAGS-} -C target-feature=+crt-static --remap-path-prefix=$ROOT=/raftkv \
 --remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo" \
-        cargo build --release --locked --target "$target" --manifest-path "$ROOT/Cargo.toml" >&2 ||
+        cargo build --profile static --locked --target "$target" --manifest-path "$ROOT/Cargo.toml" >&2 ||
         die "the build failed" "the compiler's messages are above"
     for binary in srvraft cltraft; do
-        ! LC_ALL=C ldd "$TARGET_DIR/$target/release/$binary" 2>/dev/null | grep '=>' >/dev/null ||
+        ! LC_ALL=C ldd "$TARGET_DIR/$target/static/$binary" 2>/dev/null | grep '=>' >/dev/null ||
             die "$binary for $target is not static" "rustup target add ${target%-gnu}-musl"
     done
-    printf '%s\n' "$TARGET_DIR/$target/release"
+    printf '%s\n' "$TARGET_DIR/$target/static"
 }

@@ -173,8 +173,8 @@ while [[ $# -gt 0 ]]; do
     [[ $1 != --manifest-path ]] || folder=${2%/*}
     shift
 done
-mkdir -p "$folder/target/$target/release"
-for binary in srvraft cltraft; do echo '#!/bin/sh' >"$folder/target/$target/release/$binary"; done
+mkdir -p "$folder/target/$target/static"
+for binary in srvraft cltraft; do echo '#!/bin/sh' >"$folder/target/$target/static/$binary"; done
 BODY
 }
 
@@ -234,7 +234,7 @@ test_kind_from_nothing() {
         '^docker exec raftkv-worker4 mkdir -p /etc/containerd/certs.d/localhost:5001$' \
         '^docker network connect kind raftkv-registry$' \
         '^kubectl --context kind-raftkv apply -f -$' \
-        '^cargo build --release --locked --target x86_64-unknown-linux-gnu ' \
+        '^cargo build --profile static --locked --target x86_64-unknown-linux-gnu ' \
         '^docker build .*--tag localhost:5001/servidor:latest .*/images/server$' \
         '^docker build .*BASE=alpine:[0-9.]*@sha256:[0-9a-f]* --tag localhost:5001/cliente:latest .*/images/client$' \
         '^docker push localhost:5001/servidor:latest$' \
@@ -275,7 +275,7 @@ test_kind_stages() {
     check "... pushes nothing" never_called '^docker push'
     touch "$STATE/musl"
     check "kind build prefers musl" with_tools run 0 kind build
-    check "... for the target" called '^cargo build --release --locked --target x86_64-unknown-linux-musl '
+    check "... for the target" called '^cargo build --profile static --locked --target x86_64-unknown-linux-musl '
     touch "$STATE/no-images"
     check "kind build without a base image" with_tools run 0 kind build
     check "... falls back to scratch" called '^docker build .*BASE=scratch --tag localhost:5001/cliente:latest'
