@@ -2,30 +2,30 @@
 //!
 //! All types share it, and differ only in what their elements mean. So snapshots, backups, the digest
 //! and the accounting of memory know nothing about types. A small collection is packed into one
-//! allocation, and a larger one is a tree. Which of the two a node uses is not part of the state.
+//! allocation (`packed.rs`), and a larger one is a tree (`block_tree.rs`). Which of the two a node uses
+//! is not part of the state.
 
-use super::element::{Element, hash_of, joined};
+use super::block::{Block, StoredElement};
+use super::block_tree::BlockTree;
+use super::leaf::{NewElement, Splice, shared_bytes};
 use super::order::OrderHash;
-use crate::kv::tree::{self, Tree};
+use super::packed;
+use super::record::{Bytes, Encoded, FieldNames};
+use super::totals::{Footprint, RawPair, Totals};
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
 
-/// A packed collection begins with its layout, the number of its elements and their digest. Each element
-/// has the lengths of its key and value in one byte each, and then both. A list ends with the hash of
-/// its order, which does not count as its memory, because replicated results depend on that figure.
-const HEAD_BYTES: usize = 10;
-const ORDER_BYTES: usize = 8;
-/// The memory of a tree without elements. Part of the log's format: a change needs a feature level.
-const TREE_BASE_BYTES: usize = 96;
 /// A search moves the cursor of a list's order once in so many elements.
 const CURSOR_STEP_ELEMENTS: usize = 4096;
-const PACKED_BYTES_MAX: usize = 1024;
-const PACKED_ELEMENTS_MAX: usize = 128;
+/// Each removal from a tree pays for packing so many elements. Otherwise one long element that comes
+/// and goes would convert all others each time.
+const REPACKED_PER_REMOVAL: usize = 8;
 
 /// A key and a value.
-pub(crate) type Pair<'a> = (&'a [u8], &'a [u8]);
+pub(crate) type Pair<'a> = (Bytes<'a>, Bytes<'a>);
 
 /// What `TYPE` reports. The numbers are those of the peer protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,49 +91,83 @@ enum Form {
 #[derive(Clone)]
 struct Large {
     layout: Layout,
-    digest: u64,
+    totals: Totals,
     /// Only of a list. Readers may move its cursor.
     order: Cell<OrderHash>,
-    memory_bytes: usize,
-    tree: Tree<Element>,
+    /// How many elements were removed or replaced since the collection became a tree.
+    removals: u16,
+    names: FieldNames,
+    tree: BlockTree,
 }
 
-/// A packed collection up to its last element, and the hash of its order if it is a list.
-fn split_order(bytes: &[u8]) -> (&[u8], Option<u64>) {
-    match bytes.split_last_chunk().filter(|_| bytes[0] == Layout::List as u8) {
-        Some((rest, order)) => (rest, Some(u64::from_be_bytes(*order))),
-        None => (bytes, None),
+/// For the keyspace, which keeps a small collection in the record of its key.
+#[cfg_attr(not(test), allow(dead_code))]
+impl Collection {
+    /// The bytes of a small collection, at most 3.5 KiB; `None` for a tree.
+    #[inline]
+    pub fn packed(&self) -> Option<Cow<'_, [u8]>> {
+        if let Form::Packed(bytes) = &self.0 { Some(Cow::Borrowed(bytes)) } else { None }
     }
-}
 
-/// The packed element at the front, and the bytes after it.
-fn unpack(bytes: &[u8]) -> Option<(Pair<'_>, &[u8])> {
-    let [key_len, value_len, rest @ ..] = bytes else { return None };
-    let (key, rest) = rest.split_at(usize::from(*key_len));
-    let (value, rest) = rest.split_at(usize::from(*value_len));
-    Some(((key, value), rest))
-}
-
-fn skip_packed(mut bytes: &[u8], count: usize) -> &[u8] {
-    for _ in 0..count {
-        bytes = unpack(bytes).map_or(bytes, |(_, rest)| rest);
+    /// `bytes` must be exactly what [`Collection::packed`] has returned.
+    #[inline]
+    pub fn from_packed(bytes: &[u8]) -> Collection {
+        Collection(Form::Packed(bytes.into()))
     }
-    bytes
+
+    /// The layout, the digest and the hash of the order.
+    #[inline]
+    pub fn summary_of_packed(bytes: &[u8]) -> (Layout, u64, u64) {
+        (packed::layout(bytes), packed::totals(bytes).digest, packed::order_hash(bytes))
+    }
+
+    /// The memory at this node, including what clones share.
+    pub fn heap_bytes(&self) -> usize {
+        match &self.0 {
+            Form::Packed(bytes) => bytes.len(),
+            Form::Large(large) => large.own_bytes() + large.tree.heap_bytes(),
+        }
+    }
+
+    /// Moves the unshared parts of a tree into fresh allocations, so that the allocator can release
+    /// sparse pages. Returns the rank to go on from, which is always above `from_rank`, or `None` at the
+    /// end. The last leaf and long element may exceed the budget. [`Collection::heap_bytes`] may fall.
+    pub fn relocate(&mut self, from_rank: usize, budget_bytes: &mut usize) -> Option<usize> {
+        let Form::Large(shared) = &mut self.0 else { return None };
+        let large = Rc::get_mut(shared).filter(|large| from_rank < large.totals.len)?;
+        let reached = large.tree.relocate(from_rank, budget_bytes);
+        if from_rank == 0 {
+            *budget_bytes = budget_bytes.saturating_sub(large.own_bytes());
+            large.names.relocate();
+            *shared = Rc::new(large.clone());
+        }
+        (reached < self.len()).then_some(reached)
+    }
 }
 
 impl Collection {
     pub fn new(layout: Layout) -> Self {
-        let mut bytes = [0; HEAD_BYTES + ORDER_BYTES];
-        bytes[0] = layout as u8;
-        let length = if layout == Layout::List { bytes.len() } else { HEAD_BYTES };
-        Collection(Form::Packed(bytes[..length].into()))
+        Collection(Form::Packed(packed::empty(layout)))
     }
 
     pub fn layout(&self) -> Layout {
         match &self.0 {
-            Form::Packed(bytes) => Layout::from_byte(bytes[0]).expect("`new` has written it"),
+            Form::Packed(bytes) => packed::layout(bytes),
             Form::Large(large) => large.layout,
         }
+    }
+
+    #[inline]
+    fn totals(&self) -> Totals {
+        match &self.0 {
+            Form::Packed(bytes) => packed::totals(bytes),
+            Form::Large(large) => large.totals,
+        }
+    }
+
+    #[inline]
+    fn names(&self) -> &FieldNames {
+        if let Form::Large(large) = &self.0 { &large.names } else { FieldNames::NONE }
     }
 
     pub fn key_type(&self) -> Type {
@@ -142,10 +176,7 @@ impl Collection {
 
     /// The number of elements. Some types have several for each of their members.
     pub fn len(&self) -> usize {
-        match &self.0 {
-            Form::Packed(bytes) => usize::from(bytes[1]),
-            Form::Large(large) => large.tree.len(),
-        }
+        self.totals().len
     }
 
     pub fn is_empty(&self) -> bool {
@@ -164,16 +195,13 @@ impl Collection {
 
     /// The sum of the hashes of all elements.
     pub fn digest(&self) -> u64 {
-        match &self.0 {
-            Form::Packed(bytes) => super::number_at(bytes, 2),
-            Form::Large(large) => large.digest,
-        }
+        self.totals().digest
     }
 
     /// The hash of the order of a list; 0 for other types.
     pub fn order_hash(&self) -> u64 {
         match &self.0 {
-            Form::Packed(bytes) => split_order(bytes).1.unwrap_or(0),
+            Form::Packed(bytes) => packed::order_hash(bytes),
             Form::Large(large) => large.order.get().value,
         }
     }
@@ -189,33 +217,20 @@ impl Collection {
         }
     }
 
+    /// An upper bound of the bytes of all decoded elements, for estimates of replies and snapshots.
     pub fn memory_bytes(&self) -> usize {
-        match &self.0 {
-            Form::Packed(bytes) => split_order(bytes).0.len(),
-            Form::Large(large) => large.memory_bytes,
-        }
+        self.loaded_bytes()
     }
 
-    /// Its memory as a tree. Unlike [`Collection::memory_bytes`], this is the same at every node.
+    /// The size by which work on the whole collection is counted. Every node has the same figure.
     pub fn tree_bytes(&self) -> usize {
-        match &self.0 {
-            Form::Packed(_) => self.to_large().memory_bytes,
-            Form::Large(large) => large.memory_bytes,
-        }
+        self.totals().tree_bytes()
     }
 
-    /// Its memory at a node that has just loaded it from a snapshot, and so has packed it if it fits.
-    /// This too is the same at every node, so an outcome may contain it.
+    /// The size that `MEMORY USAGE` reports. Every node has the same figure, so an outcome may
+    /// contain it.
     pub fn loaded_bytes(&self) -> usize {
-        let packed_bytes = || {
-            self.iter(0..self.len()).try_fold(HEAD_BYTES, |bytes, (key, value)| {
-                let bytes = bytes + 2 + key.len() + value.len();
-                let is_short = key.len().max(value.len()) <= usize::from(u8::MAX);
-                (is_short && bytes <= PACKED_BYTES_MAX).then_some(bytes)
-            })
-        };
-        let may_shrink = self.is_tree() && self.len() <= PACKED_ELEMENTS_MAX;
-        may_shrink.then(packed_bytes).flatten().unwrap_or_else(|| self.memory_bytes())
+        self.totals().loaded_bytes()
     }
 
     /// Whether a change is cheaper while nobody shares it, and freeing it may take long.
@@ -224,28 +239,47 @@ impl Collection {
     }
 
     /// Its tree, unless somebody shares the whole collection.
-    pub(super) fn into_tree(self) -> Option<Tree<Element>> {
+    pub(super) fn into_tree(self) -> Option<BlockTree> {
         let Form::Large(large) = self.0 else { return None };
         Rc::into_inner(large).map(|large| large.tree)
     }
 
-    pub fn at(&self, rank: usize) -> Option<Pair<'_>> {
+    /// The block that has this rank, and the place in it.
+    #[inline]
+    fn block_at(&self, rank: usize) -> (Block<'_>, usize) {
         match &self.0 {
-            Form::Packed(_) if rank >= self.len() => None,
-            Form::Packed(bytes) => unpack(skip_packed(&bytes[HEAD_BYTES..], rank)).map(|it| it.0),
-            Form::Large(large) => large.tree.get(rank).map(Element::pair),
+            Form::Packed(bytes) => (packed::block(bytes), rank),
+            Form::Large(large) => large.tree.block_at(rank),
         }
+    }
+
+    fn stored_at(&self, rank: usize) -> Option<StoredElement<'_>> {
+        let (block, at) = (rank < self.len()).then(|| self.block_at(rank))?;
+        block.split_at(at).1.pop_front()
+    }
+
+    pub fn at(&self, rank: usize) -> Option<Pair<'_>> {
+        self.stored_at(rank).map(|element| element.pair(self.names()))
     }
 
     /// Ranks beyond the end are left out.
     pub fn iter(&self, ranks: Range<usize>) -> Elements<'_> {
-        Elements(match &self.0 {
-            Form::Packed(bytes) => {
-                let ranks = ranks.start.min(self.len())..ranks.end.min(self.len());
-                Source::Packed(skip_packed(&bytes[HEAD_BYTES..], ranks.start), ranks.len())
+        let ranks = ranks.start..ranks.end.min(self.len());
+        Elements { collection: self, ranks, front: Block::default(), back: Block::default() }
+    }
+
+    /// The rank of the key with its value, by a linear search that ends soon after `ranks_max` elements.
+    #[inline]
+    pub(super) fn find(&self, key: &[u8], ranks_max: usize) -> Option<(usize, Bytes<'_>)> {
+        let mut start = 0;
+        while start < self.len().min(ranks_max) {
+            let (block, _) = self.block_at(start);
+            if let Some((at, element)) = block.find(key) {
+                return (start + at < ranks_max).then(|| (start + at, element.value(self.names())));
             }
-            Form::Large(large) => Source::Tree(large.tree.iter(ranks)),
-        })
+            start += block.sizes.len();
+        }
+        None
     }
 
     pub fn insert_at(&mut self, rank: usize, key: &[u8], value: &[u8]) {
@@ -266,45 +300,63 @@ impl Collection {
     }
 
     /// Removes the element at this rank if `removes`, and then inserts `new` there.
-    fn splice(&mut self, rank: usize, removes: bool, new: Option<Pair<'_>>) {
+    fn splice(&mut self, rank: usize, removes: bool, new: Option<RawPair<'_>>) {
         if let Form::Packed(bytes) = &self.0 {
-            match splice_packed(bytes, rank, removes, new) {
+            match packed::splice(bytes, rank, removes, new) {
                 Some(bytes) => return self.0 = Form::Packed(bytes),
                 None => self.0 = Form::Large(Rc::new(self.to_large())),
             }
         }
         if let Form::Large(large) = &mut self.0 {
             Rc::make_mut(large).splice(rank, removes, new);
+            if removes
+                && large.is_worth_packing()
+                && let Some(bytes) = self.to_packed()
+            {
+                self.0 = Form::Packed(bytes);
+            }
         }
     }
 
+    #[cold]
+    fn to_packed(&self) -> Option<Rc<[u8]>> {
+        let mut bytes = packed::empty(self.layout());
+        for (rank, (key, value)) in self.iter(0..self.len()).enumerate() {
+            bytes = packed::splice(&bytes, rank, false, Some((&key, &value)))?;
+        }
+        Some(bytes)
+    }
+
+    #[cold]
     fn to_large(&self) -> Large {
-        let (layout, tree) = (self.layout(), Tree::default());
         let mut large = Large {
-            layout,
-            digest: 0,
+            layout: self.layout(),
+            totals: Totals::default(),
             order: Cell::default(),
-            memory_bytes: TREE_BASE_BYTES,
-            tree,
+            removals: 0,
+            names: FieldNames::default(),
+            tree: BlockTree::default(),
         };
-        for (rank, pair) in self.iter(0..self.len()).enumerate() {
-            large.splice(rank, false, Some(pair));
+        for (rank, (key, value)) in self.iter(0..self.len()).enumerate() {
+            large.splice(rank, false, Some((&key, &value)));
         }
         large
+    }
+
+    /// Checks the invariants of a tree, and returns its depth.
+    #[cfg(test)]
+    pub(super) fn check(&self) -> usize {
+        if let Form::Large(large) = &self.0 { large.tree.check() } else { 0 }
     }
 }
 
 /// For layouts whose keys rise.
 impl Collection {
-    /// The rank of the key with its value, or the rank that it would have.
-    pub fn search(&self, key: &[u8]) -> Result<(usize, &[u8]), usize> {
-        if let Form::Large(large) = &self.0 {
-            return large.tree.search(key).map(|(rank, element)| (rank, element.pair().1));
-        }
-        match self.iter(0..self.len()).enumerate().find(|(_, (other, _))| *other >= key) {
-            Some((rank, (other, value))) if other == key => Ok((rank, value)),
-            Some((rank, _)) => Err(rank),
-            None => Err(self.len()),
+    /// The rank of the key with its element, or the rank that it would have.
+    pub(super) fn search(&self, key: &[u8]) -> Result<(usize, StoredElement<'_>), usize> {
+        match &self.0 {
+            Form::Packed(bytes) => packed::block(bytes).search(key),
+            Form::Large(large) => large.tree.search(key),
         }
     }
 
@@ -322,8 +374,8 @@ impl Collection {
         self.rank(prefix).min(end)..end
     }
 
-    pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
-        self.search(key).ok().map(|(_, value)| value)
+    pub fn get(&self, key: &[u8]) -> Option<Bytes<'_>> {
+        self.search(key).ok().map(|(_, element)| element.value(self.names()))
     }
 
     /// Returns whether the key is new.
@@ -342,83 +394,56 @@ impl Collection {
     }
 }
 
-/// `None`: the result would be too large to be packed.
-fn splice_packed(
-    bytes: &[u8],
-    rank: usize,
-    removes: bool,
-    new: Option<Pair<'_>>,
-) -> Option<Rc<[u8]>> {
-    let (bytes, order) = split_order(bytes);
-    let from = skip_packed(&bytes[HEAD_BYTES..], rank);
-    let before = &bytes[..bytes.len() - from.len()];
-    let (old, after) =
-        unpack(from).filter(|_| removes).map_or((None, from), |it| (Some(it.0), it.1));
-    let (key, value) = new.unwrap_or_default();
-    let lengths = [u8::try_from(key.len()).ok()?, u8::try_from(value.len()).ok()?];
-    let lengths = if new.is_some() { &lengths[..] } else { &[] };
-    let parts = [before, lengths, key, value, after];
-    let count = usize::from(bytes[1]) + usize::from(new.is_some()) - usize::from(old.is_some());
-    if count > PACKED_ELEMENTS_MAX
-        || parts.iter().map(|it| it.len()).sum::<usize>() > PACKED_BYTES_MAX
-    {
-        return None;
-    }
-    let (old, new) = (old.map(hash_of), new.map(hash_of));
-    let digest = super::number_at(bytes, 2).wrapping_add(new.unwrap_or(0));
-    let digest = digest.wrapping_sub(old.unwrap_or(0));
-    let order = order.map(OrderHash::of).map(|mut order| {
-        order.seek(rank, usize::from(bytes[1]), |ranks| {
-            let first = if ranks.start == rank { from } else { &bytes[HEAD_BYTES..] };
-            Elements(Source::Packed(first, ranks.len())).map(hash_of)
-        });
-        order.splice(rank, old, new);
-        order.value.to_be_bytes()
-    });
-    let order = order.as_ref().map_or(&[][..], |bytes| bytes);
-    let mut head = [bytes[0], count as u8, 0, 0, 0, 0, 0, 0, 0, 0];
-    head[2..].copy_from_slice(&digest.to_be_bytes());
-    Some(joined([&head, &before[HEAD_BYTES..], lengths, key, value, after, order]))
-}
-
 impl Large {
-    fn splice(&mut self, rank: usize, removes: bool, new: Option<Pair<'_>>) {
-        let element = new.map(|(key, value)| Element::new(key, value));
-        let new = element.as_ref().map(Element::hash);
-        self.memory_bytes += element.as_ref().map_or(0, Element::memory_bytes);
+    fn splice(&mut self, rank: usize, removes: bool, pair: Option<RawPair<'_>>) {
         let is_list = self.layout == Layout::List;
-        if is_list && removes != new.is_some() {
+        if is_list && removes != pair.is_some() {
             self.seek(rank);
         }
-        let old = match (element, removes) {
-            (Some(element), false) => {
-                self.tree.insert(rank, element);
-                None
-            }
-            (Some(element), true) => Some(std::mem::replace(self.tree.get_mut(rank), element)),
-            (None, _) => Some(self.tree.remove(rank)),
-        };
-        self.memory_bytes -= old.as_ref().map_or(0, Element::memory_bytes);
-        let old = old.as_ref().map(Element::hash);
-        self.digest = self.digest.wrapping_add(new.unwrap_or(0)).wrapping_sub(old.unwrap_or(0));
+        let added = pair.map(Footprint::of);
+        let new = pair.zip(added).map(|(pair, added)| {
+            NewElement::new(Encoded::for_tree(self.layout, pair, &mut self.names), pair, added.hash)
+        });
+        let mut splice = Splice { removes, new, names: &self.names, removed: None };
+        self.tree.splice(rank, &mut splice);
+        self.totals.exchange(splice.removed, added);
+        self.removals = self.removals.saturating_add(u16::from(removes));
         if is_list {
-            self.order.get_mut().splice(rank, old, new);
+            let hash = |footprint: Footprint| footprint.hash;
+            self.order.get_mut().splice(rank, splice.removed.map(hash), added.map(hash));
         }
     }
 
     fn seek(&self, rank: usize) {
         let mut order = self.order.get();
-        order.seek(rank, self.tree.len(), |ranks| self.tree.iter(ranks).map(Element::hash));
+        let mut rest = Block::default();
+        let hash_at = |rank| {
+            if rest.sizes.is_empty() {
+                let (block, at) = self.tree.block_at(rank);
+                rest = block.split_at(at).1;
+            }
+            rest.pop_front().map(|element| element.footprint(&self.names).hash)
+        };
+        order.seek(rank, self.totals.len, |ranks| ranks.map_while(hash_at));
         self.order.set(order);
+    }
+
+    fn is_worth_packing(&self) -> bool {
+        packed::fits_easily(self.layout, self.totals)
+            && self.totals.len <= usize::from(self.removals) * REPACKED_PER_REMOVAL
+    }
+
+    fn own_bytes(&self) -> usize {
+        shared_bytes(size_of::<Large>()) + self.names.heap_bytes()
     }
 }
 
-pub(crate) struct Elements<'a>(Source<'a>);
-
-enum Source<'a> {
-    /// The bytes from the next element on, and how many elements are left.
-    Packed(&'a [u8], usize),
-    Tree(tree::Iter<'a, Element>),
+pub(crate) struct Elements<'a> {
+    collection: &'a Collection,
+    ranks: Range<usize>,
+    /// The rest of the present block at each end.
+    front: Block<'a>,
+    back: Block<'a>,
 }
 
 impl<'a> Elements<'a> {
@@ -432,27 +457,23 @@ impl<'a> Iterator for Elements<'a> {
     type Item = Pair<'a>;
 
     fn next(&mut self) -> Option<Pair<'a>> {
-        match &mut self.0 {
-            Source::Packed(bytes, left) => {
-                *left = left.checked_sub(1)?;
-                let (pair, rest) = unpack(bytes)?;
-                *bytes = rest;
-                Some(pair)
-            }
-            Source::Tree(elements) => elements.next().map(Element::pair),
+        let rank = self.ranks.next()?;
+        if self.front.sizes.is_empty() {
+            let (block, at) = self.collection.block_at(rank);
+            self.front = block.split_at(at).1;
         }
+        Some(self.front.pop_front()?.pair(self.collection.names()))
     }
 }
 
 impl<'a> DoubleEndedIterator for Elements<'a> {
     fn next_back(&mut self) -> Option<Pair<'a>> {
-        match &mut self.0 {
-            Source::Packed(bytes, left) => {
-                *left = left.checked_sub(1)?;
-                unpack(skip_packed(bytes, *left)).map(|(pair, _)| pair)
-            }
-            Source::Tree(elements) => elements.next_back().map(Element::pair),
+        let rank = self.ranks.next_back()?;
+        if self.back.sizes.is_empty() {
+            let (block, at) = self.collection.block_at(rank);
+            self.back = block.split_at(at + 1).0;
         }
+        Some(self.back.pop_back()?.pair(self.collection.names()))
     }
 }
 
@@ -474,7 +495,7 @@ mod tests {
 
     #[test]
     fn a_collection_takes_no_more_than_a_shared_slice() {
-        assert_eq!((size_of::<Collection>(), size_of::<Element>()), (16, 40));
+        assert_eq!((size_of::<Collection>(), size_of::<BlockTree>()), (16, 56));
     }
 
     proptest! {

@@ -42,7 +42,7 @@ pub(super) fn joined<const N: usize>(parts: [&[u8]; N]) -> Rc<[u8]> {
     all
 }
 
-pub(super) fn hash_of((key, value): super::Pair<'_>) -> u64 {
+pub(super) fn hash_of((key, value): super::totals::RawPair<'_>) -> u64 {
     xxh3_64_with_seed(value, xxh3_64(key))
 }
 
@@ -71,15 +71,6 @@ impl Element {
                 bytes[..usize::from(*len)].split_at(usize::from(*key_len))
             }
             Element::Shared { key_len, bytes, .. } => bytes.split_at(*key_len as usize),
-        }
-    }
-
-    /// For an element of a list, the time does not depend on its length.
-    #[inline]
-    pub fn hash(&self) -> u64 {
-        match self {
-            Element::Shared { key_len: 0, head, .. } => super::number_at(head, HEAD_BYTES / 2),
-            _ => hash_of(self.pair()),
         }
     }
 

@@ -66,12 +66,12 @@ impl Collection {
     }
 
     fn small_rank(&self, field: &[u8]) -> Option<usize> {
-        self.iter(0..SMALL_FIELDS_MAX).position(|(key, _)| key == field)
+        self.find(field, SMALL_FIELDS_MAX).map(|(rank, _)| rank)
     }
 
     pub fn field(&self, field: &[u8]) -> Option<&[u8]> {
         match self.is_small() {
-            true => self.iter(0..SMALL_FIELDS_MAX).find(|(key, _)| *key == field).map(|it| it.1),
+            true => self.find(field, SMALL_FIELDS_MAX).map(|(_, value)| value),
             false if field.len() > COPIED_FIELD_BYTES_MAX => self.long_field(field),
             false => self.get(&hashed_key(FIELD, field)),
         }

@@ -7,14 +7,22 @@
 //! A restore brings elements from outside. So no code here relies on their form: wrong elements give
 //! wrong replies, but no panic.
 
+mod block;
+mod block_tree;
 mod collection;
 mod element;
 mod fields;
+mod leaf;
+#[cfg(test)]
+mod model_tests;
 mod order;
+mod packed;
+mod record;
 mod remains;
 mod saved;
 mod sorted_set;
 mod stream;
+mod totals;
 
 pub(crate) use collection::{Collection, Layout, Pair, Type};
 pub(crate) use fields::SMALL_FIELDS_MAX;

@@ -1,5 +1,6 @@
 //! Collections that the store no longer uses, freed a few nodes at a time.
 
+use super::block_tree::BlockRemains;
 use super::element::Element;
 use super::{Collection, Collections, Slot};
 use crate::kv::FreeBudget;
@@ -8,13 +9,16 @@ use std::fmt;
 
 #[derive(Default)]
 pub(in crate::kv) struct CollectionRemains {
+    trees: BlockRemains,
     slots: Remains<Slot>,
     elements: Remains<Element>,
 }
 
 impl CollectionRemains {
     pub fn add(&mut self, collection: Collection) {
-        collection.into_tree().into_iter().for_each(|tree| self.elements.add(tree));
+        if let Some(tree) = collection.into_tree() {
+            self.trees.add(tree);
+        }
     }
 
     pub fn add_all(&mut self, collections: Collections) {
@@ -24,17 +28,21 @@ impl CollectionRemains {
     }
 
     pub fn append(&mut self, other: CollectionRemains) {
+        self.trees.append(other.trees);
         self.slots.append(other.slots);
         self.elements.append(other.elements);
     }
 
     /// How many subtrees are not freed yet.
     pub fn len(&self) -> usize {
-        self.slots.len() + self.elements.len()
+        self.trees.len() + self.slots.len() + self.elements.len()
     }
 
     pub fn free_some(&mut self, budget: &mut FreeBudget) {
         while budget.has_some() {
+            if self.trees.free_node(budget) {
+                continue;
+            }
             if let Some(elements) = self.elements.free_node() {
                 budget
                     .take_several(elements.len(), elements.iter().map(Element::memory_bytes).sum());

@@ -147,6 +147,7 @@ impl Context {
         self.poll_key(self.db, key, Some(key_type)).map(|stored| {
             let (collection, stay) = expect(stored, key_type)?;
             let (digest, existed) = (collection.digest(), !collection.is_empty());
+            let was_tree = collection.is_tree();
             let collection = Some(collection);
             let (has_event, keeps_version) = (false, false);
             Ok(Edit {
@@ -156,6 +157,7 @@ impl Context {
                 stay,
                 digest,
                 existed,
+                was_tree,
                 has_event,
                 keeps_version,
             })
@@ -516,6 +518,8 @@ pub(super) struct Edit<'a> {
     /// These two are from before the command.
     digest: u64,
     existed: bool,
+    /// The store has lent a tree, and must get it back even if the command has packed it.
+    was_tree: bool,
     has_event: bool,
     keeps_version: bool,
 }
@@ -598,7 +602,7 @@ impl Drop for Edit<'_> {
                     Change::Place(stored)
                 });
             }
-            (false, false) if collection.is_tree() => change(Change::Return(collection)),
+            (false, false) if self.was_tree => change(Change::Return(collection)),
             (true, _) | (false, false) => {}
         }
     }

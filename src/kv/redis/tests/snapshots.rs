@@ -43,7 +43,8 @@ fn users_that_are_the_initial_ones_again_leave_no_trace_in_a_snapshot() {
 /// The session remembers the outcome, so it is a part of the state.
 #[test]
 fn the_memory_usage_in_a_transaction_is_the_same_for_a_tree_and_its_packed_copy() {
-    let long = single(0, &format!("rpush l a {}", "b".repeat(300)));
+    // One removal does not pay for packing twenty elements, so the list stays a tree.
+    let long = single(0, &format!("rpush l {}{}", "a ".repeat(20), "b".repeat(4000)));
     let machines =
         running_and_restarted(&[Command::OpenSession.to_bytes(), long, single(0, "rpop l")]);
     let (watched, mut steps) = (WatchedBuffer::default(), StepBuffer::default());

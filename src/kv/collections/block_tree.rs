@@ -1,0 +1,375 @@
+//! A copy-on-write B+ tree of packed leaves, which finds elements by rank and by key.
+//!
+//! ```text
+//! BlockTree: | elements | heap bytes | first key | node |          56 bytes
+//! node:      up to 32 BlockTrees, or a leaf (`leaf.rs`)            80 bytes, and its vectors
+//! ```
+//!
+//! So a leaf of 1 to 2 KiB has about 145 bytes of overhead. All leaves have the same depth, and only the
+//! root may be empty.
+//!
+//! A clone shares all nodes, and a change copies only the shared nodes on its path. That is how
+//! snapshots, transactions, scripts and long reads keep an old version without copying it.
+//!
+//! The tree does not enforce an order: the caller chooses the rank of each new element.
+//! [`BlockTree::search`] is meaningful only if the keys rise.
+
+use super::block::{Block, StoredElement};
+use super::leaf::{LEAF_WEIGHT_MAX, Leaf, OWN_PAGES_BYTES, Splice};
+use super::leaf::{allocation_bytes, clone_with_capacity, insert_tightly, shared_bytes, trim};
+use crate::kv::tree::head_of;
+use crate::kv::{FreeBudget, Key};
+use std::rc::Rc;
+
+/// The most children of an inner node.
+const WIDTH: usize = 32;
+/// A [`Key`] needs two of its bytes for its form and its length.
+const INLINE_KEY_BYTES_MAX: usize = size_of::<Key>() - 2;
+
+/// A tree or a subtree. The other fields repeat what is in `node`, so that a search need not visit it.
+#[derive(Clone)]
+pub(super) struct BlockTree {
+    len: usize,
+    heap_bytes: usize,
+    /// The [`head_of`] `first`.
+    head: u64,
+    first: Key,
+    node: Rc<Node>,
+}
+
+enum Node {
+    Leaf(Leaf),
+    Inner(Vec<BlockTree>),
+}
+
+impl Clone for Node {
+    fn clone(&self) -> Self {
+        match self {
+            Node::Leaf(leaf) => Node::Leaf(leaf.clone()),
+            Node::Inner(children) => Node::Inner(clone_with_capacity(children)),
+        }
+    }
+}
+
+impl Node {
+    /// How full the node is, on the scale of [`LEAF_WEIGHT_MAX`].
+    fn weight(&self) -> usize {
+        match self {
+            Node::Leaf(leaf) => leaf.weight(),
+            Node::Inner(children) => children.len() * (LEAF_WEIGHT_MAX / WIDTH),
+        }
+    }
+}
+
+impl Default for BlockTree {
+    fn default() -> Self {
+        BlockTree::of(Node::Leaf(Leaf::default()))
+    }
+}
+
+impl BlockTree {
+    fn of(node: Node) -> Self {
+        let (first, node) = (Key::from(&[][..]), Rc::new(node));
+        let mut tree = BlockTree { len: 0, heap_bytes: 0, head: 0, first, node };
+        tree.renew_first();
+        tree.recount();
+        tree
+    }
+
+    #[inline]
+    fn renew_first(&mut self) {
+        match &*self.node {
+            Node::Leaf(leaf) => {
+                let key = leaf.block().pop_front().map(StoredElement::key).unwrap_or_default();
+                // The keys of a list are all empty, and its first element changes often.
+                if !(key.is_empty() && self.first.is_empty()) {
+                    self.head = head_of(&key);
+                    self.first = Key::from(&key[..]);
+                }
+            }
+            Node::Inner(children) => {
+                if let Some(child) = children.first() {
+                    self.head = child.head;
+                    self.first = child.first.clone();
+                }
+            }
+        }
+    }
+
+    #[inline]
+    fn recount(&mut self) {
+        self.heap_bytes = shared_bytes(size_of::<Node>());
+        match &*self.node {
+            Node::Leaf(leaf) => {
+                self.len = leaf.len();
+                self.heap_bytes += leaf.heap_bytes();
+                // The nodes above share this copy of the key.
+                if self.first.len() > INLINE_KEY_BYTES_MAX {
+                    self.heap_bytes += shared_bytes(self.first.len());
+                }
+            }
+            Node::Inner(children) => {
+                self.len = children.iter().map(|child| child.len).sum();
+                self.heap_bytes += allocation_bytes(children.capacity() * size_of::<BlockTree>());
+                self.heap_bytes += children.iter().map(|child| child.heap_bytes).sum::<usize>();
+            }
+        }
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        self.heap_bytes
+    }
+
+    /// The rank of the key with its element, or the rank that it would have.
+    pub fn search(&self, key: &[u8]) -> Result<(usize, StoredElement<'_>), usize> {
+        let (mut node, mut before, head) = (&*self.node, 0, head_of(key));
+        loop {
+            let children = match node {
+                Node::Inner(children) => children,
+                Node::Leaf(leaf) => {
+                    return match leaf.block().search(key) {
+                        Ok((at, element)) => Ok((before + at, element)),
+                        Err(at) => Err(before + at),
+                    };
+                }
+            };
+            // The CPU fetches ahead of a scan, while a binary search would wait for each cache line.
+            let later = &children[1..];
+            let mut at = later.iter().take_while(|child| child.head < head).count();
+            if later.get(at).is_some_and(|child| child.head == head) {
+                at += later[at..].partition_point(|it| it.head == head && *it.first <= *key);
+            }
+            before += children[..at].iter().map(|child| child.len).sum::<usize>();
+            node = &children[at].node;
+        }
+    }
+
+    /// The block that has this rank, and the place in it.
+    pub fn block_at(&self, mut rank: usize) -> (Block<'_>, usize) {
+        let mut tree = self;
+        loop {
+            match &*tree.node {
+                Node::Leaf(leaf) => return (leaf.block(), rank),
+                Node::Inner(children) => tree = &children[locate(children, tree.len, &mut rank)],
+            }
+        }
+    }
+
+    /// An element that replaces another must have the same key.
+    pub fn splice(&mut self, rank: usize, splice: &mut Splice<'_>) {
+        let extends = !splice.removes && (rank == 0 || rank == self.len);
+        if let Some(upper) = self.splice_below(rank, extends, splice) {
+            *self = BlockTree::of(Node::Inner(vec![self.clone(), upper]));
+        }
+        while let Node::Inner(children) = &*self.node
+            && let [only] = &children[..]
+        {
+            *self = only.clone();
+        }
+    }
+
+    /// Returns the upper part if the node has split. `extends`: this adds to an end of the whole tree.
+    fn splice_below(
+        &mut self,
+        mut rank: usize,
+        extends: bool,
+        splice: &mut Splice<'_>,
+    ) -> Option<Self> {
+        let changes_first = rank == 0 && splice.removes != splice.new.is_some();
+        let mut needs_recount = true;
+        let upper = match Rc::make_mut(&mut self.node) {
+            Node::Leaf(leaf) => splice_leaf(leaf, rank, extends, splice),
+            Node::Inner(children) => {
+                let at = locate(children, self.len, &mut rank);
+                let child = &mut children[at];
+                self.len -= child.len;
+                self.heap_bytes -= child.heap_bytes;
+                let upper = child.splice_below(rank, extends, splice);
+                self.len += child.len;
+                self.heap_bytes += child.heap_bytes;
+                needs_recount = upper.is_some() || (splice.removes && merge_sparse(children, at));
+                upper.and_then(|upper| insert_child(children, at + 1, upper))
+            }
+        };
+        if changes_first {
+            self.renew_first();
+        }
+        if needs_recount {
+            self.recount();
+        }
+        upper
+    }
+
+    /// Moves the unshared nodes that begin at `from_rank` or later into fresh allocations. Returns the
+    /// rank at which the budget ended. That is above `from_rank` even without a budget.
+    pub fn relocate(&mut self, from_rank: usize, budget_bytes: &mut usize) -> usize {
+        *budget_bytes = budget_bytes.saturating_sub(shared_bytes(size_of::<Node>()));
+        let Some(node) = Rc::get_mut(&mut self.node) else { return self.len };
+        let reached = match node {
+            Node::Leaf(leaf) => leaf.relocate(from_rank, budget_bytes),
+            Node::Inner(children) => relocate_children(children, from_rank, budget_bytes),
+        };
+        if from_rank == 0 {
+            self.node = Rc::new(std::mem::replace(node, Node::Inner(Vec::new())));
+            if self.first.len() < OWN_PAGES_BYTES {
+                self.renew_first();
+            }
+        }
+        self.recount();
+        reached
+    }
+
+    /// Checks the invariants, and returns the depth.
+    #[cfg(test)]
+    pub fn check(&self) -> usize {
+        let fresh = BlockTree::of(Node::clone(&self.node));
+        assert_eq!((self.len, self.heap_bytes), (fresh.len, fresh.heap_bytes));
+        assert_eq!((self.head, &self.first), (fresh.head, &fresh.first));
+        assert!(self.node.weight() <= LEAF_WEIGHT_MAX);
+        let Node::Inner(children) = &*self.node else { return 1 };
+        let depth = children[0].check();
+        assert!(children.iter().all(|child| child.len > 0 && child.check() == depth));
+        depth + 1
+    }
+}
+
+/// The child that has this rank among `len` elements, or the last one. `rank` becomes the rank within
+/// that child. Counts from the nearer end, because queues and streams work at both.
+#[inline]
+fn locate(children: &[BlockTree], len: usize, rank: &mut usize) -> usize {
+    if *rank > len / 2 {
+        let mut at = children.len() - 1;
+        let mut start = len - children[at].len;
+        while start > *rank {
+            at -= 1;
+            start -= children[at].len;
+        }
+        *rank -= start;
+        return at;
+    }
+    let mut at = 0;
+    while at + 1 < children.len() && *rank >= children[at].len {
+        *rank -= children[at].len;
+        at += 1;
+    }
+    at
+}
+
+fn splice_leaf(
+    leaf: &mut Leaf,
+    rank: usize,
+    extends: bool,
+    splice: &mut Splice<'_>,
+) -> Option<BlockTree> {
+    // Queues, streams and the loading of a snapshot leave full leaves behind, instead of halves.
+    if extends && splice.new.as_ref().is_some_and(|new| !leaf.has_space_for(new)) {
+        let mut other = Leaf::default();
+        other.splice(0, splice);
+        if rank == 0 {
+            std::mem::swap(leaf, &mut other);
+        }
+        return Some(BlockTree::of(Node::Leaf(other)));
+    }
+    leaf.splice(rank, splice);
+    (leaf.weight() > LEAF_WEIGHT_MAX).then(|| BlockTree::of(Node::Leaf(leaf.split())))
+}
+
+/// Returns the upper half if the node has become too wide.
+#[cold]
+fn insert_child(children: &mut Vec<BlockTree>, at: usize, child: BlockTree) -> Option<BlockTree> {
+    insert_tightly(children, at, child);
+    (children.len() > WIDTH).then(|| {
+        let upper = children.split_off(WIDTH / 2);
+        trim(children);
+        BlockTree::of(Node::Inner(upper))
+    })
+}
+
+/// Removes the child if it is empty, or joins it with a neighbour if both leave space in one node.
+/// Returns whether there is one child less.
+fn merge_sparse(children: &mut Vec<BlockTree>, at: usize) -> bool {
+    if children[at].node.weight() >= LEAF_WEIGHT_MAX * 3 / 8 {
+        return false;
+    }
+    let fits_with_next = |lower: &usize| match &children[*lower..] {
+        [lower, upper, ..] => lower.node.weight() + upper.node.weight() <= LEAF_WEIGHT_MAX * 7 / 8,
+        _ => false,
+    };
+    if children[at].len == 0 {
+        children.remove(at);
+    } else if let Some(at) = (at.saturating_sub(1)..at + 1).find(fits_with_next) {
+        let upper = children.remove(at + 1);
+        let lower = &mut children[at];
+        lower.node = Rc::new(match (&*lower.node, &*upper.node) {
+            (Node::Leaf(lower), Node::Leaf(upper)) => {
+                Node::Leaf(Leaf::joined(lower.block(), upper.block()))
+            }
+            (Node::Inner(lower), Node::Inner(upper)) => Node::Inner([&lower[..], upper].concat()),
+            _ => unreachable!("all leaves have the same depth"),
+        });
+        lower.recount();
+    } else {
+        return false;
+    }
+    trim(children);
+    true
+}
+
+fn relocate_children(
+    children: &mut Vec<BlockTree>,
+    from_rank: usize,
+    budget_bytes: &mut usize,
+) -> usize {
+    if from_rank == 0 {
+        *children = children.to_vec();
+        *budget_bytes = budget_bytes.saturating_sub(size_of_val(&children[..]));
+    }
+    let mut start = 0;
+    for child in children {
+        if from_rank < start + child.len {
+            let reached = child.relocate(from_rank.saturating_sub(start), budget_bytes);
+            if *budget_bytes == 0 {
+                return start + reached;
+            }
+        }
+        start += child.len;
+    }
+    start
+}
+
+/// Trees that are freed one node at a time.
+#[derive(Default)]
+pub(super) struct BlockRemains(Vec<Rc<Node>>);
+
+impl BlockRemains {
+    pub fn add(&mut self, tree: BlockTree) {
+        // A node that another tree shares is not freed here.
+        if tree.len > 0 && Rc::strong_count(&tree.node) == 1 {
+            self.0.push(tree.node);
+        }
+    }
+
+    pub fn append(&mut self, mut other: Self) {
+        self.0.append(&mut other.0);
+    }
+
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns whether there was a node to free.
+    pub fn free_node(&mut self, budget: &mut FreeBudget) -> bool {
+        let Some(node) = self.0.pop() else { return false };
+        match Rc::into_inner(node) {
+            Some(Node::Leaf(leaf)) => budget.take_several(leaf.len(), leaf.heap_bytes()),
+            Some(Node::Inner(children)) => {
+                budget.take_several(0, 0);
+                for child in children {
+                    self.add(child);
+                }
+            }
+            None => budget.take_several(0, 0),
+        }
+        true
+    }
+}

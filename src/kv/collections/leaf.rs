@@ -1,0 +1,251 @@
+//! A leaf of a collection's tree: a block (`block.rs`) that changes in place, and its long elements.
+//!
+//! ```text
+//! bytes: | records | sizes | spare |       about 2 KiB at most
+//! longs: | long element | ... |            one for each size of 0, in their order
+//! ```
+//!
+//! The capacity follows the contents in both directions, so a half-empty leaf wastes little.
+
+use super::block::{Block, LongElement, SIZE_OF_LONG, size_of_record, span, write_record};
+use super::record::{Encoded, FieldNames};
+use super::totals::{Footprint, RawPair};
+use std::ops::Range;
+use std::rc::Rc;
+
+/// A heavier leaf splits. The weight is the length of the block, plus a share for each long element.
+pub(super) const LEAF_WEIGHT_MAX: usize = 2048;
+/// With its size byte, this limits a leaf to 32 long elements, and so bounds a step of freeing.
+const LONG_WEIGHT: usize = 63;
+/// A longer record would leave too much of a leaf unused.
+const RECORD_BYTES_MAX: usize = 383;
+const CAPACITY_STEP_BYTES: usize = 128;
+/// A vector of long elements or of children grows by so many places, so that few are unused.
+const GROWTH: usize = 4;
+/// From this size on, an allocation has pages of its own, and moving it would free nothing.
+pub(super) const OWN_PAGES_BYTES: usize = 128 << 10;
+
+/// What mimalloc takes for a request: it has four size classes for each power of two.
+#[inline]
+pub(super) fn allocation_bytes(bytes: usize) -> usize {
+    let step: usize = if bytes < OWN_PAGES_BYTES { 1 << ((bytes | 64).ilog2() - 2) } else { 4096 };
+    (bytes + step - 1) & !(step - 1)
+}
+
+/// The same for an `Rc`, which also has two counts.
+#[inline]
+pub(super) fn shared_bytes(bytes: usize) -> usize {
+    allocation_bytes(2 * size_of::<usize>() + bytes)
+}
+
+fn capacity_for(bytes: usize) -> usize {
+    allocation_bytes(bytes.next_multiple_of(CAPACITY_STEP_BYTES))
+}
+
+/// Unlike `shrink_to`, this never leaves the items in an allocation of a larger size class.
+fn reallocate<T>(items: &mut Vec<T>, capacity: usize) {
+    let mut fresh = Vec::with_capacity(capacity);
+    fresh.append(items);
+    *items = fresh;
+}
+
+pub(super) fn insert_tightly<T>(items: &mut Vec<T>, at: usize, item: T) {
+    if items.len() == items.capacity() {
+        items.reserve_exact(GROWTH);
+    }
+    items.insert(at, item);
+}
+
+pub(super) fn trim<T>(items: &mut Vec<T>) {
+    if items.capacity() > items.len() + 2 * GROWTH {
+        reallocate(items, items.len());
+    }
+}
+
+/// A copy of a node must take as much memory as its parent has counted for the original.
+pub(super) fn clone_with_capacity<T: Clone>(items: &Vec<T>) -> Vec<T> {
+    let mut copy = Vec::with_capacity(items.capacity());
+    copy.extend_from_slice(items);
+    copy
+}
+
+/// An element on its way into a leaf.
+pub(super) enum NewElement<'a> {
+    Record { record: Encoded<'a>, size: u8 },
+    Long(LongElement),
+}
+
+impl<'a> NewElement<'a> {
+    #[inline]
+    pub fn new(record: Encoded<'a>, pair: RawPair<'_>, hash: u64) -> Self {
+        match size_of_record(&record) {
+            Some(size) if record.len() <= RECORD_BYTES_MAX => NewElement::Record { record, size },
+            _ => NewElement::Long(LongElement::new(pair, hash)),
+        }
+    }
+
+    fn size(&self) -> u8 {
+        if let NewElement::Record { size, .. } = self { *size } else { SIZE_OF_LONG }
+    }
+}
+
+fn weight_of(size: u8) -> usize {
+    1 + if size == SIZE_OF_LONG { LONG_WEIGHT } else { span(size) }
+}
+
+/// The removal of an element, the insertion of one, or both at the same rank.
+pub(super) struct Splice<'a> {
+    pub removes: bool,
+    pub new: Option<NewElement<'a>>,
+    pub names: &'a FieldNames,
+    /// The leaf reports here what it has removed.
+    pub removed: Option<Footprint>,
+}
+
+#[derive(Default)]
+pub(super) struct Leaf {
+    bytes: Vec<u8>,
+    longs: Vec<LongElement>,
+    len: usize,
+    /// The memory that `longs` points to.
+    long_bytes: usize,
+}
+
+impl Clone for Leaf {
+    fn clone(&self) -> Self {
+        let (bytes, longs) = (clone_with_capacity(&self.bytes), clone_with_capacity(&self.longs));
+        Leaf { bytes, longs, ..*self }
+    }
+}
+
+impl Leaf {
+    pub fn joined(lower: Block<'_>, upper: Block<'_>) -> Self {
+        let parts = [lower.records, upper.records, lower.sizes, upper.sizes];
+        let mut bytes = Vec::with_capacity(capacity_for(parts.iter().map(|it| it.len()).sum()));
+        for part in parts {
+            bytes.extend_from_slice(part);
+        }
+        let longs = [lower.longs, upper.longs].concat();
+        let long_bytes = longs.iter().map(|long| shared_bytes(long.bytes.len())).sum();
+        Leaf { bytes, longs, len: lower.sizes.len() + upper.sizes.len(), long_bytes }
+    }
+
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    #[inline]
+    pub fn block(&self) -> Block<'_> {
+        Block::new(&self.bytes, self.len, &self.longs)
+    }
+
+    pub fn weight(&self) -> usize {
+        self.bytes.len() + self.longs.len() * LONG_WEIGHT
+    }
+
+    pub fn has_space_for(&self, new: &NewElement<'_>) -> bool {
+        self.weight() + weight_of(new.size()) <= LEAF_WEIGHT_MAX
+    }
+
+    #[inline]
+    pub fn heap_bytes(&self) -> usize {
+        self.own_bytes() + self.long_bytes
+    }
+
+    #[inline]
+    fn own_bytes(&self) -> usize {
+        self.bytes.capacity() + allocation_bytes(self.longs.capacity() * size_of::<LongElement>())
+    }
+
+    pub fn splice(&mut self, rank: usize, splice: &mut Splice<'_>) {
+        let (before, mut after) = self.block().split_at(rank);
+        let (start, long_at) = (before.records.len(), before.longs.len());
+        let old_size = splice.removes.then(|| after.sizes[0]);
+        if splice.removes {
+            splice.removed = after.pop_front().map(|old| old.footprint(splice.names));
+        }
+        if old_size == Some(SIZE_OF_LONG) {
+            self.long_bytes -= shared_bytes(self.longs.remove(long_at).bytes.len());
+            trim(&mut self.longs);
+        }
+        let new_size = splice.new.as_ref().map(NewElement::size);
+        let (old_span, new_span) = (old_size.map_or(0, span), new_size.map_or(0, span));
+        let needed = self.bytes.len() + new_span + usize::from(!splice.removes) - old_span;
+        if needed > self.bytes.capacity() {
+            reallocate(&mut self.bytes, capacity_for(needed));
+        }
+        self.resize_place(start..start + old_span, new_span);
+        match &splice.new {
+            Some(NewElement::Record { record, .. }) => {
+                write_record(&mut self.bytes[start..start + new_span], record);
+            }
+            Some(NewElement::Long(long)) => {
+                self.long_bytes += shared_bytes(long.bytes.len());
+                insert_tightly(&mut self.longs, long_at, long.clone());
+            }
+            None => {}
+        }
+        let size_at = self.bytes.len() - self.len + rank;
+        match new_size {
+            Some(size) if splice.removes => self.bytes[size_at] = size,
+            Some(size) => {
+                self.bytes.insert(size_at, size);
+                self.len += 1;
+            }
+            None => {
+                self.bytes.remove(size_at);
+                self.len -= 1;
+            }
+        }
+        // The margin keeps a leaf at the edge of a size class from moving back and forth.
+        if splice.removes && capacity_for(needed + needed / 16) < self.bytes.capacity() {
+            reallocate(&mut self.bytes, capacity_for(needed));
+        }
+    }
+
+    fn resize_place(&mut self, place: Range<usize>, new_len: usize) {
+        if new_len == place.len() {
+            return;
+        }
+        let old_end = self.bytes.len();
+        let new_end = old_end + new_len - place.len();
+        self.bytes.resize(old_end.max(new_end), 0);
+        self.bytes.copy_within(place.end..old_end, place.start + new_len);
+        self.bytes.truncate(new_end);
+    }
+
+    /// Returns the upper half. The lower half just fits a size class, as rising keys never add to it.
+    pub fn split(&mut self) -> Leaf {
+        let mut weight = 0;
+        let kept = self.block().sizes.iter().take_while(|size| {
+            weight += weight_of(**size);
+            weight <= LEAF_WEIGHT_MAX / 2
+        });
+        let (lower, upper) = self.block().split_at(kept.count());
+        let [lower, upper] = [lower, upper].map(|half| Leaf::joined(half, Block::default()));
+        *self = lower;
+        upper
+    }
+
+    /// Moves the block if `from_rank` is 0, and the unshared long elements from that rank on. Returns
+    /// the rank at which the budget ended, which is above `from_rank`.
+    pub fn relocate(&mut self, from_rank: usize, budget_bytes: &mut usize) -> usize {
+        if from_rank == 0 {
+            *self = Leaf::joined(self.block(), Block::default());
+            *budget_bytes = budget_bytes.saturating_sub(self.own_bytes());
+        }
+        let sizes = &self.bytes[self.bytes.len() - self.len..];
+        let ranks = (0..self.len).filter(|rank| sizes[*rank] == SIZE_OF_LONG);
+        for (long, rank) in self.longs.iter_mut().zip(ranks) {
+            let bytes = long.bytes.len();
+            if rank >= from_rank && bytes < OWN_PAGES_BYTES && Rc::strong_count(&long.bytes) == 1 {
+                long.bytes = Rc::from(&long.bytes[..]);
+                *budget_bytes = budget_bytes.saturating_sub(shared_bytes(bytes));
+                if *budget_bytes == 0 {
+                    return rank + 1;
+                }
+            }
+        }
+        self.len
+    }
+}
