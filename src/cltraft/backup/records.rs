@@ -4,7 +4,7 @@
 use super::super::commands::CliError;
 use super::load::{Loading, SendStep};
 use crate::client::{Client, ClientError, ErrorCause, is_denial};
-use crate::kv::collections::Collection;
+use crate::kv::collections::{Collection, Pair};
 use crate::kv::redis::Db;
 use crate::kv::{Data, Destination, LOADED_RECORDS_MAX, Limits, Load, LoadStep, Record, SavedKey};
 
@@ -39,8 +39,8 @@ fn part_bytes(limits: &Limits) -> usize {
 
 /// The longest entry that an element needs, in bytes. Unlike its value, its key is never cut.
 pub(super) fn longest_record(collection: &Collection, limits: &Limits) -> usize {
-    let bytes = |(key, value): (&[u8], &[u8])| {
-        Record::Element(key, &value[..value.len().min(part_bytes(limits))]).growth_bytes()
+    let bytes = |(key, value): Pair<'_>| {
+        Record::Element(&key, &value[..value.len().min(part_bytes(limits))]).growth_bytes()
     };
     collection.iter(0..collection.len()).map(bytes).max().unwrap_or(0)
 }
@@ -90,7 +90,7 @@ impl<'a> RecordSink<'a> {
         self.add(Record::Begin(collection.layout()))?;
         for (key, value) in collection.iter(0..collection.len()) {
             let mut parts = value.chunks(part_bytes);
-            self.add(Record::Element(key, parts.next().unwrap_or_default()))?;
+            self.add(Record::Element(&key, parts.next().unwrap_or_default()))?;
             parts.try_for_each(|part| self.add(Record::More(part)))?;
         }
         self.add(Record::End(destination))

@@ -14,7 +14,9 @@
 //! | 128 + n | 128 + 32 * n bytes, of which the last says how many are padding |
 
 use super::Pair;
-use super::record::{self, Bytes, Encoded, FieldNames};
+use super::bytes::Bytes;
+use super::entry_words::FieldNames;
+use super::record::{self, Encoded};
 use super::totals::{Footprint, RawPair};
 use crate::kv::tree::head_of;
 use std::cmp::Ordering;
@@ -25,18 +27,40 @@ pub(super) const SIZE_OF_LONG: u8 = 0;
 const EXACT_SIZE_MAX: u8 = 128;
 const PADDING_STEP: u16 = 32;
 
+const SPANS: [u16; 256] = {
+    let (mut spans, mut size) = ([0; 256], 1);
+    while size < spans.len() {
+        spans[size] =
+            spans[size - 1] + if size > EXACT_SIZE_MAX as usize { PADDING_STEP } else { 1 };
+        size += 1;
+    }
+    spans
+};
+
 /// The bytes that a record of this size takes.
 #[inline]
 pub(super) fn span(size: u8) -> usize {
-    spans(&[size])
+    usize::from(SPANS[usize::from(size)])
 }
 
-/// No block has 64 KiB, and a narrow sum lets one instruction add more sizes.
-#[inline]
-fn spans(sizes: &[u8]) -> usize {
-    let steps = |size: u8| u16::from(size.saturating_sub(EXACT_SIZE_MAX));
-    let spans = sizes.iter().map(|size| u16::from(*size) + steps(*size) * (PADDING_STEP - 1));
-    usize::from(spans.sum::<u16>())
+#[inline(always)]
+fn spans(mut sizes: &[u8]) -> usize {
+    const EVEN_BYTES: u64 = 0x00ff_00ff_00ff_00ff;
+    let mut sum = 0;
+    // Eight sizes below 128 are added at once: first in pairs, and then by a multiplication.
+    while let Some((eight, rest)) = sizes.split_first_chunk()
+        && let word = u64::from_le_bytes(*eight)
+        && word & 0x8080_8080_8080_8080 == 0
+    {
+        let pairs = (word + (word >> 8)) & EVEN_BYTES;
+        sum += (pairs.wrapping_mul(0x0001_0001_0001_0001) >> 48) as usize;
+        sizes = rest;
+    }
+    sizes.iter().fold(sum, |sum, size| sum + span(*size))
+}
+
+fn count_longs(sizes: &[u8]) -> usize {
+    sizes.iter().filter(|size| **size == SIZE_OF_LONG).count()
 }
 
 /// `None`: the record is too long for any block.
@@ -119,13 +143,25 @@ impl<'a> StoredElement<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn pair(self, names: &FieldNames) -> Pair<'a> {
-        (self.key(), self.value(names))
+        match self.plain() {
+            Some((key, value)) => (key.into(), value.into()),
+            None => (self.key(), self.value(names)),
+        }
+    }
+
+    /// The quick way to read the commonest kind of element.
+    #[inline(always)]
+    fn plain(self) -> Option<RawPair<'a>> {
+        if let StoredElement::Record(bytes) = self { record::plain(bytes) } else { None }
     }
 
     /// The time does not grow with the length of a long element.
     pub fn footprint(self, names: &FieldNames) -> Footprint {
+        if let Some(pair) = self.plain() {
+            return Footprint::of(pair);
+        }
         let (key, value) = self.pair(names);
         match self {
             StoredElement::Record(_) => Footprint::of((&key, &value)),
@@ -137,6 +173,9 @@ impl<'a> StoredElement<'a> {
 
     #[inline]
     fn compare(self, key: &[u8], head: u64) -> Ordering {
+        if let Some((own, _)) = self.plain() {
+            return own.cmp(key);
+        }
         match self {
             StoredElement::Long(long) if long.head != head => long.head.cmp(&head),
             _ => self.key()[..].cmp(key),
@@ -160,13 +199,12 @@ impl<'a> Block<'a> {
     }
 
     /// Counts from the nearer end, because queues and streams work at both.
-    #[inline]
+    #[inline(always)]
     pub fn split_at(self, rank: usize) -> (Self, Self) {
         let (lower, upper) = self.sizes.split_at(rank);
         let offset =
             if rank <= upper.len() { spans(lower) } else { self.records.len() - spans(upper) };
-        let count_longs = || lower.iter().filter(|size| **size == SIZE_OF_LONG).count();
-        let longs = self.longs.split_at(if self.longs.is_empty() { 0 } else { count_longs() });
+        let longs = self.longs.split_at(if self.longs.is_empty() { 0 } else { count_longs(lower) });
         let records = self.records.split_at(offset);
         (
             Block { records: records.0, sizes: lower, longs: longs.0 },
@@ -178,7 +216,7 @@ impl<'a> Block<'a> {
         self.split_at(ranks.end).0.split_at(ranks.start).1
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn pop_front(&mut self) -> Option<StoredElement<'a>> {
         let size = *self.sizes.split_off_first()?;
         if size == SIZE_OF_LONG {

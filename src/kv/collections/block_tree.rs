@@ -88,7 +88,9 @@ impl BlockTree {
                 }
             }
             Node::Inner(children) => {
-                if let Some(child) = children.first() {
+                if let Some(child) = children.first()
+                    && !(child.first.is_empty() && self.first.is_empty())
+                {
                     self.head = child.head;
                     self.first = child.first.clone();
                 }
@@ -263,6 +265,7 @@ fn splice_leaf(
 ) -> Option<BlockTree> {
     // Queues, streams and the loading of a snapshot leave full leaves behind, instead of halves.
     if extends && splice.new.as_ref().is_some_and(|new| !leaf.has_space_for(new)) {
+        leaf.shrink();
         let mut other = Leaf::default();
         other.splice(0, splice);
         if rank == 0 {

@@ -7,10 +7,12 @@
 
 use super::block::{Block, StoredElement};
 use super::block_tree::BlockTree;
+use super::bytes::Bytes;
+use super::entry_words::FieldNames;
 use super::leaf::{NewElement, Splice, shared_bytes};
 use super::order::OrderHash;
 use super::packed;
-use super::record::{Bytes, Encoded, FieldNames};
+use super::record::Encoded;
 use super::totals::{Footprint, RawPair, Totals};
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -23,6 +25,8 @@ const CURSOR_STEP_ELEMENTS: usize = 4096;
 /// Each removal from a tree pays for packing so many elements. Otherwise one long element that comes
 /// and goes would convert all others each time.
 const REPACKED_PER_REMOVAL: usize = 8;
+/// In a tree of this size, spare capacity in the first and the last leaf does not matter.
+const LONG_QUEUE_BYTES: usize = 32 << 10;
 
 /// A key and a value.
 pub(crate) type Pair<'a> = (Bytes<'a>, Bytes<'a>);
@@ -253,13 +257,24 @@ impl Collection {
         }
     }
 
+    /// The elements from this rank to the end of their block.
+    #[inline(never)]
+    fn block_from(&self, rank: usize) -> Block<'_> {
+        let (block, at) = self.block_at(rank);
+        block.split_at(at).1
+    }
+
     fn stored_at(&self, rank: usize) -> Option<StoredElement<'_>> {
-        let (block, at) = (rank < self.len()).then(|| self.block_at(rank))?;
-        block.split_at(at).1.pop_front()
+        if rank < self.len() { self.block_from(rank).pop_front() } else { None }
     }
 
     pub fn at(&self, rank: usize) -> Option<Pair<'_>> {
         self.stored_at(rank).map(|element| element.pair(self.names()))
+    }
+
+    /// Does not decode the value. Beyond the end, the key is empty.
+    pub(super) fn key_at(&self, rank: usize) -> Bytes<'_> {
+        self.stored_at(rank).map(StoredElement::key).unwrap_or_default()
     }
 
     /// Ranks beyond the end are left out.
@@ -404,7 +419,10 @@ impl Large {
         let new = pair.zip(added).map(|(pair, added)| {
             NewElement::new(Encoded::for_tree(self.layout, pair, &mut self.names), pair, added.hash)
         });
-        let mut splice = Splice { removes, new, names: &self.names, removed: None };
+        let is_at_queue_end = (rank == 0 || rank + 1 >= self.totals.len)
+            && self.tree.heap_bytes() >= LONG_QUEUE_BYTES;
+        let mut splice =
+            Splice { removes, new, is_at_queue_end, names: &self.names, removed: None };
         self.tree.splice(rank, &mut splice);
         self.totals.exchange(splice.removed, added);
         self.removals = self.removals.saturating_add(u16::from(removes));
@@ -456,11 +474,11 @@ impl<'a> Elements<'a> {
 impl<'a> Iterator for Elements<'a> {
     type Item = Pair<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Pair<'a>> {
         let rank = self.ranks.next()?;
         if self.front.sizes.is_empty() {
-            let (block, at) = self.collection.block_at(rank);
-            self.front = block.split_at(at).1;
+            self.front = self.collection.block_from(rank);
         }
         Some(self.front.pop_front()?.pair(self.collection.names()))
     }
@@ -483,7 +501,7 @@ impl fmt::Debug for Collection {
         let shown = |bytes: &[u8]| bytes.escape_ascii().to_string();
         write!(f, "{:?}", self.layout())?;
         let elements = self.iter(0..self.len());
-        f.debug_map().entries(elements.map(|(key, value)| (shown(key), shown(value)))).finish()
+        f.debug_map().entries(elements.map(|(key, value)| (shown(&key), shown(&value)))).finish()
     }
 }
 
@@ -516,13 +534,15 @@ mod tests {
                     ),
                 }
             }
-            let pairs = || model.iter().map(|(key, value)| (&key[..], &value[..]));
+            let pairs = || {
+                model.iter().map(|(key, value)| (Bytes::from(&key[..]), Bytes::from(&value[..])))
+            };
             prop_assert!(collection.iter(0..usize::MAX).eq(pairs()));
             prop_assert!(collection.iter(1..usize::MAX).rev().eq(pairs().skip(1).rev()));
             let ones = pairs().filter(|(key, _)| key.starts_with(&[1]));
             prop_assert!(collection.iter(collection.section(&[1])).eq(ones));
             let mut copy = Collection::new(Layout::Hash);
-            pairs().for_each(|(key, value)| copy.push(key, value));
+            pairs().for_each(|(key, value)| copy.push(&key, &value));
             prop_assert_eq!(copy.digest(), collection.digest());
             prop_assert_eq!(copy.memory_bytes(), collection.loaded_bytes());
         }

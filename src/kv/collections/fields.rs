@@ -11,7 +11,7 @@
 //!
 //! The hash of a field is the cursor of `HSCAN`, so a scan needs no state, and goes on at any node.
 
-use super::{Collection, Layout, Pair, number_at};
+use super::{Bytes, Collection, Layout, number_at};
 use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -23,13 +23,13 @@ const SMALL_PAIR_BYTES_MAX: usize = 4096;
 /// A longer field is looked up by its hash alone, because its key would be a copy of it.
 const COPIED_FIELD_BYTES_MAX: usize = 1024;
 
-const FIELD: u8 = 0;
+pub(super) const FIELD: u8 = 0;
 const DEADLINE: u8 = 1;
 const DUE: u8 = 2;
 /// The section and the hash before a field.
 pub(super) const HASHED_BYTES: usize = 5;
 
-fn hashed_prefix(section: u8, field: &[u8]) -> [u8; HASHED_BYTES] {
+pub(super) fn hashed_prefix(section: u8, field: &[u8]) -> [u8; HASHED_BYTES] {
     let [a, b, c, d, ..] = xxh3_64(field).to_be_bytes();
     [section, a, b, c, d]
 }
@@ -56,12 +56,12 @@ impl Collection {
     }
 
     /// Fields with their values. Ranks are below the cardinality.
-    pub fn fields(&self, ranks: Range<usize>) -> impl Iterator<Item = Pair<'_>> {
+    pub fn fields(&self, ranks: Range<usize>) -> impl Iterator<Item = (Bytes<'_>, &[u8])> {
         let skipped = if self.is_small() { 0 } else { HASHED_BYTES };
-        self.iter(ranks).map(move |(key, value)| (key.get(skipped..).unwrap_or_default(), value))
+        self.iter(ranks).map(move |(key, value)| (key.skip(skipped), value.stored()))
     }
 
-    pub fn field_at(&self, rank: usize) -> Pair<'_> {
+    pub fn field_at(&self, rank: usize) -> (Bytes<'_>, &[u8]) {
         self.fields(rank..rank + 1).next().unwrap_or_default()
     }
 
@@ -71,9 +71,9 @@ impl Collection {
 
     pub fn field(&self, field: &[u8]) -> Option<&[u8]> {
         match self.is_small() {
-            true => self.find(field, SMALL_FIELDS_MAX).map(|(_, value)| value),
+            true => self.find(field, SMALL_FIELDS_MAX).map(|(_, value)| value.stored()),
             false if field.len() > COPIED_FIELD_BYTES_MAX => self.long_field(field),
-            false => self.get(&hashed_key(FIELD, field)),
+            false => self.get(&hashed_key(FIELD, field)).map(Bytes::stored),
         }
     }
 
@@ -81,7 +81,7 @@ impl Collection {
         let start = hashed_prefix(FIELD, field);
         let later = self.iter(self.rank(&start)..self.len());
         let mut with_hash = later.take_while(|(key, _)| key.starts_with(&start));
-        with_hash.find(|(key, _)| key[HASHED_BYTES..] == *field).map(|(_, value)| value)
+        with_hash.find(|(key, _)| key[HASHED_BYTES..] == *field).map(|(_, value)| value.stored())
     }
 
     /// Returns whether the field is new. It keeps its expiry time.
@@ -116,7 +116,7 @@ impl Collection {
         let layout = if self.layout() == Layout::SmallHash { Layout::Hash } else { Layout::Set };
         let mut large = Collection::new(layout);
         for (field, value) in self.iter(0..SMALL_FIELDS_MAX) {
-            large.put(&hashed_key(FIELD, field), value);
+            large.put(&hashed_key(FIELD, &field), &value);
         }
         *self = large;
     }
@@ -124,7 +124,7 @@ impl Collection {
     /// When a field expires, in milliseconds of Unix time.
     pub fn field_deadline(&self, field: &[u8]) -> Option<u64> {
         self.first_due()?;
-        self.get(&deadline_key(field)).map(|at_ms| number_at(at_ms, 0))
+        self.get(&deadline_key(field)).map(|at_ms| number_at(&at_ms, 0))
     }
 
     pub fn expire_field(&mut self, field: &[u8], at_ms: u64) {
@@ -149,9 +149,9 @@ impl Collection {
             return None;
         }
         // Most hashes have no such field, and their last element shows that without a search.
-        let (last, _) = self.at(self.len().checked_sub(1)?)?;
+        let last = self.key_at(self.len().checked_sub(1)?);
         let rank = (last.first() == Some(&DUE)).then(|| self.rank(&[DUE]))?;
-        Some((number_at(self.at(rank)?.0, 1), rank))
+        Some((number_at(&self.at(rank)?.0, 1), rank))
     }
 
     /// How many fields have reached their expiry time.
@@ -165,7 +165,7 @@ impl Collection {
         let Some((_, rank)) = self.first_due().filter(|(at_ms, _)| *at_ms <= now_ms) else {
             return false;
         };
-        let field = self.at(rank).and_then(|(key, _)| key.get(9..)).unwrap_or_default().to_vec();
+        let field = self.key_at(rank).skip(9).to_vec();
         self.remove_at(rank);
         self.delete(&deadline_key(&field));
         self.delete(&hashed_key(FIELD, &field));

@@ -8,7 +8,8 @@
 //! The capacity follows the contents in both directions, so a half-empty leaf wastes little.
 
 use super::block::{Block, LongElement, SIZE_OF_LONG, size_of_record, span, write_record};
-use super::record::{Encoded, FieldNames};
+use super::entry_words::FieldNames;
+use super::record::Encoded;
 use super::totals::{Footprint, RawPair};
 use std::ops::Range;
 use std::rc::Rc;
@@ -97,6 +98,8 @@ fn weight_of(size: u8) -> usize {
 pub(super) struct Splice<'a> {
     pub removes: bool,
     pub new: Option<NewElement<'a>>,
+    /// The leaf is an end of a long queue, which soon fills or empties it, so it has its full capacity.
+    pub is_at_queue_end: bool,
     pub names: &'a FieldNames,
     /// The leaf reports here what it has removed.
     pub removed: Option<Footprint>,
@@ -172,7 +175,9 @@ impl Leaf {
         let (old_span, new_span) = (old_size.map_or(0, span), new_size.map_or(0, span));
         let needed = self.bytes.len() + new_span + usize::from(!splice.removes) - old_span;
         if needed > self.bytes.capacity() {
-            reallocate(&mut self.bytes, capacity_for(needed));
+            let will_fill = splice.is_at_queue_end && new_span > 0 && self.longs.is_empty();
+            let least = if will_fill { LEAF_WEIGHT_MAX } else { 0 };
+            reallocate(&mut self.bytes, capacity_for(needed.max(least)));
         }
         self.resize_place(start..start + old_span, new_span);
         match &splice.new {
@@ -197,9 +202,16 @@ impl Leaf {
                 self.len -= 1;
             }
         }
+        if splice.removes && !splice.is_at_queue_end {
+            self.shrink();
+        }
+    }
+
+    pub fn shrink(&mut self) {
+        let len = self.bytes.len();
         // The margin keeps a leaf at the edge of a size class from moving back and forth.
-        if splice.removes && capacity_for(needed + needed / 16) < self.bytes.capacity() {
-            reallocate(&mut self.bytes, capacity_for(needed));
+        if capacity_for(len + len / 16) < self.bytes.capacity() {
+            reallocate(&mut self.bytes, capacity_for(len));
         }
     }
 

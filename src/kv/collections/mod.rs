@@ -9,8 +9,10 @@
 
 mod block;
 mod block_tree;
+mod bytes;
 mod collection;
 mod element;
+mod entry_words;
 mod fields;
 mod leaf;
 #[cfg(test)]
@@ -24,6 +26,7 @@ mod sorted_set;
 mod stream;
 mod totals;
 
+pub(crate) use bytes::Bytes;
 pub(crate) use collection::{Collection, Layout, Pair, Type};
 pub(crate) use fields::SMALL_FIELDS_MAX;
 pub(super) use remains::CollectionRemains;

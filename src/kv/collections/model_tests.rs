@@ -2,7 +2,7 @@
 
 use super::block_tree::BlockRemains;
 use super::fields::hashed_key;
-use super::{Collection, Layout, Pair, ordered};
+use super::{Collection, EntryId, Layout, Pair, ordered};
 use crate::kv::FreeBudget;
 use fastrand::Rng;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -197,4 +197,25 @@ fn a_change_copies_one_path_and_only_that_is_freed_with_the_old_version() {
     remains.add(old.into_tree().expect("a tree"));
     let freed = (0..).take_while(|_| remains.free_node(&mut FreeBudget::of(1, 1))).count();
     assert_eq!(freed, list.check());
+}
+
+#[test]
+fn integers_and_the_entries_of_streams_take_less_than_their_text() {
+    let bytes_each = |layout, count: u64, add: fn(&mut Collection, u64, &[u8])| {
+        let mut collection = Collection::new(layout);
+        for number in 0..count {
+            add(&mut collection, number, (5_000_000 + number).to_string().as_bytes());
+        }
+        collection.heap_bytes() as u64 / count
+    };
+    for count in [20, 300] {
+        assert_eq!(bytes_each(Layout::SmallSet, count, |set, _, id| _ = set.set_field(id, b"")), 5);
+    }
+    assert_eq!(bytes_each(Layout::List, 20_000, |list, _, id| list.push(b"", id)), 5);
+    assert_eq!(bytes_each(Layout::SortedSet, 50, |set, _, id| set.set_score(id, None, 1.79e9)), 18);
+    let of_entry = bytes_each(Layout::Stream, 5000, |stream, number, id| {
+        let words = [b"event", &b"completed"[..], b"jobId", id, b"prev", b"active"].map(Vec::from);
+        stream.add_entry(EntryId::new(1_790_000_000_000 + number, 1), &entry_of(&words));
+    });
+    assert!(of_entry <= 43, "{of_entry}");
 }

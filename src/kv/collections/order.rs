@@ -83,10 +83,11 @@ mod tests {
     use crate::kv::collections::{Collection, Layout};
     use proptest::prelude::*;
     use std::collections::BTreeSet;
+    use std::ops::Deref;
 
-    fn list_of<'a>(values: impl Iterator<Item = &'a [u8]>) -> Collection {
+    fn list_of(values: impl Iterator<Item: Deref<Target = [u8]>>) -> Collection {
         let mut list = Collection::new(Layout::List);
-        values.for_each(|value| list.push(&[], value));
+        values.for_each(|value| list.push(&[], &value));
         list
     }
 

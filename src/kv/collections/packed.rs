@@ -8,8 +8,9 @@
 //! bytes never leave a node's memory, so their format may change with any release.
 
 use super::block::{Block, size_of_record, span, write_record, zeroed};
+use super::entry_words::FieldNames;
 use super::order::OrderHash;
-use super::record::{Encoded, FieldNames};
+use super::record::Encoded;
 use super::totals::{Footprint, RawPair, Totals};
 use super::{Layout, number_at};
 use std::rc::Rc;

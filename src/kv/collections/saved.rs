@@ -44,8 +44,8 @@ impl CollectionSaver {
                 if out.len() >= bytes_max {
                     return false;
                 }
-                put_blob(out, key);
-                put_blob(out, value);
+                put_blob(out, &key);
+                put_blob(out, &value);
                 *written += 1;
             }
             (self.key, self.elements) = (self.key + 1, None);

@@ -9,14 +9,14 @@
 //! element is its rank in the set.
 
 use super::fields::{HASHED_BYTES, hashed_key};
-use super::{Collection, Pair, number_at};
+use super::{Bytes, Collection, Pair, number_at};
 
-const BY_SCORE: u8 = 0;
-const BY_MEMBER: u8 = 1;
+pub(super) const BY_SCORE: u8 = 0;
+pub(super) const BY_MEMBER: u8 = 1;
 const SIGN: u64 = 1 << 63;
 
 /// A member with its score.
-pub(crate) type Scored<'a> = (&'a [u8], f64);
+pub(crate) type Scored<'a> = (Bytes<'a>, f64);
 
 /// A number with the order of the scores. Both zeros are the same score.
 pub(crate) fn ordered(score: f64) -> u64 {
@@ -24,7 +24,7 @@ pub(crate) fn ordered(score: f64) -> u64 {
     if bits & SIGN == 0 { bits | SIGN } else { !bits }
 }
 
-fn score_at(bytes: &[u8], at: usize) -> f64 {
+pub(super) fn score_at(bytes: &[u8], at: usize) -> f64 {
     let number = number_at(bytes, at);
     let score = f64::from_bits(if number & SIGN == 0 { !number } else { number & !SIGN });
     // Only a malformed element has one, and no reply could show it.
@@ -37,15 +37,16 @@ fn score_key(ordered: u64, member: &[u8]) -> Vec<u8> {
 
 /// What either element of a member says.
 pub(crate) fn scored<'a>((key, value): Pair<'a>) -> Scored<'a> {
-    match key.first() {
-        Some(&BY_SCORE) => (key.get(9..).unwrap_or_default(), score_at(key, 1)),
-        _ => (key.get(HASHED_BYTES..).unwrap_or_default(), score_at(value, 0)),
-    }
+    let (skipped, score) = match key.first() {
+        Some(&BY_SCORE) => (9, score_at(&key, 1)),
+        _ => (HASHED_BYTES, score_at(&value, 0)),
+    };
+    (key.skip(skipped), score)
 }
 
 impl Collection {
     pub fn score(&self, member: &[u8]) -> Option<f64> {
-        self.get(&hashed_key(BY_MEMBER, member)).map(|score| score_at(score, 0))
+        self.get(&hashed_key(BY_MEMBER, member)).map(|score| score_at(&score, 0))
     }
 
     pub fn member_at(&self, rank: usize) -> Scored<'_> {
@@ -81,7 +82,7 @@ impl Collection {
     /// Returns the length of the member, in bytes.
     pub fn remove_member_at(&mut self, rank: usize) -> usize {
         let Some((member, _)) = self.at(rank).map(scored) else { return 0 };
-        let key = hashed_key(BY_MEMBER, member);
+        let key = hashed_key(BY_MEMBER, &member);
         self.remove_at(rank);
         self.delete(&key);
         key.len()
@@ -102,7 +103,7 @@ impl Collection {
         let (mut low, mut high) = (0, self.cardinality());
         while low < high {
             let middle = low.midpoint(high);
-            if matches(self.member_at(middle).0) { low = middle + 1 } else { high = middle }
+            if matches(&self.member_at(middle).0) { low = middle + 1 } else { high = middle }
         }
         low
     }

@@ -13,7 +13,7 @@
 //!
 //! The first element always exists, so a stream without entries stays, as in Redis.
 
-use super::{Collection, Pair, number_at};
+use super::{Bytes, Collection, Pair, number_at};
 use std::fmt;
 use std::ops::Range;
 
@@ -22,7 +22,7 @@ const GROUP: u8 = 1;
 const CONSUMER: u8 = 2;
 const PENDING: u8 = 3;
 const OWNED: u8 = 4;
-const ENTRY: u8 = 5;
+pub(super) const ENTRY: u8 = 5;
 
 /// Milliseconds in the high half, and a sequence number in the low half.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -136,7 +136,7 @@ fn consumer_of(value: &[u8]) -> Consumer {
 
 impl Collection {
     pub fn top(&self) -> Top {
-        let value = self.at(0).unwrap_or_default().1;
+        let value = &self.at(0).unwrap_or_default().1;
         let (last, highest_deleted) = (EntryId::at(value, 0), EntryId::at(value, 16));
         Top { last, highest_deleted, added: number_at(value, 32) }
     }
@@ -146,25 +146,24 @@ impl Collection {
         value[..16].copy_from_slice(&top.last.0.to_be_bytes());
         value[16..32].copy_from_slice(&top.highest_deleted.0.to_be_bytes());
         value[32..].copy_from_slice(&top.added.to_be_bytes());
-        match self.at(0) {
-            Some(([TOP], _)) => self.replace_at(0, &[TOP], &value),
+        match *self.key_at(0) {
+            [TOP] => self.replace_at(0, &[TOP], &value),
             _ => drop(self.put(&[TOP], &value)),
         }
     }
 
     /// All elements of a stream, without the times of its consumers and deliveries.
     pub fn timeless_elements(&self) -> impl Iterator<Item = Pair<'_>> {
-        self.iter(0..self.len()).map(|(key, value)| match key {
-            [CONSUMER, ..] => (key, skip(value, 16)),
-            [PENDING, ..] => (key, skip(value, 8)),
+        self.iter(0..self.len()).map(|(key, value)| match *key {
+            [CONSUMER, ..] => (key, value.skip(16)),
+            [PENDING, ..] => (key, value.skip(8)),
             _ => (key, value),
         })
     }
 
     pub fn entry_ranks(&self) -> Range<usize> {
         // Without groups, the entries follow the first element.
-        let has_no_groups =
-            matches!((self.at(0), self.at(1)), (Some(([TOP], _)), Some(([ENTRY, ..], _))));
+        let has_no_groups = *self.key_at(0) == [TOP] && self.key_at(1).starts_with(&[ENTRY]);
         (if has_no_groups { 1 } else { self.rank(&[ENTRY]) })..self.len()
     }
 
@@ -179,11 +178,15 @@ impl Collection {
     }
 
     pub fn id_at(&self, rank: usize) -> EntryId {
-        EntryId::of_key(self.at(rank).unwrap_or_default().0)
+        EntryId::of_key(&self.key_at(rank))
     }
 
-    pub fn entry(&self, id: EntryId) -> Option<&[u8]> {
+    pub fn entry(&self, id: EntryId) -> Option<Bytes<'_>> {
         self.get(&id.after(&[ENTRY]))
+    }
+
+    pub fn has_entry(&self, id: EntryId) -> bool {
+        self.search(&id.after(&[ENTRY])).is_ok()
     }
 
     /// The id must be above all others.
@@ -196,7 +199,7 @@ impl Collection {
     }
 
     pub fn group(&self, name: &[u8]) -> Option<Group> {
-        self.get(&[&[GROUP], name].concat()).map(group_of)
+        self.get(&[&[GROUP], name].concat()).as_deref().map(group_of)
     }
 
     pub fn set_group(&mut self, name: &[u8], group: Group) {
@@ -208,8 +211,7 @@ impl Collection {
     /// How many groups there are, and each with its name.
     pub fn groups(&self) -> (usize, impl Iterator<Item = (&[u8], Group)>) {
         let ranks = self.section(&[GROUP]);
-        let named = |(key, value)| (skip(key, 1), group_of(value));
-        (ranks.len(), self.iter(ranks).map(named))
+        (ranks.len(), self.iter(ranks).map(|(key, value)| (key.skip(1).stored(), group_of(&value))))
     }
 
     /// The prefixes of all elements that belong to a group, besides the group itself.
@@ -222,7 +224,7 @@ impl Collection {
     }
 
     pub fn consumer(&self, group: &[u8], name: &[u8]) -> Option<Consumer> {
-        self.get(&consumer_key(group, name)).map(consumer_of)
+        self.get(&consumer_key(group, name)).as_deref().map(consumer_of)
     }
 
     pub fn set_consumer(&mut self, group: &[u8], name: &[u8], consumer: Consumer) {
@@ -241,7 +243,7 @@ impl Collection {
     ) -> (usize, impl Iterator<Item = (&'a [u8], Consumer)> + use<'a>) {
         let prefix = prefix(CONSUMER, &[group]);
         let (ranks, skipped) = (self.section(&prefix), prefix.len());
-        let named = move |(key, value): Pair<'a>| (skip(key, skipped), consumer_of(value));
+        let named = move |(key, value): Pair<'a>| (key.skip(skipped).stored(), consumer_of(&value));
         (ranks.len(), self.iter(ranks).map(named))
     }
 
@@ -260,12 +262,14 @@ impl Collection {
 
     /// The lowest id in the list that is not below `from`.
     pub fn next_pending(&self, list: &PendingList, from: EntryId) -> Option<EntryId> {
-        let (key, _) = self.at(self.rank(&from.after(&list.0)))?;
-        key.starts_with(&list.0).then(|| EntryId::of_key(key)).filter(|id| *id >= from)
+        let key = self.key_at(self.rank(&from.after(&list.0)));
+        key.starts_with(&list.0).then(|| EntryId::of_key(&key)).filter(|id| *id >= from)
     }
 
     pub fn pending(&self, group: &[u8], id: EntryId) -> Option<Pending<'_>> {
-        self.get(&id.after(&PendingList::of_group(group).0)).map(Pending::of_value)
+        self.get(&id.after(&PendingList::of_group(group).0))
+            .map(Bytes::stored)
+            .map(Pending::of_value)
     }
 
     /// The entry may have belonged to another consumer.

@@ -193,10 +193,10 @@ impl Store {
             (Record::More(bytes), Some(collection)) if !collection.is_small() => {
                 let last = collection.len().saturating_sub(1);
                 let fits = |value: &[u8]| value.len() + bytes.len() <= FIELD_BYTES_MAX;
-                let Some((key, value)) = collection.at(last).filter(|it| fits(it.1)) else {
+                let Some((key, value)) = collection.at(last).filter(|it| fits(&it.1)) else {
                     return false;
                 };
-                let (key, value) = (key.to_vec(), [value, bytes].concat());
+                let (key, value) = (key.to_vec(), [&value, bytes].concat());
                 collection.replace_at(last, &key, &value);
                 self.add_work(value.len() as u64 / BYTES_PER_WORK);
             }

@@ -17,7 +17,7 @@ use crate::cltraft::backup::take;
 use crate::cltraft::command_line::import::OnConflict;
 use crate::cltraft::commands::{CliError, nothing_done};
 use crate::cltraft::complain;
-use crate::kv::collections::Type;
+use crate::kv::collections::{Pair, Type};
 use crate::kv::{Data, LEVEL_9, Load, LoadStep, Record, SavedKey};
 use std::collections::HashMap;
 use std::io;
@@ -50,12 +50,13 @@ fn name_hash(saved: &SavedKey) -> u128 {
 
 /// Covers the type, the contents and the expiry times, but not the layout of a hash or a set.
 fn fingerprint(saved: &SavedKey) -> u64 {
-    let chain = |seed, (key, value)| xxh3_64_with_seed(value, xxh3_64_with_seed(key, seed));
+    let chain =
+        |seed, (key, value): Pair<'_>| xxh3_64_with_seed(&value, xxh3_64_with_seed(&key, seed));
     let contents = match &saved.data {
         Data::String(value) => xxh3_64_with_seed(value, 0),
         Data::Collection(it) if matches!(it.key_type(), Type::Hash | Type::Set) => (it
             .fields(0..it.cardinality()))
-        .map(|pair| chain(it.field_deadline(pair.0).unwrap_or(0), pair))
+        .map(|(field, value)| chain(it.field_deadline(&field).unwrap_or(0), (field, value.into())))
         .fold(0, u64::wrapping_add),
         // Redis reports these times as ages, or does not log them, so each reading finds other ones.
         Data::Collection(it) if it.key_type() == Type::Stream => {

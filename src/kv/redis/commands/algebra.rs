@@ -181,7 +181,7 @@ impl<'a> Plan<'a> {
                 cx.expect_copies(3, member.len()).await;
                 for other in others {
                     cx.search(member.len()).await;
-                    match (other.score(member), *operation == Operation::Intersection) {
+                    match (other.score(&member), *operation == Operation::Intersection) {
                         (Some(next), true) => score = aggregate.of(score, next * other.weight),
                         (None, false) => {}
                         _ => continue 'members,
@@ -192,13 +192,13 @@ impl<'a> Plan<'a> {
                     None if count == *limit => return count,
                     None => {}
                     Some(set) if set.key_type() == Type::Set => {
-                        set.set_field(member, &[]).then(|| cx.build(member.len()));
+                        set.set_field(&member, &[]).then(|| cx.build(member.len()));
                     }
                     Some(set) => {
-                        let old = set.score(member);
+                        let old = set.score(&member);
                         old.is_none().then(|| cx.build(2 * member.len()));
                         let score = old.map_or(score, |old| aggregate.of(old, score));
-                        set.put_by_member(member, score);
+                        set.put_by_member(&member, score);
                     }
                 }
             }
@@ -219,7 +219,7 @@ impl<'a> Plan<'a> {
             *unordered = result.clone();
             for (member, score) in unordered.iter(0..unordered.len()).map(scored) {
                 cx.expect_copies(2, member.len()).await;
-                result.put_by_score(member, score);
+                result.put_by_score(&member, score);
                 cx.search_again().await;
             }
         }
@@ -266,9 +266,9 @@ async fn merge_small_sets(cx: &Context, operands: &mut Vec<Operand>) {
     for operand in operands.iter().filter(|it| is_small(it)) {
         for (member, _) in operand.members() {
             cx.search(2 * member.len()).await;
-            if operands[0].score(member).is_some() {
+            if operands[0].score(&member).is_some() {
                 cx.expect_copies(3, member.len()).await;
-                merged.set_field(member, &[]).then(|| cx.build(member.len()));
+                merged.set_field(&member, &[]).then(|| cx.build(member.len()));
             }
         }
     }
@@ -297,12 +297,12 @@ async fn put_unbuilt(cx: &Context, operation: Operation, mut operands: Vec<Opera
             // In a union, a member counts for the largest set that has it.
             for other in &operands[place + 1..] {
                 cx.search(member.len()).await;
-                if other.score(member).is_some() != (operation == Operation::Intersection) {
+                if other.score(&member).is_some() != (operation == Operation::Intersection) {
                     continue 'members;
                 }
             }
             count += 1;
-            cx.element(member).await;
+            cx.element(&member).await;
         }
     }
     cx.insert_at(mark, &|| cx.set_of(count))

@@ -107,7 +107,7 @@ pub async fn xpending(cx: &Context, mut args: Args<'_>) -> Done {
         if found == count {
             break;
         }
-        let id = EntryId::of_key(key);
+        let id = EntryId::of_key(&key);
         if let Some(pending) = stream.pending(group, id).filter(|it| idle_ms(cx, it) >= idle_ms_min)
         {
             cx.array(4);
@@ -168,7 +168,7 @@ impl<'a> Claim<'a> {
         if self.is_just_id {
             put_id(cx, id)
         } else {
-            put_entry(cx, id, stream.entry(id)).await
+            put_entry(cx, id, stream.entry(id).as_deref()).await
         };
         true
     }
@@ -213,7 +213,7 @@ pub async fn xclaim(cx: &Context, mut args: Args<'_>) -> Done {
     see_consumer(cx, &mut stream, (name, consumer));
     let mut claimed = 0;
     for id in ids {
-        if stream.entry(id).is_some() {
+        if stream.has_entry(id) {
             claimed += usize::from(claim.take(cx, &mut stream, id).await);
         } else {
             stream.remove_pending(name, id);
@@ -246,7 +246,7 @@ pub async fn xautoclaim(cx: &Context, mut args: Args<'_>) -> Done {
     for _ in 0..count * AUTOCLAIM_ATTEMPTS {
         let next = from.and_then(|from| stream.next_pending(&list, from));
         let Some(id) = next.filter(|_| claimed + deleted.len() < count) else { break };
-        if stream.entry(id).is_some() {
+        if stream.has_entry(id) {
             claimed += usize::from(claim.take(cx, &mut stream, id).await);
         } else {
             stream.remove_pending(group, id);

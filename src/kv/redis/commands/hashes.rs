@@ -146,7 +146,7 @@ pub async fn all(cx: &Context, mut args: Args<'_>, parts: Parts) -> Done {
     };
     for (field, value) in hash.fields(0..count) {
         if parts != Parts::Values {
-            cx.element(field).await;
+            cx.element(&field).await;
         }
         if parts != Parts::Fields {
             cx.element(value).await;

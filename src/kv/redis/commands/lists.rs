@@ -81,7 +81,7 @@ pub async fn lindex(cx: &Context, mut args: Args<'_>) -> Done {
     }
     let element = rank_of(integer(index)?, &list).and_then(|rank| list.at(rank));
     let Some((_, value)) = element else { return Ok(cx.null()) };
-    Ok(cx.element(value).await)
+    Ok(cx.element(&value).await)
 }
 
 pub async fn lset(cx: &Context, mut args: Args<'_>) -> Done {
@@ -103,7 +103,7 @@ pub async fn lrange(cx: &Context, mut args: Args<'_>) -> Done {
     let ranks = ranks(first, last, list.len());
     cx.array(ranks.len());
     for (_, value) in list.iter(ranks) {
-        cx.element(value).await;
+        cx.element(&value).await;
         cx.step(value.len()).await;
     }
     Ok(Replied)

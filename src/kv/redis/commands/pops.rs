@@ -123,14 +123,14 @@ async fn pop(cx: &Context, from: &mut Edit<'_>, end: End, count: usize, nests: b
     for _ in 0..count {
         let (rank, mark) = (end.rank(from), cx.mark());
         if key_type == Type::List {
-            cx.bulk(from.at(rank).unwrap_or_default().1);
+            cx.bulk(&from.at(rank).unwrap_or_default().1);
             from.remove_at(rank);
         } else {
             let (member, score) = from.member_at(rank);
             if nests {
                 cx.array(2);
             }
-            cx.bulk(member);
+            cx.bulk(&member);
             cx.double(score);
             from.remove_member_at(rank);
         }

@@ -19,11 +19,11 @@ async fn put_member(
     }
     if collection.key_type() == Type::SortedSet {
         let (member, score) = collection.member_at(rank);
-        cx.element(member).await;
+        cx.element(&member).await;
         with_values.then(|| cx.double(score));
     } else {
         let (field, value) = collection.field_at(rank);
-        cx.element(field).await;
+        cx.element(&field).await;
         if with_values {
             cx.element(value).await;
         }

@@ -98,7 +98,7 @@ impl Groups {
             while let Some(id) = from.and_then(|from| stream.next_pending(&list, from))
                 && id <= last
             {
-                if stream.entry(id).is_some() {
+                if stream.has_entry(id) {
                     stream.remove_pending(name, id);
                 }
                 cx.search(4 * name.len()).await;
@@ -157,7 +157,7 @@ async fn delete(cx: &Context, mut args: Args<'_>, acknowledges: bool) -> Done {
             if policy == Policy::DeleteReferences {
                 groups.forget(cx, &mut stream, id).await;
             }
-            let exists = stream.entry(id).is_some() && doomed.insert(id);
+            let exists = stream.has_entry(id) && doomed.insert(id);
             if exists || acknowledges { DELETED } else { NOT_FOUND }
         });
     }

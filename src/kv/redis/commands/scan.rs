@@ -64,9 +64,10 @@ pub async fn scan(cx: &Context, mut args: Args<'_>, key_type: Type) -> Done {
     cx.bulk(next.to_string().as_bytes());
     let (mark, mut found) = (cx.mark(), 0);
     for (element, field) in collection.iter(ranks.clone()).zip(collection.fields(ranks)) {
-        let (member, value) = if is_sorted_set { (scored(element).0, &[][..]) } else { field };
-        if pattern.map_or(Ok(true), |pattern| matches(cx, pattern, member))? {
-            cx.element(member).await;
+        let (member, value) =
+            if is_sorted_set { (scored(element.clone()).0, &[][..]) } else { field };
+        if pattern.map_or(Ok(true), |pattern| matches(cx, pattern, &member))? {
+            cx.element(&member).await;
             if is_sorted_set {
                 cx.bulk(format_double(scored(element).1).as_bytes());
             } else if with_values {

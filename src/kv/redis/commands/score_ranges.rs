@@ -223,7 +223,7 @@ pub async fn put_range(
     let mut members = set.iter(ranks);
     while let Some((member, score)) = members.next_from(is_reversed).map(scored) {
         with_scores.then(|| cx.pair());
-        cx.element(member).await;
+        cx.element(&member).await;
         with_scores.then(|| cx.double(score));
         cx.step(member.len()).await;
     }
@@ -251,7 +251,7 @@ pub async fn range(
     };
     let mut result = cx.begin_collection(Layout::SortedSet);
     for (member, score) in set.iter(ranks).map(scored) {
-        result.set_score(member, None, score);
+        result.set_score(&member, None, score);
         cx.build(2 * member.len());
         cx.search(2 * member.len()).await;
     }

@@ -52,7 +52,7 @@ pub fn small_integers(set: &Collection) -> Option<Vec<i64>> {
     if set.layout() != Layout::SmallSet {
         return None;
     }
-    let members = set.fields(0..set.len()).map(|(member, _)| parse_integer(member));
+    let members = set.fields(0..set.len()).map(|(member, _)| parse_integer(&member));
     let mut integers: Vec<i64> = members.collect::<Option<_>>()?;
     integers.sort_unstable();
     Some(integers)
@@ -68,7 +68,7 @@ pub async fn put_members(cx: &Context, set: &Collection) -> Replied {
         return Replied;
     }
     for (member, _) in set.fields(0..set.len()) {
-        cx.element(member).await;
+        cx.element(&member).await;
         cx.step(member.len()).await;
     }
     Replied

@@ -110,9 +110,9 @@ async fn sorted<'a>(
         let integer = integers.as_ref().map(|integers| integers[rank].to_string());
         let member = match (source.key_type(), &integer) {
             (_, Some(integer)) => integer.as_bytes(),
-            (Type::List, _) => source.at(rank).unwrap_or_default().1,
-            (Type::Set, _) => source.field_at(rank).0,
-            _ => scored(source.at(rank).unwrap_or_default()).0,
+            (Type::List, _) => &source.at(rank).unwrap_or_default().1,
+            (Type::Set, _) => &source.field_at(rank).0,
+            _ => &scored(source.at(rank).unwrap_or_default()).0,
         };
         cx.search(2 * member.len()).await;
         // The weight, its escaped form, and both in the result.
@@ -168,7 +168,7 @@ pub async fn sort(cx: &Context, mut args: Args<'_>, may_store: bool) -> Done {
     let mut members = sorted.iter(ranks);
     while let Some((_, member)) = members.next_from(options.is_descending) {
         for pattern in gets {
-            let value = look_up(cx, pattern, member).await;
+            let value = look_up(cx, pattern, &member).await;
             let bytes = value.as_deref().unwrap_or_default();
             match &mut result {
                 Some(list) => {

@@ -75,7 +75,7 @@ pub async fn put_entries(
     cx.array(count);
     for _ in 0..count {
         let (key, fields) = entries.next_from(is_reversed).unwrap_or_default();
-        put_entry(cx, EntryId::of_key(key), Some(fields)).await;
+        put_entry(cx, EntryId::of_key(&key), Some(&fields)).await;
     }
     Replied
 }

@@ -73,7 +73,7 @@ pub async fn stream(cx: &Context, mut args: Args<'_>) -> Done {
     for (name, is_last) in [("first-entry", false), ("last-entry", true)] {
         match stream.iter(entries.clone()).next_from(is_last) {
             Some((key, fields)) => {
-                put_entry(cx.name(name), EntryId::of_key(key), Some(fields)).await
+                put_entry(cx.name(name), EntryId::of_key(&key), Some(&fields)).await
             }
             None => cx.name(name).null(),
         };
@@ -94,7 +94,7 @@ async fn put_pending(
     cx.name("pel-count").count(ranks.len());
     let (mark, mut found) = (cx.name("pending").mark(), 0);
     for (key, _) in stream.iter(ranks).take(count) {
-        let id = EntryId::of_key(key);
+        let id = EntryId::of_key(&key);
         let Some(pending) = stream.pending(group, id) else { continue };
         cx.array(if consumer.is_some() { 3 } else { 4 });
         put_id(cx, id);

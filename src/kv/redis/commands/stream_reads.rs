@@ -3,7 +3,7 @@
 use super::groups::{check_names, entries_up_to, first_entry, has_deletions_from, see_consumer};
 use super::prelude::*;
 use super::stream_ids::*;
-use crate::kv::collections::{Consumer, EntryId, Group, Pending, PendingList};
+use crate::kv::collections::{Consumer, EntryId, Group, Pair, Pending, PendingList};
 use crate::kv::parse_integer;
 use crate::kv::redis::waiting::{self, Source};
 use std::collections::BTreeSet;
@@ -228,8 +228,8 @@ async fn longest_idle(
 ) -> BTreeSet<(u64, EntryId)> {
     let mut found = BTreeSet::new();
     for (key, value) in stream.iter(stream.pending_ranks(&PendingList::of_group(group))) {
-        let (id, delivered_ms) = (EntryId::of_key(key), Pending::of_value(value).delivered_ms);
-        if cx.now_ms.saturating_sub(delivered_ms) >= idle_ms_min && stream.entry(id).is_some() {
+        let (id, delivered_ms) = (EntryId::of_key(&key), Pending::of_value(&value).delivered_ms);
+        if cx.now_ms.saturating_sub(delivered_ms) >= idle_ms_min && stream.has_entry(id) {
             found.insert((delivered_ms, id));
             if found.len() > count {
                 found.pop_last();
@@ -259,7 +259,7 @@ async fn claim(
     id: EntryId,
 ) {
     let before = stream.pending(group, id);
-    put_claimed(cx, id, stream.entry(id).unwrap_or_default(), before).await;
+    put_claimed(cx, id, &stream.entry(id).unwrap_or_default(), before).await;
     let deliveries = before.map_or(0, |it| it.deliveries).saturating_add(1);
     cx.build(2 * (group.len() + consumer.len()));
     stream.set_pending(group, id, Pending { delivered_ms: cx.now_ms, deliveries, consumer });
@@ -278,7 +278,7 @@ fn fitting(
     const DELIVERY_BYTES: usize = 192;
     let (mut bytes, least) =
         (cx.mark() + cx.built_bytes.get(), usize::from(cx.mark() == 0).min(ranks.len()));
-    let fits = |(_, fields): &(&[u8], &[u8])| {
+    let fits = |(_, fields): &Pair<'_>| {
         bytes += DELIVERY_BYTES + 2 * names_bytes + fields.len();
         bytes <= cx.fitting_bytes.get()
     };
@@ -316,11 +316,11 @@ async fn deliver(
     }
     for _ in 0..count {
         let (entry, fields) = stream.at(after(stream, id).start).unwrap_or_default();
-        let before = std::mem::replace(&mut id, EntryId::of_key(entry));
+        let before = std::mem::replace(&mut id, EntryId::of_key(&entry));
         if idle_ms_min.is_some() {
-            put_claimed(cx, id, fields, None).await;
+            put_claimed(cx, id, &fields, None).await;
         } else {
-            put_entry(cx, id, Some(fields)).await;
+            put_entry(cx, id, Some(&fields)).await;
         }
         entries_read = match entries_read {
             Some(read) if before >= first_entry(stream) && !has_deletions_from(stream, before) => {
@@ -360,7 +360,7 @@ async fn redeliver(
         && (found == 0 || cx.mark() < cx.fitting_bytes.get())
         && let Some(id) = from.and_then(|from| stream.next_pending(&list, from))
     {
-        put_entry(cx, id, stream.entry(id)).await;
+        put_entry(cx, id, stream.entry(id).as_deref()).await;
         if let Some(Pending { deliveries, .. }) = stream.entry(id).and(stream.pending(group, id)) {
             let deliveries = deliveries.saturating_add(1);
             stream.set_pending(

@@ -310,7 +310,7 @@ pub async fn remove_entries(
 ) -> usize {
     let (mut top, mut removed) = (stream.top(), 0);
     for id in ids {
-        cx.step(stream.entry(id).map_or(0, <[u8]>::len)).await;
+        cx.step(stream.entry(id).map_or(0, |fields| fields.len())).await;
         if stream.remove_entry(id) {
             top.highest_deleted = top.highest_deleted.max(id);
             removed += 1;

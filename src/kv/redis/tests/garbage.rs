@@ -49,6 +49,7 @@ fn malformed(sound: &Collection, rng: &mut fastrand::Rng) -> Collection {
     let mut collection = Collection::new(other);
     let odds = 2 * sound.len().clamp(4, 40);
     for (key, value) in sound.iter(0..sound.len()) {
+        let (key, value) = (&*key, &*value);
         let rank = rng.usize(0..=collection.len());
         match rng.usize(0..odds) {
             0 => {}

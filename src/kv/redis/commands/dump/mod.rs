@@ -134,24 +134,25 @@ async fn dump_members(cx: &Context, out: &mut Output<'_>, collection: &Collectio
         for (field, value) in collection.fields(0..count) {
             if let Some(first) = first_due {
                 let later = |at_ms: u64| at_ms.saturating_sub(first).saturating_add(1);
-                out.length(collection.field_deadline(field).map_or(0, later));
+                out.length(collection.field_deadline(&field).map_or(0, later));
             }
-            out.long_string(field).await;
+            out.long_string(&field).await;
             if key_type == Type::Hash {
                 out.long_string(value).await;
             }
             cx.step(4 * (field.len() + value.len())).await;
         }
     } else {
-        for element @ (key, value) in collection.iter(0..count) {
+        for (key, value) in collection.iter(0..count) {
+            let bytes = key.len() + value.len();
             if key_type == Type::List {
-                out.long_string(value).await;
+                out.long_string(&value).await;
             } else {
-                let (member, score) = scored(element);
-                out.long_string(member).await;
+                let (member, score) = scored((key, value));
+                out.long_string(&member).await;
                 out.bytes(&score.to_le_bytes());
             }
-            cx.step(4 * (key.len() + value.len())).await;
+            cx.step(4 * bytes).await;
         }
     }
     if first_due.is_some() { 12 } else { 9 }

@@ -72,9 +72,10 @@ pub async fn dump(cx: &Context, out: &mut Output<'_>, stream: &Collection, kind:
     out.length(sizes.len() as u64);
     let mut rank = ranks.start;
     for size in sizes.into_iter().map(usize::from) {
+        let entries = Vec::from_iter(stream.iter(rank..rank + size));
         let (first, mut node) = (stream.id_at(rank), Listpack::default());
         [size as u64, 0, 0, 0].into_iter().for_each(|number| node.number(number));
-        for (key, entry) in stream.iter(rank..rank + size) {
+        for (key, entry) in &entries {
             put_entry(&mut node, (EntryId::of_key(key), first), entry);
         }
         out.string(&first.0.to_be_bytes()).listpack(&node).await;
@@ -104,7 +105,7 @@ pub async fn dump(cx: &Context, out: &mut Output<'_>, stream: &Collection, kind:
 async fn dump_unowned(cx: &Context, out: &mut Output<'_>, stream: &Collection, group: &[u8]) {
     let mut ids = Vec::new();
     for (key, _) in stream.iter(stream.pending_ranks(&PendingList::of_group(group))) {
-        ids.extend(Some(EntryId::of_key(key)).filter(|id| stream.is_unowned(group, *id)));
+        ids.extend(Some(EntryId::of_key(&key)).filter(|id| stream.is_unowned(group, *id)));
         cx.step(4 * key.len()).await;
     }
     out.length(ids.len() as u64);
@@ -124,7 +125,7 @@ async fn dump_group(
     let ranks = stream.pending_ranks(&PendingList::of_group(group));
     out.length(ranks.len() as u64);
     for (key, _) in stream.iter(ranks) {
-        let id = EntryId::of_key(key);
+        let id = EntryId::of_key(&key);
         let pending = stream.pending(group, id).map(|it| (it.delivered_ms, it.deliveries));
         let (delivered_ms, deliveries) = pending.unwrap_or_default();
         out.bytes(&id.0.to_be_bytes()).bytes(&delivered_ms.to_le_bytes()).length(deliveries);
@@ -141,7 +142,7 @@ async fn dump_group(
         }
         out.length(ranks.len() as u64);
         for (key, _) in stream.iter(ranks) {
-            out.bytes(&EntryId::of_key(key).0.to_be_bytes());
+            out.bytes(&EntryId::of_key(&key).0.to_be_bytes());
             cx.step(0).await;
         }
         cx.step(4 * (group.len() + name.len())).await;
@@ -297,7 +298,8 @@ fn take_listed(
     unowned: &mut Collection,
 ) -> Parsed<(EntryId, u64, u64)> {
     let id: [u8; 16] = input.array()?;
-    let numbers = &mut Input::new(cx, unowned.get(&id).ok_or(BAD_FORMAT)?);
+    let listed = unowned.get(&id).ok_or(BAD_FORMAT)?;
+    let numbers = &mut Input::new(cx, &listed);
     let (delivered_ms, deliveries) = (read_time(numbers)?, read_time(numbers)?);
     unowned.delete(&id);
     Ok((EntryId(u128::from_be_bytes(id)), delivered_ms, deliveries))

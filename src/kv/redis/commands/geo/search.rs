@@ -234,11 +234,11 @@ pub async fn search(cx: &Context, mut args: Args<'_>, form: Form, may_store: boo
         let position = Position::of_score(score);
         let distance = area.center.distance(position) / area.unit;
         if let Some((_, stored)) = &mut result {
-            stored.set_score(member, None, if query.stores_distances { distance } else { score });
+            stored.set_score(&member, None, if query.stores_distances { distance } else { score });
             cx.build(2 * member.len());
         } else {
             (query.facts() > 0).then(|| cx.array(1 + query.facts()));
-            cx.bulk(member);
+            cx.bulk(&member);
             query.with_distance.then(|| put_distance(cx, distance));
             query.with_hash.then(|| cx.integer(score as i64));
             query.with_position.then(|| put_position(cx, position));

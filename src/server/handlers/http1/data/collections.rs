@@ -3,7 +3,7 @@
 use super::keys::PAGE_VALUE_BYTES_MAX;
 use super::{PAGE_ROWS_MAX, PREVIEW_BYTES, Refusal, Viewer, text};
 use crate::json::Object;
-use crate::kv::collections::{Collection, EntryId, Slot, Type};
+use crate::kv::collections::{Bytes, Collection, EntryId, Slot, Type};
 use crate::kv::redis::Db;
 use crate::protocol::acl::Denial;
 use crate::util::base64;
@@ -52,27 +52,27 @@ fn window<'a>(pieces: impl Iterator<Item = &'a [u8]>, mut offset: usize, length:
     bytes
 }
 
-fn entry_at(stream: &Collection, rank: usize) -> (EntryId, &[u8]) {
+fn entry_at(stream: &Collection, rank: usize) -> (EntryId, Bytes<'_>) {
     let (id, fields) = stream.at(stream.entry_ranks().start + rank).unwrap_or_default();
-    (EntryId::of_key(id), fields)
+    (EntryId::of_key(&id), fields)
 }
 
 /// The element at this rank, which is below the cardinality.
 fn element(collection: &Collection, rank: usize) -> String {
     match collection.key_type() {
-        Type::List | Type::String => shortened(collection.at(rank).unwrap_or_default().1),
-        Type::Set => shortened(collection.field_at(rank).0),
+        Type::List | Type::String => shortened(&collection.at(rank).unwrap_or_default().1),
+        Type::Set => shortened(&collection.field_at(rank).0),
         Type::Hash => {
             let (field, value) = collection.field_at(rank);
-            format!("{}: {}", shortened(field), shortened(value))
+            format!("{}: {}", shortened(&field), shortened(value))
         }
         Type::SortedSet => {
             let (member, score) = collection.member_at(rank);
-            format!("{}: {score}", shortened(member))
+            format!("{}: {score}", shortened(&member))
         }
         Type::Stream => {
             let (id, fields) = entry_at(collection, rank);
-            let shown = window(entry_pieces(fields, b", "), 0, PAGE_ELEMENT_BYTES_MAX);
+            let shown = window(entry_pieces(&fields, b", "), 0, PAGE_ELEMENT_BYTES_MAX);
             format!("{id}: {}", shortened(&shown))
         }
     }
@@ -82,20 +82,20 @@ fn element(collection: &Collection, rank: usize) -> String {
 fn element_part(collection: &Collection, rank: usize, offset: usize) -> Vec<u8> {
     let part = |pieces: &[&[u8]]| window(pieces.iter().copied(), offset, PAGE_VALUE_BYTES_MAX);
     match collection.key_type() {
-        Type::List | Type::String => part(&[collection.at(rank).unwrap_or_default().1]),
-        Type::Set => part(&[collection.field_at(rank).0]),
+        Type::List | Type::String => part(&[&collection.at(rank).unwrap_or_default().1]),
+        Type::Set => part(&[&collection.field_at(rank).0]),
         Type::Hash => {
             let (field, value) = collection.field_at(rank);
-            part(&[field, b": ", value])
+            part(&[&field, b": ", value])
         }
         Type::SortedSet => {
             let (member, score) = collection.member_at(rank);
-            part(&[member, format!(": {score}").as_bytes()])
+            part(&[&member, format!(": {score}").as_bytes()])
         }
         Type::Stream => {
             let (id, fields) = entry_at(collection, rank);
             let id = format!("{id}:\n");
-            let pieces = std::iter::once(id.as_bytes()).chain(entry_pieces(fields, b"\n"));
+            let pieces = std::iter::once(id.as_bytes()).chain(entry_pieces(&fields, b"\n"));
             window(pieces, offset, PAGE_VALUE_BYTES_MAX)
         }
     }

@@ -236,8 +236,8 @@ impl<'a> Viewer<'a> {
 /// there the first member stands for both ends.
 fn ends(collection: &Collection) -> [String; 2] {
     let ends = match collection.key_type() {
-        _ if collection.cardinality() == 0 => [&[][..]; 2],
-        Type::SortedSet => [collection.member_at(0).0; 2],
+        _ if collection.cardinality() == 0 => Default::default(),
+        Type::SortedSet => [0, 0].map(|rank| collection.member_at(rank).0),
         _ => [0, collection.len() - 1].map(|rank| collection.at(rank).unwrap_or_default().1),
     };
     ends.map(|element| {

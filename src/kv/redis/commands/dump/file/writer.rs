@@ -139,8 +139,8 @@ async fn put_collection(cx: &Context, out: &mut Output<'_>, it: &Collection, for
     } else if format == RdbFormat::Valkey9 && it.first_due().is_some() {
         out.kind(VALKEY_HASH).length(it.cardinality() as u64);
         for (field, value) in it.fields(0..it.cardinality()) {
-            let at_ms = it.field_deadline(field).map_or(-1, |at_ms| at_ms as i64);
-            out.string(field).string(value).bytes(&at_ms.to_le_bytes());
+            let at_ms = it.field_deadline(&field).map_or(-1, |at_ms| at_ms as i64);
+            out.string(&field).string(value).bytes(&at_ms.to_le_bytes());
         }
     } else {
         dump_members(cx, out, it).await;
