@@ -206,7 +206,13 @@ fn open_folder(config: &Config) -> Result<Folder, WalError> {
         snapshot_piece_bytes: node::SNAPSHOT_PIECE_BYTES,
     };
     let wal = WalConfig { segment_bytes: config.segment_bytes, salt_seed: identity.incarnation };
-    let (replica, opened) = Replica::open_within(node, disk, wal, history_limits(config))?;
+    let (replica, opened) = Replica::open_in_memory_limit(
+        node,
+        disk,
+        wal,
+        history_limits(config),
+        config.memory_limit,
+    )?;
     Ok(Folder { identity, replica, opened, syncs })
 }
 

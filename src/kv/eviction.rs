@@ -7,7 +7,7 @@
 
 use super::opcode::Opcode;
 use super::redis::{DATABASES, Db, database, read_db};
-use super::{EventClass, ITEM_BYTES, Key, Store, glob};
+use super::{EventClass, Key, Store, glob};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 use std::ops::Range;
@@ -78,7 +78,7 @@ impl Evictable {
             for (db, store) in store.databases().filter(|(db, _)| databases.contains(db)) {
                 let section =
                     |has_strings, ranks| Section { db, store, pattern, has_strings, ranks };
-                sections.push(section(true, store.string_ranks(start, end.as_deref())));
+                sections.push(section(true, store.strings().ranks(start, end.as_deref())));
                 sections.push(section(false, store.collections().ranks(start, end.as_deref())));
             }
         }
@@ -95,26 +95,10 @@ impl Candidates<'_> {
             .iter()
             .find(|it| number.checked_sub(it.ranks.len()).map(|rest| number = rest).is_none())?;
         let (db, rank) = (*db, ranks.start + number);
-        let (candidate, has_lease) = if *has_strings {
-            let key = store.key_at(rank)?;
-            let item = store.item(key)?;
-            let bytes = ITEM_BYTES + key.len() + item.value.len();
-            (
-                Candidate { db, key: key.clone(), modified: item.modified, bytes },
-                item.stay.lease().is_some(),
-            )
-        } else {
-            let slot = store.collections().iter(rank..rank + 1).next()?;
-            (
-                Candidate {
-                    db,
-                    key: slot.key.clone(),
-                    modified: slot.modified,
-                    bytes: slot.memory_bytes(),
-                },
-                false,
-            )
-        };
+        let record = if *has_strings { store.strings() } else { store.collections() }.at(rank)?;
+        let (key, has_lease) = (record.key.into(), record.stay().lease().is_some());
+        let candidate =
+            Candidate { db, key, modified: record.modified(), bytes: record.stored_bytes() };
         *bytes += candidate.key.len();
         (!has_lease && glob::matches(pattern, &candidate.key)).then_some(candidate)
     }

@@ -1,7 +1,6 @@
 //! Executes typed writes on the store. What they do is part of the log's format.
 
 use super::collections::Type;
-use super::integer::parse_integer;
 use super::lifetime::timed::ResolvedExpiry;
 use super::op::{Op, Report, Step};
 use super::store::EventClass;
@@ -59,8 +58,7 @@ impl Store {
                 store.set(key, value, condition, expiry, report, at)
             }
             Op::Remove { key, expected, report } => {
-                let matches =
-                    expected.is_none() || store.item(key).map(|item| &*item.value) == expected;
+                let matches = expected.is_none() || store.get(key).as_deref() == expected;
                 let old = if report == Report::OldValue { store.get(key) } else { None };
                 report.outcome(matches && store.delete_key(key, at), old)
             }
@@ -150,8 +148,15 @@ impl Store {
         {
             return Outcome::Refused(refusal);
         }
-        let current = self.item(key).map(|item| &*item.value);
-        let done = condition.holds(current.or_else(|| self.collection(key).map(|_| &[][..])));
+        let done = match condition {
+            Condition::Always => true,
+            Condition::Absent | Condition::Present => {
+                condition.holds(self.record(key).map(|_| &[][..]))
+            }
+            _ => condition.holds(
+                self.get(key).as_deref().or_else(|| self.is_collection(key).then_some(&[][..])),
+            ),
+        };
         let old = if report == Report::OldValue { self.get(key) } else { None };
         if done {
             let kept = if expiry == Expiry::Keep { self.lifetime(key) } else { Stay::FOREVER };
@@ -214,7 +219,7 @@ impl Store {
             return Outcome::Refused(Refusal::TooLong);
         }
         match current {
-            Some(_) => drop(self.append_to(key, value, at.index)),
+            Some(_) => self.append_to(key, value, at.index),
             None => self.put(key, value, Stay::FOREVER, at.index),
         }
         self.note_event(OF_STRING, "append", key);
@@ -222,15 +227,13 @@ impl Store {
     }
 
     fn increment(&mut self, key: &[u8], delta: i64, at: EntryMoment) -> Outcome {
-        let current = match self.item(key) {
-            Some(item) => parse_integer(&item.value),
-            None => Some(0),
-        };
+        let (current, stay) =
+            self.string(key).map_or((Some(0), Stay::FOREVER), |it| (it.integer(), it.stay()));
         let Some(current) = current else { return Outcome::Refused(Refusal::NotAnInteger) };
         let Some(sum) = current.checked_add(delta) else {
             return Outcome::Refused(Refusal::Overflow);
         };
-        self.put(key, sum.to_string().as_bytes(), self.lifetime(key), at.index);
+        self.put(key, sum.to_string().as_bytes(), stay, at.index);
         self.note_event(OF_STRING, "incrby", key);
         Outcome::Counter(sum)
     }

@@ -1,23 +1,16 @@
 //! The size of the store, and how much a command can add to it. `--store-bytes-max` limits this size.
 
-use super::integer::{INTEGER_BYTES_MAX, parse_integer};
+use super::integer::INTEGER_BYTES_MAX;
 use super::op::{Op, Ops, Step};
-use super::units::ITEM_BYTES;
+use super::units::{EXPIRY_BYTES, ITEM_BYTES};
 use super::{Command, Store, WriteOp};
 
 impl Store {
-    /// Memory of all keys and values with their overhead, in bytes. It does not include sessions, the
-    /// history of changes, and old items that a snapshot still needs.
-    pub fn stored_bytes(&self) -> usize {
-        self.total_bytes()
-            + self.databases().map(|(_, store)| store.len()).sum::<usize>() * ITEM_BYTES
-    }
-
     /// Bytes that a value of this length adds to the store.
     pub(super) fn growth_by(&self, key: &[u8], value_bytes: usize) -> usize {
         match self.value_bytes(key) {
             Some(before) => value_bytes.saturating_sub(before),
-            None => ITEM_BYTES + key.len() + value_bytes,
+            None => ITEM_BYTES + EXPIRY_BYTES + key.len() + value_bytes,
         }
     }
 }
@@ -76,22 +69,21 @@ impl Step<'_> {
         unapplied_bytes: usize,
     ) -> usize {
         let store = store.database(self.db);
-        let old = |key| store?.item(key).map(|item| &*item.value);
+        let old = |key| store?.string(key);
         let growth = |key: &[u8], value_bytes| match store {
             Some(store) => store.growth_by(key, value_bytes),
-            None => ITEM_BYTES + key.len() + value_bytes,
+            None => ITEM_BYTES + EXPIRY_BYTES + key.len() + value_bytes,
         };
         match self.op {
             Op::Set { key, value, .. } => growth(key, value.len()),
             Op::SetMany(pairs) => pairs.pairs().map(|(key, value)| growth(key, value.len())).sum(),
             Op::Append { key, value, .. } => {
-                growth(key, old(key).map_or(0, <[u8]>::len) + value.len())
+                growth(key, old(key).map_or(0, |it| it.value_bytes()) + value.len())
             }
             // An earlier step may have changed the number.
             Op::Increment { key, .. } if is_in_transaction => growth(key, INTEGER_BYTES_MAX),
             Op::Increment { key, delta } => {
-                let sum =
-                    old(key).map_or(Some(delta), |old| parse_integer(old)?.checked_add(delta));
+                let sum = old(key).map_or(Some(delta), |old| old.integer()?.checked_add(delta));
                 // A value that is no number is refused later, when the command is executed.
                 growth(key, sum.map_or(0, |sum| sum.to_string().len()))
             }

@@ -50,6 +50,12 @@ impl Borrow<[u8]> for Key {
 }
 
 impl Key {
+    pub(super) fn evacuate(&mut self, evacuation: &mut super::evacuation::Evacuation) {
+        if let KeyBytes::Long(bytes) = &mut self.0 {
+            evacuation.bytes(bytes);
+        }
+    }
+
     /// The key as shared bytes.
     pub fn share(&self) -> Rc<[u8]> {
         match &self.0 {

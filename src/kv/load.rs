@@ -26,8 +26,8 @@ use super::lifetime::leases::{read_lease_id, read_ttl};
 use super::opcode::Opcode;
 use super::units::{BYTES_PER_WORK, OP_WORK};
 use super::{
-    COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, Item, LARGE_LEVEL, LEASES_MAX, LEVEL_9,
-    Lease, LeaseId, Needs, Outcome, Refusal, Stay, Store, WriteOp,
+    COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, LARGE_LEVEL, LEASES_MAX, LEVEL_9, Lease,
+    LeaseId, Needs, Outcome, Refusal, Stay, Store, WriteOp,
 };
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
@@ -513,8 +513,12 @@ impl Store {
         let LoadedKey { key, value, created, modified, version, stay } = *loaded;
         let is_revoked = stay.lease().is_some_and(|id| self.leases.get(id).is_none());
         if !is_revoked && self.stay_of(key).is_none() {
-            let item = Item::new(key, value.into(), modified, stay);
-            self.add_backdated(key, item.counted(created, version), at);
+            self.add_backdated(
+                key,
+                value,
+                super::table::Meta { modified, created, version, stay },
+                at,
+            );
         }
     }
 }

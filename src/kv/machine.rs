@@ -140,6 +140,9 @@ impl Machine {
                 }
             }
         };
+        if self.membership.level < super::LEVEL_9 {
+            self.store.settle_hashes();
+        }
         self.applied = entry.index;
         Ok(Progress::Whole(executed))
     }
@@ -416,8 +419,19 @@ impl Machine {
         self.store.discard_run(run);
     }
 
-    pub(crate) fn discard_listing(&mut self, listing: super::redis::Listing) {
-        self.store.discard_names(listing.names);
+    /// See [`Store::evacuate`].
+    pub(crate) fn evacuate(&mut self, budget_bytes: &mut usize) -> bool {
+        self.store.evacuate(budget_bytes)
+    }
+
+    /// Begins a `KEYS` on the present state.
+    pub(crate) fn begin_listing(
+        &mut self,
+        range: (super::redis::Db, &super::Range),
+        bytes_max: usize,
+    ) -> super::redis::Listing {
+        let revision = self.applied_revision();
+        super::redis::Listing::new(&mut self.store, range, revision, bytes_max)
     }
 
     /// Frees a collection over the next turns, unless somebody shares it.
@@ -487,6 +501,7 @@ impl Machine {
             HistorySaver::new(&self.store, self.membership.level, history_bytes_max)
                 .filter(|_| self.saves_history());
         let mut head = Vec::new();
+        self.store.settle_hashes();
         snapshot::put_head(&mut head, self);
         self.snapshot_head = Some(head);
         self.snapshot_holds = self.queues.holds().cloned().collect();

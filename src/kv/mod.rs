@@ -5,8 +5,8 @@
 //! # The state in short
 //!
 //! A [`Machine`] has a [`Store`], the [`Sessions`] that make a retried write happen once, and the
-//! [`Users`]. The store has Redis's 16 databases, each with strings (`store/`) and with lists, hashes,
-//! sets, sorted sets and streams (`collections/`). Database 0 also has what etcd's API needs: leases,
+//! [`Users`]. The store has Redis's 16 databases, each with tables (`table/`) of strings and of lists,
+//! hashes, sets, sorted sets and streams. Database 0 also has what etcd's API needs: leases,
 //! revisions, and a [`History`] of changes. The leader writes the time into an entry, and a key exists
 //! until an entry removes it (`lifetime/`).
 //!
@@ -43,6 +43,7 @@ pub(crate) mod collections;
 mod command;
 mod envelope;
 pub mod etcd;
+mod evacuation;
 mod eviction;
 mod execute;
 mod functions;
@@ -58,6 +59,7 @@ mod load;
 mod machine;
 pub(crate) mod op;
 mod opcode;
+mod ordered;
 mod outcome;
 mod queues;
 mod read;
@@ -65,14 +67,15 @@ mod read_codec;
 pub(crate) mod redis;
 mod request;
 mod resumed;
+mod rope;
 mod scan_hash;
 mod session;
 mod snapshot;
 mod stamp;
 mod steps;
 mod store;
+mod table;
 mod transaction;
-mod tree;
 mod units;
 mod users;
 mod value;
@@ -82,6 +85,7 @@ pub use blobs::Blobs;
 pub use command::{Command, Condition, RequestId, WriteOp};
 pub(crate) use envelope::Envelope;
 pub use etcd::{EtcdError, EtcdResult, EtcdTxn};
+pub(crate) use evacuation::STRIPES;
 pub(crate) use eviction::{Candidate, Candidates, Evictable, Eviction};
 pub(crate) use functions::{
     AddPolicy, FUNCTION_FLAGS, FUNCTION_NAME_BYTES_MAX, FUNCTIONS_CHANGE_BYTES_MAX, FUNCTIONS_MAX,
@@ -117,6 +121,7 @@ pub(crate) use load::{
 pub use machine::Machine;
 pub(crate) use machine::Progress;
 pub(crate) use opcode::Opcode;
+pub(crate) use ordered::merged;
 pub use outcome::{Outcome, Refusal, StepOutcome};
 pub(crate) use queues::{
     Confirmation, HeldPop, Holder, PARKED_PREFIX, PROTECTED_PATTERNS_MAX, Protected, Queues,
@@ -141,14 +146,17 @@ pub(crate) use snapshot::Downgrade;
 pub(crate) use snapshot::keys::{KeyStream, SavedKey, SavedState, SnapshotSummary};
 pub use snapshot::{Loader, VERSION as STATE_VERSION};
 pub(crate) use stamp::Stamp;
-pub(crate) use store::{CreationWatch, Data, EventClass, Held, KeyEvent, Stored};
-pub use store::{Item, LOOK_AHEAD_KEYS, Store};
+pub use store::Store;
+pub(crate) use store::{CreationWatch, EventClass, Held, KeyEvent, Stored};
+pub(crate) use table::{Data, KeyRecord};
+pub use table::{Item, LOOK_AHEAD_KEYS};
 pub(crate) use transaction::StepMark;
 pub use transaction::{
     STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, Steps, Transaction, TransactionStep,
     WATCHED_KEYS_MAX, Watched, WatchedBuffer,
 };
-pub(crate) use tree::merged;
+#[cfg(feature = "server")]
+pub(crate) use units::EXPIRY_BYTES;
 pub use units::{FreeBudget, ITEM_BYTES};
 pub use users::{
     AuthAction, AuthChange, DEFAULT_USER, KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Permission,

@@ -5,7 +5,7 @@ use super::op::{Op, Ops, Step};
 use super::redis::{Bounds, Db, Invocation, ReadOnly, Reading, Run};
 use super::transaction::STEP_ANSWER_BYTES;
 use super::{
-    Failure, FailureCode, Found, Key, KeyAccess, KeyStat, Limits, Range, ReadOp, Store,
+    Failure, FailureCode, Found, KeyAccess, KeyRecord, KeyStat, Limits, Range, ReadOp, Store,
     Transaction, VERSIONS_LEVEL, Value, WriteOp, glob,
 };
 use std::rc::Rc;
@@ -287,16 +287,16 @@ impl Range {
 
     /// Charges its steps to the budget. The caller charges the length of the answer.
     fn execute(&self, store: &Store, budget: &mut Budget) -> Result<Found, Failure> {
-        let mut pairs = store.range(&self.start, self.end.as_deref());
+        let mut pairs = store.strings().between(&self.start, self.end.as_deref());
         let in_order =
             std::iter::from_fn(|| if self.reverse { pairs.next_back() } else { pairs.next() });
-        self.collect(in_order.map(|(key, value)| (key, true, Some(value))), budget)
+        self.collect(in_order.map(|record| (record.key, true, Some(record))), budget)
     }
 
     /// Answers from these keys, each with whether it has a wanted type, and its value.
     pub(super) fn collect<'a>(
         &self,
-        mut pairs: impl Iterator<Item = (&'a Key, bool, Option<&'a Value>)>,
+        mut pairs: impl Iterator<Item = (&'a [u8], bool, Option<KeyRecord<'a>>)>,
         budget: &mut Budget,
     ) -> Result<Found, Failure> {
         let mut items: Vec<Value> = Vec::new();
@@ -308,7 +308,8 @@ impl Range {
             };
             let pattern_bytes = self.pattern.as_ref().map_or(0, |pattern| pattern.len());
             let value = value.filter(|_| self.with_values);
-            let item_bytes = ITEM_BYTES + key.len() + value.map_or(0, |it| ITEM_BYTES + it.len());
+            let item_bytes =
+                ITEM_BYTES + key.len() + value.map_or(0, |it| ITEM_BYTES + it.value_bytes());
             let left = budget.work.checked_sub(Self::KEY_STEPS + key.len() * pattern_bytes);
             budget.work = left.unwrap_or(0);
             let is_work = left.is_none();
@@ -320,17 +321,17 @@ impl Range {
                 }
                 // It always takes the first key, whatever that costs, so that a scan makes progress.
                 if counted > 0 {
-                    return Ok(Found::Keys { items, next: Some(key.share()) });
+                    return Ok(Found::Keys { items, next: Some(key.into()) });
                 }
             }
             if fits {
                 bytes += item_bytes;
-                items.push(key.share().into());
-                items.extend(value.cloned());
+                items.push(key.into());
+                items.extend(value.map(|record| record.value()));
             }
             counted += u32::from(fits || self.partial);
         }
-        let next = pairs.next().filter(|_| self.partial).map(|(key, ..)| key.share());
+        let next = pairs.next().filter(|_| self.partial).map(|(key, ..)| key.into());
         Ok(Found::Keys { items, next })
     }
 

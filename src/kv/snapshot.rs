@@ -38,7 +38,7 @@
 //! empty ones after it.
 //!
 //! The checksums of the file detect damage. The digest proves that the loaded state equals the frozen
-//! one. At every level it leaves out the order of lists, so that older programs can check it.
+//! one. At every level it is the digest of level 8, so that older programs can check it.
 
 mod downgrade;
 #[cfg(feature = "server")]
@@ -59,9 +59,8 @@ use super::load::following::FollowState;
 use super::redis::DATABASES;
 use super::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::store::Revisions;
-use super::{
-    FIRST_LEVEL, Functions, Item, LARGE_LEVEL, Leases, Machine, Queues, Stay, Store, Users,
-};
+use super::table::{Meta, Table};
+use super::{FIRST_LEVEL, Functions, LARGE_LEVEL, Leases, Machine, Queues, Stay, Store, Users};
 use crate::payload::{put_membership, read_membership};
 use crate::raft::{INDEX_MAX, Index, Membership, NodeId};
 use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u64};
@@ -100,7 +99,7 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
         applied: machine.applied(),
         clock_ms: machine.clock_ms(),
         keys: store.len() as u64,
-        digest: store.digests().unordered,
+        digest: store.digests().old,
         revisions: store.revisions(),
         key_and_value_bytes: store.bytes() as u64,
         loads: machine.loads,
@@ -114,7 +113,7 @@ pub(super) fn put_head(out: &mut Vec<u8>, machine: &Machine) {
             out,
             &counts.collect::<Vec<_>>(),
             intake,
-            !store.intake.unfinished.is_empty(),
+            store.intake.unfinished.is_some(),
             (machine.functions(), machine.queues()),
         );
     }
@@ -232,8 +231,8 @@ pub struct Loader {
     /// How many of the databases in the head are read.
     databases: usize,
     history: HistoryLoader,
-    /// Nobody waits for a turn, so the end may take long.
-    is_at_once: bool,
+    /// For the caller that feeds it: what the process may use.
+    pub(crate) memory_limit: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -275,9 +274,9 @@ impl Loader {
         Loader { history: HistoryLoader::within(limits), ..Loader::default() }
     }
 
-    /// For a node that does not serve yet. It takes less time in all, but more in [`Loader::finish`].
-    pub(crate) fn at_once(self) -> Self {
-        Loader { is_at_once: true, ..self }
+    /// The size of the store so far.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        self.store.stored_bytes() + self.collections.unfinished_bytes()
     }
 
     /// Whether only the history can follow.
@@ -313,9 +312,7 @@ impl Loader {
         let mut rest = &unread[..];
         if self.feed_databases(&mut rest)? {
             let applied = self.applied_revision();
-            while !self.is_past_keys()
-                && load_item(&mut rest, &mut self.store, applied, self.is_at_once)?
-            {}
+            while !self.is_past_keys() && load_item(&mut rest, &mut self.store, applied)? {}
             if self.is_past_keys() {
                 rest = self.history.feed(rest, &self.store)?;
             }
@@ -339,18 +336,21 @@ impl Loader {
             (head.missing_holds, *rest) = (head.missing_holds - 1, after);
         }
         let unfinished = self.head.as_ref().is_some_and(|head| head.has_unfinished);
-        if !self.collections.feed(rest, &mut self.store.intake.unfinished, unfinished.into())? {
-            return Ok(false);
+        if unfinished && self.store.intake.unfinished.is_none() {
+            let Some(slot) = self.collections.feed(rest)? else { return Ok(false) };
+            self.store.intake.unfinished = Some(slot);
         }
         while let Some(&(collections, strings)) =
             self.head.as_ref().and_then(|head| head.databases.get(self.databases))
         {
             let store = self.store.database_mut(self.databases as u8);
-            if !self.collections.feed(rest, &mut store.collections, collections)? {
-                return Ok(false);
+            while (store.collections.len() as u64) < collections {
+                let Some(slot) = self.collections.feed(rest)? else { return Ok(false) };
+                check_next(&store.collections, &slot.key, slot.modified, applied)?;
+                store.collections.put_slot(slot);
             }
             while self.databases > 0 && (store.len() as u64) < strings {
-                if !load_item(rest, store, applied, self.is_at_once)? {
+                if !load_item(rest, store, applied)? {
                     return Ok(false);
                 }
             }
@@ -360,7 +360,7 @@ impl Loader {
     }
 
     /// After the last piece.
-    pub fn finish(mut self) -> Result<Machine, Malformed> {
+    pub fn finish(self) -> Result<Machine, Malformed> {
         let head = self.head.ok_or(Malformed("snapshot: no head"))?;
         if !self.unread.is_empty()
             || head.missing_holds > 0
@@ -369,11 +369,8 @@ impl Loader {
         {
             return Err(Malformed("snapshot: number of keys"));
         }
-        if self.store.digests().unordered != head.figures.digest {
+        if self.store.digests().old != head.figures.digest {
             return Err(Malformed("snapshot: digest"));
-        }
-        if self.is_at_once {
-            self.store.sort_by_hash();
         }
         let Head {
             figures: Figures { applied, clock_ms, loads, .. },
@@ -470,32 +467,41 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, Incomplete> {
 }
 
 /// Moves the string at the front of `bytes` into the store. Returns false if it is not complete yet.
-fn load_item(
-    bytes: &mut &[u8],
-    store: &mut Store,
-    applied: Index,
-    is_at_once: bool,
-) -> Result<bool, Malformed> {
-    let Some((key, item, after)) = next_item(bytes, store.counts_versions())? else {
+fn load_item(bytes: &mut &[u8], store: &mut Store, applied: Index) -> Result<bool, Malformed> {
+    let Some(NextItem { key, value, meta, after }) = next_item(bytes, store.counts_versions())?
+    else {
         return Ok(false);
     };
-    if item.stay.lease().is_some_and(|id| store.leases.get(id).is_none()) {
+    if meta.stay.lease().is_some_and(|id| store.leases.get(id).is_none()) {
         return Err(Malformed("snapshot: lease of a key"));
     }
-    // The next snapshot would take such a key for a newer one, and leave it out.
-    if item.modified > applied {
-        return Err(Malformed("snapshot: index of a key"));
-    }
-    if store.collection(key).is_some() {
+    check_next(&store.strings, key, meta.modified, applied)?;
+    if store.is_collection(key) {
         return Err(Malformed("snapshot: a key of two types"));
     }
-    store.load(key, item, !is_at_once)?;
+    store.strings.put_string(key, value, meta);
     *bytes = after;
     Ok(true)
 }
 
-/// A key, its item, and the bytes after them.
-type NextItem<'a> = (&'a [u8], Item, &'a [u8]);
+fn check_next(table: &Table, key: &[u8], modified: Index, applied: Index) -> Result<(), Malformed> {
+    // The next snapshot would take such a key for a newer one, and leave it out.
+    if modified > applied {
+        return Err(Malformed("snapshot: index of a key"));
+    }
+    if table.last().is_some_and(|last| last.key >= key) {
+        return Err(Malformed("snapshot: order of keys"));
+    }
+    Ok(())
+}
+
+/// A string, and the bytes after it.
+struct NextItem<'a> {
+    key: &'a [u8],
+    value: &'a [u8],
+    meta: Meta,
+    after: &'a [u8],
+}
 
 /// `None` if the item is not complete yet.
 fn next_item(bytes: &[u8], has_versions: bool) -> Result<Option<NextItem<'_>>, Malformed> {
@@ -512,6 +518,5 @@ fn next_item(bytes: &[u8], has_versions: bool) -> Result<Option<NextItem<'_>>, M
         (created, version) = (made, changes);
     }
     let Some((value, rest)) = next_field(reader.rest())? else { return Ok(None) };
-    let item = Item::new(key, value.into(), modified, stay);
-    Ok(Some((key, item.counted(created, version), rest)))
+    Ok(Some(NextItem { key, value, meta: Meta { modified, created, version, stay }, after: rest }))
 }

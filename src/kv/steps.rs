@@ -353,10 +353,10 @@ impl StepsDone {
         range: (Db, &Range),
         until: u64,
     ) -> Result<(), Stop> {
-        let begin = || Box::new(Listing::new(store, range, self.budget.answer_bytes));
+        let begin = || Box::new(Listing::new(store, range, Index::MAX, self.budget.answer_bytes));
         let (mut listing, mut steps) = (paused.take().unwrap_or_else(begin), 0);
         let slice = usize::try_from(until.saturating_sub(store.work())).unwrap_or(usize::MAX);
-        let reply = listing.resume(&mut steps, slice.max(1));
+        let reply = listing.resume(store, &mut steps, slice.max(1));
         store.add_work(OP_WORK + steps as u64);
         self.used.work += steps as u64;
         let outcome = match reply {

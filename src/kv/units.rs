@@ -5,10 +5,11 @@ pub(super) const OP_WORK: u64 = 500;
 /// Bytes that are hashed and copied per unit.
 pub(super) const BYTES_PER_WORK: u64 = 4;
 
-/// Memory of an item besides its key and value, in bytes. It is in the list, the order, the hints and
-/// perhaps among the expiring keys. It has an index and a hash, and the allocator adds something.
-/// Measured: 180 to 280.
-pub const ITEM_BYTES: usize = 256;
+/// What a key counts besides its name and its value, in bytes: the numbers in its record, its places in
+/// two indexes, and the rounding of a short record (`table/`).
+pub const ITEM_BYTES: usize = 40;
+/// What an expiry time adds to that.
+pub(crate) const EXPIRY_BYTES: usize = 16;
 
 /// How much may be freed at a time.
 #[derive(Debug, Clone, Copy)]

@@ -1,23 +1,20 @@
-//! Values in the store. They are shared with the answers that carry them, and cheap to append to.
+//! The value of a string outside a record. A clone shares its bytes.
 //!
-//! A long value that a client appends to becomes a *buffer*: it has spare capacity and a running
-//! hash, so an append costs what it adds. If an outgoing answer or a snapshot shares the buffer, an
-//! append copies it first.
+//! A long value becomes a rope (`rope.rs`) at its first partial write, so that a write costs what it
+//! touches. Which form a node has is no part of the state.
 
+use super::evacuation::Evacuation;
+use super::rope::{self, Rope};
+use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::fmt;
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 use std::rc::Rc;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-/// An appended value of at least this many bytes becomes a buffer. A shorter one is copied, which takes
-/// less than a microsecond and needs no spare capacity.
+/// A value of at least this many bytes is long. A shorter one lies in its key's record, and is copied,
+/// which takes less than a microsecond. Part of the log's format: a change needs a feature level.
 pub const BUFFER_BYTES_MIN: usize = 4 * 1024;
-
-/// A full buffer grows by one part in this many of its length.
-const SPARE_FRACTION: usize = 4;
-
-/// Identifies a buffer among all that a process has made. Only the end of a buffer ever changes.
-pub type BufferId = u64;
 
 #[derive(Clone)]
 pub struct Value(ValueBytes);
@@ -25,122 +22,135 @@ pub struct Value(ValueBytes);
 #[derive(Clone)]
 enum ValueBytes {
     Whole(Rc<[u8]>),
-    Buffer(Rc<Buffer>),
+    Rope(Box<RopeHandle>),
 }
 
-#[derive(Clone)]
-struct Buffer {
-    id: BufferId,
-    bytes: Vec<u8>,
-    seed: u64,
-    /// The hash of all bytes, under the seed.
-    hash: Xxh3,
+struct RopeHandle {
+    rope: Rc<Rope>,
+    /// The copy that `Deref` lends. A clone does not inherit it, so it ends with its reader.
+    joined: OnceCell<Rc<Vec<u8>>>,
+}
+
+impl Clone for RopeHandle {
+    fn clone(&self) -> Self {
+        RopeHandle { rope: Rc::clone(&self.rope), joined: OnceCell::new() }
+    }
 }
 
 impl Value {
-    /// The same hash as `xxh3_64_with_seed`.
-    pub(super) fn hash(&self, seed: u64) -> u64 {
+    /// The length in bytes.
+    #[inline]
+    pub fn len(&self) -> usize {
         match &self.0 {
-            ValueBytes::Buffer(buffer) if buffer.seed == seed => buffer.hash.digest(),
-            _ => xxh3_64_with_seed(self, seed),
+            ValueBytes::Whole(bytes) => bytes.len(),
+            ValueBytes::Rope(handle) => handle.rope.len,
         }
     }
 
-    /// Overwrites the value in place, if it has the same length and nobody shares it. Returns whether
-    /// that was possible.
-    pub(super) fn overwrite(&mut self, bytes: &[u8]) -> bool {
-        match &mut self.0 {
-            ValueBytes::Whole(held) => match Rc::get_mut(held) {
-                Some(held) if held.len() == bytes.len() => {
-                    held.copy_from_slice(bytes);
-                    true
-                }
-                _ => false,
-            },
-            ValueBytes::Buffer(_) => false,
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    #[inline]
+    fn rope(&self) -> Option<&Rope> {
+        if let ValueBytes::Rope(handle) = &self.0 { Some(&handle.rope) } else { None }
+    }
+
+    /// Whether reading it as one slice takes a copy.
+    #[inline]
+    pub(crate) fn is_rope(&self) -> bool {
+        self.rope().is_some()
+    }
+
+    /// Whether both are clones of one version of a rope.
+    pub(super) fn is_same_rope(&self, other: &Value) -> bool {
+        self.rope().zip(other.rope()).is_some_and(|(one, other)| std::ptr::eq(one, other))
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.rope().map_or(self.len(), Rope::heap_bytes)
+    }
+
+    /// What this value keeps alive beside the one that has replaced it.
+    pub(crate) fn bytes_beside(&self, next: &Value) -> usize {
+        self.rope().zip(next.rope()).map_or(self.heap_bytes(), |(old, next)| old.bytes_beside(next))
+    }
+
+    /// The bytes of a range, as far as the value has them. The rest of a rope is not read.
+    pub(crate) fn part(&self, range: Range<usize>) -> Cow<'_, [u8]> {
+        let end = range.end.min(self.len());
+        let range = range.start.min(end)..end;
+        match &self.0 {
+            ValueBytes::Whole(bytes) => Cow::Borrowed(&bytes[range]),
+            ValueBytes::Rope(handle) => Cow::Owned(handle.rope.copy(range)),
         }
     }
 
-    /// Appends to the value. If the value becomes a buffer, `next_id` provides its name. Returns how
-    /// many bytes were moved.
-    pub(super) fn append(&mut self, end: &[u8], seed: u64, next_id: &mut BufferId) -> usize {
-        let length = self.len() + end.len();
-        if length < BUFFER_BYTES_MIN {
-            *self = [&**self, end].concat().into();
-            return length;
+    /// Appends all bytes to `out`, without a further copy.
+    pub(crate) fn copy_to(&self, out: &mut Vec<u8>) {
+        let Some(rope) = self.rope() else { return out.extend_from_slice(self) };
+        out.reserve(rope.len);
+        for piece in rope.pieces(0..rope.len) {
+            out.extend_from_slice(piece);
         }
-        let (buffer, copied) = self.exclusive_buffer(end.len(), seed, next_id);
-        if buffer.bytes.capacity() < length {
-            buffer.bytes.reserve_exact(end.len() + length / SPARE_FRACTION);
-        }
-        buffer.bytes.extend_from_slice(end);
-        buffer.hash.update(end);
-        copied + end.len()
     }
 
-    /// Makes the value a buffer that nobody shares. Returns the buffer, and how many bytes were moved.
-    fn exclusive_buffer(
-        &mut self,
-        room: usize,
-        seed: u64,
-        next_id: &mut BufferId,
-    ) -> (&mut Buffer, usize) {
-        let mut copied = 0;
-        let is_ready = match &mut self.0 {
-            ValueBytes::Buffer(buffer) => buffer.seed == seed && Rc::get_mut(buffer).is_some(),
-            ValueBytes::Whole(_) => false,
-        };
-        if !is_ready {
-            copied = self.len();
-            let mut bytes = Vec::with_capacity(copied + room);
-            bytes.extend_from_slice(self);
-            let (id, hash) = match &self.0 {
-                // The copy begins with the content of the original, so it may have the same name.
-                ValueBytes::Buffer(buffer) if buffer.seed == seed => {
-                    (buffer.id, buffer.hash.clone())
+    /// Overwrites or appends bytes. A gap before `at` is filled with zeros.
+    pub(super) fn write(&mut self, at: usize, bytes: &[u8]) {
+        let length = self.len().max(at + bytes.len());
+        let mut rope = match &mut self.0 {
+            ValueBytes::Whole(whole) if length < BUFFER_BYTES_MIN => {
+                if length > whole.len() {
+                    let mut longer: Rc<[u8]> = std::iter::repeat_n(0, length).collect();
+                    Rc::make_mut(&mut longer)[..whole.len()].copy_from_slice(whole);
+                    *whole = longer;
                 }
-                _ => {
-                    *next_id += 1;
-                    let mut hash = Xxh3::with_seed(seed);
-                    hash.update(self);
-                    (*next_id, hash)
-                }
-            };
-            self.0 = ValueBytes::Buffer(Rc::new(Buffer { id, bytes, seed, hash }));
-        }
-        match &mut self.0 {
-            ValueBytes::Buffer(buffer) => {
-                (Rc::get_mut(buffer).expect("it is nobody else's"), copied)
+                return Rc::make_mut(whole)[at..at + bytes.len()].copy_from_slice(bytes);
             }
-            ValueBytes::Whole(_) => unreachable!("it is a buffer now"),
+            ValueBytes::Whole(whole) => Rope::over(Rc::clone(whole)),
+            ValueBytes::Rope(handle) => match Rc::get_mut(&mut handle.rope) {
+                Some(rope) => {
+                    handle.joined.take();
+                    return rope.write(at, bytes);
+                }
+                None => handle.rope.next_version(),
+            },
+        };
+        rope.write(at, bytes);
+        self.0 =
+            ValueBytes::Rope(Box::new(RopeHandle { rope: Rc::new(rope), joined: OnceCell::new() }));
+    }
+
+    /// The same hash as `xxh3_64_with_seed`. `None`: that would have to read a whole rope.
+    pub(super) fn hash(&self, seed: u64) -> Option<u64> {
+        let Some(rope) = self.rope() else { return Some(xxh3_64_with_seed(self, seed)) };
+        rope.running_hash.borrow().as_ref().filter(|it| it.0 == seed).map(|it| it.1.digest())
+    }
+
+    /// Like `hash`, whatever it costs.
+    pub(super) fn compute_hash(&self, seed: u64) -> u64 {
+        if let Some(rope) = self.rope().filter(|_| self.hash(seed).is_none()) {
+            let mut hasher = Xxh3::with_seed(seed);
+            for piece in rope.pieces(0..rope.len) {
+                hasher.update(piece);
+            }
+            rope.running_hash.replace(Some(Box::new((seed, hasher))));
         }
+        self.hash(seed).expect("it was just computed")
     }
 
-    /// The name of the buffer, if the value is one.
-    pub(super) fn buffer(&self) -> Option<BufferId> {
-        match &self.0 {
-            ValueBytes::Buffer(buffer) => Some(buffer.id),
-            ValueBytes::Whole(_) => None,
-        }
+    pub(super) fn sum_of_blocks(&self) -> u64 {
+        self.rope().map_or_else(|| rope::sum_of_blocks(self), |rope| rope.sum)
     }
 
-    pub(super) fn is_buffer(&self) -> bool {
-        matches!(self.0, ValueBytes::Buffer(_))
-    }
-
-    /// The least bytes that an append would move besides its own.
-    pub(super) fn append_copies(&self) -> usize {
-        match &self.0 {
-            ValueBytes::Buffer(buffer) if Rc::strong_count(buffer) == 1 => 0,
-            _ => self.len(),
-        }
-    }
-
-    /// Reads the memory before the bytes, so that it is in the cache.
-    pub(super) fn touch(&self) -> u64 {
-        match &self.0 {
-            ValueBytes::Whole(bytes) => Rc::strong_count(bytes) as u64,
-            ValueBytes::Buffer(buffer) => Rc::strong_count(buffer) as u64,
+    pub(super) fn evacuate(&mut self, evacuation: &mut Evacuation) {
+        match &mut self.0 {
+            ValueBytes::Whole(bytes) => evacuation.bytes(bytes),
+            ValueBytes::Rope(handle) => {
+                if let Some(rope) = evacuation.rc(&mut handle.rope) {
+                    rope.evacuate(evacuation);
+                }
+            }
         }
     }
 }
@@ -148,10 +158,11 @@ impl Value {
 impl Deref for Value {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match &self.0 {
             ValueBytes::Whole(bytes) => bytes,
-            ValueBytes::Buffer(buffer) => &buffer.bytes,
+            ValueBytes::Rope(handle) => handle.joined.get_or_init(|| handle.rope.joined()),
         }
     }
 }
@@ -219,67 +230,45 @@ mod tests {
     }
 
     #[test]
-    fn appending_to_a_long_value_moves_only_what_is_added() {
+    fn an_old_version_of_a_long_value_keeps_little_alive() {
         let mut value = Value::from(vec![1; 1 << 20]);
-        let mut next_id = 0;
-        assert_eq!(value.append(b"x", SEED, &mut next_id), (1 << 20) + 1, "it becomes a buffer");
-        for _ in 0..100_000 {
-            assert_eq!(value.append(b"x", SEED, &mut next_id), 1);
-        }
-        assert_eq!((value.len(), next_id), ((1 << 20) + 100_001, 1));
-        let ValueBytes::Buffer(buffer) = &value.0 else { panic!("it is a buffer") };
-        assert!(buffer.bytes.capacity() <= value.len() * 5 / 4 + 2);
+        value.write(0, b"x");
+        let old = value.clone();
+        value.write(500_000, b"y");
+        assert!(old.bytes_beside(&value) < 4096);
+        assert!(old.bytes_beside(&Value::from([])) >= 1 << 20);
     }
 
     #[test]
-    fn what_shares_a_value_does_not_see_what_is_appended() {
-        let mut value = Value::from(vec![1; BUFFER_BYTES_MIN]);
-        let mut next_id = 0;
-        value.append(b"a", SEED, &mut next_id);
-        let shared = value.clone();
-        assert_eq!(value.append_copies(), value.len());
-        assert_eq!(value.append(b"b", SEED, &mut next_id), shared.len() + 1);
-        assert_eq!((shared.last(), value.last()), (Some(&b'a'), Some(&b'b')));
-        assert_eq!((shared.buffer(), value.buffer()), (Some(1), Some(1)));
-        drop(shared);
-        assert_eq!((value.append_copies(), value.append(b"c", SEED, &mut next_id)), (0, 1));
+    fn the_hash_by_blocks_sees_where_a_block_is() {
+        let [one, other] = [1, 2].map(|byte| [byte; rope::BLOCK_BYTES]);
+        assert_ne!(
+            rope::sum_of_blocks(&[one, other].concat()),
+            rope::sum_of_blocks(&[other, one].concat())
+        );
     }
 
     proptest! {
         /// This holds for any pieces, under another seed, and while somebody shares the value.
         #[test]
-        fn a_value_that_was_appended_to_is_like_one_that_was_written(
-            pieces in prop::collection::vec((0..9000_usize, any::<bool>(), 0..3_u64), 1..20),
+        fn a_value_that_was_written_in_parts_is_like_one_that_was_written_whole(
+            first in 0..30_000_usize,
+            writes in prop::collection::vec((prop::option::of(0..80_000_usize), 0..9000_usize, 0..4_u64), 1..20),
         ) {
-            let (mut value, mut model, mut next_id) = (Value::from([]), Vec::new(), 0);
-            let mut shared = Vec::new();
-            for (round, (length, is_shared, seed)) in pieces.into_iter().enumerate() {
+            let mut model = vec![9; first];
+            let (mut value, mut shared) = (Value::from(model.clone()), Vec::new());
+            for (round, (at, length, choice)) in writes.into_iter().enumerate() {
                 let piece: Vec<u8> = (0..length).map(|at| (at * 31 + round) as u8).collect();
-                shared.extend(is_shared.then(|| (value.clone(), model.clone())));
-                value.append(&piece, seed, &mut next_id);
-                model.extend_from_slice(&piece);
-                prop_assert_eq!(&*value, &*model);
-                for seed in 0..3 {
-                    prop_assert_eq!(value.hash(seed), xxh3_64_with_seed(&model, seed));
-                }
-                shared.truncate(2);
+                let (at, seed) = (at.unwrap_or(model.len()), SEED + choice / 3);
+                shared.extend((choice == 0).then(|| (value.clone(), model.clone())));
+                value.write(at, &piece);
+                model.resize(model.len().max(at + length), 0);
+                model[at..at + length].copy_from_slice(&piece);
+                prop_assert!(*value == *model && *value.part(at / 2..at) == model[at / 2..at]);
+                prop_assert_eq!(value.compute_hash(seed), xxh3_64_with_seed(&model, seed));
+                prop_assert_eq!(value.sum_of_blocks(), rope::sum_of_blocks(&model));
             }
-            for (value, model) in shared {
-                prop_assert_eq!(&*value, &*model);
-            }
-        }
-    }
-
-    #[test]
-    fn a_value_becomes_a_buffer_at_four_kib_and_then_grows_by_a_quarter_when_it_is_full() {
-        let mut value = Value::from(vec![1; 4094]);
-        for room in [None, Some(4096), Some(4097 + 1024), Some(4097 + 1024)] {
-            value.append(b"x", SEED, &mut 0);
-            let capacity = match &value.0 {
-                ValueBytes::Buffer(buffer) => Some(buffer.bytes.capacity()),
-                ValueBytes::Whole(_) => None,
-            };
-            assert_eq!(capacity, room, "{} bytes", value.len());
+            prop_assert!(shared.iter().all(|(value, model)| **value == **model));
         }
     }
 }

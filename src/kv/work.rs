@@ -1,9 +1,9 @@
-//! What it costs to apply an entry: time, counted as *work*, and memory. The leader estimates both
+//! What it costs to apply an entry: time, counted as *work*. The leader estimates that
 //! before it proposes the entry. So no entry is ever committed that a node cannot apply.
 //!
 //! The cost of most operations depends only on their length. Two also depend on the state, and their
-//! estimates are never too low. An append copies a long value if somebody shares it; a transaction does,
-//! because it may have to undo the append. A search looks at keys that it does not name.
+//! estimates are never too low. The first append to a long value hashes it. A search looks at keys that
+//! it does not name.
 
 use super::integer::INTEGER_BYTES_MAX;
 use super::op::{Longest, Op, Ops, Step};
@@ -15,8 +15,8 @@ use std::collections::BTreeSet;
 /// A step of a search is one unit.
 const _: () = assert!(RANGE_WORK_MAX < u32::MAX as usize);
 
-/// The most bytes of values that an entry may copy because it appends to them. An entry needs this
-/// memory besides its own bytes and its answer.
+/// The memory that a node sets aside for old values that readers keep. No entry copies a value to append
+/// to it any more.
 pub const ENTRY_COPIES_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The most work of an entry, about 50 ms. Transactions of short values and single searches always stay
@@ -30,7 +30,7 @@ const TYPICAL_KEY_BYTES: usize = 64;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Needs {
     pub work: u64,
-    /// Bytes of values that it copies.
+    /// Always 0, because versions of a long value share their blocks.
     pub copies: usize,
 }
 
@@ -43,13 +43,12 @@ impl Needs {
         Needs { work: count as u64 * OP_WORK + bytes as u64 / BYTES_PER_WORK, copies: 0 }
     }
 
-    fn copy(bytes: usize) -> Self {
-        Needs { work: 2 * bytes as u64 / BYTES_PER_WORK, copies: bytes }
+    fn hash(bytes: usize) -> Self {
+        Needs { work: bytes as u64 / BYTES_PER_WORK, copies: 0 }
     }
 
     fn add(&mut self, other: Needs) {
         self.work += other.work;
-        self.copies += other.copies;
     }
 }
 
@@ -78,7 +77,7 @@ impl Step<'_> {
         if let Op::Append { key, .. } = self.op
             && let Some(store) = store.database(self.db)
         {
-            needs.add(Needs::copy(store.append_copies(key)));
+            needs.add(Needs::hash(store.append_reads(key)));
         }
         needs
     }
@@ -112,7 +111,6 @@ impl Transaction<'_> {
     fn needs(&self, store: &Store) -> Needs {
         let mut needs = Needs::ops(self.watched.count(), 0);
         let mut searched = 0;
-        // The first append to each long value copies it, because the old value is kept until the end.
         let mut appended = BTreeSet::new();
         for step in self.steps.iter() {
             let Step { db, op, .. } = step.step();
@@ -120,9 +118,9 @@ impl Transaction<'_> {
             match (op, store.database(db)) {
                 (Op::Read(read, _), Some(store)) => searched += read.search_work(store),
                 (Op::Append { key, .. }, Some(store)) => {
-                    let bytes = store.value_bytes(key).unwrap_or(0);
+                    let bytes = store.append_reads(key);
                     if bytes >= BUFFER_BYTES_MIN && appended.insert((db, Key::from(key))) {
-                        needs.add(Needs::copy(bytes));
+                        needs.add(Needs::hash(bytes));
                     }
                 }
                 _ => {}

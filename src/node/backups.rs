@@ -186,8 +186,4 @@ impl Node {
         let now_ms = self.wall_ms();
         crate::kv::RdbStream::begin(&mut self.machine, has_keys, now_ms)
     }
-
-    pub(crate) fn end_rdb(&mut self, stream: crate::kv::RdbStream) {
-        stream.end(&mut self.machine);
-    }
 }

@@ -4,10 +4,7 @@
 
 use super::memory::Memory;
 use super::requests::failure;
-use crate::kv::{
-    Command, ENTRY_COPIES_BYTES_MAX, Failure, FailureCode, LeaseChange, Machine, STORE_IS_FULL,
-    Seen, Store,
-};
+use crate::kv::{Command, Failure, FailureCode, LeaseChange, Machine, STORE_IS_FULL, Seen, Store};
 
 /// Eviction keeps this part of the configured limit free, for the writes that come until it takes
 /// effect.
@@ -79,9 +76,8 @@ pub(super) struct Capacity {
     store_bytes_max: Option<usize>,
     /// While there are keys to evict: how far eviction has followed the measured limit down.
     reached_bytes: Option<usize>,
-    /// Lower limits than the usual ones, for a node with little memory.
+    /// A lower limit than the usual one, for a node with little memory.
     log_in_memory_bytes: Option<usize>,
-    entry_copies_bytes_max: Option<usize>,
     /// `None`: nobody measures it, as in a simulation.
     pub memory: Option<Memory>,
 }
@@ -96,12 +92,11 @@ impl Capacity {
     }
 
     pub fn limit_store(&mut self, bytes_max: Option<usize>) {
-        self.store_bytes_max = bytes_max;
+        self.store_bytes_max = bytes_max.map(|bytes| bytes.min(super::memory::STORE_BYTES_MAX));
     }
 
-    pub fn limit_memory(&mut self, log_bytes: usize, entry_copies_bytes: usize) {
+    pub fn limit_memory(&mut self, log_bytes: usize) {
         self.log_in_memory_bytes = Some(log_bytes);
-        self.entry_copies_bytes_max = Some(entry_copies_bytes);
     }
 
     /// The size that the store may have now: its configured limit, or less if memory is short.
@@ -154,10 +149,6 @@ impl Capacity {
 
     pub fn log_in_memory_bytes(&self, usual: usize) -> usize {
         self.log_in_memory_bytes.map_or(usual, |bytes| bytes.min(usual))
-    }
-
-    pub fn entry_copies_bytes_max(&self) -> usize {
-        self.entry_copies_bytes_max.unwrap_or(ENTRY_COPIES_BYTES_MAX)
     }
 
     /// The same limits, for a node that has emptied its disk.

@@ -10,12 +10,17 @@
 //! The eighth between these two marks holds the reply with the longest value, so a full store drains.
 
 use super::Node;
+use super::defragmentation::{Defragmentation, HeapUsage};
 use super::requests::failure;
-use crate::kv::op::Op;
-use crate::kv::redis::Bounds;
-use crate::kv::{Command, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL, Stamp};
+use crate::kv::op::{Op, Ops};
+use crate::kv::redis::{Bounds, Db};
+use crate::kv::{
+    Command, Expiry, Failure, FailureCode, ITEM_BYTES, Key, ReadOp, STORE_IS_FULL, Stamp, Stay,
+    Store,
+};
 use crate::raft::QUEUED_BYTES_MAX;
 use std::cell::Cell;
+use std::collections::BTreeSet;
 
 /// What a command may build or reply however little is free. The last sixteenth has space for that.
 const ALLOWANCE_BYTES_MIN: usize = Bounds::ALLOWANCE_BYTES_MIN;
@@ -30,6 +35,11 @@ const SHORT_WRITE_BYTES: usize = 32 * 1024;
 /// What a step of a transaction takes while it is applied: its undo, its change and its outcome.
 const STEP_BYTES: usize = 400;
 
+/// What a node takes without any data.
+const PROGRAM_BYTES: usize = 16 * 1024 * 1024;
+/// A table has places for at least this much (`kv/table/segments.rs`).
+pub(super) const STORE_BYTES_MAX: usize = (1_usize << 30).saturating_mul(128);
+
 #[derive(Debug, Clone)]
 pub(super) struct Memory {
     limit_bytes: usize,
@@ -41,6 +51,7 @@ pub(super) struct Memory {
     /// store may grow to that size again.
     largest_store_bytes: usize,
     store_bytes_max: Option<usize>,
+    defragmentation: Defragmentation,
 }
 
 impl Memory {
@@ -52,6 +63,7 @@ impl Memory {
             resident_bytes: Cell::new(0),
             largest_store_bytes: 0,
             store_bytes_max,
+            defragmentation: Defragmentation::default(),
         }
     }
 
@@ -89,6 +101,30 @@ impl Memory {
     }
 }
 
+/// The copies of records that a transaction keeps, so that it can be undone.
+#[derive(Default)]
+struct UndoneRecords {
+    keys: BTreeSet<(Db, Key)>,
+    bytes: usize,
+}
+
+impl UndoneRecords {
+    fn add(&mut self, store: &Store, db: Db, key: &[u8]) {
+        let bytes = store.record(key).map_or(0, |record| record.encoded_bytes());
+        // `STEP_BYTES` has space for a short record.
+        if bytes > STEP_BYTES / 4 && self.keys.insert((db, key.into())) {
+            self.bytes += bytes;
+        }
+    }
+}
+
+/// Whether an existing key gets its first lifetime. As in Redis, a full store allows that.
+fn adds_expiry_time(op: &Op<'_>, store: &Store) -> bool {
+    let (Op::Expire { key, expiry, .. } | Op::Set { key, expiry, .. }) = *op else { return false };
+    matches!(expiry, Expiry::After(_) | Expiry::At(_) | Expiry::Lease(_))
+        && store.stay_of(key) == Some(Stay::FOREVER)
+}
+
 /// From this much resident memory on, the store does not grow.
 fn growth_mark(limit_bytes: usize) -> usize {
     limit_bytes / 16 * 13
@@ -104,8 +140,26 @@ fn refillable_bytes(largest_store_bytes: usize, beyond: usize, limit_bytes: usiz
 
 /// The default of `--store-bytes-max` at this memory limit.
 pub(crate) fn store_share(limit_bytes: usize) -> usize {
-    const PROGRAM_BYTES: usize = 16 * 1024 * 1024;
-    growth_mark(limit_bytes).saturating_sub(PROGRAM_BYTES)
+    growth_mark(limit_bytes).saturating_sub(PROGRAM_BYTES).min(STORE_BYTES_MAX)
+}
+
+/// Fails once the data that a node has loaded leave it too little to run. All of them have about
+/// `whole_bytes`.
+pub(crate) fn check_data_fit(
+    loaded_bytes: usize,
+    whole_bytes: usize,
+    limit_bytes: usize,
+) -> Result<(), String> {
+    if loaded_bytes + PROGRAM_BYTES / 2 <= limit_bytes / 32 * 31 {
+        return Ok(());
+    }
+    let needed_bytes = (whole_bytes + PROGRAM_BYTES) / 13 * 16;
+    let [whole, needed, limit] =
+        [whole_bytes, needed_bytes, limit_bytes].map(|bytes| bytes.div_ceil(1 << 20));
+    Err(format!(
+        "the data do not fit into memory: they take about {whole} MiB or more, for which a node needs \
+         {needed} MiB, and --memory-limit is {limit} MiB. Nothing was lost; start with more memory"
+    ))
 }
 
 impl Node {
@@ -129,8 +183,36 @@ impl Node {
             lowest_limit_bytes: of_voters.map_or(limit_bytes, |it| it.min(limit_bytes)),
             resident_bytes: Cell::new(resident_bytes),
             largest_store_bytes: largest,
+            defragmentation: before.map(|it| it.defragmentation).unwrap_or_default(),
             store_bytes_max: beyond.map(|beyond| refillable_bytes(largest, beyond, limit_bytes)),
         });
+    }
+
+    /// Once per turn, after [`Node::set_memory`]. Connections hold `held_bytes`.
+    pub(crate) fn defragment(&mut self, held_bytes: usize) {
+        let Some(memory) = &mut self.capacity.memory else { return };
+        let (store, resident_bytes) = (self.machine.store(), memory.resident_bytes.get());
+        let known_bytes =
+            store.stored_bytes() + store.reclaimable_bytes() + store.history().bytes() + held_bytes;
+        let usage = HeapUsage {
+            resident_bytes,
+            overhead_bytes: resident_bytes.saturating_sub(known_bytes),
+            is_scarce: resident_bytes > memory.limit_bytes / 16 * 11,
+        };
+        memory.defragmentation.go_on(&mut self.machine, &usage, self.now_ticks);
+    }
+
+    /// The log may hold more data than this node has memory for, if its limit was lowered.
+    pub(crate) fn check_data_fit(&self) -> Result<(), String> {
+        let Some(memory) = self.capacity.memory.as_ref().filter(|it| it.free_bytes() == 0) else {
+            return Ok(());
+        };
+        let bytes = self.machine.store().stored_bytes();
+        check_data_fit(bytes, bytes, memory.limit_bytes)
+    }
+
+    pub(crate) fn is_defragmenting(&self) -> bool {
+        self.capacity.memory.as_ref().is_some_and(|memory| memory.defragmentation.is_running())
     }
 
     /// The memory that large work may still take. Without a measurement, nothing limits it.
@@ -234,8 +316,23 @@ impl Node {
 
     fn check_memory_for_steps(&self, command: &Command<'_>, bytes: usize) -> Result<(), Failure> {
         let (mut built_bytes, mut running_bytes, mut records_deliveries) = (0, 0, false);
+        let (mut undone, mut adds_expiry) = (UndoneRecords::default(), false);
         if let Command::Write { op, .. } = command {
-            op.ops().for_each_step(|step| {
+            let ops = op.ops();
+            ops.for_each_step(|step| {
+                let store = self.machine.store().database(step.db);
+                if let (Ops::Transaction(_), Some(store), false) = (
+                    &ops,
+                    store,
+                    step.op.is_read()
+                        || matches!(
+                            step.op,
+                            Op::Remove { .. } | Op::RemoveMany(_) | Op::Watch { .. }
+                        ),
+                ) {
+                    step.op.for_each_key(|used| undone.add(store, step.db, used.key));
+                }
+                adds_expiry |= store.is_some_and(|store| adds_expiry_time(&step.op, store));
                 if let Op::Command(command) = step.op {
                     records_deliveries |= command.records_deliveries();
                     // A running command has a copy of its words.
@@ -249,16 +346,21 @@ impl Node {
                 };
             });
         }
-        if records_deliveries
+        if (records_deliveries || adds_expiry)
             && self.capacity.memory.as_ref().is_some_and(Memory::is_nearly_used_up)
         {
+            let (what, advice) = if records_deliveries {
+                ("pending entries", "acknowledge or delete entries")
+            } else {
+                ("expiry times", "delete keys")
+            };
             let message = format!(
-                "{STORE_IS_FULL}, and has no memory for more pending entries (--memory-limit); nothing \
-                 was done, acknowledge or delete entries"
+                "{STORE_IS_FULL}, and has no memory for more {what} (--memory-limit); nothing was done, \
+                 {advice}"
             );
             return Err(failure(FailureCode::Overloaded, message));
         }
-        self.check_free_memory(bytes, built_bytes + running_bytes)
+        self.check_free_memory(bytes, built_bytes + running_bytes + undone.bytes)
     }
 
     /// Refuses the call of a script unless there is memory to store its arguments.

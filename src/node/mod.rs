@@ -22,6 +22,7 @@ mod aging;
 mod audit;
 mod backups;
 mod clock;
+mod defragmentation;
 mod divergence;
 mod eviction;
 mod expiry;
@@ -47,7 +48,7 @@ pub(crate) use expiry::DueKeys;
 pub use growth::{DiskSpace, NoGrowth};
 pub use limits::ClusterLimits;
 pub use members::{Applicant, Standing};
-pub(crate) use memory::store_share;
+pub(crate) use memory::{check_data_fit, store_share};
 pub use peers::{Peer, STANDING_VERSION};
 pub(crate) use requests::incomplete;
 pub use requests::request_bytes;
@@ -431,7 +432,7 @@ impl Node {
     /// Lowers what stays in memory of the applied log, and what an entry of this leader may copy. The
     /// second limit also holds for the old values that running reads keep.
     pub(crate) fn limit_memory(&mut self, log_bytes: usize, entry_copies_bytes: usize) {
-        self.capacity.limit_memory(log_bytes, entry_copies_bytes);
+        self.capacity.limit_memory(log_bytes);
         self.machine.limit_views(entry_copies_bytes);
     }
 

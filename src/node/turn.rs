@@ -41,6 +41,8 @@ const FREED_BYTES_PER_TURN: usize = 64 * 1024 * 1024;
 const SNAPSHOT_STATE_FRACTION: usize = 4;
 /// Like `SNAPSHOT_STATE_FRACTION`, but for the history in a snapshot.
 const SNAPSHOT_HISTORY_FRACTION: usize = 2;
+/// Costly entries count as a longer log, so that a start replays only a few seconds of them.
+const WORK_PER_LOG_BYTE: u64 = 64;
 
 impl Node {
     /// Whether the flush has any work, apart from what is deferred.
@@ -215,12 +217,20 @@ impl Node {
             self.carry_out_reads(index);
             self.trace_term(term);
         }
-        self.finish_applying(has_members);
+        let work = self.machine.store().work().saturating_sub(work_max - APPLY_WORK_PER_TURN);
+        self.finish_applying(
+            has_members,
+            ((work / WORK_PER_LOG_BYTE) as usize).saturating_sub(bytes),
+        );
         Ok(())
     }
 
+    /// The entries have taken as long as ordinary ones with `further_bytes` more would.
     #[inline]
-    fn finish_applying(&mut self, has_members: bool) {
+    fn finish_applying(&mut self, has_members: bool, further_bytes: usize) {
+        if further_bytes > 0 {
+            self.log_growth.add(further_bytes, self.snapshot_log_bytes());
+        }
         if has_members {
             self.update_limits();
         }

@@ -143,6 +143,18 @@ impl<D: Disk> Replica<D> {
         wal: WalConfig,
         history: HistoryLimits,
     ) -> Result<(Self, Opened), WalError> {
+        Self::open_in_memory_limit(config, disk, wal, history, None)
+    }
+
+    /// Like `open_within`, but it fails, and says what the data need, before their snapshot takes the
+    /// process beyond this many bytes.
+    pub fn open_in_memory_limit(
+        config: node::NodeConfig,
+        disk: D,
+        wal: WalConfig,
+        history: HistoryLimits,
+        memory_limit: Option<usize>,
+    ) -> Result<(Self, Opened), WalError> {
         let in_memory_bytes = node::log_in_memory_bytes(&config);
         let (mut wal, recovered) = Wal::open_within(disk, wal, in_memory_bytes)?;
         let Recovered {
@@ -156,7 +168,8 @@ impl<D: Disk> Replica<D> {
             lost_in_term,
             notes,
         } = recovered;
-        let loader = Loader::with_history(history);
+        let mut loader = Loader::with_history(history);
+        loader.memory_limit = memory_limit;
         let mut machine = match snapshot {
             Some(file) => load(&mut wal, &file, config.snapshot_piece_bytes, loader)?,
             None => Machine::default(),

@@ -115,13 +115,23 @@ pub(crate) fn load<D: Disk>(
     wal: &mut Wal<D>,
     file: &SnapshotFile,
     piece_bytes: usize,
-    loader: Loader,
+    mut loader: Loader,
 ) -> Result<Machine, WalError> {
-    let (mut loader, mut offset) = (loader.at_once(), 0);
+    let mut offset = 0;
     while offset < file.payload_bytes {
         let piece = wal.read_snapshot(file.position, offset, piece_bytes)?;
         offset += piece.len() as u64;
         loader.feed(&piece).map_err(|malformed| wal.bad_snapshot(file, malformed.0))?;
+        let whole_bytes = loader.stored_bytes() as u128 * u128::from(file.payload_bytes)
+            / u128::from(offset.max(1));
+        if let Some(limit) = loader.memory_limit {
+            crate::node::check_data_fit(loader.stored_bytes(), whole_bytes as usize, limit)
+                .map_err(|why| WalError::Io {
+                    operation: "load",
+                    path: "the snapshot".into(),
+                    source: std::io::Error::new(std::io::ErrorKind::OutOfMemory, why),
+                })?;
+        }
     }
     loader.finish().map_err(|malformed| wal.bad_snapshot(file, malformed.0))
 }

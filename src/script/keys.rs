@@ -3,7 +3,7 @@
 //! shared until somebody changes them.
 
 use super::Unapplied;
-use crate::kv::collections::{Slot, Type};
+use crate::kv::collections::{SLOT_BYTES, Type};
 use crate::kv::redis::{Db, Keyspace, Sees, WOULD_WRITE};
 use crate::kv::{
     Budget, Failure, Found, Held, ITEM_BYTES, Item, Key, Range, ReadOp, Store, Value, merged,
@@ -256,7 +256,8 @@ impl<'a> Keys<'a> {
         self.check_memory(KEY_BYTES + key.len())?;
         let (held, is_unapplied) = self.look_up(db, key)?;
         let (key, version, is_due) = (Key::from(key), held.modified(), held.is_due(self.now_ms));
-        self.seen_bytes += KEY_BYTES * (1 + usize::from(version > 0)) + key.len();
+        self.seen_bytes +=
+            KEY_BYTES * (1 + usize::from(version > 0)) + key.len() + held.copied_bytes();
         if place >= FEW_KEYS {
             self.places.insert((db, key.clone()), place);
         }
@@ -317,10 +318,15 @@ impl<'a> Keys<'a> {
             let seen = &mut self.seen[place];
             let store = self.store.database_mut(seen.db);
             store.drop_garbage();
-            let added = |slot: &Slot| slot.memory_bytes().saturating_sub(seen.stored_bytes);
-            let (latest, bytes) = match store.item(&seen.key) {
-                Some(item) => (item.modified, item.value.len()),
-                None => store.collection(&seen.key).map_or((0, 0), |it| (it.modified, added(it))),
+            let added = |bytes: usize| {
+                (SLOT_BYTES + seen.key.len() + bytes).saturating_sub(seen.stored_bytes)
+            };
+            let (latest, bytes) = match store.string(&seen.key) {
+                Some(record) => (record.modified(), record.value_bytes()),
+                None => store
+                    .collections()
+                    .get(&seen.key)
+                    .map_or((0, 0), |it| (it.modified(), added(it.value_bytes()))),
             };
             let is_new = seen.latest == 0;
             if std::mem::replace(&mut seen.latest, latest) != latest {
@@ -474,7 +480,7 @@ impl Search<'_> {
     }
 
     /// As [`Store::scan`].
-    pub fn scan(&self, cursor: u64, range: &Range) -> impl Iterator<Item = (u32, &Key, Type)> {
+    pub fn scan(&self, cursor: u64, range: &Range) -> impl Iterator<Item = (u32, &[u8], Type)> {
         let (own, applied) = self.stores();
         let [own, applied] = [own, applied].map(|it| it.map(|it| it.scan(cursor, range)));
         let others = applied.into_iter().flatten().filter(|(_, key, _)| !self.is_hidden(key));
@@ -497,7 +503,7 @@ impl Search<'_> {
         {
             steps += 1 + key.len();
             if range.matches(key, &mut steps).map_err(|it| format!("ERR {}", it.message))? {
-                found.push(key.share().into());
+                found.push(key.into());
             }
             if steps >= STEPS_PER_LOOK {
                 check_time()?;

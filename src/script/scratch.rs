@@ -3,7 +3,7 @@
 //! changed yet.
 
 use super::clock::{Clock, Pulse};
-use super::keys::{Keys, KnownKeys, SCRATCH_INDEX, Seen, Written};
+use super::keys::{Keys, KnownKeys, Seen, Written};
 use crate::kv::op::{Op, Ops, Step};
 use crate::kv::redis::{
     Bounds, DATABASES, Db, Invocation, Keyspace, Reading, RedisOp, Run, Sees, Writing,
@@ -361,12 +361,6 @@ impl<'a> Scratch<'a> {
         match ops {
             Ops::One(step) => self.touch_keys(step)?,
             Ops::Transaction(all) => all.try_for_each_step(|step| self.touch_keys(step))?,
-        }
-        if let Ops::One(Step { db, op: Op::Append { key, .. }, .. }) = *ops {
-            let item = self.keys.store.database_mut(db).item(key);
-            let shared = item.filter(|item| item.modified < SCRATCH_INDEX);
-            let bytes = shared.map_or(0, |item| item.value.len());
-            self.count(bytes)?;
         }
         let outcome = self.apply(ops);
         // Only the leases of its keys are known here.

@@ -74,6 +74,7 @@ impl<D: Disk> Server<D> {
         if let Some((limit, resident)) = config.memory_limit.zip(admission.memory.meter.bytes()) {
             peers.share_memory_limit(net, MemoryLimit(limit));
             replica.inputs().set_memory(limit, resident, peers.lowest_memory_limit());
+            replica.inputs().defragment(held_bytes);
             let node = replica.node();
             let kept_bytes = held_bytes.saturating_sub(node.overdrawn_memory_bytes());
             admission.share_memory(config, kept_bytes, node.free_memory_bytes());

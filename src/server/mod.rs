@@ -218,6 +218,7 @@ impl<D: Disk> Server<D> {
         let (mut events, mut timeout) = (Vec::new(), Duration::ZERO);
         while let Some(next) = self.turn(timeout, &mut events)? {
             timeout = next;
+            self.replica.node().check_data_fit().map_err(ServerError::Memory)?;
         }
         Ok(())
     }

@@ -64,6 +64,11 @@ impl WalError {
 impl fmt::Display for WalError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            WalError::Io { source, .. }
+                if source.kind() == io::ErrorKind::OutOfMemory && source.get_ref().is_some() =>
+            {
+                write!(f, "{source}")
+            }
             WalError::Io { operation, path, source } => {
                 let what = system_error(source);
                 write!(f, "cannot {operation} {}: {what}", path.display())?;

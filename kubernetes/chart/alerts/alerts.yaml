@@ -103,6 +103,14 @@ spec:
           annotations:
             summary: The store is full, and refuses writes that make it larger
             description: Reads, pops and deletes go on. Delete keys, or give every node more memory.
+        - alert: RaftkvMemoryNearLimit
+          expr: process_resident_memory_bytes / (raftkv_memory_limit_bytes > 0) > 0.95
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: A node uses {{ $value | humanizePercentage }} of its memory limit
+            description: Compare raftkv_store_bytes and raftkv_store_reclaimable_bytes, and look for slow readers.
         - alert: RaftkvSlowDisk
           expr: >-
             histogram_quantile(0.99,

@@ -9,7 +9,9 @@ use super::records::longest_record;
 use crate::client::{Client, ClientError, ErrorCause, is_denial};
 use crate::cltraft::command_line::units::format_bytes;
 use crate::kv::collections::{Collection, SLOT_BYTES};
-use crate::kv::{Data, FeatureLevel, ITEM_BYTES, LEASES_MAX, LeaseId, Limits, SavedKey};
+use crate::kv::{
+    Data, EXPIRY_BYTES, FeatureLevel, ITEM_BYTES, LEASES_MAX, LeaseId, Limits, SavedKey,
+};
 use std::collections::BTreeSet;
 
 /// What a snapshot has for a key and for an element, besides their own bytes.
@@ -32,19 +34,16 @@ pub(super) struct MergePeaks {
     pub writing_bytes: u64,
 }
 
-fn stored_string_bytes(key: &[u8], value_bytes: usize) -> u64 {
-    (ITEM_BYTES + key.len() + value_bytes) as u64
-}
-
-fn stored_collection_bytes(key: &[u8], collection: &Collection) -> u64 {
-    (SLOT_BYTES + key.len() + collection.memory_bytes()) as u64
-}
+/// What a string counts besides its key and value at a member up to 0.4.0.
+const UNPACKED_ITEM_BYTES: usize = 256;
 
 /// What some keys and leases take.
 #[derive(Default, Clone)]
 pub(in crate::cltraft) struct Footprint {
     /// As `--store-bytes-max` counts.
     store_bytes: u64,
+    /// Like `store_bytes`, at a member up to 0.4.0.
+    unpacked_bytes: u64,
     snapshot_bytes: u64,
     /// The most that one key or element adds to `store_bytes`.
     largest_write: u64,
@@ -52,16 +51,13 @@ pub(in crate::cltraft) struct Footprint {
 }
 
 impl Footprint {
-    pub fn store_bytes(&self) -> u64 {
-        self.store_bytes
-    }
-
     pub fn add_string(&mut self, key: &[u8], value: &[u8]) {
         self.add(KeyFootprint::of_string(key, value));
     }
 
     pub fn add(&mut self, key: KeyFootprint) {
         self.store_bytes += key.store_bytes;
+        self.unpacked_bytes += key.unpacked_bytes;
         self.snapshot_bytes += key.snapshot_bytes;
         self.largest_write = self.largest_write.max(key.largest_write.into());
     }
@@ -71,6 +67,8 @@ impl Footprint {
 #[derive(Clone, Copy)]
 pub(in crate::cltraft) struct KeyFootprint {
     pub store_bytes: u64,
+    /// Like `store_bytes`, at a member up to 0.4.0.
+    unpacked_bytes: u64,
     snapshot_bytes: u64,
     largest_write: u32,
     pub is_string: bool,
@@ -78,18 +76,23 @@ pub(in crate::cltraft) struct KeyFootprint {
 
 impl KeyFootprint {
     pub fn of(saved: &SavedKey) -> Self {
-        match &saved.data {
+        let mut footprint = match &saved.data {
             Data::String(value) => KeyFootprint::of_string(&saved.key, value),
             Data::Collection(collection) => KeyFootprint::of_collection(&saved.key, collection),
+        };
+        if saved.expires_at > 0 {
+            footprint.store_bytes += EXPIRY_BYTES as u64;
         }
+        footprint
     }
 
     fn of_string(key: &[u8], value: &[u8]) -> Self {
-        let store_bytes = stored_string_bytes(key, value.len());
+        let unpacked_bytes = (UNPACKED_ITEM_BYTES + key.len() + value.len()) as u64;
         KeyFootprint {
-            store_bytes,
+            store_bytes: (ITEM_BYTES + key.len() + value.len()) as u64,
+            unpacked_bytes,
             snapshot_bytes: (SAVED_KEY_BYTES + key.len() + value.len()) as u64,
-            largest_write: u32::try_from(store_bytes).unwrap_or(u32::MAX),
+            largest_write: u32::try_from(unpacked_bytes).unwrap_or(u32::MAX),
             is_string: true,
         }
     }
@@ -99,10 +102,11 @@ impl KeyFootprint {
         for (name, value) in collection.iter(0..collection.len()) {
             let bytes = name.len() + value.len();
             snapshot_bytes += SAVED_ELEMENT_BYTES + bytes;
-            largest_write = largest_write.max(ITEM_BYTES + key.len() + bytes);
+            largest_write = largest_write.max(UNPACKED_ITEM_BYTES + key.len() + bytes);
         }
         KeyFootprint {
-            store_bytes: stored_collection_bytes(key, collection),
+            store_bytes: (ITEM_BYTES + key.len() + collection.heap_bytes()) as u64,
+            unpacked_bytes: (SLOT_BYTES + key.len() + collection.loaded_bytes()) as u64,
             snapshot_bytes: snapshot_bytes as u64,
             largest_write: u32::try_from(largest_write).unwrap_or(u32::MAX),
             is_string: false,
@@ -154,6 +158,8 @@ pub(in crate::cltraft) struct Capacity {
     /// Among the members older than 0.4.0, which do not let a load go beyond it.
     strict_store: Option<MemberLimit>,
     disk: Option<MemberLimit>,
+    /// A member is 0.4.0 or older, and its keys take more memory.
+    is_unpacked: bool,
 }
 
 impl Capacity {
@@ -188,7 +194,23 @@ impl Capacity {
             others.iter().chain([&leader]).filter(|it| it.text("restore_unfinished").is_none());
         let strict_store =
             older.filter_map(|it| it.limit("store_bytes_max")).filter(|it| it.bytes > 0).min();
-        Ok(Capacity { limits, leader, store, strict_store, disk })
+        let is_unpacked =
+            others.iter().chain([&leader]).any(|it| it.text("used_memory_reclaimable").is_none());
+        Ok(Capacity { limits, leader, store, strict_store, disk, is_unpacked })
+    }
+
+    /// The footprint of a key, with the `store_bytes` that this cluster counts.
+    pub(super) fn footprint_of(&self, saved: &SavedKey) -> KeyFootprint {
+        let key = KeyFootprint::of(saved);
+        KeyFootprint {
+            store_bytes: if self.is_unpacked { key.unpacked_bytes } else { key.store_bytes },
+            ..key
+        }
+    }
+
+    /// What the data take in this cluster, as `--store-bytes-max` counts.
+    pub fn store_bytes(&self, data: &Footprint) -> u64 {
+        if self.is_unpacked { data.unpacked_bytes } else { data.store_bytes }
     }
 
     /// The lowest limit of a member's store, if one is known.
@@ -209,9 +231,10 @@ impl Capacity {
     pub(super) fn fits_any_merge(&self, data: &Footprint) -> bool {
         let present = self.leader.number::<u64>("store_bytes").unwrap_or(0);
         let (store_bytes, snapshot_bytes) =
-            (data.store_bytes + present, data.snapshot_bytes + present);
+            (self.store_bytes(data) + present, data.snapshot_bytes + present);
         let peaks = MergePeaks { loading_bytes: store_bytes, writing_bytes: store_bytes };
-        let both = Footprint { store_bytes, snapshot_bytes, ..data.clone() };
+        let both =
+            Footprint { store_bytes, unpacked_bytes: store_bytes, snapshot_bytes, ..data.clone() };
         present == 0 || self.check(&both).and(self.check_merge(peaks)).is_ok()
     }
 
@@ -269,7 +292,7 @@ impl Capacity {
     pub fn check(&self, data: &Footprint) -> Result<(), String> {
         // The write that fills a store goes beyond its limit, and the backup of that store fits again.
         let beyond = data.largest_write.min(self.limits.command_bytes_max() as u64);
-        self.check_load(data.store_bytes, beyond)?;
+        self.check_load(self.store_bytes(data), beyond)?;
         let on_disk = COPIES_ON_DISK * data.snapshot_bytes;
         if let Some(MemberLimit { bytes, member }) =
             self.disk.as_ref().filter(|it| on_disk > it.bytes)
@@ -325,6 +348,7 @@ mod tests {
             store: None,
             strict_store: None,
             disk,
+            is_unpacked: false,
         };
         let mut data = Footprint::default();
         data.add_string(b"a", &[0; 2400]);
@@ -341,12 +365,23 @@ mod tests {
     fn an_older_member_allows_no_write_beyond_its_limit() {
         let limit = |member: &str| Some(MemberLimit { bytes: 3000, member: member.to_owned() });
         let (limits, leader) = (Limits::default(), Status(Vec::new()));
-        let mut cluster =
-            Capacity { limits, leader, store: limit("raft-0"), strict_store: None, disk: None };
+        let mut cluster = Capacity {
+            limits,
+            leader,
+            store: limit("raft-0"),
+            strict_store: None,
+            disk: None,
+            is_unpacked: false,
+        };
         let mut data = Footprint::default();
         data.add_string(b"a", &[0; 2000]);
         data.add_string(b"b", &[0; 2000]);
         assert_eq!(cluster.check(&data), Ok(()));
+        let mut small_keys = Footprint::default();
+        (0..20).for_each(|key| small_keys.add_string(&[key], b"v"));
+        assert_eq!(cluster.check(&small_keys), Ok(()));
+        cluster.is_unpacked = true;
+        assert!(cluster.check(&small_keys).is_err());
         cluster.strict_store = limit("raft-1");
         assert!(cluster.check(&data).unwrap_err().contains("raft-1"));
     }

@@ -22,7 +22,7 @@ pub(super) fn check_fit(
     let (mut data, now_ms) = (Footprint::default(), unix_ms());
     let counted = backup.for_each_key(&mut |saved| {
         if lasts(&saved, now_ms) {
-            data.add(KeyFootprint::of(&saved));
+            data.add(capacity.footprint_of(&saved));
         }
         capacity.check_key(&saved)
     });
@@ -36,13 +36,13 @@ pub(super) fn check_fit(
         return Ok(());
     }
     // It depends on which keys the backup overwrites, and a backup of the cluster shows that.
-    let mut present = match present_keys(client, now_ms) {
+    let mut present = match present_keys(client, capacity, now_ms) {
         Ok(present) => present,
         // An interrupted restore allows no backup. Most keys are then those of this one.
         Err(_) if capacity.may_be_incomplete() => return Ok(()),
         Err(error) => return Err(error),
     };
-    let peaks = follow_merge(&mut present, backup, now_ms).map_err(nothing_done)?;
+    let peaks = follow_merge(&mut present, backup, capacity, now_ms).map_err(nothing_done)?;
     present.iter().filter(|it| it.stays).for_each(|it| data.add(it.footprint));
     capacity.check(&data).map_err(nothing_done)?;
     capacity.check_merge(peaks).map_err(|why| {
@@ -58,7 +58,7 @@ fn lasts(saved: &SavedKey, now_ms: u64) -> bool {
     !(1..=now_ms).contains(&saved.expires_at)
 }
 
-/// A key of the cluster, in 40 bytes. Two names with one hash would only blur the estimate.
+/// A key of the cluster, in 48 bytes. Two names with one hash would only blur the estimate.
 struct PresentKey {
     hash: u64,
     footprint: KeyFootprint,
@@ -71,10 +71,14 @@ fn hash_of(saved: &SavedKey) -> u64 {
 }
 
 /// In the order of their hashes.
-fn present_keys(client: &mut Client, now_ms: u64) -> Result<Vec<PresentKey>, CliError> {
+fn present_keys(
+    client: &mut Client,
+    capacity: &Capacity,
+    now_ms: u64,
+) -> Result<Vec<PresentKey>, CliError> {
     let mut present = Vec::new();
     take(client, io::sink(), |saved| {
-        let (footprint, stays) = (KeyFootprint::of(&saved), lasts(&saved, now_ms));
+        let (footprint, stays) = (capacity.footprint_of(&saved), lasts(&saved, now_ms));
         present.push(PresentKey { hash: hash_of(&saved), footprint, stays });
     })?;
     present.sort_unstable_by_key(|it| it.hash);
@@ -85,6 +89,7 @@ fn present_keys(client: &mut Client, now_ms: u64) -> Result<Vec<PresentKey>, Cli
 fn follow_merge(
     present: &mut [PresentKey],
     backup: &mut VerifiedBackup,
+    capacity: &Capacity,
     now_ms: u64,
 ) -> Result<MergePeaks, String> {
     let mut bytes: u64 = present.iter().map(|it| it.footprint.store_bytes).sum();
@@ -100,7 +105,7 @@ fn follow_merge(
                 present[at].stays = false;
                 present[at].footprint
             });
-            let new_bytes = KeyFootprint::of(&saved).store_bytes;
+            let new_bytes = capacity.footprint_of(&saved).store_bytes;
             if takes_records {
                 peaks.loading_bytes = peaks.loading_bytes.max(bytes + new_bytes);
             }

@@ -104,7 +104,7 @@ pub fn restore(
     restore_functions(client, functions, policy)?;
     users.restore(client, config).map_err(perhaps_done)?;
     // Only from level 9 on does the digest of the cluster cover the order of lists.
-    let digest = if after.digest == digests.unordered { after.digest } else { digests.at(LEVEL_9) };
+    let digest = if after.digest == digests.old { after.digest } else { digests.at(LEVEL_9) };
     unless_enough(report(file, (keys, digest), &after, options.output, out))?;
     if after.digest == digest {
         return Ok(Exit::Done);

@@ -18,7 +18,7 @@ use super::bytes::Bytes;
 use super::entry_words::FieldNames;
 use super::record::{self, Encoded};
 use super::totals::{Footprint, RawPair};
-use crate::kv::tree::head_of;
+use crate::kv::ordered::head_of;
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::rc::Rc;

@@ -15,9 +15,10 @@
 //! [`BlockTree::search`] is meaningful only if the keys rise.
 
 use super::block::{Block, StoredElement};
-use super::leaf::{LEAF_WEIGHT_MAX, Leaf, OWN_PAGES_BYTES, Splice};
+use super::leaf::{LEAF_WEIGHT_MAX, Leaf, Splice};
 use super::leaf::{allocation_bytes, clone_with_capacity, insert_tightly, shared_bytes, trim};
-use crate::kv::tree::head_of;
+use crate::kv::evacuation::Evacuation;
+use crate::kv::ordered::head_of;
 use crate::kv::{FreeBudget, Key};
 use std::rc::Rc;
 
@@ -40,6 +41,12 @@ pub(super) struct BlockTree {
 enum Node {
     Leaf(Leaf),
     Inner(Vec<BlockTree>),
+}
+
+impl Default for Node {
+    fn default() -> Self {
+        Node::Leaf(Leaf::default())
+    }
 }
 
 impl Clone for Node {
@@ -202,23 +209,28 @@ impl BlockTree {
         upper
     }
 
-    /// Moves the unshared nodes that begin at `from_rank` or later into fresh allocations. Returns the
-    /// rank at which the budget ended. That is above `from_rank` even without a budget.
-    pub fn relocate(&mut self, from_rank: usize, budget_bytes: &mut usize) -> usize {
-        *budget_bytes = budget_bytes.saturating_sub(shared_bytes(size_of::<Node>()));
-        let Some(node) = Rc::get_mut(&mut self.node) else { return self.len };
-        let reached = match node {
-            Node::Leaf(leaf) => leaf.relocate(from_rank, budget_bytes),
-            Node::Inner(children) => relocate_children(children, from_rank, budget_bytes),
-        };
-        if from_rank == 0 {
-            self.node = Rc::new(std::mem::replace(node, Node::Inner(Vec::new())));
-            if self.first.len() < OWN_PAGES_BYTES {
-                self.renew_first();
+    /// Shows the unshared nodes from this rank on to the evacuation. Returns the rank at which that has
+    /// paused, which is above `from_rank`.
+    pub fn evacuate(&mut self, from_rank: usize, evacuation: &mut Evacuation) -> Option<usize> {
+        self.first.evacuate(evacuation);
+        match evacuation.rc(&mut self.node) {
+            None => {}
+            Some(Node::Leaf(leaf)) => leaf.evacuate(evacuation),
+            Some(Node::Inner(children)) => {
+                evacuation.vec(children);
+                let mut start = 0;
+                for child in children {
+                    if from_rank < start + child.len
+                        && let Some(rank) =
+                            child.evacuate(from_rank.saturating_sub(start), evacuation)
+                    {
+                        return Some(start + rank);
+                    }
+                    start += child.len;
+                }
             }
         }
-        self.recount();
-        reached
+        evacuation.is_paused().then_some(self.len)
     }
 
     /// Checks the invariants, and returns the depth.
@@ -318,34 +330,18 @@ fn merge_sparse(children: &mut Vec<BlockTree>, at: usize) -> bool {
     true
 }
 
-fn relocate_children(
-    children: &mut Vec<BlockTree>,
-    from_rank: usize,
-    budget_bytes: &mut usize,
-) -> usize {
-    if from_rank == 0 {
-        *children = children.to_vec();
-        *budget_bytes = budget_bytes.saturating_sub(size_of_val(&children[..]));
-    }
-    let mut start = 0;
-    for child in children {
-        if from_rank < start + child.len {
-            let reached = child.relocate(from_rank.saturating_sub(start), budget_bytes);
-            if *budget_bytes == 0 {
-                return start + reached;
-            }
-        }
-        start += child.len;
-    }
-    start
-}
-
 /// Trees that are freed one node at a time.
 #[derive(Default)]
-pub(super) struct BlockRemains(Vec<Rc<Node>>);
+pub(in crate::kv) struct BlockRemains(Vec<Rc<Node>>);
 
 impl BlockRemains {
-    pub fn add(&mut self, tree: BlockTree) {
+    pub fn add(&mut self, collection: super::Collection) {
+        if let Some(tree) = collection.into_tree() {
+            self.add_tree(tree);
+        }
+    }
+
+    fn add_tree(&mut self, tree: BlockTree) {
         // A node that another tree shares is not freed here.
         if tree.len > 0 && Rc::strong_count(&tree.node) == 1 {
             self.0.push(tree.node);
@@ -368,7 +364,7 @@ impl BlockRemains {
             Some(Node::Inner(children)) => {
                 budget.take_several(0, 0);
                 for child in children {
-                    self.add(child);
+                    self.add_tree(child);
                 }
             }
             None => budget.take_several(0, 0),

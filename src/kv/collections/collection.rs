@@ -14,7 +14,7 @@ use super::order::OrderHash;
 use super::packed;
 use super::record::Encoded;
 use super::totals::{Footprint, RawPair, Totals};
-use std::borrow::Cow;
+use crate::kv::evacuation::Evacuation;
 use std::cell::Cell;
 use std::fmt;
 use std::ops::Range;
@@ -105,12 +105,11 @@ struct Large {
 }
 
 /// For the keyspace, which keeps a small collection in the record of its key.
-#[cfg_attr(not(test), allow(dead_code))]
 impl Collection {
     /// The bytes of a small collection, at most 3.5 KiB; `None` for a tree.
     #[inline]
-    pub fn packed(&self) -> Option<Cow<'_, [u8]>> {
-        if let Form::Packed(bytes) = &self.0 { Some(Cow::Borrowed(bytes)) } else { None }
+    pub fn packed(&self) -> Option<&[u8]> {
+        if let Form::Packed(bytes) = &self.0 { Some(bytes) } else { None }
     }
 
     /// `bytes` must be exactly what [`Collection::packed`] has returned.
@@ -133,19 +132,19 @@ impl Collection {
         }
     }
 
-    /// Moves the unshared parts of a tree into fresh allocations, so that the allocator can release
-    /// sparse pages. Returns the rank to go on from, which is always above `from_rank`, or `None` at the
-    /// end. The last leaf and long element may exceed the budget. [`Collection::heap_bytes`] may fall.
-    pub fn relocate(&mut self, from_rank: usize, budget_bytes: &mut usize) -> Option<usize> {
-        let Form::Large(shared) = &mut self.0 else { return None };
-        let large = Rc::get_mut(shared).filter(|large| from_rank < large.totals.len)?;
-        let reached = large.tree.relocate(from_rank, budget_bytes);
-        if from_rank == 0 {
-            *budget_bytes = budget_bytes.saturating_sub(large.own_bytes());
-            large.names.relocate();
-            *shared = Rc::new(large.clone());
-        }
-        (reached < self.len()).then_some(reached)
+    /// [`Collection::memory_bytes`] of a packed collection.
+    #[inline]
+    pub fn memory_bytes_of_packed(bytes: &[u8]) -> usize {
+        packed::totals(bytes).loaded_bytes()
+    }
+
+    /// Shows the unshared parts of a tree to the evacuation. Returns the rank to go on from, which is
+    /// above `from_rank`, or `None` at the end.
+    pub fn evacuate(&mut self, from_rank: usize, evacuation: &mut Evacuation) -> Option<usize> {
+        evacuation.pass();
+        let Form::Large(large) = &mut self.0 else { return None };
+        let large = Rc::get_mut(large)?;
+        large.tree.evacuate(from_rank, evacuation).filter(|rank| *rank < large.totals.len)
     }
 }
 

@@ -38,12 +38,6 @@ impl FieldNames {
         self.0.as_deref().map_or(0, |names| shared_bytes(size_of_val(names)))
     }
 
-    pub fn relocate(&mut self) {
-        if let Some(names) = self.0.as_mut().filter(|names| Rc::strong_count(names) == 1) {
-            *names = Rc::from(&names[..]);
-        }
-    }
-
     /// The index of a name, which is added if there is space. Most entries repeat the fields of the
     /// first one, so the index is usually the `place` of the field in its entry.
     fn intern(&mut self, name: &[u8], place: usize) -> Option<usize> {

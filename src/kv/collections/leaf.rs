@@ -11,8 +11,8 @@ use super::block::{Block, LongElement, SIZE_OF_LONG, size_of_record, span, write
 use super::entry_words::FieldNames;
 use super::record::Encoded;
 use super::totals::{Footprint, RawPair};
+use crate::kv::evacuation::Evacuation;
 use std::ops::Range;
-use std::rc::Rc;
 
 /// A heavier leaf splits. The weight is the length of the block, plus a share for each long element.
 pub(super) const LEAF_WEIGHT_MAX: usize = 2048;
@@ -24,7 +24,7 @@ const CAPACITY_STEP_BYTES: usize = 128;
 /// A vector of long elements or of children grows by so many places, so that few are unused.
 const GROWTH: usize = 4;
 /// From this size on, an allocation has pages of its own, and moving it would free nothing.
-pub(super) const OWN_PAGES_BYTES: usize = 128 << 10;
+const OWN_PAGES_BYTES: usize = 128 << 10;
 
 /// What mimalloc takes for a request: it has four size classes for each power of two.
 #[inline]
@@ -239,25 +239,11 @@ impl Leaf {
         upper
     }
 
-    /// Moves the block if `from_rank` is 0, and the unshared long elements from that rank on. Returns
-    /// the rank at which the budget ended, which is above `from_rank`.
-    pub fn relocate(&mut self, from_rank: usize, budget_bytes: &mut usize) -> usize {
-        if from_rank == 0 {
-            *self = Leaf::joined(self.block(), Block::default());
-            *budget_bytes = budget_bytes.saturating_sub(self.own_bytes());
+    pub fn evacuate(&mut self, evacuation: &mut Evacuation) {
+        evacuation.vec(&mut self.bytes);
+        evacuation.vec(&mut self.longs);
+        for long in &mut self.longs {
+            evacuation.bytes(&mut long.bytes);
         }
-        let sizes = &self.bytes[self.bytes.len() - self.len..];
-        let ranks = (0..self.len).filter(|rank| sizes[*rank] == SIZE_OF_LONG);
-        for (long, rank) in self.longs.iter_mut().zip(ranks) {
-            let bytes = long.bytes.len();
-            if rank >= from_rank && bytes < OWN_PAGES_BYTES && Rc::strong_count(&long.bytes) == 1 {
-                long.bytes = Rc::from(&long.bytes[..]);
-                *budget_bytes = budget_bytes.saturating_sub(shared_bytes(bytes));
-                if *budget_bytes == 0 {
-                    return rank + 1;
-                }
-            }
-        }
-        self.len
     }
 }

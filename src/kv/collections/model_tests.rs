@@ -4,6 +4,7 @@ use super::block_tree::BlockRemains;
 use super::fields::hashed_key;
 use super::{Collection, EntryId, Layout, Pair, ordered};
 use crate::kv::FreeBudget;
+use crate::kv::evacuation::Evacuation;
 use fastrand::Rng;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -119,11 +120,14 @@ fn move_in_memory(rng: &mut Rng, collection: &mut Collection) {
     if let Some(bytes) = collection.packed() {
         assert!(bytes.len() <= 3584);
         let summary = (collection.layout(), collection.digest(), collection.order_hash());
-        assert_eq!(Collection::summary_of_packed(&bytes), summary);
-        *collection = Collection::from_packed(&bytes);
+        assert_eq!(Collection::summary_of_packed(bytes), summary);
+        *collection = Collection::from_packed(bytes);
     }
     let from = if rng.bool() { 0 } else { rng.usize(..collection.len() + 2) };
-    let next = collection.relocate(from, &mut rng.usize(..5000));
+    let mut evacuation = Evacuation::default();
+    evacuation.rounds = rng.usize(..100);
+    evacuation.budget_bytes = rng.usize(..50_000);
+    let next = collection.evacuate(from, &mut evacuation);
     assert!(next.is_none_or(|next| from < next && next < collection.len()));
 }
 
@@ -160,20 +164,26 @@ fn list_of(len: usize, value_len: impl Fn(usize) -> usize) -> Collection {
 }
 
 #[test]
-fn relocation_moves_every_unshared_element_once() {
+fn evacuations_move_every_unshared_element_and_no_shared_one() {
     let places = |it: &Collection| Vec::from_iter(it.iter(0..it.len()).map(|it| it.1.as_ptr()));
     let mut list = list_of(2000, |rank| rank % 7 * 90);
     let (before, clone) = (places(&list), list.clone());
-    assert_eq!(list.relocate(0, &mut 1000), None);
+    let mut evacuation = Evacuation::default();
+    assert_eq!(list.evacuate(0, &mut evacuation), None);
     assert_eq!(places(&list), before);
     drop(clone);
-    let (mut next, mut steps) = (Some(0), 0);
-    while let Some(rank) = next {
-        next = list.relocate(rank, &mut 10_000);
-        steps += 1;
+    // No round ends, so that no old address is used again.
+    for round in 0..crate::kv::STRIPES {
+        evacuation.rounds = round;
+        let (mut next, mut steps) = (Some(0), 0);
+        while let Some(rank) = next {
+            evacuation.budget_bytes = 10_000;
+            next = list.evacuate(rank, &mut evacuation);
+            steps += 1;
+        }
+        assert!(list.heap_bytes() / steps < 30_000, "{steps}");
     }
     assert!(places(&list).iter().zip(&before).all(|(now, before)| now != before));
-    assert!((9000..13_000).contains(&(list.heap_bytes() / steps)), "{steps}");
 }
 
 #[test]
@@ -194,7 +204,7 @@ fn a_change_copies_one_path_and_only_that_is_freed_with_the_old_version() {
     let mut list = list_of(20_000, |_| 20);
     let (old, mut remains) = (list.clone(), BlockRemains::default());
     list.remove_at(10_000);
-    remains.add(old.into_tree().expect("a tree"));
+    remains.add(old);
     let freed = (0..).take_while(|_| remains.free_node(&mut FreeBudget::of(1, 1))).count();
     assert_eq!(freed, list.check());
 }

@@ -6,49 +6,41 @@
 //!   for each: key (length 4, bytes), value (length 4, bytes)
 //! ```
 
-use super::{Collection, Collections, Layout, Slot};
+use super::{Collection, Layout, Slot};
 use crate::kv::blobs::next_field;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
+/// Writes one key.
 #[derive(Debug)]
 pub(in crate::kv) struct CollectionSaver {
-    pub collections: Collections,
-    /// The rank of the key that is being written.
-    key: usize,
+    pub slot: Slot,
     /// How many of its elements are written, once its head is.
     elements: Option<usize>,
 }
 
 impl CollectionSaver {
-    pub fn new(collections: Collections) -> Self {
-        CollectionSaver { collections, key: 0, elements: None }
+    pub fn new(slot: Slot) -> Self {
+        CollectionSaver { slot, elements: None }
     }
 
     /// Appends until `out` has at least `bytes_max` bytes. Returns whether that was all.
     pub fn take(&mut self, out: &mut Vec<u8>, bytes_max: usize) -> bool {
-        for Slot { key, collection, modified, expires_at } in
-            self.collections.iter(self.key..usize::MAX)
-        {
+        let Slot { key, collection, modified, expires_at } = &self.slot;
+        let written = self.elements.get_or_insert_with(|| {
+            put_blob(out, key);
+            put_u64(out, *modified);
+            put_u64(out, *expires_at);
+            put_u8(out, collection.layout() as u8);
+            put_u64(out, collection.len() as u64);
+            0
+        });
+        for (key, value) in collection.iter(*written..usize::MAX) {
             if out.len() >= bytes_max {
                 return false;
             }
-            let written = self.elements.get_or_insert_with(|| {
-                put_blob(out, key);
-                put_u64(out, *modified);
-                put_u64(out, *expires_at);
-                put_u8(out, collection.layout() as u8);
-                put_u64(out, collection.len() as u64);
-                0
-            });
-            for (key, value) in collection.iter(*written..usize::MAX) {
-                if out.len() >= bytes_max {
-                    return false;
-                }
-                put_blob(out, &key);
-                put_blob(out, &value);
-                *written += 1;
-            }
-            (self.key, self.elements) = (self.key + 1, None);
+            put_blob(out, &key);
+            put_blob(out, &value);
+            *written += 1;
         }
         true
     }
@@ -61,31 +53,23 @@ pub(in crate::kv) struct CollectionLoader {
 }
 
 impl CollectionLoader {
-    /// Reads from the front of `bytes` until there are `count` keys. Returns whether there are.
-    pub fn feed(
-        &mut self,
-        bytes: &mut &[u8],
-        collections: &mut Collections,
-        count: u64,
-    ) -> Result<bool, Malformed> {
-        while (collections.len() as u64) < count {
-            if self.unfinished.is_none() {
-                self.unfinished = read_head(bytes)?;
-            }
-            let Some((slot, elements)) = &mut self.unfinished else { return Ok(false) };
-            while (slot.collection.len() as u64) < *elements {
-                let Some((key, rest)) = next_field(bytes)? else { return Ok(false) };
-                let Some((value, rest)) = next_field(rest)? else { return Ok(false) };
-                slot.collection.push(key, value);
-                *bytes = rest;
-            }
-            let (slot, _) = self.unfinished.take().expect("it was just filled");
-            if collections.slots.rank(&slot.key) < collections.len() {
-                return Err(Malformed("snapshot: order of keys"));
-            }
-            collections.put(slot);
+    pub fn unfinished_bytes(&self) -> usize {
+        self.unfinished.as_ref().map_or(0, |(slot, _)| slot.collection.heap_bytes())
+    }
+
+    /// Reads the next key from the front of `bytes`. `None`: it continues in the next piece.
+    pub fn feed(&mut self, bytes: &mut &[u8]) -> Result<Option<Slot>, Malformed> {
+        if self.unfinished.is_none() {
+            self.unfinished = read_head(bytes)?;
         }
-        Ok(true)
+        let Some((slot, elements)) = &mut self.unfinished else { return Ok(None) };
+        while (slot.collection.len() as u64) < *elements {
+            let Some((key, rest)) = next_field(bytes)? else { return Ok(None) };
+            let Some((value, rest)) = next_field(rest)? else { return Ok(None) };
+            slot.collection.push(key, value);
+            *bytes = rest;
+        }
+        Ok(self.unfinished.take().map(|(slot, _)| slot))
     }
 }
 

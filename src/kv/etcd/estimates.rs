@@ -53,9 +53,9 @@ impl<'a> EtcdTxn<'a> {
                 TxnPart::Op(EtcdOp::Delete(delete)) if !store.flushes(&delete) => {
                     // With more, it is too much in any case.
                     let keys_max = ((ENTRY_WORK_MAX / OP_WORK) as usize + 1).saturating_sub(ops);
-                    for (key, _) in store.items(delete.keys.bounds()).take(keys_max) {
+                    for record in store.items(delete.keys.bounds()).take(keys_max) {
                         ops += 1;
-                        deleted_bytes += key.len();
+                        deleted_bytes += record.key.len();
                     }
                 }
                 TxnPart::Op(_) => {}
@@ -125,9 +125,9 @@ impl Store {
         }
         let limit = range.limit_or_max();
         let (mut keys, mut bytes) = (0, 0);
-        for (key, item) in self.items(range.keys.bounds()).take(limit.min(SAMPLED_KEYS)) {
-            let value_bytes = if range.keys_only { 0 } else { item.value.len() };
-            bytes += PAIR_BYTES + key.len() + value_bytes;
+        for record in self.items(range.keys.bounds()).take(limit.min(SAMPLED_KEYS)) {
+            let value_bytes = if range.keys_only { 0 } else { record.value_bytes() };
+            bytes += PAIR_BYTES + record.key.len() + value_bytes;
             keys += 1;
         }
         if keys == SAMPLED_KEYS {

@@ -2,7 +2,7 @@
 
 use super::range::PAIR_BYTES;
 use crate::kv::history::{Effect, KeptAt, KeptChange, KeptItem, KeptValue};
-use crate::kv::{ChangeId, Compacted, Item, KeyStat, LeaseId, Store};
+use crate::kv::{ChangeId, Compacted, KeyRecord, KeyStat, LeaseId, Store};
 use crate::raft::Index;
 use crate::util::protobuf::{put_bytes, put_nested, put_number};
 
@@ -32,8 +32,13 @@ pub struct Event<'a> {
 const DELETE: u64 = 1;
 
 impl<'a> KeyValue<'a> {
-    pub(in crate::kv) fn of(key: &'a [u8], item: &'a Item, counted_since: Option<Index>) -> Self {
-        KeyValue::new(key, &item.value, item.stat(counted_since))
+    #[inline]
+    pub(in crate::kv) fn of(
+        store: &'a Store,
+        record: KeyRecord<'a>,
+        counted_since: Option<Index>,
+    ) -> Self {
+        KeyValue::new(record.key, store.bytes_of(record), record.stat(counted_since))
     }
 
     fn new(key: &'a [u8], value: &'a [u8], stat: KeyStat) -> Self {
@@ -92,7 +97,7 @@ impl Store {
             return Err(Compacted { first });
         }
         let old_values_from = self.old_values_from(from);
-        Ok(self.events_at(ChangeId::first_of(from))?.map(move |(_, event)| Event {
+        Ok(self.events_at(ChangeId::first_of(from), |_| true)?.map(move |(_, event)| Event {
             before: event.before.filter(|_| event.revision >= old_values_from),
             ..event
         }))
@@ -105,10 +110,11 @@ impl Store {
     }
 
     /// The events from this one on, with their ids. It also has those that clients have given up, as
-    /// long as they are there.
+    /// long as they are there. An event whose key is not wanted may lack its values.
     pub(crate) fn events_at(
         &self,
         from: ChangeId,
+        is_wanted: impl Fn(&[u8]) -> bool,
     ) -> Result<impl Iterator<Item = (ChangeId, Event<'_>)>, Compacted> {
         if from.index < self.history().first_named() {
             return Err(Compacted { first: self.compact_revision() });
@@ -116,7 +122,10 @@ impl Store {
         let unfinished = self.history().unfinished();
         let finished =
             self.history().changes_at(from).take_while(move |it| Some(it.index) != unfinished);
-        Ok(finished.filter_map(|kept| Some((kept.id(), self.event(kept)?))))
+        Ok(finished.filter_map(move |mut kept| {
+            kept.change = kept.change.without_ropes_unless(&is_wanted);
+            Some((kept.id(), self.event(kept)?))
+        }))
     }
 
     fn event<'a>(&'a self, kept: KeptAt<'a>) -> Option<Event<'a>> {
@@ -124,7 +133,7 @@ impl Store {
         let before = self.key_before(&change);
         let shown = before.filter(|_| self.history().without_old_values != Some(index));
         let (stay, value) = match change.effect {
-            Effect::Set { stay, value } => (stay, self.kept_bytes(change.key, value)),
+            Effect::Set { stay, value } => (stay, self.kept_bytes(value)),
             Effect::Rescheduled { stay } => (stay, before.map_or(&b""[..], |before| before.value)),
             Effect::Deleted => {
                 return Some(Event { key: change.key, revision: index, put: None, before: shown });
@@ -157,9 +166,9 @@ impl Store {
         let KeptItem { stat, value } = change.before?;
         let value = match (value, change.effect) {
             (KeptValue::Beginning, Effect::Set { value, .. }) => {
-                &self.kept_bytes(change.key, value)[..stat.value_bytes as usize]
+                &self.kept_bytes(value)[..stat.value_bytes as usize]
             }
-            (value, _) => self.kept_bytes(change.key, value),
+            (value, _) => self.kept_bytes(value),
         };
         Some(KeyValue::new(change.key, value, stat))
     }

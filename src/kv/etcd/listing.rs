@@ -241,7 +241,7 @@ impl Listing {
                 }
                 *left -= 1;
                 let shared = match passed {
-                    Passed::Stored(_, item, _) => Some(&item.value),
+                    Passed::Stored(_, record, _) => record.shared_value().ok(),
                     Passed::Remembered(_) => None,
                 };
                 visit(selection, pair, shared, slice) && *left > 0

@@ -2,7 +2,7 @@
 
 use super::request::{RangeRequest, SortTarget};
 use super::{EtcdError, EtcdResult, KeyValue, put_header};
-use crate::kv::{Budget, Item, Key, Range, Store};
+use crate::kv::{Budget, KeyRecord, Range, Store};
 use crate::raft::Index;
 use crate::util::protobuf::{put_nested, put_number};
 
@@ -20,7 +20,7 @@ const PASSED_STEPS: usize = 8;
 
 /// A key at the wanted revision.
 enum KeyThen<'a> {
-    Present(&'a Key, &'a Item),
+    Present(KeyRecord<'a>),
     Past(KeyValue<'a>),
 }
 
@@ -56,7 +56,7 @@ impl Store {
             }
             budget.spend(Range::KEY_STEPS)?;
             let pair = match then {
-                KeyThen::Present(key, item) => KeyValue::of(key, item, self.counted_since()),
+                KeyThen::Present(record) => KeyValue::of(self, record, self.counted_since()),
                 KeyThen::Past(pair) => pair,
             };
             if range.admits(&pair) {
@@ -96,7 +96,7 @@ impl Store {
             (Index::try_from(range.revision).unwrap_or(0), range.keys.bounds());
         let (mut present, mut past) = (None, None);
         if revision == 0 || revision == self.revision() {
-            present = Some(self.items(bounds).map(|(key, item)| Some(KeyThen::Present(key, item))));
+            present = Some(self.items(bounds).map(|record| Some(KeyThen::Present(record))));
         } else {
             self.check_revision(revision)?;
             let keys = self.keys_at(revision, bounds, false).map_err(|_| EtcdError::Compacted)?;

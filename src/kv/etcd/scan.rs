@@ -4,7 +4,7 @@ use super::request::KeyBounds;
 use super::{EtcdError, KeyValue};
 use crate::kv::history::Hold;
 use crate::kv::store::View;
-use crate::kv::{Item, Key, Store};
+use crate::kv::{Key, KeyRecord, Store};
 use crate::raft::Index;
 use crate::util::codec::Malformed;
 use std::ops::Bound;
@@ -100,7 +100,7 @@ impl Source {
 #[derive(Clone, Copy)]
 pub(super) enum Passed<'a> {
     /// With the entry since which versions are counted.
-    Stored(&'a Key, &'a Item, Option<Index>),
+    Stored(&'a Store, KeyRecord<'a>, Option<Index>),
     Remembered(&'a KeyValue<'a>),
 }
 
@@ -108,7 +108,7 @@ impl<'a> Passed<'a> {
     #[inline]
     pub fn pair(self) -> KeyValue<'a> {
         match self {
-            Passed::Stored(key, item, counted_since) => KeyValue::of(key, item, counted_since),
+            Passed::Stored(store, item, counted_since) => KeyValue::of(store, item, counted_since),
             Passed::Remembered(pair) => *pair,
         }
     }
@@ -154,24 +154,23 @@ impl Cursor {
         let bounds = (from, to);
         match source {
             Source::Present => {
-                let items = store.items(bounds).map(|(key, item)| (key, Some(item)));
-                self.walk_items(items, store.counted_since(), slice, visit)
+                let items = store.items(bounds).map(|record| (record.key, Some(record)));
+                self.walk_items(store, items, store.counted_since(), slice, visit)
             }
-            Source::View(view) if view.is_lost() => Err(Halt::Lost),
-            Source::View(view) => {
-                let (items, changed) = (store.items(bounds), store.changed_under(view, bounds));
-                let since = view.counted_since();
-                if self.is_descending {
-                    let merged = merge(items.rev(), changed.rev(), |a, b| a >= b);
-                    return self.walk_items(merged, since, slice, visit);
-                }
-                self.walk_items(merge(items, changed, |a, b| a <= b), since, slice, visit)
+            Source::View(View { pin, counted_since }) => {
+                let items = store.table_of(pin).ok_or(Halt::Lost)?.pinned_range(
+                    pin,
+                    bounds,
+                    self.is_descending,
+                );
+                self.walk_items(store, items, *counted_since, slice, visit)
             }
             Source::Past { revision, .. } => {
                 let keys = store.keys_at(*revision, bounds, self.is_descending);
                 for (key, pair) in keys.map_err(|_| EtcdError::Compacted)? {
                     slice.spend(CHANGED_WORK);
                     let goes_on = pair.is_none_or(|pair| visit(Passed::Remembered(&pair), slice));
+                    slice.spend(copy_work(store));
                     if !goes_on || slice.check().is_err() {
                         return self.stop_after(key.into(), goes_on);
                     }
@@ -184,7 +183,8 @@ impl Cursor {
     #[inline]
     fn walk_items<'a>(
         &mut self,
-        items: impl Iterator<Item = (&'a Key, Option<&'a Item>)>,
+        store: &'a Store,
+        items: impl Iterator<Item = (&'a [u8], Option<KeyRecord<'a>>)>,
         counted_since: Option<Index>,
         slice: &mut Slice,
         mut visit: impl FnMut(Passed<'_>, &mut Slice) -> bool,
@@ -192,9 +192,10 @@ impl Cursor {
         for (key, item) in items {
             slice.spend(if item.is_some() { PASSED_WORK } else { CHANGED_WORK });
             let goes_on =
-                item.is_none_or(|item| visit(Passed::Stored(key, item, counted_since), slice));
+                item.is_none_or(|item| visit(Passed::Stored(store, item, counted_since), slice));
+            slice.spend(copy_work(store));
             if !goes_on || slice.check().is_err() {
-                return self.stop_after(key.clone(), goes_on);
+                return self.stop_after(key.into(), goes_on);
             }
         }
         Ok(())
@@ -206,20 +207,8 @@ impl Cursor {
     }
 }
 
-/// The present items, but `changed` for the keys that it has. `is_first` says the order of both.
-fn merge<'a>(
-    present: impl Iterator<Item = (&'a Key, &'a Item)>,
-    mut changed: impl Iterator<Item = (&'a Key, Option<&'a Item>)>,
-    is_first: impl Fn(&Key, &Key) -> bool,
-) -> impl Iterator<Item = (&'a Key, Option<&'a Item>)> {
-    let (mut present, mut next_changed) = (present.peekable(), changed.next());
-    std::iter::from_fn(move || {
-        if let Some((key, _)) = next_changed
-            && present.peek().is_none_or(|(other, _)| is_first(key, other))
-        {
-            present.next_if(|(other, _)| *other == key);
-            return std::mem::replace(&mut next_changed, changed.next());
-        }
-        present.next().map(|(key, item)| (key, Some(item)))
-    })
+/// What the last key has taken to be read as one slice, if its value is a rope.
+#[inline]
+fn copy_work(store: &Store) -> u64 {
+    store.strings().take_copied_bytes() as u64
 }

@@ -61,10 +61,13 @@ fn compare((target, is_descending): Order, a: &KeyValue<'_>, b: &KeyValue<'_>) -
     if is_descending { order.reverse() } else { order }.then_with(|| a.key.cmp(b.key))
 }
 
-/// The memory of a key in a batch. What comes from the history is copied.
+/// The memory of a key in a batch. Only a long value of the store is not copied.
 fn ranked_bytes(passed: Passed<'_>) -> usize {
     match passed {
-        Passed::Stored(..) => RANKED_BYTES,
+        Passed::Stored(_, record, _) => {
+            let is_shared = record.shared_value().is_ok_and(|value| !value.is_rope());
+            RANKED_BYTES + record.key.len() + if is_shared { 0 } else { record.value_bytes() }
+        }
         Passed::Remembered(pair) => RANKED_BYTES + pair.key.len() + pair.value.len(),
     }
 }
@@ -73,7 +76,7 @@ impl Ranked {
     fn of(passed: Passed<'_>, order: Order) -> Self {
         let pair = passed.pair();
         let (key, value) = match passed {
-            Passed::Stored(key, item, _) => (key.clone(), item.value.clone()),
+            Passed::Stored(_, record, _) => (record.key.into(), record.value()),
             Passed::Remembered(_) => (pair.key.into(), pair.value.into()),
         };
         let KeyValue { create_revision, mod_revision, version, lease, .. } = pair;

@@ -166,7 +166,7 @@ impl Store {
                         return Err(EtcdError::LeaseNotFound);
                     }
                     if put.ignore_value || put.ignore_lease {
-                        self.item(put.key).ok_or(EtcdError::KeyNotFound)?;
+                        self.string(put.key).ok_or(EtcdError::KeyNotFound)?;
                     }
                 }
                 EtcdOp::Txn(txn) => self.choose(txn, run)?,
@@ -195,7 +195,7 @@ impl Store {
 
     fn pairs(&self, keys: KeyRange<'_>) -> impl Iterator<Item = KeyValue<'_>> {
         let since = self.counted_since();
-        self.items(keys.bounds()).map(move |(key, item)| KeyValue::of(key, item, since))
+        self.items(keys.bounds()).map(move |record| KeyValue::of(self, record, since))
     }
 
     /// Appends a `TxnResponse` without its header.
@@ -249,7 +249,7 @@ impl Store {
             pair.put(2, &run.budget, &mut before)?;
         }
         let stay = match put.lease {
-            _ if put.ignore_lease => self.item(put.key).ok_or(EtcdError::KeyNotFound)?.stay,
+            _ if put.ignore_lease => self.string(put.key).ok_or(EtcdError::KeyNotFound)?.stay(),
             0 => Stay::FOREVER,
             id => {
                 self.check_lease(id, put.key).map_err(|refusal| match refusal {
@@ -260,7 +260,7 @@ impl Store {
             }
         };
         if put.ignore_value {
-            self.item(put.key).ok_or(EtcdError::KeyNotFound)?;
+            self.string(put.key).ok_or(EtcdError::KeyNotFound)?;
         }
         self.put_for_etcd(put.key, (!put.ignore_value).then_some(put.value), stay, run.at);
         put_header(out, self.revision());
@@ -284,13 +284,11 @@ impl Store {
         let deleted = if self.flushes(delete) {
             let keys = self.len();
             // etcd's clients do not see the collections, so they cannot delete them.
-            let collections = std::mem::take(&mut self.collections);
-            self.flush(run.at);
-            self.collections = collections;
+            self.flush_strings(run.at);
             keys
         } else {
             let keys: Vec<Key> =
-                self.items(delete.keys.bounds()).map(|(key, _)| key.clone()).collect();
+                self.items(delete.keys.bounds()).map(|record| record.key.into()).collect();
             keys.iter().filter(|key| self.delete_string(key, false, run.at)).count()
         };
         put_header(out, self.revision());
@@ -302,8 +300,8 @@ impl Store {
     /// Whether it removes so many keys, and all of them, that nobody removes them one by one.
     pub(super) fn flushes(&self, delete: &DeleteRequest<'_>) -> bool {
         let is_all = || {
-            let first = self.range(b"", None).next();
-            delete.keys.range_end == [0] && first.is_some_and(|(key, _)| delete.keys.contains(key))
+            let first = self.strings().at(0);
+            delete.keys.range_end == [0] && first.is_some_and(|it| delete.keys.contains(it.key))
         };
         self.len() > NAMED_DELETES_MAX && !delete.prev_kv && is_all()
     }

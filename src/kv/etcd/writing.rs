@@ -92,7 +92,9 @@ impl TxnWriter {
         let keys = KeyRange::of(put.key);
         let before = (put.prev_kv && self.reply.is_some()).then(|| view_of(store, keys));
         let stay = match put.lease {
-            _ if put.ignore_lease => store.item(put.key).map_or(Stay::FOREVER, |item| item.stay),
+            _ if put.ignore_lease => {
+                store.string(put.key).map_or(Stay::FOREVER, |record| record.stay())
+            }
             0 => Stay::FOREVER,
             id => Stay::with_lease(id),
         };
@@ -116,7 +118,7 @@ impl TxnWriter {
         }
         loop {
             let first = store.items(delete.keys.bounds()).take(DELETED_TOGETHER);
-            let keys: Vec<Key> = first.map(|(key, _)| key.clone()).collect();
+            let keys: Vec<Key> = first.map(|record| record.key.into()).collect();
             store.delete_some(&keys, false, at, slice, &mut self.deleted)?;
             if keys.len() < DELETED_TOGETHER {
                 break;
@@ -194,7 +196,7 @@ fn check(store: &Store, steps: &[Step<'_>], oldest_readable: Index) -> Result<()
                 let deletes_it =
                     |step: &Step<'_>| matches!(step, Step::Delete(it) if it.keys.contains(put.key));
                 if (put.ignore_value || put.ignore_lease)
-                    && (store.item(put.key).is_none() || steps[..number].iter().any(deletes_it))
+                    && (store.string(put.key).is_none() || steps[..number].iter().any(deletes_it))
                 {
                     return Err(EtcdError::KeyNotFound);
                 }

@@ -89,14 +89,16 @@ impl Store {
 
 impl<'a> EntryChanges<'a> {
     pub fn changes(&self) -> impl Iterator<Item = ChangeRef<'a>> + use<'a> {
-        self.numbered_from(0).map(|(_, change)| change)
+        self.numbered_from(0, |_| true).map(|(_, change)| change)
     }
 
-    /// The changes with their numbers in the entry, from that number on.
-    pub(crate) fn numbered_from(
+    /// The changes with their numbers in the entry, from that number on. A change whose key is not
+    /// wanted may lack its value.
+    pub(crate) fn numbered_from<F: Fn(&[u8]) -> bool>(
         &self,
         from: u32,
-    ) -> impl Iterator<Item = (u32, ChangeRef<'a>)> + use<'a> {
+        is_wanted: F,
+    ) -> impl Iterator<Item = (u32, ChangeRef<'a>)> + use<'a, F> {
         let (index, store) = (self.index, self.store);
         let mut start = (self.begin, ChangeId { index, nth: self.nth });
         if from > STEPPED_CHANGES
@@ -106,11 +108,10 @@ impl<'a> EntryChanges<'a> {
         }
         let all = store.history().changes_from(start.0, start.1);
         let all = all.take_while(move |it| it.index == index).skip_while(move |it| it.nth < from);
-        all.filter_map(move |KeptAt { nth, change: KeptChange { key, effect, .. }, .. }| {
+        all.filter_map(move |KeptAt { nth, change, .. }| {
+            let KeptChange { key, effect, .. } = change.without_ropes_unless(&is_wanted);
             let change = match effect {
-                Effect::Set { value, .. } => {
-                    ChangeRef::Set { key, value: store.kept_bytes(key, value) }
-                }
+                Effect::Set { value, .. } => ChangeRef::Set { key, value: store.kept_bytes(value) },
                 Effect::Deleted => ChangeRef::Deleted { key },
                 Effect::Flushed => ChangeRef::Flushed,
                 Effect::Rescheduled { .. } => return None,

@@ -90,13 +90,13 @@ impl Store {
             true => (Bound::Included(&b""[..]), Bound::Excluded(&b""[..])),
             false => bounds,
         };
-        let present = sorted(self.items(bounds).map(|(key, item)| (&**key, item)), is_descending);
+        let present = sorted(self.items(bounds).map(|record| (record.key, record)), is_descending);
         let changed = self.first_changes(revision + 1, bounds, is_descending);
         let since = self.counted_since();
         Ok(merge(present, changed, is_descending).map(move |(key, item, change)| {
             match change.flatten() {
                 Some(address) => (key, self.key_before(&self.history().change_at(address).1)),
-                None => (key, item.map(|item| KeyValue::of(key, item, since))),
+                None => (key, item.map(|item| KeyValue::of(self, item, since))),
             }
         }))
     }

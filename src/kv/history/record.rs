@@ -1,12 +1,11 @@
 //! The form of a change in the history: the new state of a key, and the one that it replaced.
 
-use crate::kv::value::BufferId;
-use crate::kv::{BUFFER_BYTES_MIN, Item, KeyStat, Stay, Value};
+use crate::kv::{BUFFER_BYTES_MIN, KeyRecord, KeyStat, Stay, Value};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_u8, put_u32, put_u64};
 
 /// The short history shares a value of at least this many bytes with the store. It copies a shorter one,
-/// which lets the store overwrite it in place.
+/// which lies in its record.
 pub(super) const SHARED_BYTES_MIN: usize = BUFFER_BYTES_MIN;
 /// Like `SHARED_BYTES_MIN`, but for the long history, where memory matters more.
 pub(super) const LONG_SHARED_BYTES_MIN: usize = 64;
@@ -56,11 +55,6 @@ pub(in crate::kv) enum KeptValue<'a> {
         value: &'a Value,
         length: usize,
     },
-    /// A buffer when it had this length. An append changes the buffer only after that.
-    Buffer {
-        id: BufferId,
-        length: usize,
-    },
     /// The beginning of the new value, which was appended to this one.
     Beginning,
 }
@@ -72,18 +66,38 @@ const RESCHEDULED: u8 = 3;
 
 const COPIED: u8 = 0;
 const SHARED: u8 = 1;
-const BUFFER: u8 = 2;
-const BEGINNING: u8 = 3;
+const BEGINNING: u8 = 2;
+
+fn put_shared(out: &mut Vec<u8>, place: usize, length: usize) {
+    put_u8(out, SHARED);
+    put_u32(out, place as u32);
+    put_u32(out, length as u32);
+}
 
 impl<'a> KeptValue<'a> {
     pub fn of(value: &'a Value) -> Self {
-        match value.buffer() {
-            Some(id) => KeptValue::Buffer { id, length: value.len() },
-            None => KeptValue::Shared { value, length: value.len() },
+        KeptValue::Shared { value, length: value.len() }
+    }
+
+    pub fn len(self) -> usize {
+        match self {
+            KeptValue::Copied(value) => value.len(),
+            KeptValue::Shared { length, .. } => length,
+            KeptValue::Beginning => 0,
         }
     }
 
-    fn copying_below(self, bytes: usize) -> Self {
+    #[inline]
+    pub fn rope(self) -> Option<&'a Value> {
+        if let KeptValue::Shared { value, .. } = self {
+            value.is_rope().then_some(value)
+        } else {
+            None
+        }
+    }
+
+    #[inline]
+    pub fn copying_below(self, bytes: usize) -> Self {
         match self {
             KeptValue::Shared { value, length } if length < bytes => {
                 KeptValue::Copied(&value[..length])
@@ -96,8 +110,12 @@ impl<'a> KeptValue<'a> {
         if let KeptValue::Copied(value) = self { value.len() } else { 0 }
     }
 
+    /// Versions of a rope share most of their bytes, so [`KeptChange::rope_bytes`] counts those.
     fn shared_bytes(&self) -> usize {
-        if let KeptValue::Shared { length, .. } = self { *length } else { 0 }
+        match self {
+            KeptValue::Shared { value, length } if !value.is_rope() => *length,
+            _ => 0,
+        }
     }
 
     /// Shared values go to `shared`, and the record only has their places there.
@@ -109,15 +127,8 @@ impl<'a> KeptValue<'a> {
                 out.extend_from_slice(value);
             }
             KeptValue::Shared { value, length } => {
-                put_u8(out, SHARED);
-                put_u32(out, shared.len() as u32);
-                put_u32(out, length as u32);
+                put_shared(out, shared.len(), length);
                 shared.push(value.clone());
-            }
-            KeptValue::Buffer { id, length } => {
-                put_u8(out, BUFFER);
-                put_u64(out, id);
-                put_u64(out, length as u64);
             }
             KeptValue::Beginning => put_u8(out, BEGINNING),
         }
@@ -131,18 +142,16 @@ impl<'a> KeptValue<'a> {
                 let value = value.ok_or(Malformed("place of a value"))?;
                 KeptValue::Shared { value, length: reader.u32("length")? as usize }
             }
-            BUFFER => {
-                let id = reader.u64("buffer")?;
-                KeptValue::Buffer { id, length: reader.u64("length")? as usize }
-            }
             _ => KeptValue::Beginning,
         })
     }
 }
 
 impl<'a> KeptItem<'a> {
-    pub fn of(item: &'a Item, counted_since: Option<Index>) -> Self {
-        KeptItem { stat: item.stat(counted_since), value: KeptValue::of(&item.value) }
+    #[inline(always)]
+    pub fn of(record: KeyRecord<'a>, counted_since: Option<Index>) -> Self {
+        let value = record.shared_value().map_or_else(KeptValue::Copied, KeptValue::of);
+        KeptItem { stat: record.stat(counted_since), value }
     }
 
     fn encode(&self, out: &mut Vec<u8>, shared: &mut Vec<Value>) {
@@ -192,22 +201,46 @@ impl<'a> KeptChange<'a> {
     }
 
     /// The memory that the change keeps alive, and the length of the value that it only borrows. A value
-    /// counts once, with the change that removes it from the store. Buffers count by themselves;
-    /// `newest_buffer` is the newest one that existed before the change.
-    pub fn owned_and_borrowed_bytes(&self, newest_buffer: BufferId) -> (usize, usize) {
+    /// counts once, with the change that removes it from the store.
+    pub fn owned_and_borrowed_bytes(&self) -> (usize, usize) {
         let [new, old] = self.values().map(|value| value.map_or(0, |value| value.shared_bytes()));
         let overhead = SHARING_BYTES * (usize::from(new > 0) + usize::from(old > 0));
         let (owned, borrowed) = match (self.before, self.effect) {
             (_, Effect::Rescheduled { .. }) => (0, old),
-            // An append to a buffer leaves nothing behind. Any other append has made a copy.
+            // An append to a rope leaves nothing behind. Any other append has made a copy.
             (Some(KeptItem { stat, value: KeptValue::Beginning }), Effect::Set { value, .. }) => {
-                let is_in_place =
-                    matches!(value, KeptValue::Buffer { id, .. } if id <= newest_buffer);
-                (if is_in_place { 0 } else { stat.value_bytes as usize }, new)
+                (if value.rope().is_some() { 0 } else { stat.value_bytes as usize }, new)
             }
             _ => (old, new),
         };
         (owned + overhead, borrowed)
+    }
+
+    /// What only the history keeps alive of a rope that the change has replaced.
+    #[inline]
+    pub fn rope_bytes(&self) -> usize {
+        let Some(old) = self.before.and_then(|before| before.value.rope()) else { return 0 };
+        match self.effect {
+            Effect::Rescheduled { .. } => SHARING_BYTES,
+            Effect::Set { value: KeptValue::Shared { value, .. }, .. } => old.bytes_beside(value),
+            _ => old.heap_bytes(),
+        }
+    }
+
+    /// The same change with empty values in place of ropes, unless the reader wants its key.
+    #[inline]
+    pub fn without_ropes_unless(mut self, is_wanted: impl FnOnce(&[u8]) -> bool) -> Self {
+        if self.values().iter().flatten().any(|value| value.rope().is_some())
+            && !is_wanted(self.key)
+        {
+            if let Some(before) = &mut self.before {
+                before.value = KeptValue::Copied(b"");
+            }
+            if let Effect::Set { value, .. } = &mut self.effect {
+                *value = KeptValue::Copied(b"");
+            }
+        }
+        self
     }
 
     /// The most bytes of its record.
@@ -239,7 +272,14 @@ impl<'a> KeptChange<'a> {
             before.encode(out, shared);
         }
         if let Effect::Set { value, .. } = &self.effect {
-            value.encode(out, shared);
+            // Appends to a rope share one place; see `History::lengthen`.
+            let is_append =
+                |_: &_| matches!(self.before, Some(KeptItem { value: KeptValue::Beginning, .. }));
+            let place_of = |rope| shared.iter().rposition(|other| other.is_same_rope(rope));
+            match value.rope().filter(is_append).and_then(place_of) {
+                Some(place) => put_shared(out, place, value.len()),
+                None => value.encode(out, shared),
+            }
         }
     }
 

@@ -5,19 +5,18 @@
 use super::collections::{CollectionChange, CollectionChanges, CollectionEffect};
 use super::index::KeyIndex;
 use super::page::{Address, ChangeId, HistoryPage, KeptAt, SharedAt};
-use super::record::{Effect, KeptChange, KeptValue, LONG_SHARED_BYTES_MIN, SHARED_BYTES_MIN};
+use super::record::{Effect, KeptChange, LONG_SHARED_BYTES_MIN, SHARED_BYTES_MIN};
 use super::retention::{HISTORY_BYTES_MAX, HistoryLimits, Hold, Retention};
 use crate::kv::Value;
-use crate::kv::value::BufferId;
 use crate::raft::Index;
 use std::cell::Cell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 
 /// Changes are forgotten in pages of this size, in bytes. A longer change has a page of its own.
 const PAGE_BYTES: usize = 16 * 1024;
 
-/// The most bytes of long values and of buffers per page. With more, a new page begins. So they too are
+/// The most bytes of long values per page. With more, a new page begins. So they too are
 /// forgotten in small parts.
 const PAGE_VALUE_BYTES: usize = 256 * 1024;
 
@@ -55,9 +54,8 @@ pub struct History {
     pub(super) indexed: Address,
     /// A reader has searched much of a short history, which has no index of its own accord.
     pub(super) index_is_wanted: Cell<bool>,
-    buffers: KeptBuffers,
     collections: CollectionChanges,
-    /// Bytes of long values and buffers since the last page began.
+    /// Bytes of long values since the last page began.
     page_value_bytes: usize,
     /// Histories that this one has replaced, until their memory is freed.
     replaced: Vec<History>,
@@ -81,28 +79,10 @@ impl Default for History {
             index: KeyIndex::default(),
             indexed: Address::default(),
             index_is_wanted: Cell::new(false),
-            buffers: KeptBuffers::default(),
             collections: CollectionChanges::default(),
             page_value_bytes: 0,
             replaced: Vec::new(),
         }
-    }
-}
-
-/// Buffers that are no longer in the store.
-#[derive(Default)]
-struct KeptBuffers {
-    by_id: BTreeMap<BufferId, Value>,
-    /// The entry that removed each of them, in order.
-    by_age: VecDeque<(Index, BufferId)>,
-    bytes: usize,
-    /// The newest buffer that a change names.
-    newest: BufferId,
-}
-
-impl KeptBuffers {
-    fn forget(&mut self, id: BufferId) {
-        self.bytes -= self.by_id.remove(&id).map_or(0, |value| value.len());
     }
 }
 
@@ -146,7 +126,7 @@ impl History {
 
     /// Memory of what is kept, in bytes. The store shares some of it.
     pub fn bytes(&self) -> usize {
-        self.bytes + self.buffers.bytes + self.index.bytes()
+        self.bytes + self.index.bytes()
     }
 
     /// Whether etcd's API is in use.
@@ -215,11 +195,6 @@ impl History {
     /// The changes of this index and later ones that are there.
     pub(in crate::kv) fn since(&self, from: Index) -> impl Iterator<Item = KeptAt<'_>> {
         self.changes_at(ChangeId::first_of(from))
-    }
-
-    /// A buffer that is no longer in the store.
-    pub(in crate::kv) fn kept_buffer(&self, id: BufferId) -> Option<&Value> {
-        self.buffers.by_id.get(&id)
     }
 }
 
@@ -291,9 +266,10 @@ impl History {
         let (bytes_before, is_long) = (self.bytes(), self.is_long());
         let change = change.copying_below(self.shared_bytes_min());
         let (shared_bytes, borrowed_bytes) = match is_long {
-            true => change.owned_and_borrowed_bytes(self.buffers.newest),
+            true => change.owned_and_borrowed_bytes(),
             false => (change.shared_bytes(), 0),
         };
+        let shared_bytes = shared_bytes + change.rope_bytes();
         self.make_room(change.record_bytes(), shared_bytes);
         let page = self.pages.back_mut().expect("there is room for it");
         change.encode(self.current.index, &mut page.bytes, &mut page.shared);
@@ -303,12 +279,8 @@ impl History {
         self.current = self.current.next();
         self.bytes += shared_bytes;
         self.page_value_bytes += shared_bytes;
-        match change.effect {
-            Effect::Set { value: KeptValue::Buffer { id, .. }, .. } => {
-                self.buffers.newest = self.buffers.newest.max(id);
-            }
-            Effect::Flushed => self.note_flush(),
-            _ => {}
+        if let Effect::Flushed = change.effect {
+            self.note_flush();
         }
         if is_long || self.index_is_wanted.get() {
             // One more than was added, so that an index that is behind catches up.
@@ -360,14 +332,25 @@ impl History {
         self.mark.shared_bytes += std::mem::take(&mut self.mark.borrowed_bytes);
     }
 
-    /// The current entry removes a buffer from the store. Readers of earlier changes still need it.
-    pub(in crate::kv) fn keep_buffer(&mut self, value: &Value) {
-        let Some(id) = value.buffer().filter(|_| self.is_recording()) else { return };
-        self.buffers.bytes += value.len();
-        self.page_value_bytes += value.len();
-        self.retention.burst_bytes += value.len();
-        self.buffers.by_id.insert(id, value.clone());
-        self.buffers.by_age.push_back((self.current.index, id));
+    /// Counts blocks of ropes that leave the store, and that the changes so far may keep alive.
+    pub(in crate::kv) fn count_retained(&mut self, bytes: usize) {
+        if let Some(page) = self.pages.back_mut() {
+            page.shared_bytes += bytes;
+            self.bytes += bytes;
+            self.page_value_bytes += bytes;
+            self.retention.burst_bytes += bytes;
+        }
+    }
+
+    /// An append has made the rope `new` of `old`. A change names only the first bytes of its value, so
+    /// those in the last page can do with the new version. A run of appends then keeps no old one.
+    pub(in crate::kv) fn lengthen(&mut self, old: &Value, new: &Value) {
+        let mut shared = self.pages.back_mut().into_iter().flat_map(|page| &mut page.shared);
+        match shared.rfind(|value| value.is_same_rope(old)) {
+            Some(value) => *value = new.clone(),
+            None if old.is_rope() => self.count_retained(old.bytes_beside(new)),
+            None => {}
+        }
     }
 
     /// Makes sure that the last page has space for `bytes` more, and for long values of this length.
@@ -414,12 +397,6 @@ impl History {
             page.borrowed_bytes = self.mark.borrowed_bytes;
         }
         self.indexed = self.indexed.min(self.end());
-        while let Some((index, id)) = self.buffers.by_age.back().copied()
-            && index == self.current.index
-        {
-            self.buffers.by_age.pop_back();
-            self.buffers.forget(id);
-        }
         self.named_since = self.mark.named_since;
         self.first = self.first.min(self.mark.newest + 1);
         (self.current, self.is_unfinished) = (ChangeId::default(), false);
@@ -482,8 +459,7 @@ impl History {
 
     /// Whether the oldest page has to go for the history to fit into `bytes_max`.
     fn exceeds(&self, bytes_max: usize) -> bool {
-        let is_alone = self.pages.len() == 1 && self.buffers.bytes <= bytes_max;
-        self.bytes() > bytes_max && !is_alone
+        self.bytes() > bytes_max && self.pages.len() != 1
     }
 
     /// Frees memory for what was just recorded.
@@ -579,13 +555,6 @@ impl History {
         self.indexed = self.indexed.max(Address { page: self.oldest_page, offset: 0 });
         self.first = self.first.max(page.last + 1);
         self.bytes -= page.counted_bytes();
-        // Only changes up to its removal from the store name a buffer.
-        while let Some((index, id)) = self.buffers.by_age.front().copied()
-            && index < self.first
-        {
-            self.buffers.by_age.pop_front();
-            self.buffers.forget(id);
-        }
         if page.bytes.capacity() == PAGE_BYTES {
             page.bytes.clear();
             self.spare = page.bytes;

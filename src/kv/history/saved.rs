@@ -44,6 +44,10 @@ const PREFIX: u8 = 2;
 /// A block is a page. No configuration allows a change that is as long as this.
 const SAVED_BLOCK_BYTES_MAX: usize = 256 * 1024 * 1024;
 
+/// Each version of a rope takes a block in memory, but its whole length here. The section ends when they
+/// have taken this much.
+const SAVED_ROPE_BYTES_MAX: usize = 16 * 1024 * 1024;
+
 /// Writes the history as it was when a snapshot began.
 #[derive(Debug)]
 pub(in crate::kv) struct HistorySaver {
@@ -60,6 +64,8 @@ pub(in crate::kv) struct HistorySaver {
     page: i64,
     /// How many more bytes the section may take.
     room: usize,
+    /// The length of the old versions of ropes so far.
+    rope_bytes: usize,
 }
 
 impl HistorySaver {
@@ -73,6 +79,7 @@ impl HistorySaver {
             may_omit_values: level >= LEVEL_8,
             page: store.history().end().page,
             room: bytes_max,
+            rope_bytes: 0,
         })
     }
 
@@ -102,6 +109,13 @@ impl HistorySaver {
             if changes.iter().any(|kept| self.would_reveal(kept)) {
                 (self.first, known_from) = (self.compacted + 1, self.compacted + 1);
                 changes.retain(|kept| kept.index >= known_from);
+            }
+            let replacing =
+                changes.iter().map(|kept| kept.change).filter(|it| !keeps_old_value(it));
+            self.rope_bytes +=
+                replacing.filter_map(|it| it.before?.value.rope()).map(Value::len).sum::<usize>();
+            if self.rope_bytes > SAVED_ROPE_BYTES_MAX {
+                self.room = 0;
             }
             if let (0, Some(newest)) = (self.room, changes.last()) {
                 return end(out, newest.index + 1);
@@ -141,7 +155,7 @@ fn keeps_old_value(change: &KeptChange<'_>) -> bool {
 fn put_change(store: &Store, kept: &KeptAt<'_>, is_compacted: bool, out: &mut Vec<u8>) {
     let KeptChange { key, before, effect } = kept.change;
     let (kind, stay, length) = match effect {
-        Effect::Set { stay, value } => (SET, stay, store.kept_bytes(key, value).len() as u32),
+        Effect::Set { stay, value } => (SET, stay, value.len() as u32),
         Effect::Rescheduled { stay } => {
             (RESCHEDULED, stay, before.map_or(0, |before| before.stat.value_bytes))
         }
@@ -163,7 +177,7 @@ fn put_change(store: &Store, kept: &KeptAt<'_>, is_compacted: bool, out: &mut Ve
     match (is_prefix, is_compacted) {
         (true, _) => put_u32(out, stat.value_bytes),
         (false, true) => put_blob(out, b""),
-        (false, false) => put_blob(out, store.kept_bytes(key, value)),
+        (false, false) => put_blob(out, store.kept_bytes(value)),
     }
 }
 
@@ -267,6 +281,17 @@ impl HistoryLoader {
         let first = ChangeId { index: changes[changes.len() - 1].index, nth };
         let mut page = HistoryPage { first, last: changes[0].index, ..HistoryPage::default() };
         changes.iter().rev().for_each(|change| change.put(&mut page));
+        // The store does not share a value that lies in its record.
+        let present = changes
+            .iter()
+            .filter_map(|it| store.string(it.key).filter(|now| now.modified() == it.index));
+        let copies = present.filter_map(|record| Some(record.shared_value().err()?.len()));
+        let copied_bytes = copies
+            .filter(|bytes| *bytes >= LONG_SHARED_BYTES_MIN)
+            .sum::<usize>()
+            .min(page.borrowed_bytes);
+        page.borrowed_bytes -= copied_bytes;
+        page.shared_bytes += copied_bytes;
         page.bytes.shrink_to_fit();
         self.oldest = Some(first);
         if first.index == store.revisions().oldest {
@@ -281,7 +306,7 @@ impl HistoryLoader {
         let anywhere = Address { page: i64::MIN, offset: 0 };
         let Some(oldest) = self.history.index.get(key).and_then(|all| all.first_from(anywhere))
         else {
-            return store.item(key).map(|item| (item.value.clone(), item.value.len()));
+            return store.string(key).map(|record| (record.value(), record.value_bytes()));
         };
         let (_, change) = self.history.change_at(oldest);
         let before = change.before?;
@@ -290,7 +315,7 @@ impl HistoryLoader {
         };
         let value = match value {
             KeptValue::Shared { value, .. } => value.clone(),
-            copied => store.kept_bytes(key, copied).into(),
+            copied => store.kept_bytes(copied).into(),
         };
         Some((value, before.stat.value_bytes as usize))
     }
@@ -359,9 +384,9 @@ impl Loaded<'_> {
         };
         let change =
             KeptChange { key: self.key, before, effect }.copying_below(LONG_SHARED_BYTES_MIN);
-        // Appends share one value here, as if to a buffer.
+        // Appends share one value here, as if to a rope.
         let is_append = matches!(before, Some(KeptItem { value: KeptValue::Beginning, .. }));
-        let (owned, borrowed) = change.owned_and_borrowed_bytes(0);
+        let (owned, borrowed) = change.owned_and_borrowed_bytes();
         page.shared_bytes += if is_append { size_of::<Value>() } else { owned };
         page.borrowed_bytes += borrowed;
         change.encode(self.index, &mut page.bytes, &mut page.shared);

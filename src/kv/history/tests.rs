@@ -119,7 +119,7 @@ proptest! {
             }
             let store = running.store();
             let present = store.items((Bound::Unbounded, Bound::Unbounded));
-            let present = present.map(|(key, item)| encoded(KeyValue::of(key, item, Some(0))));
+            let present = present.map(|record| encoded(KeyValue::of(store, record, Some(0))));
             states.insert(store.revision(), present.collect::<Vec<_>>());
         }
         prop_assert_eq!(events(loading.store(), 2), events(running.store(), 2));
@@ -249,7 +249,7 @@ fn a_watch_does_not_continue_a_revision_whose_old_values_a_snapshot_has_taken_aw
         compact(&mut leader, revision);
         let mut installed = load(&snapshot(&mut leader, usize::MAX), LIMITS);
         installed.free_slowly(follower);
-        let events = installed.store().events_at(super::ChangeId::first_of(revision));
+        let events = installed.store().events_at(super::ChangeId::first_of(revision), |_| true);
         let old_values =
             events.map(|all| all.map(|(_, it)| it.before.is_some()).collect::<Vec<_>>());
         assert_eq!(old_values.ok(), (!has_applied_it).then_some(vec![false]));
@@ -385,6 +385,6 @@ fn the_changes_of_a_large_entry_can_be_read_from_any_of_them() {
     assert_eq!(entries.iter().map(|entry| entry.index).collect::<Vec<_>>(), [large, small]);
     for from in [0, 7, 1024, 1025, 2999, 3000] {
         let set = |nth: u32| (nth, ChangeRef::Set { key: &keys[nth as usize], value: b"v" });
-        assert!(entries[0].numbered_from(from).eq((from..3000).map(set)), "from {from}");
+        assert!(entries[0].numbered_from(from, |_| true).eq((from..3000).map(set)), "from {from}");
     }
 }

@@ -260,7 +260,7 @@ impl Store {
         if self.leases.get(id).is_none() {
             return Err(Refusal::UnknownLease);
         }
-        let has_it = self.item(key).is_some_and(|item| item.stay.lease() == Some(id));
+        let has_it = self.lease_of(key) == Some(id);
         if !has_it && !self.has_large_leases() && self.leased_keys(id) >= LEASE_KEYS_MAX {
             return Err(Refusal::LeaseIsFull);
         }

@@ -14,9 +14,9 @@
 //! ```
 
 use crate::kv::blobs::FIELD_BYTES_MAX;
-use crate::kv::collections::{Collection, CollectionSaver, Collections, Layout, Slot};
+use crate::kv::collections::{Collection, Layout, Slot};
 use crate::kv::redis::{DATABASES, Db};
-use crate::kv::units::{BYTES_PER_WORK, OP_WORK};
+use crate::kv::units::{BYTES_PER_WORK, EXPIRY_BYTES, OP_WORK};
 use crate::kv::{Data, EventClass, ITEM_BYTES, Stay, Store, Stored};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
@@ -117,8 +117,10 @@ impl<'a> Record<'a> {
     /// The most bytes that it adds to the store. Its encoding is shorter.
     pub fn growth_bytes(&self) -> usize {
         match *self {
-            Record::String(destination, value) => ITEM_BYTES + destination.key.len() + value.len(),
-            Record::End(destination) => ITEM_BYTES + destination.key.len(),
+            Record::String(destination, value) => {
+                ITEM_BYTES + EXPIRY_BYTES + destination.key.len() + value.len()
+            }
+            Record::End(destination) => ITEM_BYTES + EXPIRY_BYTES + destination.key.len(),
             Record::Element(key, value) => ELEMENT_BYTES + key.len() + value.len(),
             Record::More(bytes) => ELEMENT_BYTES + bytes.len(),
             Record::Begin(_) => ELEMENT_BYTES,
@@ -134,16 +136,14 @@ pub(in crate::kv) struct Intake {
     /// The number of the last step that was applied.
     pub sequence: u64,
     /// The collection that has begun and not ended, if any, under the empty key.
-    pub unfinished: Collections,
-    /// Like `unfinished`, but in the snapshot that is being taken.
-    pub frozen: Option<CollectionSaver>,
+    pub unfinished: Option<Slot>,
 }
 
 impl Store {
     /// Drops what an earlier sequence has left. With the id 0, no other one begins.
     pub(super) fn reset_intake(&mut self, id: u64) {
         (self.intake.id, self.intake.sequence) = (id, 0);
-        if let Some(unfinished) = self.intake.unfinished.remove(b"") {
+        if let Some(unfinished) = self.intake.unfinished.take().map(|slot| slot.collection) {
             self.discard_collection(unfinished);
         }
     }
@@ -159,12 +159,12 @@ impl Store {
             return self.intake.id == id && sequence <= self.intake.sequence;
         }
         self.intake.sequence = sequence;
-        let mut unfinished = self.intake.unfinished.remove(b"");
+        let mut unfinished = self.intake.unfinished.take().map(|slot| slot.collection);
         let is_valid =
             records.iter().all(|record| self.take_record(*record, &mut unfinished, overwrites, at));
         if let Some(collection) = unfinished {
             let slot = Slot { key: b""[..].into(), collection, modified: at, expires_at: 0 };
-            self.intake.unfinished.put(slot);
+            self.intake.unfinished = Some(slot);
         }
         if !is_valid {
             self.reset_intake(0);

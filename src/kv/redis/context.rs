@@ -412,6 +412,11 @@ impl Context {
         self.search_work.set(self.search_work.get() + PART_BYTES as u64 / BYTES_PER_WORK);
     }
 
+    /// Work that only some nodes have to do, so it too only decides when the command pauses.
+    pub fn note_hashed(&self, bytes: usize) {
+        self.search_work.set(self.search_work.get() + bytes as u64 / BYTES_PER_WORK);
+    }
+
     /// Bytes that are RESP already.
     #[inline(never)]
     pub fn raw(&self, bytes: &[u8]) -> Replied {

@@ -16,6 +16,8 @@ use crate::util::resp::Version;
 /// How many sources of a command count for the estimate of its result.
 const SOURCES_MAX: usize = 64;
 
+/// What a command may add besides its key and its words: an expiry time, and the head of a collection.
+const COMMAND_GROWTH_BYTES: usize = 216;
 /// An argument becomes at most one element of a tree, which takes so much besides its bytes.
 const ELEMENT_BYTES: usize = 80;
 
@@ -168,10 +170,7 @@ impl<'a> Invocation<'a> {
     /// An estimate of what it adds to the store, in bytes. A source that does not exist yet counts as
     /// `missing_bytes`.
     pub(in crate::kv) fn growth_bytes(&self, store: Option<&Store>, missing_bytes: usize) -> usize {
-        let bytes_of = |key| {
-            let of_collection = || store?.collection(key).map(|slot| slot.memory_bytes());
-            store?.value_bytes(key).or_else(of_collection)
-        };
+        let bytes_of = |key| store?.record(key).map(|record| record.value_bytes());
         let copies = |skipped, count| {
             let sources = || self.arguments().skip(skipped).take(count).map(bytes_of);
             let missing_bytes = if sources().any(|it| it.is_none()) { missing_bytes } else { 0 };
@@ -187,7 +186,7 @@ impl<'a> Invocation<'a> {
                 bytes(self).saturating_sub(replaced.unwrap_or(0))
             }
         };
-        ITEM_BYTES + self.words.len() + made
+        ITEM_BYTES + COMMAND_GROWTH_BYTES + self.words.len() + made
     }
 
     /// Any argument may be a key. Removing a due key that the command does not use does no harm.

@@ -1,11 +1,13 @@
 //! `SCAN` and `KEYS`. Their replies are the same in both versions of RESP.
 
 use super::{Db, Reading, Sees};
-use crate::kv::collections::Scanned;
 use crate::kv::collections::Type;
-use crate::kv::store::Names;
-use crate::kv::{Budget, Failure, FailureCode, Key, RANGE_WORK_MAX, Range, ReadOp, Store, glob};
+use crate::kv::store::Scanned;
+use crate::kv::table::{Pin, PinKind};
+use crate::kv::{Budget, Failure, FailureCode, RANGE_WORK_MAX, Range, ReadOp, Store, glob, merged};
+use crate::raft::Index;
 use crate::util::resp::{put_array, put_bulk};
+use std::ops::Bound;
 
 /// The steps ([`RANGE_WORK_MAX`]) of finding a key by its hash, which leads all over the memory.
 const HASHED_KEY_STEPS: usize = 256;
@@ -15,6 +17,11 @@ const BULK_BYTES: usize = 16;
 fn too_large(what: &str) -> Failure {
     let message = format!("{what}; nothing was read");
     Failure { code: FailureCode::TooLarge, message, leader: None }
+}
+
+fn state_is_gone() -> Failure {
+    let message = "the node has dropped its state; nothing was read, try again".to_owned();
+    Failure { code: FailureCode::Overloaded, message, leader: None }
 }
 
 impl Range {
@@ -97,8 +104,8 @@ impl Range {
 /// A `KEYS` that has begun. It lists the keys of that moment, over as many turns as that takes.
 #[derive(Debug)]
 pub(crate) struct Listing {
-    pub(in crate::kv) names: Names,
-    /// Its start moves on.
+    /// Of the strings and the collections, if the database was ever used.
+    pins: Vec<Pin>,
     range: Range,
     reply: Vec<u8>,
     count: usize,
@@ -106,22 +113,52 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    pub fn new(store: &Store, (db, range): (Db, &Range), bytes_max: usize) -> Self {
-        let names = store.database(db).map(Store::names).unwrap_or_default();
-        Listing { names, range: range.clone(), reply: Vec::new(), count: 0, bytes_max }
+    /// No key of the store is newer than `revision`.
+    pub fn new(
+        store: &mut Store,
+        (db, range): (Db, &Range),
+        revision: Index,
+        bytes_max: usize,
+    ) -> Self {
+        let mut pins = Vec::new();
+        if store.database(db).is_some() && range.contains(&range.start) {
+            let bounds = (
+                Bound::Included(&*range.start),
+                range.end.as_deref().map_or(Bound::Unbounded, Bound::Excluded),
+            );
+            let Store { strings, collections, .. } = store.database_mut(db);
+            pins.extend(
+                [strings, collections].map(|table| table.pin(bounds, PinKind::Firm(revision))),
+            );
+        }
+        Listing { pins, range: range.clone(), reply: Vec::new(), count: 0, bytes_max }
     }
 
     /// Goes on until `steps` has risen to `steps_max`. Returns the reply once it is complete.
     pub fn resume(
         &mut self,
+        store: &Store,
         steps: &mut usize,
         steps_max: usize,
     ) -> Result<Option<Vec<u8>>, Failure> {
-        let mut next: Option<Key> = None;
-        for key in self.names.range(&self.range.start, self.range.end.as_deref()) {
-            if *steps >= steps_max {
-                next = Some(key.clone());
+        let keys_of = |nth: usize| {
+            let keys = self
+                .pins
+                .get(nth)
+                .map(|pin| store.table_of(pin).map(|it| it.pinned(pin)).ok_or_else(state_is_gone));
+            keys.transpose().map(|keys| keys.into_iter().flatten())
+        };
+        let (mut last, mut is_paused) = (None, false);
+        for (key, record) in merged(keys_of(0)?, keys_of(1)?, |one, other| one.0 < other.0) {
+            // A key that has changed its type comes from both tables.
+            if *steps >= steps_max && last != Some(key) {
+                is_paused = true;
                 break;
+            }
+            last = Some(key);
+            // In a transaction, steps decide a result, and the keys that other readers keep are local.
+            if record.is_none() {
+                continue;
             }
             *steps += Range::KEY_STEPS + key.len();
             if self.range.matches(key, steps)? {
@@ -134,8 +171,10 @@ impl Listing {
                 format!("the answer would be longer than {} bytes: use SCAN", self.bytes_max);
             return Err(too_large(&what));
         }
-        if let Some(next) = next {
-            self.range.start = next.share();
+        if is_paused {
+            for (pin, key) in self.pins.iter().zip([last; 2].into_iter().flatten()) {
+                pin.advance_past(key);
+            }
             return Ok(None);
         }
         let mut head = Vec::new();

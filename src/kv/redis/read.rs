@@ -183,10 +183,9 @@ impl ReadOp {
             }
             ReadOp::RandomKey => {
                 let rank = xxh3_64(&(!number).to_be_bytes()) as usize % store.key_count().max(1);
-                let of_collection = store.collections().iter(rank..rank + 1).next();
-                let of_string = || store.key_at(rank - store.collections().len());
-                let key = of_collection.map(|slot| &slot.key).or_else(of_string);
-                Ok(Found::Values(vec![key.map(|key| Value::from(key.share()))]))
+                let of_string = || store.strings().at(rank - store.collections().len());
+                let record = store.collections().at(rank).or_else(of_string);
+                Ok(Found::Values(vec![record.map(|record| Value::from(record.key))]))
             }
             op => op.carry_out(store, budget, number, now),
         }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::kv::collections::Collection;
 use crate::kv::store::{Data, Stored};
-use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, Key, Store};
+use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, Key, LEVEL_9, Store};
 use crate::raft::Index;
 use crate::util::resp::error_reply;
 use std::cell::{Cell, RefCell};
@@ -21,6 +21,9 @@ pub(crate) const WOULD_WRITE: &str = "WOULDWRITE the command would change a key;
 /// From this length on, a reply gets its memory at once, up to the second.
 const LONG_REPLY_BYTES: usize = 1024 * 1024;
 const RESERVED_REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// See [`Run::count_copy`]. Part of the log's format from level 9 on.
+const UNCOUNTED_COPIES: u64 = 256;
 
 /// Where a command finds its keys. An error ends the command, and is its reply.
 pub(crate) trait Keyspace {
@@ -311,7 +314,7 @@ impl Run {
                 let mut mailbox = self.context.mailbox.borrow_mut();
                 let Some((db, from)) = mailbox.wanted_from.take() else { return Ok(Poll::Pending) };
                 let first =
-                    |store: &Store| Some(store.keys_of_all_types(&from, None).next()?.0.clone());
+                    |store: &Store| Some(store.keys_of_all_types(&from, None).next()?.0.into());
                 mailbox.found_key = Some(keyspace.to_search(db)?.and_then(first));
                 continue;
             };
@@ -336,6 +339,9 @@ impl Run {
             Data::String(value) => value.len(),
             Data::Collection(collection) => collection.memory_bytes(),
         });
+        if let Some(stored) = &stored {
+            self.count_copy(&stored.data);
+        }
         // The key may be deleted before a read ends, and then this is the last reference.
         if let Some(Stored { data: Data::Collection(collection), .. }) = &stored
             && keyspace.is_read_only()
@@ -359,18 +365,38 @@ impl Run {
         let at = if keeps_version { store.modified(&key) } else { at };
         self.has_written = true;
         match change {
-            Change::Set(Stored { data: Data::String(value), stay })
-                if store.rewrite(&key, &value, stay, at) =>
-            {
-                self.rewritten_bytes += value.len();
-            }
-            Change::Set(stored) => store.set_stored(&key, stored, at),
+            Change::Set(stored) => self.set(store, &key, stored, at),
             Change::Place(stored) | Change::Amend(stored) => store.place_stored(&key, stored, at),
             Change::Delete => drop(store.remove_key(&key, at)),
             Change::Return(collection) => store.take_back(&key, collection),
             Change::Event(class, name) => store.note_event(class, name, &key),
         }
         Ok(())
+    }
+
+    fn set(&mut self, store: &mut Store, key: &[u8], stored: Stored, at: Index) {
+        if let Data::String(value) = &stored.data
+            && let Some(is_all_copied) = store.rewrite(key, value, stored.stay, at)
+        {
+            // From level 9 on, a partial write has built, and may free, only what it has touched.
+            let built_bytes = self.context.built_bytes.get();
+            if self.context.agreed_level < LEVEL_9 || built_bytes >= value.len() {
+                self.rewritten_bytes += value.len();
+            } else if is_all_copied {
+                self.rewritten_bytes += built_bytes;
+            }
+        } else {
+            store.set_stored(key, stored, at);
+        }
+    }
+
+    /// What a key's record holds is copied for the command, which matters if it names very many keys.
+    fn count_copy(&self, data: &Data) {
+        if self.lookups.0 > UNCOUNTED_COPIES
+            && (self.context.is_read || self.context.agreed_level >= LEVEL_9)
+        {
+            self.context.build(data.bytes().min(crate::kv::BUFFER_BYTES_MIN));
+        }
     }
 
     /// Ends it. Returns the collections that it has held, which may take long to free.

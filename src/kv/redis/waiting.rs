@@ -43,7 +43,9 @@ pub(crate) enum Supply {
 impl Source {
     pub fn supply(&self, store: &Store, db: Db, key: &[u8]) -> Supply {
         let found = store.database(db).and_then(|store| store.collection(key));
-        let of = |wanted| found.map(|slot| &slot.collection).filter(|it| it.key_type() == wanted);
+        let of = |wanted| {
+            found.as_ref().map(|slot| &slot.collection).filter(|it| it.key_type() == wanted)
+        };
         let elements = |wanted| Supply::Elements(of(wanted).map_or(0, Collection::cardinality));
         match self {
             Source::List => elements(Type::List),

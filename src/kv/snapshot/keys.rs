@@ -4,15 +4,15 @@
 //! [`super::Loader`], it cannot notice a name that is both a string and a collection.
 
 use super::returns::Returns;
-use super::{HEAD_BYTES_MAX, Head, Incomplete, next_item, read_head};
+use super::{HEAD_BYTES_MAX, Head, Incomplete, NextItem, next_item, read_head};
 use crate::kv::blobs::next_field;
-use crate::kv::collections::{CollectionLoader, Collections, Digests, Slot};
+use crate::kv::collections::{CollectionLoader, Digests, Slot};
 use crate::kv::history::HistoryLoader;
 use crate::kv::level::members_count_versions;
 use crate::kv::redis::DATABASES;
 use crate::kv::store::databases::digests_of_database;
 use crate::kv::{
-    Data, EntryMoment, Functions, Key, KeyStat, LARGE_LEVEL, Leases, Protected, Store, Users,
+    Data, EntryMoment, Functions, Item, Key, KeyStat, LARGE_LEVEL, Leases, Protected, Store, Users,
 };
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader};
@@ -209,23 +209,24 @@ impl KeyStream {
         }
         let (saved, digest) = if kind == SectionKind::Strings {
             let has_versions = db == 0 && members_count_versions(&head.membership);
-            let Some((key, item, after)) = next_item(rest, has_versions)? else { return Ok(false) };
+            let Some(NextItem { key, value, meta, after }) = next_item(rest, has_versions)? else {
+                return Ok(false);
+            };
+            let item = Item::with_meta(key, value.into(), meta);
             let ttl_of = |id| head.leases.get(id).ok_or(Malformed("snapshot: lease of a key"));
             let lease_ms = item.stay.lease().map(ttl_of).transpose()?.map(|lease| lease.ttl_ms);
             if item.modified > head.figures.applied_revision() {
                 return Err(Malformed("snapshot: index of a key"));
             }
             *rest = after;
-            let digest = Digests { unordered: item.digest(), of_order: 0 };
+            let digest = item.digests();
             let expires_at = item.expires_at();
             let stat = Some(item.stat(has_versions.then_some(0)));
             let data = Data::String(item.value);
             (SavedKey { db, key: key.into(), data, expires_at, lease_ms, stat }, digest)
         } else {
-            let mut one = Collections::default();
-            self.collections.feed(rest, &mut one, 1)?;
-            let Some(slot) = one.iter(0..1).next() else { return Ok(false) };
-            (SavedKey::of_slot(db, slot), one.digests())
+            let Some(slot) = self.collections.feed(rest)? else { return Ok(false) };
+            (SavedKey::of_slot(db, &slot), slot.digests())
         };
         section.left -= 1;
         if self.last.replace(saved.key.clone()).is_some_and(|last| *last >= *saved.key) {
@@ -248,7 +249,7 @@ impl KeyStream {
         if !self.unread.is_empty() || !self.sections.is_empty() {
             return Err(Malformed("snapshot: number of keys"));
         }
-        if self.read.digests().unordered != figures.digest {
+        if self.read.digests().old != figures.digest {
             return Err(Malformed("snapshot: digest"));
         }
         let revision = figures.applied_revision();

@@ -1,14 +1,13 @@
-//! The keys of one moment, one by one, while the store keeps changing. Nothing is copied at first: the
-//! collections share their trees with the store, and a view keeps the old strings.
+//! The keys of one moment, one by one, while the store keeps changing. Nothing is copied at first, because
+//! each table has a pin.
 
 use super::keys::SavedKey;
 use super::returns::Returns;
-use crate::kv::collections::{Collection, Collections};
+use crate::kv::collections::{Collection, Type};
 use crate::kv::redis::Db;
-use crate::kv::store::View;
-use crate::kv::{Data, EntryMoment, Key, Machine, Store};
-use std::collections::BTreeSet;
-use std::ops::Bound;
+use crate::kv::table::{ALL_KEYS, Pin, PinKind};
+use crate::kv::{EntryMoment, Key, Machine, Store};
+use std::collections::{BTreeSet, VecDeque};
 
 /// All keys of a database were replaced at once, or too many old strings had to be kept.
 #[derive(Debug)]
@@ -16,15 +15,13 @@ pub(crate) struct MomentIsLost;
 
 #[derive(Default)]
 pub(crate) struct KeysOfMoment {
-    /// From database 0 on.
-    databases: Vec<(Collections, View)>,
+    /// The tables that are not read yet, with their databases.
+    tables: VecDeque<(Db, Pin)>,
+    /// Further pins of the collections, for a pass before that.
+    surveyed: Vec<Pin>,
     /// The collections to which held jobs have returned. They replace those of the same names.
     returned: Vec<SavedKey>,
     replaced: BTreeSet<(Db, Key)>,
-    db: usize,
-    /// In that database: the next collection, and the last string.
-    rank: usize,
-    last: Option<Key>,
 }
 
 impl KeysOfMoment {
@@ -44,71 +41,58 @@ impl KeysOfMoment {
                 ));
             }
         }
-        let count = store.saved_databases().count();
-        let freeze = |db| {
-            let store = store.database_mut(db as Db);
-            (store.collections().clone(), store.open_view((Bound::Unbounded, Bound::Unbounded)))
-        };
-        let databases = (0..count).map(freeze).collect();
-        KeysOfMoment { databases, returned: returns.finish(), replaced, ..Self::default() }
+        let mut keys = KeysOfMoment { returned: returns.finish(), replaced, ..Self::default() };
+        for db in 0..store.saved_databases().count() as Db {
+            let store = store.database_mut(db);
+            keys.surveyed.push(store.collections.pin(ALL_KEYS, PinKind::Firm(at.index)));
+            keys.tables.push_back((db, store.collections.pin(ALL_KEYS, PinKind::Firm(at.index))));
+            keys.tables.push_back((db, store.open_view(ALL_KEYS).pin));
+        }
+        keys
     }
 
-    /// The collections of all databases, without the first so many.
-    pub fn collections_from(&self, mut skipped: usize) -> impl Iterator<Item = &Collection> {
-        self.databases.iter().flat_map(move |(collections, _)| {
-            let first = skipped.min(collections.len());
-            skipped -= first;
-            collections.iter(first..usize::MAX).map(|slot| &slot.collection)
-        })
+    /// Shows up to `count` further collections to `visit`. Returns whether it had shown all before.
+    pub fn survey(
+        &mut self,
+        store: &Store,
+        count: usize,
+        mut visit: impl FnMut(&Collection),
+    ) -> Result<bool, MomentIsLost> {
+        let Some(pin) = self.surveyed.last() else { return Ok(true) };
+        let mut last = None;
+        for (key, record) in store.table_of(pin).ok_or(MomentIsLost)?.pinned(pin).take(count) {
+            if let Some(record) = record {
+                visit(&record.collection());
+            }
+            last = Some(key);
+        }
+        match last {
+            Some(key) => pin.advance_past(key),
+            None => drop(self.surveyed.pop()),
+        }
+        Ok(false)
     }
 
     pub fn is_at_end(&self) -> bool {
-        self.db == self.databases.len() && self.returned.is_empty()
+        self.tables.is_empty() && self.returned.is_empty()
     }
 
     /// Takes one short step. `None`: that step has found no key of the moment.
     pub fn next(&mut self, store: &Store) -> Result<Option<SavedKey>, MomentIsLost> {
-        let Some((collections, view)) = self.databases.get(self.db) else {
-            return Ok(self.returned.pop());
-        };
-        // Only the view of database 0 learns that a snapshot has replaced the whole store.
-        if view.is_lost() || self.databases[0].1.is_lost() {
-            return Err(MomentIsLost);
-        }
-        if let Some(slot) = collections.iter(self.rank..usize::MAX).next() {
-            self.rank += 1;
-            let is_replaced = self.replaced.contains(&(self.db as Db, slot.key.clone()));
-            return Ok((!is_replaced).then(|| SavedKey::of_slot(self.db, slot)));
-        }
-        let store = store.database(self.db as Db).ok_or(MomentIsLost)?;
-        let after = self.last.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let changed = store.changed_under(view, (after, Bound::Unbounded)).next();
-        let present =
-            store.items((after, Bound::Unbounded)).next().map(|(key, it)| (key, Some(it)));
-        // Of two equal keys, this is the first.
-        let Some((key, item)) = changed.into_iter().chain(present).min_by_key(|(key, _)| *key)
+        let Some(&(db, ref pin)) = self.tables.front() else { return Ok(self.returned.pop()) };
+        let Some((key, record)) = store.table_of(pin).ok_or(MomentIsLost)?.pinned(pin).next()
         else {
-            (self.db, self.rank, self.last) = (self.db + 1, 0, None);
+            self.tables.pop_front();
             return Ok(None);
         };
-        self.last = Some(key.clone());
+        pin.advance_past(key);
+        let is_replaced =
+            |of: Type| of != Type::String && self.replaced.contains(&(db, key.into()));
         // A lease that has ended since then has no time left.
         let ttl_of = |id| store.leases().get(id).map_or(0, |lease| lease.ttl_ms);
-        Ok(item.map(|item| SavedKey {
-            lease_ms: item.stay.lease().map(ttl_of),
-            ..SavedKey::new(
-                self.db,
-                key.clone(),
-                Data::String(item.value.clone()),
-                item.expires_at(),
-            )
+        Ok(record.filter(|record| !is_replaced(record.key_type())).map(|record| SavedKey {
+            lease_ms: record.stay().lease().map(ttl_of),
+            ..SavedKey::new(db.into(), key.into(), record.data(), record.stay().expires_at())
         }))
-    }
-
-    pub fn end(self, machine: &mut Machine) {
-        drop(self.returned);
-        for (collections, _) in self.databases {
-            machine.store_to_read().discard_collections(collections);
-        }
     }
 }

@@ -53,7 +53,7 @@ impl Returns {
         self.queues.give_back(&holders, &mut self.store, self.at);
         let of_database = |(db, store): (Db, &Store)| {
             let slots = store.collections().iter(0..usize::MAX);
-            slots.map(|slot| SavedKey::of_slot(db.into(), slot)).collect::<Vec<_>>()
+            slots.map(|record| SavedKey::of_slot(db.into(), &record.slot())).collect::<Vec<_>>()
         };
         self.store.databases().flat_map(of_database).collect()
     }

@@ -1,8 +1,8 @@
 //! Redis's databases. The store of the state machine is database 0, which alone has leases, revisions
 //! and a history. It owns a further store for each of the others, up to the highest one that was used.
 
-use super::Store;
-use crate::kv::collections::Digests;
+use super::{Store, Table};
+use crate::kv::collections::{Digests, SLOT_BYTES, Slot};
 use crate::kv::redis::Db;
 use crate::raft::Index;
 use std::fmt;
@@ -62,10 +62,14 @@ impl Store {
 
     /// How many keys of this database expire, and the mean of their times in milliseconds of Unix time.
     pub(crate) fn expiry_figures(&self) -> (usize, Option<u64>) {
-        let (collections, sum) = self.collections.expiring();
-        let of_strings = u128::from(self.mean_expiry().unwrap_or(0)) * self.expiring() as u128;
-        let keys = collections + self.expiring();
-        (keys, (sum + of_strings).checked_div(keys as u128).map(|mean| mean as u64))
+        let (strings, collections) = (self.strings.totals(), self.collections.totals());
+        let keys = strings.expiring + collections.expiring;
+        (
+            keys,
+            (strings.expiry_sum + collections.expiry_sum)
+                .checked_div(keys as u128)
+                .map(|mean| mean as u64),
+        )
     }
 
     /// How many keys of all types in all databases expire.
@@ -73,10 +77,14 @@ impl Store {
         self.databases().map(|(_, store)| store.expiry_figures().0).sum()
     }
 
-    /// The bytes of their names and values. A collection counts with all its memory.
+    /// The bytes of their names and values. A collection counts with its unpacked size.
     pub(crate) fn total_bytes(&self) -> usize {
-        let bytes = self.databases().map(|(_, it)| it.bytes() + it.collections.memory_bytes());
-        bytes.sum::<usize>() + self.intake.unfinished.memory_bytes()
+        let own = |it: &Store| {
+            it.bytes() + it.collections.totals().bytes + it.collections.len() * SLOT_BYTES
+        };
+        own(self)
+            + self.others.0.iter().map(own).sum::<usize>()
+            + self.intake.unfinished.as_ref().map_or(0, Slot::memory_bytes)
     }
 
     /// Whether there is anything besides the strings of database 0, which is all that nodes below
@@ -87,21 +95,40 @@ impl Store {
             || self.others.0.iter().any(|other| other.key_count() > 0)
     }
 
+    /// Memory of all keys and values with their overhead, in bytes. It does not include sessions, the
+    /// history of changes, and old records that a snapshot still needs.
+    #[inline]
+    pub fn stored_bytes(&self) -> usize {
+        let own =
+            |it: &Store| it.strings.totals().stored_bytes + it.collections.totals().stored_bytes;
+        let unfinished =
+            self.intake.unfinished.as_ref().map_or(0, |slot| slot.collection.heap_bytes());
+        own(self) + self.others.0.iter().map(own).sum::<usize>() + unfinished
+    }
+
+    pub(crate) fn digests(&self) -> Digests {
+        self.sum_digests(Table::complete_digests)
+    }
+
     /// An empty database adds nothing, so nodes agree however many they have in memory.
     #[inline]
-    pub(crate) fn digests(&self) -> Digests {
-        let mut digests = self.own_digests();
+    pub(super) fn sum_digests(&self, of_strings: impl Fn(&Table) -> Digests) -> Digests {
+        let own = |store: &Store| {
+            let mut digests = of_strings(&store.strings);
+            digests.add(store.collections.totals().digests);
+            digests
+        };
+        let mut digests = own(self);
         for (db, store) in (1..).zip(&self.others.0).filter(|(_, store)| store.key_count() > 0) {
-            digests.add(digests_of_database(db, store.own_digests()));
+            digests.add(digests_of_database(db, own(store)));
         }
         digests
     }
 
-    #[inline]
-    fn own_digests(&self) -> Digests {
-        let mut digests = self.collections.digests();
-        digests.add(Digests { unordered: self.contents.digest, of_order: 0 });
-        digests
+    /// See [`Table::settle_hashes`].
+    pub(in crate::kv) fn settle_hashes(&mut self) {
+        self.strings.settle_hashes();
+        self.others.0.iter_mut().for_each(Store::settle_hashes);
     }
 
     pub(in crate::kv) fn flush_all(&mut self, at: Index) {
@@ -111,14 +138,16 @@ impl Store {
 
 /// What a database with keys, other than database 0, adds to the digest of the store.
 pub(in crate::kv) fn digests_of_database(db: Db, of_keys: Digests) -> Digests {
-    let unordered = xxh3_64_with_seed(&[db], of_keys.unordered);
-    Digests { unordered, of_order: of_keys.of_order.wrapping_mul(unordered | 1) }
+    Digests {
+        old: xxh3_64_with_seed(&[db], of_keys.old),
+        new: xxh3_64_with_seed(&[db], of_keys.new),
+    }
 }
 
 /// Shows only keys, so equal states look alike.
 impl fmt::Debug for Others {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let filled = (1..).zip(&self.0).filter(|(_, store): &(Db, _)| store.key_count() > 0);
-        f.debug_map().entries(filled.map(|(db, it)| (db, (&it.contents, &it.collections)))).finish()
+        f.debug_map().entries(filled.map(|(db, it)| (db, (&it.strings, &it.collections)))).finish()
     }
 }

@@ -28,8 +28,7 @@ impl Store {
 
     #[inline]
     fn next_own_expiry(&self) -> Option<u64> {
-        let of_strings = self.contents.expiring_keys().next().map(|(at, _)| *at);
-        of_strings.into_iter().chain(self.collections.first_due().map(|(at, _)| at)).min()
+        self.strings.next_due_at().into_iter().chain(self.collections.next_due_at()).min()
     }
 
     /// Whether a key of this name, or one of its fields, is due in any database.
@@ -41,17 +40,14 @@ impl Store {
 
     /// Whether this database has such a key, and it or one of its fields is due.
     pub(crate) fn is_due_here(&self, key: &[u8], now_ms: u64) -> bool {
-        match self.item(key) {
-            Some(item) => item.stay.is_over(now_ms),
-            None => self.collection(key).is_some_and(|slot| slot.is_due(now_ms)),
-        }
+        self.record(key).is_some_and(|record| record.is_due(now_ms))
     }
 
     /// Whether a string of this database from `start` on, and before `end`, may be due.
     pub(crate) fn may_have_due_in(&self, start: &[u8], end: Option<&[u8]>, now_ms: u64) -> bool {
-        let due = self.contents.expiring_keys().take_while(|(at, _)| *at <= now_ms);
+        let due = self.strings.due(now_ms).map(|record| record.key);
         let is_inside = |key: &[u8]| start <= key && end.is_none_or(|end| key < end);
-        due.enumerate().any(|(count, (_, key))| count >= EXAMINED_ITEMS_MAX || is_inside(key))
+        due.enumerate().any(|(count, key)| count >= EXAMINED_ITEMS_MAX || is_inside(key))
     }
 
     /// A scratch whose database `db` has these keys as they will be once nothing is due. `None`: that
@@ -70,13 +66,12 @@ impl Store {
     pub(crate) fn count_due(&self, now_ms: u64, count_max: usize) -> usize {
         let mut count = 0;
         for (_, store) in self.databases() {
-            let strings = store.contents.expiring_keys().take_while(|(at, _)| *at <= now_ms);
-            let collections = store.collections.due_slots(now_ms).map(|slot| {
-                let is_over = (1..=now_ms).contains(&slot.expires_at);
-                if is_over { 1 } else { slot.collection.due_fields(now_ms) }
-            });
-            for items in strings.map(|_| 1).chain(collections) {
-                count += items;
+            for record in store.strings.due(now_ms).chain(store.collections.due(now_ms)) {
+                count += if record.stay().is_over(now_ms) {
+                    1
+                } else {
+                    record.collection().due_fields(now_ms)
+                };
                 if count >= count_max {
                     return count_max;
                 }
@@ -135,9 +130,11 @@ impl Store {
         if let Some(name) = name {
             return self.is_due_here(name, now_ms).then(|| name.into());
         }
-        let of_strings = self.contents.expiring_keys().next().filter(|(at, _)| *at <= now_ms);
-        let of_collections = || self.collections.first_due().filter(|(at, _)| *at <= now_ms);
-        of_strings.map(|(_, key)| key.clone()).or_else(|| Some(of_collections()?.1.into()))
+        self.strings
+            .due(now_ms)
+            .chain(self.collections.due(now_ms))
+            .next()
+            .map(|record| record.key.into())
     }
 
     fn remove_due_fields(&mut self, key: &[u8], left: &mut u32, at: EntryMoment) {

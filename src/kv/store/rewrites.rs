@@ -2,43 +2,61 @@
 //! keeps only its last form, so the transaction needs the memory of two values, and not of one for each
 //! step.
 
-use super::{Store, Value};
+use super::{Item, Meta, Store, Value, whole_bytes};
+use crate::kv::history::SharedAt;
+use crate::kv::rope::BLOCK_BYTES;
 use crate::kv::{BUFFER_BYTES_MIN, Stay};
 use crate::raft::Index;
+
+#[derive(Debug)]
+pub(super) struct Rewritable {
+    shared_at: Option<SharedAt>,
+    rewrites: usize,
+}
 
 impl Store {
     /// A command has just given this value to the key.
     pub(super) fn allow_rewrite(&mut self, key: &[u8], value: &Value) {
-        if value.len() >= BUFFER_BYTES_MIN
-            && let Some(stage) = self.undo.as_mut().and_then(|undo| undo.stages.last_mut())
-        {
-            stage.rewritable.insert(key.into(), self.history.newest_shared());
+        if let Some(undo) = self.undo.as_mut().filter(|_| value.len() >= BUFFER_BYTES_MIN) {
+            let shared_at = self.history.newest_shared();
+            undo.rewritable.insert(key.into(), Rewritable { shared_at, rewrites: 0 });
+        }
+    }
+
+    #[inline]
+    pub(super) fn forbid_rewrite(&mut self, key: &[u8]) {
+        if let Some(undo) = &mut self.undo {
+            undo.rewritable.remove(key);
         }
     }
 
     /// Replaces the value of a key in place, if a command of this transaction has last changed the key,
-    /// and has given it a value of the same length and lifetime. All nodes decide that alike.
+    /// and has given it a value of the same length and lifetime. Then it returns whether the rewrites
+    /// before may have copied each block already. All nodes decide both alike.
     pub(in crate::kv) fn rewrite(
         &mut self,
         key: &[u8],
         value: &Value,
         stay: Stay,
         at: Index,
-    ) -> bool {
-        let stage = self.undo.as_ref().and_then(|undo| undo.stages.last());
-        let Some(&shared_at) = stage.and_then(|stage| stage.rewritable.get(key)) else {
-            return false;
-        };
-        let is_alike =
-            self.item(key).is_some_and(|it| it.value.len() == value.len() && it.stay == stay);
-        if !is_alike || value.is_buffer() {
-            return false;
-        }
-        self.contents.write(key, (value, Some(value)), (at, stay), |_| {});
-        if let Some(shared_at) = shared_at {
+    ) -> Option<bool> {
+        let rewritable = self.undo.as_mut()?.rewritable.get_mut(key)?;
+        let old = self
+            .strings
+            .get(key)
+            .filter(|it| it.value_bytes() == value.len() && it.stay() == stay)?;
+        let meta =
+            Meta::after(Some(old.stat(self.counted_since)), at, stay, self.counted_since.is_some());
+        rewritable.rewrites += 1;
+        let is_all_copied = rewritable.rewrites * BLOCK_BYTES > value.len();
+        if let Some(shared_at) = rewritable.shared_at {
             self.history.replace_shared(shared_at, value);
+            if value.is_rope() && !is_all_copied {
+                self.history.count_retained(old.value().bytes_beside(value));
+            }
         }
-        self.count_work(key.len() + value.len());
-        true
+        self.strings.put_item(key, Item::with_meta(key, value.clone(), meta));
+        self.count_work(key.len() + whole_bytes(value));
+        Some(is_all_copied)
     }
 }

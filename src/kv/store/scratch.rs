@@ -1,8 +1,8 @@
 //! A small state to try out operations on, for scripts.
 
 use super::{Item, Store};
-use crate::kv::Lease;
 use crate::kv::collections::Slot;
+use crate::kv::{BUFFER_BYTES_MIN, Lease};
 use crate::raft::Index;
 
 /// The memory of a scratch that has had more keys is freed.
@@ -21,6 +21,15 @@ pub(crate) enum Held {
 impl Held {
     pub const NOTHING: Held = Held::Item(None);
 
+    /// What a scratch cannot share of it, because it lies in the key's record.
+    pub fn copied_bytes(&self) -> usize {
+        match self {
+            Held::Item(Some(item)) if item.value.len() < BUFFER_BYTES_MIN => item.value.len(),
+            Held::Slot(slot) if !slot.collection.is_tree() => slot.collection.heap_bytes(),
+            _ => 0,
+        }
+    }
+
     /// As [`Store::modified`].
     pub fn modified(&self) -> Index {
         match self {
@@ -33,8 +42,8 @@ impl Held {
 impl Store {
     pub(crate) fn held(&self, key: &[u8]) -> Held {
         match self.collection(key) {
-            Some(slot) => Held::Slot(slot.clone()),
-            None => Held::Item(self.item(key).cloned()),
+            Some(slot) => Held::Slot(slot),
+            None => Held::Item(self.string(key).map(|record| record.item())),
         }
     }
 
@@ -43,21 +52,25 @@ impl Store {
         match held {
             Held::Item(None) => {}
             Held::Item(Some(item)) => self.adopt(key, item),
-            Held::Slot(slot) => drop(self.collections.put(slot)),
+            Held::Slot(slot) => self.put_slot(slot),
         }
     }
 
     /// Takes a key out of a scratch.
     pub(crate) fn take_held(&mut self, key: &[u8]) -> Held {
-        let Some(slot) = self.collection(key).cloned() else {
-            return Held::Item(self.contents.remove(key));
+        let held = self.held(key);
+        match held {
+            Held::Item(None) => None,
+            Held::Item(Some(_)) => self.strings.remove(key),
+            Held::Slot(_) => self.collections.remove(key),
         };
-        self.collections.remove(key);
-        Held::Slot(slot)
+        held
     }
 
     /// Frees the values that commands have replaced in a scratch, once they add up.
     pub(crate) fn drop_garbage(&mut self) {
+        self.strings.drop_copies();
+        self.reclaimed.tables.clear();
         if self.garbage.bytes() > SCRATCH_GARBAGE_BYTES || self.garbage.items() > SCRATCH_KEYS_KEPT
         {
             self.garbage = Default::default();
@@ -67,10 +80,17 @@ impl Store {
     /// Frees what is left in a scratch after all its keys, so many, were taken out.
     pub(crate) fn tidy_scratch(&mut self, keys: usize) {
         self.others.0.iter_mut().for_each(|other| other.tidy_scratch(keys));
-        (self.garbage, self.leases) = Default::default();
+        self.forget_replaced();
         if keys > SCRATCH_KEYS_KEPT {
-            self.contents = Default::default();
+            self.strings = Default::default();
+            self.collections = Default::default();
         }
+    }
+
+    fn forget_replaced(&mut self) {
+        (self.garbage, self.leases) = Default::default();
+        self.reclaimed.tables.clear();
+        self.strings.drop_copies();
     }
 
     /// A small state to try out operations. It has no history.
@@ -82,8 +102,8 @@ impl Store {
 
     /// Empties a scratch that has these keys. What a few of them have needed stays for the next time.
     pub fn empty_scratch<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) {
-        keys.take(SCRATCH_KEYS_KEPT).for_each(|key| drop(self.contents.remove(key)));
-        (self.garbage, self.leases) = Default::default();
+        keys.take(SCRATCH_KEYS_KEPT).for_each(|key| drop(self.strings.remove(key)));
+        self.forget_replaced();
         if self.total_keys() > 0 {
             *self = Store::scratch();
         }
@@ -96,6 +116,10 @@ impl Store {
         {
             self.leases.insert(id, Lease { ttl_ms: 1, granted_at: item.modified });
         }
-        self.contents.insert(key, item);
+        if item.value.len() < BUFFER_BYTES_MIN {
+            self.strings.put_string(key, &item.value, item.meta());
+        } else {
+            self.strings.put_item(key, item);
+        }
     }
 }

@@ -1,10 +1,10 @@
 //! The keys of one database whatever their type: each is a string or a collection, never both.
 
-use super::{EventClass, Key, Store, Value};
+use super::{Data, EventClass, KeyRecord, Meta, Store, Table, Written};
 use crate::kv::Stay;
-use crate::kv::collections::{Collection, Collections, Slot, Type};
+use crate::kv::collections::{Collection, Slot, Type};
 use crate::kv::history::CollectionEffect;
-use crate::kv::tree::merged;
+use crate::kv::ordered::merged;
 use crate::raft::Index;
 
 /// What a key holds. A clone costs nothing.
@@ -15,61 +15,40 @@ pub(crate) struct Stored {
     pub stay: Stay,
 }
 
-#[derive(Debug, Clone)]
-pub(crate) enum Data {
-    String(Value),
-    Collection(Collection),
-}
-
-impl Data {
-    /// What a copy of it takes once nothing is shared. It is the same at every node.
-    pub fn bytes(&self) -> usize {
-        match self {
-            Data::String(value) => value.len(),
-            Data::Collection(collection) => collection.tree_bytes(),
-        }
-    }
-
-    pub fn key_type(&self) -> Type {
-        match self {
-            Data::String(_) => Type::String,
-            Data::Collection(collection) => collection.key_type(),
-        }
+impl Stored {
+    fn of(record: KeyRecord<'_>) -> Self {
+        Stored { data: record.data(), stay: record.stay() }
     }
 }
 
 impl Store {
-    pub(crate) fn collections(&self) -> &Collections {
+    #[inline]
+    pub(crate) fn collections(&self) -> &Table {
         &self.collections
     }
 
-    #[inline]
-    pub(crate) fn collection(&self, key: &[u8]) -> Option<&Slot> {
-        self.collections.get(key)
+    /// The record of a key of any type.
+    pub(crate) fn record(&self, key: &[u8]) -> Option<KeyRecord<'_>> {
+        self.string(key).or_else(|| self.collections.get(key))
+    }
+
+    /// A small collection is copied, which [`Store::record`] avoids.
+    pub(crate) fn collection(&self, key: &[u8]) -> Option<Slot> {
+        self.collections.get(key).map(|record| record.slot())
     }
 
     #[inline]
     pub(crate) fn is_collection(&self, key: &[u8]) -> bool {
-        !self.collections.is_empty() && self.item(key).is_none() && self.collection(key).is_some()
+        self.collections.get(key).is_some()
     }
 
     pub(crate) fn stored(&self, key: &[u8]) -> Option<Stored> {
-        if let Some(Slot { collection, expires_at, .. }) = self.collection(key) {
-            let data = Data::Collection(collection.clone());
-            return Some(Stored { data, stay: Stay::until(*expires_at) });
-        }
-        self.stored_string(key)
-    }
-
-    fn stored_string(&self, key: &[u8]) -> Option<Stored> {
-        self.item(key)
-            .map(|item| Stored { data: Data::String(item.value.clone()), stay: item.stay })
+        self.collections.get(key).or_else(|| self.string(key)).map(Stored::of)
     }
 
     /// How long a key stays, if it exists.
     pub(crate) fn stay_of(&self, key: &[u8]) -> Option<Stay> {
-        let of_collection = || self.collection(key).map(|slot| Stay::until(slot.expires_at));
-        self.item(key).map(|item| item.stay).or_else(of_collection)
+        self.record(key).map(|record| record.stay())
     }
 
     /// The keys from `start` on and before `end`, in order.
@@ -77,28 +56,44 @@ impl Store {
         &'a self,
         start: &[u8],
         end: Option<&[u8]>,
-    ) -> impl Iterator<Item = (&'a Key, Type)> {
-        let strings = self.range(start, end).map(|(key, _)| (key, Type::String));
-        let slots = self.collections.iter(self.collections.ranks(start, end));
-        let others = slots.map(|slot| (&slot.key, slot.collection.key_type()));
-        merged(strings, others, |one, other| one.0 < other.0)
+    ) -> impl Iterator<Item = (&'a [u8], Type)> {
+        let [strings, others] =
+            [&self.strings, &self.collections].map(|table| table.between(start, end));
+        merged(strings, others, |one, other| one.key < other.key).map(|it| (it.key, it.key_type()))
+    }
+
+    pub(super) fn put_slot(&mut self, slot: Slot) {
+        self.garbage.add(self.collections.put_slot(slot));
     }
 
     /// As [`Store::stored`], but a large collection of this type leaves the store, so that nobody shares
     /// it while a command changes it. [`Store::set_stored`] or [`Store::take_back`] must follow in the
     /// same entry, or the key must be removed.
     pub(in crate::kv) fn lend(&mut self, key: &[u8], key_type: Type) -> Option<Stored> {
-        let takes = |it: &Collection| it.is_tree() && it.key_type() == key_type;
-        let Some((collection, expires_at)) = self.collections.lend(key, takes) else {
-            return self.stored_string(key);
+        let lookup = self.collections.look_up(key);
+        let Some(record) = self.collections.found(lookup) else {
+            return self.string(key).map(Stored::of);
         };
-        Some(Stored { data: Data::Collection(collection), stay: Stay::until(expires_at) })
+        let Some(tree) = record.shared_collection().filter(|it| it.key_type() == key_type) else {
+            return Some(Stored::of(record));
+        };
+        let (collection, stay) = (Collection::new(tree.layout()), record.stay());
+        let empty = Slot {
+            key: key.into(),
+            collection,
+            modified: record.modified(),
+            expires_at: stay.number(),
+        };
+        // Unpacked, the stand-in fits into the same slot.
+        let data =
+            KeyRecord::of_slot(empty, false, |record| self.collections.put_at(lookup, &record))?;
+        Some(Stored { data, stay })
     }
 
     /// Exchanges the collection of a key. That does not count as a change.
     pub(in crate::kv) fn take_back(&mut self, key: &[u8], collection: Collection) {
         if let Some(slot) = self.collection(key) {
-            self.collections.put(Slot { collection, ..slot.clone() });
+            self.put_slot(Slot { collection, ..slot });
         }
     }
 
@@ -119,21 +114,26 @@ impl Store {
     ) {
         let collection = match data {
             Data::String(value) => {
-                // A buffer belongs to its key. Another long value moves without a copy.
-                let shared = Some(&value).filter(|it| it.buffer().is_none());
-                self.put_shared(key, (&value, shared), stay, at);
+                self.put_value(key, &value, stay, at, Written::Replaced);
                 return self.allow_rewrite(key, &value);
             }
             Data::Collection(collection) => collection,
         };
-        self.count_work(key.len());
-        let slot =
-            Slot { key: key.into(), collection, modified: at, expires_at: stay.expires_at() };
-        match self.collections.put(slot) {
-            Some(old) => self.discard_collection(old),
-            None if self.item(key).is_some() => drop(self.delete(key, at)),
+        let lookup = self.collections.look_up(key);
+        match self.collections.found(lookup) {
+            Some(_) => {}
+            None if self.string(key).is_some() => drop(self.delete(key, at)),
             None => self.note_creation(key, at),
         }
+        let slot =
+            Slot { key: key.into(), collection, modified: at, expires_at: stay.expires_at() };
+        self.garbage
+            .add(KeyRecord::of_slot(slot, true, |record| self.collections.put_at(lookup, &record)));
+        self.note_changed_collection(key);
+    }
+
+    fn note_changed_collection(&mut self, key: &[u8]) {
+        self.count_work(key.len());
         self.history.record_collection(CollectionEffect::Changed, key);
         self.note_event(EventClass::Unnamed, "changed", key);
     }
@@ -157,31 +157,25 @@ impl Store {
     /// show.
     #[inline]
     pub(super) fn drop_collection(&mut self, key: &[u8]) -> bool {
-        if self.collections.is_empty() {
-            return false;
+        let existed = self.is_collection(key);
+        if existed {
+            self.garbage.add(self.collections.remove(key));
         }
-        self.collections.remove(key).map(|old| self.discard_collection(old)).is_some()
+        existed
     }
 
     /// Changes only how long an existing key stays.
     pub(in crate::kv) fn set_stay(&mut self, key: &[u8], stay: Stay, at: Index) {
-        match self.collection(key) {
-            Some(slot) => {
-                let data = Data::Collection(slot.collection.clone());
-                self.set_stored(key, Stored { data, stay }, at);
-            }
-            None => self.reschedule(key, stay, at),
+        let lookup = self.collections.look_up(key);
+        if self.collections.found(lookup).is_none() {
+            return self.reschedule(key, stay, at);
         }
+        self.collections.set_meta(lookup, Meta::new(at, Stay::until(stay.expires_at())));
+        self.note_changed_collection(key);
     }
 
     /// Frees it over the next turns, unless somebody shares it.
     pub(crate) fn discard_collection(&mut self, collection: Collection) {
-        self.garbage.collections.add(collection);
-    }
-
-    /// Like `discard_collection`, but for an old version of all collections of a database.
-    #[cfg(feature = "server")]
-    pub(in crate::kv) fn discard_collections(&mut self, collections: Collections) {
-        self.garbage.collections.add_all(collections);
+        self.garbage.add(Some(Data::Collection(collection)));
     }
 }

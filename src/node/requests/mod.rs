@@ -545,19 +545,8 @@ impl Node {
         }
     }
 
-    /// Whether an entry with these needs may be proposed. Entries before it in the log may enlarge the
-    /// values that it copies, but by no more than the log's own bytes in all.
+    /// Whether an entry with these needs may be proposed.
     fn check_needs(&self, needs: Needs) -> Result<(), Failure> {
-        let copies_max =
-            self.capacity.entry_copies_bytes_max().max(self.allowance_bytes().unwrap_or(0));
-        if needs.copies > copies_max {
-            let message = format!(
-                "the transaction appends to values of {} bytes in all, the limit is \
-                 {copies_max}: nothing was done, send smaller transactions",
-                needs.copies
-            );
-            return Err(failure(FailureCode::TooLarge, message));
-        }
         if needs.work > ENTRY_WORK_MAX && !self.allows_large_requests() {
             let message = "the command would keep all others waiting for too long: nothing was done, \
                            send smaller ones";

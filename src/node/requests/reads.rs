@@ -352,7 +352,7 @@ impl Node {
                 && let Some(range) = op.listed_range()
             {
                 let bytes_max = bytes_max.min(self.bounds_of_read().reply_bytes);
-                let listing = Listing::new(self.machine.store(), range, bytes_max);
+                let listing = self.machine.begin_listing(range, bytes_max);
                 let unfinished = self.list((origin, self.machine.applied(), listing), FIRST_STEPS);
                 self.reads.listings.extend(unfinished);
                 continue;
@@ -372,14 +372,13 @@ impl Node {
     /// Goes on with a `KEYS` for about so many steps. Returns it unless it is answered.
     fn list(&mut self, (origin, index, mut listing): Listed, steps_max: usize) -> Option<Listed> {
         let mut steps = 0;
-        let resumed = listing.resume(&mut steps, steps_max);
+        let resumed = listing.resume(self.machine.store(), &mut steps, steps_max);
         self.reads.search_steps += steps as u64;
         match resumed {
             Ok(None) => return Some((origin, index, listing)),
             Ok(Some(reply)) => self.answer(origin, self.replied(reply, index)),
             Err(failure) => self.answer(origin, Answer::Failed(failure)),
         }
-        self.machine.discard_listing(listing);
         None
     }
 

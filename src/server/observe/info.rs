@@ -161,6 +161,8 @@ impl View<'_> {
             ("mem_fragmentation_bytes", &(resident as usize).saturating_sub(used)),
             ("mem_clients_normal", &buffers.clients),
             ("mem_cluster_links", &buffers.peers),
+            ("used_memory_reclaimable", &store.reclaimable_bytes()),
+            ("active_defrag_running", &u8::from(self.node.is_defragmenting())),
             ("lazyfree_pending_objects", &store.garbage_items()),
             ("buffers_bytes", &buffers.total()),
             ("buffers_bytes_max", &self.config.buffers_bytes_max),
@@ -197,7 +199,7 @@ impl View<'_> {
     /// buffers and scripts.
     pub fn used_memory(&self) -> usize {
         let store = self.node.machine().store();
-        let data = store.stored_bytes() + store.garbage_bytes() + store.history().bytes();
+        let data = store.stored_bytes() + store.reclaimable_bytes() + store.history().bytes();
         let scripts = self.handlers.redis.script_bytes();
         data + self.buffers().total() + scripts
     }

@@ -223,6 +223,11 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.gauges("raftkv_growth_refused", help, "reason", reasons);
     let help = "Memory of keys and values with what belongs to them.";
     out.gauge("raftkv_store_bytes", help, machine.store().stored_bytes());
+    let help = "Memory of deleted keys and old versions, which becomes free by itself.";
+    out.gauge("raftkv_store_reclaimable_bytes", help, machine.store().reclaimable_bytes());
+    let help =
+        "The memory that this node may use, from --memory-limit or its container; 0: unknown.";
+    out.gauge("raftkv_memory_limit_bytes", help, view.config.memory_limit.unwrap_or(0));
     let help = "The cap of the store, from --store-bytes-max or --memory-limit; 0: none.";
     out.gauge("raftkv_store_bytes_max", help, view.config.store_bytes_max.unwrap_or(0));
     let help = "Keys in the store that go by themselves.";

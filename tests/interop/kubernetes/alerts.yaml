@@ -238,6 +238,20 @@ tests:
                 `kubectl logs -l app=raft-backup` says why.
           - exp_labels: {severity: warning, namespace: o}
             exp_annotations: *old
+  - name: resident memory comes near the limit
+    interval: 1m
+    input_series:
+      - {series: 'process_resident_memory_bytes{job="j",instance="a:6100"}', values: 850x10 970x10}
+      - {series: 'raftkv_memory_limit_bytes{job="j",instance="a:6100"}', values: 1000x21}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: RaftkvMemoryNearLimit}
+      - eval_time: 20m
+        alertname: RaftkvMemoryNearLimit
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j, instance: "a:6100"}
+            exp_annotations:
+              summary: A node uses 97% of its memory limit
+              description: Compare raftkv_store_bytes and raftkv_store_reclaimable_bytes, and look for slow readers.
   - name: a store fills, and then refuses writes now and then
     interval: 1m
     input_series:

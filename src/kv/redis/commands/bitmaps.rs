@@ -1,9 +1,8 @@
 //! Commands that use a string as an array of bits. The first bit of a byte is its highest.
 
 use super::prelude::*;
-use super::strings::{lengthened, set, set_shared, string};
+use super::strings::{begin_write, end_write, set, string, string_or_empty};
 use crate::kv::{KeyAccess, Stay, Value, parse_integer};
-use std::rc::Rc;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -78,20 +77,21 @@ impl Field {
     }
 
     /// Its bytes as one number. Those beyond the value are 0.
-    fn window(self, value: &[u8]) -> i128 {
-        let bytes = self.place().0.map(|at| value.get(at).copied().unwrap_or(0));
+    fn window(self, value: &Value) -> i128 {
+        let part = value.part(self.place().0);
+        let bytes = (0..self.place().0.len()).map(|at| part.get(at).copied().unwrap_or(0));
         bytes.fold(0, |window, byte| window << 8 | i128::from(byte))
     }
 
-    fn get(self, value: &[u8]) -> i128 {
+    fn get(self, value: &Value) -> i128 {
         self.wrapped(self.window(value) >> self.place().1)
     }
 
-    fn put(self, value: &mut [u8], number: i128) {
+    fn put(self, value: &mut Value, number: i128) {
         let (bytes, shift) = self.place();
         let mask = ((1_i128 << self.width) - 1) << shift;
         let window = (self.window(value) & !mask | (number << shift) & mask).to_be_bytes();
-        value[bytes.clone()].copy_from_slice(&window[window.len() - bytes.len()..]);
+        value.write(bytes.start, &window[window.len() - bytes.len()..]);
     }
 }
 
@@ -160,7 +160,7 @@ fn written_end(invocation: &Invocation<'_>) -> usize {
 }
 
 /// Returns the reply, which is `None` after an overflow that fails.
-fn execute(value: &mut [u8], field: Field, operation: Operation) -> Option<i128> {
+fn execute(value: &mut Value, field: Field, operation: Operation) -> Option<i128> {
     let old = field.get(value);
     let (wanted, overflow) = match operation {
         Operation::Get => return Some(old),
@@ -186,29 +186,25 @@ async fn bitfield(cx: &Context, mut args: Args<'_>, may_write: bool) -> Done {
     if end.is_some() && !may_write {
         return Err("ERR BITFIELD_RO only supports the GET subcommand".to_owned());
     }
-    let (old, stay) = string(cx, key).await?;
-    let old = old.as_deref().unwrap_or_default();
-    let mut copy = match end {
-        Some(end) => Some(lengthened(cx, old, end).await?),
-        None => None,
-    };
-    let mut is_changed = copy.as_ref().is_some_and(|copy| copy.len() > old.len());
+    let (mut value, stay) = string_or_empty(cx, key).await?;
+    let (mut work, mut is_changed) = (0, false);
+    if let Some(end) = end {
+        work = begin_write(cx, &value, end, 2 * operations.len()).await?;
+        is_changed = end > value.len();
+        if is_changed {
+            value.write(end, b"");
+        }
+    }
     cx.array(operations.len());
     for (field, operation) in operations {
-        let result = match &mut copy {
-            Some(value) => {
-                let before = field.get(value);
-                let result = execute(Rc::make_mut(value), field, operation);
-                is_changed |= field.get(value) != before;
-                result
-            }
-            None => Some(field.get(old)),
-        };
+        let before = field.get(&value);
+        let result = execute(&mut value, field, operation);
+        is_changed |= field.get(&value) != before;
         result.map_or_else(|| cx.null(), |number| cx.integer(number as i64));
         cx.step(0).await;
     }
-    if let Some(value) = copy.filter(|_| is_changed) {
-        set_shared(cx, key, (value, stay), "setbit");
+    if is_changed {
+        end_write(cx, key, value, stay, work, "setbit");
     }
     Ok(Replied)
 }
@@ -238,7 +234,7 @@ async fn combine(cx: &Context, sources: &[Value], result: fn(&Tally) -> u8) -> V
         let mut tallies: Vec<Tally> = (start..longest).take(PIECE_BYTES).map(tally).collect();
         unfinished.retain(|(_, source)| source.len() > start);
         for (place, source) in &unfinished {
-            for (tally, byte) in tallies.iter_mut().zip(&source[start..]) {
+            for (tally, byte) in tallies.iter_mut().zip(&*source.part(start..start + PIECE_BYTES)) {
                 *if *place == 0 { &mut tally.first } else { &mut tally.others } |= byte;
                 tally.several |= tally.odd & byte;
                 tally.odd ^= byte;
@@ -273,7 +269,7 @@ async fn bitop(cx: &Context, mut args: Args<'_>) -> Done {
     };
     let mut values = Vec::with_capacity(sources.len());
     for key in sources {
-        values.push(string(cx, key).await?.0.unwrap_or_else(|| Value::from(&[][..])));
+        values.push(string_or_empty(cx, key).await?.0);
         cx.search(key.len()).await;
     }
     let value = combine(cx, &values, result).await;
@@ -320,8 +316,9 @@ async fn bitpos(cx: &Context, mut args: Args<'_>) -> Done {
     }
     let (first, end) = ((first * unit) as usize, ((last + 1) * unit) as usize);
     let (mut at, mut mask) = (first / 8, u8::MAX >> (first % 8));
-    for piece in value[first / 8..end.div_ceil(8)].chunks(PIECE_BYTES) {
-        for byte in piece {
+    for start in (first / 8..end.div_ceil(8)).step_by(PIECE_BYTES) {
+        let piece = value.part(start..end.div_ceil(8).min(start + PIECE_BYTES));
+        for byte in &*piece {
             let hits = (byte ^ flipped) & mask;
             if hits != 0 {
                 let found = 8 * at + hits.leading_zeros() as usize;

@@ -2,8 +2,8 @@
 
 use super::prelude::*;
 use crate::kv::redis::WRONG_TYPE;
-use crate::kv::{ReadOp, Stay, Value, parse_integer};
-use std::rc::Rc;
+use crate::kv::rope::{BLOCK_BYTES, VERSION_BYTES};
+use crate::kv::{LEVEL_9, ReadOp, Stay, Value, parse_integer};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
@@ -22,8 +22,7 @@ pub const ROWS: &[Row] = &[
     command("setbit", exactly(3), "write denyoom @write @bitmap @slow", &[key(0, ReadWrite)],
         run!(setbit))
         .writes(LEVEL_7, Growth::Estimate(bit_end), Undo::Never, NewExpiry::None)
-        .doc("SETBIT key offset 0|1", "write one bit of the value, the old one")
-        .differs("It [copies the value](#bitmaps), as `SETRANGE` and `BITFIELD` do."),
+        .doc("SETBIT key offset 0|1", "write one bit of the value, the old one"),
     command("incrbyfloat", exactly(2), "write denyoom @write @string @fast", &[key(0, ReadWrite)],
         run!(incrbyfloat))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
@@ -57,28 +56,48 @@ pub async fn string(cx: &Context, key: &[u8]) -> Result<(Option<Value>, Stay), S
 }
 
 pub fn set(cx: &Context, key: &[u8], (value, stay): (&[u8], Stay), event: &'static str) {
-    set_shared(cx, key, (value.into(), stay), event);
-}
-
-/// Like `set`, but without a copy.
-pub fn set_shared(cx: &Context, key: &[u8], (value, stay): (Rc<[u8]>, Stay), event: &'static str) {
     cx.add_work(value.len() as u64);
     cx.set(key, Stored { data: Data::String(value.into()), stay }, event);
 }
 
-/// A copy of the value, with zeros at its end if it is shorter than this. It has the form that the store
-/// keeps, because each copy of a large bitmap costs a millisecond per megabyte.
-pub async fn lengthened(cx: &Context, value: &[u8], bytes: usize) -> Result<Rc<[u8]>, String> {
-    if bytes > cx.value_bytes_max {
+/// Like [`string`], but a key that does not exist has an empty value.
+pub async fn string_or_empty(cx: &Context, key: &[u8]) -> Result<(Value, Stay), String> {
+    let (value, stay) = string(cx, key).await?;
+    Ok((value.unwrap_or_else(|| Value::from([])), stay))
+}
+
+/// Counts the memory of a write to so many blocks of a value, up to the byte `end`. Returns the work for
+/// [`end_write`]. Up to level 8, both are those of copying the whole value.
+pub async fn begin_write(
+    cx: &Context,
+    value: &Value,
+    end: usize,
+    blocks: usize,
+) -> Result<u64, String> {
+    if end > cx.value_bytes_max {
         return Err(TOO_LONG.to_owned());
     }
-    cx.build_value(value.len().max(bytes)).await;
-    if bytes <= value.len() {
-        return Ok(value.into());
+    let mut bytes = value.len().max(end);
+    if cx.agreed_level >= LEVEL_9 {
+        bytes = bytes.min(bytes - value.len() + VERSION_BYTES + blocks * BLOCK_BYTES);
     }
-    let mut copy: Rc<[u8]> = std::iter::repeat_n(0, bytes).collect();
-    Rc::make_mut(&mut copy)[..value.len()].copy_from_slice(value);
-    Ok(copy)
+    cx.build_value(bytes).await;
+    if !value.is_rope() {
+        cx.note_hashed(value.len());
+    }
+    Ok(bytes as u64)
+}
+
+pub fn end_write(
+    cx: &Context,
+    key: &[u8],
+    value: Value,
+    stay: Stay,
+    work: u64,
+    event: &'static str,
+) {
+    cx.add_work(work);
+    cx.set(key, Stored { data: Data::String(value), stay }, event);
 }
 
 pub async fn mget(cx: &Context, mut args: Args<'_>) -> Done {
@@ -111,16 +130,15 @@ pub async fn msetnx(cx: &Context, mut args: Args<'_>) -> Done {
 pub async fn setrange(cx: &Context, mut args: Args<'_>) -> Done {
     let [key, offset, bytes] = args.take()?;
     let offset = usize::try_from(integer(offset)?).map_err(|_| "ERR offset is out of range")?;
-    let (value, stay) = string(cx, key).await?;
-    let value = value.as_deref().unwrap_or_default();
+    let (mut value, stay) = string_or_empty(cx, key).await?;
     if bytes.is_empty() {
         return Ok(cx.count(value.len()));
     }
     let end = offset.saturating_add(bytes.len());
-    let mut value = lengthened(cx, value, end).await?;
-    Rc::make_mut(&mut value)[offset..end].copy_from_slice(bytes);
+    let work = begin_write(cx, &value, end, bytes.len().div_ceil(BLOCK_BYTES) + 1).await?;
+    value.write(offset, bytes);
     let length = value.len();
-    set_shared(cx, key, (value, stay), "setrange");
+    end_write(cx, key, value, stay, work, "setrange");
     Ok(cx.count(length))
 }
 
@@ -135,14 +153,14 @@ pub async fn setbit(cx: &Context, mut args: Args<'_>) -> Done {
         b"1" => mask,
         _ => return Err("ERR bit is not an integer or out of range".to_owned()),
     };
-    let (old, stay) = string(cx, key).await?;
-    let old = old.as_deref().unwrap_or_default();
-    let old_bit = old.get(at).map(|byte| byte & mask);
+    let (mut value, stay) = string_or_empty(cx, key).await?;
+    let byte = value.part(at..at + 1).first().copied();
+    let old_bit = byte.map(|byte| byte & mask);
     // As in Redis, a bit that has this value already is no change for `WATCH`.
     if old_bit != Some(bit) {
-        let mut value = lengthened(cx, old, at + 1).await?;
-        Rc::make_mut(&mut value)[at] = value[at] & !mask | bit;
-        set_shared(cx, key, (value, stay), "setbit");
+        let work = begin_write(cx, &value, at + 1, 1).await?;
+        value.write(at, &[byte.unwrap_or(0) & !mask | bit]);
+        end_write(cx, key, value, stay, work, "setbit");
     }
     Ok(cx.flag(old_bit.is_some_and(|bit| bit != 0)))
 }

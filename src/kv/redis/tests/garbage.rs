@@ -72,7 +72,8 @@ fn malformed_elements_never_panic() {
         let (sound, mut rng) = (filled(seed, 200), fastrand::Rng::with_seed(!seed));
         for index in 1..50 {
             let (mut store, at) = (Store::default(), EntryMoment { index, now_ms: 100 * index });
-            for slot in sound.store().collections().iter(0..usize::MAX) {
+            for slot in sound.store().collections().iter(0..usize::MAX).map(|record| record.slot())
+            {
                 let data = Data::Collection(malformed(&slot.collection, &mut rng));
                 store.set_stored(&slot.key, Stored { data, stay: Stay::FOREVER }, index);
             }

@@ -69,7 +69,7 @@ impl BinaryClient {
             && self.older_backup.is_some()
             && !machine.is_applying()
         {
-            *digest = machine.store().digests().unordered;
+            *digest = machine.store().digests().old;
             *keys = machine.store().total_keys() as u64;
             *index = machine.applied_revision();
         }

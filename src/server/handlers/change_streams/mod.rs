@@ -92,7 +92,9 @@ impl Measured {
         if self.index != batch.index {
             *self = Measured { index: batch.index, ..Measured::default() };
         }
-        for (passed, (nth, change)) in batch.numbered_from(self.next).enumerate() {
+        for (passed, (nth, change)) in
+            batch.numbered_from(self.next, |key| key.starts_with(prefix)).enumerate()
+        {
             if passed == PASSED_CHANGES_PER_TURN {
                 self.next = nth;
                 return false;
@@ -460,7 +462,9 @@ impl ChangeStream {
             return Err(failure(FailureCode::Compacted, message));
         }
         if all > 0 {
-            let changes = batch.zip(first).map(|(batch, first)| batch.numbered_from(first));
+            let changes = batch.zip(first).map(|(batch, first)| {
+                batch.numbered_from(first, |key| key.starts_with(&self.prefix))
+            });
             let wanted = changes.into_iter().flatten().filter(|(_, it)| it.concerns(&self.prefix));
             self.form.put_batch(out, (index, all), wanted.take(count), of_collections);
         }

@@ -128,7 +128,11 @@ impl LongResponse {
 
     fn measure(&mut self, mut bytes: usize, step: &mut Step<'_>) -> Result<Stage, Compacted> {
         let (from, last) = (self.at, self.span.last);
-        for (id, event) in step.store.events_at(from)?.take_while(|(id, _)| *id <= last) {
+        for (id, event) in step
+            .store
+            .events_at(from, |key| self.wanted.keys.contain(key))?
+            .take_while(|(id, _)| *id <= last)
+        {
             if *step.work == 0 && self.at != from {
                 return Ok(Stage::Measuring(bytes));
             }
@@ -157,7 +161,11 @@ impl LongResponse {
     ) -> Result<Piece, Compacted> {
         let (full, mut looks) =
             (out.len() + step.room, (*step.work).max(step.room) / LOOK_WORK + 1);
-        for (id, event) in step.store.events_at(self.at)?.take_while(|(id, _)| *id < end) {
+        for (id, event) in step
+            .store
+            .events_at(self.at, |key| self.wanted.keys.contain(key))?
+            .take_while(|(id, _)| *id < end)
+        {
             self.at = id;
             if looks == 0 || out.len() == full {
                 self.stage = Stage::Sending(sent, end);

@@ -123,7 +123,11 @@ impl Scan {
     ) -> Result<Vec<Delivery>, Compacted> {
         let (mut gathered, mut next) = (Gathered::default(), stop);
         let idle_max = IDLE_EVENTS_PER_RANGE * self.groups.len();
-        for (id, event) in store.events_at(self.at)?.take_while(|(id, _)| id.index < stop) {
+        let is_watched =
+            |key: &[u8]| self.groups.containing(key, &mut |_, _| ControlFlow::Break(())).is_break();
+        for (id, event) in
+            store.events_at(self.at, is_watched)?.take_while(|(id, _)| id.index < stop)
+        {
             if id.index != gathered.revision {
                 let is_enough = gathered.work >= *work || self.idle >= idle_max;
                 if is_enough && gathered.revision != 0 {
@@ -170,7 +174,9 @@ impl Scan {
     fn pass_large(&mut self, store: &Store, work: &mut usize) -> Result<Vec<Delivery>, Compacted> {
         let Scan { at, groups, spans, .. } = self;
         let (from, revision) = (*at, at.index);
-        for (id, event) in store.events_at(from)?.take_while(|(id, _)| id.index == revision) {
+        for (id, event) in
+            store.events_at(from, |_| false)?.take_while(|(id, _)| id.index == revision)
+        {
             if *work == 0 && *at != from {
                 return Ok(Vec::new());
             }

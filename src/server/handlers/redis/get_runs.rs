@@ -70,9 +70,9 @@ impl GetRun {
 /// What `GET` finds. `None`: it fails, or has to wait for the removal of its key.
 #[inline(always)]
 fn plain_value<'a>(store: &'a Store, key: &[u8], now_ms: u64) -> Option<Option<&'a [u8]>> {
-    match store.item(key) {
-        Some(item) => (!item.stay.is_over(now_ms)).then_some(Some(&item.value)),
-        None => store.collection(key).is_none().then_some(None),
+    match store.string(key) {
+        Some(record) => (!record.stay().is_over(now_ms)).then(|| Some(store.bytes_of(record))),
+        None => (!store.is_collection(key)).then_some(None),
     }
 }
 

@@ -92,7 +92,7 @@ impl<'a> Viewer<'a> {
             }
             if let Some(slot) = store.collection(key) {
                 let may_read = self.check_elements(key, key_type).is_ok();
-                rows.extend(may_read.then(|| self.collection_row(slot)));
+                rows.extend(may_read.then(|| self.collection_row(&slot)));
             } else if let Some(value) = store.get(key).filter(|_| self.check_value(key).is_ok()) {
                 let preview = text::beginning(&value, PREVIEW_BYTES);
                 let row = self.describe(store, key, &value).with("preview", &text::line(preview));
@@ -111,8 +111,8 @@ impl<'a> Viewer<'a> {
             && self.check_elements(&key, slot.collection.key_type()).is_ok()
         {
             return match query.number("element")? {
-                Some(rank) => self.whole_element(slot, rank, offset),
-                None => Ok(self.elements(database_in(query)?, slot, offset)),
+                Some(rank) => self.whole_element(&slot, rank, offset),
+                None => Ok(self.elements(database_in(query)?, &slot, offset)),
             };
         }
         self.check_value(&key)?;

@@ -73,7 +73,8 @@ impl Viewer<'_> {
     fn lock(&mut self, name: &[u8]) -> Object {
         let store = self.store;
         let (mut oldest, mut candidates, mut is_whole) = (None, 0_usize, true);
-        for (key, value) in store.range(&queue::prefix(name), Some(&queue::end(name))) {
+        for record in store.strings().between(&queue::prefix(name), Some(&queue::end(name))) {
+            let (key, value) = (record.key, store.bytes_of(record));
             // A short queue is seen whole even at the end of an answer.
             if self.has_looked_enough() && candidates >= LOCK_SEARCH_KEYS_MAX {
                 is_whole = false;

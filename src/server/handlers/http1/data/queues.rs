@@ -8,6 +8,7 @@ use super::libraries::{self, JobState, LibraryKey};
 use super::text::{self, Query};
 use super::{PAGE_LOOKED_KEYS_MAX, PAGE_ROWS_MAX, Refusal, Viewer};
 use crate::json::Object;
+use crate::kv::KeyRecord;
 use crate::kv::PARKED_PREFIX;
 use crate::kv::collections::{Collection, EntryId, PendingList, Type};
 use crate::kv::redis::waiting::Source;
@@ -54,19 +55,14 @@ struct Candidate<'a> {
     key: &'a [u8],
     key_type: Type,
     /// `None`: the key does not exist, but clients wait for it or hold its elements.
-    collection: Option<&'a Collection>,
+    collection: Option<KeyRecord<'a>>,
+    length: usize,
     library: Option<LibraryKey<'a>>,
     blocked: usize,
 }
 
 /// How many elements of each key were popped and are not confirmed yet, and the type of that key.
 type Held<'a> = BTreeMap<(Db, &'a [u8]), (usize, Type)>;
-
-impl Candidate<'_> {
-    fn length(&self) -> usize {
-        self.collection.map_or(0, Collection::cardinality)
-    }
-}
 
 impl<'a> Viewer<'a> {
     /// The queues in one part of the store: those of libraries and those with waiters first, and then
@@ -81,7 +77,7 @@ impl<'a> Viewer<'a> {
         let held_of =
             |it: &Candidate<'_>| held.get(&(it.db, it.key)).map_or(0, |(count, _)| *count);
         let is_in_use = |it: &Candidate<'_>| it.library.is_some() || it.blocked + held_of(it) > 0;
-        found.sort_by_key(|it| Reverse((is_in_use(it), it.length())));
+        found.sort_by_key(|it| Reverse((is_in_use(it), it.length)));
         let row = |it| self.queue_row(it).with("held_elements", held_of(it));
         let rows: Vec<_> = found.iter().take(PAGE_ROWS_MAX).map(row).collect();
         let object = Object::default().with("omitted", found.len() - rows.len());
@@ -113,7 +109,7 @@ impl<'a> Viewer<'a> {
             if self.has_looked_enough() {
                 break;
             }
-            match self.store.database(db).and_then(|store| store.collection(key)) {
+            match self.store.database(db).and_then(|store| store.collections().get(key)) {
                 Some(_) => self.look_at(key),
                 None => found.extend(self.candidate(db, key, key_type, None)),
             }
@@ -135,16 +131,16 @@ impl<'a> Viewer<'a> {
                 true => rank_of(&from.start).saturating_add(from.skipped).min(all.len()),
                 false => 0,
             };
-            for (rank, slot) in (first..).zip(all.iter(first..all.len())) {
+            for (rank, record) in (first..).zip(all.iter(first..all.len())) {
                 if passed >= PAGE_PASSED_KEYS_MAX || (passed > 0 && self.has_looked_enough()) {
-                    let start = slot.key[..slot.key.len().min(CURSOR_KEY_BYTES)].to_vec();
+                    let start = record.key[..record.key.len().min(CURSOR_KEY_BYTES)].to_vec();
                     self.other_steps += passed as u64;
                     return Some(Cursor { db, skipped: rank - rank_of(&start), start });
                 }
                 passed += 1;
-                let key_type = slot.collection.key_type();
+                let key_type = record.key_type();
                 if matches!(key_type, Type::List | Type::SortedSet | Type::Stream) {
-                    found.extend(self.candidate(db, &slot.key, key_type, Some(&slot.collection)));
+                    found.extend(self.candidate(db, record.key, key_type, Some(record)));
                 }
             }
         }
@@ -158,12 +154,12 @@ impl<'a> Viewer<'a> {
         db: Db,
         key: &'a [u8],
         key_type: Type,
-        collection: Option<&'a Collection>,
+        collection: Option<KeyRecord<'a>>,
     ) -> Option<Candidate<'a>> {
         self.look_at(key);
         self.check_elements(key, key_type).ok()?;
         let store = self.store.database(db);
-        let exists = |other: &[u8]| store.is_some_and(|store| store.collection(other).is_some());
+        let exists = |other: &[u8]| store.is_some_and(|store| store.is_collection(other));
         let library = match key.strip_prefix(PARKED_PREFIX) {
             Some(queue) => libraries::recognise(queue, &exists)
                 .map(|found| LibraryKey { state: JobState::Parked, ..found }),
@@ -176,6 +172,7 @@ impl<'a> Viewer<'a> {
             key,
             key_type,
             collection,
+            length: collection.map_or(0, |record| record.collection().cardinality()),
             library,
             blocked,
         })
@@ -187,13 +184,13 @@ impl<'a> Viewer<'a> {
             .with("db", u32::from(db))
             .with("key", &text::line(key))
             .with("type", key_type.name())
-            .with("elements", found.length())
+            .with("elements", found.length)
             .with("blocked_clients", blocked);
         if let Some(LibraryKey { library, queue, state }) = &found.library {
             row = row.with("library", *library).with("queue", &text::line(queue));
             row = row.with("state", state.name());
         }
-        match collection {
+        match &collection.map(|record| record.collection()) {
             Some(stream) if key_type == Type::Stream => self.with_groups(row, db, key, stream),
             Some(collection) => row.with_all("ends", &ends(collection)),
             None => row,

@@ -50,8 +50,6 @@ impl RdbOptions {
 #[derive(Default)]
 pub struct RdbTransfers {
     running: BTreeMap<ConnId, Transfer>,
-    /// The node has yet to free what these have kept.
-    ended: Vec<RdbStream>,
 }
 
 struct Transfer {
@@ -83,7 +81,7 @@ impl RdbTransfers {
     }
 
     pub fn forget(&mut self, conn: ConnId) {
-        self.ended.extend(self.running.remove(&conn).and_then(|transfer| transfer.stream));
+        self.running.remove(&conn);
     }
 }
 
@@ -208,7 +206,6 @@ impl RdbTransfers {
             }
             self.forget(conn);
         }
-        self.ended.drain(..).for_each(|stream| node.end_rdb(stream));
         answered
     }
 }

@@ -185,7 +185,9 @@ impl Tracking {
             return Vec::new();
         }
         let Ok(batches) = machine.store().changes_since(from) else { return self.everything() };
-        for (passed, change) in batches.flat_map(|batch| batch.changes()).enumerate() {
+        for (passed, (_, change)) in
+            batches.flat_map(|batch| batch.numbered_from(0, |_| false)).enumerate()
+        {
             match change {
                 _ if passed == TRACKED_CHANGES_PER_TURN => return self.everything(),
                 ChangeRef::Set { key, .. } | ChangeRef::Deleted { key } => {

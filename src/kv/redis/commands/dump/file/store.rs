@@ -49,7 +49,7 @@ impl DetachedStore {
         self.store.databases().flat_map(|(db, store)| {
             store.keys_of_all_types(b"", None).map(move |(key, _)| {
                 let Stored { data, stay } = store.stored(key).expect("the key was just listed");
-                SavedKey::new(db.into(), key.clone(), data, stay.expires_at())
+                SavedKey::new(db.into(), key.into(), data, stay.expires_at())
             })
         })
     }

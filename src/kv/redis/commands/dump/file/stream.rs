@@ -18,8 +18,6 @@ pub(crate) struct RdbStream {
     keys: KeysOfMoment,
     libraries: Vec<Rc<Library>>,
     format: RdbFormat,
-    /// How many collections the format is known to hold.
-    surveyed: usize,
     /// A lease's time to live counts from here, in milliseconds of Unix time.
     now_ms: u64,
 }
@@ -32,7 +30,6 @@ impl RdbStream {
             keys: if has_keys { KeysOfMoment::of(machine) } else { KeysOfMoment::default() },
             libraries: machine.functions().libraries().cloned().collect(),
             format: RdbFormat::Redis70,
-            surveyed: 0,
             now_ms,
         }
     }
@@ -40,7 +37,7 @@ impl RdbStream {
     /// Appends the next piece, which may be empty. Returns whether the file is whole.
     pub fn go_on(&mut self, store: &Store, out: &mut Vec<u8>) -> Result<bool, MomentIsLost> {
         let Some(writer) = &mut self.writer else {
-            self.survey(out);
+            self.survey(store, out)?;
             return Ok(false);
         };
         let end = out.len() + RDB_PIECE_BYTES;
@@ -60,24 +57,17 @@ impl RdbStream {
         Ok(false)
     }
 
-    fn survey(&mut self, out: &mut Vec<u8>) {
-        let before = self.surveyed;
-        for collection in self.keys.collections_from(before).take(4 * RDB_PIECE_KEYS) {
-            self.surveyed += 1;
+    fn survey(&mut self, store: &Store, out: &mut Vec<u8>) -> Result<(), MomentIsLost> {
+        let is_known = self.keys.survey(store, RDB_PIECE_KEYS, |collection| {
             match RdbFormat::needed_for(collection) {
                 RdbFormat::Redis70 => {}
                 _ if self.format == RdbFormat::Redis88 => {}
                 needed => self.format = needed,
             }
-        }
-        if self.surveyed == before {
+        })?;
+        if is_known {
             self.writer = Some(RdbWriter::begin(self.format, out));
         }
-    }
-
-    /// Leaves what only this stream has kept to the store, which frees it over several turns.
-    pub fn end(self, machine: &mut Machine) {
-        drop(self.writer);
-        self.keys.end(machine);
+        Ok(())
     }
 }

@@ -1,0 +1,123 @@
+//! Gives memory back, a bounded amount in each turn.
+
+use super::{Store, TableKind};
+use crate::kv::evacuation::Evacuation;
+use crate::kv::table::{Pin, Table, TablePart};
+use crate::kv::{Data, FreeBudget};
+use std::fmt;
+
+#[derive(Default)]
+pub(super) struct Reclaimed {
+    /// Tables that a flush or a snapshot has replaced. Their readers go on.
+    pub tables: Vec<(TableKind, Table)>,
+    evacuation: Evacuation,
+    /// The table that the evacuation has reached, counted through all databases, and the place in it.
+    evacuated: (usize, TablePart),
+}
+
+impl fmt::Debug for Reclaimed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Reclaimed")
+    }
+}
+
+impl Store {
+    pub(super) fn replace_table(&mut self, kind: TableKind, new: Table) {
+        let table =
+            if kind == TableKind::Strings { &mut self.strings } else { &mut self.collections };
+        table.revoke_pins(usize::MAX);
+        self.reclaimed.tables.push((kind, std::mem::replace(table, new)));
+    }
+
+    fn replaced_tables(&self) -> impl Iterator<Item = &Table> {
+        self.databases().flat_map(|(_, store)| &store.reclaimed.tables).map(|(_, table)| table)
+    }
+
+    fn all_tables(&self) -> impl Iterator<Item = &Table> {
+        let present = self.databases().flat_map(|(_, store)| [&store.strings, &store.collections]);
+        present.chain(self.replaced_tables())
+    }
+
+    /// The table of a pin in any database. `None`: the pin is lost.
+    pub(in crate::kv) fn table_of(&self, pin: &Pin) -> Option<&Table> {
+        self.all_tables().find(|table| table.has_pin(pin))
+    }
+
+    /// Frees another store little by little, like flushed items.
+    pub(in crate::kv) fn free_slowly(&mut self, mut other: Store) {
+        self.history.succeed(std::mem::take(&mut other.history));
+        self.views = std::mem::take(&mut other.views);
+        other.commit();
+        other.thaw();
+        for mut database in std::mem::take(&mut other.others.0).into_iter().chain([other]) {
+            database.replace_table(TableKind::Strings, Table::default());
+            database.replace_table(TableKind::Collections, Table::default());
+            self.reclaimed.tables.append(&mut database.reclaimed.tables);
+            self.garbage.append(database.garbage);
+            self.garbage
+                .add(database.intake.unfinished.map(|slot| Data::Collection(slot.collection)));
+        }
+    }
+
+    /// Frees some of the memory that the store no longer uses.
+    pub(in crate::kv) fn free_some(&mut self, mut budget: FreeBudget) {
+        self.free_own(&mut budget);
+        for other in &mut self.others.0 {
+            other.free_own(&mut budget);
+        }
+        self.history.maintain(self.revisions.oldest, self.stored_bytes());
+    }
+
+    fn free_own(&mut self, budget: &mut FreeBudget) {
+        if self.strings.free_some(budget, &mut self.garbage) {
+            self.views.enforce(&mut self.strings);
+        }
+        self.collections.free_some(budget, &mut self.garbage);
+        self.garbage.free_some(budget);
+        if !self.reclaimed.tables.is_empty() {
+            self.reclaimed
+                .tables
+                .retain_mut(|(_, table)| !table.dismantle(budget, &mut self.garbage));
+            self.garbage.free_some(budget);
+        }
+    }
+
+    /// Items that the store no longer uses, but has not freed yet.
+    pub fn garbage_items(&self) -> usize {
+        let of_tables: usize = self.replaced_tables().map(Table::len).sum();
+        of_tables + self.databases().map(|(_, store)| store.garbage.items()).sum::<usize>()
+    }
+
+    /// The approximate bytes of their values.
+    pub fn garbage_bytes(&self) -> usize {
+        let of_tables: usize = self.replaced_tables().map(|table| table.totals().bytes).sum();
+        of_tables + self.databases().map(|(_, store)| store.garbage.bytes()).sum::<usize>()
+    }
+
+    /// What becomes free without a delete: garbage, and the old versions that readers keep.
+    pub(crate) fn reclaimable_bytes(&self) -> usize {
+        self.garbage_bytes() + self.all_tables().map(Table::journal_bytes).sum::<usize>()
+    }
+
+    /// Goes on with the present round of `evacuation.rs`. Returns whether that round has ended.
+    pub(in crate::kv) fn evacuate(&mut self, budget_bytes: &mut usize) -> bool {
+        let Reclaimed { evacuation, evacuated: (number, part), .. } = &mut self.reclaimed;
+        let others = self.others.0.iter_mut().flat_map(|it| [&mut it.strings, &mut it.collections]);
+        evacuation.budget_bytes = std::mem::take(budget_bytes);
+        for table in
+            [&mut self.strings, &mut self.collections].into_iter().chain(others).skip(*number)
+        {
+            while let Some(next) = table.evacuate(std::mem::take(part), evacuation) {
+                *part = next;
+                if evacuation.is_paused() {
+                    return false;
+                }
+            }
+            *number += 1;
+        }
+        *number = 0;
+        *budget_bytes = evacuation.budget_bytes;
+        evacuation.end_round();
+        true
+    }
+}

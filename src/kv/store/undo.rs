@@ -1,0 +1,80 @@
+//! Transactions. The tables keep the old records. A table that is flushed meanwhile keeps its own, and
+//! returns as a whole in a rollback.
+
+use super::rewrites::Rewritable;
+use super::{Key, OP_WORK, Revisions, Store};
+use std::collections::BTreeMap;
+
+/// What the current transaction needs besides the old records.
+#[derive(Debug)]
+pub(super) struct Undo {
+    revisions: Revisions,
+    /// How many events were kept before it.
+    events: usize,
+    pub rewritable: BTreeMap<Key, Rewritable>,
+}
+
+impl Store {
+    /// Begins a transaction, which [`Store::roll_back`] can undo.
+    pub(in crate::kv) fn begin(&mut self) {
+        let (revisions, events) = (self.revisions, self.events.mark());
+        self.undo = Some(Undo { revisions, events, rewritable: BTreeMap::new() });
+        self.strings.begin();
+        self.collections.begin();
+    }
+
+    pub(in crate::kv) fn commit(&mut self) {
+        if self.undo.take().is_some() {
+            self.strings.commit(&mut self.garbage);
+            self.collections.commit(&mut self.garbage);
+            for (_, table) in &mut self.reclaimed.tables {
+                table.commit(&mut self.garbage);
+            }
+            self.others.0.iter_mut().for_each(Store::commit);
+        }
+    }
+
+    /// Undoes all changes since `begin`.
+    pub(in crate::kv) fn roll_back(&mut self) {
+        self.roll_back_some(&mut { u64::MAX });
+    }
+
+    /// Like `roll_back`, but for about as much work as is `left`, which it reduces. Returns whether all
+    /// is undone. Until then nothing else may change the store.
+    pub(in crate::kv) fn roll_back_some(&mut self, left: &mut u64) -> bool {
+        let mut others = self.others.0.iter_mut().filter(|other| other.undo.is_some());
+        if !others.all(|other| other.roll_back_some(left)) {
+            return false;
+        }
+        while let Some(at) = self.reclaimed.tables.iter().position(|it| it.1.is_in_transaction()) {
+            let (kind, flushed) = self.reclaimed.tables.swap_remove(at);
+            self.replace_table(kind, flushed);
+        }
+        while *left > 0 {
+            let work_before = self.meter.0;
+            if !self.undo_next() {
+                self.history.take_back();
+                if let Some(Undo { revisions, events, .. }) = self.undo.take() {
+                    self.events.take_back(events);
+                    self.revisions = revisions;
+                }
+                return true;
+            }
+            *left = left.saturating_sub(self.meter.0 - work_before);
+        }
+        false
+    }
+
+    /// Undoes one key, or one page of the history. Returns whether there was any.
+    fn undo_next(&mut self) -> bool {
+        let tables = [&mut self.strings, &mut self.collections];
+        let undone = tables.into_iter().find_map(|table| table.undo_next(&mut self.garbage));
+        if let Some(key) = undone {
+            self.count_work(key.len());
+            return true;
+        }
+        let changes = self.history.take_back_page();
+        self.add_work(OP_WORK * changes.unwrap_or(0) as u64);
+        changes.is_some()
+    }
+}

@@ -1,0 +1,55 @@
+//! Copies for callers that need a reference to something that a table keeps in another form.
+
+use super::{Item, KeyRecord, Table};
+use crate::kv::{Key, Value};
+use elsa::{FrozenBTreeMap, FrozenVec};
+use std::cell::{Cell, OnceCell};
+
+#[derive(Default)]
+pub(super) struct Copies {
+    /// For the released functions that lend an [`Item`]. The next write drops them.
+    pub items: OnceCell<FrozenBTreeMap<Key, Box<(Key, Item)>>>,
+    /// The ropes that were read as one slice in this turn and in the one before. A reader that sends
+    /// one in pieces therefore joins its blocks only once.
+    joined: [FrozenVec<Box<Value>>; 2],
+    uncharged_bytes: Cell<usize>,
+}
+
+impl Copies {
+    pub fn end_turn(&mut self) {
+        self.joined.swap(0, 1);
+        self.joined[0].as_mut().clear();
+        self.uncharged_bytes.set(0);
+    }
+}
+
+impl Table {
+    pub(in crate::kv) fn lend_item(&self, record: KeyRecord<'_>) -> &(Key, Item) {
+        let items = self.copies.items.get_or_init(FrozenBTreeMap::new);
+        let copy = || items.insert(record.key.into(), Box::new((record.key.into(), record.item())));
+        items.get(record.key).unwrap_or_else(copy)
+    }
+
+    /// The bytes of a value that the store keeps. Dereferencing a rope itself would keep the copy for as
+    /// long as the rope.
+    #[inline]
+    pub(in crate::kv) fn bytes_of<'a>(&'a self, value: &'a Value) -> &'a [u8] {
+        if !value.is_rope() {
+            return value;
+        }
+        self.copies.uncharged_bytes.update(|bytes| bytes + value.len());
+        self.copies.joined[0].push_get(Box::new(value.clone()))
+    }
+
+    /// For a table that has no turns.
+    #[inline]
+    pub(in crate::kv) fn drop_copies(&mut self) {
+        self.copies.joined[0].as_mut().clear();
+    }
+
+    /// What [`Table::bytes_of`] has copied since the last call, so that a reader can pause in time.
+    #[inline]
+    pub(in crate::kv) fn take_copied_bytes(&self) -> usize {
+        self.copies.uncharged_bytes.take()
+    }
+}

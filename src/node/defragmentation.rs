@@ -1,0 +1,64 @@
+//! Decides when the store moves its blocks together (`kv/evacuation.rs`), and how fast. Every node does
+//! that for itself, also as a follower and while it replays its log.
+//!
+//! *Overhead* is the resident memory that nothing accounts for. When it has risen, a pass goes through
+//! the heap, a little in each tick. Once memory is scarce, writes pay too, so that the pass frees pages
+//! faster than they take new ones.
+
+use crate::kv::{Machine, STRIPES};
+
+/// A pass begins when the overhead has risen by this part of the resident memory.
+const RISE_PART: usize = 16;
+/// The allocator's own pages make a smaller rise meaningless.
+const RISE_BYTES_MIN: usize = 4 * 1024 * 1024;
+/// The bytes that are moved in a tick, for a unit of a write's work, and at most in one turn.
+const BYTES_PER_TICK: usize = 1024 * 1024;
+const BYTES_PER_WORK: usize = 8;
+const BYTES_PER_TURN_MAX: usize = 8 * 1024 * 1024;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Defragmentation {
+    /// The lowest overhead since the last pass has ended.
+    floor_bytes: usize,
+    rounds_left: usize,
+    /// The tick and the store's work at the last call.
+    tick: u64,
+    work: u64,
+}
+
+/// The memory of the process in one turn.
+pub(super) struct HeapUsage {
+    pub resident_bytes: usize,
+    pub overhead_bytes: usize,
+    pub is_scarce: bool,
+}
+
+impl Defragmentation {
+    pub fn is_running(&self) -> bool {
+        self.rounds_left > 0
+    }
+
+    pub fn go_on(&mut self, machine: &mut Machine, usage: &HeapUsage, tick: u64) {
+        let is_new_tick = std::mem::replace(&mut self.tick, tick) != tick;
+        let work_before = std::mem::replace(&mut self.work, machine.store().work());
+        let work = if usage.is_scarce { self.work.saturating_sub(work_before) as usize } else { 0 };
+        self.floor_bytes = self.floor_bytes.min(usage.overhead_bytes);
+        let rise_max = (usage.resident_bytes / RISE_PART).max(RISE_BYTES_MIN);
+        // Writes may have made new gaps during the last pass, and those must not become the floor.
+        let floor_bytes =
+            if work > 0 { self.floor_bytes.min(2 * rise_max) } else { self.floor_bytes };
+        let has_risen = usage.overhead_bytes > floor_bytes + rise_max;
+        if has_risen && (work > 0 || !self.is_running()) {
+            self.rounds_left = STRIPES;
+        }
+        let moved_bytes = usize::from(is_new_tick) * BYTES_PER_TICK + work * BYTES_PER_WORK;
+        // A round looks at all blocks, and moves those of one stripe.
+        let mut budget_bytes = moved_bytes.min(BYTES_PER_TURN_MAX) * STRIPES;
+        while self.is_running() && budget_bytes > 0 && machine.evacuate(&mut budget_bytes) {
+            self.rounds_left -= 1;
+            if !self.is_running() {
+                self.floor_bytes = usage.overhead_bytes;
+            }
+        }
+    }
+}
