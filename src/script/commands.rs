@@ -1,7 +1,7 @@
 //! The commands of one script: from their words to operations on the scratch, and to their replies.
 
 use super::scratch::{NOT_ALLOWED, OOM, Scratch};
-use crate::kv::redis::{Db, Invocation};
+use crate::kv::redis::{Db, Invocation, Keyspace};
 use crate::kv::{
     Command, Functions, Outcome, ReadOp, Request, StepOutcome, TransactionStep, WriteOp,
 };
@@ -101,8 +101,13 @@ impl Commands<'_, '_> {
         if call.is_only_logged() && call.is_allowed_in_scripts() {
             return self.execute_logged(&call, version);
         }
-        let scope =
-            Scope { db: self.db, version, support: self.scratch.support(), ..Scope::default() };
+        let scope = Scope {
+            db: self.db,
+            version,
+            support: self.scratch.support(),
+            agreed_level: self.scratch.keys.agreed_level(),
+            is_queued: false,
+        };
         let action = call.action_in(scope, &self.scratch.setting.limits);
         if call.subcommand_error(&action).is_some() {
             let is_known = call.row.subcommands.is_empty();

@@ -11,12 +11,14 @@
 pub(crate) mod args;
 mod commands;
 mod context;
+mod extent;
 mod index;
 mod invocation;
 pub(crate) mod key_specs;
 mod listing;
 mod lowering;
 mod numbers;
+pub(crate) mod parts;
 mod read;
 mod row;
 mod run;

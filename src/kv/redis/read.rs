@@ -1,5 +1,6 @@
 //! The reads that version 7 of the peer protocol has added: those that know databases and types.
 
+use super::signature::Flag;
 use super::write::read_db;
 use super::{Db, Invocation};
 use crate::kv::collections::Type;
@@ -16,6 +17,8 @@ const PAGE: u8 = 3;
 
 /// What a reply takes for each element besides its bytes, roughly.
 const ELEMENT_REPLY_BYTES: usize = 16;
+/// A collection up to this size counts in full, which saves parsing the arguments twice.
+const SMALL_COLLECTION_BYTES: usize = 1024;
 
 /// A read of a Redis client in one of the databases.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -197,14 +200,28 @@ impl Invocation<'_> {
     /// An estimate of the length of its reply, in bytes, so that a client's pipeline pauses in time.
     pub(in crate::kv) fn reply_bytes(&self, store: Option<&Store>, limits: &Limits) -> usize {
         let Some((key, arguments)) = self.first_argument() else { return 0 };
+        let numbers_bytes = arguments * ELEMENT_REPLY_BYTES;
+        if self.row.signature.has(Flag::ShortReply) {
+            return numbers_bytes;
+        }
+        let extent = |length| self.row.extent.and_then(|extent| extent(self, length));
         let Some(slot) = store.and_then(|store| store.collection(key)) else {
             let of_string = store.and_then(|store| store.value_bytes(key)).unwrap_or(0);
-            let bytes = arguments * (of_string + ELEMENT_REPLY_BYTES);
+            let bytes =
+                extent(of_string).unwrap_or(arguments * of_string).saturating_add(numbers_bytes);
             return bytes.min(limits.answer_bytes_max());
         };
         let all = slot.collection.memory_bytes();
         let mean = all / slot.collection.len().max(1) + ELEMENT_REPLY_BYTES;
-        let bytes = if self.is_slow && !self.grows { all } else { mean * arguments };
+        let bytes = if !self.is_slow || self.grows {
+            mean * arguments
+        } else if all > SMALL_COLLECTION_BYTES
+            && let Some(count) = extent(slot.collection.len())
+        {
+            mean.saturating_mul(count).max(numbers_bytes)
+        } else {
+            all
+        };
         // Few elements of many may be asked for, but one of them counts in full.
         bytes.min(limits.answer_bytes_max().max(mean))
     }

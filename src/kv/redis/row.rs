@@ -8,6 +8,7 @@
 use super::Invocation;
 use super::args::Args;
 use super::context::{Context, Done};
+use super::extent::Extent;
 use super::key_specs::KeySpec;
 use super::signature::{Arity, Flag, Nesting, Signature};
 use super::waiting::Wait;
@@ -86,6 +87,7 @@ pub(crate) struct Row {
     pub(super) new_expiry: NewExpiry,
     pub(super) wait: Option<WaitParser>,
     pub(super) typed_read: Option<TypedRead>,
+    pub(super) extent: Option<Extent>,
     write_condition: Option<Predicate>,
     pub(super) search_condition: Option<Predicate>,
     newer_options: Option<(FeatureLevel, Predicate)>,
@@ -113,6 +115,7 @@ pub(super) const fn command(
         new_expiry: NewExpiry::None,
         wait: None,
         typed_read: None,
+        extent: None,
         write_condition: None,
         search_condition: None,
         newer_options: None,
@@ -174,6 +177,11 @@ impl Undocumented {
     /// Below level 7, this read of its arguments replaces it in a transaction (`lowering.rs`).
     pub const fn lowers_to(self, read: TypedRead) -> Self {
         Undocumented(Row { typed_read: Some(read), ..self.0 })
+    }
+
+    /// For a command whose reply may be far shorter than its first key.
+    pub const fn returns(self, extent: Extent) -> Self {
+        Undocumented(Row { extent: Some(extent), ..self.0 })
     }
 
     pub const fn nesting(mut self, nesting: Nesting) -> Self {

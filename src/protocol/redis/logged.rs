@@ -47,7 +47,7 @@ impl Row {
         Row { logged: Some(redis::row_named(self.signature.name)), ..self }
     }
 
-    /// For a command that is older than level 7. Its handler calls [`invoke_or`].
+    /// For a command that is older than level 7. Its handler chooses a form, as [`invoke_or`] does.
     pub const fn below_level_7(mut self, handler: Handler) -> Row {
         (self.signature.level, self.handler, self.is_only_logged) = (FIRST_LEVEL, handler, false);
         self

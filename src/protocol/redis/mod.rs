@@ -21,7 +21,6 @@ mod help;
 mod lcs;
 mod logged;
 mod notifications;
-mod parts;
 mod reply;
 mod requests;
 pub mod resp;

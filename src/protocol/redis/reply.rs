@@ -4,7 +4,7 @@ use super::Time;
 use super::args::NOT_AN_INTEGER;
 use super::commands::leases::{LeaseReply, UNKNOWN_LEASE, put_lease, put_leases, put_renewed};
 use super::lcs::{LCS_PAIRS_MAX, Lcs, PAIRS_PER_STEP};
-use super::parts::Part;
+use crate::kv::redis::parts::Part;
 use crate::kv::{
     Answer, Failure, FailureCode, Found, ITEM_BYTES, KeyStat, Outcome, Refusal, Request, Stay,
     StepOutcome, UserError, Value,

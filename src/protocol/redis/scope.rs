@@ -11,13 +11,15 @@ use super::reply::{Format, Shape};
 use super::resp::Version;
 use crate::kv::collections::Type;
 use crate::kv::redis::{Db, Reading, RedisOp, Sees, Writing};
-use crate::kv::{Command, ReadOp, Request, TimedOp, TransactionStep, WriteOp};
+use crate::kv::{Command, FeatureLevel, ReadOp, Request, TimedOp, TransactionStep, WriteOp};
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Scope {
     pub db: Db,
     pub version: Version,
     pub support: Support,
+    /// The level on which the members have agreed, as far as this node knows.
+    pub agreed_level: FeatureLevel,
     /// The command is part of a transaction, so it gets into the log even if it only reads.
     pub is_queued: bool,
 }

@@ -11,12 +11,14 @@ pub const ROWS: &[Row] = &[
         &[key(0, DependsOn(bitfield_access))], run!(bitfield, true))
         .writes(LEVEL_8, Growth::Estimate(written_end), Undo::Never, NewExpiry::None)
         .writes_only_if(has_writes)
+        .returns(extent::nothing)
         .doc("BITFIELD key [GET type offset|SET type offset n|INCRBY type offset n|OVERFLOW \
               WRAP|SAT|FAIL ...]",
             "read and write integers of any width in the value"),
     command("bitfield_ro", at_least(1), "readonly fast @read @bitmap @fast", &[key(0, Read)],
         run!(bitfield, false))
         .reads(LEVEL_8)
+        .returns(extent::nothing)
         .doc("BITFIELD_RO key [GET type offset ...]", "the same, only to read"),
     command("bitop", at_least(3), "write denyoom @write @bitmap @slow",
         &[key(1, Write), keys_from(2, Read)], run!(bitop))

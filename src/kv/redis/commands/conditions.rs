@@ -19,6 +19,7 @@ pub const ROWS: &[Row] = &[
             "store a value, if the condition holds"),
     command("digest", exactly(1), "readonly @read @string @fast", &[key(0, Read)], run!(digest))
         .reads(LEVEL_8)
+        .returns(extent::nothing)
         .doc("DIGEST key", "a hash of the value"),
     command("msetex", at_least(3), "write denyoom @write @string @slow", &[counted_pairs(0, Write)],
         run!(msetex))

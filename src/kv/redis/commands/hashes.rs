@@ -58,10 +58,12 @@ pub const ROWS: &[Row] = &[
     command("hrandfield", at_least(1), "readonly @read @hash @slow", &[key(0, Read)],
         run!(random::members, Type::Hash))
         .reads(LEVEL_7)
+        .returns(extent::sample)
         .doc("HRANDFIELD key [count [WITHVALUES]]", "fields at random"),
     command("hscan", at_least(2), "readonly @read @hash @slow", &[key(0, Read)],
         run!(scan::scan, Type::Hash))
         .reads(LEVEL_7)
+        .returns(extent::page)
         .doc("HSCAN key cursor [MATCH pattern] [COUNT n] [NOVALUES]", "fields in steps")
         .differs("A cursor is valid at every node."),
 ];

@@ -39,12 +39,14 @@ pub const ROWS: &[Row] = &[
         run!(exists))
         .reads(LEVEL_7)
         .lowers_to(ReadOp::Lengths)
+        .returns(extent::nothing)
         .doc("TOUCH key [key ...]", "how many of the keys exist")
         .differs("Nothing remembers when a key was read."),
     command("object|encoding", exactly(1), "readonly @keyspace @read @slow", &[key(0, Metadata)],
         run!(encoding))
         .reads(LEVEL_7)
         .lowers_to(ReadOp::Values)
+        .returns(extent::nothing)
         .doc("OBJECT ENCODING key", "the name of the nearest encoding of Redis"),
 ];
 

@@ -28,12 +28,15 @@ pub const ROWS: &[Row] = &[
         .doc("LLEN key", "the length of the list"),
     command("lindex", exactly(2), "readonly @read @list @slow", &[key(0, Read)], run!(lindex))
         .reads(LEVEL_7)
+        .returns(extent::per_argument)
         .doc("LINDEX key index", "one element"),
     command("lrange", exactly(3), "readonly @read @list @slow", &[key(0, Read)], run!(lrange))
         .reads(LEVEL_7)
+        .returns(extent::ranks)
         .doc("LRANGE key first last", "the elements in a range"),
     command("lpos", at_least(2), "readonly @read @list @slow", &[key(0, Read)], run!(lpos))
         .reads(LEVEL_7)
+        .returns(extent::page)
         .doc("LPOS key element [RANK n] [COUNT n] [MAXLEN n]", "where an element is"),
     command("lset", exactly(3), "write denyoom @write @list @slow", &[key(0, Write)], run!(lset))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)

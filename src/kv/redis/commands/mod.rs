@@ -29,6 +29,7 @@ mod stream_info;
 mod stream_reads;
 mod streams;
 mod strings;
+mod substrings;
 mod swap;
 
 #[cfg(feature = "server")]
@@ -43,13 +44,13 @@ use std::rc::Rc;
 /// What rows and commands are written with.
 mod prelude {
     pub(super) use crate::kv::collections::{Collection, Layout, Type};
-    pub(super) use crate::kv::redis::Invocation;
     pub(super) use crate::kv::redis::args::*;
     pub(super) use crate::kv::redis::context::{Built, Context, Done, Edit, Replied};
     pub(super) use crate::kv::redis::key_specs::{Access::*, *};
     pub(super) use crate::kv::redis::numbers::*;
     pub(super) use crate::kv::redis::row::{Growth, NewExpiry, Row, Undo, command, run};
     pub(super) use crate::kv::redis::signature::{at_least, exactly};
+    pub(super) use crate::kv::redis::{Invocation, extent};
     pub(super) use crate::kv::store::{Data, Stored};
     pub(super) use crate::kv::{COLLECTIONS_LEVEL as LEVEL_7, LEVEL_8};
 }
@@ -58,6 +59,7 @@ mod prelude {
 pub(crate) const FAMILIES: &[(&str, &[Row])] = &[
     ("string", strings::ROWS),
     ("string", conditions::ROWS),
+    ("string", substrings::ROWS),
     ("bitmap", bitmaps::ROWS),
     ("hyperloglog", hyperloglog::ROWS),
     ("hash", hashes::ROWS),

@@ -17,6 +17,7 @@ pub const ROWS: &[Row] = &[
     command("zrange", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
         run!(range, None, false))
         .reads(LEVEL_7)
+        .returns(extent::ranks_or_limit)
         .doc("ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
             "the members in a range"),
     command("zrangestore", at_least(4), "write denyoom @write @sortedset @slow",
@@ -27,23 +28,28 @@ pub const ROWS: &[Row] = &[
     command("zrevrange", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
         run!(range, Some((By::Rank, true)), false))
         .reads(LEVEL_7)
+        .returns(extent::ranks)
         .doc("ZREVRANGE key start stop [WITHSCORES]", "ZRANGE with REV"),
     command("zrangebyscore", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
         run!(range, Some((By::Score, false)), false))
         .reads(LEVEL_7)
+        .returns(extent::limit)
         .doc("ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]", "ZRANGE with BYSCORE"),
     command("zrevrangebyscore", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
         run!(range, Some((By::Score, true)), false))
         .reads(LEVEL_7)
+        .returns(extent::limit)
         .doc("ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]",
             "ZRANGE with BYSCORE and REV"),
     command("zrangebylex", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
         run!(range, Some((By::Member, false)), false))
         .reads(LEVEL_7)
+        .returns(extent::limit)
         .doc("ZRANGEBYLEX key min max [LIMIT offset count]", "ZRANGE with BYLEX"),
     command("zrevrangebylex", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
         run!(range, Some((By::Member, true)), false))
         .reads(LEVEL_7)
+        .returns(extent::limit)
         .doc("ZREVRANGEBYLEX key max min [LIMIT offset count]", "ZRANGE with BYLEX and REV"),
     command("zremrangebyrank", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
         run!(remove, By::Rank))

@@ -39,10 +39,12 @@ pub const ROWS: &[Row] = &[
     command("srandmember", at_least(1), "readonly @read @set @slow", &[key(0, Read)],
         run!(random::members, Type::Set))
         .reads(LEVEL_7)
+        .returns(extent::sample)
         .doc("SRANDMEMBER key [count]", "members at random"),
     command("sscan", at_least(2), "readonly @read @set @slow", &[key(0, Read)],
         run!(scan::scan, Type::Set))
         .reads(LEVEL_7)
+        .returns(extent::page)
         .doc("SSCAN key cursor [MATCH pattern] [COUNT n]", "members in steps")
         .differs("A cursor is valid at every node."),
 ];

@@ -40,10 +40,12 @@ pub const ROWS: &[Row] = &[
     command("zrandmember", at_least(1), "readonly @read @sortedset @slow", &[key(0, Read)],
         run!(random::members, Type::SortedSet))
         .reads(LEVEL_7)
+        .returns(extent::sample)
         .doc("ZRANDMEMBER key [count [WITHSCORES]]", "members at random"),
     command("zscan", at_least(2), "readonly @read @sortedset @slow", &[key(0, Read)],
         run!(scan::scan, Type::SortedSet))
         .reads(LEVEL_7)
+        .returns(extent::page)
         .doc("ZSCAN key cursor [MATCH pattern] [COUNT n]", "members in steps")
         .differs("A cursor is valid at every node."),
 ];

@@ -12,10 +12,12 @@ use std::collections::BTreeSet;
 pub const ROWS: &[Row] = &[
     command("xrange", at_least(3), "readonly @read @stream @slow", &[key(0, Read)], run!(xrange, false))
         .reads(LEVEL_7)
+        .returns(extent::count)
         .doc("XRANGE key first last [COUNT n]", "the entries in a range"),
     command("xrevrange", at_least(3), "readonly @read @stream @slow", &[key(0, Read)],
         run!(xrange, true))
         .reads(LEVEL_7)
+        .returns(extent::count)
         .doc("XREVRANGE key last first [COUNT n]", "the same, newest first"),
     command("xread", at_least(3), "readonly blocking @read @stream @slow @blocking",
         &[found_by(stream_keys, Read)], run!(xread, false))

@@ -18,10 +18,12 @@ pub const ROWS: &[Row] = &[
     command("setrange", exactly(3), "write denyoom @write @string @slow", &[key(0, Write)],
         run!(setrange))
         .writes(LEVEL_7, Growth::Estimate(range_end), Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("SETRANGE key offset value", "overwrite a part of the value, its new length"),
     command("setbit", exactly(3), "write denyoom @write @bitmap @slow", &[key(0, ReadWrite)],
         run!(setbit))
         .writes(LEVEL_7, Growth::Estimate(bit_end), Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("SETBIT key offset 0|1", "write one bit of the value, the old one")
         .differs("It [copies the value](#bitmaps), as `SETRANGE` and `BITFIELD` do."),
     command("incrbyfloat", exactly(2), "write denyoom @write @string @fast", &[key(0, ReadWrite)],

@@ -2,6 +2,7 @@
 //! between two slices. The simulator and `tests/interop/redis/differential` check the replies.
 
 mod bounds;
+mod estimates;
 mod garbage;
 mod pauses;
 mod payloads;
@@ -42,7 +43,7 @@ const TEMPLATES: &str = "\
     xinfo|stream X full; xinfo|stream X; xinfo|consumers X g; xgroup|setid X g I; xsetid X I; \
     rename K K; copy K K db 2 replace; move K 0; move K 2; setrange K N M; object|encoding K; \
     bitfield M incrby u9 N N get i64 #1; bitfield_ro M get u8 N; bitop xor M M M K; bitpos M 0 1 N bit; \
-    pfadd p ... M; pfcount p M; pfmerge M p; \
+    pfadd p ... M; pfcount p M; pfmerge M p; getrange M 1 N; getbit K N; bitcount M 1 N bit; \
     set M M ifne M px N get; digest M; delex K; delex M ifne M; msetex 2 M M K M px N; \
     hsetex H px N fields 2 M M M M; hsetex H fxx keepttl fields 1 M M; hgetdel H fields 2 M M; \
     xdelex X delref ids 2 I I; xackdel X g acked ids 2 I I; xtrim X maxlen N acked; \

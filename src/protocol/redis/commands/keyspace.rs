@@ -3,9 +3,9 @@
 use super::admin::{Admin, admin};
 use super::prelude::*;
 use super::strings::read_part;
+use crate::kv::redis::parts::Part;
 use crate::kv::{Blobs, ReadOp, USERS_LEVEL, WriteOp};
 use crate::protocol::redis::edits;
-use crate::protocol::redis::parts::Part;
 
 pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };
 

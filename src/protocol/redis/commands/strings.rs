@@ -3,8 +3,8 @@
 use super::expiry::{self, Unit};
 use super::leases::lease_id;
 use super::prelude::*;
-use crate::kv::{Blobs, Condition, Expiry, KeyAccess, ReadOp, Request, TimedOp, WriteOp};
-use crate::protocol::redis::parts::{self, Part};
+use crate::kv::redis::parts::{self, Part};
+use crate::kv::{Blobs, Condition, Expiry, KeyAccess, LEVEL_9, ReadOp, Request, TimedOp, WriteOp};
 use crate::protocol::redis::{edits, lcs};
 
 pub(super) const FAMILY: Family = Family { group: "string", reported_flags: &[], rows: ROWS };
@@ -49,17 +49,12 @@ const ROWS: &[Row] = &[
         append)
         .doc("APPEND key value", "add to the end of the value, its new length")
         .differs("A value longer than `--value-bytes-max` is refused, with Redis's error."),
-    command("getrange", exactly(3), Anywhere, "readonly @read @string @slow", &[key(0, Read)], getrange)
-        .doc("GETRANGE key first last", "a part of the value, by its bytes"),
-    command("substr", exactly(3), Anywhere, "readonly @read @string @slow", &[key(0, Read)], getrange)
-        .doc("SUBSTR key first last", "the same as GETRANGE"),
+    logged("getrange").below_level_7(getrange),
+    logged("substr").below_level_7(getrange),
     logged("setrange").below_level_7(|args| invoke_or(args, edits::edit)),
-    command("getbit", exactly(2), Anywhere, "readonly @read @bitmap @fast", &[key(0, Read)], getbit)
-        .doc("GETBIT key offset", "one bit of the value"),
+    logged("getbit").below_level_7(getbit),
     logged("setbit").below_level_7(|args| invoke_or(args, edits::edit)),
-    command("bitcount", at_least(1), Anywhere, "readonly @read @bitmap @slow", &[key(0, Read)], bitcount)
-        .doc("BITCOUNT key [first last [BYTE|BIT]]", "how many bits are set")
-        .differs("`first` needs `last`, as in Redis; Valkey does without."),
+    logged("bitcount").below_level_7(bitcount),
     command("lcs", at_least(2), NoMulti, "readonly @read @string @slow", &[key(0, Read), key(1, Read)],
         longest_common)
         .doc("LCS key key [LEN] [IDX [MINMATCHLEN n] [WITHMATCHLEN]]",
@@ -215,17 +210,23 @@ fn append(args: &mut Args<'_>) -> Parsed {
 
 fn getrange(args: &mut Args<'_>) -> Parsed {
     let [key, first, last] = args.take()?;
-    read_part(key, Part::Bytes(integer(first)?, integer(last)?))
+    read_only_part(args, key, Part::Bytes(integer(first)?, integer(last)?))
 }
 
 fn getbit(args: &mut Args<'_>) -> Parsed {
     let [key, offset] = args.take()?;
-    read_part(key, Part::Bit(parts::bit_offset(offset)?))
+    read_only_part(args, key, Part::Bit(parts::bit_offset(offset)?))
 }
 
 fn bitcount(args: &mut Args<'_>) -> Parsed {
     let [key] = args.take()?;
-    read_part(key, Part::BitCount(parts::bit_range(args.rest())?))
+    let range = parts::bit_range(args.rest())?;
+    read_only_part(args, key, Part::BitCount(range))
+}
+
+/// Below level 9 the answer has the whole value, and the client's node cuts the part out of it.
+fn read_only_part(args: &mut Args<'_>, key: &[u8], part: Part) -> Parsed {
+    if args.scope.agreed_level >= LEVEL_9 { invoke(args) } else { read_part(key, part) }
 }
 
 pub(super) fn read_part(key: &[u8], part: Part) -> Parsed {

@@ -202,7 +202,14 @@ impl RedisHandler {
             false => Support::Possible,
         };
         let db = self.collected.queued_db().unwrap_or(self.info.db);
-        Scope { db, version: self.version(), support, is_queued: self.collected.is_queueing() }
+        let agreed_level = context.node.raft().membership().level;
+        Scope {
+            db,
+            version: self.version(),
+            support,
+            agreed_level,
+            is_queued: self.collected.is_queueing(),
+        }
     }
 
     /// The command is used up, whether it succeeds or not.

@@ -15,9 +15,11 @@ pub const ROWS: &[Row] = &[
             "add members at positions, or move them"),
     command("geopos", at_least(1), "readonly @read @geo @slow", &[key(0, Read)], run!(geopos, false))
         .reads(LEVEL_8)
+        .returns(extent::per_argument)
         .doc("GEOPOS key [member ...]", "the positions of members"),
     command("geohash", at_least(1), "readonly @read @geo @slow", &[key(0, Read)], run!(geopos, true))
         .reads(LEVEL_8)
+        .returns(extent::per_argument)
         .doc("GEOHASH key [member ...]", "the same as geohashes"),
     command("geodist", at_least(3), "readonly short_reply @read @geo @slow", &[key(0, Read)],
         run!(geodist))
@@ -26,6 +28,7 @@ pub const ROWS: &[Row] = &[
     command("geosearch", at_least(6), "readonly @read @geo @slow", &[key(0, Read)],
         run!(search, Form::Search, false))
         .reads(LEVEL_8)
+        .returns(extent::count)
         .doc("GEOSEARCH key FROMMEMBER member|FROMLONLAT longitude latitude BYRADIUS radius unit|BYBOX \
               width height unit [option ...]",
             "the members in an area; options: ASC, DESC, COUNT n [ANY], WITHCOORD, WITHDIST, WITHHASH")
@@ -45,6 +48,7 @@ pub const ROWS: &[Row] = &[
     command("georadius_ro", at_least(5), "readonly @read @geo @slow", &[key(0, Read)],
         run!(search, Form::AroundPosition, false))
         .reads(LEVEL_8)
+        .returns(extent::count)
         .doc("GEORADIUS_RO key longitude latitude radius unit [option ...]", "the same without STORE"),
     command("georadiusbymember", at_least(4), "write denyoom @write @geo @slow",
         &[key(0, Read), found_by(|args| Form::AroundMember.destination(args), Write)],
@@ -56,6 +60,7 @@ pub const ROWS: &[Row] = &[
     command("georadiusbymember_ro", at_least(4), "readonly @read @geo @slow", &[key(0, Read)],
         run!(search, Form::AroundMember, false))
         .reads(LEVEL_8)
+        .returns(extent::count)
         .doc("GEORADIUSBYMEMBER_RO key member radius unit [option ...]", "the same without STORE"),
 ];
 

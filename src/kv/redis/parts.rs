@@ -2,7 +2,7 @@
 
 use super::args::{SYNTAX_ERROR, integer};
 use crate::kv::parse_integer;
-use crate::protocol::redis::resp::{Version, put_bulk, put_integer, put_null};
+use crate::util::resp::{Version, put_bulk, put_integer, put_null};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
@@ -27,15 +27,15 @@ const BITS_PER_BYTE: i64 = 8;
 /// In Redis, longer strings have an allocation of their own.
 const EMBEDDED_BYTES_MAX: usize = 44;
 
-pub(super) const NOT_A_BIT_OFFSET: &str = "ERR bit offset is not an integer or out of range";
+const NOT_A_BIT_OFFSET: &str = "ERR bit offset is not an integer or out of range";
 
-pub(super) fn bit_offset(text: &[u8]) -> Result<u32, String> {
+pub(crate) fn bit_offset(text: &[u8]) -> Result<u32, String> {
     let offset = parse_integer(text).and_then(|offset| u32::try_from(offset).ok());
     offset.ok_or_else(|| NOT_A_BIT_OFFSET.to_owned())
 }
 
 /// The arguments of `BITCOUNT` after the key. As in Redis, the numbers are checked before the unit.
-pub(super) fn bit_range(words: &[&[u8]]) -> Result<Option<BitRange>, String> {
+pub(crate) fn bit_range(words: &[&[u8]]) -> Result<Option<BitRange>, String> {
     let (first, last, unit) = match words {
         [] => return Ok(None),
         [first, last] => (integer(first)?, integer(last)?, &b"byte"[..]),
@@ -58,7 +58,7 @@ fn places(first: i64, last: i64, count: i64) -> Option<(i64, i64)> {
     (!is_backwards && first <= last).then_some((first, last))
 }
 
-pub(super) fn bytes(value: &[u8], first: i64, last: i64) -> &[u8] {
+fn bytes(value: &[u8], first: i64, last: i64) -> &[u8] {
     match places(first, last, value.len() as i64) {
         Some((first, last)) => &value[first as usize..=last as usize],
         None => &[],
@@ -74,24 +74,32 @@ fn byte_of(offset: u32) -> usize {
     offset as usize / BITS_PER_BYTE as usize
 }
 
-fn bit(value: &[u8], offset: u32) -> bool {
+pub(super) fn bit(value: &[u8], offset: u32) -> bool {
     value.get(byte_of(offset)).is_some_and(|byte| byte & mask(offset) != 0)
 }
 
-fn bit_count(value: &[u8], range: Option<BitRange>) -> u64 {
-    let ones = |bytes: &[u8]| bytes.iter().map(|byte| u64::from(byte.count_ones())).sum();
-    let Some(BitRange { first, last, in_bits }) = range else { return ones(value) };
+pub(super) fn ones(bytes: &[u8]) -> u64 {
+    bytes.iter().map(|byte| u64::from(byte.count_ones())).sum()
+}
+
+/// The bytes that the range touches, and how many of their set bits are outside of it.
+pub(super) fn counted_bytes(value: &[u8], range: Option<BitRange>) -> (&[u8], u64) {
+    let Some(BitRange { first, last, in_bits }) = range else { return (value, 0) };
     if !in_bits {
-        return ones(bytes(value, first, last));
+        return (bytes(value, first, last), 0);
     }
     let Some((first, last)) = places(first, last, value.len() as i64 * BITS_PER_BYTE) else {
-        return 0;
+        return (&[], 0);
     };
     let (first_byte, last_byte) = (first / BITS_PER_BYTE, last / BITS_PER_BYTE);
-    let whole: u64 = ones(&value[first_byte as usize..=last_byte as usize]);
     let before = value[first_byte as usize] & !(0xff >> (first % BITS_PER_BYTE));
     let after = value[last_byte as usize] & (0x7f >> (last % BITS_PER_BYTE));
-    whole - u64::from(before.count_ones() + after.count_ones())
+    (&value[first_byte as usize..=last_byte as usize], ones(&[before, after]))
+}
+
+fn bit_count(value: &[u8], range: Option<BitRange>) -> u64 {
+    let (bytes, outside) = counted_bytes(value, range);
+    ones(bytes) - outside
 }
 
 fn encoding(value: &[u8]) -> &'static [u8] {
@@ -109,7 +117,7 @@ impl Part {
         places(first, last, length as i64).map(|(first, last)| first as usize..last as usize + 1)
     }
 
-    pub(super) fn put(self, out: &mut Vec<u8>, version: Version, value: Option<&[u8]>) {
+    pub(crate) fn put(self, out: &mut Vec<u8>, version: Version, value: Option<&[u8]>) {
         let there = value.unwrap_or_default();
         match self {
             Part::Bytes(first, last) => put_bulk(out, bytes(there, first, last)),
