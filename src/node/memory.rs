@@ -233,11 +233,11 @@ impl Node {
     }
 
     fn check_memory_for_steps(&self, command: &Command<'_>, bytes: usize) -> Result<(), Failure> {
-        let (mut built_bytes, mut running_bytes, mut records_deliveries) = (0, 0, false);
+        let (mut built_bytes, mut running_bytes, mut adds_bookkeeping) = (0, 0, false);
         if let Command::Write { op, .. } = command {
             op.ops().for_each_step(|step| {
                 if let Op::Command(command) = step.op {
-                    records_deliveries |= command.records_deliveries();
+                    adds_bookkeeping |= command.adds_bookkeeping();
                     // A running command has a copy of its words.
                     running_bytes = command.words.len().max(running_bytes);
                 }
@@ -249,12 +249,11 @@ impl Node {
                 };
             });
         }
-        if records_deliveries
-            && self.capacity.memory.as_ref().is_some_and(Memory::is_nearly_used_up)
+        if adds_bookkeeping && self.capacity.memory.as_ref().is_some_and(Memory::is_nearly_used_up)
         {
             let message = format!(
-                "{STORE_IS_FULL}, and has no memory for more pending entries (--memory-limit); nothing \
-                 was done, acknowledge or delete entries"
+                "{STORE_IS_FULL}, and has no memory for more pending entries or expiry times \
+                 (--memory-limit); nothing was done, acknowledge or delete entries"
             );
             return Err(failure(FailureCode::Overloaded, message));
         }

@@ -156,13 +156,14 @@ impl<'a> Invocation<'a> {
 
     /// The most that the elements in its request take besides their bytes.
     pub fn element_bytes(&self) -> usize {
-        let adds_elements = self.grows && matches!(self.row.growth, Growth::Request);
+        let adds_elements =
+            self.adds_bookkeeping() || (self.grows && matches!(self.row.growth, Growth::Request));
         if adds_elements { self.argument_count().saturating_sub(1) * ELEMENT_BYTES } else { 0 }
     }
 
-    /// See [`Growth::Deliveries`].
-    pub fn records_deliveries(&self) -> bool {
-        matches!(self.row.growth, Growth::Deliveries)
+    /// See [`Growth::Bookkeeping`].
+    pub fn adds_bookkeeping(&self) -> bool {
+        matches!(self.row.growth, Growth::Bookkeeping)
     }
 
     /// An estimate of what it adds to the store, in bytes. A source that does not exist yet counts as
@@ -178,7 +179,7 @@ impl<'a> Invocation<'a> {
             sources().flatten().sum::<usize>().max(missing_bytes.saturating_sub(ITEM_BYTES))
         };
         let made = match self.row.growth {
-            Growth::None | Growth::Deliveries => 0,
+            Growth::None | Growth::Bookkeeping => 0,
             Growth::Request => self.element_bytes(),
             Growth::FirstKey => copies(0, 1),
             Growth::Sources => copies(1, SOURCES_MAX),

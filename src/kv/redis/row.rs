@@ -43,8 +43,9 @@ pub(super) use run;
 pub(super) enum Growth {
     /// A full store accepts it. These rows and the next lack the flag `denyoom`.
     None,
-    /// Records of what it delivers. A full store accepts it while any memory is free, so it can drain.
-    Deliveries,
+    /// Records about existing elements: their deliveries or expiry times. A full store accepts it while
+    /// any memory is free, so that the store can drain.
+    Bookkeeping,
     /// About the bytes of its request.
     Request,
     /// Also a copy of the key that its first argument names.
@@ -139,7 +140,7 @@ impl Unleveled {
         new_expiry: NewExpiry,
     ) -> Undocumented {
         assert!(self.0.signature.has(Flag::Write), "a row that writes needs the flag `write`");
-        let grows = !matches!(growth, Growth::None | Growth::Deliveries);
+        let grows = !matches!(growth, Growth::None | Growth::Bookkeeping);
         assert!(grows == self.0.signature.has(Flag::DenyOom), "`denyoom` contradicts the growth");
         Unleveled(Row { growth, undo, new_expiry, ..self.0 }).at_level(level)
     }

@@ -90,3 +90,21 @@ fn a_small_result_of_large_sources_neither_fills_the_store_nor_evicts() {
         }
     }
 }
+
+#[test]
+fn a_full_store_lets_fields_expire() {
+    let cluster = start(1, "1");
+    cluster.await_leader();
+    let (mut client, value) = (Resp::connect(&cluster, 0), "v".repeat(200_000));
+    client.expect(&[("HSET h a 1 b 2", ":2")]);
+    while !client.ask(&format!("RPUSH jobs {value}")).starts_with("-OOM ") {}
+    client.expect(&[
+        ("HEXPIRE h 900 FIELDS 1 a", "[:1]"),
+        ("HEXPIREAT h 9000000000 FIELDS 1 a", "[:1]"),
+        ("EVAL return(redis.call('hpexpire','h',900000,'fields',1,'b')) 0", "[:1]"),
+        ("MULTI", "+OK"),
+        ("HPEXPIREAT h 1 FIELDS 1 b", "+QUEUED"),
+        ("EXEC", "[[:2]]"),
+    ]);
+    assert!(client.ask("HSETEX h EX 900 FIELDS 1 c 3").starts_with("-OOM "));
+}

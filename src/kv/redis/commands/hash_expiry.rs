@@ -8,27 +8,27 @@ use crate::kv::store::EventClass;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    command("hexpire", at_least(5), "write denyoom fast @write @hash @fast", &[key(0, Write)],
+    command("hexpire", at_least(5), "write fast @write @hash @fast", &[key(0, Write)],
         run!(expire, TimeForm::SECONDS))
-        .writes(LEVEL_7, Growth::Request, Undo::Never,
+        .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never,
             NewExpiry::NotBefore(|it, now_ms| TimeForm::SECONDS.of_second(it, now_ms)))
         .doc("HEXPIRE key seconds [NX|XX|GT|LT] FIELDS n field [field ...]",
             "let fields expire after some time"),
-    command("hpexpire", at_least(5), "write denyoom fast @write @hash @fast", &[key(0, Write)],
+    command("hpexpire", at_least(5), "write fast @write @hash @fast", &[key(0, Write)],
         run!(expire, TimeForm::MILLISECONDS))
-        .writes(LEVEL_7, Growth::Request, Undo::Never,
+        .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never,
             NewExpiry::NotBefore(|it, now_ms| TimeForm::MILLISECONDS.of_second(it, now_ms)))
         .doc("HPEXPIRE key milliseconds [NX|XX|GT|LT] FIELDS n field [field ...]",
             "the same in milliseconds"),
-    command("hexpireat", at_least(5), "write denyoom fast @write @hash @fast", &[key(0, Write)],
+    command("hexpireat", at_least(5), "write fast @write @hash @fast", &[key(0, Write)],
         run!(expire, TimeForm::UNIX_SECONDS))
-        .writes(LEVEL_7, Growth::Request, Undo::Never,
+        .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never,
             NewExpiry::NotBefore(|it, now_ms| TimeForm::UNIX_SECONDS.of_second(it, now_ms)))
         .doc("HEXPIREAT key unix-seconds [NX|XX|GT|LT] FIELDS n field [field ...]",
             "let fields expire at a time"),
-    command("hpexpireat", at_least(5), "write denyoom fast @write @hash @fast", &[key(0, Write)],
+    command("hpexpireat", at_least(5), "write fast @write @hash @fast", &[key(0, Write)],
         run!(expire, TimeForm::UNIX_MILLISECONDS))
-        .writes(LEVEL_7, Growth::Request, Undo::Never,
+        .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never,
             NewExpiry::NotBefore(|it, now_ms| TimeForm::UNIX_MILLISECONDS.of_second(it, now_ms)))
         .doc("HPEXPIREAT key unix-milliseconds [NX|XX|GT|LT] FIELDS n field [field ...]",
             "the same in milliseconds"),

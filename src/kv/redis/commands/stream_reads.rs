@@ -31,7 +31,7 @@ pub const ROWS: &[Row] = &[
         .doc("", "what a node sends for a client that waits in XREAD"),
     command("xreadgroup", at_least(6), "write blocking @write @stream @slow @blocking",
         &[found_by(stream_keys, ReadWrite)], run!(xreadgroup))
-        .writes(LEVEL_7, Growth::Deliveries, Undo::Always, NewExpiry::None)
+        .writes(LEVEL_7, Growth::Bookkeeping, Undo::Always, NewExpiry::None)
         .waits(|args| waiting::streams(Source::Stream, args))
         .needs_level_if(LEVEL_8, |args| option_places(args).any(|(option, _)| *option == *b"claim"))
         .doc("XREADGROUP GROUP group consumer [COUNT n] [BLOCK ms] [CLAIM idle-ms] [NOACK] STREAMS key \
