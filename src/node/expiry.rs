@@ -7,12 +7,15 @@
 //!
 //! Usually that entry is a *sweep*, which removes everything that is due. If a million keys have expired
 //! at once, a sweep would keep all clients waiting. Then the leader removes only the request's keys.
+//!
+//! A page of `SCAN` names no keys. It waits for one entry that advances the log's time, and leaves out
+//! what is due by that time. A node's own clock would not do: a write in flight may still renew the key.
 
 use super::Node;
 use super::snapshot::entry_at;
 use crate::kv::{
-    Command, EXPIRED_PER_ENTRY_MAX, Envelope, LEVEL_8, NEVER_MS, READ_KEYS_MAX, ReadOp, RemoveDue,
-    Request, TimedOp, Times, UsedKey, WriteOp,
+    Command, EXPIRED_PER_ENTRY_MAX, Envelope, LEVEL_8, LEVEL_9, NEVER_MS, READ_KEYS_MAX, ReadOp,
+    RemoveDue, Request, TimedOp, Times, UsedKey, WriteOp,
 };
 use crate::raft::{Index, Payload, ProposeError};
 use std::collections::{BTreeSet, VecDeque};
@@ -23,6 +26,9 @@ const NAMED_REMOVALS_MAX: usize = READ_KEYS_MAX;
 /// The most bytes of names with which a follower asks for their removal. So many fit into a frame
 /// between nodes, however low their limits are.
 const ASKED_NAMES_BYTES_MAX: usize = 64 * 1024;
+/// This name counts as due whenever any key is. Its removal advances the log's time, and a follower can
+/// ask for that together with other names. A real key of this name stays until its own time.
+const LOG_TIME_KEY: &[u8] = b"\xff";
 
 /// What a leader knows about the entries in its log that are not applied yet. It is empty at other
 /// nodes.
@@ -82,6 +88,16 @@ impl Node {
     #[inline]
     pub(crate) fn now_ms(&self) -> u64 {
         self.wall_ms.max(self.machine.clock_ms()).max(self.expirations.stamp_ms)
+    }
+
+    /// The time at which a typed read sees the store. A page leaves out the keys that are due by then.
+    pub(super) fn time_of_read(&self, op: &ReadOp) -> u64 {
+        if !op.is_page() {
+            return self.now_ms();
+        }
+        let hides_keys =
+            self.machine.membership().level >= LEVEL_9 && !self.machine.is_expiry_suspended();
+        if hides_keys { self.machine.clock_ms() } else { 0 }
     }
 
     /// What the expiry times of the next entry depend on.
@@ -157,9 +173,13 @@ impl Node {
         // The store cannot tell which keys the entries ahead of it leave due.
         let is_unknown = self.next_unapplied_expiry() <= now_ms || self.machine.is_applying();
         let key_bytes_max = self.config.limits.key_bytes_max as usize;
+        let has_level_9 = self.raft.membership().level >= LEVEL_9;
         for request in requests {
+            let is_page = matches!(request, Request::Read(op) if op.is_page());
             request.visit_keys(&mut |key| match key {
+                UsedKey::Any if is_page && has_level_9 => due.add(UsedKey::Named(LOG_TIME_KEY)),
                 UsedKey::Named(_) if due.needs_sweep => {}
+                UsedKey::Named(LOG_TIME_KEY) if has_level_9 => due.add(key),
                 UsedKey::Named(name) if name.len() > key_bytes_max => {}
                 UsedKey::Named(name) if !is_unknown && !store.is_due(name, now_ms) => {}
                 key => due.add(key),

@@ -327,7 +327,7 @@ impl<'a> Scratch<'a> {
                 let search = self.keys.begin_search(db, may_search)?;
                 let items = match sees {
                     Sees::Page(cursor, only) => {
-                        let page = range.page(search.scan(cursor, range), only, budget);
+                        let page = range.page(search.scan(cursor, range), only, |_| false, budget);
                         return page.map(Found::reply).map_err(|it| format!("ERR {}", it.message));
                     }
                     _ if range.lists_all() => Ok(search.names(range, &time_check)?),

@@ -35,6 +35,7 @@ impl Range {
         &self,
         keys: impl Iterator<Item = Scanned<'a>>,
         only: Option<Type>,
+        has_expired: impl Fn(&[u8]) -> bool,
         budget: &mut Budget,
     ) -> Result<Vec<u8>, Failure> {
         let (mut found, mut counted, mut steps, mut bytes) = (Vec::new(), 0, 0, 0);
@@ -50,7 +51,10 @@ impl Range {
             steps += HASHED_KEY_STEPS;
             if self.contains(key) {
                 counted += 1;
-                if only.is_none_or(|only| only == key_type) && self.matches(key, &mut steps)? {
+                if only.is_none_or(|only| only == key_type)
+                    && self.matches(key, &mut steps)?
+                    && !has_expired(key)
+                {
                     bytes += BULK_BYTES + key.len();
                     found.push(key);
                 }
@@ -65,6 +69,17 @@ impl Range {
         found.iter().for_each(|key| put_bulk(&mut reply, key));
         Ok(reply)
     }
+}
+
+/// Whether nothing is left of the key once all that is due has been removed.
+pub(super) fn has_expired(store: &Store, key: &[u8], now_ms: u64) -> bool {
+    let has_only_due_fields = || {
+        store
+            .collection(key)
+            .is_some_and(|it| it.collection.due_fields(now_ms) == it.collection.len())
+    };
+    store.is_due_here(key, now_ms)
+        && (store.stay_of(key).is_some_and(|stay| stay.is_over(now_ms)) || has_only_due_fields())
 }
 
 impl ReadOp {

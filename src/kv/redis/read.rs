@@ -1,5 +1,6 @@
 //! The reads that version 7 of the peer protocol has added: those that know databases and types.
 
+use super::listing::has_expired;
 use super::signature::Flag;
 use super::write::read_db;
 use super::{Db, Invocation};
@@ -167,7 +168,9 @@ impl ReadOp {
             return self.execute_in(&Store::scratch(), (0, sees), budget, (number, now));
         };
         if let (ReadOp::Range(range), Sees::Page(cursor, only)) = (self, sees) {
-            return range.page(store.scan(cursor, range), only, budget).map(Found::reply);
+            let has_due_keys = store.next_expiry().is_some_and(|at_ms| at_ms <= now);
+            let is_gone = |key: &[u8]| has_due_keys && has_expired(store, key, now);
+            return range.page(store.scan(cursor, range), only, is_gone, budget).map(Found::reply);
         }
         let Sees::Keys(only) = sees else { return self.carry_out(store, budget, number, now) };
         let length = |bytes: usize| u32::try_from(bytes).unwrap_or(u32::MAX);

@@ -464,7 +464,7 @@ impl Node {
             Request::Read(op) => {
                 let answer_bytes = self.answer_bytes_max(op).min(bytes_max);
                 let mut budget = Budget::of(answer_bytes);
-                let found = op.carry_out(store, &mut budget, number, self.now_ms());
+                let found = op.carry_out(store, &mut budget, number, self.time_of_read(op));
                 steps = budget.worked() as u64;
                 match found {
                     Ok(found) => Answer::Found { found, index, leader },

@@ -109,3 +109,32 @@ fn without_a_leader_only_the_reads_that_depend_on_something_due_fail() {
         assert!(reply.starts_with("-CLUSTERDOWN"), "{command}: {reply}");
     }
 }
+
+#[test]
+fn amid_very_many_due_keys_a_scan_leaves_them_out_and_does_not_wait_for_their_removal() {
+    const KEYS: usize = 40_000;
+    let cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    for node in [leader, (leader + 1) % 3] {
+        let mut client = Resp::connect(&cluster, node);
+        let at = unix_ms() + 20_000;
+        client.expect(&[("FLUSHALL", "+OK"), ("SET k:stays 1 EX 900", "+OK")]);
+        for first in (0..KEYS).step_by(1000) {
+            let pairs: String = (first..first + 1000).map(|it| format!(" many:{it} 1")).collect();
+            client.expect(&[(&format!("MSETEX 1000{pairs} PXAT {at}"), ":1")]);
+        }
+        client.pipeline(&["RPUSH k:list a", "HSET k:all f 1", "HSET k:some f 1 g 2"]);
+        client.expect(&[
+            (&format!("SET k:string 1 PXAT {at}"), "+OK"),
+            (&format!("PEXPIREAT k:list {at}"), ":1"),
+            (&format!("HPEXPIREAT k:all {at} FIELDS 1 f"), "[:1]"),
+            (&format!("HPEXPIREAT k:some {at} FIELDS 1 f"), "[:1]"),
+        ]);
+        sleep(Duration::from_millis((at - unix_ms()) as u64));
+        client.expect(&[("SCAN 0 MATCH k:*", "[0 [k:some k:stays]]")]);
+        client.expect(&[("SCAN 0 MATCH many:9999*", "[0 []]")]);
+        let left: usize = client.ask("DBSIZE")[1..].parse().expect("a number");
+        assert!(left > KEYS / 4, "the removal goes on in the background: {left}");
+        await_condition("all are removed", || client.ask("DBSIZE") == ":2");
+    }
+}
