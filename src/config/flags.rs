@@ -3,8 +3,8 @@
 use super::Password;
 use super::habits::ALIASES;
 use super::parse::*;
-use crate::kv::Evictable;
 use crate::kv::Protected;
+use crate::kv::{Evictable, EvictionPolicy};
 use crate::net::tls::TlsMode;
 use crate::protocol::redis::Notifications;
 use std::collections::BTreeSet;
@@ -55,6 +55,7 @@ pub struct Raw {
     pub value_bytes_max: u32,
     pub store_bytes_max: Option<usize>,
     pub(crate) evictable: Evictable,
+    pub(crate) eviction_policy: EvictionPolicy,
     pub history_bytes: usize,
     pub history_time: Duration,
     pub notify_keyspace_events: Notifications,
@@ -392,6 +393,13 @@ pub const FLAGS: &[Flag] = &[
         default: "",
         help: "keys that are evicted when the store is nearly full, such as 1,0:cache:*",
         set: set!(evictable, Evictable::parse),
+    },
+    Flag {
+        name: "maxmemory-policy",
+        value: "POLICY",
+        default: "noeviction",
+        help: "as in Redis, such as allkeys-lru; with --evictable, it covers only those keys",
+        set: set!(eviction_policy, EvictionPolicy::parse),
     },
     Flag {
         name: "history-bytes",

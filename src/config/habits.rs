@@ -51,7 +51,6 @@ pub fn counterpart(flag: &str) -> Option<&'static str> {
         "daemonize" | "pidfile" | "supervised" => "a node stays in the foreground; use a service",
         "logfile" => "the log goes to standard error",
         "loglevel" => "use --log-level",
-        "maxmemory-policy" => "only the keys that --evictable names are evicted",
         "maxclients" => "use --connections-max",
         "timeout" => "use --client-idle-timeout, with a unit such as 300s",
         "databases" => "there are always 16",

@@ -4,7 +4,7 @@
 use super::flags::Raw;
 use super::typed::{self, Typed};
 use super::{Password, UsageError, node_flags, unknown_flag};
-use crate::kv::{Evictable, Protected};
+use crate::kv::{Evictable, EvictionPolicy, Protected};
 use crate::util::watched_files::read_file;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,7 @@ use std::time::Duration;
 pub struct Tuning {
     pub(crate) script_timeout: Duration,
     pub(crate) evictable: Evictable,
+    pub(crate) eviction_policy: EvictionPolicy,
     pub(crate) stop_delay: Duration,
     pub(crate) protected_queues: Vec<Protected>,
     /// From `--requirepass`, or from `password_file`.
@@ -65,6 +66,7 @@ impl Tuning {
                     .filter(|it| !it.is_empty() && raw.peers.is_none()),
                 script_timeout: raw.script_timeout,
                 evictable: raw.evictable,
+                eviction_policy: raw.eviction_policy,
                 stop_delay: raw.stop_delay,
                 protected_queues: raw.protect_queues,
                 is_cluster_mode: raw.is_cluster_mode,

@@ -19,12 +19,62 @@ const EVICTABLE_PATTERN_BYTES_MAX: usize = 256;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Evictable(Vec<(Range<Db>, Vec<u8>)>);
 
+/// Redis's `maxmemory-policy`. The numbers are part of the peer protocol.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum EvictionPolicy {
+    VolatileLru = 0,
+    VolatileLfu = 1,
+    VolatileRandom = 2,
+    VolatileTtl = 3,
+    AllKeysLru = 4,
+    AllKeysLfu = 5,
+    AllKeysRandom = 6,
+    /// Only `--evictable` marks keys. Queue libraries check for this policy.
+    #[default]
+    NoEviction = 7,
+}
+
+impl EvictionPolicy {
+    /// In the order of their numbers.
+    pub const ALL: [(Self, &str); 8] = [
+        (Self::VolatileLru, "volatile-lru"),
+        (Self::VolatileLfu, "volatile-lfu"),
+        (Self::VolatileRandom, "volatile-random"),
+        (Self::VolatileTtl, "volatile-ttl"),
+        (Self::AllKeysLru, "allkeys-lru"),
+        (Self::AllKeysLfu, "allkeys-lfu"),
+        (Self::AllKeysRandom, "allkeys-random"),
+        (Self::NoEviction, "noeviction"),
+    ];
+
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|(_, name)| text.eq_ignore_ascii_case(name));
+        found.map(|(policy, _)| policy).ok_or_else(|| {
+            let names = Self::ALL.map(|(_, name)| name).join(", ");
+            format!("argument(s) must be one of the following: {names}")
+        })
+    }
+
+    pub fn name(self) -> &'static str {
+        Self::ALL[self as usize].1
+    }
+
+    fn is_volatile(self) -> bool {
+        matches!(
+            self,
+            Self::VolatileLru | Self::VolatileLfu | Self::VolatileRandom | Self::VolatileTtl
+        )
+    }
+}
+
 /// A key that may be evicted.
 #[derive(Debug, Clone)]
 pub(crate) struct Candidate {
     pub db: Db,
     pub key: Key,
     pub modified: Index,
+    /// In milliseconds of Unix time; 0: never.
+    pub expires_at: u64,
     /// What it takes in the store.
     pub bytes: usize,
 }
@@ -33,6 +83,7 @@ pub(crate) struct Candidate {
 pub(crate) struct Candidates<'a> {
     sections: Vec<Section<'a>>,
     pub count: usize,
+    policy: EvictionPolicy,
 }
 
 /// The strings or the collections of one rule in one database.
@@ -70,9 +121,13 @@ impl Evictable {
         self.0.is_empty()
     }
 
-    pub fn candidates<'a>(&'a self, store: &'a Store) -> Candidates<'a> {
+    /// Rules confine a policy, so that no `CONFIG SET` can expose the data beside a cache.
+    pub fn candidates<'a>(&'a self, store: &'a Store, policy: EvictionPolicy) -> Candidates<'a> {
+        let takes_all = self.is_empty() && policy != EvictionPolicy::NoEviction;
+        let all = takes_all.then_some((0..DATABASES as Db, &b"*"[..]));
+        let rules = self.0.iter().map(|(databases, pattern)| (databases.clone(), &pattern[..]));
         let mut sections = Vec::new();
-        for (databases, pattern) in &self.0 {
+        for (databases, pattern) in rules.chain(all) {
             let start = glob::literal_prefix(pattern);
             let end = glob::after_prefix(start);
             for (db, store) in store.databases().filter(|(db, _)| databases.contains(db)) {
@@ -82,7 +137,7 @@ impl Evictable {
                 sections.push(section(false, store.collections().ranks(start, end.as_deref())));
             }
         }
-        Candidates { count: sections.iter().map(|it| it.ranks.len()).sum(), sections }
+        Candidates { count: sections.iter().map(|it| it.ranks.len()).sum(), sections, policy }
     }
 }
 
@@ -100,7 +155,13 @@ impl Candidates<'_> {
             let item = store.item(key)?;
             let bytes = ITEM_BYTES + key.len() + item.value.len();
             (
-                Candidate { db, key: key.clone(), modified: item.modified, bytes },
+                Candidate {
+                    db,
+                    key: key.clone(),
+                    modified: item.modified,
+                    expires_at: item.stay.expires_at(),
+                    bytes,
+                },
                 item.stay.lease().is_some(),
             )
         } else {
@@ -110,13 +171,15 @@ impl Candidates<'_> {
                     db,
                     key: slot.key.clone(),
                     modified: slot.modified,
+                    expires_at: slot.expires_at,
                     bytes: slot.memory_bytes(),
                 },
                 false,
             )
         };
         *bytes += candidate.key.len();
-        (!has_lease && glob::matches(pattern, &candidate.key)).then_some(candidate)
+        let stays = has_lease || (self.policy.is_volatile() && candidate.expires_at == 0);
+        (!stays && glob::matches(pattern, &candidate.key)).then_some(candidate)
     }
 }
 
@@ -172,7 +235,7 @@ mod tests {
 
     fn all(rules: &str, store: &Store) -> Vec<Candidate> {
         let rules = Evictable::parse(rules).unwrap();
-        let candidates = rules.candidates(store);
+        let candidates = rules.candidates(store, EvictionPolicy::NoEviction);
         (0..candidates.count).filter_map(|number| candidates.get(number, &mut 0)).collect()
     }
 

@@ -82,7 +82,7 @@ pub use blobs::Blobs;
 pub use command::{Command, Condition, RequestId, WriteOp};
 pub(crate) use envelope::Envelope;
 pub use etcd::{EtcdError, EtcdResult, EtcdTxn};
-pub(crate) use eviction::{Candidate, Candidates, Evictable, Eviction};
+pub(crate) use eviction::{Candidate, Candidates, Evictable, Eviction, EvictionPolicy};
 pub(crate) use functions::{
     AddPolicy, FUNCTION_FLAGS, FUNCTION_NAME_BYTES_MAX, FUNCTIONS_CHANGE_BYTES_MAX, FUNCTIONS_MAX,
     Function, Functions, FunctionsChange, LIBRARIES_BYTES_MAX, Library, NO_LIBRARY,

@@ -127,7 +127,7 @@ impl Node {
         std::mem::swap(&mut fresh.limits, &mut self.limits);
         fresh.capacity = self.capacity.with_empty_disk();
         fresh.scripts.is_enabled = self.scripts.is_enabled;
-        fresh.allow_eviction(std::mem::take(&mut self.evictions.rules));
+        fresh.cache = std::mem::take(&mut self.cache);
         fresh.ids = self.ids;
         fresh.aging = self.aging.restarted();
         fresh.wall_ms = self.wall_ms;

@@ -1,15 +1,16 @@
 //! A cache beside other data. Near the limit of the store, the leader removes keys that `--evictable`
-//! marks. It does so through the log, so all nodes have the same keys.
+//! or `maxmemory-policy` marks. It does so through the log, so all nodes have the same keys.
 //!
-//! Any node answers reads, and none tells the others. So nobody knows which keys are read, and the
-//! leader takes the least recently written ones of a random sample.
+//! The leader takes the least recently used keys of a random sample. The store knows when a key was
+//! written, and the members report which keys are read (`cache.rs`).
 //!
 //! An eviction takes effect only when it is committed. So it begins below the limit, and counts both the
 //! writes and the evictions that are proposed.
 
 use super::Node;
+use super::recency::{Recency, key_hash};
 use crate::kv::redis::Db;
-use crate::kv::{Candidate, Candidates, Evictable, Eviction, Key, LEVEL_8};
+use crate::kv::{Candidate, Candidates, Eviction, EvictionPolicy, Key, LEVEL_8};
 use crate::raft::{Index, Payload, Term};
 use std::collections::{BTreeSet, VecDeque};
 
@@ -28,7 +29,6 @@ const ENTRY_BYTES: usize = 16 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Evictions {
-    pub rules: Evictable,
     /// Keys that this process has seen evicted.
     pub count: u64,
     /// The entries that this leader has proposed in `term`, and not applied.
@@ -58,9 +58,24 @@ impl Evictions {
     }
 }
 
+/// The keys with the lowest worth in a sample are evicted.
+fn worth(candidate: &Candidate, policy: EvictionPolicy, recency: &Recency, now: Index) -> u64 {
+    use EvictionPolicy::*;
+    let hash = key_hash(candidate.db, &candidate.key);
+    match policy {
+        VolatileTtl => candidate.expires_at,
+        VolatileRandom | AllKeysRandom => fastrand::Rng::with_seed(hash ^ now).u64(..),
+        // No node counts how often a key is read, so recency stands in for frequency.
+        VolatileLru | VolatileLfu | AllKeysLru | AllKeysLfu | NoEviction => {
+            candidate.modified.max(recency.last_read(hash, now))
+        }
+    }
+}
+
 /// Chooses keys that take about `wanted_bytes` and are not `chosen` yet, as far as one turn allows.
 fn choose(
     candidates: &Candidates<'_>,
+    worth: impl Fn(&Candidate) -> u64,
     chosen: &mut BTreeSet<(Db, Key)>,
     mut wanted_bytes: usize,
     seed: u64,
@@ -74,7 +89,7 @@ fn choose(
         let mut sample: Vec<_> =
             sample.filter(|it| !chosen.contains(&(it.db, it.key.clone()))).collect();
         empty_samples += usize::from(sample.is_empty());
-        sample.sort_by_key(|candidate| candidate.modified);
+        sample.sort_by_cached_key(&worth);
         sample.truncate(sample.len().div_ceil(EVICTED_PART));
         for candidate in sample {
             if wanted_bytes > 0 && chosen.insert((candidate.db, candidate.key.clone())) {
@@ -93,11 +108,6 @@ fn choose(
 }
 
 impl Node {
-    /// Sets which keys this node evicts while it leads.
-    pub(crate) fn allow_eviction(&mut self, rules: Evictable) {
-        self.evictions.rules = rules;
-    }
-
     /// How many keys this process has seen evicted.
     pub(crate) fn evicted_keys(&self) -> u64 {
         self.evictions.count
@@ -106,7 +116,7 @@ impl Node {
     /// Call this before the turn is written, and not while an entry is partly applied.
     #[inline]
     pub(super) fn evict_cache(&mut self) {
-        if !self.evictions.rules.is_empty() {
+        if self.is_eviction_on() {
             let has_cache = self.try_to_evict();
             self.capacity.follow_eviction(has_cache, self.machine.store().stored_bytes());
         }
@@ -125,6 +135,8 @@ impl Node {
         let Some(mark) = self.capacity.eviction_mark().filter(|_| self.raft.is_leader()) else {
             return true;
         };
+        let Some(recency) = &self.cache.recency else { return false };
+        let (policy, now) = (self.eviction_policy(), self.recency_time());
         let (store, evictions) = (self.machine.store(), &mut self.evictions);
         let expected_bytes = store.stored_bytes() + self.writes.growth_bytes();
         let excess_bytes = expected_bytes.saturating_sub(mark + evictions.chosen_bytes);
@@ -135,7 +147,8 @@ impl Node {
             let wanted_bytes = excess_bytes + (mark / EXTRA_PART).min(EXTRA_BYTES_MAX);
             let seed = self.raft.log().last().index.rotate_left(32) ^ self.now_ticks;
             let keys = choose(
-                &evictions.rules.candidates(store),
+                &self.cache.rules.candidates(store, policy),
+                |candidate| worth(candidate, policy, recency, now),
                 &mut evictions.chosen,
                 wanted_bytes,
                 seed,
@@ -171,8 +184,46 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use crate::kv::{EntryMoment, Evictable, Store, WriteOp};
     use crate::node::growth::Capacity;
     use crate::node::memory::Memory;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn on_a_zipf_load_the_hit_rate_is_within_a_point_of_exact_lru() {
+        const KEYS: usize = 5000;
+        const READS: u64 = 100_000;
+        let (mut store, mut recency) = (Store::default(), Recency::new());
+        let (rules, policy) = (Evictable::default(), EvictionPolicy::AllKeysLru);
+        let (mut by_key, mut by_time) = (BTreeMap::new(), BTreeMap::new());
+        let (mut rng, mut misses, mut exact_misses) = (fastrand::Rng::with_seed(1), 0, 0);
+        for now in 1..=READS {
+            let key = (100_000_f64.powf(rng.f64()) as u32).to_be_bytes();
+            exact_misses +=
+                u64::from(by_key.insert(key, now).and_then(|at| by_time.remove(&at)).is_none());
+            by_time.insert(now, key);
+            if by_time.len() > KEYS {
+                by_time.pop_first();
+            }
+            let at = EntryMoment { index: now, now_ms: 0 };
+            recency.fit(store.total_keys());
+            recency.note(key_hash(0, &key), now);
+            if store.item(&key).is_none() {
+                misses += 1;
+                store.apply(WriteOp::Put { key: &key, value: b"v" }, at);
+            }
+            if store.total_keys() > KEYS {
+                let (candidates, bytes) =
+                    (rules.candidates(&store, policy), store.stored_bytes() / EXTRA_PART);
+                let worth = |it: &Candidate| worth(it, policy, &recency, now);
+                for evicted in choose(&candidates, worth, &mut BTreeSet::new(), bytes, now) {
+                    store.apply(WriteOp::Delete { key: &evicted.key }, at);
+                }
+            }
+        }
+        assert!(misses < exact_misses + READS / 100, "{misses} against {exact_misses}");
+    }
 
     #[test]
     fn a_falling_limit_refuses_no_write_while_eviction_follows_it() {

@@ -99,6 +99,10 @@ impl Capacity {
         self.store_bytes_max = bytes_max;
     }
 
+    pub fn own_store_bytes_max(&self) -> Option<usize> {
+        self.store_bytes_max
+    }
+
     pub fn limit_memory(&mut self, log_bytes: usize, entry_copies_bytes: usize) {
         self.log_in_memory_bytes = Some(log_bytes);
         self.entry_copies_bytes_max = Some(entry_copies_bytes);

@@ -21,6 +21,7 @@
 mod aging;
 mod audit;
 mod backups;
+mod cache;
 mod clock;
 mod divergence;
 mod eviction;
@@ -35,6 +36,7 @@ mod members;
 mod memory;
 mod peers;
 mod read_lease;
+mod recency;
 mod requests;
 mod snapshot;
 mod start;
@@ -42,6 +44,7 @@ mod turn;
 mod users;
 
 pub use backups::{BackupBytes, BackupRead, BackupTicket};
+pub(crate) use cache::{CacheReport, CacheSettings, Configured};
 pub use divergence::Divergence;
 pub(crate) use expiry::DueKeys;
 pub use growth::{DiskSpace, NoGrowth};
@@ -63,6 +66,7 @@ use crate::util::codec::Malformed;
 use aging::Aging;
 use audit::{Audit, Point};
 use backups::Backups;
+use cache::Cache;
 use eviction::Evictions;
 use expiry::Expirations;
 use growth::Capacity;
@@ -218,6 +222,7 @@ pub struct Node {
     aging: Aging,
     expirations: Expirations,
     evictions: Evictions,
+    cache: Cache,
     /// At the leader.
     lease_timers: LeaseTimers,
     ids: RequestIds,
@@ -319,6 +324,7 @@ impl Node {
             aging: Aging::default(),
             expirations: Expirations::default(),
             evictions: Evictions::default(),
+            cache: Cache::default(),
             lease_timers: LeaseTimers::default(),
             writes: PendingWrites::default(),
             reads: Reads::default(),
@@ -454,6 +460,7 @@ impl Node {
         self.redirect_held();
         self.transfer_if_disk_is_low();
         self.forget_old_changes();
+        self.tick_cache();
     }
 
     /// A client sends a request, and the present users allow that. A later flush returns the answer

@@ -9,6 +9,7 @@ use super::handlers::Handler;
 use super::handlers::binary::BinaryClient;
 use super::handlers::context::Context;
 use super::handlers::redis::blocking::Waking;
+use super::handlers::redis::settings::adopt_cache_settings;
 use super::handlers::users::Login;
 use super::observe::Surroundings;
 use super::peers::Evidence;
@@ -247,6 +248,13 @@ impl<D: Disk> Server<D> {
             }
             if let Some(members) = read_known_members(payload)? {
                 self.peers.note_known_members(from, members);
+                return Ok(None);
+            }
+            if let Some(report) = node::CacheReport::decode(payload)? {
+                if self.peers.is_member(from) {
+                    adopt_cache_settings(self.replica.inputs(), report.settings, &self.config);
+                    self.replica.inputs().note_reported_reads(&report.reads);
+                }
                 return Ok(None);
             }
             long_turn = LongTurn::decode(payload)?;

@@ -185,7 +185,7 @@ impl<D: Disk> Server<D> {
 
     pub fn tune(&mut self, tuning: &Tuning) {
         self.handlers.redis.script_runner.limit_time(tuning.script_timeout);
-        self.replica.inputs().allow_eviction(tuning.evictable.clone());
+        self.replica.inputs().allow_eviction(tuning.evictable.clone(), tuning.eviction_policy);
         self.stop_delay = tuning.stop_delay;
         self.handlers.redis.held_pops.configure(tuning.protected_queues.clone());
         self.handlers.redis.is_cluster_mode = tuning.is_cluster_mode;
@@ -481,6 +481,9 @@ impl<D: Disk> Server<D> {
 
     /// Sends what the sockets take.
     fn push(&mut self) {
+        if let Some(report) = self.replica.inputs().take_cache_report() {
+            self.peers.send_cache_report(&mut self.net, &report, host::now());
+        }
         self.peers.share_setting(&mut self.net, self.handlers.redis.setting());
         self.peers.push(&mut self.net);
         self.admission.pushed(self.net.clients_unsent());

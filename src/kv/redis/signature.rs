@@ -118,6 +118,8 @@ pub(crate) enum Flag {
     /// Unless it names a key, it uses all keys, and the scratch store of scripts has only those that
     /// were named.
     WholeStore,
+    /// As in Redis, it does not keep its keys from being evicted.
+    NoTouch,
 }
 
 /// The flags that `COMMAND INFO` reports, under Redis's names.
@@ -129,7 +131,7 @@ const REPORTED_FLAGS: [(&str, Flag); 5] = [
     ("fast", Flag::Fast),
 ];
 
-const INTERNAL_FLAGS: [(&str, Flag); 9] = [
+const INTERNAL_FLAGS: [(&str, Flag); 10] = [
     ("no_auth", Flag::NoAuth),
     ("subscribed", Flag::Subscribed),
     ("streaming", Flag::Streaming),
@@ -139,6 +141,7 @@ const INTERNAL_FLAGS: [(&str, Flag); 9] = [
     ("short_reply", Flag::ShortReply),
     ("one_value", Flag::OneValue),
     ("whole_store", Flag::WholeStore),
+    ("no_touch", Flag::NoTouch),
 ];
 
 /// All ACL categories of Redis 7, in its order. Some have no command here.

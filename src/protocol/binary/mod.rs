@@ -5,6 +5,7 @@
 //! ([`client`], [`changes`], [`backup`]), or messages between nodes ([`peer`]).
 
 pub mod backup;
+pub(crate) mod cache_report;
 pub mod changes;
 pub mod client;
 pub(crate) mod credentials;

@@ -6,7 +6,7 @@ use super::redis::blocking::WaiterId;
 use super::redis::slots::SlotId;
 use super::users::Login;
 use super::users::leases::DeferredRequest;
-use crate::kv::{Command, Request};
+use crate::kv::{Command, Request, UsedKey};
 use crate::net::ConnId;
 use crate::node::{self, Node, RequestKind, Routing, Sequence, Ticket};
 use crate::protocol::redis;
@@ -126,6 +126,9 @@ impl Requests {
         let request_bytes = node::request_bytes(&request);
         self.work += heavy_work(&request, node);
         let is_write = request.is_write();
+        if node.is_eviction_on() && !is_write {
+            touch_keys(node, recipient.reply, &request);
+        }
         let ticket =
             self.asked.insert(Asked { recipient, is_write, answer_bytes: 0, request_bytes });
         let answer_bytes = ANSWER_BYTES
@@ -168,6 +171,18 @@ impl Requests {
         self.awaited_bytes -= asked.answer_bytes;
         self.in_flight.set(self.in_flight.get() - asked.bytes());
         asked
+    }
+}
+
+/// Tells eviction which keys a binary or an etcd client reads. Redis's commands name their keys earlier.
+#[inline(never)]
+fn touch_keys(node: &mut Node, reply: ReplyTo, read: &Request) {
+    if matches!(reply, ReplyTo::Request(_) | ReplyTo::Call(..)) {
+        read.visit_keys(&mut |key| {
+            if let UsedKey::Named(key) = key {
+                node.touch(0, key);
+            }
+        });
     }
 }
 

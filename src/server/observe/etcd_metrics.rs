@@ -47,7 +47,7 @@ fn put_server(view: &View<'_>, out: &mut Exposition) {
 fn put_storage(view: &View<'_>, out: &mut Exposition) {
     let store = view.node.machine().store();
     // With a quota of 0, the alerts would divide by it and fire.
-    if let Some(bytes) = view.config.store_bytes_max {
+    if let Some(bytes) = view.node.maxmemory() {
         let help = "The limit of the store. Absent if there is none.";
         out.gauge("etcd_server_quota_backend_bytes", help, bytes);
     }

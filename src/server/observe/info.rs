@@ -137,7 +137,7 @@ impl View<'_> {
         let (used, data) = (self.used_memory(), store.stored_bytes());
         let peak = self.admission.memory.peak.max(used);
         let resident = memory::resident_bytes().unwrap_or(0);
-        let maxmemory = self.config.store_bytes_max.unwrap_or(0);
+        let maxmemory = self.node.maxmemory().unwrap_or(0);
         let mut section = fields(&[
             ("used_memory", &used),
             ("used_memory_human", &human(used)),
@@ -153,7 +153,7 @@ impl View<'_> {
             ("number_of_libraries", &self.node.machine().functions().libraries().len()),
             ("maxmemory", &maxmemory),
             ("maxmemory_human", &human(maxmemory)),
-            ("maxmemory_policy", &"noeviction"),
+            ("maxmemory_policy", &self.node.eviction_policy().name()),
             (
                 "mem_fragmentation_ratio",
                 &format_args!("{:.2}", resident as f64 / used.max(1) as f64),
@@ -421,7 +421,7 @@ impl View<'_> {
                 ("log_time_ahead_milliseconds", &self.log_time_ahead().as_millis()),
                 ("keyspace_bytes", &store.total_bytes()),
                 ("store_bytes", &machine.store().stored_bytes()),
-                ("store_bytes_max", &self.config.store_bytes_max.unwrap_or(0)),
+                ("store_bytes_max", &self.node.maxmemory().unwrap_or(0)),
                 ("sessions", &machine.sessions().len()),
                 ("leases", &store.leases().len()),
                 ("changes_first_index", &machine.history().first()),

@@ -224,7 +224,7 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     let help = "Memory of keys and values with what belongs to them.";
     out.gauge("raftkv_store_bytes", help, machine.store().stored_bytes());
     let help = "The cap of the store, from --store-bytes-max or --memory-limit; 0: none.";
-    out.gauge("raftkv_store_bytes_max", help, view.config.store_bytes_max.unwrap_or(0));
+    out.gauge("raftkv_store_bytes_max", help, view.node.maxmemory().unwrap_or(0));
     let help = "Keys in the store that go by themselves.";
     out.gauge("raftkv_expiring_keys", help, machine.store().total_expiring());
     let help =
@@ -232,7 +232,7 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.gauge("raftkv_log_time_ahead_seconds", help, Decimal::seconds(view.log_time_ahead()));
     let help = "Keys that were removed because their time had come.";
     out.counter("raftkv_expired_keys_total", help, view.node.tally().expired);
-    let help = "Keys of --evictable that were removed because the store was nearly full.";
+    let help = "Keys that were evicted because the store was nearly full.";
     out.counter("raftkv_evicted_keys_total", help, view.node.evicted_keys());
     let help =
         "Elements that were popped from protected queues, and whose delivery is unconfirmed.";

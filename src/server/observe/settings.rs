@@ -33,12 +33,15 @@ impl View<'_> {
         // Only the hash of a password is known, so the setting is left out if there is one.
         let default = self.node.machine().users().get(DEFAULT_USER);
         let is_open = default.is_some_and(|user| user.needs_no_password());
+        // A client that has set 0 expects to read 0, and not the limit that follows from it.
+        let maxmemory = self.node.cache_settings().maxmemory.map(|it| it.value);
         let mut settings: Vec<_> = [
             ("cluster-enabled", if redis.is_cluster_mode { "yes" } else { "no" }.to_string()),
             ("databases", DATABASES.to_string()),
             (Setting::LATENCY_THRESHOLD, redis.latency.threshold_ms.to_string()),
             ("maxclients", self.config.connections_max.to_string()),
-            ("maxmemory", self.config.store_bytes_max.unwrap_or(0).to_string()),
+            (Setting::MAX_MEMORY, maxmemory.or(self.node.maxmemory()).unwrap_or(0).to_string()),
+            (Setting::POLICY, self.node.eviction_policy().name().to_owned()),
             (Setting::NOTIFICATIONS, redis.setting().notifications.to_string()),
             ("port", self.net.local_addr().port().to_string()),
             ("proto-max-bulk-len", self.config.limits.value_bytes_max.to_string()),

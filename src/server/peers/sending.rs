@@ -5,7 +5,8 @@ use super::forward_queue::{IN_OUTBOX_BYTES, PEER_ANSWERS_BYTES_MAX};
 use super::link::Link;
 use crate::kv::FeatureLevel;
 use crate::net::Net;
-use crate::node::{DiskSpace, PeerMessage};
+use crate::node::{CacheReport, DiskSpace, PeerMessage};
+use crate::protocol::binary::cache_report::CACHE_REPORT_VERSION;
 use crate::protocol::binary::loaded_script::{LOADED_SCRIPT_VERSION, LoadedScript};
 use crate::protocol::binary::publication::{PUBLICATION_VERSION, Publication};
 use crate::protocol::binary::sync_time::{SYNC_TIME_VERSION, SyncTime};
@@ -114,6 +115,16 @@ impl Peers {
                 &|it| publication.encode(version, it),
                 now,
             );
+        }
+    }
+
+    /// A member for which much waits misses the report, so that reports never crowd out requests.
+    pub(crate) fn send_cache_report(&mut self, net: &mut Net, report: &CacheReport, now: Instant) {
+        let links = self.peers.values().filter(|link| link.forward_queue.bytes() < IN_OUTBOX_BYTES);
+        let receivers: Vec<_> = links.filter_map(|link| self.receiver(link)).collect();
+        for (id, _) in receivers.into_iter().filter(|(_, version)| *version >= CACHE_REPORT_VERSION)
+        {
+            self.send_frame(net, id, Lane::Clients(None), &|out| report.encode(out), now);
         }
     }
 

@@ -121,12 +121,12 @@ fn a_monitor_at_the_leader_sees_the_commands_of_scripts() {
 #[test]
 fn config_set_takes_the_idle_timeout_and_values_in_force() {
     let (_cluster, mut operator, mut idle) = one_node();
-    let refused = "-ERR CONFIG SET failed (possibly related to argument 'maxmemory-policy') - can't set \
-        immutable config: restart one node at a time with --evictable";
+    let refused = "-ERR CONFIG SET failed (possibly related to argument 'maxclients') - can't set \
+        immutable config: restart one node at a time with --connections-max";
     idle.expect(&[("PING", "+PONG")]);
     operator.expect(&[
         ("CONFIG SET maxmemory-policy noeviction appendonly yes timeout 70", "+OK"),
-        ("CONFIG SET timeout 5 maxmemory-policy allkeys-lru", refused),
+        ("CONFIG SET timeout 5 maxclients 9", refused),
         ("CONFIG GET timeout hash-max-*", "[hash-max-listpack-entries 128 timeout 70]"),
         ("CONFIG SET timeout 1", "+OK"),
     ]);

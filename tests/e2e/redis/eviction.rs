@@ -1,4 +1,4 @@
-//! `--evictable`: a cache beside data that has to stay.
+//! Eviction: its policies, and a cache beside data that has to stay.
 
 use crate::support::processes::http::metrics;
 use crate::support::processes::{Cluster, STEADY, await_condition};
@@ -107,4 +107,81 @@ fn a_full_store_lets_fields_expire() {
         ("EXEC", "[[:2]]"),
     ]);
     assert!(client.ask("HSETEX h EX 900 FIELDS 1 c 3").starts_with("-OOM "));
+}
+
+#[test]
+fn keys_that_are_read_stay_wherever_and_however_they_are_read() {
+    let flags = ["--maxmemory", "1mb", "--maxmemory-policy", "allkeys-lru"];
+    let cluster = Cluster::start(3, &[&STEADY[..], &flags].concat());
+    let leader = cluster.await_leader();
+    let follower = (leader + 1) % 3;
+    let [mut writer, mut reader, mut local, mut untouching] =
+        [leader, follower, follower, leader].map(|node| Resp::connect(&cluster, node));
+    let (mut binary, value) = (cluster.client(), "v".repeat(4000));
+    writer
+        .expect(&[("MSET a 1 b 1 c 1 queued 1 script 1 binary 1 asked 1 untouched 1 h 1", "+OK")]);
+    local.expect(&[
+        ("SELECT 1", "+OK"),
+        ("HSET h f 1", ":1"),
+        ("HLEN h", ":1"),
+        ("READONLY", "+OK"),
+    ]);
+    untouching.expect(&[("CLIENT NO-TOUCH ON", "+OK")]);
+    for round in 0..200 {
+        let sets = (0..8).map(|key| format!("SET {round}:{key} {value}")).collect::<Vec<_>>();
+        assert_eq!(writer.pipeline(&sets.iter().map(|it| &**it).collect::<Vec<_>>()), ["+OK"; 8]);
+        assert_eq!(writer.pipeline(&["GET a", "GET b"]), ["1"; 2]);
+        reader.expect(&[("GET c", "1"), ("EVAL return(redis.call('get','script')) 0", "1")]);
+        assert_eq!(reader.pipeline(&["MULTI", "GET queued", "EXEC", "TTL asked"])[2], "[1]");
+        local.expect(&[("HGET h f", "1")]);
+        assert!(binary.get(b"binary").expect("it answers").value.is_some());
+        untouching.pipeline(&["GET untouched"; 2]);
+    }
+    writer.expect(&[("EXISTS asked untouched h", ":0")]);
+}
+
+#[test]
+fn config_set_of_the_limit_and_the_policy_reaches_all_nodes_and_outlasts_a_restart() {
+    let mut cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_leader();
+    let [one, other] = [1, 2].map(|it| (leader + it) % 3);
+    let await_settings = |cluster: &Cluster, bytes: &str, policy: &str| {
+        let wanted = format!("[maxmemory {bytes} maxmemory-policy {policy}]");
+        await_condition("all nodes have the settings", || {
+            (0..3).all(|node| Resp::connect(cluster, node).ask("CONFIG GET maxmemory*") == wanted)
+        });
+    };
+    let (mut client, value) = (Resp::connect(&cluster, one), "v".repeat(50_000));
+    for wrong in ["maxmemory -1", "maxmemory 9999999999gb", "maxmemory 1 maxmemory-policy lru"] {
+        assert!(client.ask(&format!("CONFIG SET {wrong}")).starts_with("-ERR CONFIG SET failed"));
+    }
+    client.expect(&[("CONFIG SET maxmemory 1MB", "+OK")]);
+    Resp::connect(&cluster, other).expect(&[("CONFIG SET maxmemory-policy volatile-ttl", "+OK")]);
+    await_settings(&cluster, "1048576", "volatile-ttl");
+    cluster.kill(other);
+    cluster.start_node(other);
+    await_condition("the node is back", || cluster.info(other).is_some());
+    await_settings(&cluster, "1048576", "volatile-ttl");
+    client.expect(&[("SET stays 1", "+OK"), ("SET late 1 EX 90000", "+OK")]);
+    (0..40).for_each(|key| client.expect(&[(&format!("SET {key} {value} EX 900"), "+OK")]));
+    client.expect(&[("EXISTS stays late", ":2"), ("EXISTS 0", ":0")]);
+    client.expect(&[("CONFIG SET maxmemory 100 maxmemory-policy noeviction", "+OK")]);
+    await_settings(&cluster, "100", "noeviction");
+    assert!(client.ask("SET new 1").starts_with("-OOM "));
+    client.expect(&[("EXISTS late", ":1"), ("CONFIG SET maxmemory 0", "+OK")]);
+    await_settings(&cluster, "0", "noeviction");
+    client.expect(&[("SET new 1", "+OK")]);
+}
+
+#[test]
+fn a_policy_covers_only_the_keys_that_are_marked_as_evictable() {
+    let cluster = start(1, "0:cache:*");
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("MSET job 1 cache:a 1", "+OK")]);
+    client.expect(&[("CONFIG SET maxmemory 1 maxmemory-policy allkeys-random", "+OK")]);
+    await_condition("an eviction", || evicted(&cluster, 0) > 0);
+    client.expect(&[("KEYS *", "[job]")]);
+    let info = cluster.info(0).expect("it answers");
+    assert_eq!([&*info["maxmemory"], &*info["maxmemory_policy"]], ["1", "allkeys-random"]);
 }

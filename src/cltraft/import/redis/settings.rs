@@ -11,7 +11,7 @@ use crate::kv::DEFAULT_USER;
 use crate::kv::redis::DATABASES;
 use crate::lines::clean;
 
-const EVICTION: &str = "raftkv evicts only the keys that --evictable names";
+const EVICTION: &str = "set --maxmemory-policy, or --evictable for a part of the keys";
 const NOTIFICATIONS: &str = "set --notify-keyspace-events";
 const USERS: &str = "create them with ACL SETUSER";
 

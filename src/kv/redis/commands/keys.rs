@@ -9,13 +9,13 @@ use crate::kv::{ReadOp, Stay, parse_integer};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
-    command("exists", at_least(1), "readonly short_reply @keyspace @read @fast",
+    command("exists", at_least(1), "readonly short_reply no_touch @keyspace @read @fast",
         &[keys_from(0, Metadata)], run!(exists))
         .reads(LEVEL_7)
         .lowers_to(ReadOp::Lengths)
         .doc("EXISTS key [key ...]", "how many of the keys exist"),
-    command("type", exactly(1), "readonly short_reply @keyspace @read @fast", &[key(0, Metadata)],
-        run!(key_type))
+    command("type", exactly(1), "readonly short_reply no_touch @keyspace @read @fast",
+        &[key(0, Metadata)], run!(key_type))
         .reads(LEVEL_7)
         .lowers_to(ReadOp::Lengths)
         .doc("TYPE key", "string, list, hash, set, zset, stream, or none"),
@@ -42,8 +42,8 @@ pub const ROWS: &[Row] = &[
         .returns(extent::nothing)
         .doc("TOUCH key [key ...]", "how many of the keys exist")
         .differs("Nothing remembers when a key was read."),
-    command("object|encoding", exactly(1), "readonly @keyspace @read @slow", &[key(0, Metadata)],
-        run!(encoding))
+    command("object|encoding", exactly(1), "readonly no_touch @keyspace @read @slow",
+        &[key(0, Metadata)], run!(encoding))
         .reads(LEVEL_7)
         .lowers_to(ReadOp::Values)
         .returns(extent::nothing)

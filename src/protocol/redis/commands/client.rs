@@ -15,7 +15,8 @@ const ROWS: &[Row] = &[
         .doc("CLIENT subcommand [argument ...]", "the connections of clients to this node")
         .differs("`LIST`, `KILL`, `UNBLOCK` and `PAUSE` know the text clients of this node. So keys \
             still change during a pause: at other nodes, by expiry, and for clients that were blocked. \
-            `NO-EVICT`, `NO-TOUCH` and `NOLOOP` change nothing. `TRACKING` needs RESP3, or `REDIRECT` \
+            `NO-TOUCH` also covers `TOUCH`, but no scripts. \
+            `NO-EVICT` and `NOLOOP` change nothing. `TRACKING` needs RESP3, or `REDIRECT` \
             to a client of the same node; of a script, it tracks the declared keys. `BCAST` needs the \
             permission to read its prefixes. A name has up to 255 bytes.")
         .with_subcommands(CLIENT),
@@ -49,7 +50,7 @@ const CLIENT: &[Row] = &[
         .doc("CLIENT NO-EVICT ON|OFF", "accepted, without effect"),
     command("client|no-touch", exactly(1), NoScript, "@slow @connection", &[],
         |args| client(ClientCommand::NoTouch(on_or_off(args)?)))
-        .doc("CLIENT NO-TOUCH ON|OFF", "accepted, without effect"),
+        .doc("CLIENT NO-TOUCH ON|OFF", "its reads do not keep keys from being evicted"),
     command("client|pause", between(1, 2), NoScript, "@admin @slow @dangerous @connection", &[], pause)
         .doc("CLIENT PAUSE milliseconds [WRITE|ALL]", "let the commands of this node's clients wait"),
     command("client|reply", exactly(1), NoScript, "@slow @connection", &[], reply)

@@ -25,17 +25,17 @@ const ROWS: &[Row] = &[
         persist)
         .doc("PERSIST key", "remove the expiry time: 1 if there was one, else 0")
         .differs("Takes the key away from its lease, too."),
-    command("ttl", exactly(1), Anywhere, "readonly short_reply @keyspace @read @fast",
+    command("ttl", exactly(1), Anywhere, "readonly short_reply no_touch @keyspace @read @fast",
         &[key(0, Read)], |args| ttl(args, Unit::SECONDS))
         .doc("TTL key", "the seconds until a key expires; -1: never, -2: no such key"),
-    command("pttl", exactly(1), Anywhere, "readonly short_reply @keyspace @read @fast",
+    command("pttl", exactly(1), Anywhere, "readonly short_reply no_touch @keyspace @read @fast",
         &[key(0, Read)], |args| ttl(args, Unit::MILLISECONDS))
         .doc("PTTL key", "the same in milliseconds"),
-    command("expiretime", exactly(1), Anywhere, "readonly @keyspace @read @fast", &[key(0, Read)],
-        |args| ttl(args, Unit::UNIX_SECONDS))
+    command("expiretime", exactly(1), Anywhere, "readonly no_touch @keyspace @read @fast",
+        &[key(0, Read)], |args| ttl(args, Unit::UNIX_SECONDS))
         .doc("EXPIRETIME key", "the time at which a key expires; -1: never, -2: no such key"),
-    command("pexpiretime", exactly(1), Anywhere, "readonly @keyspace @read @fast", &[key(0, Read)],
-        |args| ttl(args, Unit::UNIX_MILLISECONDS))
+    command("pexpiretime", exactly(1), Anywhere, "readonly no_touch @keyspace @read @fast",
+        &[key(0, Read)], |args| ttl(args, Unit::UNIX_MILLISECONDS))
         .doc("PEXPIRETIME key", "the same in milliseconds"),
 ];
 

@@ -58,8 +58,8 @@ const MEMORY: &[Row] = &[
         .doc("MEMORY MALLOC-STATS", "the section Memory of INFO"),
     command("memory|stats", exactly(0), NoScript, "@slow", &[], |_| admin(Admin::MemoryStats))
         .doc("MEMORY STATS", "what this node's memory is used for"),
-    command("memory|usage", between(1, 3), Anywhere, "readonly @read @slow", &[key(0, Metadata)],
-        memory_usage)
+    command("memory|usage", between(1, 3), Anywhere, "readonly no_touch @read @slow",
+        &[key(0, Metadata)], memory_usage)
         .doc("MEMORY USAGE key [SAMPLES n]", "an estimate, in bytes"),
 ];
 

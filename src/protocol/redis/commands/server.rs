@@ -51,9 +51,10 @@ const ROWS: &[Row] = &[
         .doc("CONFIG GET|SET|RESETSTAT|HELP [argument ...]", "some settings, under Redis's names")
         .differs("`GET` has the settings that Redis's tools ask for; `timeout` is \
             `--client-idle-timeout`. `SET` takes [`notify-keyspace-events`](#notifications), \
+            [`maxmemory` and `maxmemory-policy`](docs/redis-settings.md#eviction), \
             [`requirepass`](docs/users.md#one-password-for-all), and this \
             node's `timeout`, `slowlog-log-slower-than`, `slowlog-max-len` and \
-            `latency-monitor-threshold`. It accepts the value in force of `maxmemory-policy`, \
+            `latency-monitor-threshold`. It accepts the value in force of \
             `appendonly`, `appendfsync` and `save`. \
             `RESETSTAT` leaves the metrics.")
         .with_subcommands(CONFIG),

@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use super::server::ConfigQuery;
-use crate::kv::{DEFAULT_USER, parse_integer};
+use crate::kv::{DEFAULT_USER, EvictionPolicy, parse_integer};
 use crate::protocol::acl::{PASSWORD_CHARS_MIN, hash_password, require_password};
 use crate::protocol::redis::Notifications;
 
@@ -45,6 +45,9 @@ pub(crate) enum Setting {
     LatencyThreshold(u64),
     /// In seconds; 0: idle clients stay.
     IdleTimeout(u64),
+    /// In bytes; 0: the store's limit follows from the memory limit.
+    MaxMemory(usize),
+    Policy(EvictionPolicy),
 }
 
 impl Setting {
@@ -55,23 +58,22 @@ impl Setting {
     /// It is no [`Setting`] of this node, but a change of the user `default`.
     pub const PASSWORD: &str = "requirepass";
     pub const IDLE_TIMEOUT: &str = "timeout";
+    pub const MAX_MEMORY: &str = "maxmemory";
+    pub const POLICY: &str = "maxmemory-policy";
     /// The settings that are the same at every node. `CONFIG SET` accepts only this value.
-    pub const CONSTANT: [(&str, &str); 8] = [
+    pub const CONSTANT: [(&str, &str); 7] = [
         ("appendfsync", "always"),
         ("appendonly", "yes"),
         ("hash-max-listpack-entries", "128"),
-        ("maxmemory-policy", "noeviction"),
         ("save", ""),
         ("set-max-listpack-entries", "128"),
         ("stream-node-max-bytes", "4096"),
         ("stream-node-max-entries", "100"),
     ];
     /// The settings that `CONFIG SET` cannot change, each with the flag that takes its place.
-    const OF_FLAGS: [(&str, &str); 6] = [
+    const OF_FLAGS: [(&str, &str); 4] = [
         ("cluster-enabled", "--cluster-enabled"),
         ("maxclients", "--connections-max"),
-        ("maxmemory", "--maxmemory"),
-        ("maxmemory-policy", "--evictable"),
         ("port", "--port"),
         ("proto-max-bulk-len", "--value-bytes-max"),
     ];
@@ -84,6 +86,8 @@ impl Setting {
             Self::SLOW_ENTRIES_MAX,
             Self::LATENCY_THRESHOLD,
             Self::IDLE_TIMEOUT,
+            Self::MAX_MEMORY,
+            Self::POLICY,
         ];
         names.into_iter().find(|name| word.eq_ignore_ascii_case(name.as_bytes()))
     }
@@ -99,6 +103,12 @@ impl Setting {
             Self::SLOWER_THAN => at_least(-1).map(Setting::SlowerThan),
             Self::LATENCY_THRESHOLD => at_least(0).map(|ms| Setting::LatencyThreshold(ms as u64)),
             Self::IDLE_TIMEOUT => at_least(0).map(|seconds| Setting::IdleTimeout(seconds as u64)),
+            Self::MAX_MEMORY => memory_value(value)
+                .map(Setting::MaxMemory)
+                .ok_or_else(|| "argument must be a memory value".to_owned()),
+            Self::POLICY => {
+                EvictionPolicy::parse(&String::from_utf8_lossy(value)).map(Setting::Policy)
+            }
             _ => at_least(0).map(|max| Setting::SlowEntriesMax(max as usize)),
         }
     }
@@ -110,6 +120,23 @@ pub(crate) enum SlowLogQuery {
     Get(usize),
     Len,
     Reset,
+}
+
+/// A number of bytes with one of Redis's units.
+fn memory_value(text: &[u8]) -> Option<usize> {
+    let (number, unit) = text.split_at(text.iter().take_while(|it| it.is_ascii_digit()).count());
+    let factor = match &*Keyword::new(unit) {
+        _ if unit.is_empty() => 1,
+        b"b" => 1,
+        b"k" => 1000,
+        b"kb" => 1 << 10,
+        b"m" => 1_000_000,
+        b"mb" => 1 << 20,
+        b"g" => 1_000_000_000,
+        b"gb" => 1 << 30,
+        _ => return None,
+    };
+    parse_integer(number)?.checked_mul(factor)?.try_into().ok()
 }
 
 fn set_failed(name: &str, why: &str) -> String {

@@ -210,7 +210,7 @@ fn put_status(context: &Context<'_>, out: &mut Vec<u8>) {
         version: ETCD_VERSION,
         db_bytes: bytes,
         db_bytes_in_use: bytes,
-        db_bytes_max: context.config.store_bytes_max.unwrap_or(0) as u64,
+        db_bytes_max: context.node.maxmemory().unwrap_or(0) as u64,
         leader: raft.leader().unwrap_or(0),
         commit_index: raft.commit_index(),
         applied_index: context.node.machine().applied(),

@@ -179,6 +179,9 @@ impl RedisHandler {
         self.consume_command(context, words, Some(call.command));
         context.shared.counts.commands.of(call.row).calls += 1;
         self.command = Some(call.row);
+        if context.node.is_eviction_on() {
+            self.touch_keys(context, &call);
+        }
         let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
         let slot = self.slots.next_id();
         let step = match (blocking, logged) {
@@ -192,6 +195,20 @@ impl RedisHandler {
             self.info.end_caching();
         }
         step
+    }
+
+    /// Tells eviction which keys the command reads. The store itself knows when a key was written.
+    #[inline(never)]
+    fn touch_keys(&self, context: &mut Context<'_>, call: &Call<'_>) {
+        if self.info.no_touch || call.row.has(redis::Flag::NoTouch) {
+            return;
+        }
+        let db = self.collected.queued_db().unwrap_or(self.info.db);
+        for (key, access) in call.keys_with_access() {
+            if access.is_some_and(|it| it.reads || !it.writes) {
+                context.node.touch(db, key);
+            }
+        }
     }
 
     #[inline]

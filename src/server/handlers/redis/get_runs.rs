@@ -128,6 +128,9 @@ impl RedisHandler {
         let first = leading_gets(context.unread).next().map_or(&[][..], |(key, _)| key);
         let commands: Box<[u8]> = context.unread[..context.unread.len() - unread.len()].into();
         context.consume(commands.len());
+        if context.node.is_eviction_on() && !self.info.no_touch {
+            leading_gets(&commands).for_each(|(key, _)| context.node.touch(0, key));
+        }
         self.info.note_command(CommandName::new(Some(GET), &[]), context.now);
         let (slot, run) = (self.slots.next_id(), GetRun { replies, commands, index });
         self.submit(context, Pending::Gets(Box::new(run)), RequestKind::Read, Request::barrier());

@@ -1,7 +1,9 @@
-//! `CONFIG SET`. The settings of the slow log stay at this node, and that of notifications is shared
-//! with all members ([`SharedSetting`]).
+//! `CONFIG SET`. The settings of the slow log stay at this node, and those of notifications and
+//! eviction are shared with all members ([`SharedSetting`], [`CacheSettings`]).
 
 use super::{RedisHandler, RedisState};
+use crate::config::Config;
+use crate::node::{CacheSettings, Configured, Node};
 use crate::protocol::acl::short_password_warning;
 use crate::protocol::binary::setting::SharedSetting;
 use crate::protocol::redis::{PasswordChange, Setting, Shape};
@@ -28,6 +30,7 @@ impl RedisHandler {
 
     pub fn configure(&mut self, context: &mut Context<'_>, settings: &[Setting]) -> Step {
         let state = &mut context.shared.redis;
+        let mut cache = context.node.cache_settings();
         for setting in settings {
             match *setting {
                 Setting::Notifications(notifications) => {
@@ -35,13 +38,34 @@ impl RedisHandler {
                     let set_at_ms = unix_ms().max(state.setting.set_at_ms.saturating_add(1));
                     state.adopt_setting(SharedSetting { set_at_ms, notifications });
                 }
+                Setting::MaxMemory(bytes) => {
+                    cache.maxmemory = Some(Configured::after(cache.maxmemory, bytes, unix_ms()));
+                }
+                Setting::Policy(policy) => {
+                    cache.policy = Some(Configured::after(cache.policy, policy, unix_ms()));
+                }
                 Setting::SlowerThan(micros) => state.slow_log.set_slower_than(micros),
                 Setting::SlowEntriesMax(entries) => state.slow_log.set_entries_max(entries),
                 Setting::LatencyThreshold(ms) => state.latency.threshold_ms = ms,
                 Setting::IdleTimeout(seconds) => state.idle_timeout = Duration::from_secs(seconds),
             }
         }
+        adopt_cache_settings(context.node, cache, context.config);
         context.say_ok(self)
+    }
+}
+
+/// Takes the settings of a client or a member, and logs a change.
+pub(crate) fn adopt_cache_settings(node: &mut Node, settings: CacheSettings, config: &Config) {
+    let before = (node.maxmemory(), node.eviction_policy());
+    node.adopt_cache_settings(settings, config.memory_limit);
+    if before != (node.maxmemory(), node.eviction_policy()) {
+        info!(
+            "after CONFIG SET, maxmemory is {} and maxmemory-policy is {}. That holds until all nodes \
+             are down at once; the flags of the same names make it permanent",
+            node.maxmemory().unwrap_or(0),
+            node.eviction_policy().name()
+        );
     }
 }
 

@@ -158,7 +158,7 @@ fn with_store(object: Object, view: &View<'_>) -> Object {
         .with("bytes", machine.store().total_bytes())
         .with("leases", machine.store().leases().len())
         .with("used_bytes", machine.store().stored_bytes())
-        .with("bytes_max", view.config.store_bytes_max)
+        .with("bytes_max", view.node.maxmemory())
         .with("returned_elements", machine.queues().returned_elements())
         .with_all("databases", databases);
     let watchers = Object::default()

@@ -129,7 +129,8 @@ impl Recorder {
             3 => {
                 let (key, mut command) = (key.as_bytes(), Vec::new());
                 let modified = self.machine.store().modified(key) + self.rng.u64(0..2);
-                let candidate = Candidate { db: 0, key: key.into(), modified, bytes: 0 };
+                let candidate =
+                    Candidate { db: 0, key: key.into(), modified, expires_at: 0, bytes: 0 };
                 Eviction::push(&mut command, &candidate);
                 command
             }

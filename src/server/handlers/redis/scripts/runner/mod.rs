@@ -502,7 +502,12 @@ impl ScriptRunner {
         let site = Site { node, unapplied, scripts, pubsub, monitors, scratch, seed, time, pulse };
         let answer = match Call::decode(bytes) {
             Ok(call) => match Attempt::run(&call, site) {
-                Some(attempt) => return Some((job, call, attempt)),
+                Some(attempt) => {
+                    if node.is_eviction_on() {
+                        attempt.effects.seen.iter().for_each(|seen| node.touch(seen.db, &seen.key));
+                    }
+                    return Some((job, call, attempt));
+                }
                 None => written(node, UNKNOWN_SCRIPT),
             },
             Err(malformed) => {

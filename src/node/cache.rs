@@ -1,0 +1,170 @@
+//! What eviction depends on besides the state: its settings, and which keys clients read.
+//!
+//! Neither changes a key, so the log has neither. Each node reports both to all members, because any of
+//! them may be the next leader. A report may be lost: settings are repeated, and a key that matters is
+//! read again.
+
+use super::recency::{Recency, key_hash};
+use super::{Node, store_share};
+use crate::kv::redis::Db;
+use crate::kv::{Evictable, EvictionPolicy};
+use crate::raft::Index;
+
+/// A report waits for the next tick, unless it has so many reads, or so many entries were applied since
+/// the one before.
+const REPORT_READS: usize = 1024;
+const REPORT_ENTRIES: Index = 16;
+/// The further reads of one turn count only at their own node.
+const REPORT_READS_MAX: usize = 32 * 1024;
+/// How often the settings are repeated, for members that have restarted.
+const SETTINGS_TICKS: u64 = 16;
+
+/// A value from `CONFIG SET`. The greater one of two is the newer one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Configured<T> {
+    /// In milliseconds of Unix time.
+    pub at_ms: u64,
+    pub value: T,
+}
+
+impl<T> Configured<T> {
+    /// The result replaces `before`, even if that came from a clock that is ahead.
+    pub fn after(before: Option<Self>, value: T, now_ms: u64) -> Self {
+        let at_ms = before.map_or(now_ms, |it| now_ms.max(it.at_ms.saturating_add(1)));
+        Configured { at_ms, value }
+    }
+}
+
+/// Where a setting is `None`, each node's flag counts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct CacheSettings {
+    /// In bytes; 0: the store's limit follows from the memory limit.
+    pub maxmemory: Option<Configured<usize>>,
+    pub policy: Option<Configured<EvictionPolicy>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct CacheReport {
+    pub settings: CacheSettings,
+    /// The hashes of the keys that the sender's clients have read since its last report.
+    pub reads: Vec<u64>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Cache {
+    pub rules: Evictable,
+    policy_of_flag: EvictionPolicy,
+    settings: CacheSettings,
+    /// `None` while eviction is off.
+    pub recency: Option<Recency>,
+    unreported: Vec<u64>,
+    reported_at: Index,
+    is_report_due: bool,
+}
+
+impl Node {
+    /// Sets which keys this node evicts while it leads.
+    pub(crate) fn allow_eviction(&mut self, rules: Evictable, policy: EvictionPolicy) {
+        self.cache.rules = rules;
+        self.cache.policy_of_flag = policy;
+        self.switch_eviction();
+    }
+
+    fn switch_eviction(&mut self) {
+        if self.cache.rules.is_empty() && self.eviction_policy() == EvictionPolicy::NoEviction {
+            self.cache.recency = None;
+            self.capacity.follow_eviction(false, 0);
+        } else {
+            self.cache.recency.get_or_insert_with(Recency::new);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_eviction_on(&self) -> bool {
+        self.cache.recency.is_some()
+    }
+
+    pub(crate) fn eviction_policy(&self) -> EvictionPolicy {
+        self.cache.settings.policy.map_or(self.cache.policy_of_flag, |it| it.value)
+    }
+
+    /// `--store-bytes-max`, until `CONFIG SET maxmemory` changes it.
+    pub(crate) fn maxmemory(&self) -> Option<usize> {
+        self.capacity.own_store_bytes_max()
+    }
+
+    pub(crate) fn cache_settings(&self) -> CacheSettings {
+        self.cache.settings
+    }
+
+    /// Takes each setting, unless a newer one is known.
+    pub(crate) fn adopt_cache_settings(
+        &mut self,
+        settings: CacheSettings,
+        memory_limit: Option<usize>,
+    ) {
+        let known = self.cache.settings;
+        let newest = CacheSettings {
+            maxmemory: known.maxmemory.max(settings.maxmemory),
+            policy: known.policy.max(settings.policy),
+        };
+        if newest == known {
+            return;
+        }
+        self.cache.settings = newest;
+        self.cache.is_report_due = true;
+        match newest.maxmemory.map(|it| it.value) {
+            Some(0) => self.limit_store(memory_limit.map(store_share)),
+            Some(bytes) => self.limit_store(Some(bytes)),
+            None => {}
+        }
+        self.switch_eviction();
+    }
+
+    /// A read is more recent than the writes that it has seen.
+    pub(super) fn recency_time(&self) -> Index {
+        self.machine.applied() + 1
+    }
+
+    /// A client of this node, or a script, uses this key.
+    pub(crate) fn touch(&mut self, db: Db, key: &[u8]) {
+        let now = self.recency_time();
+        let cache = &mut self.cache;
+        let Some(recency) = &mut cache.recency else { return };
+        let hash = key_hash(db, key);
+        if recency.note(hash, now) && cache.unreported.len() < REPORT_READS_MAX {
+            cache.unreported.push(hash);
+            cache.is_report_due |=
+                cache.unreported.len() >= REPORT_READS || now >= cache.reported_at + REPORT_ENTRIES;
+        }
+    }
+
+    pub(crate) fn note_reported_reads(&mut self, hashes: &[u64]) {
+        let now = self.recency_time();
+        let Some(recency) = &mut self.cache.recency else { return };
+        for hash in hashes {
+            recency.note(*hash, now);
+        }
+    }
+
+    pub(super) fn tick_cache(&mut self) {
+        let cache = &mut self.cache;
+        if let Some(recency) = &mut cache.recency {
+            recency.fit(self.machine.store().total_keys());
+        }
+        let repeats_settings = cache.settings != CacheSettings::default()
+            && self.now_ticks.is_multiple_of(SETTINGS_TICKS);
+        cache.is_report_due |= repeats_settings || !cache.unreported.is_empty();
+    }
+
+    /// What the caller has to send to the other members now.
+    #[inline]
+    pub(crate) fn take_cache_report(&mut self) -> Option<CacheReport> {
+        if !std::mem::take(&mut self.cache.is_report_due) {
+            return None;
+        }
+        self.cache.reported_at = self.recency_time();
+        let reads = std::mem::take(&mut self.cache.unreported);
+        Some(CacheReport { settings: self.cache.settings, reads })
+    }
+}

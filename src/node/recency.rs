@@ -1,0 +1,112 @@
+//! When keys were last read, so that eviction keeps them. Reads are not in the log, so this table is no
+//! part of the state. Losing it, or confusing two keys, only makes the leader choose worse.
+//!
+//! ```text
+//! hash of a key:  tag 16 bits | ... | number of the bucket
+//! bucket:         8 tags of 2 bytes, 8 times of 4 bytes
+//! ```
+//!
+//! A time is the low half of a log index, so it compares with the last change of a key. A full bucket
+//! forgets its oldest read. The table has about one slot for each key, which is 4.5 to 9 bytes.
+
+use crate::kv::redis::Db;
+use crate::raft::Index;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+const BUCKET_SLOTS: usize = 8;
+/// With more keys than this, the table has the reads of the most recently read ones.
+const RECENT_KEYS_MAX: usize = 8 * 1024 * 1024;
+const RECENT_KEYS_MIN: usize = 4 * 1024;
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Bucket {
+    /// A free slot has the tag 0.
+    tags: [u16; BUCKET_SLOTS],
+    times: [u32; BUCKET_SLOTS],
+}
+
+#[derive(Debug)]
+pub(super) struct Recency {
+    /// Their number is a power of two.
+    buckets: Vec<Bucket>,
+}
+
+/// Part of the peer protocol: nodes report their reads by this hash.
+pub(super) fn key_hash(db: Db, key: &[u8]) -> u64 {
+    xxh3_64_with_seed(key, db.into())
+}
+
+fn tag_of(hash: u64) -> u16 {
+    ((hash >> 48) as u16).max(1)
+}
+
+impl Bucket {
+    fn find(&self, tag: u16) -> Option<usize> {
+        self.tags.iter().position(|it| *it == tag)
+    }
+
+    fn age(&self, slot: usize, now: Index) -> u32 {
+        (now as u32).wrapping_sub(self.times[slot])
+    }
+}
+
+impl Recency {
+    pub fn new() -> Self {
+        Recency { buckets: vec![Bucket::default(); RECENT_KEYS_MIN / BUCKET_SLOTS] }
+    }
+
+    /// Resizes the table by one step towards the size for so many keys.
+    pub fn fit(&mut self, keys: usize) {
+        let wanted = (keys / 4 * 3).clamp(RECENT_KEYS_MIN, RECENT_KEYS_MAX) / BUCKET_SLOTS;
+        let buckets = self.buckets.len();
+        if buckets < wanted {
+            // Each read is then in both buckets that its hash may lead to, and ages out of one.
+            self.buckets.extend_from_within(..);
+        } else if buckets >= 8 * wanted {
+            // Most keys are gone, so memory matters more than the reads that this forgets.
+            self.buckets.truncate(buckets / 2);
+            self.buckets.shrink_to_fit();
+        }
+    }
+
+    fn place(&self, hash: u64) -> usize {
+        hash as usize & (self.buckets.len() - 1)
+    }
+
+    /// Returns false if the table had this read already.
+    pub fn note(&mut self, hash: u64, now: Index) -> bool {
+        let (place, tag) = (self.place(hash), tag_of(hash));
+        let bucket = &mut self.buckets[place];
+        let oldest = || (0..BUCKET_SLOTS).max_by_key(|slot| bucket.age(*slot, now)).unwrap_or(0);
+        let slot = bucket.find(tag).or_else(|| bucket.find(0)).unwrap_or_else(oldest);
+        let is_new = bucket.tags[slot] != tag || bucket.age(slot, now) > 0;
+        bucket.tags[slot] = tag;
+        bucket.times[slot] = now as u32;
+        is_new
+    }
+
+    /// The time of the key's last read; 0 if none is known.
+    pub fn last_read(&self, hash: u64, now: Index) -> Index {
+        let bucket = &self.buckets[self.place(hash)];
+        bucket.find(tag_of(hash)).map_or(0, |slot| now.saturating_sub(bucket.age(slot, now).into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_reads_outlast_older_ones_growth_and_the_wrap_of_the_time() {
+        let (mut recency, now) = (Recency::new(), (1 << 32) + 100);
+        let hash = |at: Index| key_hash(0, &at.to_be_bytes());
+        (now - 20_000..=now).for_each(|at| assert!(recency.note(hash(at), at)));
+        assert!(!recency.note(hash(now), now));
+        (0..9).for_each(|_| recency.fit(100_000));
+        assert_eq!(size_of_val(&recency.buckets[..]), 6 << 17);
+        (now - 200..=now).for_each(|at| assert_eq!(recency.last_read(hash(at), now), at));
+        assert_eq!(recency.last_read(hash(now - 20_000), now), 0);
+        (0..9).for_each(|_| recency.fit(0));
+        assert_eq!(size_of_val(&recency.buckets[..]), 6 << 14);
+    }
+}
