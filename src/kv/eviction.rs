@@ -7,6 +7,7 @@
 
 use super::opcode::Opcode;
 use super::redis::{DATABASES, Db, database, read_db};
+use super::table::Table;
 use super::{EventClass, Key, Store, glob};
 use crate::raft::Index;
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
@@ -19,12 +20,62 @@ const EVICTABLE_PATTERN_BYTES_MAX: usize = 256;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Evictable(Vec<(Range<Db>, Vec<u8>)>);
 
+/// Redis's `maxmemory-policy`. The numbers are part of the peer protocol.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum EvictionPolicy {
+    VolatileLru = 0,
+    VolatileLfu = 1,
+    VolatileRandom = 2,
+    VolatileTtl = 3,
+    AllKeysLru = 4,
+    AllKeysLfu = 5,
+    AllKeysRandom = 6,
+    /// Only `--evictable` marks keys. Queue libraries check for this policy.
+    #[default]
+    NoEviction = 7,
+}
+
+impl EvictionPolicy {
+    /// In the order of their numbers.
+    pub const ALL: [(Self, &str); 8] = [
+        (Self::VolatileLru, "volatile-lru"),
+        (Self::VolatileLfu, "volatile-lfu"),
+        (Self::VolatileRandom, "volatile-random"),
+        (Self::VolatileTtl, "volatile-ttl"),
+        (Self::AllKeysLru, "allkeys-lru"),
+        (Self::AllKeysLfu, "allkeys-lfu"),
+        (Self::AllKeysRandom, "allkeys-random"),
+        (Self::NoEviction, "noeviction"),
+    ];
+
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|(_, name)| text.eq_ignore_ascii_case(name));
+        found.map(|(policy, _)| policy).ok_or_else(|| {
+            let names = Self::ALL.map(|(_, name)| name).join(", ");
+            format!("argument(s) must be one of the following: {names}")
+        })
+    }
+
+    pub fn name(self) -> &'static str {
+        Self::ALL[self as usize].1
+    }
+
+    fn is_volatile(self) -> bool {
+        matches!(
+            self,
+            Self::VolatileLru | Self::VolatileLfu | Self::VolatileRandom | Self::VolatileTtl
+        )
+    }
+}
+
 /// A key that may be evicted.
 #[derive(Debug, Clone)]
 pub(crate) struct Candidate {
     pub db: Db,
     pub key: Key,
     pub modified: Index,
+    /// In milliseconds of Unix time; 0: never.
+    pub expires_at: u64,
     /// What it takes in the store.
     pub bytes: usize,
 }
@@ -33,14 +84,16 @@ pub(crate) struct Candidate {
 pub(crate) struct Candidates<'a> {
     sections: Vec<Section<'a>>,
     pub count: usize,
+    policy: EvictionPolicy,
 }
 
 /// The strings or the collections of one rule in one database.
 struct Section<'a> {
     db: Db,
-    store: &'a Store,
+    table: &'a Table,
     pattern: &'a [u8],
-    has_strings: bool,
+    /// The ranks are those among the keys that expire, because these are fewer.
+    is_by_time: bool,
     ranks: Range<usize>,
 }
 
@@ -70,19 +123,25 @@ impl Evictable {
         self.0.is_empty()
     }
 
-    pub fn candidates<'a>(&'a self, store: &'a Store) -> Candidates<'a> {
+    /// Rules confine a policy, so that no `CONFIG SET` can expose the data beside a cache.
+    pub fn candidates<'a>(&'a self, store: &'a Store, policy: EvictionPolicy) -> Candidates<'a> {
+        let takes_all = self.is_empty() && policy != EvictionPolicy::NoEviction;
+        let all = takes_all.then_some((0..DATABASES as Db, &b"*"[..]));
+        let rules = self.0.iter().map(|(databases, pattern)| (databases.clone(), &pattern[..]));
         let mut sections = Vec::new();
-        for (databases, pattern) in &self.0 {
+        for (databases, pattern) in rules.chain(all) {
             let start = glob::literal_prefix(pattern);
             let end = glob::after_prefix(start);
             for (db, store) in store.databases().filter(|(db, _)| databases.contains(db)) {
-                let section =
-                    |has_strings, ranks| Section { db, store, pattern, has_strings, ranks };
-                sections.push(section(true, store.strings().ranks(start, end.as_deref())));
-                sections.push(section(false, store.collections().ranks(start, end.as_deref())));
+                for table in [store.strings(), store.collections()] {
+                    let by_name = table.ranks(start, end.as_deref());
+                    let is_by_time = policy.is_volatile() && table.due_len() < by_name.len();
+                    let ranks = if is_by_time { 0..table.due_len() } else { by_name };
+                    sections.push(Section { db, table, pattern, is_by_time, ranks });
+                }
             }
         }
-        Candidates { count: sections.iter().map(|it| it.ranks.len()).sum(), sections }
+        Candidates { count: sections.iter().map(|it| it.ranks.len()).sum(), sections, policy }
     }
 }
 
@@ -90,17 +149,18 @@ impl Candidates<'_> {
     /// The key with this number, if its pattern fits it. A key with a lease may be a lock, so it stays.
     /// Adds the length of the key to `bytes`.
     pub fn get(&self, mut number: usize, bytes: &mut usize) -> Option<Candidate> {
-        let Section { db, store, pattern, has_strings, ranks } = self
+        let Section { db, table, pattern, is_by_time, ranks } = self
             .sections
             .iter()
             .find(|it| number.checked_sub(it.ranks.len()).map(|rest| number = rest).is_none())?;
         let (db, rank) = (*db, ranks.start + number);
-        let record = if *has_strings { store.strings() } else { store.collections() }.at(rank)?;
+        let record = if *is_by_time { table.by_due_time(rank).next() } else { table.at(rank) }?;
         let (key, has_lease) = (record.key.into(), record.stay().lease().is_some());
-        let candidate =
-            Candidate { db, key, modified: record.modified(), bytes: record.stored_bytes() };
+        let (modified, expires_at) = (record.modified(), record.stay().expires_at());
+        let candidate = Candidate { db, key, modified, expires_at, bytes: record.stored_bytes() };
         *bytes += candidate.key.len();
-        (!has_lease && glob::matches(pattern, &candidate.key)).then_some(candidate)
+        let stays = has_lease || (self.policy.is_volatile() && candidate.expires_at == 0);
+        (!stays && glob::matches(pattern, &candidate.key)).then_some(candidate)
     }
 }
 
@@ -156,7 +216,7 @@ mod tests {
 
     fn all(rules: &str, store: &Store) -> Vec<Candidate> {
         let rules = Evictable::parse(rules).unwrap();
-        let candidates = rules.candidates(store);
+        let candidates = rules.candidates(store, EvictionPolicy::NoEviction);
         (0..candidates.count).filter_map(|number| candidates.get(number, &mut 0)).collect()
     }
 

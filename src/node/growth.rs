@@ -95,6 +95,10 @@ impl Capacity {
         self.store_bytes_max = bytes_max.map(|bytes| bytes.min(super::memory::STORE_BYTES_MAX));
     }
 
+    pub fn own_store_bytes_max(&self) -> Option<usize> {
+        self.store_bytes_max
+    }
+
     pub fn limit_memory(&mut self, log_bytes: usize) {
         self.log_in_memory_bytes = Some(log_bytes);
     }

@@ -118,6 +118,11 @@ impl UndoneRecords {
     }
 }
 
+/// A record that is removed frees as much as its copy takes.
+fn replaces_records(op: &Op<'_>) -> bool {
+    !op.is_read() && !matches!(op, Op::Remove { .. } | Op::RemoveMany(_) | Op::Watch { .. })
+}
+
 /// Whether an existing key gets its first lifetime. As in Redis, a full store allows that.
 fn adds_expiry_time(op: &Op<'_>, store: &Store) -> bool {
     let (Op::Expire { key, expiry, .. } | Op::Set { key, expiry, .. }) = *op else { return false };
@@ -315,26 +320,20 @@ impl Node {
     }
 
     fn check_memory_for_steps(&self, command: &Command<'_>, bytes: usize) -> Result<(), Failure> {
-        let (mut built_bytes, mut running_bytes, mut records_deliveries) = (0, 0, false);
-        let (mut undone, mut adds_expiry) = (UndoneRecords::default(), false);
+        let (mut built_bytes, mut running_bytes, mut adds_bookkeeping) = (0, 0, false);
+        let mut undone = UndoneRecords::default();
         if let Command::Write { op, .. } = command {
             let ops = op.ops();
             ops.for_each_step(|step| {
                 let store = self.machine.store().database(step.db);
-                if let (Ops::Transaction(_), Some(store), false) = (
-                    &ops,
-                    store,
-                    step.op.is_read()
-                        || matches!(
-                            step.op,
-                            Op::Remove { .. } | Op::RemoveMany(_) | Op::Watch { .. }
-                        ),
-                ) {
+                if let (Ops::Transaction(_), Some(store)) = (&ops, store)
+                    && replaces_records(&step.op)
+                {
                     step.op.for_each_key(|used| undone.add(store, step.db, used.key));
                 }
-                adds_expiry |= store.is_some_and(|store| adds_expiry_time(&step.op, store));
+                adds_bookkeeping |= store.is_some_and(|store| adds_expiry_time(&step.op, store));
                 if let Op::Command(command) = step.op {
-                    records_deliveries |= command.records_deliveries();
+                    adds_bookkeeping |= command.adds_bookkeeping();
                     // A running command has a copy of its words.
                     running_bytes = command.words.len().max(running_bytes);
                 }
@@ -346,17 +345,11 @@ impl Node {
                 };
             });
         }
-        if (records_deliveries || adds_expiry)
-            && self.capacity.memory.as_ref().is_some_and(Memory::is_nearly_used_up)
+        if adds_bookkeeping && self.capacity.memory.as_ref().is_some_and(Memory::is_nearly_used_up)
         {
-            let (what, advice) = if records_deliveries {
-                ("pending entries", "acknowledge or delete entries")
-            } else {
-                ("expiry times", "delete keys")
-            };
             let message = format!(
-                "{STORE_IS_FULL}, and has no memory for more {what} (--memory-limit); nothing was done, \
-                 {advice}"
+                "{STORE_IS_FULL}, and has no memory for more pending entries or expiry times \
+                 (--memory-limit); nothing was done, acknowledge or delete entries"
             );
             return Err(failure(FailureCode::Overloaded, message));
         }

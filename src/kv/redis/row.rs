@@ -8,6 +8,7 @@
 use super::Invocation;
 use super::args::Args;
 use super::context::{Context, Done};
+use super::extent::Extent;
 use super::key_specs::KeySpec;
 use super::signature::{Arity, Flag, Nesting, Signature};
 use super::waiting::Wait;
@@ -42,8 +43,9 @@ pub(super) use run;
 pub(super) enum Growth {
     /// A full store accepts it. These rows and the next lack the flag `denyoom`.
     None,
-    /// Records of what it delivers. A full store accepts it while any memory is free, so it can drain.
-    Deliveries,
+    /// Records about existing elements: their deliveries or expiry times. A full store accepts it while
+    /// any memory is free, so that the store can drain.
+    Bookkeeping,
     /// About the bytes of its request.
     Request,
     /// Also a copy of the key that its first argument names.
@@ -86,6 +88,7 @@ pub(crate) struct Row {
     pub(super) new_expiry: NewExpiry,
     pub(super) wait: Option<WaitParser>,
     pub(super) typed_read: Option<TypedRead>,
+    pub(super) extent: Option<Extent>,
     write_condition: Option<Predicate>,
     pub(super) search_condition: Option<Predicate>,
     newer_options: Option<(FeatureLevel, Predicate)>,
@@ -113,6 +116,7 @@ pub(super) const fn command(
         new_expiry: NewExpiry::None,
         wait: None,
         typed_read: None,
+        extent: None,
         write_condition: None,
         search_condition: None,
         newer_options: None,
@@ -136,7 +140,7 @@ impl Unleveled {
         new_expiry: NewExpiry,
     ) -> Undocumented {
         assert!(self.0.signature.has(Flag::Write), "a row that writes needs the flag `write`");
-        let grows = !matches!(growth, Growth::None | Growth::Deliveries);
+        let grows = !matches!(growth, Growth::None | Growth::Bookkeeping);
         assert!(grows == self.0.signature.has(Flag::DenyOom), "`denyoom` contradicts the growth");
         Unleveled(Row { growth, undo, new_expiry, ..self.0 }).at_level(level)
     }
@@ -174,6 +178,11 @@ impl Undocumented {
     /// Below level 7, this read of its arguments replaces it in a transaction (`lowering.rs`).
     pub const fn lowers_to(self, read: TypedRead) -> Self {
         Undocumented(Row { typed_read: Some(read), ..self.0 })
+    }
+
+    /// For a command whose reply may be far shorter than its first key.
+    pub const fn returns(self, extent: Extent) -> Self {
+        Undocumented(Row { extent: Some(extent), ..self.0 })
     }
 
     pub const fn nesting(mut self, nesting: Nesting) -> Self {

@@ -317,6 +317,10 @@ impl Table {
         self.hashes.from(from).map(|(hash, place)| (hash, self.segments.get(place)))
     }
 
+    pub(super) fn due_len(&self) -> usize {
+        self.due.len()
+    }
+
     /// The records that expire or have fields that do, from this rank on, the earliest first.
     #[inline]
     pub(super) fn by_due_time(&self, from: usize) -> impl Iterator<Item = KeyRecord<'_>> {

@@ -12,10 +12,12 @@ use std::collections::BTreeSet;
 pub const ROWS: &[Row] = &[
     command("xrange", at_least(3), "readonly @read @stream @slow", &[key(0, Read)], run!(xrange, false))
         .reads(LEVEL_7)
+        .returns(extent::count)
         .doc("XRANGE key first last [COUNT n]", "the entries in a range"),
     command("xrevrange", at_least(3), "readonly @read @stream @slow", &[key(0, Read)],
         run!(xrange, true))
         .reads(LEVEL_7)
+        .returns(extent::count)
         .doc("XREVRANGE key last first [COUNT n]", "the same, newest first"),
     command("xread", at_least(3), "readonly blocking @read @stream @slow @blocking",
         &[found_by(stream_keys, Read)], run!(xread, false))
@@ -29,7 +31,7 @@ pub const ROWS: &[Row] = &[
         .doc("", "what a node sends for a client that waits in XREAD"),
     command("xreadgroup", at_least(6), "write blocking @write @stream @slow @blocking",
         &[found_by(stream_keys, ReadWrite)], run!(xreadgroup))
-        .writes(LEVEL_7, Growth::Deliveries, Undo::Always, NewExpiry::None)
+        .writes(LEVEL_7, Growth::Bookkeeping, Undo::Always, NewExpiry::None)
         .waits(|args| waiting::streams(Source::Stream, args))
         .needs_level_if(LEVEL_8, |args| option_places(args).any(|(option, _)| *option == *b"claim"))
         .doc("XREADGROUP GROUP group consumer [COUNT n] [BLOCK ms] [CLAIM idle-ms] [NOACK] STREAMS key \

@@ -179,6 +179,9 @@ impl RedisHandler {
         self.consume_command(context, words, Some(call.command));
         context.shared.counts.commands.of(call.row).calls += 1;
         self.command = Some(call.row);
+        if context.node.is_eviction_on() {
+            self.touch_keys(context, &call);
+        }
         let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
         let slot = self.slots.next_id();
         let step = match (blocking, logged) {
@@ -194,6 +197,20 @@ impl RedisHandler {
         step
     }
 
+    /// Tells eviction which keys the command reads. The store itself knows when a key was written.
+    #[inline(never)]
+    fn touch_keys(&self, context: &mut Context<'_>, call: &Call<'_>) {
+        if self.info.no_touch || call.row.has(redis::Flag::NoTouch) {
+            return;
+        }
+        let db = self.collected.queued_db().unwrap_or(self.info.db);
+        for (key, access) in call.keys_with_access() {
+            if access.is_some_and(|it| it.reads || !it.writes) {
+                context.node.touch(db, key);
+            }
+        }
+    }
+
     #[inline]
     pub fn scope(&self, context: &Context<'_>) -> Scope {
         let support = match context.node.has_collections_level() {
@@ -202,7 +219,14 @@ impl RedisHandler {
             false => Support::Possible,
         };
         let db = self.collected.queued_db().unwrap_or(self.info.db);
-        Scope { db, version: self.version(), support, is_queued: self.collected.is_queueing() }
+        let agreed_level = context.node.raft().membership().level;
+        Scope {
+            db,
+            version: self.version(),
+            support,
+            agreed_level,
+            is_queued: self.collected.is_queueing(),
+        }
     }
 
     /// The command is used up, whether it succeeds or not.

@@ -1,8 +1,10 @@
 //! Questions about a part of a value: `GETRANGE`, `GETBIT`, `BITCOUNT` and `OBJECT ENCODING`.
 
 use super::args::{SYNTAX_ERROR, integer};
-use crate::kv::parse_integer;
-use crate::protocol::redis::resp::{Version, put_bulk, put_integer, put_null};
+use crate::kv::{Value, parse_integer};
+use crate::util::resp::{Version, put_bulk, put_integer, put_null};
+use std::borrow::Cow;
+use std::ops::Range;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
@@ -27,15 +29,15 @@ const BITS_PER_BYTE: i64 = 8;
 /// In Redis, longer strings have an allocation of their own.
 const EMBEDDED_BYTES_MAX: usize = 44;
 
-pub(super) const NOT_A_BIT_OFFSET: &str = "ERR bit offset is not an integer or out of range";
+const NOT_A_BIT_OFFSET: &str = "ERR bit offset is not an integer or out of range";
 
-pub(super) fn bit_offset(text: &[u8]) -> Result<u32, String> {
+pub(crate) fn bit_offset(text: &[u8]) -> Result<u32, String> {
     let offset = parse_integer(text).and_then(|offset| u32::try_from(offset).ok());
     offset.ok_or_else(|| NOT_A_BIT_OFFSET.to_owned())
 }
 
 /// The arguments of `BITCOUNT` after the key. As in Redis, the numbers are checked before the unit.
-pub(super) fn bit_range(words: &[&[u8]]) -> Result<Option<BitRange>, String> {
+pub(crate) fn bit_range(words: &[&[u8]]) -> Result<Option<BitRange>, String> {
     let (first, last, unit) = match words {
         [] => return Ok(None),
         [first, last] => (integer(first)?, integer(last)?, &b"byte"[..]),
@@ -58,11 +60,8 @@ fn places(first: i64, last: i64, count: i64) -> Option<(i64, i64)> {
     (!is_backwards && first <= last).then_some((first, last))
 }
 
-pub(super) fn bytes(value: &[u8], first: i64, last: i64) -> &[u8] {
-    match places(first, last, value.len() as i64) {
-        Some((first, last)) => &value[first as usize..=last as usize],
-        None => &[],
-    }
+fn bytes(value: &Value, first: i64, last: i64) -> Cow<'_, [u8]> {
+    value.part(Part::Bytes(first, last).byte_range(value.len()).unwrap_or_default())
 }
 
 /// The first bit of a byte is the highest one.
@@ -74,28 +73,39 @@ fn byte_of(offset: u32) -> usize {
     offset as usize / BITS_PER_BYTE as usize
 }
 
-fn bit(value: &[u8], offset: u32) -> bool {
-    value.get(byte_of(offset)).is_some_and(|byte| byte & mask(offset) != 0)
+pub(super) fn bit(value: &Value, offset: u32) -> bool {
+    value
+        .part(byte_of(offset)..byte_of(offset) + 1)
+        .first()
+        .is_some_and(|byte| byte & mask(offset) != 0)
 }
 
-fn bit_count(value: &[u8], range: Option<BitRange>) -> u64 {
-    let ones = |bytes: &[u8]| bytes.iter().map(|byte| u64::from(byte.count_ones())).sum();
-    let Some(BitRange { first, last, in_bits }) = range else { return ones(value) };
+pub(super) fn ones(bytes: &[u8]) -> u64 {
+    bytes.iter().map(|byte| u64::from(byte.count_ones())).sum()
+}
+
+/// The bytes that the range touches, and how many of their set bits are outside of it.
+pub(super) fn counted_bytes(value: &Value, range: Option<BitRange>) -> (Range<usize>, u64) {
+    let Some(BitRange { first, last, in_bits }) = range else { return (0..value.len(), 0) };
     if !in_bits {
-        return ones(bytes(value, first, last));
+        return (Part::Bytes(first, last).byte_range(value.len()).unwrap_or_default(), 0);
     }
     let Some((first, last)) = places(first, last, value.len() as i64 * BITS_PER_BYTE) else {
-        return 0;
+        return (0..0, 0);
     };
-    let (first_byte, last_byte) = (first / BITS_PER_BYTE, last / BITS_PER_BYTE);
-    let whole: u64 = ones(&value[first_byte as usize..=last_byte as usize]);
-    let before = value[first_byte as usize] & !(0xff >> (first % BITS_PER_BYTE));
-    let after = value[last_byte as usize] & (0x7f >> (last % BITS_PER_BYTE));
-    whole - u64::from(before.count_ones() + after.count_ones())
+    let (start, end) = ((first / BITS_PER_BYTE) as usize, (last / BITS_PER_BYTE) as usize + 1);
+    let before = value.part(start..start + 1)[0] & !(0xff >> (first % BITS_PER_BYTE));
+    let after = value.part(end - 1..end)[0] & (0x7f >> (last % BITS_PER_BYTE));
+    (start..end, ones(&[before, after]))
 }
 
-fn encoding(value: &[u8]) -> &'static [u8] {
-    match value {
+fn bit_count(value: &Value, range: Option<BitRange>) -> u64 {
+    let (bytes, outside) = counted_bytes(value, range);
+    ones(&value.part(bytes)) - outside
+}
+
+fn encoding(value: &Value) -> &'static [u8] {
+    match &*value.part(0..EMBEDDED_BYTES_MAX + 1) {
         number if parse_integer(number).is_some() => b"int",
         short if short.len() <= EMBEDDED_BYTES_MAX => b"embstr",
         _ => b"raw",
@@ -104,15 +114,15 @@ fn encoding(value: &[u8]) -> &'static [u8] {
 
 impl Part {
     /// The bytes that it replies with, of a value of this length. `None`: there are none.
-    pub(crate) fn byte_range(self, length: usize) -> Option<std::ops::Range<usize>> {
+    pub(crate) fn byte_range(self, length: usize) -> Option<Range<usize>> {
         let Part::Bytes(first, last) = self else { return None };
         places(first, last, length as i64).map(|(first, last)| first as usize..last as usize + 1)
     }
 
-    pub(super) fn put(self, out: &mut Vec<u8>, version: Version, value: Option<&[u8]>) {
-        let there = value.unwrap_or_default();
+    pub(crate) fn put(self, out: &mut Vec<u8>, version: Version, value: Option<&Value>) {
+        let there = &value.cloned().unwrap_or_else(|| Value::from([]));
         match self {
-            Part::Bytes(first, last) => put_bulk(out, bytes(there, first, last)),
+            Part::Bytes(first, last) => put_bulk(out, &bytes(there, first, last)),
             Part::Bit(offset) => put_integer(out, i64::from(bit(there, offset))),
             Part::BitCount(range) => put_integer(out, bit_count(there, range) as i64),
             Part::Encoding if value.is_none() => put_null(out, version),
@@ -128,7 +138,7 @@ mod tests {
     /// Redis gives the same results.
     #[test]
     fn a_range_of_bytes_is_cut_to_what_is_there() {
-        let value = b"Hello World";
+        let value = &Value::from(*b"Hello World");
         for (first, last, expected) in [
             (0, 3, &b"Hell"[..]),
             (0, -1, b"Hello World"),
@@ -142,12 +152,12 @@ mod tests {
         ] {
             assert_eq!(bytes(value, first, last), expected, "{first} to {last}");
         }
-        assert_eq!(bytes(b"", 0, -1), b"");
+        assert_eq!(*bytes(&Value::from([]), 0, -1), *b"");
     }
 
     #[test]
     fn bits_are_counted_one_by_one() {
-        let value = b"foobar";
+        let value = &Value::from(*b"foobar");
         let slow = |first: i64, last: i64| {
             let bits = value.len() as i64 * 8;
             let place = |place: i64| if place < 0 { (bits + place).max(0) } else { place };
