@@ -155,6 +155,27 @@ def workloads(port: int) -> Iterator[tuple[str, Workload]]:
     yield "EVALSHA", lambda keys: redis.pipeline([[b"EVALSHA", digest, b"1", b"n" + key] for key in keys], b":")
     etcd = Etcd(port)
     yield "Put", lambda keys: etcd.put([b"e" + key for key in keys])
+    yield from among_a_million(redis)
+
+
+def among_a_million(redis: Redis) -> Iterator[tuple[str, Workload]]:
+    """The keys of each request lie between those of the million."""
+    for first in range(0, 1_000_000, 1000):
+        pairs = ((b"m%018d" % number, b"12345678") for number in range(first, first + 1000))
+        redis.pipeline([[b"MSET", *(word for pair in pairs for word in pair)]], b"+OK")
+
+    def each(name: bytes, suffix: bytes, words: list[bytes], expected: bytes) -> Workload:
+        return lambda keys: redis.pipeline([[name, b"m" + key + suffix, *words] for key in keys], expected)
+
+    def create_and_delete(keys: list[bytes]) -> None:
+        each(b"SET", b"new", [b"1", b"EX", b"3600"], b"+OK")(keys)
+        each(b"DEL", b"new", [], b":1")(keys)
+
+    yield "SET 1M", each(b"SET", b"500", [b"87654321"], b"+OK")
+    yield "GET 1M", each(b"GET", b"500", [], b"87654321")
+    yield "HSET 1M", each(b"HSET", b"hash", [b"field", b"value"], b":")
+    yield "HGET 1M", each(b"HGET", b"hash", [b"field"], b"value")
+    yield "SET+DEL 1M", create_and_delete
 
 
 def hide_kernels_auxiliary_vector() -> None:
@@ -265,9 +286,9 @@ def describe(binary: Path) -> tuple[str, str]:
 
 def compare(counts: dict[str, int], figures: dict[str, int]) -> list[str]:
     """Prints a table, and returns the requests that have become too expensive."""
-    print(f"{'request':8} {'figure':>8} {'count':>8} {'change':>8}")
+    print(f"{'request':10} {'figure':>8} {'count':>8} {'change':>8}")
     for name, count in counts.items():
-        print(f"{name:8} {figures[name]:8,} {count:8,} {count / figures[name] - 1:+8.1%}")
+        print(f"{name:10} {figures[name]:8,} {count:8,} {count / figures[name] - 1:+8.1%}")
     return [name for name, count in counts.items() if count * 100 > figures[name] * (100 + RISE_PERCENT_MAX)]
 
 

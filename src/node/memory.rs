@@ -197,6 +197,10 @@ impl Node {
     pub(crate) fn defragment(&mut self, held_bytes: usize) {
         let Some(memory) = &mut self.capacity.memory else { return };
         let (store, resident_bytes) = (self.machine.store(), memory.resident_bytes.get());
+        // Gaps are not worth any time while nearly all memory is free.
+        if resident_bytes < memory.limit_bytes / 8 && !memory.defragmentation.is_running() {
+            return;
+        }
         let known_bytes =
             store.stored_bytes() + store.reclaimable_bytes() + store.history().bytes() + held_bytes;
         let usage = HeapUsage {

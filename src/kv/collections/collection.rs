@@ -221,6 +221,7 @@ impl Collection {
     }
 
     /// An upper bound of the bytes of all decoded elements, for estimates of replies and snapshots.
+    /// `MEMORY USAGE` reads it from the key's record, so it must stay [`Collection::loaded_bytes`].
     pub fn memory_bytes(&self) -> usize {
         self.loaded_bytes()
     }

@@ -11,7 +11,8 @@
 //!
 //! The hash of a field is the cursor of `HSCAN`, so a scan needs no state, and goes on at any node.
 
-use super::{Bytes, Collection, Layout, number_at};
+use super::entry_words::FieldNames;
+use super::{Bytes, Collection, Layout, number_at, packed};
 use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -75,6 +76,17 @@ impl Collection {
             false if field.len() > COPIED_FIELD_BYTES_MAX => self.long_field(field),
             false => self.get(&hashed_key(FIELD, field)).map(Bytes::stored),
         }
+    }
+
+    /// [`Collection::field`] of a packed hash, without a copy.
+    pub fn field_of_packed<'a>(bytes: &'a [u8], field: &[u8]) -> Option<&'a [u8]> {
+        let (_, element) = match packed::layout(bytes) {
+            Layout::SmallHash => {
+                packed::block(bytes).find(field).filter(|(rank, _)| *rank < SMALL_FIELDS_MAX)
+            }
+            _ => packed::block(bytes).search(&hashed_key(FIELD, field)).ok(),
+        }?;
+        Some(element.value(FieldNames::NONE).stored())
     }
 
     fn long_field(&self, field: &[u8]) -> Option<&[u8]> {

@@ -176,8 +176,7 @@ impl ReadOp {
         let length = |bytes: usize| u32::try_from(bytes).unwrap_or(u32::MAX);
         match self {
             ReadOp::Lengths(keys) => {
-                let of_collection =
-                    |key| store.collection(key).map(|it| it.collection.loaded_bytes());
+                let of_collection = |key| store.collections().get(key).map(|it| it.value_bytes());
                 let lengths =
                     keys.iter().map(|key| store.value_bytes(key).or_else(|| of_collection(key)));
                 Ok(Found::Lengths(lengths.map(|bytes| bytes.map(length)).collect()))

@@ -170,6 +170,10 @@ impl Store {
         u64::try_from(self.strings.totals().expiry_sum.checked_div(self.expiring() as u128)?).ok()
     }
 
+    pub(crate) fn is_worth_prefetching(&self) -> bool {
+        self.strings.is_worth_prefetching() || self.collections.is_worth_prefetching()
+    }
+
     /// See [`super::Machine::look_ahead`].
     pub(super) fn look_ahead(&self, keys: &mut dyn Iterator<Item = &[u8]>) -> usize {
         Table::look_ahead([&self.strings, &self.collections], keys)

@@ -229,12 +229,15 @@ impl Table {
         Some(self.segments.get(self.place_of(key, scan_hash(key))?))
     }
 
+    #[inline]
+    pub(super) fn is_worth_prefetching(&self) -> bool {
+        self.totals.stored_bytes >= PREFETCHED_BYTES_MIN && self.len > LOOK_AHEAD_KEYS
+    }
+
     /// Reads the records of these keys into the cache. A step needs only results of the step before, so
     /// the reads within a step overlap. Returns how many keys it has taken.
     pub(super) fn look_ahead(tables: [&Table; 2], keys: &mut dyn Iterator<Item = &[u8]>) -> usize {
-        let is_large = |table: &&Table| {
-            table.totals.stored_bytes >= PREFETCHED_BYTES_MIN && table.len > LOOK_AHEAD_KEYS
-        };
+        let is_large = |table: &&Table| table.is_worth_prefetching();
         if !tables.iter().any(is_large) {
             return keys.take(LOOK_AHEAD_KEYS).count();
         }

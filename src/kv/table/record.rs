@@ -364,6 +364,15 @@ impl<'a> KeyRecord<'a> {
         self.shared_collection().cloned().unwrap_or_else(|| Collection::from_packed(self.body))
     }
 
+    /// The value of a field, if the key is a hash.
+    pub fn field(&self, field: &[u8]) -> Option<&'a [u8]> {
+        match self.shared_collection() {
+            _ if self.key_type() != Type::Hash => None,
+            Some(hash) => hash.field(field),
+            None => Collection::field_of_packed(self.body, field),
+        }
+    }
+
     pub fn slot(&self) -> Slot {
         let (modified, expires_at) = (self.modified(), self.stay().number());
         Slot { key: self.key.into(), collection: self.collection(), modified, expires_at }

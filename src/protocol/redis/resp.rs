@@ -96,23 +96,42 @@ pub fn next_command<'a>(
 /// The keys of the `GET`s at the front of `inbox`, if they have arrived and are written as libraries
 /// write them.
 pub fn keys_to_get(inbox: &[u8]) -> impl Iterator<Item = &[u8]> {
-    leading_gets(inbox).map(|(key, _)| key)
+    leading_gets(inbox).take_while(|(get, _)| get.field.is_none()).map(|(get, _)| get.key)
 }
 
-/// Like `keys_to_get`, each with the bytes after its command.
+/// A `GET`, or with a field an `HGET`.
+#[derive(Clone, Copy)]
+pub(crate) struct PlainGet<'a> {
+    pub key: &'a [u8],
+    pub field: Option<&'a [u8]>,
+}
+
+/// Like `keys_to_get`, also for `HGET`, each with the bytes after its command.
 #[inline]
-pub(crate) fn leading_gets(mut inbox: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+pub(crate) fn leading_gets(mut inbox: &[u8]) -> impl Iterator<Item = (PlainGet<'_>, &[u8])> {
     std::iter::from_fn(move || {
-        let (name, rest) = inbox.strip_prefix(b"*2\r\n$3\r\n")?.split_at_checked(3)?;
-        if !name.eq_ignore_ascii_case(b"get") {
+        let (has_field, rest) = match inbox.split_first_chunk()? {
+            (b"*2\r\n$3\r\n", rest) => (false, rest),
+            (b"*3\r\n$4\r\n", [b'h' | b'H', rest @ ..]) => (true, rest),
+            _ => return None,
+        };
+        let [b'g' | b'G', b'e' | b'E', b't' | b'T', b'\r', b'\n', rest @ ..] = rest else {
             return None;
-        }
-        let bulk = rest.strip_prefix(CRLF)?;
-        let (length, header) = bulk_header(bulk).ok()??;
-        let (key, rest) = bulk[header..].split_at_checked(length)?;
-        inbox = rest.strip_prefix(CRLF)?;
-        Some((key, inbox))
+        };
+        let mut rest = rest;
+        let key = take_bulk(&mut rest)?;
+        let field = if has_field { Some(take_bulk(&mut rest)?) } else { None };
+        inbox = rest;
+        Some((PlainGet { key, field }, inbox))
     })
+}
+
+#[inline(always)]
+fn take_bulk<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (length, header) = bulk_header(bytes).ok()??;
+    let (bulk, rest) = bytes[header..].split_at_checked(length)?;
+    *bytes = rest.strip_prefix(CRLF)?;
+    Some(bulk)
 }
 
 fn next_array<'a>(inbox: &'a [u8], limits: &TextLimits) -> Result<TextStep<'a>, ProtocolError> {

@@ -1,4 +1,4 @@
-//! Pipelined `GET`s at the leader as one read.
+//! Pipelined `GET`s and `HGET`s at the leader as one read.
 //!
 //! The leader reads a value when its request arrives, and sends it once it has proved that it still led
 //! then. Consecutive `GET`s of a connection can share that proof, and one buffer for their replies. That
@@ -7,9 +7,10 @@
 use super::RedisHandler;
 use super::clients::CommandName;
 use super::pending::Pending;
+use crate::kv::collections::Type;
 use crate::kv::{Answer, Failure, FailureCode, Request, Store};
 use crate::node::{Node, RequestKind};
-use crate::protocol::redis::resp::{leading_gets, put_bulk, put_null};
+use crate::protocol::redis::resp::{PlainGet, leading_gets, put_bulk, put_null};
 use crate::protocol::redis::{self, Reply, Row};
 use crate::raft::Index;
 use crate::server::handlers::context::Context;
@@ -21,6 +22,7 @@ const RUN_BYTES_MAX: usize = 16 * 1024;
 const BULK_BYTES: usize = 32;
 
 const GET: &Row = redis::find(b"get").expect("the table has it");
+const HGET: &Row = redis::find(b"hget").expect("the table has it");
 
 /// The replies of a run, until the leader has proved that it may send them.
 #[derive(Debug)]
@@ -54,8 +56,11 @@ impl GetRun {
         let changed =
             Answer::Failed(Failure { code: FailureCode::NotLeader, message, leader: None });
         let failed = if let Answer::Failed(_) = answer { answer } else { &changed };
-        for (key, _) in leading_gets(&self.commands) {
-            match plain_value(machine.store(), key, node.now_ms()).filter(|_| has_state) {
+        for (get, _) in leading_gets(&self.commands) {
+            match plain_value(machine.store(), get, node.now_ms())
+                .map(|found| found.value)
+                .filter(|_| has_state)
+            {
                 Some(None) => put_null(&mut replies, form.version),
                 Some(Some(value)) if !node.prefers_pieces(replies.len() + value.len()) => {
                     put_bulk(&mut replies, value)
@@ -67,12 +72,32 @@ impl GetRun {
     }
 }
 
-/// What `GET` finds. `None`: it fails, or has to wait for the removal of its key.
+struct PlainValue<'a> {
+    has_key: bool,
+    value: Option<&'a [u8]>,
+}
+
+/// What the command finds. `None`: it fails, or has to wait for the removal of its key.
 #[inline(always)]
-fn plain_value<'a>(store: &'a Store, key: &[u8], now_ms: u64) -> Option<Option<&'a [u8]>> {
-    match store.string(key) {
-        Some(record) => (!record.stay().is_over(now_ms)).then(|| Some(store.bytes_of(record))),
-        None => (!store.is_collection(key)).then_some(None),
+fn plain_value<'a>(
+    store: &'a Store,
+    PlainGet { key, field }: PlainGet<'_>,
+    now_ms: u64,
+) -> Option<PlainValue<'a>> {
+    let found = |value| PlainValue { has_key: true, value };
+    let missing = PlainValue { has_key: false, value: None };
+    let Some(field) = field else {
+        return match store.string(key) {
+            Some(record) => {
+                (!record.stay().is_over(now_ms)).then(|| found(Some(store.bytes_of(record))))
+            }
+            None => (!store.is_collection(key)).then_some(missing),
+        };
+    };
+    match store.collections().get(key) {
+        Some(hash) => (hash.key_type() == Type::Hash && !hash.is_due(now_ms))
+            .then(|| found(hash.field(field))),
+        None => store.string(key).is_none().then_some(missing),
     }
 }
 
@@ -102,14 +127,22 @@ impl RedisHandler {
         let (store, index) = (context.node.machine().store(), context.node.machine().applied());
         let (mut values, mut count) = ([None; RUN_GETS_MAX], 0);
         let (mut bytes, mut unread, now_ms) = (0, context.unread, context.node.now_ms());
-        for (key, rest) in leading_gets(unread).take(RUN_GETS_MAX) {
-            let Some(value) = plain_value(store, key, now_ms) else { break };
+        let Some((first, _)) = leading_gets(unread).next() else { return false };
+        let (row, mut hits) = (if first.field.is_some() { HGET } else { GET }, 0);
+        let gets = leading_gets(unread)
+            .take_while(|(get, _)| get.field.is_some() == first.field.is_some());
+        for (get, rest) in gets.take(RUN_GETS_MAX) {
+            let Some(PlainValue { has_key, value }) = plain_value(store, get, now_ms) else {
+                break;
+            };
+            let longest = get.key.len().max(get.field.map_or(0, <[u8]>::len));
             let with_it = bytes + BULK_BYTES + value.map_or(0, <[u8]>::len);
-            if with_it > RUN_BYTES_MAX || context.config.limits.check_key(key.len()).is_err() {
+            if with_it > RUN_BYTES_MAX || context.config.limits.check_key(longest).is_err() {
                 break;
             }
             (values[count], bytes, unread) = (value, with_it, rest);
             count += 1;
+            hits += u64::from(has_key);
         }
         if count == 0 {
             return false;
@@ -121,21 +154,24 @@ impl RedisHandler {
                 None => put_null(&mut replies, version),
             }
         }
-        let hits = values.iter().flatten().count();
-        context.shared.counts.read_run(count as u64, hits as u64);
-        context.shared.counts.commands.of(GET).calls += count as u64;
-        self.command = Some(GET);
-        let first = leading_gets(context.unread).next().map_or(&[][..], |(key, _)| key);
+        context.shared.counts.read_run(count as u64, hits);
+        context.shared.counts.commands.of(row).calls += count as u64;
+        self.command = Some(row);
         let commands: Box<[u8]> = context.unread[..context.unread.len() - unread.len()].into();
         context.consume(commands.len());
         if context.node.is_eviction_on() && !self.info.no_touch {
-            leading_gets(&commands).for_each(|(key, _)| context.node.touch(0, key));
+            leading_gets(&commands).for_each(|(get, _)| context.node.touch(0, get.key));
         }
-        self.info.note_command(CommandName::new(Some(GET), &[]), context.now);
+        self.info.note_command(CommandName::new(Some(row), &[]), context.now);
         let (slot, run) = (self.slots.next_id(), GetRun { replies, commands, index });
         self.submit(context, Pending::Gets(Box::new(run)), RequestKind::Read, Request::barrier());
         // `SLOWLOG` shows a slow run as its first command.
-        self.time_command(context, &GET.call(&[b"GET", first]), slot);
+        match first.field {
+            Some(field) => {
+                self.time_command(context, &HGET.call(&[b"HGET", first.key, field]), slot)
+            }
+            None => self.time_command(context, &GET.call(&[b"GET", first.key]), slot),
+        }
         true
     }
 }

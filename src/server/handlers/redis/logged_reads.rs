@@ -32,7 +32,7 @@ pub struct LoggedRead {
 
 /// The length of the value that a command would read here. `None`: its reply may be long.
 fn value_bytes(store: Option<&Store>, call: &Call<'_>) -> Option<usize> {
-    let field = |key, field| store?.collection(key)?.collection.field(field).map(<[u8]>::len);
+    let field = |key, field| store?.collections().get(key)?.field(field).map(<[u8]>::len);
     match call.args {
         _ if !call.row.has(Flag::OneValue) => None,
         [key] => Some(store.and_then(|store| store.value_bytes(key)).unwrap_or(0)),
