@@ -277,7 +277,7 @@ fn splice_leaf(
 ) -> Option<BlockTree> {
     // Queues, streams and the loading of a snapshot leave full leaves behind, instead of halves.
     if extends && splice.new.as_ref().is_some_and(|new| !leaf.has_space_for(new)) {
-        leaf.shrink();
+        leaf.shrink(0);
         let mut other = Leaf::default();
         other.splice(0, splice);
         if rank == 0 {

@@ -18,6 +18,9 @@ use std::ops::Range;
 pub(super) const LEAF_WEIGHT_MAX: usize = 2048;
 /// With its size byte, this limits a leaf to 32 long elements, and so bounds a step of freeing.
 const LONG_WEIGHT: usize = 63;
+/// The least mean weight. This limits a leaf to 170 elements, which bounds the search for a rank, and
+/// how far a step of freeing exceeds a budget of elements.
+const ELEMENT_WEIGHT_MIN: usize = 12;
 /// A longer record would leave too much of a leaf unused.
 const RECORD_BYTES_MAX: usize = 383;
 const CAPACITY_STEP_BYTES: usize = 128;
@@ -143,11 +146,16 @@ impl Leaf {
     }
 
     pub fn weight(&self) -> usize {
+        self.weight_of_bytes().max(self.len * ELEMENT_WEIGHT_MIN)
+    }
+
+    fn weight_of_bytes(&self) -> usize {
         self.bytes.len() + self.longs.len() * LONG_WEIGHT
     }
 
     pub fn has_space_for(&self, new: &NewElement<'_>) -> bool {
-        self.weight() + weight_of(new.size()) <= LEAF_WEIGHT_MAX
+        self.weight_of_bytes() + weight_of(new.size()) <= LEAF_WEIGHT_MAX
+            && (self.len + 1) * ELEMENT_WEIGHT_MIN <= LEAF_WEIGHT_MAX
     }
 
     #[inline]
@@ -203,14 +211,15 @@ impl Leaf {
             }
         }
         if splice.removes && !splice.is_at_queue_end {
-            self.shrink();
+            // The margin keeps a leaf at the edge of a size class from moving back and forth.
+            self.shrink(needed / 16);
         }
     }
 
-    pub fn shrink(&mut self) {
+    /// Gives up spare capacity, unless `margin_bytes` more would need it.
+    pub fn shrink(&mut self, margin_bytes: usize) {
         let len = self.bytes.len();
-        // The margin keeps a leaf at the edge of a size class from moving back and forth.
-        if capacity_for(len + len / 16) < self.bytes.capacity() {
+        if capacity_for(len + margin_bytes) < self.bytes.capacity() {
             reallocate(&mut self.bytes, capacity_for(len));
         }
     }
@@ -233,7 +242,9 @@ impl Leaf {
             weight += weight_of(**size);
             weight <= LEAF_WEIGHT_MAX / 2
         });
-        let (lower, upper) = self.block().split_at(kept.count());
+        let kept =
+            if self.weight_of_bytes() > LEAF_WEIGHT_MAX { kept.count() } else { self.len / 2 };
+        let (lower, upper) = self.block().split_at(kept);
         let [lower, upper] = [lower, upper].map(|half| Leaf::joined(half, Block::default()));
         *self = lower;
         upper
