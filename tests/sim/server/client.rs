@@ -16,7 +16,7 @@ pub struct Client<'a> {
     cluster: &'a Cluster,
     pub id: EndId,
     pub node: usize,
-    /// How long it waits for one reply.
+    /// How long it waits for one reply. `TIMEOUT` outlasts all faults, so reaching it fails the test.
     pub timeout: Micros,
     unsent: Vec<u8>,
     unread: Vec<u8>,
@@ -62,7 +62,10 @@ impl Client<'_> {
             self.unread.drain(..self.unread.len() - rest.len());
             Some(Ok(message))
         };
-        cluster.retry(deadline, attempt).await.unwrap_or(Err(Lost::TimedOut))
+        cluster.retry(deadline, attempt).await.unwrap_or_else(|| {
+            assert!(self.timeout < TIMEOUT, "raft-{} never answers c{}", self.node, self.id);
+            Err(Lost::TimedOut)
+        })
     }
 
     /// Sends all commands with one write. Spaces separate their words.

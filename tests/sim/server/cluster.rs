@@ -95,6 +95,7 @@ impl Cluster {
         let node = &self.nodes[number];
         self.tell(|| format!("raft-{number} starts"));
         self.tcp.borrow_mut().powerless.remove(&number);
+        self.journal.borrow_mut().leaderless.remove(&number);
         node.machine.disk.borrow_mut().process_ended();
         node.machine.rest_until(self.now());
         let peers: Vec<_> =
@@ -148,6 +149,7 @@ impl Cluster {
             server.node().raft(),
             self.now()..node.machine.now(),
         );
+        self.journal.borrow().check_state(number, server.node().machine());
         drop(process);
         match turned {
             // The kernel counts the timeout of a poll in milliseconds.
@@ -287,4 +289,16 @@ fn open(args: &[OsString], disk: SimDisk) -> Result<SimServer, ServerError> {
     let mut server = Server::new(*config, identity, replica, syncs, host::now())?;
     server.tune(&Tuning::from_args(args.to_vec(), |_| None).expect("valid flags"));
     Ok(server)
+}
+
+#[test]
+fn a_new_process_begins_its_own_wait_for_a_leader() {
+    let cluster = Cluster::stopped(1, 3, &[], Trace::new(false));
+    for _ in 0..2 {
+        let started_at = cluster.now();
+        cluster.start_node(0);
+        cluster.run(cluster.sleep(SECOND));
+        assert!(cluster.journal.borrow().leaderless[&0].start >= started_at);
+        cluster.kill(0);
+    }
 }

@@ -22,6 +22,7 @@ pub async fn put_and_get(run: &Run) {
         run.cluster.tell(|| {
             format!("c{} > raft-{}: gRPC for {lines:?}", grpc.client.id, grpc.client.node)
         });
+        let is_faultless = run.is_faultless();
         let answer = if writes {
             grpc.call(
                 "KV/Put",
@@ -44,7 +45,10 @@ pub async fn put_and_get(run: &Run) {
                 grpc.cancel();
                 run.abandon(grpc.client.node, [operation]).await;
             }
-            Ok(None) | Err(Lost::Closed) => grpc = Grpc::over(run.connect().await),
+            Ok(None) | Err(Lost::Closed) => {
+                assert!(!is_faultless, "gRPC for {lines:?} fails without a fault");
+                grpc = Grpc::over(run.connect().await);
+            }
         }
         run.cluster.sleep(fastrand::u64(..=4 * run.swarm.think)).await;
     }
@@ -125,6 +129,8 @@ pub async fn own_leases(run: &Run) {
             "lease {id} ends early, at {:?}",
             ended_at()
         );
-        run.count("a lease ends on time");
+        if run.disturbed_at() < sent_at {
+            run.count("a lease ends on time");
+        }
     }
 }

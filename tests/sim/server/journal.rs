@@ -5,7 +5,7 @@
 
 use crate::world::Micros;
 use raftkv::kv::{LeaseId, Machine, Outcome};
-use raftkv::raft::{Payload, Raft, Term};
+use raftkv::raft::{Index, Payload, Raft, Term};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -16,12 +16,14 @@ pub struct Journal {
     pub tags: Vec<usize>,
     /// For each lease, the end of the turn that committed its removal.
     pub leases: BTreeMap<LeaseId, Option<Micros>>,
-    /// For the nodes that know no leader: from the end of their first such turn to the start of the
-    /// last.
+    /// For the nodes that know no leader: from the end of the first such turn of their newest process
+    /// to the start of the last.
     pub leaderless: BTreeMap<usize, Range<Micros>>,
     /// The last time that a node knew no leader, or a term began.
     pub unsettled_at: Micros,
     term: Term,
+    /// The digest of `state` after each entry.
+    digests: BTreeMap<Index, u64>,
 }
 
 pub fn tag(number: usize) -> String {
@@ -35,6 +37,18 @@ pub fn last_tag(bytes: &[u8]) -> Option<usize> {
 }
 
 impl Journal {
+    /// A node has the state that the log gives, whatever its memory, snapshots and restarts.
+    pub fn check_state(&self, node: usize, state: &Machine) {
+        let index = state.applied();
+        if let Some(digest) = self.digests.get(&index) {
+            assert_eq!(
+                state.digest(),
+                *digest,
+                "raft-{node} differs from the log at entry {index}"
+            );
+        }
+    }
+
     pub fn observe(&mut self, node: usize, raft: &Raft, turn: Range<Micros>) {
         if raft.leader().is_none() || raft.term() > self.term {
             self.unsettled_at = turn.end.max(self.unsettled_at);
@@ -55,6 +69,7 @@ impl Journal {
             {
                 self.tags.extend(last_tag(command));
             }
+            self.digests.insert(index, self.state.digest());
             let leases = self.state.store().leases();
             self.leases.extend(leases.iter().map(|(id, _)| (id, None)));
             for (_, ended) in self.leases.iter_mut().filter(|(id, _)| leases.get(**id).is_none()) {

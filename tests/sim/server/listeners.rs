@@ -8,8 +8,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 /// Messages travel beside the log, so a fault between the nodes can lose or delay some. Until they are
-/// entries, only runs without faults check that a subscriber gets each one, in order.
+/// entries, only runs without faults or with one node check that a subscriber gets each one, in order.
 const MESSAGES_SURVIVE_FAULTS: bool = false;
+/// A node that has restarted drops the notifications of new writes that it applies in one turn with the
+/// end of its old log. Until that changes, runs with faults check from a subscriber's first one on.
+const NOTIFIES_AFTER_REPLAY: bool = false;
 /// How often a client that waits looks whether the run is over.
 const LOOK_EVERY: Micros = 200 * MS;
 
@@ -30,21 +33,40 @@ async fn produce(run: &Run, templates: &[&str]) -> Vec<(usize, Micros)> {
 }
 
 fn last_number(reply: &str) -> usize {
-    let number = reply.trim_end_matches(']').rsplit(' ').next().and_then(|it| it.parse().ok());
+    let number = reply.rsplit([' ', ':', ']']).find_map(|it| it.parse().ok());
     number.unwrap_or_else(|| panic!("{reply} has no number"))
 }
+
+/// Commands that publish a number, and commands that subscribe to those numbers.
+#[derive(PartialEq)]
+struct Topic {
+    name: &'static str,
+    publish: [&'static str; 2],
+    subscribe: &'static [&'static str],
+}
+
+const MESSAGES: Topic = Topic {
+    name: "messages",
+    publish: [
+        "PUBLISH news #",
+        "EVAL redis.call('incr','count')return(redis.call('publish','news',#)) 0",
+    ],
+    subscribe: &["SUBSCRIBE news", "PSUBSCRIBE n*"],
+};
+const NOTIFICATIONS: Topic = Topic {
+    name: "notifications",
+    publish: ["INCR noted:#", "EVAL return(redis.call('sadd',KEYS[1],'m')) 1 noted:#"],
+    subscribe: &["PSUBSCRIBE __keyspace@0__:noted:*"],
+};
 
 /// A subscriber gets each message once and in order, or loses its connection.
 pub async fn publish_and_subscribe(run: &Run) {
     let (mut published, mut subscriptions) = (Vec::new(), Vec::new());
-    let templates = [
-        "PUBLISH news #",
-        "EVAL redis.call('incr','count')return(redis.call('publish','news',#)) 0",
-    ];
+    let topic = if run.has_notifications && fastrand::bool() { NOTIFICATIONS } else { MESSAGES };
     let subscribe = async {
         while !run.is_calm() {
             let mut client = run.connect().await;
-            let line = if fastrand::bool() { "SUBSCRIBE news" } else { "PSUBSCRIBE n*" };
+            let line = topic.subscribe[fastrand::usize(..topic.subscribe.len())];
             if !client.try_ask(line).await.is_ok_and(|reply| reply.starts_with('[')) {
                 continue;
             }
@@ -60,21 +82,30 @@ pub async fn publish_and_subscribe(run: &Run) {
             subscriptions.push((since, received, is_open));
         }
     };
-    join(vec![Box::pin(subscribe), Box::pin(async { published = produce(run, &templates).await })])
-        .await;
+    join(vec![
+        Box::pin(subscribe),
+        Box::pin(async { published = produce(run, &topic.publish).await }),
+    ])
+    .await;
     for (since, mut received, is_open) in subscriptions {
         assert_eq!(
             BTreeSet::from_iter(&received).len(),
             received.len(),
             "a message came twice: {received:?}"
         );
-        if MESSAGES_SURVIVE_FAULTS || run.swarm.strikes.is_empty() {
+        assert!(is_open || !run.swarm.strikes.is_empty(), "a subscriber is closed without a fault");
+        if MESSAGES_SURVIVE_FAULTS || run.swarm.strikes.is_empty() || run.swarm.nodes == 1 {
             let mut due: Vec<usize> =
                 published.iter().filter(|it| it.1 > since).map(|it| it.0).collect();
+            if !NOTIFIES_AFTER_REPLAY && topic == NOTIFICATIONS && !run.swarm.strikes.is_empty() {
+                due.retain(|it| received.first().is_some_and(|first| it >= first));
+            }
             received.retain(|it| due.contains(it));
             due.truncate(if is_open { due.len() } else { received.len() });
             assert_eq!(received, due, "a subscriber gets each message in order");
-            run.count("a subscriber has all messages");
+            if !due.is_empty() {
+                run.count(&format!("a subscriber has all {}", topic.name));
+            }
         }
     }
 }

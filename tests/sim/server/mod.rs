@@ -5,8 +5,24 @@
 //! as one of the faster simulator, and uses its disk. `scenarios/` has tests without random faults, in
 //! which time costs nothing.
 //!
-//! No run has TLS, logins, DNS, the binary protocol of clients, or a change of members. The resident
-//! memory is a figure that the run sets.
+//! # What random runs leave out
+//!
+//! - TLS, logins, DNS, HTTP, sessions, the binary protocol of clients, and etcd's transactions.
+//! - Changes of members, lost or damaged files, clocks that drift, and a cut between a client and its
+//!   node.
+//! - A full store, eviction, large collections, and clients that read slowly. The resident memory is a
+//!   constant of each node.
+//! - The oracle is the same program, so it accepts a reply that a single node also gets wrong. No key
+//!   that it checks expires. Under faults, it accepts every refusal that has no effect.
+//! - A job of a protected queue may reach several workers, and the count of `PUBLISH` is not checked.
+//! - The checks that a constant in `listeners.rs` or `waiters.rs` turns off.
+//!
+//! # What bypasses the seam
+//!
+//! `INFO`, `MEMORY`, the metrics and the status page report the id, memory, CPU time and open files of
+//! the real process, and the rate limit of sessions hashes with a random key. Clients of random runs
+//! must avoid these, or a seed no longer repeats. A low `ulimit -n` lowers a server's limit of
+//! connections. The file of passwords and the audit trail do not use the simulated disk.
 
 mod client;
 mod cluster;
@@ -22,13 +38,14 @@ mod pipelines;
 pub mod processes;
 mod scenarios;
 mod tcp;
+mod waiters;
 
 use crate::faults::Swarm;
 use crate::seeds::{self, say};
 use crate::trace::Trace;
 use crate::world::{MS, Micros};
 use client::Client;
-use cluster::{Cluster, Task, join};
+use cluster::{Cluster, TIMEOUT, Task, join};
 use oracle::{Operation, Outcome};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,10 +53,14 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Runs if `SIM_RUNS` does not say otherwise.
 const RUNS: u64 = 100;
 /// What so many runs must have seen, or else a check never applies.
-const EXPECTED: [&str; 7] = [
+const EXPECTED: [&str; 11] = [
     "a cache is right",
     "a lease ends on time",
+    "a pop times out on an empty key",
     "a subscriber has all messages",
+    "a subscriber has all notifications",
+    "a transaction is aborted",
+    "a waiter gets its element",
     "a watch has all changes",
     "an abandoned operation",
     "an answered operation",
@@ -53,9 +74,10 @@ struct Run {
     cluster: Cluster,
     swarm: Swarm,
     has_unequal_memory: bool,
+    has_notifications: bool,
     history: RefCell<Vec<Operation>>,
     counts: RefCell<Counts>,
-    /// From then on, no fault and no write begins.
+    /// From then on, no fault begins, and no write until all clients have ended.
     healed_at: Micros,
     is_calm: Cell<bool>,
     /// The faults that may keep a leader from its work now, and when the last one has ceased to.
@@ -75,12 +97,13 @@ impl Run {
             swarm.strikes = Vec::from_iter(fastrand::choice(nemesis::STRIKES).zip(Some(50 * MS)));
         }
         let has_unequal_memory = swarm.nodes > 1 && fastrand::u8(..6) == 0;
+        let has_notifications = fastrand::bool();
         let any = |choices: [&'static str; 2]| choices[fastrand::usize(..2)];
         let flags = [
             ["--lease-reads", if swarm.lease_reads { "on" } else { "off" }],
             ["--snapshot-log-bytes", any(["16KiB", "1MiB"])],
             ["--request-timeout", any(["1s", "5s"])],
-            ["--notify-keyspace-events", any(["KEA", "Ex"])],
+            ["--notify-keyspace-events", if has_notifications { "KEA" } else { "Ex" }],
         ];
         for (number, node) in cluster.nodes.iter().enumerate() {
             let is_small = has_unequal_memory && number == 1;
@@ -101,6 +124,7 @@ impl Run {
             cluster,
             swarm,
             has_unequal_memory,
+            has_notifications,
             history,
             counts,
             healed_at,
@@ -124,6 +148,11 @@ impl Run {
         self.is_calm.get()
     }
 
+    /// Whether no fault can excuse the failure of a request that begins now.
+    fn is_faultless(&self) -> bool {
+        self.swarm.strikes.is_empty() || self.is_calm()
+    }
+
     async fn await_calm(&self) {
         self.cluster.await_condition("the end of the faults", async || self.is_calm()).await;
     }
@@ -136,9 +165,10 @@ impl Run {
 
     /// As through a balancer, after a short delay.
     async fn connect(&self) -> Client<'_> {
+        assert!(self.cluster.now() < self.healed_at + 2 * TIMEOUT, "a client retries for ever");
         self.cluster.sleep(fastrand::u64(MS..50 * MS)).await;
         let mut client = self.cluster.connect(fastrand::usize(..self.cluster.nodes.len()));
-        client.timeout = [100, 300, 1000, 10_000][fastrand::usize(..4)] * MS;
+        client.timeout = [100 * MS, 300 * MS, 1000 * MS, TIMEOUT][fastrand::usize(..4)];
         client
     }
 
@@ -182,7 +212,7 @@ impl Run {
     }
 }
 
-/// Returns a hash of all bytes that were sent, and what has happened how often.
+/// Returns a hash of all bytes that were sent or stored, and what has happened how often.
 fn run(seed: u64, is_told: bool) -> (u64, Counts) {
     logging::print_lines(is_told);
     let run = &Run::draw(seed, is_told);
@@ -190,6 +220,7 @@ fn run(seed: u64, is_told: bool) -> (u64, Counts) {
         Box::pin(listeners::publish_and_subscribe(run)),
         Box::pin(listeners::cache(run)),
         Box::pin(listeners::work_on_protected_queue(run)),
+        Box::pin(waiters::wait_for_elements(run)),
         Box::pin(etcd::put_and_get(run)),
         Box::pin(etcd::watch(run)),
         Box::pin(etcd::own_leases(run)),
@@ -201,6 +232,7 @@ fn run(seed: u64, is_told: bool) -> (u64, Counts) {
     tasks.push(Box::pin(pipelines::read_everything(run)));
     tasks.push(Box::pin(nemesis::strike_and_heal(run)));
     run.cluster.run(join(tasks));
+    run.cluster.run(pipelines::write_everywhere(run));
     logging::print_lines(false);
     let history = run.history.borrow();
     oracle::check(&history, &run.cluster.journal.borrow().tags);
@@ -211,17 +243,24 @@ fn run(seed: u64, is_told: bool) -> (u64, Counts) {
             Outcome::Unknown => "an operation with an unknown outcome",
         });
     }
-    (run.cluster.tcp.borrow().trace.hash(), run.counts.take())
+    let trace = &mut run.cluster.tcp.borrow_mut().trace;
+    for node in &run.cluster.nodes {
+        trace.mix(node.machine.disk.borrow().hash());
+    }
+    (trace.hash(), run.counts.take())
 }
 
 #[test]
 fn servers_behave_as_one_under_every_fault() {
     let mut sum = Counts::new();
-    let search = seeds::search(RUNS, run, |_, (_, counts)| {
+    // Shows whether another process or machine has repeated the runs.
+    let mut hashes = 0;
+    let search = seeds::search(RUNS, run, |_, (hash, counts)| {
+        hashes ^= hash;
         counts.into_iter().for_each(|(what, times)| *sum.entry(what).or_default() += times);
     });
     let lines: String = sum.iter().map(|(what, times)| format!("\n{times:>10}  {what}")).collect();
-    say(&format!("\nwhole servers, {search}:{lines}"));
+    say(&format!("\nwhole servers, {search}, hash {hashes:016x}:{lines}"));
     for what in EXPECTED.iter().filter(|_| search.runs >= 3 * RUNS) {
         assert!(sum.contains_key(*what), "never happened: {what}");
     }

@@ -6,13 +6,15 @@ use crate::disk::Failure;
 use crate::faults::Strike;
 use crate::world::{MS, Micros, SECOND};
 
-/// The other kinds concern only consensus and the log, which the faster simulator covers.
-pub const STRIKES: [Strike; 12] = [
+/// Only the faster simulator has the other kinds.
+pub const STRIKES: [Strike; 14] = [
     Strike::Partition,
     Strike::Depose,
     Strike::Reset,
     Strike::Kill,
     Strike::PowerCut,
+    Strike::PowerCutOfSeveral,
+    Strike::DiskFull,
     Strike::CrashAtDisk,
     Strike::DiskRefuses,
     Strike::Pause,
@@ -78,6 +80,20 @@ async fn strike_at(run: &Run, strike: Strike, node: usize) {
             cluster.sleep(fastrand::u64(..6 * SECOND)).await;
             slow.iter().for_each(|it| it.machine.disk_latency.set(usual));
         }
+        Strike::PowerCutOfSeveral => {
+            let struck = (0..size).filter(|it| *it == node || fastrand::u8(..4) > 0);
+            join(
+                struck
+                    .map(|it| Box::pin(strike_at(run, Strike::PowerCut, it)) as Task<'_>)
+                    .collect(),
+            )
+            .await;
+        }
+        Strike::DiskFull => {
+            machine.disk.borrow().set_full(true);
+            cluster.sleep(length).await;
+            machine.disk.borrow().set_full(false);
+        }
         Strike::ClockJumps => machine.wall_offset_ms.set(fastrand::i64(-5000..5000)),
         Strike::Transfer => {
             // A transfer may fail in any way while other faults strike.
@@ -86,6 +102,8 @@ async fn strike_at(run: &Run, strike: Strike, node: usize) {
         _ if cluster.is_running(node) && run.restarting.borrow_mut().insert(node) => {
             end_process(run, strike, node).await;
             cluster.sleep(length / 2).await;
+            // A process may refuse to start on a full disk.
+            machine.disk.borrow().set_full(false);
             cluster.start_node(node);
             run.restarting.borrow_mut().remove(&node);
         }

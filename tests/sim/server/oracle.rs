@@ -54,7 +54,8 @@ fn effective(history: &[Operation], writes: &[usize]) -> BTreeSet<usize> {
     for &number in writes {
         let write = &history[number];
         assert!(effective.insert(number), "executed twice: {write:?}");
-        assert!(!matches!(write.outcome, Outcome::NotDone(_)), "executed all the same: {write:?}");
+        let may_run = write.is_write && !matches!(write.outcome, Outcome::NotDone(_));
+        assert!(may_run, "executed all the same: {write:?}");
         assert!(newest.insert(write.connection, number) < Some(number), "overtaken: {write:?}");
     }
     for (number, it) in
@@ -128,5 +129,25 @@ fn the_oracle_refuses_a_stale_read_and_one_that_overtakes_its_connection() {
             is_possible,
             "{history:?}"
         );
+    }
+}
+
+#[test]
+fn the_oracle_refuses_writes_that_are_lost_repeated_reordered_or_refused() {
+    let write = |connection, sent_at, outcome| {
+        let lines = vec!["SET a 1".to_owned()];
+        Operation { connection, lines, is_write: true, sent_at, outcome }
+    };
+    let done = |at| Outcome::Done { replies: vec!["+OK".to_owned()], at };
+    let history = [
+        write(1, 0, Outcome::Unknown),
+        write(1, 0, done(10)),
+        write(2, 20, done(30)),
+        write(3, 40, Outcome::NotDone("refused".to_owned())),
+    ];
+    check(&history, &[0, 1, 2]);
+    check(&history, &[1, 2]);
+    for log in [&[1][..], &[1, 2, 2], &[1, 0, 2], &[2, 1], &[1, 2, 3]] {
+        assert!(std::panic::catch_unwind(|| check(&history, log)).is_err(), "{log:?}");
     }
 }

@@ -2,8 +2,10 @@
 
 use super::Run;
 use super::client::{Client, Lost};
-use super::oracle::Outcome;
-use crate::world::MS;
+use super::cluster::{Task, join};
+use super::oracle::{Operation, Outcome};
+use super::waiters::may_fake_timeouts;
+use crate::world::{MS, Micros};
 
 /// `#` becomes the tag, `?` one of two digits, and `;` separates the commands of one operation. A write
 /// that takes no value names its tag as a further key or member.
@@ -39,6 +41,9 @@ const WRITES: &[&str] = &[
     "SELECT 3;LPUSH l? #;SELECT 0",
     "MULTI;INCR n;GET s?;LMOVE l? l? LEFT RIGHT;DEL #;EXEC",
     "MULTI;HINCRBY h? n 1;SETBIT b 1? ?;PING;COPY s0 s1 REPLACE;DEL #;EXEC",
+    "MULTI;RENAME h? h?;HEXPIRE h? 100000 FIELDS 1 f?;HPERSIST h? FIELDS 1 f?;DEL #;EXEC",
+    "MULTI;SMOVE t? t? m?;BITFIELD b INCRBY u4 0 1;ZINCRBY z? 1 m;MOVE s? 3;DEL #;EXEC",
+    "MULTI;XGROUP CREATE x g 0 MKSTREAM;XREADGROUP GROUP g c? STREAMS x >;XACK x g 1-?;DEL #;EXEC",
     "WATCH s0 l0;GET s0;LLEN l0;MULTI;SET s? #;EXEC",
     "EVAL local\tn=redis.call('incr','n')redis.call('rpush',KEYS[1],n..ARGV[1])return(n) 1 l? #",
     "EVAL local\tv=redis.call('lpop',KEYS[1])redis.call('set',KEYS[2],ARGV[1])return(v) 2 l? s? #",
@@ -46,6 +51,8 @@ const WRITES: &[&str] = &[
     "BLPOP l? # 0.05",
     "BZPOPMIN z? # 0.05",
 ];
+/// The timeout of the blocking pops among `WRITES`.
+const POP_TIMEOUT: Micros = 50 * MS;
 const READS: &[&str] = &[
     "GET s?",
     "GET s?",
@@ -63,7 +70,10 @@ const READS: &[&str] = &[
     "ZRANGE z? 0 -1 WITHSCORES",
     "XRANGE x - +",
     "XREAD STREAMS x 0",
+    "XPENDING x g",
     "BITCOUNT b",
+    "PFCOUNT p",
+    "SELECT 3;LRANGE l? 0 -1;SELECT 0",
     "KEYS [hl][01]",
     "STRLEN large",
     "SELECT 3;GET s?;SELECT 0",
@@ -107,27 +117,61 @@ fn judge(lines: &[String], replies: Vec<String>, run: &Run) -> Outcome {
         replies.iter().any(|it| it.starts_with('-') && codes.iter().any(|code| it.contains(code)))
     };
     let last = replies.last().expect("an operation has a command");
-    let is_void =
-        last == "(nil)" && ["WATCH", "BLPOP", "BZPOP"].iter().any(|it| lines[0].starts_with(it));
     let has_failed = has(&["TRYAGAIN", "CLUSTERDOWN", "OOM", "EXECABORT", "nothing was done"]);
     // A read between `WATCH` and `MULTI` may fail by itself.
     if has(&["INDETERMINATE"])
         || (has_failed && lines[0].starts_with("WATCH") && last.starts_with('['))
     {
         Outcome::Unknown
-    } else if has_failed || is_void {
+    } else if has_failed {
         Outcome::NotDone(replies.join(" "))
     } else {
         Outcome::Done { replies, at: run.cluster.now() }
     }
 }
 
+/// An aborted transaction and a pop that has timed out must have no effect. What they have seen becomes
+/// a read for the oracle.
+fn reduce_to_read(run: &Run, operation: &mut Operation) {
+    let Outcome::Done { replies, at } = &mut operation.outcome else { return };
+    if replies.last().is_some_and(|it| it != "(nil)") {
+        return;
+    }
+    let words: Vec<&str> = operation.lines[0].split(' ').collect();
+    let (line, reply) = match words[0] {
+        "WATCH" => {
+            run.count("a transaction is aborted");
+            (operation.lines[1].clone(), replies[1].clone())
+        }
+        "BLPOP" | "BZPOPMIN" => {
+            let is_due = *at >= operation.sent_at + POP_TIMEOUT;
+            assert!(is_due || may_fake_timeouts(run), "{words:?} times out early");
+            run.count("a pop times out on an empty key");
+            (format!("EXISTS {}", words[1]), ":0".to_owned())
+        }
+        _ => return,
+    };
+    *replies = vec![reply];
+    operation.lines = vec![line];
+    operation.is_write = false;
+}
+
 async fn exchange(run: &Run, client: &mut Client<'_>, sent: &[Sent]) -> Result<(), Lost> {
     client.send(&sent.iter().flat_map(|(_, lines)| lines).collect::<Vec<_>>());
+    let is_faultless = run.is_faultless();
     for (number, lines) in sent {
-        let outcome = judge(lines, client.receive_many(lines.len()).await?, run);
+        let replies = client.receive_many(lines.len()).await;
+        assert!(!is_faultless || replies != Err(Lost::Closed), "closed without a fault: {lines:?}");
+        let outcome = judge(lines, replies?, run);
+        let is_expected = match &outcome {
+            Outcome::Done { replies, .. } => number.is_some() || !replies[0].starts_with('-'),
+            _ => lines[0].starts_with(LARGE_WRITE.trim_end_matches('#')),
+        };
+        assert!(!is_faultless || is_expected, "fails without a fault: {lines:?}, {outcome:?}");
         if let Some(number) = number {
-            run.history.borrow_mut()[*number].outcome = outcome;
+            let operation = &mut run.history.borrow_mut()[*number];
+            operation.outcome = outcome;
+            reduce_to_read(run, operation);
         }
     }
     Ok(())
@@ -173,10 +217,23 @@ pub async fn send_pipelines(run: &Run) {
     }
 }
 
+/// After the faults, every node takes writes, and commits a transaction that has no conflict.
+pub async fn write_everywhere(run: &Run) {
+    let write = async |node| {
+        let mut client = run.cluster.connect(node);
+        let sent = [WRITES, WRITES, &["WATCH unused;GET unused;MULTI;SET s? #;EXEC"]]
+            .map(|templates| draw(run, &client, templates));
+        exchange(run, &mut client, &sent).await.expect("a node answers after the faults");
+        let is_committed = sent[2].0.is_some_and(|it| run.history.borrow()[it].is_write);
+        assert!(is_committed, "raft-{node} aborts a transaction without a conflict");
+    };
+    join((0..run.cluster.nodes.len()).map(|it| Box::pin(write(it)) as Task<'_>).collect()).await;
+}
+
 /// After the faults, every node answers every read.
 pub async fn read_everything(run: &Run) {
     run.await_calm().await;
-    for node in 0..run.cluster.nodes.len() {
+    let read = async |node| {
         let mut client = run.cluster.connect(node);
         let sent: Vec<Sent> = READS.iter().map(|read| draw(run, &client, &[read])).collect();
         exchange(run, &mut client, &sent).await.expect("a node answers after the faults");
@@ -187,5 +244,6 @@ pub async fn read_everything(run: &Run) {
                 "fails after the faults: {read:?}"
             );
         }
-    }
+    };
+    join((0..run.cluster.nodes.len()).map(|it| Box::pin(read(it)) as Task<'_>).collect()).await;
 }
