@@ -217,20 +217,21 @@ impl Node {
             self.carry_out_reads(index);
             self.trace_term(term);
         }
-        let work = self.machine.store().work().saturating_sub(work_max - APPLY_WORK_PER_TURN);
-        self.finish_applying(
-            has_members,
-            ((work / WORK_PER_LOG_BYTE) as usize).saturating_sub(bytes),
-        );
+        self.finish_applying(has_members);
+        self.count_costly_entries(work_max - APPLY_WORK_PER_TURN, bytes);
         Ok(())
     }
 
-    /// The entries have taken as long as ordinary ones with `further_bytes` more would.
-    #[inline]
-    fn finish_applying(&mut self, has_members: bool, further_bytes: usize) {
-        if further_bytes > 0 {
-            self.log_growth.add(further_bytes, self.snapshot_log_bytes());
+    /// Entries of so many `bytes` were applied since the store's work was `work_before`.
+    fn count_costly_entries(&mut self, work_before: u64, bytes: usize) {
+        let as_bytes = self.machine.store().work().saturating_sub(work_before) / WORK_PER_LOG_BYTE;
+        if as_bytes as usize > bytes {
+            self.log_growth.add(as_bytes as usize - bytes, self.snapshot_log_bytes());
         }
+    }
+
+    #[inline]
+    fn finish_applying(&mut self, has_members: bool) {
         if has_members {
             self.update_limits();
         }

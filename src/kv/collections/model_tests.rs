@@ -229,3 +229,22 @@ fn integers_and_the_entries_of_streams_take_less_than_their_text() {
     });
     assert!(of_entry <= 43, "{of_entry}");
 }
+
+#[test]
+fn leaves_of_tiny_elements_split_and_merge_by_their_number() {
+    let (mut list, mut model, mut rng) = (Collection::new(Layout::List), vec![], Rng::with_seed(1));
+    for step in 0..9000 {
+        if step < 5000 {
+            let value = vec![rng.u8(..); if rng.u8(..40) == 0 { 380 } else { 1 }];
+            let rank = rng.usize(..=model.len());
+            list.insert_at(rank, &[], &value);
+            model.insert(rank, (vec![], value));
+        } else {
+            let rank = rng.usize(..model.len());
+            list.remove_at(rank);
+            model.remove(rank);
+        }
+        list.check();
+    }
+    assert_same(&list, &model);
+}

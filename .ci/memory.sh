@@ -1,0 +1,18 @@
+#!/usr/bin/env bash
+# A short churn of the static release build: no node passes its memory limit, and freed memory is used again.
+
+# shellcheck source=.ci/tools.sh
+source .ci/tools.sh
+ROOT=$PWD
+# shellcheck source=scripts/common.sh
+source scripts/common.sh
+
+step "tools"
+need_debian python3
+
+# After the stage `docker` or `install`, this build is already there.
+step "the release build"
+programs=$(build_static)
+
+step "tools/churn.py"
+tools/churn.py "$programs/srvraft" --limit 128 --turnovers 6 --clients 900
