@@ -118,7 +118,8 @@ impl Run {
             cluster.start_node(number);
         }
         cluster.run(cluster.await_leader());
-        let healed_at = cluster.now() + swarm.duration;
+        // A second of whole servers costs more than one of the faster simulator.
+        let healed_at = cluster.now() + swarm.duration * 3 / 4;
         let (history, counts, is_calm, disturbances, recovered_at, restarting) = Default::default();
         Run {
             cluster,
