@@ -95,9 +95,7 @@ impl Node {
         if !op.is_page() {
             return self.now_ms();
         }
-        let hides_keys =
-            self.machine.membership().level >= LEVEL_9 && !self.machine.is_expiry_suspended();
-        if hides_keys { self.machine.clock_ms() } else { 0 }
+        if self.machine.is_expiry_suspended() { 0 } else { self.machine.clock_ms() }
     }
 
     /// What the expiry times of the next entry depend on.

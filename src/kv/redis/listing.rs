@@ -83,7 +83,7 @@ pub(super) fn has_expired(store: &Store, key: &[u8], now_ms: u64) -> bool {
     let has_only_due_fields = || {
         store
             .collection(key)
-            .is_some_and(|it| it.collection.due_fields(now_ms) == it.collection.len())
+            .is_some_and(|it| it.collection.due_fields(now_ms) == it.collection.cardinality())
     };
     store.is_due_here(key, now_ms)
         && (store.stay_of(key).is_some_and(|stay| stay.is_over(now_ms)) || has_only_due_fields())

@@ -6,7 +6,7 @@ use super::write::read_db;
 use super::{Db, Invocation};
 use crate::kv::collections::Type;
 use crate::kv::opcode::ReadOpcode;
-use crate::kv::{Budget, Failure, Found, Limits, ReadOp, Store, Value};
+use crate::kv::{Budget, Failure, Found, LEVEL_9, Limits, ReadOp, Store, Value};
 use crate::util::codec::{Malformed, Reader, put_option, put_u8, put_u64};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -164,12 +164,14 @@ impl ReadOp {
         budget: &mut Budget,
         (number, now): (u64, u64),
     ) -> Result<Found, Failure> {
+        let level = store.agreed_level();
         let Some(store) = store.database(db) else {
             return self.execute_in(&Store::scratch(), (0, sees), budget, (number, now));
         };
         if let (ReadOp::Range(range), Sees::Page(cursor, only)) = (self, sees) {
-            let has_due_keys = store.next_expiry().is_some_and(|at_ms| at_ms <= now);
-            let is_gone = |key: &[u8]| has_due_keys && has_expired(store, key, now);
+            let hides_keys =
+                level >= LEVEL_9 && store.next_expiry().is_some_and(|at_ms| at_ms <= now);
+            let is_gone = |key: &[u8]| hides_keys && has_expired(store, key, now);
             return range.page(store.scan(cursor, range), only, is_gone, budget).map(Found::reply);
         }
         let Sees::Keys(only) = sees else { return self.carry_out(store, budget, number, now) };
@@ -217,9 +219,10 @@ impl Invocation<'_> {
         let bytes = if !self.is_slow || self.grows {
             mean * arguments
         } else if all > SMALL_COLLECTION_BYTES
-            && let Some(count) = extent(slot.collection.len())
+            && let length = slot.collection.cardinality()
+            && let Some(count) = extent(length)
         {
-            mean.saturating_mul(count).max(numbers_bytes)
+            (all / length.max(1) + ELEMENT_REPLY_BYTES).saturating_mul(count).max(numbers_bytes)
         } else {
             all
         };

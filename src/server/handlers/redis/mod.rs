@@ -18,7 +18,7 @@ mod order;
 pub mod pending;
 mod replies;
 pub mod scripts;
-pub(in crate::server) mod settings;
+pub(crate) mod settings;
 pub mod slots;
 mod slow_log;
 mod state;
