@@ -3,14 +3,14 @@
 use super::integer::INTEGER_BYTES_MAX;
 use super::op::{Op, Ops, Step};
 use super::units::{EXPIRY_BYTES, ITEM_BYTES};
-use super::{Command, Store, WriteOp};
+use super::{Command, Expiry, Store, WriteOp};
 
 impl Store {
     /// Bytes that a value of this length adds to the store.
     pub(super) fn growth_by(&self, key: &[u8], value_bytes: usize) -> usize {
         match self.value_bytes(key) {
             Some(before) => value_bytes.saturating_sub(before),
-            None => ITEM_BYTES + EXPIRY_BYTES + key.len() + value_bytes,
+            None => ITEM_BYTES + key.len() + value_bytes,
         }
     }
 }
@@ -23,7 +23,8 @@ impl WriteOp<'_> {
         grows
     }
 
-    /// The most bytes that the operation adds to the present store, if its condition holds.
+    /// The most bytes that the operation adds to the present store, if its condition holds. An expiry
+    /// time for an existing key does not count, because a full store allows it.
     pub fn growth_bytes(&self, store: &Store) -> usize {
         self.growth_beside(store, 0)
     }
@@ -72,9 +73,14 @@ impl Step<'_> {
         let old = |key| store?.string(key);
         let growth = |key: &[u8], value_bytes| match store {
             Some(store) => store.growth_by(key, value_bytes),
-            None => ITEM_BYTES + EXPIRY_BYTES + key.len() + value_bytes,
+            None => ITEM_BYTES + key.len() + value_bytes,
         };
         match self.op {
+            Op::Set { key, value, expiry: Expiry::After(_) | Expiry::At(_), .. }
+                if old(key).is_none() =>
+            {
+                ITEM_BYTES + EXPIRY_BYTES + key.len() + value.len()
+            }
             Op::Set { key, value, .. } => growth(key, value.len()),
             Op::SetMany(pairs) => pairs.pairs().map(|(key, value)| growth(key, value.len())).sum(),
             Op::Append { key, value, .. } => {

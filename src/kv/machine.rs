@@ -140,11 +140,17 @@ impl Machine {
                 }
             }
         };
+        self.end_entry(entry.index);
+        Ok(Progress::Whole(executed))
+    }
+
+    #[inline]
+    fn end_entry(&mut self, index: Index) {
+        // The digest of the older levels is asked for after each entry.
         if self.membership.level < super::LEVEL_9 {
             self.store.settle_hashes();
         }
-        self.applied = entry.index;
-        Ok(Progress::Whole(executed))
+        self.applied = index;
     }
 
     fn load(&mut self, load: &Load<'_>, index: Index) -> Result<Outcome, Malformed> {

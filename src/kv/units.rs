@@ -35,6 +35,18 @@ impl FreeBudget {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
+    /// Memory is freed that belongs to no single item.
+    pub(super) fn take_bytes(&mut self, bytes: usize) {
+        self.bytes = self.bytes.saturating_sub(bytes);
+    }
+
+    /// Takes as many of these items as it allows, and returns their number.
+    pub(super) fn take_up_to(&mut self, items: usize) -> usize {
+        let taken = items.min(self.items);
+        self.items -= taken;
+        taken
+    }
+
     /// A node of a tree is freed with its items.
     pub(super) fn take_several(&mut self, items: usize, bytes: usize) {
         self.items = self.items.saturating_sub(1 + items);

@@ -253,7 +253,10 @@ mod tests {
         #[test]
         fn a_value_that_was_written_in_parts_is_like_one_that_was_written_whole(
             first in 0..30_000_usize,
-            writes in prop::collection::vec((prop::option::of(0..80_000_usize), 0..9000_usize, 0..4_u64), 1..20),
+            writes in prop::collection::vec(
+                (prop::option::of(0..80_000_usize), 0..9000_usize, 0..4_u64),
+                1..20,
+            ),
         ) {
             let mut model = vec![9; first];
             let (mut value, mut shared) = (Value::from(model.clone()), Vec::new());

@@ -111,8 +111,11 @@ impl Node {
     /// Drops entries from memory that are applied and on disk, but keeps the newest part.
     pub(super) fn evict_log(&mut self) {
         let kept = self.capacity.log_in_memory_bytes(log_in_memory_bytes(&self.config));
-        // While apply waits for a snapshot, committed entries wait on disk.
-        let upto = if self.hurries_snapshot() { Index::MAX } else { self.machine.applied() };
+        // A node may receive entries faster than it applies them, as during a replay or a snapshot. Once
+        // memory is short, or older ones have to be read back anyway, committed entries wait on disk.
+        let applied = self.machine.applied();
+        let is_behind = self.raft.log().evicted().index > applied;
+        let upto = if is_behind || self.is_short_of_memory() { Index::MAX } else { applied };
         self.raft.evict(upto, kept, EVICTED_PER_TURN);
     }
 

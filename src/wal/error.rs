@@ -61,14 +61,15 @@ impl WalError {
     }
 }
 
+/// Such an error does not come from the system, and has its own advice.
+fn is_memory_limit(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::OutOfMemory && error.get_ref().is_some()
+}
+
 impl fmt::Display for WalError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            WalError::Io { source, .. }
-                if source.kind() == io::ErrorKind::OutOfMemory && source.get_ref().is_some() =>
-            {
-                write!(f, "{source}")
-            }
+            WalError::Io { source, .. } if is_memory_limit(source) => write!(f, "{source}"),
             WalError::Io { operation, path, source } => {
                 let what = system_error(source);
                 write!(f, "cannot {operation} {}: {what}", path.display())?;

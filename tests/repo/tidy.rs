@@ -89,6 +89,18 @@ fn a_server_takes_time_and_secrets_only_from_its_host() {
     none("use src/host/", &found.map(|it| it.path).collect::<Vec<_>>());
 }
 
+/// These two keep a copy of each key that they return until the next write.
+#[test]
+fn only_released_programs_borrow_items_from_the_store() {
+    let borrows = |it: &Source| {
+        let code = it.text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
+        !it.path.contains("tests")
+            && [".item(", "store.range(", "store().range("].iter().any(|call| code.contains(call))
+    };
+    let found = sources().into_iter().filter(borrows).map(|it| it.path);
+    none("use Store::string or Store::strings", &found.collect::<Vec<_>>());
+}
+
 #[test]
 fn functions_and_lines_are_short() {
     let (sources, mut found) = (sources(), Vec::new());

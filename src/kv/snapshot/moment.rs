@@ -1,5 +1,5 @@
-//! The keys of one moment, one by one, while the store keeps changing. Nothing is copied at first, because
-//! each table has a pin.
+//! The keys of one moment, one by one, while the store keeps changing. Nothing is copied at first,
+//! because each table has a pin.
 
 use super::keys::SavedKey;
 use super::returns::Returns;

@@ -84,8 +84,16 @@ impl Store {
 
     /// Items that the store no longer uses, but has not freed yet.
     pub fn garbage_items(&self) -> usize {
-        let of_tables: usize = self.replaced_tables().map(Table::len).sum();
-        of_tables + self.databases().map(|(_, store)| store.garbage.items()).sum::<usize>()
+        let mut items = 0;
+        for (_, store) in self.databases() {
+            items += store.garbage.items()
+                + store.strings.unpinned_records()
+                + store.collections.unpinned_records();
+            for (_, table) in &store.reclaimed.tables {
+                items += table.len() + table.unpinned_records();
+            }
+        }
+        items
     }
 
     /// The approximate bytes of their values.

@@ -1,4 +1,4 @@
-//! The keys and values: tables of records, and what each change means for the history and for events.
+//! The keys and values: tables of records, and what each change means for history and events.
 //!
 //! Unless a method says otherwise, it sees only the strings of its own database. `typed.rs` adds the
 //! collections, and `databases.rs` the other databases.

@@ -112,7 +112,8 @@ impl Table {
             if let Some((bytes, shared)) = self.segments.free_one() {
                 let of_values: usize = shared.iter().map(Data::heap_bytes).sum();
                 self.totals.bytes = self.totals.bytes.saturating_sub(bytes + of_values);
-                budget.take_several(shared.len(), bytes);
+                budget.take_up_to(shared.len());
+                budget.take_bytes(bytes);
                 for data in shared {
                     garbage.add(Some(data));
                 }
@@ -125,10 +126,9 @@ impl Table {
                 || self.due.free_one()
                 || self.deferred.pop_first().is_some()
             {
-                budget.take(0);
-            } else if let Some(keys) = self.hashes.free_one() {
+                budget.take_bytes(KEPT_BYTES_MIN);
+            } else if let Some(keys) = self.hashes.free_some(budget) {
                 self.len -= keys;
-                budget.take_several(keys, 0);
             } else {
                 return true;
             }

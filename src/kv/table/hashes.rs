@@ -5,6 +5,7 @@
 //! begins where the hash should be if all were evenly spread. A key takes about 9 bytes.
 
 use super::segments::Place;
+use crate::kv::FreeBudget;
 use crate::kv::evacuation::Evacuation;
 use crate::kv::scan_hash::ScanHash;
 
@@ -157,8 +158,12 @@ impl Hashes {
             .map(|number| number + 1)
     }
 
-    /// Frees a bucket of a table that is no longer used. Returns how many keys it had.
-    pub fn free_one(&mut self) -> Option<usize> {
-        self.buckets.pop().map(|bucket| bucket.len())
+    /// Frees keys of one bucket of a table that is no longer used, and returns their number.
+    pub fn free_some(&mut self, budget: &mut FreeBudget) -> Option<usize> {
+        let bucket = self.buckets.last_mut()?;
+        let keys = budget.take_up_to(bucket.len());
+        bucket.truncate(bucket.len() - keys);
+        self.buckets.pop_if(|bucket| bucket.is_empty());
+        Some(keys)
     }
 }

@@ -5,7 +5,7 @@
 //! kept once per pin at most. So readers do not depend on the history of changes, or on its limits.
 
 use super::record::{KeyRecord, OwnedRecord};
-use super::{Garbage, KeyBounds, Table};
+use super::{Data, Garbage, KeyBounds, Table};
 use crate::kv::{FreeBudget, Key};
 use crate::raft::Index;
 use std::cell::RefCell;
@@ -146,7 +146,12 @@ impl Journal {
         }
         let bytes = kept_bytes(key, record.as_ref().map(OwnedRecord::view));
         self.bytes -= bytes;
-        garbage.add(record.and_then(OwnedRecord::into_shared));
+        // The budget has paid for a string.
+        garbage.add(
+            record
+                .and_then(OwnedRecord::into_shared)
+                .filter(|data| matches!(data, Data::Collection(_))),
+        );
         bytes
     }
 }
@@ -171,6 +176,14 @@ impl Table {
 
     pub(in crate::kv) fn pin_count(&self) -> usize {
         self.journal.pins.len()
+    }
+
+    /// How many old records wait to be freed, because their pins have ended.
+    pub(in crate::kv) fn unpinned_records(&self) -> usize {
+        let Journal { pins, by_age, .. } = &self.journal;
+        let oldest =
+            pins.iter().find(|(_, pin)| pin.strong_count() > 0).map_or(Epoch::MAX, |it| it.0);
+        by_age.partition_point(|(epoch, _)| *epoch < oldest)
     }
 
     /// The memory of the old records, in bytes.

@@ -12,7 +12,10 @@ proptest! {
             let write = op.as_write();
             let at = EntryMoment { index, now_ms: op.stamp() };
             let (before, growth) = (store.stored_bytes(), write.growth_bytes(&store));
+            let expiring = store.expiring();
             store.apply(write, at);
+            // An expiry time takes 16 bytes, and a full store allows that.
+            let growth = growth + 16 * store.expiring().saturating_sub(expiring);
             prop_assert!(
                 store.stored_bytes() <= before + growth,
                 "{op:?}: {before} and {growth} bytes became {}", store.stored_bytes()

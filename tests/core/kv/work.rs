@@ -105,7 +105,9 @@ fn a_transaction_is_charged_for_every_long_value_that_it_appends_to() {
     }
     let steps = keys.iter().flat_map(|key| [appended(key), appended(key)]).collect();
     let op = Op::Transaction(0, Together::new(Vec::new(), u32::MAX, steps));
-    assert_eq!(command(&op).needs(machine.store()).copies, 10 * MIB);
+    let (needs, without_values) =
+        (command(&op).needs(machine.store()), command(&op).needs(Machine::default().store()));
+    assert_eq!((needs.work - without_values.work, needs.copies), (10 * MIB as u64 / 4, 0));
 }
 
 #[test]
@@ -275,8 +277,8 @@ fn what_abandoned_snapshots_and_flushes_have_held_is_freed() {
     let until = Op::SetUntil(1, b"b".into(), b"1".to_vec(), When::Always, false, Expiry::At(50));
     work_of(&mut machine, until.as_write());
     work_of(&mut machine, WriteOp::Flush);
-    // Three old ones, two that were flushed, and a time.
-    assert_eq!(machine.store().garbage_items(), 6);
+    // Three old ones, and two that were flushed.
+    assert_eq!(machine.store().garbage_items(), 5);
     machine.free_some(FreeBudget::of(100, usize::MAX));
     assert_eq!(machine.store().garbage_items(), 0);
 }
@@ -292,11 +294,11 @@ fn a_transaction_of_one_append_copies_nothing() {
 }
 
 #[test]
-fn the_estimate_counts_a_copy_as_two_passes_and_a_search_with_the_key_after_its_last() {
+fn the_estimate_counts_a_first_append_as_one_pass_and_a_search_with_the_key_after_its_last() {
     let mut machine = with_long_value("k");
     let needs =
         |key| Command::Write { request: None, op: append(key, b"x") }.needs(machine.store());
-    assert_eq!(needs("k").work - needs("n").work, 2 * MIB as u64 / 4);
+    assert_eq!(needs("k").work - needs("n").work, MIB as u64 / 4);
     for key in ["a", "b", "c"] {
         work_of(&mut machine, put(key, "1"));
     }

@@ -68,7 +68,7 @@ fn a_small_transaction_that_appends_very_often_to_a_long_value_kills_no_node() {
 }
 
 #[test]
-fn a_transaction_that_needs_too_much_memory_is_refused_before_it_is_proposed() {
+fn a_transaction_appends_to_more_values_than_could_be_copied() {
     let cluster = Cluster::start(3, &[&STEADY[..], &["--memory-limit", "192MiB"]].concat());
     let leader = cluster.await_leader();
     let value = "x".repeat(1_000_000);
@@ -78,10 +78,8 @@ fn a_transaction_that_needs_too_much_memory_is_refused_before_it_is_proposed() {
     }
     let all: String = (0..70).map(|key| format!("APPEND {key:02} x\n")).collect();
     let last = last_reply(&cluster, leader, &format!("MULTI\n{all}EXEC\n"));
-    assert!(last.starts_with("-ERR the transaction appends to values of 70"), "{last}");
-    assert!(last.contains("nothing was done"), "{last}");
-    assert_eq!(cluster.nc(leader, "STRLEN 00\n"), ":1000000\r\n");
-    assert_eq!(last_reply(&cluster, leader, &transaction_of("APPEND 00 x", 70)), ":1000070");
+    assert_eq!(last, ":1000001");
+    assert_eq!(last_reply(&cluster, leader, &transaction_of("APPEND 00 x", 70)), ":1000071");
 }
 
 #[test]

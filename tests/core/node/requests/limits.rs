@@ -125,7 +125,7 @@ fn a_full_store_refuses_growth_and_accepts_everything_else() {
         assert_eq!(commit(&mut node).len(), 1);
     }
     assert_eq!(node.no_growth(), None);
-    assert_eq!(refusal(&mut node, put(b"d", &[0; 230])), None, "the last one may go beyond it");
+    assert_eq!(refusal(&mut node, put(b"d", &[0; 880])), None, "the last one may go beyond it");
     // Writes that are not committed yet count, too.
     let failure = refusal(&mut node, put(b"e", b"")).expect("it is full with what is under way");
     assert!(failure.is_store_full() && !failure.code.outcome_is_unknown(), "{failure:?}");
@@ -343,7 +343,7 @@ fn a_node_forgets_the_oldest_changes_when_they_take_too_much_memory() {
 
 /// An append to a long value copies it, because the old one stays until the end of the transaction.
 #[test]
-fn a_transaction_that_would_copy_more_than_64_mib_is_refused() {
+fn a_transaction_may_append_to_any_amount_of_long_values() {
     const VALUE_BYTES: usize = 16 << 20;
     let mut node = alone(|config| config.limits.value_bytes_max = 17 << 20);
     let append = |keys: &[&[u8]]| {
@@ -363,9 +363,6 @@ fn a_transaction_that_would_copy_more_than_64_mib_is_refused() {
         answered(&mut node, write(None, WriteOp::Put { key, value: &value }));
     }
     let answer = answered(&mut node, append(&keys));
-    let Answer::Failed(failure) = answer else { panic!("{answer:?}") };
-    assert_eq!(failure.code, FailureCode::TooLarge);
-    assert!(failure.message.contains("values of 83886080 bytes"), "{}", failure.message);
-    let answer = answered(&mut node, append(&keys[..4]));
+    assert_eq!(keys.map(|key| node.machine().store().value_bytes(key)), [Some(VALUE_BYTES + 1); 5]);
     assert!(matches!(answer, Answer::Written { .. }), "{answer:?}");
 }
