@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 MIB = 1 << 20
-TIMEOUT_SECONDS = 120
+TIMEOUT_SECONDS = 300
 BATCH_BYTES = 256 * 1024
 SHARE_MIN = 0.9
 
@@ -165,10 +165,24 @@ def fill(client: Client, shape: Shape, phase: int) -> list[bytes]:
     return [key(number) for number in range(count)]
 
 
+def capacity(client: Client) -> int:
+    """What the store takes. A running snapshot holds memory for a moment, so a refusal counts once that has ended."""
+    filled, deadline = 0, time.monotonic() + TIMEOUT_SECONDS
+    for attempt in itertools.count():
+        while "1" in map(client.info, ["raft_snapshot_in_progress", "active_defrag_running"]):
+            if time.monotonic() > deadline:
+                raise Failure("the leader does not come to rest")
+            time.sleep(0.1)
+        fill(client, SHAPES["strings"], -attempt)
+        before, filled = filled, int(client.info("store_bytes"))
+        if filled < before + MIB:
+            break
+    return filled
+
+
 def churn(nodes: list[Node], arguments: argparse.Namespace) -> None:
     rng, client = random.Random(arguments.seed), connect(nodes, arguments.clients)
-    fill(client, SHAPES["strings"], 0)
-    new_bytes, turned_bytes = int(client.info("store_bytes")), 0
+    new_bytes, turned_bytes = capacity(client), 0
     client.ask("FLUSHALL")
     left: list[bytes] = []
     for phase, name in enumerate(itertools.cycle(rng.sample(list(SHAPES), len(SHAPES))), 1):
@@ -196,8 +210,7 @@ def churn(nodes: list[Node], arguments: argparse.Namespace) -> None:
         print(f"{name}: full at {full_bytes // MIB} MiB, peaks {peaks}", flush=True)
         if max(peaks) > arguments.limit:
             raise Failure("a node has passed its limit")
-    fill(client, SHAPES["strings"], 0)
-    share, peak = int(client.info("store_bytes")) / new_bytes, max(node.measure() for node in nodes)
+    share, peak = capacity(client) / new_bytes, max(node.measure() for node in nodes)
     print(f"The peak is {peak} of {arguments.limit} MiB. The store takes {share:.0%} of what it took when new.")
     if share < SHARE_MIN or peak > arguments.limit:
         raise Failure("freed memory does not serve new data")

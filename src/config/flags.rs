@@ -384,7 +384,7 @@ pub const FLAGS: &[Flag] = &[
         name: "store-bytes-max",
         value: "SIZE",
         default: "none",
-        help: "keys, values, and 256 bytes for each; a full store refuses writes that need more",
+        help: "keys, values, and 40 bytes for each; a full store refuses writes that need more",
         set: set!(store_bytes_max, parse_limit),
     },
     Flag {

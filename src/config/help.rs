@@ -71,7 +71,7 @@ cannot be written (INFO: log_lines_dropped), and logs the count as soon as it ca
         "Memory",
         "\
 A node stays within --memory-limit, which defaults to the memory of its container or machine.
-The store may have about three quarters of it, and counts 256 bytes for each key. Large requests,
+The store may have about three quarters of it, and counts 40 bytes for each key. Large requests,
 replies and snapshots borrow what is free. A full store refuses growth, unless it may evict.
 ",
     ),

@@ -77,8 +77,11 @@ impl Evacuation {
 
     /// Shared bytes stay, because a copy would take more memory.
     pub fn bytes(&mut self, bytes: &mut Rc<[u8]>) {
-        let length = if Rc::strong_count(bytes) == 1 { bytes.len() } else { 0 };
-        self.block(bytes, length, |bytes| bytes.as_ptr().addr(), |bytes| Rc::from(&**bytes));
+        if Rc::strong_count(bytes) == 1 { self.copy(bytes) } else { self.pass() }
+    }
+
+    pub fn copy(&mut self, bytes: &mut Rc<[u8]>) {
+        self.block(bytes, bytes.len(), |bytes| bytes.as_ptr().addr(), |bytes| Rc::from(&**bytes));
     }
 
     /// Returns the contents, unless they are shared and so have stayed.

@@ -134,6 +134,9 @@ impl Evictable {
             let end = glob::after_prefix(start);
             for (db, store) in store.databases().filter(|(db, _)| databases.contains(db)) {
                 for table in [store.strings(), store.collections()] {
+                    if policy.is_volatile() && table.totals().expiring == 0 {
+                        continue;
+                    }
                     let by_name = table.ranks(start, end.as_deref());
                     let is_by_time = policy.is_volatile() && table.due_len() < by_name.len();
                     let ranks = if is_by_time { 0..table.due_len() } else { by_name };

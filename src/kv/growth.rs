@@ -2,8 +2,9 @@
 
 use super::integer::INTEGER_BYTES_MAX;
 use super::op::{Op, Ops, Step};
+use super::rope::BLOCK_BYTES;
 use super::units::{EXPIRY_BYTES, ITEM_BYTES};
-use super::{Command, Expiry, Store, WriteOp};
+use super::{BUFFER_BYTES_MIN, Command, Expiry, Store, WriteOp};
 
 impl Store {
     /// Bytes that a value of this length adds to the store.
@@ -84,7 +85,10 @@ impl Step<'_> {
             Op::Set { key, value, .. } => growth(key, value.len()),
             Op::SetMany(pairs) => pairs.pairs().map(|(key, value)| growth(key, value.len())).sum(),
             Op::Append { key, value, .. } => {
-                growth(key, old(key).map_or(0, |it| it.value_bytes()) + value.len())
+                let length = old(key).map_or(0, |it| it.value_bytes()) + value.len();
+                // A rope grows by whole blocks, with their nodes.
+                let is_rope = length >= BUFFER_BYTES_MIN && !value.is_empty();
+                growth(key, length) + if is_rope { value.len() / 16 + 3 * BLOCK_BYTES } else { 0 }
             }
             // An earlier step may have changed the number.
             Op::Increment { key, .. } if is_in_transaction => growth(key, INTEGER_BYTES_MAX),

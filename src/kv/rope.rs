@@ -6,7 +6,7 @@
 //!
 //! A write copies the blocks that it touches and the nodes above them. So the history, a transaction and
 //! a reader keep an old version for little more than a block. `base` is the value that the rope began
-//! with, which therefore is not copied. It is dropped when half of it has been replaced.
+//! with, which therefore is not copied. It is dropped when a quarter of it has been replaced.
 
 use super::evacuation::Evacuation;
 use std::cell::RefCell;
@@ -200,7 +200,7 @@ impl Rope {
             bytes = rest;
         }
         let base_bytes = self.base.as_ref().map_or(0, |base| base.len());
-        if self.replaced_blocks * BLOCK_BYTES > base_bytes / 2 {
+        if self.replaced_blocks * BLOCK_BYTES > base_bytes / 4 {
             for number in 0..base_bytes.div_ceil(BLOCK_BYTES) {
                 self.block_mut(number);
             }

@@ -143,6 +143,14 @@ impl Value {
         self.rope().map_or_else(|| rope::sum_of_blocks(self), |rope| rope.sum)
     }
 
+    /// Like `evacuate`, but it makes a copy of bytes that others share, so that those can move too.
+    pub(super) fn evacuate_copy(&mut self, evacuation: &mut Evacuation) {
+        match &mut self.0 {
+            ValueBytes::Whole(bytes) => evacuation.copy(bytes),
+            ValueBytes::Rope(_) => self.evacuate(evacuation),
+        }
+    }
+
     pub(super) fn evacuate(&mut self, evacuation: &mut Evacuation) {
         match &mut self.0 {
             ValueBytes::Whole(bytes) => evacuation.bytes(bytes),

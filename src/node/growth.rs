@@ -127,7 +127,7 @@ impl Capacity {
     pub fn eviction_mark(&self) -> Option<usize> {
         let configured =
             self.configured_bytes_max().map(|bytes| bytes - bytes / EVICTION_MARGIN_PART);
-        lower(configured, self.measured_bytes_max())
+        lower(configured, self.memory.as_ref().and_then(Memory::eviction_mark))
     }
 
     /// Once per turn, if keys are marked as evictable. `has_cache`: eviction can help now.

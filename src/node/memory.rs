@@ -12,7 +12,8 @@
 use super::Node;
 use super::defragmentation::{Defragmentation, HeapUsage};
 use super::requests::failure;
-use crate::kv::op::{Op, Ops};
+use crate::kv::collections::Type;
+use crate::kv::op::{Op, Ops, Step};
 use crate::kv::redis::{Bounds, Db};
 use crate::kv::{
     Command, Expiry, Failure, FailureCode, ITEM_BYTES, Key, ReadOp, STORE_IS_FULL, Stamp, Stay,
@@ -20,7 +21,7 @@ use crate::kv::{
 };
 use crate::raft::QUEUED_BYTES_MAX;
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 /// What a command may build or reply however little is free. The last sixteenth has space for that.
 const ALLOWANCE_BYTES_MIN: usize = Bounds::ALLOWANCE_BYTES_MIN;
@@ -73,6 +74,13 @@ impl Memory {
         self.store_bytes_max
     }
 
+    /// The size beyond which a cache is evicted, if memory is short. The buffers of one large request
+    /// lower the limit of the store by far more than they take.
+    pub fn eviction_mark(&self) -> Option<usize> {
+        let beyond = self.resident_bytes.get().saturating_sub(growth_mark(self.limit_bytes));
+        Some(self.store_bytes_max?.max(self.largest_store_bytes.saturating_sub(beyond)))
+    }
+
     /// The share of the store at a voter that has less memory than this node.
     #[inline]
     pub fn smaller_store_share(&self) -> Option<usize> {
@@ -101,19 +109,31 @@ impl Memory {
     }
 }
 
-/// The copies of records that a transaction keeps, so that it can be undone.
+/// What a transaction copies because the old versions of its keys stay until its end.
 #[derive(Default)]
 struct UndoneRecords {
-    keys: BTreeSet<(Db, Key)>,
+    by_key: BTreeMap<(Db, Key), usize>,
     bytes: usize,
 }
 
 impl UndoneRecords {
-    fn add(&mut self, store: &Store, db: Db, key: &[u8]) {
-        let bytes = store.record(key).map_or(0, |record| record.encoded_bytes());
+    fn add(&mut self, store: &Store, step: &Step<'_>, key: &[u8]) {
+        let Some(record) = store.record(key) else { return };
+        let (more, at_most) = match (record.shared_collection(), step.op) {
+            (Some(tree), Op::Command(command)) => {
+                let arguments = command.argument_count().saturating_sub(1);
+                (tree.bytes_to_edit(arguments, command.grows), tree.heap_bytes())
+            }
+            // The history has a copy of a string too.
+            _ if record.key_type() == Type::String => (usize::MAX, 2 * record.encoded_bytes()),
+            _ => (usize::MAX, record.encoded_bytes()),
+        };
         // `STEP_BYTES` has space for a short record.
-        if bytes > STEP_BYTES / 4 && self.keys.insert((db, key.into())) {
-            self.bytes += bytes;
+        if at_most > STEP_BYTES / 4 {
+            let counted = self.by_key.entry((step.db, key.into())).or_default();
+            let more = more.min(at_most.saturating_sub(*counted));
+            *counted += more;
+            self.bytes += more;
         }
     }
 }
@@ -333,7 +353,7 @@ impl Node {
                 if let (Ops::Transaction(_), Some(store)) = (&ops, store)
                     && replaces_records(&step.op)
                 {
-                    step.op.for_each_key(|used| undone.add(store, step.db, used.key));
+                    step.op.for_each_key(|used| undone.add(store, step, used.key));
                 }
                 adds_bookkeeping |= store.is_some_and(|store| adds_expiry_time(&step.op, store));
                 if let Op::Command(command) = step.op {

@@ -28,6 +28,9 @@ const FEW_KEYS: usize = 16;
 /// Beyond so many keys, memory matters more than a second lookup.
 const MANY_KEYS: usize = 1024;
 
+/// The scratch keeps so many copies of keys that were only read.
+const KEPT_COPIES: usize = 256;
+
 /// The steps of a search between two looks at the clock.
 const STEPS_PER_LOOK: usize = 64 * 1024;
 
@@ -63,6 +66,12 @@ pub(crate) struct Seen {
     own_bytes: usize,
     /// [`Checkpoint::saved`] has it.
     is_saved: bool,
+    /// What the scratch cannot share with the state, and so counts in [`Keys::seen_bytes`].
+    copied_bytes: usize,
+    /// What changes had copied of its tree before it was adopted.
+    copied_before_bytes: usize,
+    /// It was only read, and has left the scratch until its next use.
+    is_released: bool,
 }
 
 /// A key, and what it holds after a script.
@@ -124,6 +133,9 @@ pub(super) struct Keys<'a> {
     memory_bytes: usize,
     /// The places of the keys that the present command may change.
     touched: Vec<usize>,
+    /// The places of the copies that [`Keys::release_copies`] has not looked at yet.
+    copies: Vec<usize>,
+    has_released: bool,
     /// One bit for each database that was emptied.
     flushed: u16,
     checkpoint: Checkpoint,
@@ -159,6 +171,8 @@ impl<'a> Keys<'a> {
             seen_bytes: 0,
             memory_bytes,
             touched: Vec::new(),
+            copies: Vec::new(),
+            has_released: false,
             flushed: 0,
             checkpoint: Checkpoint::default(),
             missing: Vec::new(),
@@ -245,19 +259,18 @@ impl<'a> Keys<'a> {
     /// Adopts a key before its first use. Returns its place.
     pub fn see(&mut self, db: Db, key: &[u8]) -> Result<usize, String> {
         if self.seen.get(self.recent).is_some_and(|seen| seen.db == db && *seen.key == *key) {
-            return Ok(self.recent);
+            return self.adopt_again(self.recent);
         }
         if let Some(place) = self.place(db, key) {
             self.recent = place;
-            return Ok(place);
+            return self.adopt_again(place);
         }
         let place = self.seen.len();
         self.recent = place;
         self.check_memory(KEY_BYTES + key.len())?;
         let (held, is_unapplied) = self.look_up(db, key)?;
         let (key, version, is_due) = (Key::from(key), held.modified(), held.is_due(self.now_ms));
-        self.seen_bytes +=
-            KEY_BYTES * (1 + usize::from(version > 0)) + key.len() + held.copied_bytes();
+        self.seen_bytes += KEY_BYTES * (1 + usize::from(version > 0)) + key.len();
         if place >= FEW_KEYS {
             self.places.insert((db, key.clone()), place);
         }
@@ -272,6 +285,9 @@ impl<'a> Keys<'a> {
             latest,
             own_bytes,
             is_saved,
+            copied_bytes: 0,
+            copied_before_bytes: 0,
+            is_released: false,
         });
         if !self.is_flushed(db) {
             self.put(place, held);
@@ -279,10 +295,53 @@ impl<'a> Keys<'a> {
         Ok(place)
     }
 
+    #[inline]
+    fn adopt_again(&mut self, place: usize) -> Result<usize, String> {
+        if self.seen[place].is_released {
+            self.check_memory(0)?;
+            let (held, _) = self.look_up(self.seen[place].db, &self.seen[place].key.clone())?;
+            self.put(place, held);
+        }
+        Ok(place)
+    }
+
+    /// Call this between two commands. A script may then read more keys than could be copied at once.
+    #[inline]
+    pub fn release_copies(&mut self) {
+        // A search expects every key that was used in the scratch.
+        if self.copies.len() < KEPT_COPIES || self.has_searched || !self.touched.is_empty() {
+            return;
+        }
+        for place in self.copies.drain(..) {
+            if let Some(seen) = self.seen.get_mut(place).filter(|it| it.latest == it.version) {
+                self.store.database_mut(seen.db).take_held(&seen.key);
+                self.seen_bytes -= std::mem::take(&mut seen.copied_bytes);
+                seen.is_released = true;
+                self.has_released = true;
+            }
+        }
+    }
+
+    fn adopt_all_again(&mut self) -> Result<(), String> {
+        if self.has_released {
+            (0..self.seen.len()).try_for_each(|place| self.adopt_again(place).map(drop))?;
+            self.has_released = false;
+        }
+        Ok(())
+    }
+
     /// The key at this place is not in the store.
     fn put(&mut self, place: usize, held: Held) {
         let seen = &mut self.seen[place];
         seen.latest = held.modified();
+        seen.is_released = false;
+        seen.copied_before_bytes =
+            if let Held::Slot(slot) = &held { slot.collection.copied_bytes() } else { 0 };
+        self.seen_bytes = self.seen_bytes - seen.copied_bytes + held.copied_bytes();
+        seen.copied_bytes = held.copied_bytes();
+        if seen.copied_bytes > KEY_BYTES {
+            self.copies.push(place);
+        }
         self.store.database_mut(seen.db).adopt_held(&seen.key, held);
     }
 
@@ -302,13 +361,15 @@ impl<'a> Keys<'a> {
     }
 
     /// The present command empties this database.
-    pub fn touch_all(&mut self, db: Db) {
+    pub fn touch_all(&mut self, db: Db) -> Result<(), String> {
+        self.adopt_all_again()?;
         self.flushed |= 1 << db;
         for place in 0..self.seen.len() {
             if self.seen[place].db == db {
                 self.touch_at(place);
             }
         }
+        Ok(())
     }
 
     /// Ends a command. Returns whether it has changed a key, and by how many bytes values have grown.
@@ -321,13 +382,22 @@ impl<'a> Keys<'a> {
             let added = |bytes: usize| {
                 (SLOT_BYTES + seen.key.len() + bytes).saturating_sub(seen.stored_bytes)
             };
-            let (latest, bytes) = match store.string(&seen.key) {
-                Some(record) => (record.modified(), record.value_bytes()),
-                None => store
-                    .collections()
-                    .get(&seen.key)
-                    .map_or((0, 0), |it| (it.modified(), added(it.value_bytes()))),
+            let record = store.record(&seen.key);
+            let (latest, bytes) = match record {
+                None => (0, 0),
+                Some(it) if it.key_type() == Type::String => (it.modified(), it.value_bytes()),
+                Some(it) => (it.modified(), added(it.value_bytes())),
             };
+            let copied_bytes = match record.map(|record| record.shared_collection()) {
+                None => 0,
+                Some(None) => seen.copied_bytes,
+                Some(Some(tree)) => tree
+                    .copied_bytes()
+                    .saturating_sub(seen.copied_before_bytes)
+                    .min(tree.heap_bytes()),
+            };
+            self.seen_bytes = self.seen_bytes - seen.copied_bytes + copied_bytes;
+            seen.copied_bytes = copied_bytes;
             let is_new = seen.latest == 0;
             if std::mem::replace(&mut seen.latest, latest) != latest {
                 is_changed = true;
@@ -396,6 +466,7 @@ impl<'a> Keys<'a> {
             self.needs_applied_log = true;
             return Err(NOT_READ.to_owned());
         }
+        self.adopt_all_again()?;
         self.has_searched = true;
         let applied = Some(store).filter(|_| !self.is_flushed(db));
         Ok(Search { keys: self, applied, db })

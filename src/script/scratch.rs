@@ -255,6 +255,7 @@ impl<'a> Scratch<'a> {
 
     fn begin_step(&mut self, level: FeatureLevel) -> Result<(), String> {
         self.keys.check_level(level)?;
+        self.keys.release_copies();
         self.keys.index += 1;
         self.failure.clone().map_or(Ok(()), Err)
     }
@@ -374,8 +375,8 @@ impl<'a> Scratch<'a> {
     /// Loads the keys that the step may change.
     fn touch_keys(&mut self, step: &Step<'_>) -> Result<(), String> {
         match step.op {
-            Op::Flush => self.keys.touch_all(step.db),
-            Op::FlushAll => (0..DATABASES as Db).for_each(|db| self.keys.touch_all(db)),
+            Op::Flush => self.keys.touch_all(step.db)?,
+            Op::FlushAll => (0..DATABASES as Db).try_for_each(|db| self.keys.touch_all(db))?,
             Op::Command(_) | Op::RemoveExpired { .. } => return Err(NOT_ALLOWED.to_owned()),
             Op::Watch { .. } if step.names_db => return Err(NOT_ALLOWED.to_owned()),
             Op::Read(..) => {}

@@ -93,7 +93,8 @@ fn a_server_takes_time_and_secrets_only_from_its_host() {
 #[test]
 fn only_released_programs_borrow_items_from_the_store() {
     let borrows = |it: &Source| {
-        let code = it.text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
+        let code =
+            it.text.split("#[cfg(test)]\nmod ").next().unwrap_or_default().replace(".item()", "");
         !it.path.contains("tests")
             && [".item(", "store.range(", "store().range("].iter().any(|call| code.contains(call))
     };

@@ -186,6 +186,7 @@ impl BlockTree {
     ) -> Option<Self> {
         let changes_first = rank == 0 && splice.removes != splice.new.is_some();
         let mut needs_recount = true;
+        splice.copied_nodes += usize::from(Rc::strong_count(&self.node) > 1);
         let upper = match Rc::make_mut(&mut self.node) {
             Node::Leaf(leaf) => splice_leaf(leaf, rank, extends, splice),
             Node::Inner(children) => {

@@ -22,6 +22,8 @@ use std::rc::Rc;
 
 /// A search moves the cursor of a list's order once in so many elements.
 const CURSOR_STEP_ELEMENTS: usize = 4096;
+/// The memory of a full node of a tree.
+const NODE_BYTES: usize = 2304;
 /// Each removal from a tree pays for packing so many elements. Otherwise one long element that comes
 /// and goes would convert all others each time.
 const REPACKED_PER_REMOVAL: usize = 8;
@@ -100,6 +102,8 @@ struct Large {
     order: Cell<OrderHash>,
     /// How many elements were removed or replaced since the collection became a tree.
     removals: u16,
+    /// See [`Collection::copied_bytes`].
+    copied_bytes: usize,
     names: FieldNames,
     tree: BlockTree,
 }
@@ -130,6 +134,22 @@ impl Collection {
             Form::Packed(bytes) => bytes.len(),
             Form::Large(large) => large.own_bytes() + large.tree.heap_bytes(),
         }
+    }
+
+    /// The most that changes have copied so far because a clone shared the nodes of the tree.
+    pub fn copied_bytes(&self) -> usize {
+        if let Form::Large(large) = &self.0 { large.copied_bytes } else { 0 }
+    }
+
+    /// The most that a command with so many arguments after its key copies of a shared tree. `adds`: it
+    /// adds elements, which in a list or a stream lie together.
+    pub fn bytes_to_edit(&self, arguments: usize, adds: bool) -> usize {
+        let leaves = match self.key_type() {
+            Type::List | Type::Stream if adds => 1,
+            Type::SortedSet => 2 * arguments.max(1),
+            _ => arguments.max(1),
+        };
+        (leaves + 1) * NODE_BYTES
     }
 
     /// [`Collection::memory_bytes`] of a packed collection.
@@ -349,6 +369,7 @@ impl Collection {
             totals: Totals::default(),
             order: Cell::default(),
             removals: 0,
+            copied_bytes: 0,
             names: FieldNames::default(),
             tree: BlockTree::default(),
         };
@@ -421,9 +442,16 @@ impl Large {
         });
         let is_at_queue_end = (rank == 0 || rank + 1 >= self.totals.len)
             && self.tree.heap_bytes() >= LONG_QUEUE_BYTES;
-        let mut splice =
-            Splice { removes, new, is_at_queue_end, names: &self.names, removed: None };
+        let mut splice = Splice {
+            removes,
+            new,
+            is_at_queue_end,
+            names: &self.names,
+            removed: None,
+            copied_nodes: 0,
+        };
         self.tree.splice(rank, &mut splice);
+        self.copied_bytes += splice.copied_nodes * NODE_BYTES;
         self.totals.exchange(splice.removed, added);
         self.removals = self.removals.saturating_add(u16::from(removes));
         if is_list {

@@ -106,6 +106,8 @@ pub(super) struct Splice<'a> {
     pub names: &'a FieldNames,
     /// The leaf reports here what it has removed.
     pub removed: Option<Footprint>,
+    /// How many nodes on the way were shared.
+    pub copied_nodes: usize,
 }
 
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! Keys with their values and revisions, and what has happened to them (`kv.proto` of etcd).
 
 use super::range::PAIR_BYTES;
-use crate::kv::history::{Effect, KeptAt, KeptChange, KeptItem, KeptValue};
+use crate::kv::history::{Effect, KeptChange, KeptItem, KeptValue};
 use crate::kv::{ChangeId, Compacted, KeyRecord, KeyStat, LeaseId, Store};
 use crate::raft::Index;
 use crate::util::protobuf::{put_bytes, put_nested, put_number};
@@ -97,7 +97,7 @@ impl Store {
             return Err(Compacted { first });
         }
         let old_values_from = self.old_values_from(from);
-        Ok(self.events_at(ChangeId::first_of(from), |_| true)?.map(move |(_, event)| Event {
+        Ok(self.events_at(ChangeId::first_of(from), |_| Some(true))?.map(move |(_, event)| Event {
             before: event.before.filter(|_| event.revision >= old_values_from),
             ..event
         }))
@@ -110,11 +110,12 @@ impl Store {
     }
 
     /// The events from this one on, with their ids. It also has those that clients have given up, as
-    /// long as they are there. An event whose key is not wanted may lack its values.
+    /// long as they are there. Reading a rope takes a copy, so `wants` sees such an event without its
+    /// values first. It says `None` if those stay empty, and otherwise whether the old value is needed.
     pub(crate) fn events_at(
         &self,
         from: ChangeId,
-        is_wanted: impl Fn(&[u8]) -> bool,
+        wants: impl Fn(&Event<'_>) -> Option<bool>,
     ) -> Result<impl Iterator<Item = (ChangeId, Event<'_>)>, Compacted> {
         if from.index < self.history().first_named() {
             return Err(Compacted { first: self.compact_revision() });
@@ -123,13 +124,19 @@ impl Store {
         let finished =
             self.history().changes_at(from).take_while(move |it| Some(it.index) != unfinished);
         Ok(finished.filter_map(move |mut kept| {
-            kept.change = kept.change.without_ropes_unless(&is_wanted);
-            Some((kept.id(), self.event(kept)?))
+            if kept.change.has_ropes() {
+                let bare = kept.change.without_values();
+                kept.change = match wants(&self.event(kept.index, bare)?) {
+                    None => bare,
+                    Some(false) => kept.change.without_old_value(),
+                    Some(true) => kept.change,
+                };
+            }
+            Some((kept.id(), self.event(kept.index, kept.change)?))
         }))
     }
 
-    fn event<'a>(&'a self, kept: KeptAt<'a>) -> Option<Event<'a>> {
-        let KeptAt { index, change, .. } = kept;
+    fn event<'a>(&'a self, index: Index, change: KeptChange<'a>) -> Option<Event<'a>> {
         let before = self.key_before(&change);
         let shown = before.filter(|_| self.history().without_old_values != Some(index));
         let (stay, value) = match change.effect {

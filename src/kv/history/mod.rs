@@ -99,6 +99,15 @@ impl<'a> EntryChanges<'a> {
         from: u32,
         is_wanted: F,
     ) -> impl Iterator<Item = (u32, ChangeRef<'a>)> + use<'a, F> {
+        self.with_lengths(from, is_wanted).map(|(nth, change, _)| (nth, change))
+    }
+
+    /// Like `numbered_from`, each with the length of the value that it lacks.
+    pub(crate) fn with_lengths<F: Fn(&[u8]) -> bool>(
+        &self,
+        from: u32,
+        is_wanted: F,
+    ) -> impl Iterator<Item = (u32, ChangeRef<'a>, usize)> + use<'a, F> {
         let (index, store) = (self.index, self.store);
         let mut start = (self.begin, ChangeId { index, nth: self.nth });
         if from > STEPPED_CHANGES
@@ -109,14 +118,17 @@ impl<'a> EntryChanges<'a> {
         let all = store.history().changes_from(start.0, start.1);
         let all = all.take_while(move |it| it.index == index).skip_while(move |it| it.nth < from);
         all.filter_map(move |KeptAt { nth, change, .. }| {
-            let KeptChange { key, effect, .. } = change.without_ropes_unless(&is_wanted);
+            let KeptChange { key, effect, .. } = change;
             let change = match effect {
+                Effect::Set { value, .. } if value.rope().is_some() && !is_wanted(key) => {
+                    return Some((nth, ChangeRef::Set { key, value: b"" }, value.len()));
+                }
                 Effect::Set { value, .. } => ChangeRef::Set { key, value: store.kept_bytes(value) },
                 Effect::Deleted => ChangeRef::Deleted { key },
                 Effect::Flushed => ChangeRef::Flushed,
                 Effect::Rescheduled { .. } => return None,
             };
-            Some((nth, change))
+            Some((nth, change, 0))
         })
     }
 }

@@ -227,18 +227,28 @@ impl<'a> KeptChange<'a> {
         }
     }
 
-    /// The same change with empty values in place of ropes, unless the reader wants its key.
     #[inline]
-    pub fn without_ropes_unless(mut self, is_wanted: impl FnOnce(&[u8]) -> bool) -> Self {
-        if self.values().iter().flatten().any(|value| value.rope().is_some())
-            && !is_wanted(self.key)
+    pub fn has_ropes(&self) -> bool {
+        self.values().iter().flatten().any(|value| value.rope().is_some())
+    }
+
+    /// The same change with an empty old value, unless the new one is read from that.
+    pub fn without_old_value(mut self) -> Self {
+        if let Some(before) =
+            self.before.as_mut().filter(|_| !matches!(self.effect, Effect::Rescheduled { .. }))
         {
-            if let Some(before) = &mut self.before {
-                before.value = KeptValue::Copied(b"");
-            }
-            if let Effect::Set { value, .. } = &mut self.effect {
-                *value = KeptValue::Copied(b"");
-            }
+            before.value = KeptValue::Copied(b"");
+        }
+        self
+    }
+
+    /// The same change with empty values, which costs nothing to read.
+    pub fn without_values(mut self) -> Self {
+        if let Some(before) = &mut self.before {
+            before.value = KeptValue::Copied(b"");
+        }
+        if let Effect::Set { value, .. } = &mut self.effect {
+            *value = KeptValue::Copied(b"");
         }
         self
     }

@@ -8,6 +8,7 @@ use super::page::{Address, ChangeId, HistoryPage, KeptAt, SharedAt};
 use super::record::{Effect, KeptChange, LONG_SHARED_BYTES_MIN, SHARED_BYTES_MIN};
 use super::retention::{HISTORY_BYTES_MAX, HistoryLimits, Hold, Retention};
 use crate::kv::Value;
+use crate::kv::evacuation::Evacuation;
 use crate::raft::Index;
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -57,6 +58,12 @@ pub struct History {
     collections: CollectionChanges,
     /// Bytes of long values since the last page began.
     page_value_bytes: usize,
+    /// The newest place that [`History::replace_shared`] may overwrite. No other change may rely on it,
+    /// or on those before it.
+    replaceable: Option<SharedAt>,
+    /// The ropes that flushes have removed in this turn and in the one before: the last page that may
+    /// hold them, and their bytes. They count only then, so that streams can send that page first.
+    flushed_ropes: [(i64, usize); 2],
     /// Histories that this one has replaced, until their memory is freed.
     replaced: Vec<History>,
 }
@@ -81,6 +88,8 @@ impl Default for History {
             index_is_wanted: Cell::new(false),
             collections: CollectionChanges::default(),
             page_value_bytes: 0,
+            replaceable: None,
+            flushed_ropes: [(0, 0); 2],
             replaced: Vec::new(),
         }
     }
@@ -264,13 +273,15 @@ impl History {
             return;
         }
         let (bytes_before, is_long) = (self.bytes(), self.is_long());
-        let change = change.copying_below(self.shared_bytes_min());
         let (shared_bytes, borrowed_bytes) = match is_long {
             true => change.owned_and_borrowed_bytes(),
             false => (change.shared_bytes(), 0),
         };
         let shared_bytes = shared_bytes + change.rope_bytes();
-        self.make_room(change.record_bytes(), shared_bytes);
+        // A snapshot writes a page of the long history at once, with each old value in full.
+        let saved_bytes =
+            change.before.and_then(|it| it.value.rope()).filter(|_| is_long).map_or(0, Value::len);
+        self.make_room(change.record_bytes(), shared_bytes + saved_bytes);
         let page = self.pages.back_mut().expect("there is room for it");
         change.encode(self.current.index, &mut page.bytes, &mut page.shared);
         page.last = self.current.index;
@@ -278,7 +289,7 @@ impl History {
         page.borrowed_bytes += borrowed_bytes;
         self.current = self.current.next();
         self.bytes += shared_bytes;
-        self.page_value_bytes += shared_bytes;
+        self.page_value_bytes += shared_bytes + saved_bytes;
         if let Effect::Flushed = change.effect {
             self.note_flush();
         }
@@ -291,10 +302,11 @@ impl History {
     }
 
     /// The place of the long value that the newest change has set, if that change is kept.
-    pub(in crate::kv) fn newest_shared(&self) -> Option<SharedAt> {
+    pub(in crate::kv) fn newest_shared(&mut self) -> Option<SharedAt> {
         let slot =
             self.pages.back().filter(|_| self.is_recording())?.shared.len().checked_sub(1)?;
-        Some(SharedAt { page: self.end().page, slot })
+        self.replaceable = Some(SharedAt { page: self.end().page, slot });
+        self.replaceable
     }
 
     /// Puts another value of the same length there, unless the page is forgotten.
@@ -342,10 +354,32 @@ impl History {
         }
     }
 
+    /// The next change is a flush of ropes with so many bytes.
+    pub(in crate::kv) fn flush_ropes(&mut self, bytes: usize) {
+        if bytes > 0 {
+            self.flushed_ropes[0] = (self.end().page, self.flushed_ropes[0].1 + bytes);
+            self.page_value_bytes += PAGE_VALUE_BYTES + 1;
+        }
+    }
+
+    fn count_flushed_ropes(&mut self) {
+        self.flushed_ropes.swap(0, 1);
+        let (number, bytes) = std::mem::take(&mut self.flushed_ropes[0]);
+        if let Some(page) =
+            usize::try_from(number - self.oldest_page).ok().and_then(|at| self.pages.get_mut(at))
+        {
+            page.shared_bytes += bytes;
+            self.bytes += bytes;
+        }
+    }
+
     /// An append has made the rope `new` of `old`. A change names only the first bytes of its value, so
     /// those in the last page can do with the new version. A run of appends then keeps no old one.
     pub(in crate::kv) fn lengthen(&mut self, old: &Value, new: &Value) {
-        let mut shared = self.pages.back_mut().into_iter().flat_map(|page| &mut page.shared);
+        let first =
+            self.replaceable.filter(|at| at.page == self.end().page).map_or(0, |at| at.slot + 1);
+        let mut shared =
+            self.pages.back_mut().into_iter().flat_map(|page| page.shared.iter_mut().skip(first));
         match shared.rfind(|value| value.is_same_rope(old)) {
             Some(value) => *value = new.clone(),
             None if old.is_rope() => self.count_retained(old.bytes_beside(new)),
@@ -494,6 +528,7 @@ impl History {
     /// `data_bytes`.
     pub(in crate::kv) fn maintain(&mut self, compacted: Index, data_bytes: usize) {
         self.retention.data_bytes = data_bytes;
+        self.count_flushed_ropes();
         if !self.is_unfinished && self.retention.burst_bytes > 0 {
             self.retention.end_burst(self.first, self.newest());
         }
@@ -512,6 +547,34 @@ impl History {
                 self.replaced.pop();
             }
         }
+    }
+
+    /// A few old values would keep many sparse pages of the heap. Goes on from the page with the number
+    /// `next`, and returns whether it has passed all.
+    pub(in crate::kv) fn evacuate(
+        &mut self,
+        next: &mut Option<i64>,
+        evacuation: &mut Evacuation,
+    ) -> bool {
+        let first = next.take().map_or(self.oldest_page, |next| next.max(self.oldest_page));
+        for (number, page) in
+            (first..).zip(self.pages.iter_mut().skip((first - self.oldest_page) as usize))
+        {
+            if evacuation.is_paused() {
+                *next = Some(number);
+                return false;
+            }
+            evacuation.vec(&mut page.bytes);
+            for value in &mut page.shared {
+                // A page that borrows nothing counts each value as if it were a copy already.
+                if page.borrowed_bytes == 0 {
+                    value.evacuate_copy(evacuation)
+                } else {
+                    value.evacuate(evacuation)
+                }
+            }
+        }
+        true
     }
 
     /// Forgets a turn's share of the pages that have to go.

@@ -44,10 +44,6 @@ const PREFIX: u8 = 2;
 /// A block is a page. No configuration allows a change that is as long as this.
 const SAVED_BLOCK_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Each version of a rope takes a block in memory, but its whole length here. The section ends when they
-/// have taken this much.
-const SAVED_ROPE_BYTES_MAX: usize = 16 * 1024 * 1024;
-
 /// Writes the history as it was when a snapshot began.
 #[derive(Debug)]
 pub(in crate::kv) struct HistorySaver {
@@ -114,7 +110,8 @@ impl HistorySaver {
                 changes.iter().map(|kept| kept.change).filter(|it| !keeps_old_value(it));
             self.rope_bytes +=
                 replacing.filter_map(|it| it.before?.value.rope()).map(Value::len).sum::<usize>();
-            if self.rope_bytes > SAVED_ROPE_BYTES_MAX {
+            // A node that loads these versions has each in full, and would not keep more of them.
+            if self.rope_bytes > store.history().retention.bytes_max() {
                 self.room = 0;
             }
             if let (0, Some(newest)) = (self.room, changes.last()) {

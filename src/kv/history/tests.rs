@@ -249,7 +249,8 @@ fn a_watch_does_not_continue_a_revision_whose_old_values_a_snapshot_has_taken_aw
         compact(&mut leader, revision);
         let mut installed = load(&snapshot(&mut leader, usize::MAX), LIMITS);
         installed.free_slowly(follower);
-        let events = installed.store().events_at(super::ChangeId::first_of(revision), |_| true);
+        let events =
+            installed.store().events_at(super::ChangeId::first_of(revision), |_| Some(true));
         let old_values =
             events.map(|all| all.map(|(_, it)| it.before.is_some()).collect::<Vec<_>>());
         assert_eq!(old_values.ok(), (!has_applied_it).then_some(vec![false]));

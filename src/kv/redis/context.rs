@@ -8,7 +8,7 @@ use super::{Db, WRONG_TYPE};
 use crate::kv::collections::{Collection, Layout, Type};
 use crate::kv::store::{Data, EventClass, Stored};
 use crate::kv::units::BYTES_PER_WORK;
-use crate::kv::{FeatureLevel, Key, LEVEL_8, Stay};
+use crate::kv::{BUFFER_BYTES_MIN, FeatureLevel, Key, LEVEL_8, LEVEL_9, Stay};
 use crate::util::resp::{self, Version};
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -28,6 +28,9 @@ pub(super) const PART_BYTES: usize = 64 * 1024;
 
 /// The memory of an element besides its bytes, roughly.
 const ELEMENT_BYTES: usize = 48;
+
+/// See [`Context::keep_operand`]. Part of the log's format from level 9 on.
+const UNCOUNTED_OPERANDS: usize = 256;
 
 /// The command has written its reply.
 pub(super) struct Replied;
@@ -250,6 +253,14 @@ impl Context {
     /// request.
     pub fn build(&self, bytes: usize) {
         self.built_bytes.set(self.built_bytes.get().saturating_add(ELEMENT_BYTES + bytes));
+    }
+
+    /// The command keeps what it has read of one more key, after so many `others`. A small value is a
+    /// copy, which matters if it names very many keys.
+    pub fn keep_operand(&self, others: usize, bytes: usize) {
+        if others >= UNCOUNTED_OPERANDS && (self.is_read || self.agreed_level >= LEVEL_9) {
+            self.build(bytes.min(BUFFER_BYTES_MIN));
+        }
     }
 
     /// The command is about to allocate this many bytes at once. A long value is counted first, so that

@@ -138,7 +138,7 @@ impl<'a> Invocation<'a> {
         std::iter::from_fn(move || reader.blob("word").ok()).skip(1)
     }
 
-    fn argument_count(&self) -> usize {
+    pub fn argument_count(&self) -> usize {
         (Reader::new(self.words).u32("number of words").unwrap_or(0) as usize).saturating_sub(1)
     }
 

@@ -22,9 +22,6 @@ pub(crate) const WOULD_WRITE: &str = "WOULDWRITE the command would change a key;
 const LONG_REPLY_BYTES: usize = 1024 * 1024;
 const RESERVED_REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// See [`Run::count_copy`]. Part of the log's format from level 9 on.
-const UNCOUNTED_COPIES: u64 = 256;
-
 /// Where a command finds its keys. An error ends the command, and is its reply.
 pub(crate) trait Keyspace {
     /// The database that has this key. `None`: it was never used.
@@ -339,9 +336,7 @@ impl Run {
             Data::String(value) => value.len(),
             Data::Collection(collection) => collection.memory_bytes(),
         });
-        if let Some(stored) = &stored {
-            self.count_copy(&stored.data);
-        }
+
         // The key may be deleted before a read ends, and then this is the last reference.
         if let Some(Stored { data: Data::Collection(collection), .. }) = &stored
             && keyspace.is_read_only()
@@ -387,15 +382,6 @@ impl Run {
             }
         } else {
             store.set_stored(key, stored, at);
-        }
-    }
-
-    /// What a key's record holds is copied for the command, which matters if it names very many keys.
-    fn count_copy(&self, data: &Data) {
-        if self.lookups.0 > UNCOUNTED_COPIES
-            && (self.context.is_read || self.context.agreed_level >= LEVEL_9)
-        {
-            self.context.build(data.bytes().min(crate::kv::BUFFER_BYTES_MIN));
         }
     }
 

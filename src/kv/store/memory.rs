@@ -13,6 +13,8 @@ pub(super) struct Reclaimed {
     evacuation: Evacuation,
     /// The table that the evacuation has reached, counted through all databases, and the place in it.
     evacuated: (usize, TablePart),
+    /// The history comes after the tables.
+    history_page: Option<i64>,
 }
 
 impl fmt::Debug for Reclaimed {
@@ -109,7 +111,8 @@ impl Store {
 
     /// Goes on with the present round of `evacuation.rs`. Returns whether that round has ended.
     pub(in crate::kv) fn evacuate(&mut self, budget_bytes: &mut usize) -> bool {
-        let Reclaimed { evacuation, evacuated: (number, part), .. } = &mut self.reclaimed;
+        let Reclaimed { evacuation, evacuated: (number, part), history_page, .. } =
+            &mut self.reclaimed;
         let others = self.others.0.iter_mut().flat_map(|it| [&mut it.strings, &mut it.collections]);
         evacuation.budget_bytes = std::mem::take(budget_bytes);
         for table in
@@ -122,6 +125,9 @@ impl Store {
                 }
             }
             *number += 1;
+        }
+        if !self.history.evacuate(history_page, evacuation) {
+            return false;
         }
         *number = 0;
         *budget_bytes = evacuation.budget_bytes;

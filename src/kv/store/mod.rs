@@ -415,7 +415,7 @@ impl Store {
 
     pub(super) fn delete(&mut self, key: &[u8], at: Index) -> bool {
         self.count_work(key.len());
-        let lookup = self.strings.look_up(key);
+        let lookup = self.strings.share_for_undo(self.strings.look_up(key), key);
         let Some(record) = self.strings.found(lookup) else { return false };
         let before = Some(KeptItem::of(record, self.counted_since));
         self.history.record(KeptChange { key, before, effect: Effect::Deleted });
@@ -442,7 +442,7 @@ impl Store {
             return;
         }
         self.note_change(at);
-        self.history.count_retained(self.strings.totals().rope_bytes);
+        self.history.flush_ropes(self.strings.totals().rope_bytes);
         self.history.record(KeptChange { key: b"", before: None, effect: Effect::Flushed });
         self.replace_table(TableKind::Strings, Table::default());
     }

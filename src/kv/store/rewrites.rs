@@ -60,3 +60,31 @@ impl Store {
         Some(is_all_copied)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::ChangeRef;
+
+    #[test]
+    fn rewriting_a_copy_leaves_the_history_of_its_original_alone() {
+        let mut store = Store::default();
+        store.history.begin(1);
+        store.put(b"a", &[1; 5000], Stay::FOREVER, 1);
+        store.append_to(b"a", b"y", 1);
+        store.history.begin(2);
+        store.begin();
+        store.place_stored(b"b", store.stored(b"a").unwrap(), 2);
+        store.append_to(b"a", b"z", 2);
+        let mut copy = store.get(b"b").unwrap();
+        copy.write(0, b"Q");
+        assert!(store.rewrite(b"b", &copy, Stay::FOREVER, 2).is_some());
+        store.commit();
+        let original = store.get(b"a").unwrap();
+        let expected = [
+            ChangeRef::Set { key: b"b", value: &copy },
+            ChangeRef::Set { key: b"a", value: &original },
+        ];
+        assert!(store.changes_since(2).unwrap().flat_map(|entry| entry.changes()).eq(expected));
+    }
+}

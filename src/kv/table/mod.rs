@@ -59,6 +59,9 @@ const PREFETCHED_BYTES_MIN: usize = 512 * 1024;
 /// The hash has no seed, so a client can choose keys that collide. After so many, a lookup uses `order`.
 const COLLISIONS_MAX: usize = 8;
 
+/// A second copy of a shorter value takes no more than sharing it.
+const SHARED_FOR_UNDO_BYTES_MIN: usize = 128;
+
 pub(super) type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 pub(super) const ALL_KEYS: KeyBounds<'static> = (Bound::Unbounded, Bound::Unbounded);
 
@@ -157,6 +160,7 @@ impl Listed {
 pub(super) enum TablePart {
     /// With the rank within a collection.
     Shared(Place, usize),
+    Segments(usize),
     Hashes(usize),
     Order(usize),
     Due(usize),
@@ -442,6 +446,23 @@ impl Table {
         KeyRecord::of_slot(slot, true, |record| self.put(record))
     }
 
+    /// Moves a value out of its record before a transaction deletes the key, so that the old record and
+    /// the history can share one copy. Returns where the key is now.
+    #[inline]
+    pub(super) fn share_for_undo(&mut self, lookup: Lookup, key: &[u8]) -> Lookup {
+        let is_worth_it = |it: &KeyRecord<'_>| {
+            it.shared_value().is_err_and(|it| it.len() >= SHARED_FOR_UNDO_BYTES_MIN)
+        };
+        let Some(record) = self.undo.as_ref().and_then(|_| self.found(lookup)).filter(is_worth_it)
+        else {
+            return lookup;
+        };
+        let (item, undo) = (record.item(), self.undo.take());
+        self.put_item(key, item);
+        self.undo = undo;
+        self.look_up(key)
+    }
+
     /// Changes only the revisions and the lifetime of an existing key.
     pub(super) fn set_meta(&mut self, lookup: Lookup, meta: Meta) {
         let old = self.found(lookup).expect("the key exists").owned();
@@ -538,7 +559,7 @@ impl Table {
         from: TablePart,
         evacuation: &mut Evacuation,
     ) -> Option<TablePart> {
-        use TablePart::{Due, Hashes, Order, Shared};
+        use TablePart::{Due, Hashes, Order, Segments, Shared};
         Some(match from {
             Shared(place, rank) => match self.segments.shared_from(place) {
                 Some((place, Data::String(value))) => {
@@ -549,8 +570,11 @@ impl Table {
                     let next = collection.evacuate(rank, evacuation);
                     next.map_or(Shared(place + 1, 0), |rank| Shared(place, rank))
                 }
-                None => Hashes(0),
+                None => Segments(0),
             },
+            Segments(number) => {
+                self.segments.evacuate(number, evacuation).map_or(Hashes(0), Segments)
+            }
             Hashes(bucket) => self.hashes.evacuate(bucket, evacuation).map_or(Order(0), Hashes),
             Order(rank) => self.order.evacuate(rank, evacuation).map_or(Due(0), Order),
             Due(rank) => Due(self.due.evacuate(rank, evacuation)?),

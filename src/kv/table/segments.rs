@@ -8,6 +8,7 @@
 
 use super::Data;
 use super::record::{KeyRecord, key_in};
+use crate::kv::evacuation::Evacuation;
 
 /// The number of a segment, and that of a slot in it. A place is local to a node, and decides no result.
 pub(super) type Place = u32;
@@ -15,10 +16,10 @@ pub(super) type Place = u32;
 const SLOT_BITS: u32 = 13;
 const SEGMENT_BYTES: usize = 512 * 1024;
 const SLOT_BYTES_MIN: usize = 16;
-/// A segment gives back its unused end when that has become so long.
+/// A segment gives back its unused end when that has become so long, or a quarter of the rest.
 const SLACK_BYTES: usize = 64 * 1024;
 /// An empty class keeps a segment up to this size, so that a short queue or a script allocates nothing.
-const IDLE_BYTES_MAX: usize = 4096;
+const IDLE_BYTES_MAX: usize = 1024;
 
 #[derive(Default)]
 struct Segment {
@@ -147,12 +148,22 @@ impl Segments {
         if end == 0 && (numbers.len() > 1 || last.bytes.len() > IDLE_BYTES_MAX) {
             *last = Segment::default();
             self.unused.extend(numbers.pop());
-        } else if last.bytes.len() - end >= SLACK_BYTES {
+        } else if last.bytes.len() - end
+            > (end / 4).clamp(IDLE_BYTES_MAX, SLACK_BYTES).max(slot_bytes)
+        {
             // The allocator would shrink it in place, and keep the pages.
             last.bytes = last.bytes[..end].to_vec();
             last.shared.shrink_to_fit();
         }
         (shared, Some(from).filter(|from| *from != place))
+    }
+
+    /// The last segment of a class may be small. Returns the segment to go on from, if any.
+    pub fn evacuate(&mut self, number: usize, evacuation: &mut Evacuation) -> Option<usize> {
+        let segment = self.all.get_mut(number)?;
+        evacuation.vec(&mut segment.bytes);
+        evacuation.vec(&mut segment.shared);
+        Some(number + 1)
     }
 
     /// The first shared value at this place or after it.

@@ -161,3 +161,19 @@ fn a_collection_is_due_with_its_first_field_whether_it_is_packed_or_not() {
         assert_eq!(table.totals, Totals::default());
     }
 }
+
+#[test]
+fn classes_that_have_nearly_emptied_keep_little_memory() {
+    let mut table = Table::default();
+    for number in 0..4000_u32 {
+        table.put_string(
+            &number.to_be_bytes(),
+            &vec![1; number as usize],
+            Meta::new(1, Stay::FOREVER),
+        );
+    }
+    for number in (0..4000_u32).filter(|number| number % 100 > 0) {
+        table.remove(&number.to_be_bytes());
+    }
+    assert!(table.segments.resident_bytes() < 3 * table.totals.stored_bytes);
+}

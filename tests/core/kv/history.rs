@@ -238,6 +238,10 @@ fn a_flush_of_more_buffers_than_the_history_may_hold_leaves_none() {
     // The history holds this buffer already, and forgets it first.
     delete_at(&mut machine, "0");
     let flushed = apply(&mut machine, Command::Write { request: None, op: WriteOp::Flush }).index;
+    let end_turn = |machine: &mut Machine| machine.free_some(raftkv::kv::FreeBudget::of(1, 1));
+    end_turn(&mut machine);
+    assert!(machine.history().first() < flushed, "streams get the changes of that turn");
+    end_turn(&mut machine);
     assert_eq!(
         (machine.history().bytes(), machine.history().first()),
         (16 * 1024, flushed),

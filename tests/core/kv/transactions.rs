@@ -225,7 +225,7 @@ fn a_flush_does_not_reach_a_snapshot_that_is_being_taken() {
     let mut loader = Loader::default();
     loader.feed(&bytes).expect("it was just written");
     assert_eq!(loader.finish().expect("it is whole").store().digest(), before);
-    assert_eq!(machine.store().garbage_items(), 50, "what the snapshot has held");
+    assert_eq!(machine.store().garbage_items(), 51, "the flushed keys, and k40 as it was");
 }
 
 #[test]

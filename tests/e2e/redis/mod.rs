@@ -10,6 +10,7 @@ mod cluster_mode;
 mod collections;
 mod commands;
 mod conditions;
+mod copies;
 mod eviction;
 mod failover;
 mod functions;

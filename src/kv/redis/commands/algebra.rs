@@ -246,6 +246,7 @@ async fn operands(
             Some(Data::Collection(set)) if types.contains(&set.key_type()) => set,
             Some(_) => return Err(WRONG_TYPE.to_owned()),
         };
+        cx.keep_operand(operands.len(), set.loaded_bytes());
         operands.push(Operand { set, weight: 1.0 });
     }
     // The work of an entry is a part of the log's format.

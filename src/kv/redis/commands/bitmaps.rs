@@ -271,7 +271,9 @@ async fn bitop(cx: &Context, mut args: Args<'_>) -> Done {
     };
     let mut values = Vec::with_capacity(sources.len());
     for key in sources {
-        values.push(string_or_empty(cx, key).await?.0);
+        let (value, _) = string_or_empty(cx, key).await?;
+        cx.keep_operand(values.len(), value.len());
+        values.push(value);
         cx.search(key.len()).await;
     }
     let value = combine(cx, &values, result).await;

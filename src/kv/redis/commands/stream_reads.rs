@@ -153,6 +153,7 @@ pub async fn xread(cx: &Context, mut args: Args<'_>, tells_ids: bool) -> Done {
     let mut streams = Vec::with_capacity(keys.len());
     for (key, id) in keys.iter().zip(ids) {
         let stream = cx.read(key, Type::Stream).await?;
+        cx.keep_operand(streams.len(), stream.loaded_bytes());
         streams.push((key, start_after(&stream, id)?, stream));
     }
     let mut served = 0;

@@ -105,7 +105,9 @@ pub fn end_write(
 pub async fn mget(cx: &Context, mut args: Args<'_>) -> Done {
     let mut values = Vec::new();
     for key in args.rest() {
-        values.push(string(cx, key).await.ok().and_then(|(value, _)| value));
+        let value = string(cx, key).await.ok().and_then(|(value, _)| value);
+        cx.keep_operand(values.len(), value.as_ref().map_or(0, Value::len));
+        values.push(value);
     }
     cx.array(values.len());
     for value in values {

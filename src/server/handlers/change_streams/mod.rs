@@ -92,8 +92,8 @@ impl Measured {
         if self.index != batch.index {
             *self = Measured { index: batch.index, ..Measured::default() };
         }
-        for (passed, (nth, change)) in
-            batch.numbered_from(self.next, |key| key.starts_with(prefix)).enumerate()
+        for (passed, (nth, change, lacked_bytes)) in
+            batch.with_lengths(self.next, |_| false).enumerate()
         {
             if passed == PASSED_CHANGES_PER_TURN {
                 self.next = nth;
@@ -103,7 +103,7 @@ impl Measured {
             if change.concerns(prefix) {
                 self.first.get_or_insert(nth);
                 self.count += 1;
-                self.bytes += change.cost_bytes();
+                self.bytes += change.cost_bytes() + lacked_bytes;
             }
         }
         true

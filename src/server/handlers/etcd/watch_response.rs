@@ -130,7 +130,9 @@ impl LongResponse {
         let (from, last) = (self.at, self.span.last);
         for (id, event) in step
             .store
-            .events_at(from, |key| self.wanted.keys.contain(key))?
+            .events_at(from, |event| {
+                self.wanted.has(event).then(|| self.wanted.with_before(event))
+            })?
             .take_while(|(id, _)| *id <= last)
         {
             if *step.work == 0 && self.at != from {
@@ -163,7 +165,9 @@ impl LongResponse {
             (out.len() + step.room, (*step.work).max(step.room) / LOOK_WORK + 1);
         for (id, event) in step
             .store
-            .events_at(self.at, |key| self.wanted.keys.contain(key))?
+            .events_at(self.at, |event| {
+                self.wanted.has(event).then(|| self.wanted.with_before(event))
+            })?
             .take_while(|(id, _)| *id < end)
         {
             self.at = id;

@@ -123,11 +123,15 @@ impl Scan {
     ) -> Result<Vec<Delivery>, Compacted> {
         let (mut gathered, mut next) = (Gathered::default(), stop);
         let idle_max = IDLE_EVENTS_PER_RANGE * self.groups.len();
-        let is_watched =
-            |key: &[u8]| self.groups.containing(key, &mut |_, _| ControlFlow::Break(())).is_break();
-        for (id, event) in
-            store.events_at(self.at, is_watched)?.take_while(|(id, _)| id.index < stop)
-        {
+        let wants = |event: &Event<'_>| {
+            let mut with_before = None;
+            let _ = self.groups.containing(event.key, &mut |wanted, _| {
+                with_before = with_before.max(wanted.has(event).then(|| wanted.with_before(event)));
+                ControlFlow::Continue(())
+            });
+            with_before
+        };
+        for (id, event) in store.events_at(self.at, wants)?.take_while(|(id, _)| id.index < stop) {
             if id.index != gathered.revision {
                 let is_enough = gathered.work >= *work || self.idle >= idle_max;
                 if is_enough && gathered.revision != 0 {
@@ -175,7 +179,7 @@ impl Scan {
         let Scan { at, groups, spans, .. } = self;
         let (from, revision) = (*at, at.index);
         for (id, event) in
-            store.events_at(from, |_| false)?.take_while(|(id, _)| id.index == revision)
+            store.events_at(from, |_| None)?.take_while(|(id, _)| id.index == revision)
         {
             if *work == 0 && *at != from {
                 return Ok(Vec::new());

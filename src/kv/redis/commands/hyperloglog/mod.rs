@@ -63,6 +63,7 @@ async fn pfcount(cx: &Context, mut args: Args<'_>) -> Done {
     let (keys, mut values) = (args.rest(), Vec::new());
     for key in keys {
         let Some(value) = string(cx, key).await?.0 else { continue };
+        cx.keep_operand(values.len(), value.len());
         match cached_count(&value)? {
             Some(count) if keys.len() == 1 => return Ok(cx.integer(count as i64)),
             _ => values.push(value),
