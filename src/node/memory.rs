@@ -117,6 +117,19 @@ struct UndoneRecords {
 }
 
 impl UndoneRecords {
+    fn add_step(&mut self, store: &Store, step: &Step<'_>) {
+        match step.op {
+            // A command edits the key in its first argument, or moves something to the second.
+            Op::Command(command) => {
+                for key in command.arguments().take(2) {
+                    self.add(store, step, key);
+                }
+            }
+            Op::Read(..) | Op::Watch { .. } => {}
+            op => op.for_each_key(|used| self.add(store, step, used.key)),
+        }
+    }
+
     fn add(&mut self, store: &Store, step: &Step<'_>, key: &[u8]) {
         let Some(record) = store.record(key) else { return };
         let (more, at_most) = match (record.shared_collection(), step.op) {
@@ -124,6 +137,8 @@ impl UndoneRecords {
                 let arguments = command.argument_count().saturating_sub(1);
                 (tree.bytes_to_edit(arguments, command.grows), tree.heap_bytes())
             }
+            // A removed record frees as much as its copy takes, but the allocator lags behind.
+            (_, Op::Remove { .. } | Op::RemoveMany(_)) => (usize::MAX, record.encoded_bytes() / 2),
             // The history has a copy of a string too.
             _ if record.key_type() == Type::String => (usize::MAX, 2 * record.encoded_bytes()),
             _ => (usize::MAX, record.encoded_bytes()),
@@ -136,11 +151,6 @@ impl UndoneRecords {
             self.bytes += more;
         }
     }
-}
-
-/// A record that is removed frees as much as its copy takes.
-fn replaces_records(op: &Op<'_>) -> bool {
-    !op.is_read() && !matches!(op, Op::Remove { .. } | Op::RemoveMany(_) | Op::Watch { .. })
 }
 
 /// Whether an existing key gets its first lifetime. As in Redis, a full store allows that.
@@ -350,10 +360,8 @@ impl Node {
             let ops = op.ops();
             ops.for_each_step(|step| {
                 let store = self.machine.store().database(step.db);
-                if let (Ops::Transaction(_), Some(store)) = (&ops, store)
-                    && replaces_records(&step.op)
-                {
-                    step.op.for_each_key(|used| undone.add(store, step, used.key));
+                if let (Ops::Transaction(_), Some(store)) = (&ops, store) {
+                    undone.add_step(store, step);
                 }
                 adds_bookkeeping |= store.is_some_and(|store| adds_expiry_time(&step.op, store));
                 if let Op::Command(command) = step.op {
