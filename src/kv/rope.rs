@@ -99,7 +99,8 @@ impl Rope {
     /// Missing blocks count too, because a node that loads a snapshot gets them.
     pub fn heap_bytes(&self) -> usize {
         let of_base = self.base.as_ref().map_or(0, |base| base.len());
-        of_base + (self.replaced_blocks + (self.len - of_base) / BLOCK_BYTES) * BLOCK_HEAP_BYTES
+        of_base
+            + (self.replaced_blocks + (self.len - of_base).div_ceil(BLOCK_BYTES)) * BLOCK_HEAP_BYTES
     }
 
     /// What this version keeps alive beside the one that has replaced it.

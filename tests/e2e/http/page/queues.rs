@@ -104,7 +104,7 @@ fn a_browser_shows_how_full_the_store_is_and_the_keys_of_a_queue_in_one_row() {
         ("RPUSH rq:queue:<img> a b c", ":3"),
         ("ZADD rq:failed:<img> 1 d", ":1"),
         ("RPUSH raftkv:parked:rq:queue:<img> e f", ":2"),
-        ("SETRANGE large 505000 x", ":505001"),
+        ("SETRANGE large 503000 x", ":503001"),
     ]);
     let seen = browse(&format!("http://{}/#prefix=*img*&type=zset", cluster.address(0)), 3000, &[]);
     seen.assert_quiet(&cluster.address(0));
