@@ -3,7 +3,7 @@
 
 Each phase fills the store with one type and size until it is full, changes the size of those values, and then
 deletes or expires most keys. Nodes take snapshots and are killed meanwhile. In the end a few keys of each phase are
-left, and the store must take 90 % of what it took when it was new.
+left, and the store must take most of what it took when it was new.
 
 A peak is that of the resident memory without the pages of files. With --cgroup, the kernel enforces the limit too.
 """
@@ -26,7 +26,6 @@ from typing import NamedTuple
 MIB = 1 << 20
 TIMEOUT_SECONDS = 300
 BATCH_BYTES = 256 * 1024
-SHARE_MIN = 0.9
 
 Command = tuple[bytes | str | int, ...]
 
@@ -212,7 +211,7 @@ def churn(nodes: list[Node], arguments: argparse.Namespace) -> None:
             raise Failure("a node has passed its limit")
     share, peak = capacity(client) / new_bytes, max(node.measure() for node in nodes)
     print(f"The peak is {peak} of {arguments.limit} MiB. The store takes {share:.0%} of what it took when new.")
-    if share < SHARE_MIN or peak > arguments.limit:
+    if share < arguments.share or peak > arguments.limit:
         raise Failure("freed memory does not serve new data")
 
 
@@ -222,6 +221,7 @@ def main() -> None:
     parser.add_argument("--limit", type=int, default=256, metavar="MIB")
     parser.add_argument("--turnovers", type=float, default=20)
     parser.add_argument("--clients", type=int, default=9000, help="idle connections of all nodes together")
+    parser.add_argument("--share", type=float, default=0.9, help="of a new store's capacity, that must be left")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--cgroup", type=Path, help="a cgroup with the memory controller, to make those of the nodes in")
     arguments = parser.parse_args()
