@@ -119,6 +119,23 @@ fn a_transfer_continues_after_a_lost_connection_and_repeats_lost_pieces() {
     assert!(again.iter().all(|read| read.offset == 100));
 }
 
+#[test]
+fn a_late_answer_repeats_no_piece_but_a_follower_that_starts_over_is_followed() {
+    let mut raft = compacted_leader();
+    falls_behind(&mut raft, 2, 1);
+    let offsets_after = [200, 100, 0, 300].map(|offset| {
+        let reply = Message::SnapshotReply {
+            term: 2,
+            last_included_index: 5,
+            last_included_term: 1,
+            offset,
+        };
+        step(&mut raft, 3, reply);
+        turn(&mut raft).snapshot_reads.first().map(|read| read.offset)
+    });
+    assert_eq!(offsets_after, [Some(200), None, Some(0), Some(300)]);
+}
+
 /// A slow follower gets a piece twice, and answers twice.
 #[test]
 fn a_repeated_answer_does_not_repeat_the_next_piece() {
