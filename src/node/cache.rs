@@ -9,6 +9,7 @@ use super::{Node, store_share};
 use crate::kv::redis::Db;
 use crate::kv::{Evictable, EvictionPolicy};
 use crate::raft::Index;
+use std::time::Duration;
 
 /// A report waits for the next tick, unless it has so many reads, or so many entries were applied since
 /// the one before.
@@ -18,6 +19,8 @@ const REPORT_ENTRIES: Index = 16;
 const REPORT_READS_MAX: usize = 32 * 1024;
 /// How often the settings are repeated, for members that have restarted.
 const SETTINGS_TICKS: u64 = 16;
+/// Redis's default of `lfu-decay-time`: the frequency of each key falls by one in this time.
+const DECAY_TIME: Duration = Duration::from_secs(60);
 
 /// A value from `CONFIG SET`. The greater one of two is the newer one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,11 +74,13 @@ impl Node {
     }
 
     fn switch_eviction(&mut self) {
-        if self.cache.rules.is_empty() && self.eviction_policy() == EvictionPolicy::NoEviction {
+        let policy = self.eviction_policy();
+        if self.cache.rules.is_empty() && policy == EvictionPolicy::NoEviction {
             self.cache.recency = None;
             self.capacity.follow_eviction(false, 0);
         } else {
-            self.cache.recency.get_or_insert_with(Recency::new);
+            self.cache.recency.get_or_insert_with(Recency::new).counts_reads =
+                matches!(policy, EvictionPolicy::VolatileLfu | EvictionPolicy::AllKeysLfu);
         }
     }
 
@@ -123,7 +128,7 @@ impl Node {
 
     /// A read is more recent than the writes that it has seen.
     pub(super) fn recency_time(&self) -> Index {
-        self.machine.applied() + 1
+        self.machine.applied_revision() + 1
     }
 
     /// A client of this node, or a script, uses this key.
@@ -151,6 +156,8 @@ impl Node {
         let cache = &mut self.cache;
         if let Some(recency) = &mut cache.recency {
             recency.fit(self.machine.store().total_keys());
+            let ticks = (DECAY_TIME.div_duration_f64(self.config.tick) as u64).clamp(1, 1 << 32);
+            recency.decay(self.now_ticks % ticks, ticks);
         }
         let repeats_settings = cache.settings != CacheSettings::default()
             && self.now_ticks.is_multiple_of(SETTINGS_TICKS);

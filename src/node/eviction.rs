@@ -1,8 +1,8 @@
 //! A cache beside other data. Near the limit of the store, the leader removes keys that `--evictable`
 //! or `maxmemory-policy` marks. It does so through the log, so all nodes have the same keys.
 //!
-//! The leader takes the least recently used keys of a random sample. The store knows when a key was
-//! written, and the members report which keys are read (`cache.rs`).
+//! The leader takes the least recently or frequently used keys of a random sample. The store knows when
+//! a key was written, and the members report which keys are read (`cache.rs`).
 //!
 //! An eviction takes effect only when it is committed. So it begins below the limit, and counts both the
 //! writes and the evictions that are proposed.
@@ -59,23 +59,30 @@ impl Evictions {
 }
 
 /// The keys with the lowest worth in a sample are evicted.
-fn worth(candidate: &Candidate, policy: EvictionPolicy, recency: &Recency, now: Index) -> u64 {
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Worth {
+    frequency: u8,
+    /// Decides among keys of the same frequency.
+    rank: u64,
+}
+
+fn worth(candidate: &Candidate, policy: EvictionPolicy, recency: &Recency, now: Index) -> Worth {
     use EvictionPolicy::*;
     let hash = key_hash(candidate.db, &candidate.key);
-    match policy {
+    let rank = match policy {
         VolatileTtl => candidate.expires_at,
         VolatileRandom | AllKeysRandom => fastrand::Rng::with_seed(hash ^ now).u64(..),
-        // No node counts how often a key is read, so recency stands in for frequency.
         VolatileLru | VolatileLfu | AllKeysLru | AllKeysLfu | NoEviction => {
             candidate.modified.max(recency.last_read(hash, now))
         }
-    }
+    };
+    Worth { frequency: if recency.counts_reads { recency.frequency(hash) } else { 0 }, rank }
 }
 
 /// Chooses keys that take about `wanted_bytes` and are not `chosen` yet, as far as one turn allows.
 fn choose(
     candidates: &Candidates<'_>,
-    worth: impl Fn(&Candidate) -> u64,
+    worth: impl Fn(&Candidate) -> Worth,
     chosen: &mut BTreeSet<(Db, Key)>,
     mut wanted_bytes: usize,
     seed: u64,
@@ -238,5 +245,21 @@ mod tests {
         assert_eq!(turn(Some(160), true, 1690), (Some(160), Some(1700)), "it does not creep up");
         assert_eq!(turn(Some(160), true, 800), (Some(160), Some(850)));
         assert_eq!(turn(Some(160), false, 800), (Some(160), Some(160)));
+    }
+
+    #[test]
+    fn a_lowered_maxmemory_refuses_no_write_until_eviction_has_reached_it() {
+        let mut capacity = Capacity::default();
+        capacity.follow_eviction(true, 1600);
+        capacity.limit_store(Some(800));
+        assert_eq!(capacity.store_bytes_max(), Some(1700));
+        let limits = [1690, 960, 700, 790].map(|store_bytes| {
+            capacity.follow_eviction(true, store_bytes);
+            capacity.store_bytes_max()
+        });
+        assert_eq!(limits, [1700, 1020, 800, 800].map(Some));
+        capacity.limit_store(Some(100));
+        capacity.follow_eviction(false, 790);
+        assert_eq!(capacity.store_bytes_max(), Some(100), "nothing is left to evict");
     }
 }

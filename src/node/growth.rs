@@ -76,6 +76,8 @@ pub(super) struct Capacity {
     store_bytes_max: Option<usize>,
     /// While there are keys to evict: how far eviction has followed the measured limit down.
     reached_bytes: Option<usize>,
+    /// The same for the configured limit, from its change until eviction has reached it.
+    draining_bytes: Option<usize>,
     /// A lower limit than the usual one, for a node with little memory.
     log_in_memory_bytes: Option<usize>,
     /// `None`: nobody measures it, as in a simulation.
@@ -93,6 +95,7 @@ impl Capacity {
 
     pub fn limit_store(&mut self, bytes_max: Option<usize>) {
         self.store_bytes_max = bytes_max.map(|bytes| bytes.min(super::memory::STORE_BYTES_MAX));
+        self.draining_bytes = self.draining_bytes.or(self.reached_bytes);
     }
 
     pub fn own_store_bytes_max(&self) -> Option<usize> {
@@ -106,11 +109,12 @@ impl Capacity {
     /// The size that the store may have now: its configured limit, or less if memory is short.
     #[inline]
     pub fn store_bytes_max(&self) -> Option<usize> {
-        let widened = |measured: usize| match self.reached_bytes.map(|it| it.max(measured)) {
-            Some(bytes) => bytes + bytes / EVICTION_EXCESS_PART,
-            None => measured,
-        };
-        lower(self.configured_bytes_max(), self.measured_bytes_max().map(widened))
+        let with_excess = |bytes: usize| bytes + bytes / EVICTION_EXCESS_PART;
+        let measured = self.measured_bytes_max().map(|measured| {
+            self.reached_bytes.map_or(measured, |reached| with_excess(reached.max(measured)))
+        });
+        let draining = self.draining_bytes.map_or(0, with_excess);
+        lower(self.configured_bytes_max().map(|configured| configured.max(draining)), measured)
     }
 
     #[inline]
@@ -137,6 +141,9 @@ impl Capacity {
             _ => store_bytes,
         };
         self.reached_bytes = has_cache.then_some(reached);
+        let is_beyond = has_cache && self.eviction_mark().is_some_and(|mark| store_bytes > mark);
+        self.draining_bytes =
+            self.draining_bytes.filter(|_| is_beyond).map(|it| it.min(store_bytes));
     }
 
     /// The flag that has set this limit of the store.
