@@ -194,12 +194,12 @@ impl Figures {
 pub(super) fn size(machine: &Machine) -> usize {
     const HEAD_BYTES: usize = 200;
     const DATABASE_BYTES: usize = 17;
-    const INTAKE_BYTES: usize = 17 + KEY_BYTES + PACKED_LENGTHS_BYTES;
+    const INTAKE_BYTES: usize = 17 + KEY_BYTES + 128 * ELEMENT_BYTES;
     const MEMBER_BYTES: usize = 17;
     const SESSION_BYTES: usize = 64 + SESSION_VALUE_BYTES_MAX;
     const KEY_BYTES: usize = 40;
-    /// The lengths of the elements of a small collection take more space here than in memory.
-    const PACKED_LENGTHS_BYTES: usize = 128;
+    /// The lengths of an element take so much more here than a small collection counts for them.
+    const ELEMENT_BYTES: usize = 6;
     const NEGATIVE_ID_BYTES: usize = 8;
     let (store, membership) = (machine.store(), machine.membership());
     let members = membership.members.values();
@@ -217,8 +217,8 @@ pub(super) fn size(machine: &Machine) -> usize {
         + store.total_keys()
             * (KEY_BYTES + usize::from(store.leases().has_negative_ids()) * NEGATIVE_ID_BYTES)
         + store.total_bytes()
-        + store.databases().map(|(_, it)| it.collections().len()).sum::<usize>()
-            * PACKED_LENGTHS_BYTES
+        + store.databases().map(|(_, it)| it.collections().totals().elements).sum::<usize>()
+            * ELEMENT_BYTES
 }
 
 /// Rebuilds a state machine from the pieces of a snapshot.

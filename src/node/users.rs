@@ -26,7 +26,8 @@ impl Node {
     /// to lead. Entries that a new leader has replaced do not count.
     #[inline]
     pub(super) fn knows_users(&self) -> bool {
-        self.machine.applied() >= self.users_known_at.min(self.raft.log().last().index)
+        let applied = self.machine.applied();
+        applied >= self.users_known_at || applied >= self.raft.log().last().index
     }
 
     /// Whether this node may have had users before its start that it has not applied again.

@@ -385,6 +385,8 @@ impl<'a> Keys<'a> {
             let record = store.record(&seen.key);
             let (latest, bytes) = match record {
                 None => (0, 0),
+                // A rope shares its blocks with the value before the script.
+                Some(it) if it.is_rope() => (it.modified(), added(it.value_bytes())),
                 Some(it) if it.key_type() == Type::String => (it.modified(), it.value_bytes()),
                 Some(it) => (it.modified(), added(it.value_bytes())),
             };

@@ -59,7 +59,7 @@ pub(crate) struct Effects {
     pub written: Vec<Written>,
     pub steps: StepBuffer,
     pub published: Vec<Published>,
-    /// About what their commands have allocated in collections, in bytes.
+    /// About what their commands have allocated in values and collections, in bytes.
     pub built_bytes: usize,
     /// By how much their entry makes the store larger; 0 if it frees as much as it adds.
     pub growth_bytes: usize,
@@ -157,7 +157,7 @@ impl<'a> Scratch<'a> {
             written,
             steps: self.steps,
             published: self.published,
-            built_bytes: self.used.built,
+            built_bytes: self.used.built + self.used.written + self.used.copied,
             growth_bytes,
             is_predictable,
             has_searched,

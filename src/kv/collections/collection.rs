@@ -152,6 +152,11 @@ impl Collection {
         (leaves + 1) * NODE_BYTES
     }
 
+    #[inline]
+    pub fn len_of_packed(bytes: &[u8]) -> usize {
+        packed::totals(bytes).len
+    }
+
     /// [`Collection::memory_bytes`] of a packed collection.
     #[inline]
     pub fn memory_bytes_of_packed(bytes: &[u8]) -> usize {
@@ -446,6 +451,7 @@ impl Large {
             removes,
             new,
             is_at_queue_end,
+            has_keys: !is_list,
             names: &self.names,
             removed: None,
             copied_nodes: 0,

@@ -32,6 +32,11 @@ const ELEMENT_BYTES: usize = 48;
 /// See [`Context::keep_operand`]. Part of the log's format from level 9 on.
 const UNCOUNTED_OPERANDS: usize = 256;
 
+/// A removal copies the rest of a collection instead, if that is at most this part of it, and has at
+/// most so many bytes. A transaction keeps both until its end. Part of the log's format from level 9 on.
+const COPIED_REST_PART: usize = 32;
+const COPIED_REST_BYTES_MAX: usize = 1024 * 1024;
+
 /// The command has written its reply.
 pub(super) struct Replied;
 
@@ -565,6 +570,9 @@ impl Edit<'_> {
         if ranks.len() == self.len() && !self.is_empty() {
             return self.clear();
         }
+        if self.keep_only(&[0..ranks.start, ranks.end..self.len()]).await {
+            return;
+        }
         // A list changes fastest at its ends (`collections/order.rs`).
         let is_front = ranks.start == 0 && self.key_type() == Type::List;
         for rank in ranks.rev().map(|rank| if is_front { 0 } else { rank }) {
@@ -572,6 +580,27 @@ impl Edit<'_> {
             self.remove_at(rank);
             self.context.step(bytes).await;
         }
+    }
+
+    /// Replaces the collection by a copy of the elements with these ranks, if they are few. The others
+    /// are then freed by whole leaves. Returns whether it has done so.
+    pub async fn keep_only(&mut self, kept: &[Range<usize>]) -> bool {
+        let count: usize = kept.iter().map(Range::len).sum();
+        if self.context.agreed_level < LEVEL_9 || COPIED_REST_PART * count >= self.len() {
+            return false;
+        }
+        let bytes_max = COPIED_REST_BYTES_MAX.min(self.tree_bytes() / COPIED_REST_PART);
+        let (mut rest, mut bytes) = (self.context.begin_collection(self.layout()), 0);
+        for (key, value) in kept.iter().flat_map(|ranks| self.iter(ranks.clone())) {
+            bytes += ELEMENT_BYTES + key.len() + value.len();
+            if bytes > bytes_max {
+                return false;
+            }
+            rest.push(&key, &value);
+            self.context.step(key.len() + value.len()).await;
+        }
+        std::mem::swap(&mut **self, &mut *rest);
+        true
     }
 
     pub fn clear(&mut self) {

@@ -71,3 +71,9 @@ pub(super) fn sample(command: &Invocation<'_>, _: usize) -> Option<usize> {
     let count = command.arguments().nth(1).map_or(Some(1), parse_integer)?;
     usize::try_from(count.unsigned_abs()).ok()
 }
+
+/// The count of `XPENDING` follows its range. Without a range, the reply is a summary.
+pub(super) fn pending(command: &Invocation<'_>, _: usize) -> Option<usize> {
+    let has_idle = command.arguments().nth(2).is_some_and(|it| it.eq_ignore_ascii_case(b"idle"));
+    command.arguments().nth(if has_idle { 6 } else { 4 }).map_or(Some(PAGE_ELEMENTS), positive)
+}

@@ -202,27 +202,38 @@ impl ReadOp {
 impl Invocation<'_> {
     /// An estimate of the length of its reply, in bytes, so that a client's pipeline pauses in time.
     pub(in crate::kv) fn reply_bytes(&self, store: Option<&Store>, limits: &Limits) -> usize {
-        let Some((key, arguments)) = self.first_argument() else { return 0 };
+        let Some((mut key, arguments)) = self.first_argument() else { return 0 };
         let numbers_bytes = arguments * ELEMENT_REPLY_BYTES;
+        let extent = |length| self.row.extent.and_then(|extent| extent(self, length));
         if self.row.signature.has(Flag::ShortReply) {
             return numbers_bytes;
         }
-        let extent = |length| self.row.extent.and_then(|extent| extent(self, length));
-        let Some(slot) = store.and_then(|store| store.collection(key)) else {
-            let of_string = store.and_then(|store| store.value_bytes(key)).unwrap_or(0);
+        if self.row.signature.name == "sinter" {
+            let bytes_of = |key: &&[u8]| store?.record(key).map(|it| it.value_bytes());
+            key = self.arguments().min_by_key(bytes_of).unwrap_or(key);
+        }
+        let record = store.and_then(|store| store.record(key));
+        let Some(record) = record.filter(|it| it.key_type() != Type::String) else {
+            let of_string = record.map_or(0, |it| it.value_bytes());
             let bytes =
                 extent(of_string).unwrap_or(arguments * of_string).saturating_add(numbers_bytes);
             return bytes.min(limits.answer_bytes_max());
         };
-        let all = slot.collection.memory_bytes();
-        let mean = all / slot.collection.len().max(1) + ELEMENT_REPLY_BYTES;
-        let bytes = if !self.is_slow || self.grows {
-            mean * arguments
+        let (collection, all) = (record.collection(), record.value_bytes());
+        let mean = all / collection.len().max(1) + ELEMENT_REPLY_BYTES;
+        let bytes = if mean > SMALL_COLLECTION_BYTES
+            && matches!(self.row.signature.name, "hget" | "hmget")
+        {
+            // A hash may have one long field beside short ones.
+            let values = self.arguments().skip(1).filter_map(|field| record.field(field));
+            values.map(<[u8]>::len).sum::<usize>() + numbers_bytes
         } else if all > SMALL_COLLECTION_BYTES
-            && let length = slot.collection.cardinality()
+            && let length = collection.cardinality()
             && let Some(count) = extent(length)
         {
             (all / length.max(1) + ELEMENT_REPLY_BYTES).saturating_mul(count).max(numbers_bytes)
+        } else if !self.is_slow || self.grows {
+            mean * arguments
         } else {
             all
         };

@@ -77,17 +77,11 @@ impl Store {
         let Some(tree) = record.shared_collection().filter(|it| it.key_type() == key_type) else {
             return Some(Stored::of(record));
         };
-        let (collection, stay) = (Collection::new(tree.layout()), record.stay());
-        let empty = Slot {
-            key: key.into(),
-            collection,
-            modified: record.modified(),
-            expires_at: stay.number(),
-        };
-        // Unpacked, the stand-in fits into the same slot.
-        let data =
-            KeyRecord::of_slot(empty, false, |record| self.collections.put_at(lookup, &record))?;
-        Some(Stored { data, stay })
+        let (empty, stay) = (Collection::new(tree.layout()), record.stay());
+        Some(Stored {
+            data: self.collections.exchange(lookup, key, Data::Collection(empty))?,
+            stay,
+        })
     }
 
     /// Exchanges the collection of a key. That does not count as a change.
@@ -128,7 +122,7 @@ impl Store {
         let slot =
             Slot { key: key.into(), collection, modified: at, expires_at: stay.expires_at() };
         self.garbage
-            .add(KeyRecord::of_slot(slot, true, |record| self.collections.put_at(lookup, &record)));
+            .add(KeyRecord::of_slot(slot, |record| self.collections.put_at(lookup, &record)));
         self.note_changed_collection(key);
     }
 

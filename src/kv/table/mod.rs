@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Each record is in `hashes` and in `order`, and in `due` if it expires. All writes pass
-//! [`Table::put_at`] or [`Table::remove_at`], which keep the old record for readers and for a rollback.
+//! [`Table::before_write`], which keeps the old record for readers and for a rollback.
 
 mod copies;
 mod garbage;
@@ -93,6 +93,8 @@ pub(super) struct Totals {
     pub bytes: usize,
     pub stored_bytes: usize,
     pub rope_bytes: usize,
+    /// The elements of all collections.
+    pub elements: usize,
     /// How many keys expire, and the sum of their times.
     pub expiring: usize,
     pub expiry_sum: u128,
@@ -111,7 +113,8 @@ impl Totals {
         }
         change(&mut self.bytes, record.key.len() + record.value_bytes());
         change(&mut self.stored_bytes, record.stored_bytes());
-        if record.shared_value().is_ok_and(|value| value.is_rope()) {
+        change(&mut self.elements, record.elements());
+        if record.is_rope() {
             change(&mut self.rope_bytes, record.value_bytes());
         }
         if let at_ms @ 1.. = u128::from(record.stay().expires_at()) {
@@ -415,6 +418,15 @@ impl Table {
         shared
     }
 
+    /// Replaces only what the record shares, and so keeps its place in every index.
+    pub(super) fn exchange(&mut self, lookup: Lookup, key: &[u8], data: Data) -> Option<Data> {
+        let place = lookup.place?;
+        self.before_write(lookup, key, None);
+        let old = std::mem::replace(self.segments.shared_mut(place), data);
+        self.totals.count::<true>(&self.segments.get(place), lookup.key_hash);
+        Some(old)
+    }
+
     pub(super) fn remove_at(&mut self, lookup: Lookup, key: &[u8]) -> Option<Data> {
         let place = lookup.place?;
         let before = self.before_write(lookup, key, None);
@@ -443,7 +455,7 @@ impl Table {
     }
 
     pub(super) fn put_slot(&mut self, slot: Slot) -> Option<Data> {
-        KeyRecord::of_slot(slot, true, |record| self.put(record))
+        KeyRecord::of_slot(slot, |record| self.put(record))
     }
 
     /// Moves a value out of its record before a transaction deletes the key, so that the old record and

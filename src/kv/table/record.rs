@@ -153,16 +153,12 @@ impl KeyRecord<'_> {
         then(numbers.record(key, &body, Some(&Data::String(item.value))))
     }
 
-    pub(in crate::kv) fn of_slot<T>(
-        slot: Slot,
-        may_pack: bool,
-        then: impl FnOnce(KeyRecord<'_>) -> T,
-    ) -> T {
+    pub(in crate::kv) fn of_slot<T>(slot: Slot, then: impl FnOnce(KeyRecord<'_>) -> T) -> T {
         let Slot { key, collection, modified, expires_at } = slot;
         let meta = Meta::new(modified, Stay::from_number(expires_at));
         let mut numbers = Numbers::new(meta, collection.first_due().map(|(at_ms, _)| at_ms));
         numbers.flags |= COLLECTION;
-        if may_pack && let Some(packed) = collection.packed() {
+        if let Some(packed) = collection.packed() {
             return then(numbers.record(&key, packed, None));
         }
         then(numbers.record(&key, &[], Some(&Data::Collection(collection))))
@@ -307,6 +303,16 @@ impl<'a> KeyRecord<'a> {
         }
     }
 
+    /// The [`Collection::len`] of a collection; 0 for a string.
+    #[inline(always)]
+    pub(super) fn elements(&self) -> usize {
+        match self.shared {
+            _ if !self.is_collection() => 0,
+            Some(Data::Collection(collection)) => collection.len(),
+            _ => Collection::len_of_packed(self.body),
+        }
+    }
+
     /// What the key counts in the size of the store.
     #[inline(always)]
     pub fn stored_bytes(&self) -> usize {
@@ -321,6 +327,11 @@ impl<'a> KeyRecord<'a> {
     #[inline(always)]
     pub(in crate::kv) fn shared_value(&self) -> Result<&'a Value, &'a [u8]> {
         if let Some(Data::String(value)) = self.shared { Ok(value) } else { Err(self.body) }
+    }
+
+    #[inline(always)]
+    pub fn is_rope(&self) -> bool {
+        self.shared_value().is_ok_and(Value::is_rope)
     }
 
     /// Of a string. A short value is copied.

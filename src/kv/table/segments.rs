@@ -90,6 +90,13 @@ impl Segments {
         record.shared.map(|data| std::mem::replace(&mut segment.shared[slot], data.clone()))
     }
 
+    /// The record must share a value.
+    #[inline]
+    pub fn shared_mut(&mut self, place: Place) -> &mut Data {
+        let (number, slot) = split(place);
+        &mut self.all[number].shared[slot]
+    }
+
     pub fn add(&mut self, record: &KeyRecord<'_>) -> Place {
         let (class, slot_bytes) = class_of(record);
         let slots_max = (SEGMENT_BYTES / slot_bytes).clamp(1, 1 << SLOT_BITS);

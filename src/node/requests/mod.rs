@@ -122,7 +122,19 @@ impl Node {
         routing: Routing,
     ) -> usize {
         let checked = self.check(&request);
+        if let (Ok(checked), Request::Write { command }) = (&checked, &request)
+            && Command::may_be_heavy(command)
+        {
+            self.checked_work = self.checked_work.wrapping_add(checked.needs.work);
+        }
         self.take_in(origin, request, routing, checked)
+    }
+
+    /// The work of the writes that this node has accepted as the leader, and that may cost more than
+    /// their bytes tell. The sum wraps around.
+    #[inline]
+    pub(crate) fn checked_work(&self) -> u64 {
+        self.checked_work
     }
 
     fn take_in(

@@ -124,7 +124,9 @@ impl Requests {
         routing: Routing,
     ) -> usize {
         let request_bytes = node::request_bytes(&request);
-        self.work += heavy_work(&request, node);
+        // A leader finds that out when it checks the request, which saves decoding it here.
+        let work = if node.raft().is_leader() { 0 } else { work_of(&request, node) };
+        let checked_work = node.checked_work();
         let is_write = request.is_write();
         if node.is_eviction_on() && !is_write {
             touch_keys(node, recipient.reply, &request);
@@ -136,6 +138,8 @@ impl Requests {
                 true => self.defer(node, ticket as Ticket, login.clone(), request, routing),
                 false => node.request(ticket as Ticket, request, routing),
             };
+        let work = work + node.checked_work().wrapping_sub(checked_work);
+        self.work += if work > HEAVY_WORK { work } else { 0 };
         self.asked[ticket].answer_bytes = answer_bytes;
         self.awaited_bytes += answer_bytes;
         self.in_flight.set(self.in_flight.get() + request_bytes + answer_bytes);
@@ -186,16 +190,15 @@ fn touch_keys(node: &mut Node, reply: ReplyTo, read: &Request) {
     }
 }
 
-/// The work of a write, if it is much more than its bytes tell. It depends on the present state of
-/// this node.
-fn heavy_work(request: &Request, node: &Node) -> u64 {
+/// The work of a write that may cost more than its bytes tell. It depends on the present state of this
+/// node.
+fn work_of(request: &Request, node: &Node) -> u64 {
     let Request::Write { command } = request else { return 0 };
     if !Command::may_be_heavy(command) {
         return 0;
     }
     let Ok(command) = Command::decode(command) else { return 0 };
-    let work = command.needs(node.machine().store()).work;
-    if work > HEAVY_WORK { work } else { 0 }
+    command.needs(node.machine().store()).work
 }
 
 impl Context<'_> {

@@ -23,18 +23,22 @@ pub const SET_ROWS: &[Row] = &[
     command("sintercard", at_least(2), "readonly @read @set @slow", &[counted(0, Read)],
         run!(of_sets, Operation::Intersection, Output::Count))
         .reads(LEVEL_7)
+        .returns(extent::nothing)
         .doc("SINTERCARD numkeys key [key ...] [LIMIT n]", "the size of the intersection"),
     command("sunionstore", at_least(2), "write denyoom @write @set @slow",
         &[key(0, Write), keys_from(1, Read)], run!(of_sets, Operation::Union, Output::Stored))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("SUNIONSTORE destination key [key ...]", "store the union"),
     command("sinterstore", at_least(2), "write denyoom @write @set @slow",
         &[key(0, Write), keys_from(1, Read)], run!(of_sets, Operation::Intersection, Output::Stored))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("SINTERSTORE destination key [key ...]", "store the intersection"),
     command("sdiffstore", at_least(2), "write denyoom @write @set @slow",
         &[key(0, Write), keys_from(1, Read)], run!(of_sets, Operation::Difference, Output::Stored))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("SDIFFSTORE destination key [key ...]", "store the difference"),
 ];
 
@@ -57,21 +61,25 @@ pub const SORTED_SET_ROWS: &[Row] = &[
     command("zintercard", at_least(2), "readonly @read @sortedset @slow", &[counted(0, Read)],
         run!(of_sorted_sets, Operation::Intersection, Output::Count))
         .reads(LEVEL_7)
+        .returns(extent::nothing)
         .doc("ZINTERCARD numkeys key [key ...] [LIMIT n]", "the size of the intersection"),
     command("zunionstore", at_least(3), "write denyoom @write @sortedset @slow",
         &[key(0, Write), counted(1, Read)], run!(of_sorted_sets, Operation::Union, Output::Stored))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS n ...] [AGGREGATE SUM|MIN|MAX]",
             "store the union"),
     command("zinterstore", at_least(3), "write denyoom @write @sortedset @slow",
         &[key(0, Write), counted(1, Read)],
         run!(of_sorted_sets, Operation::Intersection, Output::Stored))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("ZINTERSTORE destination numkeys key [key ...] [WEIGHTS n ...] [AGGREGATE SUM|MIN|MAX]",
             "store the intersection"),
     command("zdiffstore", at_least(3), "write denyoom @write @sortedset @slow",
         &[key(0, Write), counted(1, Read)], run!(of_sorted_sets, Operation::Difference, Output::Stored))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("ZDIFFSTORE destination numkeys key [key ...]", "store the difference"),
 ];
 

@@ -10,9 +10,11 @@ use crate::kv::parse_integer;
 pub const ROWS: &[Row] = &[
     command("xack", at_least(3), "write fast @write @stream @fast", &[key(0, Write)], run!(xack))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("XACK key group id [id ...]", "acknowledge entries: how many were pending"),
     command("xpending", at_least(2), "readonly @read @stream @slow", &[key(0, Read)], run!(xpending))
         .reads(LEVEL_7)
+        .returns(extent::pending)
         .doc("XPENDING key group [[IDLE ms] first last count [consumer]]",
             "the entries that are not acknowledged"),
     command("xclaim", at_least(5), "write fast @write @stream @fast", &[key(0, ReadWrite)], run!(xclaim))

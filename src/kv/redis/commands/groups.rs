@@ -9,20 +9,25 @@ pub const ROWS: &[Row] = &[
     command("xgroup|create", at_least(3), "write denyoom @write @stream @slow", &[key(0, Write)],
         run!(create))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD n]", "make a group"),
     command("xgroup|setid", at_least(3), "write @write @stream @slow", &[key(0, Write)], run!(set_id))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("XGROUP SETID key group id|$ [ENTRIESREAD n]", "set where a group goes on"),
     command("xgroup|destroy", exactly(2), "write @write @stream @slow", &[key(0, Write)], run!(destroy))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("XGROUP DESTROY key group", "remove a group"),
     command("xgroup|createconsumer", exactly(3), "write denyoom @write @stream @slow", &[key(0, Write)],
         run!(create_consumer))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("XGROUP CREATECONSUMER key group consumer", "make a consumer"),
     command("xgroup|delconsumer", exactly(3), "write @write @stream @slow", &[key(0, Write)],
         run!(delete_consumer))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("XGROUP DELCONSUMER key group consumer", "remove a consumer and its pending entries"),
 ];
 

@@ -12,28 +12,33 @@ pub const ROWS: &[Row] = &[
         run!(expire, TimeForm::SECONDS))
         .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never,
             NewExpiry::NotBefore(|it, now_ms| TimeForm::SECONDS.of_second(it, now_ms)))
+        .returns(extent::nothing)
         .doc("HEXPIRE key seconds [NX|XX|GT|LT] FIELDS n field [field ...]",
             "let fields expire after some time"),
     command("hpexpire", at_least(5), "write fast @write @hash @fast", &[key(0, Write)],
         run!(expire, TimeForm::MILLISECONDS))
         .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never,
             NewExpiry::NotBefore(|it, now_ms| TimeForm::MILLISECONDS.of_second(it, now_ms)))
+        .returns(extent::nothing)
         .doc("HPEXPIRE key milliseconds [NX|XX|GT|LT] FIELDS n field [field ...]",
             "the same in milliseconds"),
     command("hexpireat", at_least(5), "write fast @write @hash @fast", &[key(0, Write)],
         run!(expire, TimeForm::UNIX_SECONDS))
         .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never,
             NewExpiry::NotBefore(|it, now_ms| TimeForm::UNIX_SECONDS.of_second(it, now_ms)))
+        .returns(extent::nothing)
         .doc("HEXPIREAT key unix-seconds [NX|XX|GT|LT] FIELDS n field [field ...]",
             "let fields expire at a time"),
     command("hpexpireat", at_least(5), "write fast @write @hash @fast", &[key(0, Write)],
         run!(expire, TimeForm::UNIX_MILLISECONDS))
         .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never,
             NewExpiry::NotBefore(|it, now_ms| TimeForm::UNIX_MILLISECONDS.of_second(it, now_ms)))
+        .returns(extent::nothing)
         .doc("HPEXPIREAT key unix-milliseconds [NX|XX|GT|LT] FIELDS n field [field ...]",
             "the same in milliseconds"),
     command("hpersist", at_least(4), "write fast @write @hash @fast", &[key(0, Write)], run!(persist))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("HPERSIST key FIELDS n field [field ...]", "remove the expiry times of fields"),
     command("hgetex", at_least(4), "write fast @write @hash @fast", &[key(0, ReadWrite)], run!(hgetex))
         .writes(LEVEL_8, Growth::None, Undo::Always, NewExpiry::NotBefore(TimeForm::earliest_option))
@@ -42,6 +47,7 @@ pub const ROWS: &[Row] = &[
     command("hsetex", at_least(5), "write denyoom fast @write @hash @fast", &[key(0, Write)],
         run!(hsetex))
         .writes(LEVEL_8, Growth::Request, Undo::Never, NewExpiry::NotBefore(TimeForm::earliest_option))
+        .returns(extent::nothing)
         .doc("HSETEX key [NX|XX] [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value \
               [field value ...]",
             "store fields with an expiry time: 1 if so, else 0")
@@ -52,18 +58,22 @@ pub const ROWS: &[Row] = &[
     command("httl", at_least(4), "readonly fast @read @hash @fast", &[key(0, Read)],
         run!(ttl, TimeForm::SECONDS))
         .reads(LEVEL_7)
+        .returns(extent::nothing)
         .doc("HTTL key FIELDS n field [field ...]", "the seconds until fields expire"),
     command("hpttl", at_least(4), "readonly fast @read @hash @fast", &[key(0, Read)],
         run!(ttl, TimeForm::MILLISECONDS))
         .reads(LEVEL_7)
+        .returns(extent::nothing)
         .doc("HPTTL key FIELDS n field [field ...]", "the same in milliseconds"),
     command("hexpiretime", at_least(4), "readonly fast @read @hash @fast", &[key(0, Read)],
         run!(ttl, TimeForm::UNIX_SECONDS))
         .reads(LEVEL_7)
+        .returns(extent::nothing)
         .doc("HEXPIRETIME key FIELDS n field [field ...]", "the times at which fields expire"),
     command("hpexpiretime", at_least(4), "readonly fast @read @hash @fast", &[key(0, Read)],
         run!(ttl, TimeForm::UNIX_MILLISECONDS))
         .reads(LEVEL_7)
+        .returns(extent::nothing)
         .doc("HPEXPIRETIME key FIELDS n field [field ...]", "the same in milliseconds"),
 ];
 

@@ -9,13 +9,16 @@ use rustc_apfloat::Float;
 pub const ROWS: &[Row] = &[
     command("hset", at_least(3), "write denyoom fast @write @hash @fast", &[key(0, Write)], run!(hset))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("HSET key field value [field value ...]", "store fields: how many are new"),
     command("hmset", at_least(3), "write denyoom fast @write @hash @fast", &[key(0, Write)], run!(hset))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("HMSET key field value [field value ...]", "the same, with the reply OK"),
     command("hsetnx", exactly(3), "write denyoom fast @write @hash @fast", &[key(0, Write)],
         run!(hsetnx))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("HSETNX key field value", "store a field if it does not exist: 1 if so, else 0"),
     command("hget", exactly(2), "readonly fast one_value @read @hash @fast", &[key(0, Read)], run!(hget))
         .reads(LEVEL_7)
@@ -26,6 +29,7 @@ pub const ROWS: &[Row] = &[
     command("hdel", at_least(2), "write fast @write @hash @fast", &[key(0, Write)],
         run!(remove, Type::Hash))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("HDEL key field [field ...]", "remove fields: how many there were"),
     command("hlen", exactly(1), "readonly fast short_reply @read @hash @fast", &[key(0, Metadata)],
         run!(keys::cardinality, Type::Hash))
@@ -33,6 +37,7 @@ pub const ROWS: &[Row] = &[
         .doc("HLEN key", "how many fields there are"),
     command("hstrlen", exactly(2), "readonly fast @read @hash @fast", &[key(0, Metadata)], run!(hstrlen))
         .reads(LEVEL_7)
+        .returns(extent::nothing)
         .doc("HSTRLEN key field", "the length of a field's value"),
     command("hexists", exactly(2), "readonly fast short_reply @read @hash @fast", &[key(0, Metadata)],
         run!(exists, Type::Hash))
@@ -50,10 +55,12 @@ pub const ROWS: &[Row] = &[
     command("hincrby", exactly(3), "write denyoom fast @write @hash @fast", &[key(0, ReadWrite)],
         run!(hincrby))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("HINCRBY key field n", "add n to a field, the result"),
     command("hincrbyfloat", exactly(3), "write denyoom fast @write @hash @fast", &[key(0, ReadWrite)],
         run!(hincrbyfloat))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("HINCRBYFLOAT key field n", "add a number with a fraction, the result"),
     command("hrandfield", at_least(1), "readonly @read @hash @slow", &[key(0, Read)],
         run!(random::members, Type::Hash))

@@ -9,18 +9,22 @@ pub const ROWS: &[Row] = &[
     command("lpush", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
         run!(push, End::Front, false))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("LPUSH key element [element ...]", "add at the head: the new length"),
     command("rpush", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
         run!(push, End::Back, false))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("RPUSH key element [element ...]", "add at the tail: the new length"),
     command("lpushx", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
         run!(push, End::Front, true))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("LPUSHX key element [element ...]", "add at the head if the list exists"),
     command("rpushx", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
         run!(push, End::Back, true))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("RPUSHX key element [element ...]", "add at the tail if the list exists"),
     command("llen", exactly(1), "readonly fast short_reply @read @list @fast", &[key(0, Metadata)],
         run!(keys::cardinality, Type::List))
@@ -40,15 +44,19 @@ pub const ROWS: &[Row] = &[
         .doc("LPOS key element [RANK n] [COUNT n] [MAXLEN n]", "where an element is"),
     command("lset", exactly(3), "write denyoom @write @list @slow", &[key(0, Write)], run!(lset))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("LSET key index element", "replace one element"),
     command("linsert", exactly(4), "write denyoom @write @list @slow", &[key(0, Write)], run!(linsert))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("LINSERT key BEFORE|AFTER pivot element", "add beside another element"),
     command("lrem", exactly(3), "write @write @list @slow", &[key(0, Write)], run!(lrem))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("LREM key count element", "remove equal elements: how many"),
     command("ltrim", exactly(3), "write @write @list @slow", &[key(0, Write)], run!(ltrim))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("LTRIM key first last", "keep only a range"),
 ];
 
@@ -117,8 +125,10 @@ pub async fn ltrim(cx: &Context, mut args: Args<'_>) -> Done {
     let (first, last) = (integer(first)?, integer(last)?);
     let mut list = cx.edit(key, Type::List).await?;
     let (len, kept) = (list.len(), ranks(first, last, list.len()));
-    list.remove_ranks(kept.end..len).await;
-    list.remove_ranks(0..kept.start).await;
+    if !list.keep_only(std::slice::from_ref(&kept)).await {
+        list.remove_ranks(kept.end..len).await;
+        list.remove_ranks(0..kept.start).await;
+    }
     list.note_if(len > 0, "ltrim");
     Ok(cx.ok())
 }

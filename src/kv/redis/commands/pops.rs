@@ -30,11 +30,13 @@ pub const LIST_ROWS: &[Row] = &[
         &[keys_from(0, ReadWrite).except_last(1)], run!(blocking, Type::List, End::Front))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .waits(|args| waiting::one_of_keys(Source::List, args))
+        .returns(extent::per_argument)
         .doc("BLPOP key [key ...] timeout", "take from the head, or wait"),
     command("brpop", at_least(2), "write blocking @write @list @slow @blocking",
         &[keys_from(0, ReadWrite).except_last(1)], run!(blocking, Type::List, End::Back))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .waits(|args| waiting::one_of_keys(Source::List, args))
+        .returns(extent::per_argument)
         .doc("BRPOP key [key ...] timeout", "take from the tail, or wait"),
     command("blmpop", at_least(4), "write blocking @write @list @slow @blocking",
         &[counted(1, ReadWrite)], run!(several, Type::List, true))

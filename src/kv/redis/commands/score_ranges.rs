@@ -9,10 +9,12 @@ pub const ROWS: &[Row] = &[
     command("zcount", exactly(3), "readonly fast @read @sortedset @fast", &[key(0, Read)],
         run!(count, By::Score))
         .reads(LEVEL_7)
+        .returns(extent::nothing)
         .doc("ZCOUNT key min max", "how many members have a score in a range"),
     command("zlexcount", exactly(3), "readonly fast @read @sortedset @fast", &[key(0, Read)],
         run!(count, By::Member))
         .reads(LEVEL_7)
+        .returns(extent::nothing)
         .doc("ZLEXCOUNT key min max", "how many members are in a range"),
     command("zrange", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
         run!(range, None, false))
@@ -23,6 +25,7 @@ pub const ROWS: &[Row] = &[
     command("zrangestore", at_least(4), "write denyoom @write @sortedset @slow",
         &[key(0, Write), key(1, Read)], run!(range, None, true))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("ZRANGESTORE destination key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
             "store them"),
     command("zrevrange", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],
@@ -54,14 +57,17 @@ pub const ROWS: &[Row] = &[
     command("zremrangebyrank", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
         run!(remove, By::Rank))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("ZREMRANGEBYRANK key start stop", "remove a range of places"),
     command("zremrangebyscore", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
         run!(remove, By::Score))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("ZREMRANGEBYSCORE key min max", "remove a range of scores"),
     command("zremrangebylex", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
         run!(remove, By::Member))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("ZREMRANGEBYLEX key min max", "remove a range of members"),
 ];
 

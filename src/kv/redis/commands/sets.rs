@@ -8,10 +8,12 @@ use crate::kv::parse_integer;
 pub const ROWS: &[Row] = &[
     command("sadd", at_least(2), "write denyoom fast @write @set @fast", &[key(0, Write)], run!(sadd))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("SADD key member [member ...]", "add members: how many are new"),
     command("srem", at_least(2), "write fast @write @set @fast", &[key(0, Write)],
         run!(hashes::remove, Type::Set))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("SREM key member [member ...]", "remove members: how many there were"),
     command("scard", exactly(1), "readonly fast short_reply @read @set @fast", &[key(0, Metadata)],
         run!(keys::cardinality, Type::Set))
@@ -24,6 +26,7 @@ pub const ROWS: &[Row] = &[
     command("smismember", at_least(2), "readonly fast @read @set @fast", &[key(0, Read)],
         run!(smismember))
         .reads(LEVEL_7)
+        .returns(extent::nothing)
         .doc("SMISMEMBER key member [member ...]", "the same for several"),
     command("smembers", exactly(1), "readonly @read @set @slow", &[key(0, Read)], run!(smembers))
         .reads(LEVEL_7)
@@ -31,6 +34,7 @@ pub const ROWS: &[Row] = &[
     command("smove", exactly(3), "write fast @write @set @fast", &[key(0, ReadWrite), key(1, Write)],
         run!(smove))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("SMOVE source destination member", "move a member between sets"),
     command("spop", at_least(1), "write fast @write @set @fast", &[key(0, ReadWrite)],
         run!(random::spop))

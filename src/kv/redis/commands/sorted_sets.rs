@@ -8,14 +8,17 @@ pub const ROWS: &[Row] = &[
     command("zadd", at_least(3), "write denyoom fast @write @sortedset @fast", &[key(0, Write)],
         run!(zadd, false))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
             "add members, or change their scores"),
     command("zincrby", exactly(3), "write denyoom fast @write @sortedset @fast", &[key(0, ReadWrite)],
         run!(zadd, true))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("ZINCRBY key n member", "add n to a score, the result"),
     command("zrem", at_least(2), "write fast @write @sortedset @fast", &[key(0, Write)], run!(zrem))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("ZREM key member [member ...]", "remove members: how many there were"),
     command("zcard", exactly(1), "readonly fast short_reply @read @sortedset @fast", &[key(0, Metadata)],
         run!(keys::cardinality, Type::SortedSet))
@@ -28,6 +31,7 @@ pub const ROWS: &[Row] = &[
     command("zmscore", at_least(2), "readonly fast @read @sortedset @fast", &[key(0, Read)],
         run!(scores, true))
         .reads(LEVEL_7)
+        .returns(extent::nothing)
         .doc("ZMSCORE key member [member ...]", "the scores of several members"),
     command("zrank", at_least(2), "readonly fast short_reply @read @sortedset @fast", &[key(0, Read)],
         run!(rank, false))

@@ -10,13 +10,16 @@ use crate::kv::collections::{EntryId, Group, PendingList};
 pub const ROWS: &[Row] = &[
     command("xinfo|stream", at_least(1), "readonly @read @stream @slow", &[key(0, Read)], run!(stream))
         .reads(LEVEL_7)
+        .returns(extent::page)
         .doc("XINFO STREAM key [FULL [COUNT n]]", "about a stream"),
     command("xinfo|groups", exactly(1), "readonly @read @stream @slow", &[key(0, Read)], run!(groups))
         .reads(LEVEL_7)
+        .returns(extent::page)
         .doc("XINFO GROUPS key", "about its groups"),
     command("xinfo|consumers", exactly(2), "readonly @read @stream @slow", &[key(0, Read)],
         run!(consumers))
         .reads(LEVEL_7)
+        .returns(extent::page)
         .doc("XINFO CONSUMERS key group", "about the consumers of a group"),
 ];
 

@@ -13,6 +13,7 @@ pub const ROWS: &[Row] = &[
     command("xadd", at_least(4), "write denyoom fast @write @stream @fast", &[key(0, Write)], run!(xadd))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .needs_level_if(LEVEL_8, has_policy)
+        .returns(extent::nothing)
         .doc("XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT n]] \
               *|id field value [field value ...]",
             "add an entry: its id")
@@ -21,16 +22,19 @@ pub const ROWS: &[Row] = &[
     command("xtrim", at_least(3), "write @write @stream @slow", &[key(0, Write)], run!(xtrim))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .needs_level_if(LEVEL_8, has_policy)
+        .returns(extent::nothing)
         .doc("XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT n] [KEEPREF|DELREF|ACKED]",
             "remove the oldest entries: how many")
         .differs("`~` removes whole blocks of up to 100 entries or about 4 KiB. With `DELREF` or \
             `ACKED` it is exact, as in Redis 8.6. The last three options need feature level 8."),
     command("xdel", at_least(2), "write fast @write @stream @fast", &[key(0, Write)], run!(xdel))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("XDEL key id [id ...]", "remove entries: how many there were"),
     command("xsetid", at_least(2), "write denyoom fast @write @stream @fast", &[key(0, Write)],
         run!(xsetid))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("XSETID key id [ENTRIESADDED n] [MAXDELETEDID id]", "set the last id of a stream"),
     command("xlen", exactly(1), "readonly fast short_reply @read @stream @fast", &[key(0, Metadata)],
         run!(keys::cardinality, Type::Stream))

@@ -13,6 +13,7 @@ pub const ROWS: &[Row] = &[
         .doc("MGET key [key ...]", "the values of several keys"),
     command("msetnx", at_least(2), "write denyoom @write @string @slow", &[pairs(Write)], run!(msetnx))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("MSETNX key value [key value ...]",
             "store several values if none of the keys exists: 1 if so, else 0"),
     command("setrange", exactly(3), "write denyoom @write @string @slow", &[key(0, Write)],

@@ -2,6 +2,7 @@
 //! between two slices. The simulator and `tests/interop/redis/differential` check the replies.
 
 mod bounds;
+mod costs;
 mod estimates;
 mod garbage;
 mod pauses;

@@ -18,6 +18,15 @@ fn running_and_restarted(commands: &[Vec<u8>]) -> [Machine; 2] {
 }
 
 #[test]
+fn the_estimate_covers_small_collections_of_many_elements() {
+    let mut machine = Machine::default();
+    for key in 0..100 {
+        apply(&mut machine, &single(0, &format!("rpush l{key} {}", "a ".repeat(128))));
+    }
+    assert!(snapshot(&mut machine).len() <= machine.snapshot_bytes());
+}
+
+#[test]
 fn databases_that_were_emptied_leave_no_trace_in_a_snapshot() {
     let machines = running_and_restarted(&[single(3, "SET k v"), single(3, "DEL k")]);
     let [running, restarted] = machines.map(|mut machine| {

@@ -30,6 +30,7 @@ pub const ROWS: &[Row] = &[
     command("restore", at_least(3), "write denyoom @keyspace @write @slow @dangerous", &[key(0, Write)],
         run!(restore))
         .writes(LEVEL_7, Growth::Estimate(growth), Undo::Never, NewExpiry::NotBefore(earliest))
+        .returns(extent::nothing)
         .doc("RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s|FREQ n]",
             "store what DUMP has returned")
         .differs("Also takes payloads of Redis and Valkey, up to `--value-bytes-max`. `IDLETIME` and \

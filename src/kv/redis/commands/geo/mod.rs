@@ -11,6 +11,7 @@ use search::{Form, search};
 pub const ROWS: &[Row] = &[
     command("geoadd", at_least(4), "write denyoom @write @geo @slow", &[key(0, Write)], run!(geoadd))
         .writes(LEVEL_8, Growth::Request, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("GEOADD key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
             "add members at positions, or move them"),
     command("geopos", at_least(1), "readonly @read @geo @slow", &[key(0, Read)], run!(geopos, false))
@@ -37,6 +38,7 @@ pub const ROWS: &[Row] = &[
     command("geosearchstore", at_least(7), "write denyoom @write @geo @slow",
         &[key(0, Write), key(1, Read)], run!(search, Form::Search, true))
         .writes(LEVEL_8, Growth::Sources, Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("GEOSEARCHSTORE destination key ... [STOREDIST]", "store them: how many"),
     command("georadius", at_least(5), "write denyoom @write @geo @slow",
         &[key(0, Read), found_by(|args| Form::AroundPosition.destination(args), Write)],

@@ -4,14 +4,17 @@ mod sketch;
 
 use super::prelude::*;
 use super::strings::{TOO_LONG, set, string};
-use crate::kv::Stay;
+use crate::kv::{Stay, Value};
 use sketch::{DENSE_BYTES, REGISTERS, Sketch, cached_count};
+use std::cell::RefCell;
+use xxhash_rust::xxh3::xxh3_64;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     command("pfadd", at_least(1), "write denyoom fast @write @hyperloglog @fast", &[key(0, Write)],
         run!(pfadd))
         .writes(LEVEL_8, Growth::Estimate(|_| DENSE_BYTES), Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("PFADD key [element ...]", "add elements to a HyperLogLog: 1 if it has changed, else 0"),
     command("pfcount", at_least(1), "readonly short_reply @read @hyperloglog @slow",
         &[keys_from(0, Read)], run!(pfcount))
@@ -21,14 +24,39 @@ pub const ROWS: &[Row] = &[
     command("pfmerge", at_least(1), "write denyoom @write @hyperloglog @slow",
         &[key(0, ReadWrite), keys_from(1, Read)], run!(pfmerge))
         .writes(LEVEL_8, Growth::Estimate(|_| DENSE_BYTES), Undo::Never, NewExpiry::None)
+        .returns(extent::nothing)
         .doc("PFMERGE destination [key ...]", "add the elements of other HyperLogLogs"),
 ];
 
 /// Passing the registers of a sketch takes about as long as copying this many times its bytes.
 const PASS_FACTOR: usize = 32;
 
+const REMEMBERED_COUNTS: usize = 32;
+
+thread_local! {
+    /// Sketches that were counted, placed by the hash of their keys. Redis keeps a count in the value,
+    /// which would make `PFCOUNT` a write. A count depends only on the bytes, so this decides no result.
+    static COUNTS: RefCell<[Option<(Value, i64)>; REMEMBERED_COUNTS]> = RefCell::default();
+}
+
+fn count_of(key: &[u8], value: &[u8]) -> Result<i64, String> {
+    COUNTS.with_borrow_mut(|counts| {
+        let place = &mut counts[xxh3_64(key) as usize % REMEMBERED_COUNTS];
+        if let Some((_, count)) = place.as_ref().filter(|(counted, _)| **counted == *value) {
+            return Ok(*count);
+        }
+        let count = Sketch::read(value)?.count();
+        *place = (value.len() <= DENSE_BYTES).then(|| (value.into(), count));
+        Ok(count)
+    })
+}
+
+fn pass(cx: &Context, value: &[u8]) -> impl Future<Output = ()> {
+    cx.step(PASS_FACTOR * value.len().min(2 * REGISTERS))
+}
+
 async fn merge(cx: &Context, union: &mut Sketch, value: &[u8]) -> Result<(), String> {
-    cx.step(PASS_FACTOR * value.len().min(2 * REGISTERS)).await;
+    pass(cx, value).await;
     union.merge(&Sketch::read(value)?);
     Ok(())
 }
@@ -68,6 +96,10 @@ async fn pfcount(cx: &Context, mut args: Args<'_>) -> Done {
             Some(count) if keys.len() == 1 => return Ok(cx.integer(count as i64)),
             _ => values.push(value),
         }
+    }
+    if let ([key], [value]) = (keys, &values[..]) {
+        pass(cx, value).await;
+        return Ok(cx.integer(count_of(key, value)?));
     }
     let mut union = Sketch::EMPTY;
     for value in values {

@@ -188,13 +188,29 @@ impl Sketch {
         });
     }
 
+    /// How many registers have each value above 0.
+    fn histogram(&self) -> [u16; 1 << REGISTER_BITS] {
+        // Each register of a group has counters of its own, so that equal values need not wait.
+        let mut lanes = [[0; 1 << REGISTER_BITS]; 4];
+        match self {
+            Sketch::Sparse(_) => self.visit(|_, value| lanes[0][usize::from(value)] += 1),
+            Sketch::Dense(body) => {
+                for group in body.as_chunks::<3>().0.iter().map(|bytes| group(bytes)) {
+                    for (index, lane) in lanes.iter_mut().enumerate() {
+                        lane[usize::from(register(group, index))] += 1;
+                    }
+                }
+            }
+        }
+        std::array::from_fn(|value| lanes.iter().map(|lane| lane[value]).sum())
+    }
+
     /// The improved estimator of Otmar Ertl's "New cardinality estimation algorithms for HyperLogLog
     /// sketches". It needs only operations whose results IEEE 754 prescribes, so all CPUs agree.
     pub fn count(&self) -> i64 {
         let all = REGISTERS as f64;
-        let mut having = [0.0; 1 << REGISTER_BITS];
-        self.visit(|_, value| having[usize::from(value)] += 1.0);
-        let zeros = all - having.iter().sum::<f64>();
+        let having = self.histogram().map(f64::from);
+        let zeros = all - having[1..].iter().sum::<f64>();
         let highest = all * tau((all - having[RANK_BITS + 1]) / all);
         let sum =
             having[1..=RANK_BITS].iter().rev().fold(highest, |sum, count| (sum + count) * 0.5);

@@ -3,8 +3,8 @@
 use super::transaction;
 use crate::kv::redis::{Db, MAY_BE_LOWERED, RedisOp, Writing};
 use crate::kv::{
-    Command, Found, Functions, Held, Outcome, Request, SESSION_VALUE_BYTES_MAX, StepBuffer,
-    StepOutcome, Store, Users, WatchedBuffer,
+    BUFFER_BYTES_MIN, Command, Found, Functions, Held, Outcome, Request, SESSION_VALUE_BYTES_MAX,
+    StepBuffer, StepOutcome, Store, Users, WatchedBuffer,
 };
 use crate::node::Node;
 use crate::protocol::acl::{self, Denial, LeaseUse};
@@ -271,7 +271,8 @@ impl Attempt {
         let denied = denials.iter().map(|denial| denial.object().len());
         let seen = self.effects.seen.iter().map(|seen| size_of::<Seen>() + seen.key.len());
         let written = self.effects.written.iter().map(|(.., held)| match held {
-            Held::Item(item) => item.as_ref().map_or(0, |item| item.value.len()),
+            // A long value is shared with the store, or counted with the step that has made it.
+            Held::Item(item) => item.as_ref().map_or(0, |it| it.value.len().min(BUFFER_BYTES_MIN)),
             Held::Slot(slot) => slot.memory_bytes().min(COLLECTION_BYTES),
         });
         let parts: usize = published.chain(denied).chain(seen).chain(written).sum();
