@@ -39,7 +39,7 @@ const PANIC: &str = "ERROR [srvraft]";
 
 fn main() -> ExitCode {
     catch_early_signals();
-    // Large blocks go back to the kernel at once, because the resident size decides what is free.
+    // Large blocks go back to the kernel at once, until the server has measured what is free.
     mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_mult, 0);
     let args = std::env::args_os().skip(1);
     let invocation = environment::check(std::env::vars_os())

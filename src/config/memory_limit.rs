@@ -100,8 +100,8 @@ impl Config {
         self.scaled(MIB, APPLIED_LOG_BYTES)
     }
 
-    /// The long values that one entry may copy.
-    pub(crate) fn entry_copies_bytes_max(&self) -> usize {
+    /// The old values that running reads may keep.
+    pub(crate) fn view_bytes_max(&self) -> usize {
         self.scaled(4 * MIB, ENTRY_COPIES_BYTES_MAX)
     }
 }

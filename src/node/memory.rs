@@ -8,6 +8,8 @@
 //! | 15/16 | nothing is free: large requests are refused, and connections give memory back |
 //!
 //! The eighth between these two marks holds the reply with the longest value, so a full store drains.
+//! A follower cannot refuse entries, so it reports how far it is beyond the first mark, and the leader
+//! then acts as if it were that far itself.
 
 use super::Node;
 use super::defragmentation::{Defragmentation, HeapUsage};
@@ -41,6 +43,17 @@ const PROGRAM_BYTES: usize = 16 * 1024 * 1024;
 /// A table has places for at least this much (`kv/table/segments.rs`).
 pub(super) const STORE_BYTES_MAX: usize = (1_usize << 30).saturating_mul(128);
 
+/// What the caller has measured, and what the other voters have reported.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MemoryUsage {
+    pub limit_bytes: usize,
+    pub resident_bytes: usize,
+    /// The lowest limit of the other voters.
+    pub voters_limit_bytes: Option<usize>,
+    /// The highest [`Node::memory_pressure_bytes`] among them.
+    pub voters_pressure_bytes: usize,
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct Memory {
     limit_bytes: usize,
@@ -51,6 +64,7 @@ pub(super) struct Memory {
     /// The largest size of the store whose memory may still be resident. Deleted keys leave gaps, so the
     /// store may grow to that size again.
     largest_store_bytes: usize,
+    voters_pressure_bytes: usize,
     store_bytes_max: Option<usize>,
     defragmentation: Defragmentation,
 }
@@ -63,6 +77,7 @@ impl Memory {
             lowest_limit_bytes: 0,
             resident_bytes: Cell::new(0),
             largest_store_bytes: 0,
+            voters_pressure_bytes: 0,
             store_bytes_max,
             defragmentation: Defragmentation::default(),
         }
@@ -78,6 +93,7 @@ impl Memory {
     /// lower the limit of the store by far more than they take.
     pub fn eviction_mark(&self) -> Option<usize> {
         let beyond = self.resident_bytes.get().saturating_sub(growth_mark(self.limit_bytes));
+        let beyond = beyond.max(self.voters_pressure_bytes);
         Some(self.store_bytes_max?.max(self.largest_store_bytes.saturating_sub(beyond)))
     }
 
@@ -198,29 +214,39 @@ pub(crate) fn check_data_fit(
 }
 
 impl Node {
-    /// The process may use `limit_bytes`, and uses `resident_bytes` now. `of_voters` is the lowest limit
-    /// of the other voters.
-    pub(crate) fn set_memory(
-        &mut self,
-        limit_bytes: usize,
-        resident_bytes: usize,
-        of_voters: Option<usize>,
-    ) {
+    pub(crate) fn set_memory(&mut self, usage: MemoryUsage) {
+        let MemoryUsage { limit_bytes, resident_bytes, .. } = usage;
+        let voters_pressure_bytes =
+            if self.raft.is_leader() { usage.voters_pressure_bytes } else { 0 };
         let store_bytes = self.machine.store().stored_bytes();
         let before = self.capacity.memory.as_ref();
         let mut largest = before.map_or(0, |it| it.largest_store_bytes).min(resident_bytes);
         if before.is_none_or(|it| it.store_bytes_max.is_none()) {
             largest = largest.max(store_bytes);
         }
-        let beyond = resident_bytes.checked_sub(growth_mark(limit_bytes));
+        let of_voters = Some(voters_pressure_bytes).filter(|bytes| *bytes > 0);
+        let beyond = resident_bytes.checked_sub(growth_mark(limit_bytes)).max(of_voters);
         self.capacity.memory = Some(Memory {
             limit_bytes,
-            lowest_limit_bytes: of_voters.map_or(limit_bytes, |it| it.min(limit_bytes)),
+            lowest_limit_bytes: usage.voters_limit_bytes.unwrap_or(usize::MAX).min(limit_bytes),
             resident_bytes: Cell::new(resident_bytes),
             largest_store_bytes: largest,
+            voters_pressure_bytes,
             defragmentation: before.map(|it| it.defragmentation).unwrap_or_default(),
             store_bytes_max: beyond.map(|beyond| refillable_bytes(largest, beyond, limit_bytes)),
         });
+    }
+
+    /// How far this node is beyond the mark at which the store must not grow, without the
+    /// `borrowed_bytes` that its connections can give back. The leader obeys that. A node that replays
+    /// its log reports nothing, because it has old data, and neither does one with a small store.
+    pub(crate) fn memory_pressure_bytes(&self, borrowed_bytes: usize) -> usize {
+        let Some(memory) = &self.capacity.memory else { return 0 };
+        let is_filled = self.machine.store().stored_bytes() > memory.limit_bytes / 4;
+        if !is_filled || !self.has_caught_up_once() {
+            return 0;
+        }
+        memory.resident_bytes.get().saturating_sub(borrowed_bytes + growth_mark(memory.limit_bytes))
     }
 
     /// Once per turn, after [`Node::set_memory`]. Connections hold `held_bytes`.
@@ -231,8 +257,8 @@ impl Node {
         if resident_bytes < memory.limit_bytes / 8 && !memory.defragmentation.is_running() {
             return;
         }
-        let known_bytes =
-            store.stored_bytes() + store.reclaimable_bytes() + store.history().bytes() + held_bytes;
+        let data_bytes = store.stored_bytes() + store.reclaimable_bytes() + store.history().bytes();
+        let known_bytes = data_bytes + self.raft.log().bytes_in_memory() + held_bytes;
         let usage = HeapUsage {
             resident_bytes,
             overhead_bytes: resident_bytes.saturating_sub(known_bytes),

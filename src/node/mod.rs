@@ -51,7 +51,7 @@ pub(crate) use expiry::DueKeys;
 pub use growth::{DiskSpace, NoGrowth};
 pub use limits::ClusterLimits;
 pub use members::{Applicant, Standing};
-pub(crate) use memory::{check_data_fit, store_share};
+pub(crate) use memory::{MemoryUsage, check_data_fit, store_share};
 pub use peers::{Peer, STANDING_VERSION};
 pub(crate) use requests::incomplete;
 pub use requests::request_bytes;
@@ -229,6 +229,7 @@ pub struct Node {
     ids: RequestIds,
     /// Writes in this leader's log, by index.
     writes: PendingWrites,
+    checked_work: u64,
     reads: Reads,
     forwards: Forwards,
     outcomes: Outcomes,
@@ -328,6 +329,7 @@ impl Node {
             cache: Cache::default(),
             lease_timers: LeaseTimers::default(),
             writes: PendingWrites::default(),
+            checked_work: 0,
             reads: Reads::default(),
             forwards: Forwards::default(),
             outcomes: Outcomes::default(),
@@ -435,11 +437,10 @@ impl Node {
         self.capacity.limit_store(bytes_max);
     }
 
-    /// Lowers what stays in memory of the applied log, and what an entry of this leader may copy. The
-    /// second limit also holds for the old values that running reads keep.
-    pub(crate) fn limit_memory(&mut self, log_bytes: usize, entry_copies_bytes: usize) {
+    /// Lowers what stays in memory of the applied log, and of the old values that running reads keep.
+    pub(crate) fn limit_memory(&mut self, log_bytes: usize, view_bytes: usize) {
         self.capacity.limit_memory(log_bytes);
-        self.machine.limit_views(entry_copies_bytes);
+        self.machine.limit_views(view_bytes);
     }
 
     /// Sets the most memory for the newest changes, in bytes.

@@ -274,6 +274,10 @@ impl Log {
         }
     }
 
+    pub(crate) fn bytes_in_memory(&self) -> usize {
+        self.bytes
+    }
+
     pub fn unwritten_bytes(&self) -> usize {
         self.unwritten_bytes
     }

@@ -24,7 +24,7 @@ use crate::protocol::binary::credentials::read_known_members;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::binary::loaded_script::LoadedScript;
 use crate::protocol::binary::long_turn::LongTurn;
-use crate::protocol::binary::memory_limit::MemoryLimit;
+use crate::protocol::binary::memory_limit::MemoryReport;
 use crate::protocol::binary::peer;
 use crate::protocol::binary::ping::Ping;
 use crate::protocol::binary::publication::Publication;
@@ -242,8 +242,8 @@ impl<D: Disk> Server<D> {
                 self.handlers.redis.scripts.adopt(script);
                 return Ok(None);
             }
-            if let Some(limit) = MemoryLimit::decode(payload)? {
-                self.peers.note_memory_limit(from, limit);
+            if let Some(report) = MemoryReport::decode(payload)? {
+                self.peers.note_memory(from, report);
                 return Ok(None);
             }
             if let Some(members) = read_known_members(payload)? {

@@ -12,7 +12,6 @@ use super::observe::events::EventKind;
 use super::observe::page::{Sample, Totals};
 use crate::net::{ConnId, ask_this_process_to_stop};
 use crate::node::DiskSpace;
-use crate::protocol::binary::memory_limit::MemoryLimit;
 use crate::recover::while_running::{self, Decision};
 use crate::util::stamp::unix_ms;
 use crate::wal::Disk;
@@ -65,20 +64,6 @@ impl<D: Disk> Server<D> {
     pub(super) fn look_for_stall(&mut self, began: Instant, now: Instant) {
         if now - began >= PAUSE_TOLD {
             self.peers.was_paused(now);
-        }
-    }
-
-    /// Tells the node and the connections how much memory is free. `held_bytes`: what connections hold.
-    pub(super) fn measure_memory(&mut self, held_bytes: usize) {
-        let Server { config, replica, net, peers, admission, .. } = self;
-        if let Some((limit, resident)) = config.memory_limit.zip(admission.memory.meter.bytes()) {
-            peers.share_memory_limit(net, MemoryLimit(limit));
-            replica.inputs().set_memory(limit, resident, peers.lowest_memory_limit());
-            replica.inputs().defragment(held_bytes);
-            let node = replica.node();
-            let kept_bytes = held_bytes.saturating_sub(node.overdrawn_memory_bytes());
-            admission.share_memory(config, kept_bytes, node.free_memory_bytes());
-            net.limit_unserved(admission.memory.unserved_bytes_max);
         }
     }
 
@@ -180,6 +165,8 @@ impl<D: Disk> Server<D> {
             self.look_at_departure(now);
             self.close_silent(now);
             self.look_for_recovery(now);
+            self.follow_cgroup_limit();
+            self.admission.memory.purging.purge_expired();
         }
     }
 
@@ -254,7 +241,7 @@ impl<D: Disk> Server<D> {
 
     /// Closes the connections that make this node hold most, if all together hold too much.
     fn close_greediest(&mut self, now: Instant) {
-        self.measure_memory(self.view(now).buffers().total());
+        self.measure_memory(self.view(now).buffers());
         let Server { net, handlers, admission, .. } = self;
         let unread_of_each = || {
             let closable =

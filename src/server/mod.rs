@@ -22,6 +22,7 @@ mod error;
 mod handlers;
 mod housekeeping;
 mod leaving;
+mod memory_usage;
 mod observe;
 mod pacing;
 mod peers;
@@ -150,7 +151,7 @@ impl<D: Disk> Server<D> {
         let departure = LeaveStage::at_start(is_leaving, now);
         replica.inputs().set_time(unix_ms());
         replica.inputs().limit_store(config.store_bytes_max);
-        replica.inputs().limit_memory(config.applied_log_bytes(), config.entry_copies_bytes_max());
+        replica.inputs().limit_memory(config.applied_log_bytes(), config.view_bytes_max());
         let long_ticks_max = config.ticks(LONG_HISTORY_TIME);
         replica.inputs().set_history_limits(history_limits(&config), long_ticks_max);
         replica.inputs().limit_age_of_changes(config.ticks(config.history_time));
@@ -213,7 +214,7 @@ impl<D: Disk> Server<D> {
             );
         }
         notify("READY=1");
-        self.measure_memory(0);
+        self.measure_memory(admission::memory::Buffers::default());
         self.wakes_at = host::now();
         let (mut events, mut timeout) = (Vec::new(), Duration::ZERO);
         while let Some(next) = self.turn(timeout, &mut events)? {

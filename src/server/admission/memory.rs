@@ -13,8 +13,9 @@
 //! Allocated memory counts, not what is in it.
 
 use super::Admission;
+use super::allocator::PurgePolicy;
 use super::greediest::{ClosedCount, Holder, greediest, sum};
-use super::resident::ResidentMeter;
+use super::resident::{ResidentMeter, available_memory_bytes};
 use crate::config::Config;
 use crate::kv::{Failure, FailureCode, SESSIONS_MAX};
 use crate::node::store_share;
@@ -26,6 +27,9 @@ use std::time::Instant;
 
 /// What a silent connection takes: its place here and in `net`, and its handler.
 pub const CONNECTION_BYTES: usize = 2 * 1024;
+/// What the kernel takes for an idle socket, its file and its place in the poll. A cgroup is charged
+/// for that, but the resident size of the process does not show it.
+pub const KERNEL_SOCKET_BYTES: usize = 4 * 1024;
 /// What a connection to another node takes besides its buffers: names, addresses, its place in
 /// several maps.
 pub const PEER_BYTES: usize = 4 * 1024;
@@ -104,6 +108,9 @@ pub struct Memory {
     /// Connections hold more than they may, and none of them can be closed.
     pub(super) is_exhausted: bool,
     pub meter: ResidentMeter,
+    pub purging: PurgePolicy,
+    /// The memory limit, if it is that of the cgroup or the machine.
+    pub detected_limit_bytes: Option<usize>,
     /// The largest `used_memory` of `INFO`, sampled once a second.
     pub peak: usize,
     /// Connections that were closed.
@@ -124,6 +131,10 @@ impl Memory {
             configured_max: config.buffers_bytes_max,
             is_exhausted: false,
             meter: ResidentMeter::open(),
+            purging: PurgePolicy::default(),
+            detected_limit_bytes: config
+                .memory_limit
+                .filter(|limit| Some(*limit) == available_memory_bytes()),
             peak: 0,
             closed: ClosedCount::default(),
             refused: 0,
@@ -312,7 +323,7 @@ pub fn needed(config: &Config) -> [(&'static str, usize); 9] {
         ("history", config.history_bytes_max),
         ("sessions", SESSIONS_MAX * SESSION_BYTES),
         ("pieces", PIECES_BYTES),
-        ("entry", config.entry_copies_bytes_max()),
+        ("entry", config.view_bytes_max()),
     ];
     let sum: usize = parts.iter().map(|(_, bytes)| bytes).sum::<usize>() + PROGRAM_BYTES;
     let [a, b, c, d, e, f, g, h] = parts;

@@ -10,6 +10,7 @@ const DETECTED_BYTES_MIN: usize = 128 * 1024 * 1024;
 /// The default of `--memory-limit`, in bytes: the lowest limit of this process's cgroups, or else the
 /// memory of the machine. `None` where there is no `/proc`.
 pub fn available_memory_bytes() -> Option<usize> {
+    crate::host::return_if_simulated!(|_host| None);
     let meminfo = fs::read_to_string("/proc/meminfo").ok()?;
     let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let machine = total.trim().strip_suffix("kB")?.trim().parse::<usize>().ok()? * 1024;
@@ -23,16 +24,17 @@ pub fn available_memory_bytes() -> Option<usize> {
 fn cgroup_limit(cgroups: &str, mounted_at: &Path) -> Option<usize> {
     let limit_of = |line: &str| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        let (root, file) = match controllers {
-            "" => (mounted_at.to_owned(), "memory.max"),
+        // Beyond `memory.high`, the kernel slows a process down until it is as good as gone.
+        let (root, files): (_, &[&str]) = match controllers {
+            "" => (mounted_at.to_owned(), &["memory.max", "memory.high"]),
             _ if controllers.split(',').any(|it| it == "memory") => {
-                (mounted_at.join("memory"), "memory.limit_in_bytes")
+                (mounted_at.join("memory"), &["memory.limit_in_bytes"])
             }
             _ => return None,
         };
-        let read = |group: &Path| fs::read_to_string(root.join(group).join(file)).ok();
         let groups = Path::new(path.trim_start_matches('/')).ancestors();
-        groups.filter_map(|group| read(group)?.trim().parse::<usize>().ok()).min()
+        let paths = groups.flat_map(|group| files.iter().map(|file| root.join(group.join(file))));
+        paths.filter_map(|path| fs::read_to_string(path).ok()?.trim().parse::<usize>().ok()).min()
     };
     cgroups.lines().filter_map(limit_of).min()
 }
@@ -68,14 +70,20 @@ mod tests {
         for (file, text) in [
             ("pod/memory.max", "3000\n"),
             ("pod/node/memory.max", "max\n"),
+            ("pod/slowed/memory.high", "2500\n"),
             ("memory/memory.limit_in_bytes", "2000\n"),
         ] {
             fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
             fs::write(root.join(file), text).unwrap();
         }
-        let found = ["0::/pod/node\n", "4:cpu:/a\n5:memory:/docker/1\n0::/\n", "0::/other\n"]
-            .map(|cgroups| cgroup_limit(cgroups, &root));
+        let found = [
+            "0::/pod/node\n",
+            "4:cpu:/a\n5:memory:/docker/1\n0::/\n",
+            "0::/other\n",
+            "0::/pod/slowed\n",
+        ]
+        .map(|cgroups| cgroup_limit(cgroups, &root));
         fs::remove_dir_all(&root).unwrap();
-        assert_eq!(found, [Some(3000), Some(2000), None]);
+        assert_eq!(found, [Some(3000), Some(2000), None, Some(2500)]);
     }
 }

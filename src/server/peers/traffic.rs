@@ -6,7 +6,7 @@ use super::link::Link;
 use crate::kv::FeatureLevel;
 use crate::net::Net;
 use crate::protocol::binary::frame;
-use crate::protocol::binary::memory_limit::{MEMORY_LIMIT_VERSION, MemoryLimit};
+use crate::protocol::binary::memory_limit::MemoryReport;
 use crate::protocol::binary::ping::{PING_VERSION, Ping};
 use crate::protocol::binary::setting::{SETTING_VERSION, SharedSetting};
 use crate::protocol::http1::exposition::Decimal;
@@ -36,11 +36,13 @@ pub struct Traffic {
     setting: SharedSetting,
     /// The flush of scripts that was sent last on it, and how many scripts have followed.
     pub(super) scripts: (u64, usize),
-    /// The memory limit of this node was sent on it.
-    has_sent_limit: bool,
-    /// That of the peer, in bytes. It outlasts the connection, because the peer has to catch up when it
-    /// returns.
+    /// The memory limit and pressure of this node that were sent last on it.
+    sent_memory: [Option<MemoryReport>; 2],
+    /// The limit of the peer, in bytes. It outlasts the connection, because the peer has to catch up
+    /// when it returns.
     memory_limit: Option<usize>,
+    /// The pressure that the peer has reported on the present connection, in bytes.
+    memory_pressure: usize,
 }
 
 impl Traffic {
@@ -56,8 +58,9 @@ impl Traffic {
             next_ping: now,
             setting: SharedSetting::default(),
             scripts: (0, 0),
-            has_sent_limit: false,
+            sent_memory: [None; 2],
             memory_limit: None,
+            memory_pressure: 0,
         }
     }
 
@@ -65,7 +68,8 @@ impl Traffic {
     pub(super) fn attach(&mut self, protocol: FeatureLevel, now: Instant) {
         (self.protocol, self.release) = (Some(protocol), None);
         (self.pinged_at, self.next_ping) = (None, now);
-        (self.setting, self.scripts, self.has_sent_limit) = Default::default();
+        (self.setting, self.scripts, self.sent_memory) = Default::default();
+        self.memory_pressure = 0;
     }
 
     fn is_ping_due(&self, now: Instant) -> bool {
@@ -100,26 +104,41 @@ impl Peers {
         }
     }
 
-    /// Sends this node's limit to the members that lack it.
-    pub(crate) fn share_memory_limit(&mut self, net: &mut Net, limit: MemoryLimit) {
-        for link in self.peers.values_mut().filter(|link| !link.traffic.has_sent_limit) {
+    /// Sends each report to the members that lack it.
+    pub(crate) fn share_memory(&mut self, net: &mut Net, reports: [MemoryReport; 2]) {
+        let has_news = |link: &&mut Link| link.traffic.sent_memory != reports.map(Some);
+        for link in self.peers.values_mut().filter(has_news) {
             let is_member = link.id.is_some_and(|id| self.membership.contains(id));
-            let takes_it = is_member && link.traffic.protocol >= Some(MEMORY_LIMIT_VERSION);
-            let Some(outbox) = link.conn.filter(|_| takes_it).and_then(|conn| net.outbox(conn))
-            else {
-                continue;
-            };
-            let before = outbox.len();
-            frame::put_frame(outbox, |out| limit.encode(out));
-            link.traffic.sent_bytes += (outbox.len() - before) as u64;
-            link.traffic.has_sent_limit = true;
+            let conn =
+                link.conn.filter(|conn| is_member && net.outbox_len(*conn) < IN_OUTBOX_BYTES);
+            let Some(conn) = conn else { continue };
+            let traffic = &mut link.traffic;
+            for (sent, report) in traffic.sent_memory.iter_mut().zip(reports) {
+                if sent.replace(report) != Some(report)
+                    && traffic.protocol >= Some(report.version())
+                    && let Some(outbox) = net.outbox(conn)
+                {
+                    let before = outbox.len();
+                    frame::put_frame(outbox, |out| report.encode(out));
+                    traffic.sent_bytes += (outbox.len() - before) as u64;
+                }
+            }
         }
     }
 
-    pub(crate) fn note_memory_limit(&mut self, peer: NodeId, MemoryLimit(bytes): MemoryLimit) {
-        if let Some(link) = self.peers.get_mut(&number(peer)) {
-            link.traffic.memory_limit = Some(bytes);
+    pub(crate) fn note_memory(&mut self, peer: NodeId, report: MemoryReport) {
+        let Some(link) = self.peers.get_mut(&number(peer)) else { return };
+        match report {
+            MemoryReport::Limit(bytes) => link.traffic.memory_limit = Some(bytes),
+            MemoryReport::Pressure(bytes) => link.traffic.memory_pressure = bytes,
         }
+    }
+
+    /// The highest pressure among the other voters that are connected.
+    pub(crate) fn highest_memory_pressure(&self) -> usize {
+        let links = self.membership.voters().filter_map(|id| self.peers.get(&number(id)));
+        let connected = links.filter(|link| link.conn.is_some());
+        connected.map(|link| link.traffic.memory_pressure).max().unwrap_or(0)
     }
 
     /// The lowest limit that another voter has sent.

@@ -10,8 +10,8 @@ use std::net::TcpStream;
 
 /// Longer than any message that a node sends to one.
 const PAYLOAD_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// `Ping`, `LongTurn` and `MemoryLimit`, which a node sends unasked (docs/peer-protocol.md).
-const NOTICES: [u8; 3] = [0x70, 0x7a, 0x7b];
+/// `Ping`, `MemoryPressure`, `LongTurn` and `MemoryLimit`, which a node sends unasked.
+const NOTICES: [u8; 4] = [0x70, 0x77, 0x7a, 0x7b];
 
 pub struct Forger {
     stream: TcpStream,

@@ -5,6 +5,7 @@ mod blocking;
 mod expiry;
 mod held_pops;
 mod leases;
+mod memory;
 mod restarts;
 mod timing;
 mod tracking;

@@ -1,0 +1,61 @@
+//! Measures the memory of this process, and passes the figures to the node, the connections and the
+//! other members.
+
+use super::Server;
+use super::admission::history::{LONG_HISTORY_TIME, history_limits};
+use super::admission::memory::{Buffers, KERNEL_SOCKET_BYTES};
+use super::admission::resident::available_memory_bytes;
+use crate::node::{MemoryUsage, store_share};
+use crate::protocol::binary::memory_limit::MemoryReport;
+use crate::wal::Disk;
+use log::info;
+
+/// The pressure is rounded up to this, so that a busy node does not report it in every turn.
+const PRESSURE_STEP_BYTES: usize = 1024 * 1024;
+
+impl<D: Disk> Server<D> {
+    pub(super) fn measure_memory(&mut self, buffers: Buffers) {
+        let Server { config, replica, net, peers, admission, .. } = self;
+        let Some((limit_bytes, own_bytes)) =
+            config.memory_limit.zip(admission.memory.meter.bytes())
+        else {
+            return;
+        };
+        admission.memory.purging.adapt(own_bytes, limit_bytes);
+        let (held_bytes, kernel_bytes) =
+            (buffers.total(), net.connections_known() * KERNEL_SOCKET_BYTES);
+        replica.inputs().set_memory(MemoryUsage {
+            limit_bytes,
+            resident_bytes: own_bytes + kernel_bytes,
+            voters_limit_bytes: peers.lowest_memory_limit(),
+            voters_pressure_bytes: peers.highest_memory_pressure(),
+        });
+        replica.inputs().defragment(held_bytes + kernel_bytes);
+        let node = replica.node();
+        let pressure_bytes = node.memory_pressure_bytes(held_bytes - buffers.connections);
+        let pressure = MemoryReport::Pressure(pressure_bytes.next_multiple_of(PRESSURE_STEP_BYTES));
+        peers.share_memory(net, [MemoryReport::Limit(limit_bytes), pressure]);
+        let kept_bytes = held_bytes.saturating_sub(node.overdrawn_memory_bytes());
+        admission.share_memory(config, kept_bytes, node.free_memory_bytes());
+        net.limit_unserved(admission.memory.unserved_bytes_max);
+    }
+
+    /// Kubernetes and systemd can change the limit of a running process. A node follows that, unless it
+    /// was given another limit than its cgroup's.
+    pub(super) fn follow_cgroup_limit(&mut self) {
+        let Server { config, replica, admission, .. } = self;
+        let Some(before) = admission.memory.detected_limit_bytes else { return };
+        let Some(limit) = available_memory_bytes().filter(|limit| *limit != before) else { return };
+        info!("the memory limit has changed from {} to {} MiB", before >> 20, limit >> 20);
+        admission.memory.detected_limit_bytes = Some(limit);
+        config.memory_limit = Some(limit);
+        let node = replica.inputs();
+        if config.store_bytes_max == Some(store_share(before)) {
+            config.store_bytes_max = Some(store_share(limit));
+        }
+        if node.maxmemory() == Some(store_share(before)) {
+            node.limit_store(Some(store_share(limit)));
+        }
+        node.set_history_limits(history_limits(config), config.ticks(LONG_HISTORY_TIME));
+    }
+}
