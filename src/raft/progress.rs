@@ -83,8 +83,8 @@ impl Transfer {
     /// to the next chunk, all later ones would be sent twice too (RFC 1123, 4.2.3.1).
     ///
     /// A follower discards all bytes or none, so any other falling offset is a late answer. If each of
-    /// those caused a rewind, the next answer would open the window again, and duplicates would multiply.
-    /// It counts only while the window is closed, in case the answer with the offset 0 was lost.
+    /// those caused a rewind, the next answer would open the window again, and duplicates would
+    /// multiply. It counts only while the window is closed, in case the answer with offset 0 was lost.
     pub fn answered(&mut self, offset: u64, window_bytes_max: u64) {
         let is_late = (1..self.offset).contains(&offset) && self.window_bytes > 0;
         if offset == self.offset || is_late {

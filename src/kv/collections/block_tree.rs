@@ -88,11 +88,16 @@ impl BlockTree {
         match &*self.node {
             Node::Leaf(leaf) => {
                 let key = leaf.block().pop_front().map(StoredElement::key).unwrap_or_default();
-                self.head = head_of(&key);
-                self.first = Key::from(&key[..]);
+                // The keys of a list are all empty, and its first element changes often.
+                if !(key.is_empty() && self.first.is_empty()) {
+                    self.head = head_of(&key);
+                    self.first = Key::from(&key[..]);
+                }
             }
             Node::Inner(children) => {
-                if let Some(child) = children.first() {
+                if let Some(child) = children.first()
+                    && !(child.first.is_empty() && self.first.is_empty())
+                {
                     self.head = child.head;
                     self.first = child.first.clone();
                 }
@@ -179,7 +184,7 @@ impl BlockTree {
         extends: bool,
         splice: &mut Splice<'_>,
     ) -> Option<Self> {
-        let changes_first = rank == 0 && splice.has_keys && splice.removes != splice.new.is_some();
+        let changes_first = rank == 0 && splice.removes != splice.new.is_some();
         let mut needs_recount = true;
         splice.copied_nodes += usize::from(Rc::strong_count(&self.node) > 1);
         let upper = match Rc::make_mut(&mut self.node) {

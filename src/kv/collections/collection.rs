@@ -451,7 +451,6 @@ impl Large {
             removes,
             new,
             is_at_queue_end,
-            has_keys: !is_list,
             names: &self.names,
             removed: None,
             copied_nodes: 0,

@@ -103,8 +103,6 @@ pub(super) struct Splice<'a> {
     pub new: Option<NewElement<'a>>,
     /// The leaf is an end of a long queue, which soon fills or empties it, so it has its full capacity.
     pub is_at_queue_end: bool,
-    /// False for a list, which no search by key enters, and whose first element changes often.
-    pub has_keys: bool,
     pub names: &'a FieldNames,
     /// The leaf reports here what it has removed.
     pub removed: Option<Footprint>,

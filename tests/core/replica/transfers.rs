@@ -157,7 +157,7 @@ fn a_follower_that_claims_more_of_a_snapshot_than_there_is_gets_all_of_it_again(
     let mut lengths = snapshots.filter(|file| file.position.index == last_included_index);
     let length = lengths.next().expect("it is being sent").payload_bytes;
     // A follower that has all of it is told so again.
-    for (offset, next) in [(length + 1, 0), (length, length), (1 << 40, 0)] {
+    for (offset, next) in [(length, length), (length + 1, 0), (1 << 40, 0)] {
         let claim =
             Message::SnapshotReply { term, last_included_index, last_included_term, offset };
         hear_from(&mut replica, 3, claim);

@@ -29,9 +29,9 @@ fn only_long_reads_of_a_large_key_count_as_long() {
     let short = "getbit b 9; bitcount b; getrange b -9 -1; bitpos b 1; bitfield_ro b get u8 0; \
         setbit b 1 1; exists l; type b; lindex l 5; lrange l -10 -1; zrevrange z 0 9; zrange z 0 9 rev; \
         zrange z 0 9 byscore limit 5000 9; zrangebylex z - + LIMIT 0 9; sscan s 0; srandmember s -9; \
-        xrevrange x + - count 9; rename b c; move b 1; ltrim l 0 9; lrem l 1 a; brpop l 0; xtrim x maxlen 9; \
+        xrevrange x + - count 9; rename b c; move b 1; ltrim l 0 9; lrem l 1 a; brpop l 0; \
         zremrangebyscore z 0 9; xpending x g; xpending x g idle 9000 - + 5; sinter s none; hget h n; \
-        hstrlen h long";
+        xtrim x maxlen 9; hstrlen h long";
     for line in short.split("; ") {
         assert!(estimate(line) < 4000, "{line}: {}", estimate(line));
     }

@@ -76,8 +76,8 @@ fn a_follower_behind_the_log_is_sent_the_newest_snapshot_piece_by_piece() {
     assert_eq!(ready.snapshot_reads, read(0));
     assert!(turn(&mut raft).snapshot_reads.is_empty(), "one piece is under way");
     assert_eq!(received(&mut raft, at(5, 1), 100).snapshot_reads, read(100));
-    // The leader believes the follower, even if it has less than was sent.
-    assert_eq!(received(&mut raft, at(5, 1), 40).snapshot_reads, read(40));
+    // The leader believes a follower that has discarded what was sent.
+    assert_eq!(received(&mut raft, at(5, 1), 0).snapshot_reads, read(0));
     step(&mut raft, 3, accepted(2, 5));
     let messages = sent_to(&mut raft, 3);
     assert_eq!(spans(&messages), [(6, 6)], "and then the entries after it");
