@@ -3,6 +3,7 @@
 use super::Password;
 use super::habits::ALIASES;
 use super::parse::*;
+use super::ports::parse_optional_port;
 use crate::kv::Protected;
 use crate::kv::{Evictable, EvictionPolicy};
 use crate::net::tls::TlsMode;
@@ -35,6 +36,10 @@ pub struct Raw {
     pub http: Option<SocketAddr>,
     pub http_hosts: Vec<String>,
     pub http_keys: bool,
+    pub standalone_port: Option<u16>,
+    pub sentinel_port: Option<u16>,
+    pub sentinel_password: Option<Password>,
+    pub sentinel_password_file: Option<PathBuf>,
     pub peers: Option<Vec<(String, String, u16)>>,
     pub advertise: Option<(String, u16)>,
     pub auto_members: bool,
@@ -154,6 +159,34 @@ pub const FLAGS: &[Flag] = &[
         default: "off",
         help: "the page on the --http port shows keys and values, as far as its viewer may read them",
         set: set!(http_keys, parse_switch),
+    },
+    Flag {
+        name: "standalone-port",
+        value: "PORT",
+        default: "",
+        help: "a port at which every node tells Redis clients that it is the master, such as 6379",
+        set: set!(standalone_port, parse_optional_port),
+    },
+    Flag {
+        name: "sentinel-port",
+        value: "PORT",
+        default: "",
+        help: "a port at which the node is a Redis Sentinel, and serves no data, such as 26379",
+        set: set!(sentinel_port, parse_optional_port),
+    },
+    Flag {
+        name: "sentinel-requirepass",
+        value: "PASSWORD",
+        default: "",
+        help: "the password of the sentinel port, which otherwise needs none",
+        set: set!(sentinel_password, |text| Ok::<_, String>(Password::of(text))),
+    },
+    Flag {
+        name: "sentinel-requirepass-file",
+        value: "FILE",
+        default: "",
+        help: "the same from a file; a second line is valid too, while the password changes",
+        set: set!(sentinel_password_file, parse_some_path),
     },
     Flag {
         name: "peers",

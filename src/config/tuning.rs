@@ -1,9 +1,8 @@
 //! The flags that are newer than [`super::Config`]. Programs may name all its fields, so it gets no
 //! more.
 
-use super::flags::Raw;
 use super::typed::{self, Typed};
-use super::{Password, UsageError, node_flags, unknown_flag};
+use super::{Password, RedisPorts, UsageError, node_flags, unknown_flag};
 use crate::kv::{Evictable, EvictionPolicy, Protected};
 use crate::util::watched_files::read_file;
 use std::ffi::OsString;
@@ -24,6 +23,7 @@ pub struct Tuning {
     /// The domain in which nodes find each other by their names, if there is no `--peers`.
     pub(crate) subdomain: Option<String>,
     pub(crate) is_cluster_mode: bool,
+    pub(crate) redis_ports: RedisPorts,
     /// Whether `--advertise` or `--peers` was given. A single node's `Config` has defaults for both.
     pub(crate) has_address: bool,
     /// The same for `--http`.
@@ -36,13 +36,18 @@ fn read_passwords(flag: &str, path: Option<&Path>) -> Result<Vec<Password>, Usag
     passwords.map_err(|what| UsageError(format!("{flag}: {what}")))
 }
 
-fn required_passwords(raw: &Raw) -> Result<Vec<Password>, UsageError> {
-    match (&raw.password, raw.password_file.as_deref()) {
+/// The passwords of `flag`, or of its counterpart that names a file.
+pub(super) fn passwords_of_flags(
+    flag: &str,
+    password: Option<&Password>,
+    file: Option<&Path>,
+) -> Result<Vec<Password>, UsageError> {
+    match (password, file) {
         (Some(_), Some(_)) => {
-            Err(UsageError("give either --requirepass or --requirepass-file, not both".to_owned()))
+            Err(UsageError(format!("give either {flag} or {flag}-file, not both")))
         }
         (Some(password), None) => Ok(vec![password.clone()]),
-        (None, path) => read_passwords("--requirepass-file", path),
+        (None, path) => read_passwords(&format!("{flag}-file"), path),
     }
 }
 
@@ -56,7 +61,12 @@ impl Tuning {
         let flags = node_flags();
         match typed::read(&flags, args.into_iter().collect::<Vec<_>>(), &env, unknown_flag)? {
             Typed::Values(raw, _) => Ok(Tuning {
-                passwords: required_passwords(&raw)?,
+                redis_ports: RedisPorts::check(&raw)?,
+                passwords: passwords_of_flags(
+                    "--requirepass",
+                    raw.password.as_ref(),
+                    raw.password_file.as_deref(),
+                )?,
                 password_file: raw.password_file,
                 join_passwords: read_passwords(
                     "--join-password-file",

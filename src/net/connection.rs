@@ -77,6 +77,7 @@ pub(super) struct Connection {
     pub(super) inbound: bool,
     /// Accepted by the listener for HTTP.
     pub(super) is_http_only: bool,
+    pub(super) port: super::Port,
     pub(super) peer: Option<u64>,
     pub(super) inbox: Inbox,
     pub(super) outbox: Outbox,
@@ -155,6 +156,7 @@ impl Connection {
             remote,
             inbound: phase == Phase::Open,
             is_http_only: false,
+            port: super::Port::Main,
             peer: None,
             inbox: Inbox::new(limits.inbox_max),
             outbox: Outbox::default(),

@@ -24,6 +24,7 @@ mod listener;
 mod newcomers;
 pub(crate) mod notify;
 mod peers;
+mod ports;
 mod resolve_blocking;
 mod resolver;
 mod signals;
@@ -32,6 +33,7 @@ pub mod transport;
 mod turn;
 
 pub(crate) use dialer::seconds;
+pub(crate) use ports::Port;
 pub use resolve_blocking::{resolve_blocking, resolve_unless};
 pub use resolver::ResolverConfig;
 pub use signals::{
@@ -67,6 +69,8 @@ const LISTENER_TOKEN: Token = Token(usize::MAX);
 const SIGNAL_TOKEN: Token = Token(usize::MAX - 1);
 const DNS_TOKEN: Token = Token(usize::MAX - 2);
 const HTTP_LISTENER_TOKEN: Token = Token(usize::MAX - 3);
+/// The optional ports for clients share a token. An attempt to accept shows which of them is ready.
+const CLIENT_LISTENERS_TOKEN: Token = Token(usize::MAX - 4);
 
 /// Connections to the listener for HTTP. One more closes the connection that has been silent longest, so
 /// that nobody can lock out a health probe.
@@ -201,6 +205,8 @@ pub struct Net {
     acceptor: Acceptor,
     /// The second listener, for HTTP only, if there is one.
     http_acceptor: Option<Acceptor>,
+    /// The listeners of the optional [`ports`] for clients.
+    client_acceptors: Vec<(Port, Acceptor)>,
     dialer: Dialer,
     intake: Intake,
     /// `None`: this node has no certificate.
@@ -259,6 +265,7 @@ impl Net {
             local_addr,
             acceptor: Acceptor::new(listener, config.connections_max),
             http_acceptor: None,
+            client_acceptors: Vec::new(),
             dialer: Dialer::new(&config),
             intake: Intake::new(config.unserved_bytes_max, config.inbox_bytes_max),
             tls: None,

@@ -5,8 +5,8 @@ use super::connection::{BULK_BYTES_MIN, BufferLimits, Connection, Phase, ReadEnd
 use super::dialer::{DialStep, seconds};
 use super::listener::Acceptor;
 use super::{
-    CLOSED_BY_OTHER_SIDE, ConnId, DNS_TOKEN, HTTP_CONNECTIONS_MAX, HTTP_LISTENER_TOKEN,
-    LISTENER_TOKEN, Net, NetEvent, SIGNAL_TOKEN, in_words,
+    CLIENT_LISTENERS_TOKEN, CLOSED_BY_OTHER_SIDE, ConnId, DNS_TOKEN, HTTP_CONNECTIONS_MAX,
+    HTTP_LISTENER_TOKEN, LISTENER_TOKEN, Net, NetEvent, Port, SIGNAL_TOKEN, in_words,
 };
 use crate::host::sockets::TcpStream;
 use crate::host::{self, return_if_simulated};
@@ -89,7 +89,10 @@ impl Net {
         self.woke = host::now();
         let idle = self.woke.saturating_duration_since(now);
         self.acceptors().for_each(|acceptor| acceptor.earn(busy, idle));
-        self.accept();
+        self.accept(Port::Main);
+        for at in 0..self.client_acceptors.len() {
+            self.accept(self.client_acceptors[at].0);
+        }
         self.accept_http();
         self.read();
         events.append(&mut self.queued);
@@ -104,15 +107,16 @@ impl Net {
     }
 
     fn next_deadline(&self, deadline: Instant) -> Instant {
-        let http = self.http_acceptor.as_ref();
-        let may_accept = self.acceptor.has_work() || http.is_some_and(Acceptor::has_work);
+        let others =
+            || self.http_acceptor.iter().chain(self.client_acceptors.iter().map(|it| &it.1));
+        let may_accept = self.acceptor.has_work() || others().any(Acceptor::has_work);
         if !self.queued.is_empty() || !self.readable.is_empty() || may_accept {
             return self.now;
         }
         let accepting = self.acceptor.deadline(self.now);
-        let accepting_http = http.and_then(|acceptor| acceptor.deadline(self.now));
+        let accepting_others = others().filter_map(|acceptor| acceptor.deadline(self.now)).min();
         let dialing = self.dialer.deadline(self.now);
-        let timers = [self.sweep_at, accepting, accepting_http, dialing];
+        let timers = [self.sweep_at, accepting, accepting_others, dialing];
         timers.into_iter().flatten().fold(deadline, Instant::min)
     }
 
@@ -131,7 +135,8 @@ impl Net {
     }
 
     fn acceptors(&mut self) -> impl Iterator<Item = &mut Acceptor> {
-        std::iter::once(&mut self.acceptor).chain(&mut self.http_acceptor)
+        let for_clients = self.client_acceptors.iter_mut().map(|(_, acceptor)| acceptor);
+        std::iter::once(&mut self.acceptor).chain(&mut self.http_acceptor).chain(for_clients)
     }
 
     fn poll(&mut self, timeout: Duration) -> io::Result<()> {
@@ -178,6 +183,9 @@ impl Net {
             HTTP_LISTENER_TOKEN => {
                 self.http_acceptor.iter_mut().for_each(|acceptor| acceptor.ready = true);
             }
+            CLIENT_LISTENERS_TOKEN => {
+                self.client_acceptors.iter_mut().for_each(|(_, acceptor)| acceptor.ready = true);
+            }
             SIGNAL_TOKEN => self.queued.extend(self.signals.pending().map(NetEvent::Signal)),
             // The dialer checks its sockets in every turn.
             DNS_TOKEN => {}
@@ -214,7 +222,7 @@ impl Net {
 
     /// Accepts connections, and reads at once what they have sent, before the kernel watches the socket.
     /// So a connection that was reset in the queue is closed at once.
-    fn accept(&mut self) {
+    fn accept(&mut self, port: Port) {
         loop {
             let is_full = self.inbound >= self.config.connections_max;
             let replaced = self.newcomers.first().copied().filter(|_| is_full);
@@ -223,13 +231,17 @@ impl Net {
                 return;
             }
             let staying = self.inbound - usize::from(replaced.is_some());
-            let Some((stream, remote)) = self.acceptor.accept(staying, self.now) else { return };
+            let now = self.now;
+            let Some((stream, remote)) = self.acceptor_at(port).accept(staying, now) else {
+                return;
+            };
             if let Some((_, conn)) = replaced {
                 self.lose(conn, false, "it asks nothing, and a new connection needs its place");
             }
             self.inbound += 1;
             self.accepted_ever += 1;
-            self.begin_accepted(stream, remote, false);
+            let conn = self.begin_accepted(stream, remote, false);
+            self.connections[conn.slot as usize].port = port;
         }
     }
 
@@ -257,7 +269,12 @@ impl Net {
         }
     }
 
-    fn begin_accepted(&mut self, stream: TcpStream, remote: SocketAddr, is_http_only: bool) {
+    fn begin_accepted(
+        &mut self,
+        stream: TcpStream,
+        remote: SocketAddr,
+        is_http_only: bool,
+    ) -> ConnId {
         let conn = self.insert(stream, remote, Phase::Open);
         let connection = &mut self.connections[conn.slot as usize];
         connection.is_http_only = is_http_only;
@@ -265,6 +282,7 @@ impl Net {
         connection.may_read = true;
         self.await_request(conn);
         self.list_readable(conn);
+        conn
     }
 
     fn on_dial_step(&mut self, step: DialStep) {

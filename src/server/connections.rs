@@ -28,6 +28,7 @@ use crate::protocol::binary::memory_limit::MemoryReport;
 use crate::protocol::binary::peer;
 use crate::protocol::binary::ping::Ping;
 use crate::protocol::binary::publication::Publication;
+use crate::protocol::binary::sentinel_port::SentinelPort;
 use crate::protocol::binary::setting::SharedSetting;
 use crate::protocol::binary::sync_time::SyncTime;
 use crate::protocol::redis::resp;
@@ -133,6 +134,7 @@ impl<D: Disk> Server<D> {
             out: &mut out,
             unsent: net.outbox_len(conn),
             is_http_only: net.is_http_only(conn),
+            port: net.port_of(conn),
             is_crowded: admission.is_crowded(net.established() + usize::from(is_newcomer)),
             is_encrypted,
             encryption,
@@ -244,6 +246,10 @@ impl<D: Disk> Server<D> {
             }
             if let Some(report) = MemoryReport::decode(payload)? {
                 self.peers.note_memory(from, report);
+                return Ok(None);
+            }
+            if let Some(port) = SentinelPort::decode(payload)? {
+                self.peers.note_sentinel_port(from, port);
                 return Ok(None);
             }
             if let Some(members) = read_known_members(payload)? {

@@ -7,10 +7,11 @@ use super::admission::memory::{CONNECTION_BYTES, OnlyStrangers};
 use super::handlers::Handler;
 use super::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
 use super::handlers::redis::Snapshots;
+use super::handlers::sentinel::publish_event;
 use super::observe::View;
 use super::observe::events::EventKind;
 use super::observe::page::{Sample, Totals};
-use crate::net::{ConnId, ask_this_process_to_stop};
+use crate::net::{ConnId, Port, ask_this_process_to_stop};
 use crate::node::DiskSpace;
 use crate::recover::while_running::{self, Decision};
 use crate::util::stamp::unix_ms;
@@ -43,6 +44,7 @@ impl<D: Disk> Server<D> {
             is_stopping: self.stopping.is_some(),
             is_encrypted: false,
             asking: None,
+            port: Port::Main,
             now,
         }
     }
@@ -159,6 +161,7 @@ impl<D: Disk> Server<D> {
         records.log_lines.look_at_snapshot(newest, node.machine().applied());
         for (channel, message) in records.failover_events.look(node, &config.cluster) {
             handlers.redis.tell_here(channel, &message);
+            publish_event(&handlers.all, net, channel, &message);
         }
         if self.records.samples.is_due(now) {
             self.sample(now);

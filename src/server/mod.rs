@@ -28,6 +28,7 @@ mod pacing;
 mod peers;
 mod prefetch;
 mod publishing;
+mod redis_ports;
 mod signals;
 mod silence;
 mod slow_leader;
@@ -114,6 +115,7 @@ impl<D: Disk> Server<D> {
         let wants_page = config.http.is_some();
         let mut server =
             Self::open(config, !tuning.has_http, identity, replica, syncs, host::now())?;
+        server.open_redis_ports(&tuning.redis_ports, host::now()).map_err(ServerError::Listen)?;
         server.tune(tuning);
         let page = server.config.http.or(wants_page.then_some(server.config.listen));
         for line in server.config.how_to_connect_with(page) {
@@ -346,6 +348,7 @@ impl<D: Disk> Server<D> {
         handlers.redis.blocking.tick(replica.node(), net, now);
         ended.into_iter().for_each(|conn| self.close_if_done(conn));
         self.serve_operators(now);
+        self.tick_sentinel(now);
         while let Some(conn) = self.handlers.access.penalties.next_ended(now) {
             self.admission.note(conn);
         }

@@ -20,6 +20,7 @@ pub(crate) mod ping;
 pub mod proof;
 pub(crate) mod publication;
 pub(crate) mod scripts;
+pub(crate) mod sentinel_port;
 pub(crate) mod setting;
 pub(crate) mod sync_time;
 

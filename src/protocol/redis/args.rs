@@ -86,7 +86,7 @@ pub(super) fn no_such_subcommand(row: &table::Row, word: &[u8]) -> String {
     format!("ERR unknown subcommand '{}'. {advice}.", start_of(word, SHOWN_BYTES_MAX))
 }
 
-pub(super) fn unknown_command(name: &[u8], args: &[&[u8]]) -> String {
+pub(crate) fn unknown_command(name: &[u8], args: &[&[u8]]) -> String {
     let begins = |start: &str| {
         name.get(..start.len()).is_some_and(|it| it.eq_ignore_ascii_case(start.as_bytes()))
     };

@@ -29,6 +29,7 @@ pub(crate) mod shard_channels;
 pub(super) mod table;
 
 pub(crate) use action::{Action, FourLetterWord, Local, PasswordChange, TransactionCommand};
+pub(crate) use args::unknown_command;
 pub(crate) use blocking::{BlockingCommand, Tried, Try};
 pub(crate) use commands::acl::{checked_rule, joined_selectors, shown_rule};
 pub(crate) use commands::admin::{Admin, LatencyQuery, NO_REPLICAS, PauseScope, RdbOption};

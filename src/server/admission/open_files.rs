@@ -9,8 +9,8 @@ use log::warn;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The most files that a node with one member has open, and some to spare. These are: standard
-/// streams, poll, signals, the listener and its reserve, the folder and its lock, the old and the
-/// new file of the log, and sockets for DNS.
+/// streams, poll, signals, three listeners and their reserves, the folder and its lock, the old and
+/// the new file of the log, and sockets for DNS.
 const OWN_FILES: usize = 32;
 /// A member is connected once, and for a moment it may be once more in each direction.
 const FILES_PER_MEMBER: usize = 3;

@@ -4,7 +4,7 @@ use super::Handlers;
 use super::redis::RedisHandler;
 use super::users::Login;
 use crate::config::Config;
-use crate::net::ConnId;
+use crate::net::{ConnId, Port};
 use crate::node::Node;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::http1;
@@ -21,6 +21,11 @@ use std::time::Instant;
 pub enum Question<'a> {
     Info {
         sections: &'a [String],
+    },
+    /// `INFO` at the sentinel port. `is_subscribed` is about the client that asks.
+    SentinelInfo {
+        sections: &'a [String],
+        is_subscribed: bool,
     },
     Why,
     MemoryStats,
@@ -90,6 +95,7 @@ pub struct Context<'a> {
     pub unsent: usize,
     /// It has come to the listener for HTTP.
     pub is_http_only: bool,
+    pub port: Port,
     /// There are too many clients.
     pub is_crowded: bool,
     pub is_encrypted: bool,
@@ -121,6 +127,7 @@ impl Context<'_> {
     pub fn new_redis_client(&mut self) -> RedisHandler {
         self.has_spoken = true;
         let mut info = self.shared.new_client_info(self.remote, self.now);
+        info.port = self.port;
         info.sends_lines = self.unread.first() != Some(&b'*');
         info.login = match self.config.local_admin && self.config.is_local(self.remote.ip()) {
             true => Login::of_operator(),
@@ -154,6 +161,16 @@ impl Context<'_> {
 
     /// The answer to a question about this node. `client`: a Redis client that asks.
     pub fn answer_about(&self, question: &Question<'_>, client: Option<&RedisHandler>) -> Vec<u8> {
+        self.answer_in(client.map_or(Version::Resp2, RedisHandler::version), question, client)
+    }
+
+    /// Like `answer_about`, but in this version of RESP.
+    pub fn answer_in(
+        &self,
+        version: Version,
+        question: &Question<'_>,
+        client: Option<&RedisHandler>,
+    ) -> Vec<u8> {
         let moment = Moment {
             conn: self.conn,
             node: self.node,
@@ -163,7 +180,6 @@ impl Context<'_> {
             unread: self.unread.len(),
             now: self.now,
         };
-        let version = client.map_or(Version::Resp2, RedisHandler::version);
         let mut answer = Vec::new();
         self.about.answer(question, &moment, version, &mut answer);
         answer

@@ -23,6 +23,7 @@ pub mod etcd;
 pub mod http1;
 pub mod redis;
 pub mod requests;
+pub mod sentinel;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -47,6 +48,7 @@ use etcd::{EtcdCalls, EtcdClient, EtcdState};
 use redis::clients::ClientInfo;
 use redis::{RedisHandler, RedisState};
 use requests::Requests;
+use sentinel::{SentinelClient, SentinelState};
 use std::net::SocketAddr;
 use std::time::Instant;
 use table::HandlerTable;
@@ -76,6 +78,7 @@ pub enum Handler {
     },
     Binary(Box<BinaryClient>),
     Redis(Box<RedisHandler>),
+    Sentinel(Box<SentinelClient>),
     Http,
     Etcd(Box<EtcdClient>),
 }
@@ -87,6 +90,7 @@ pub struct Handlers {
     pub requests: Requests,
     pub streams: StreamQueue,
     pub redis: RedisState,
+    pub sentinel: SentinelState,
     pub etcd: EtcdState,
     pub access: Access,
     pub counts: ClientCounts,
@@ -110,6 +114,7 @@ impl Handler {
             Handler::Undecided => self.decide(context),
             Handler::Binary(client) => client.receive(context),
             Handler::Redis(client) => client.receive(context),
+            Handler::Sentinel(client) => client.receive(context),
             Handler::Http if etcd::is_call(context) => {
                 // It would stay, in a place that is kept for members.
                 if context.is_crowded {
@@ -132,6 +137,10 @@ impl Handler {
 
     /// The first bytes tell the protocol.
     fn decide(&mut self, context: &mut Context<'_>) -> Step {
+        if context.port.is_sentinel() {
+            *self = Handler::Sentinel(Box::new(SentinelClient::admit(context)?));
+            return Ok(());
+        }
         match sniff(context.unread) {
             _ if context.is_http_only => *self = Handler::Http,
             Sniffed::NeedMore => return Err(Pause::NeedMore),
@@ -196,6 +205,7 @@ impl Handler {
     pub fn has_answered(&self) -> bool {
         match self {
             Handler::Binary(_) | Handler::Redis(_) => self.owed().answers == 0,
+            Handler::Sentinel(_) => true,
             Handler::Etcd(client) => client.is_idle(),
             _ => false,
         }
@@ -203,7 +213,9 @@ impl Handler {
 
     /// Whether the client waits for changes or messages.
     pub fn has_listener(&self) -> bool {
-        matches!(self, Handler::Redis(client) if client.listens()) || self.has_stream()
+        matches!(self, Handler::Redis(client) if client.listens())
+            || matches!(self, Handler::Sentinel(client) if client.is_subscribed())
+            || self.has_stream()
     }
 
     /// Whether the next command would overtake an earlier one.
@@ -229,6 +241,7 @@ impl Handler {
         match self {
             Handler::Redis(client) => (client.held_bytes(), client.kept_bytes()),
             Handler::Binary(client) => (0, client.kept_bytes()),
+            Handler::Sentinel(client) => (0, client.kept_bytes()),
             Handler::Etcd(client) => client.held_and_kept_bytes(),
             _ => (0, 0),
         }
@@ -253,6 +266,7 @@ impl Handlers {
             requests: Requests::new(&admission.under_way),
             streams: StreamQueue::default(),
             redis: RedisState::new(config, &admission.memory.kept),
+            sentinel: SentinelState::default(),
             etcd: EtcdState::new(admission),
             access: Access::default(),
             counts: ClientCounts::default(),

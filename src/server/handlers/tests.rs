@@ -110,6 +110,7 @@ impl Scene {
                 out: &mut out,
                 unsent: 0,
                 is_http_only: false,
+                port: crate::net::Port::Main,
                 is_crowded: false,
                 is_encrypted: false,
                 encryption: Ok(()),

@@ -14,7 +14,7 @@ use crate::protocol::http1::HttpRequest;
 /// The longest request in RESP or in the binary protocol. Each password for an inline `AUTH` fits.
 pub const UNAUTHENTICATED_REQUEST_BYTES_MAX: usize = 64 * 1024;
 /// Limit of the unread replies and the open calls of one connection.
-const UNAUTHENTICATED_HELD_BYTES_MAX: usize = 512 * 1024;
+pub const UNAUTHENTICATED_HELD_BYTES_MAX: usize = 512 * 1024;
 
 impl Context<'_> {
     pub fn is_unauthenticated(&self, login: &Login) -> bool {

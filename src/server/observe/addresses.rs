@@ -18,7 +18,8 @@ impl View<'_> {
         match asking.and_then(|conn| self.net.reached_addr(conn)) {
             // A socket for both versions of IP shows an address of version 4 as one of version 6.
             Some(reached) => {
-                SocketAddr::new(reached.ip().to_canonical(), reached.port()).to_string()
+                let main_port = self.net.local_addr().port();
+                SocketAddr::new(reached.ip().to_canonical(), main_port).to_string()
             }
             // The list has the address of the first start, which may have had other flags.
             None if raft.membership().members.len() == 1 => self.config.advertise.clone(),

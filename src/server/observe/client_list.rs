@@ -56,7 +56,7 @@ impl View<'_> {
              user={} redir={} resp={} lib-name={} lib-ver={}\n",
             info.id,
             info.remote,
-            self.handlers.local_address(),
+            info.port.address(self.handlers.local_address()),
             info.name,
             (self.now - info.since).as_secs(),
             self.now.saturating_duration_since(info.last_command_at).as_secs(),

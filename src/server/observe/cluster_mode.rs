@@ -26,7 +26,7 @@ struct ShardNode {
 
 impl View<'_> {
     pub(super) fn put_cluster(&self, query: &ClusterQuery, version: Version, out: &mut Vec<u8>) {
-        if !self.handlers.redis.is_cluster_mode {
+        if !self.handlers.redis.is_cluster_at(self.port) {
             return put_error(out, CLUSTER_MODE_IS_OFF);
         }
         let nodes = self.shard_nodes();

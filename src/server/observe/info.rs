@@ -30,6 +30,7 @@ pub type Sections = Vec<Section>;
 
 impl View<'_> {
     pub fn sections(&self) -> Sections {
+        let is_cluster = self.handlers.redis.is_cluster_at(self.port);
         vec![
             ("Server", self.server_section()),
             ("Clients", self.clients_section()),
@@ -38,10 +39,7 @@ impl View<'_> {
             ("Stats", self.stats_section()),
             ("Replication", self.replication_section()),
             ("CPU", cpu_section()),
-            (
-                "Cluster",
-                fields(&[("cluster_enabled", &u8::from(self.handlers.redis.is_cluster_mode))]),
-            ),
+            ("Cluster", fields(&[("cluster_enabled", &u8::from(is_cluster))])),
             ("Keyspace", self.keyspace_section()),
             ("Queues", self.queues_section()),
             ("Raft", self.raft_section()),
@@ -74,7 +72,7 @@ impl View<'_> {
         health.chain(named).chain(problems).collect()
     }
 
-    fn server_section(&self) -> Vec<(String, String)> {
+    pub(super) fn server_section(&self) -> Vec<(String, String)> {
         let identity = self.peers.identity();
         let uptime = (self.now - self.records.started).as_secs();
         let os = format!("{} {}", std::env::consts::OS, std::env::consts::ARCH);
@@ -82,12 +80,12 @@ impl View<'_> {
             ("redis_version", &REDIS_VERSION),
             ("server_name", &"raftkv"),
             ("version", &env!("CARGO_PKG_VERSION")),
-            ("redis_mode", &self.handlers.redis.mode()),
+            ("redis_mode", &self.handlers.redis.mode(self.port)),
             ("os", &os),
             ("arch_bits", &usize::BITS),
             ("process_id", &std::process::id()),
             ("run_id", &self.run_id(self.node.raft().id())),
-            ("tcp_port", &self.net.local_addr().port()),
+            ("tcp_port", &self.port.address(self.net.local_addr()).port()),
             ("server_time_usec", &(unix_ms() * 1000)),
             ("uptime_in_seconds", &uptime),
             ("uptime_in_days", &(uptime / (24 * 60 * 60))),
@@ -451,7 +449,7 @@ impl Lately {
     }
 }
 
-fn cpu_section() -> Vec<(String, String)> {
+pub(super) fn cpu_section() -> Vec<(String, String)> {
     let Some([user, system]) = process::cpu_times() else { return Vec::new() };
     let seconds = |time: Duration| format!("{:.6}", time.as_secs_f64());
     fields(&[("used_cpu_sys", &seconds(system)), ("used_cpu_user", &seconds(user))])

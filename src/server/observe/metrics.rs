@@ -153,7 +153,7 @@ fn put_connections(view: &View<'_>, out: &mut Exposition) {
         let at = match handler {
             Handler::Peer { .. } => 0,
             Handler::Binary(_) => 1,
-            Handler::Redis(_) => 2,
+            Handler::Redis(_) | Handler::Sentinel(_) => 2,
             Handler::Http => 3,
             Handler::Etcd(_) => 5,
             Handler::Undecided

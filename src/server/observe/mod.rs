@@ -26,11 +26,12 @@ mod sentinel;
 mod settings;
 mod slow_disk;
 pub mod slow_turns;
+mod standalone;
 pub mod timed_disk;
 mod why;
 
 use crate::config::Config;
-use crate::net::{ConnId, Net};
+use crate::net::{ConnId, Net, Port};
 use crate::node::{DiskSpace, Node};
 use crate::protocol::binary::client::{ReplyBody, ReplyFrame};
 use crate::protocol::binary::frame;
@@ -84,6 +85,8 @@ pub struct View<'a> {
     pub is_encrypted: bool,
     /// The connection of a client that may dial the addresses that it is told.
     pub asking: Option<ConnId>,
+    /// The port whose answers are wanted.
+    pub port: Port,
     pub now: Instant,
 }
 
@@ -142,6 +145,11 @@ impl About for Surroundings<'_> {
     ) {
         let Surroundings { config, net, peers, records, is_stopping, is_encrypted } = *self;
         let Moment { node, handlers, admission, now, .. } = *moment;
+        // Only Redis clients are told that every node is a master.
+        let port = match net.port_of(moment.conn) {
+            Port::Standalone(_) if moment.asking.is_none() => Port::Main,
+            port => port,
+        };
         let view = View {
             config,
             node,
@@ -154,12 +162,16 @@ impl About for Surroundings<'_> {
             is_encrypted,
             // The page links to the port of `--http`, which may listen on loopback only.
             asking: (!matches!(question, Question::Http(_))).then_some(moment.conn),
+            port,
             now,
         };
         let mut text = |text: &str| resp::put_text(out, version, text);
         match question {
             Question::Info { sections } => {
                 text(&info::text(&view.sections_for(sections), sections))
+            }
+            Question::SentinelInfo { sections, is_subscribed } => {
+                text(&info::text(&view.sentinel_sections(*is_subscribed), sections))
             }
             Question::Why => text(&view.why().text()),
             Question::Word(word) => text(&view.word(*word)),
@@ -171,6 +183,7 @@ impl About for Surroundings<'_> {
             Question::Raft(query) => view.put_raft(*query, out, version),
             Question::Sentinel(query) => view.put_sentinel(query, version, out),
             Question::Cluster(query) => view.put_cluster(query, version, out),
+            Question::Role { .. } if port.is_standalone() => view.put_standalone_role(out),
             Question::Role { as_sentinel: true } => view.put_sentinel_role(out),
             Question::Role { as_sentinel: false } => view.put_role(out),
             Question::Status(id) => {

@@ -1,8 +1,11 @@
 //! For libraries that go straight to the leader: what Redis Sentinel answers, and `ROLE`. Every
 //! node answers for the whole cluster, with the addresses that the members themselves have given:
 //! names, which are looked up anew when a pod comes back elsewhere.
+//!
+//! The sentinel port also names the main ports of the master and of the replicas, because libraries
+//! check there that a node has the role that they were told. Only its list of sentinels differs.
 
-use super::info::fields;
+use super::info::{Sections, cpu_section, fields};
 use super::{View, log_lines};
 use crate::config::parse_host_port;
 use crate::node::Node;
@@ -10,11 +13,9 @@ use crate::protocol::redis::SentinelQuery;
 use crate::protocol::redis::resp::{
     Version, put_array, put_bulk, put_error, put_integer, put_map, put_simple,
 };
-use crate::raft::{Index, Member, NodeId, quorum};
+use crate::raft::{Index, Member, NodeId, number, quorum};
+use crate::server::handlers::sentinel::master_names;
 use std::fmt;
-
-/// The master's name in every tutorial; the cluster's own name means the same.
-const USUAL_NAME: &str = "mymaster";
 
 /// The address of a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -39,15 +40,6 @@ impl fmt::Display for MasterAddress {
 
 /// Names and values of an instance.
 type InstanceFields = Vec<(String, String)>;
-
-/// The names under which clients find the leader: that of the cluster, and the usual one.
-pub fn master_names(cluster: &str) -> Vec<String> {
-    let mut names = vec![cluster.to_string()];
-    if cluster != USUAL_NAME {
-        names.push(USUAL_NAME.to_string());
-    }
-    names
-}
 
 /// The address of the leader, if it is known.
 pub fn leader_place(node: &Node) -> Option<MasterAddress> {
@@ -134,7 +126,7 @@ impl View<'_> {
             ("role-reported-time", &"0"),
             ("config-epoch", &raft.term()),
             ("num-slaves", &self.others().count()),
-            ("num-other-sentinels", &(membership.members.len().max(1) - 1)),
+            ("num-other-sentinels", &self.count_other_sentinels()),
             ("quorum", &quorum::majority(membership.voter_count())),
             ("failover-timeout", &(self.config.election * 2).as_millis()),
             ("parallel-syncs", &membership.members.len()),
@@ -205,13 +197,75 @@ impl View<'_> {
         }
     }
 
+    /// Where another member answers as this port does. `None`: it has named no sentinel port.
+    fn sentinel_address(&self, id: NodeId, member: &Member) -> Option<MasterAddress> {
+        let mut address = self.member_address(id, member)?;
+        if self.port.is_sentinel() {
+            address.port = self.peers.traffic(number(id))?.sentinel_port?;
+        }
+        Some(address)
+    }
+
+    fn count_other_sentinels(&self) -> usize {
+        match self.port.is_sentinel() {
+            true => self.sentinels().len(),
+            false => self.node.raft().membership().members.len().max(1) - 1,
+        }
+    }
+
+    /// `INFO` at the sentinel port. It has no figure of the data or of their clients. `is_subscribed` is
+    /// about the client that asks, which is not among the handlers meanwhile.
+    pub(super) fn sentinel_sections(&self, is_subscribed: bool) -> Sections {
+        let (state, others) = (&self.handlers.sentinel, || self.handlers.sentinel_clients());
+        let subscribers = others().filter(|(_, client)| client.is_subscribed()).count();
+        let clients = fields(&[
+            ("connected_clients", &(others().count() + 1)),
+            ("maxclients", &self.config.connections_max),
+            ("pubsub_clients", &(subscribers + usize::from(is_subscribed))),
+        ]);
+        let stats = fields(&[
+            ("total_connections_received", &state.connections),
+            ("total_commands_processed", &state.commands),
+        ]);
+        vec![
+            ("Server", self.server_section()),
+            ("Clients", clients),
+            ("Stats", stats),
+            ("CPU", cpu_section()),
+            ("Sentinel", self.sentinel_section()),
+        ]
+    }
+
+    fn sentinel_section(&self) -> InstanceFields {
+        let names = master_names(&self.config.cluster);
+        let mut section = fields(&[
+            ("sentinel_masters", &names.len()),
+            ("sentinel_tilt", &0),
+            ("sentinel_tilt_since_seconds", &-1),
+            ("sentinel_running_scripts", &0),
+            ("sentinel_scripts_queue_length", &0),
+            ("sentinel_simulate_failure_flags", &0),
+        ]);
+        let leader = self.leader_address();
+        let status = if leader.is_some() { "ok" } else { "odown" };
+        let MasterAddress { host, port } = leader.unwrap_or_default();
+        let (replicas, sentinels) = (self.others().count(), self.count_other_sentinels() + 1);
+        let state = format!(
+            "status={status},address={host}:{port},slaves={replicas},sentinels={sentinels}"
+        );
+        for (at, name) in names.iter().enumerate() {
+            section.push((format!("master{at}"), format!("name={name},{state}")));
+        }
+        section
+    }
+
     /// Every other member: each answers as this one does.
     fn sentinels(&self) -> Vec<InstanceFields> {
         let node = self.node;
         let members = node.raft().membership().members.iter();
         let others = members.filter(|(id, _)| **id != node.raft().id());
         let fields_of = |(id, member): (&NodeId, &Member)| {
-            let place = self.member_address(*id, member)?;
+            let place = self.sentinel_address(*id, member)?;
             let flags = if node.is_connected(*id) { "sentinel" } else { "sentinel,s_down" };
             let run_id = self.run_id(*id);
             let mut fields = self.instance(&run_id.clone(), &place, run_id, flags);
@@ -289,12 +343,19 @@ impl View<'_> {
         node.raft().leader().is_some_and(|leader| node.is_connected(leader))
     }
 
+    /// Offsets can be compared where this is the same.
+    pub(super) fn replication_id(&self) -> String {
+        format!("{:040x}", self.node.raft().membership().cluster_id)
+    }
+
     /// Redis's section of `INFO`: some libraries look there for the role.
     pub fn replication_section(&self) -> InstanceFields {
+        if self.port.is_standalone() {
+            return self.standalone_replication_section();
+        }
         let node = self.node;
         let applied = node.machine().applied();
-        // Offsets can be compared where this is the same.
-        let history = format!("{:040x}", node.raft().membership().cluster_id);
+        let history = self.replication_id();
         if node.raft().is_leader() {
             let matches = node.raft().match_indexes();
             let others: Vec<_> = self.others().filter(|(_, _, is_up)| *is_up).collect();

@@ -36,14 +36,17 @@ impl View<'_> {
         // A client that has set 0 expects to read 0, and not the limit that follows from it.
         let maxmemory = self.node.cache_settings().maxmemory.map(|it| it.value);
         let mut settings: Vec<_> = [
-            ("cluster-enabled", if redis.is_cluster_mode { "yes" } else { "no" }.to_string()),
+            (
+                "cluster-enabled",
+                if redis.is_cluster_at(self.port) { "yes" } else { "no" }.to_string(),
+            ),
             ("databases", DATABASES.to_string()),
             (Setting::LATENCY_THRESHOLD, redis.latency.threshold_ms.to_string()),
             ("maxclients", self.config.connections_max.to_string()),
             (Setting::MAX_MEMORY, maxmemory.or(self.node.maxmemory()).unwrap_or(0).to_string()),
             (Setting::POLICY, self.node.eviction_policy().name().to_owned()),
             (Setting::NOTIFICATIONS, redis.setting().notifications.to_string()),
-            ("port", self.net.local_addr().port().to_string()),
+            ("port", self.port.address(self.net.local_addr()).port().to_string()),
             ("proto-max-bulk-len", self.config.limits.value_bytes_max.to_string()),
             (Setting::SLOWER_THAN, redis.slow_log().slower_than().to_string()),
             (Setting::SLOW_ENTRIES_MAX, redis.slow_log().entries_max().to_string()),
@@ -51,6 +54,7 @@ impl View<'_> {
         ]
         .into_iter()
         .chain(Setting::CONSTANT.map(|(name, value)| (name, value.to_owned())))
+        .chain(self.standalone_settings().iter().map(|(name, value)| (*name, (*value).to_owned())))
         .chain(is_open.then(|| (Setting::PASSWORD, String::new())))
         .filter(|(name, _)| is_wanted(name))
         .collect();

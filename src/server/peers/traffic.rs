@@ -8,6 +8,7 @@ use crate::net::Net;
 use crate::protocol::binary::frame;
 use crate::protocol::binary::memory_limit::MemoryReport;
 use crate::protocol::binary::ping::{PING_VERSION, Ping};
+use crate::protocol::binary::sentinel_port::{SENTINEL_PORT_VERSION, SentinelPort};
 use crate::protocol::binary::setting::{SETTING_VERSION, SharedSetting};
 use crate::protocol::http1::exposition::Decimal;
 use crate::protocol::http1::histogram::{ETCD_ROUND_TRIP_SECONDS, Histogram};
@@ -43,6 +44,10 @@ pub struct Traffic {
     memory_limit: Option<usize>,
     /// The pressure that the peer has reported on the present connection, in bytes.
     memory_pressure: usize,
+    /// The peer's `--sentinel-port`, as it has said on the present or last connection.
+    pub sentinel_port: Option<u16>,
+    /// Whether that of this node was sent on the present connection.
+    has_sent_sentinel_port: bool,
 }
 
 impl Traffic {
@@ -61,6 +66,8 @@ impl Traffic {
             sent_memory: [None; 2],
             memory_limit: None,
             memory_pressure: 0,
+            sentinel_port: None,
+            has_sent_sentinel_port: false,
         }
     }
 
@@ -70,6 +77,8 @@ impl Traffic {
         (self.pinged_at, self.next_ping) = (None, now);
         (self.setting, self.scripts, self.sent_memory) = Default::default();
         self.memory_pressure = 0;
+        self.sentinel_port = None;
+        self.has_sent_sentinel_port = false;
     }
 
     fn is_ping_due(&self, now: Instant) -> bool {
@@ -131,6 +140,26 @@ impl Peers {
         match report {
             MemoryReport::Limit(bytes) => link.traffic.memory_limit = Some(bytes),
             MemoryReport::Pressure(bytes) => link.traffic.memory_pressure = bytes,
+        }
+    }
+
+    /// Sends this node's port to the members that lack it.
+    pub(crate) fn share_sentinel_port(&mut self, net: &mut Net, port: SentinelPort) {
+        for link in self.peers.values_mut().filter(|link| !link.traffic.has_sent_sentinel_port) {
+            let is_member = link.id.is_some_and(|id| self.membership.contains(id));
+            let takes_it = is_member && link.traffic.protocol >= Some(SENTINEL_PORT_VERSION);
+            let conn = link.conn.filter(|_| takes_it);
+            let Some(outbox) = conn.and_then(|conn| net.outbox(conn)) else { continue };
+            let before = outbox.len();
+            frame::put_frame(outbox, |out| port.encode(out));
+            link.traffic.sent_bytes += (outbox.len() - before) as u64;
+            link.traffic.has_sent_sentinel_port = true;
+        }
+    }
+
+    pub(crate) fn note_sentinel_port(&mut self, peer: NodeId, SentinelPort(port): SentinelPort) {
+        if let Some(link) = self.peers.get_mut(&number(peer)) {
+            link.traffic.sentinel_port = Some(port);
         }
     }
 

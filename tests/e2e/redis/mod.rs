@@ -23,6 +23,7 @@ mod notifications;
 mod order;
 mod passwords;
 mod pipelines;
+mod ports;
 mod script_collections;
 mod script_forwarding;
 mod scripts;

@@ -31,7 +31,7 @@ pub(crate) fn start(
     cluster.start_command(node, command);
 }
 
-fn with_certificate(command: &mut Command, name: &str, certificates: &Certificates) {
+pub(crate) fn with_certificate(command: &mut Command, name: &str, certificates: &Certificates) {
     command.arg("--tls-ca").arg(certificates.file("ca.pem"));
     command.arg("--tls-cert").arg(certificates.file(&format!("{name}.pem")));
     command.arg("--tls-key").arg(certificates.file(&format!("{name}-key.pem")));

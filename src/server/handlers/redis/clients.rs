@@ -3,6 +3,7 @@
 
 use super::RedisHandler;
 use crate::kv::redis::Db;
+use crate::net::Port;
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::{
     CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies, Row,
@@ -23,6 +24,7 @@ pub struct ClientInfo {
     /// Rises with every Redis client of this process.
     pub id: u64,
     pub remote: SocketAddr,
+    pub port: Port,
     pub since: Instant,
     pub last_command_at: Instant,
     pub command: CommandName,
@@ -44,7 +46,7 @@ pub struct ClientInfo {
     pub caching: Option<Caching>,
     /// `BCAST`: it is told by prefixes instead.
     pub is_broadcast: bool,
-    replies: Replies,
+    pub replies: Replies,
     /// `CLIENT CACHING` was said for the next command.
     caching_differs: bool,
 }
@@ -85,6 +87,7 @@ impl ClientInfo {
         ClientInfo {
             id,
             remote,
+            port: Port::Main,
             since: now,
             last_command_at: now,
             command: CommandName::default(),
@@ -111,6 +114,7 @@ impl ClientInfo {
         self.login.reset();
         *self = ClientInfo {
             login: std::mem::take(&mut self.login),
+            port: self.port,
             last_command_at: self.last_command_at,
             library_name: std::mem::take(&mut self.library_name),
             library_version: std::mem::take(&mut self.library_version),
@@ -159,24 +163,34 @@ impl ClientInfo {
     }
 }
 
-impl RedisHandler {
-    /// Whether it is one of those that `CLIENT LIST` or `CLIENT KILL` name.
-    pub fn is_one_of(&self, clients: &Clients, local: SocketAddr, now: Instant) -> bool {
+impl ClientInfo {
+    /// Whether it is one of those that `CLIENT LIST` or `CLIENT KILL` name. `main` is the address of the
+    /// main port.
+    pub fn is_one_of(
+        &self,
+        clients: &Clients,
+        is_subscribed: bool,
+        main: SocketAddr,
+        now: Instant,
+    ) -> bool {
         let Clients { ids, address, local_address, kind, user, age_min, not_me: _ } = clients;
-        let kind_of = match self.subscriptions.is_empty() {
-            true => ClientKind::Normal,
-            false => ClientKind::PubSub,
-        };
-        let age = (now - self.info.since).as_secs();
+        let kind_of = if is_subscribed { ClientKind::PubSub } else { ClientKind::Normal };
+        let age = (now - self.since).as_secs();
         let is = |wanted: &Option<String>, address: SocketAddr| {
             wanted.as_ref().is_none_or(|wanted| *wanted == address.to_string())
         };
-        (ids.is_empty() || ids.contains(&self.info.id))
+        (ids.is_empty() || ids.contains(&self.id))
             && kind.is_none_or(|kind| kind == kind_of)
-            && user.as_ref().is_none_or(|wanted| wanted == self.info.login.name())
+            && user.as_ref().is_none_or(|wanted| wanted == self.login.name())
             && age_min.is_none_or(|least| age >= least)
-            && is(address, self.info.remote)
-            && is(local_address, local)
+            && is(address, self.remote)
+            && is(local_address, self.port.address(main))
+    }
+}
+
+impl RedisHandler {
+    pub fn is_one_of(&self, clients: &Clients, local: SocketAddr, now: Instant) -> bool {
+        self.info.is_one_of(clients, !self.subscriptions.is_empty(), local, now)
     }
 }
 

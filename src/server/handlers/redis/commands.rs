@@ -36,7 +36,7 @@ const WORD_BYTES: usize = 32;
 const NO_MEMORY: &str = "OOM there is not enough free memory for a command of this size \
     (--memory-limit, --buffers-bytes-max); nothing was done";
 
-const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client already \
+pub const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client already \
     authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to \
     authenticate the client and select the RESP protocol version at the same time";
 
@@ -384,7 +384,8 @@ impl RedisHandler {
             }
             Local::Functions(command) => self.function_command(context, command),
             Local::ReadOnly(read_only) => {
-                self.info.read_only = read_only;
+                // A master has no stale values to offer.
+                self.info.read_only = read_only && !self.info.port.is_standalone();
                 context.say_ok(self)
             }
             Local::Reset => self.reset(context),
@@ -469,8 +470,8 @@ impl RedisHandler {
         info.version = version.unwrap_or(info.version);
         info.name = name.unwrap_or_else(|| std::mem::take(&mut info.name));
         let id = info.id as i64;
-        let mode = context.shared.redis.mode();
-        let leads = context.node.raft().is_leader();
+        let mode = context.shared.redis.mode(info.port);
+        let leads = context.node.raft().is_leader() || info.port.is_standalone();
         context.say(self, |out, version| {
             resp::put_map(out, version, 7);
             let mut field = |name: &str, value: &str| {

@@ -11,7 +11,7 @@ use super::subscriptions::notifications::Replay;
 use super::subscriptions::pubsub::{Outbound, PubSub};
 use super::tracking::Tracking;
 use crate::config::Config;
-use crate::net::{ConnId, Net};
+use crate::net::{ConnId, Net, Port};
 use crate::node::Node;
 use crate::protocol::binary::setting::SharedSetting;
 use crate::script::Scripts;
@@ -100,9 +100,18 @@ impl RedisState {
         answered
     }
 
+    /// Whether the clients of this port see a Redis Cluster.
+    pub fn is_cluster_at(&self, port: Port) -> bool {
+        self.is_cluster_mode && port == Port::Main
+    }
+
     /// As `HELLO` and `INFO` call it.
-    pub fn mode(&self) -> &'static str {
-        if self.is_cluster_mode { "cluster" } else { "standalone" }
+    pub fn mode(&self, port: Port) -> &'static str {
+        match port {
+            Port::Sentinel(_) => "sentinel",
+            Port::Main if self.is_cluster_mode => "cluster",
+            Port::Main | Port::Standalone(_) => "standalone",
+        }
     }
 
     pub fn pubsub(&self) -> &PubSub {

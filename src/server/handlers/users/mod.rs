@@ -17,7 +17,7 @@ use crate::kv::{DEFAULT_USER, User, Users};
 use crate::node::Node;
 use crate::protocol::acl::{self, Credentials, Denial};
 use crate::protocol::binary::scripts::Caller;
-use crate::protocol::redis::{CLUSTER_MODE_IS_OFF, Call, Flag};
+use crate::protocol::redis::{CLUSTER_MODE_IS_OFF, Call, Flag, unknown_command};
 use crate::raft::Index;
 use crate::server::admission::Step;
 
@@ -49,7 +49,7 @@ pub const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or us
 /// In place of a refused login, while the node may not have applied the user or its password yet.
 const USERS_NOT_LOADED: &str =
     "TRYAGAIN this node has just started, and may not know the user yet: not done, try again";
-const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \
+pub const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \
     default user. Are you sure your configuration is correct?";
 
 /// The user of a connection.
@@ -270,6 +270,10 @@ impl RedisHandler {
         context: &mut Context<'_>,
         call: &Call<'_>,
     ) -> Result<(), String> {
+        // StackExchange.Redis takes a server that answers this command for a sentinel.
+        if self.info.port.is_standalone() && call.command.name == "sentinel" {
+            return Err(unknown_command(call.words[0], &call.words[1..]));
+        }
         let users = context.node.machine().users();
         let login = &mut self.info.login;
         let checked = match call.command.has(Flag::NoAuth) {
@@ -280,7 +284,9 @@ impl RedisHandler {
             let error = refused.error(login.name());
             if let NotAllowed::Denied(denial) = refused {
                 // Some libraries ask this first, and give up at any other error.
-                if call.command.name == "cluster" && !context.shared.redis.is_cluster_mode {
+                if call.command.name == "cluster"
+                    && !context.shared.redis.is_cluster_at(context.port)
+                {
                     return Err(CLUSTER_MODE_IS_OFF.to_owned());
                 }
                 // Libraries try newer subcommands on each connection, which would fill `ACL LOG`.

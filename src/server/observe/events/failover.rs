@@ -3,7 +3,8 @@
 use crate::node::Node;
 use crate::protocol::redis::SENTINEL_CHANNELS;
 use crate::raft::{Index, NodeId, quorum};
-use crate::server::observe::sentinel::{MasterAddress, leader_place, master_names};
+use crate::server::handlers::sentinel::master_names;
+use crate::server::observe::sentinel::{MasterAddress, leader_place};
 
 /// What subscribers have been told of the leader.
 #[derive(Debug, Default)]
