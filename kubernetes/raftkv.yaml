@@ -73,6 +73,14 @@ spec:
     port: 6000
     protocol: TCP
     targetPort: servidor-port
+  - name: redis
+    port: 6379
+    protocol: TCP
+    targetPort: redis
+  - name: sentinel
+    port: 26379
+    protocol: TCP
+    targetPort: sentinel
   - name: http
     port: 6100
     protocol: TCP
@@ -140,6 +148,10 @@ spec:
           value: /data/$(MINOMBREPOD)
         - name: RAFTKV_HTTP
           value: 0.0.0.0:6100
+        - name: RAFTKV_STANDALONE_PORT
+          value: "6379"
+        - name: RAFTKV_SENTINEL_PORT
+          value: "26379"
         - name: RAFTKV_STOP_DELAY
           value: 3s
         - name: RAFTKV_MEMORY_LIMIT
@@ -168,6 +180,10 @@ spec:
           name: servidor-port
         - containerPort: 6100
           name: http
+        - containerPort: 6379
+          name: redis
+        - containerPort: 26379
+          name: sentinel
         readinessProbe:
           failureThreshold: 2
           httpGet:
@@ -308,6 +324,10 @@ spec:
           raftkv-access: "true"
     ports:
     - port: 6000
+      protocol: TCP
+    - port: 6379
+      protocol: TCP
+    - port: 26379
       protocol: TCP
   podSelector:
     matchLabels:

@@ -15,6 +15,16 @@ spec:
       name: servidor-port
       protocol: TCP
       targetPort: servidor-port
+    # For Redis clients. Here every node says that it is the master.
+    - port: 6379
+      name: redis
+      protocol: TCP
+      targetPort: redis
+    # For Sentinel clients, which learn the leader here.
+    - port: 26379
+      name: sentinel
+      protocol: TCP
+      targetPort: sentinel
     # kubectl port-forward service/raft-clients 6100, then http://localhost:6100/ in a browser.
     - port: 6100
       name: http

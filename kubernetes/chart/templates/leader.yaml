@@ -91,6 +91,10 @@ spec:
       name: servidor-port
       protocol: TCP
       targetPort: servidor-port
+    - port: 6379
+      name: redis
+      protocol: TCP
+      targetPort: redis
     - port: 6100
       name: http
       protocol: TCP

@@ -1,6 +1,6 @@
 {{- if .Values.networkPolicy -}}
-# Anyone who reaches port 6000 can read, write and claim to be a node. So only nodes, the client, and
-# pods with the label raftkv-access=true may. (The kubelet's probes and port-forward always work.)
+# Anyone who reaches port 6000 or 6379 can read, write and claim to be a node. So only nodes, the client,
+# and pods with the label raftkv-access=true may. (The kubelet's probes and port-forward always work.)
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -25,6 +25,10 @@ spec:
               raftkv-access: "true"
       ports:
         - port: 6000
+          protocol: TCP
+        - port: 6379
+          protocol: TCP
+        - port: 26379
           protocol: TCP
   egress:
     - to:

@@ -137,6 +137,11 @@ spec:
             # For probes, metrics and the page. Clients cannot fill this port.
             - name: RAFTKV_HTTP
               value: 0.0.0.0:6100
+            # Redis clients find a master at the first port, and a sentinel at the second.
+            - name: RAFTKV_STANDALONE_PORT
+              value: "6379"
+            - name: RAFTKV_SENTINEL_PORT
+              value: "26379"
             # A stopping node serves on until the Services, and the label of the leader, lead elsewhere.
             - name: RAFTKV_STOP_DELAY
               value: 3s
@@ -176,6 +181,10 @@ spec:
               name: servidor-port
             - containerPort: 6100
               name: http
+            - containerPort: 6379
+              name: redis
+            - containerPort: 26379
+              name: sentinel
           # If the StatefulSet has shrunk, the node leaves the cluster before it ends. Otherwise it would
           # count towards the majority for ever. After all other ends, the pod comes back, and this does
           # nothing.

@@ -316,6 +316,12 @@ def check_nodes(folder, objects):
     http = environment(container).get("RAFTKV_HTTP", "")
     ports = {port["name"]: port["containerPort"] for port in container["ports"] if "name" in port}
     check(f"{folder}: the nodes listen for HTTP at that port", http == f"0.0.0.0:{ports.get('http')}")
+    offered = {port["port"]: port["targetPort"] for port in objects["Service/raft-clients"]["spec"]["ports"]}
+    for variable, number in [("RAFTKV_STANDALONE_PORT", 6379), ("RAFTKV_SENTINEL_PORT", 26379)]:
+        check(
+            f"{folder}: raft-clients:{number} leads to {variable}",
+            environment(container).get(variable) == str(ports.get(offered.get(number))) == str(number),
+        )
     client = objects.get("Pod/client")
     for probe, path in [("livenessProbe", "/livez"), ("readinessProbe", "/readyz")] if client else []:
         get = client["spec"]["containers"][0][probe].get("httpGet", {})
@@ -350,7 +356,7 @@ def check_nodes(folder, objects):
 
 
 def check_network(folder, objects):
-    """The policy lets in the nodes and the client, on the node's port, and nobody else by default."""
+    """The policy lets in the nodes and the client, on the ports for clients, and nobody else by default."""
     policy = objects["NetworkPolicy/raft"]["spec"]
     check(
         f"{folder}: the policy is about both directions",
@@ -358,8 +364,8 @@ def check_network(folder, objects):
     )
     (rule,) = policy["ingress"]
     check(
-        f"{folder}: the policy opens the node's port only",
-        [port["port"] for port in rule["ports"]] == [6000],
+        f"{folder}: the policy opens the ports for clients only",
+        [port["port"] for port in rule["ports"]] == [6000, 6379, 26379],
     )
     selectors = [source["podSelector"]["matchLabels"] for source in rule["from"]]
     for name, pod in pods(objects).items():
