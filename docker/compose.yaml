@@ -2,6 +2,7 @@
 #   docker compose --file docker/compose.yaml up          (Ctrl-C stops; down removes; down --volumes data too)
 #   docker compose --file docker/compose.yaml exec client cltraft status
 # The nodes have the names that they have in Kubernetes, raft-N.raft-service, and are on 127.0.0.1:6000 to 6002.
+# Redis clients find a master on each of 127.0.0.1:6379 to 6381, and sentinels on 26379 to 26381.
 # http://127.0.0.1:6100/ shows the cluster.
 name: raftkv
 
@@ -29,22 +30,24 @@ services:
       MISUBDOMINIODNS: raft-service
       RAFTKV_DATA_DIR: /data/node
       RAFTKV_HTTP_KEYS: "on"
+      RAFTKV_STANDALONE_PORT: "6379"
+      RAFTKV_SENTINEL_PORT: "26379"
     volumes: ["raft-0:/data"]
-    ports: ["127.0.0.1:6000:6000", "127.0.0.1:6100:6100"]
+    ports: ["127.0.0.1:6000:6000", "127.0.0.1:6100:6100", "127.0.0.1:6379:6379", "127.0.0.1:26379:26379"]
     networks: {raftkv: {aliases: [raft-0.raft-service]}}
   raft-1:
     <<: *node
     command: [raft-1]
     environment: *environment
     volumes: ["raft-1:/data"]
-    ports: ["127.0.0.1:6001:6000", "127.0.0.1:6101:6100"]
+    ports: ["127.0.0.1:6001:6000", "127.0.0.1:6101:6100", "127.0.0.1:6380:6379", "127.0.0.1:26380:26379"]
     networks: {raftkv: {aliases: [raft-1.raft-service]}}
   raft-2:
     <<: *node
     command: [raft-2]
     environment: *environment
     volumes: ["raft-2:/data"]
-    ports: ["127.0.0.1:6002:6000", "127.0.0.1:6102:6100"]
+    ports: ["127.0.0.1:6002:6000", "127.0.0.1:6102:6100", "127.0.0.1:6381:6379", "127.0.0.1:26381:26379"]
     networks: {raftkv: {aliases: [raft-2.raft-service]}}
   client:
     <<: *container
