@@ -65,6 +65,7 @@ pub struct Raw {
     pub history_time: Duration,
     pub notify_keyspace_events: Notifications,
     pub is_cluster_mode: bool,
+    pub has_direct_messages: bool,
     pub memory_limit: Option<usize>,
     pub append_bytes_max: usize,
     pub inflight_messages_max: usize,
@@ -454,6 +455,13 @@ pub const FLAGS: &[Flag] = &[
         default: "",
         help: "keyspace notifications for Redis clients, in Redis's letters, such as KEA",
         set: set!(notify_keyspace_events, |text: &str| Notifications::parse(text.as_bytes())),
+    },
+    Flag {
+        name: "direct-messages",
+        value: "on/off",
+        default: "off",
+        help: "PUBLISH bypasses the log: it needs no majority, but a fault may lose messages",
+        set: set!(has_direct_messages, parse_switch),
     },
     Flag {
         name: "cluster-enabled",

@@ -24,6 +24,7 @@ pub struct Tuning {
     pub(crate) subdomain: Option<String>,
     pub(crate) is_cluster_mode: bool,
     pub(crate) redis_ports: RedisPorts,
+    pub(crate) has_direct_messages: bool,
     /// Whether `--advertise` or `--peers` was given. A single node's `Config` has defaults for both.
     pub(crate) has_address: bool,
     /// The same for `--http`.
@@ -80,6 +81,7 @@ impl Tuning {
                 stop_delay: raw.stop_delay,
                 protected_queues: raw.protect_queues,
                 is_cluster_mode: raw.is_cluster_mode,
+                has_direct_messages: raw.has_direct_messages,
                 has_address: raw.advertise.is_some() || raw.peers.is_some(),
                 has_http: raw.http.is_some(),
             }),

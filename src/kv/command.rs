@@ -556,8 +556,10 @@ fn level_of_logged_commands(command: &[u8]) -> FeatureLevel {
     if opcode == Some(Opcode::Redis) {
         // The database and the kind of the operation come first. Kind 0 is a command.
         let fields = stamp_at(command).and_then(|stamp| command.get(stamp.end..));
-        if let Some([_, 0, invocation @ ..]) = fields {
-            return Invocation::level_of(invocation);
+        match fields {
+            Some([_, 0, invocation @ ..]) => return Invocation::level_of(invocation),
+            Some([_, super::redis::PUBLISH, ..]) => return super::LEVEL_9,
+            _ => {}
         }
     } else if matches!(opcode, Some(Opcode::LeveledTransaction | Opcode::LeveledScript))
         && let Ok(Command::Write { op: WriteOp::Timed { op, .. }, .. }) = Command::decode(command)

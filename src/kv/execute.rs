@@ -87,6 +87,10 @@ impl Store {
                 store.flush_all(at.index);
                 Outcome::Put
             }
+            Op::Publish { channel, message } => {
+                store.note_message(channel, message);
+                Outcome::Put
+            }
             Op::Watch { key, version } => Outcome::Swapped(
                 store.database(step.db).map_or(0, |it| it.modified(key)) == version,
             ),

@@ -54,6 +54,7 @@ impl Op<'_> {
             | Op::RemoveExpired { .. }
             | Op::Flush
             | Op::FlushAll
+            | Op::Publish { .. }
             | Op::Watch { .. }
             | Op::ReadCommand(_)
             | Op::Read(..) => false,

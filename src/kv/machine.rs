@@ -412,7 +412,22 @@ impl Machine {
 
     /// See [`Store::take_events`]. Those of an entry that is partly applied wait for its end.
     pub(crate) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
-        if self.is_applying() { Some(Vec::new()) } else { self.store.take_events(keeps_listening) }
+        let must_wait = self.is_applying() && self.store.keeps_events();
+        if must_wait { Some(Vec::new()) } else { self.store.take_events(keeps_listening) }
+    }
+
+    /// See [`Store::take_messages`].
+    pub(crate) fn take_messages(
+        &mut self,
+        keeps_listening: bool,
+    ) -> Option<Vec<super::LoggedMessage>> {
+        let must_wait = self.is_applying() && self.store.keeps_messages();
+        if must_wait { Some(Vec::new()) } else { self.store.take_messages(keeps_listening) }
+    }
+
+    /// Whether an entry has published something since the last call.
+    pub(crate) fn take_has_published(&mut self) -> bool {
+        self.store.take_has_published()
     }
 
     /// The blocking commands that were applied since the last call, if that one wanted them.

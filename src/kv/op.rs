@@ -77,6 +77,11 @@ pub(crate) enum Op<'a> {
         key: &'a [u8],
         version: Index,
     },
+    /// A message for subscribers.
+    Publish {
+        channel: &'a [u8],
+        message: &'a [u8],
+    },
     /// A Redis command that may write.
     Command(Invocation<'a>),
     /// A Redis command that only reads. Few callers need more than that, so it is encoded until
@@ -172,6 +177,7 @@ impl<'a> TimedOp<'a> {
                     Writing::Op(encoded) => typed_op(encoded),
                     Writing::Watch { key, version } => Op::Watch { key, version },
                     Writing::FlushAll => Op::FlushAll,
+                    Writing::Publish { channel, message } => Op::Publish { channel, message },
                 };
                 return Ops::One(Step { db, names_db: true, op });
             }
@@ -317,6 +323,7 @@ impl<'a> Op<'a> {
             Op::RemoveExpired { .. }
             | Op::Flush
             | Op::FlushAll
+            | Op::Publish { .. }
             | Op::Command(_)
             | Op::ReadCommand(_) => Ok(()),
         }

@@ -211,7 +211,7 @@ impl Execution {
 }
 
 /// The time and the random seed of a command.
-fn moment_of(at: EntryMoment, step: u64) -> (u64, u64) {
+pub(crate) fn moment_of(at: EntryMoment, step: u64) -> (u64, u64) {
     (at.now_ms, at.index ^ step.rotate_right(16))
 }
 
@@ -256,7 +256,7 @@ fn run(
 fn is_one_change(steps: &Steps<'_>) -> bool {
     let is_change = |step: Step<'_>| match step.op {
         Op::Command(command) => !command.may_be_given_up(),
-        Op::Watch { .. } | Op::FlushAll => true,
+        Op::Watch { .. } | Op::FlushAll | Op::Publish { .. } => true,
         op => !step.names_db && !op.is_read() && op.returned_key().is_none(),
     };
     steps.count() == 1 && steps.iter().all(|it| is_change(it.step()))

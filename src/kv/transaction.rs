@@ -265,6 +265,7 @@ impl<'a> TransactionStep<'a> {
             TransactionStep::Timed(TimedOp::Redis(op)) => match op.what {
                 Writing::Command(invocation) => invocation.level,
                 Writing::Op(_) | Writing::Watch { .. } | Writing::FlushAll => COLLECTIONS_LEVEL,
+                Writing::Publish { .. } => super::LEVEL_9,
             },
             TransactionStep::Read(op) => op.redis_level(),
             TransactionStep::Write(_) | TransactionStep::Timed(_) => 0,

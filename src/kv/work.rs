@@ -99,6 +99,7 @@ impl Op<'_> {
             Op::Append { key, value, .. } => Needs::op(key.len() + value.len() + BUFFER_BYTES_MIN),
             Op::RemoveExpired { keys_max } => Needs::ops(*keys_max as usize, 0),
             Op::Flush | Op::FlushAll | Op::Watch { .. } => Needs::op(0),
+            Op::Publish { channel, message } => Needs::op(channel.len() + message.len()),
             // A command pauses by itself, so its cost keeps nobody waiting.
             Op::Command(_) => Needs::op(0),
             Op::ReadCommand(_) => Needs::ops(2, 0),

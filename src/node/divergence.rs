@@ -129,6 +129,7 @@ impl Node {
         fresh.scripts.is_enabled = self.scripts.is_enabled;
         fresh.cache = std::mem::take(&mut self.cache);
         fresh.ids = self.ids;
+        fresh.order.epoch = self.order.epoch + 1;
         fresh.aging = self.aging.restarted();
         fresh.wall_ms = self.wall_ms;
         std::mem::replace(self, fresh).give_up()
@@ -154,7 +155,9 @@ impl Node {
             self.answer(origin, Answer::Failed(failure(FailureCode::OutcomeUnknown, what)));
         }
         let what = "this node has dropped its state; nothing was read, try again".to_string();
-        self.fail_own_reads(u64::MAX, &failure(FailureCode::NoLeader, what));
+        let dropped = failure(FailureCode::NoLeader, what);
+        self.fail_own_reads(u64::MAX, &dropped);
+        self.fail_placed_reads(|_| true, &dropped);
         for origin in std::mem::take(&mut self.reads).into_origins() {
             let what = "this node has dropped its state; ask another".to_string();
             self.answer(origin, Answer::Failed(failure(FailureCode::ShuttingDown, what)));

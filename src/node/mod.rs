@@ -55,7 +55,9 @@ pub(crate) use memory::{MemoryUsage, check_data_fit, store_share};
 pub use peers::{Peer, STANDING_VERSION};
 pub(crate) use requests::incomplete;
 pub use requests::request_bytes;
-pub(crate) use requests::scripts::{NEWER_SCRIPT_CALL, SCRIPT_CALL, ScriptRequest, ScriptSite};
+pub(crate) use requests::scripts::{
+    NEWER_SCRIPT_CALL, RequestSource, SCRIPT_CALL, ScriptRequest, ScriptSite,
+};
 pub use requests::sequence::{RequestKind, Sequence};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 

@@ -8,8 +8,8 @@ use super::snapshot::entry_at;
 use super::{Node, Origin, Outgoing, PeerMessage, Unreadable};
 use crate::kv::redis::waiting::Attempt;
 use crate::kv::{
-    Command, Envelope, Eviction, Executed, FreeBudget, KeyEvent, LOOK_AHEAD_KEYS, Load, Outcome,
-    Progress, check_members,
+    Command, Envelope, Eviction, Executed, FreeBudget, KeyEvent, LOOK_AHEAD_KEYS, Load,
+    LoggedMessage, Outcome, Progress, check_members,
 };
 use crate::raft::{Distrust, Entry, Index, Message, NodeId, Payload, Ready, Term, Waits};
 use crate::util::codec::Malformed;
@@ -132,6 +132,11 @@ impl Node {
         events
     }
 
+    /// See [`crate::kv::Machine::take_messages`].
+    pub(crate) fn take_messages(&mut self, keeps_listening: bool) -> Option<Vec<LoggedMessage>> {
+        self.machine.take_messages(keeps_listening)
+    }
+
     pub(crate) fn take_attempts(&mut self, keeps_listening: bool) -> Vec<Attempt> {
         self.machine.take_attempts(keeps_listening)
     }
@@ -172,6 +177,9 @@ impl Node {
             let index = self.machine.applied() + 1;
             if index > looked_ahead {
                 looked_ahead = self.look_ahead(index, upto);
+            }
+            if !self.own_reads.placed.is_empty() && !self.machine.is_applying() {
+                self.read_before_entry(index);
             }
             let level = self.machine.membership().level;
             let Some(entry) = entry_at(&self.raft, &self.reread, index) else {
@@ -234,6 +242,10 @@ impl Node {
     fn finish_applying(&mut self, has_members: bool) {
         if has_members {
             self.update_limits();
+        }
+        // Subscribers at followers get a message when their node learns that it is committed.
+        if self.machine.take_has_published() {
+            self.raft.tell_commit_to_all();
         }
         self.forget_applied_expiries();
         self.release_early_answers();

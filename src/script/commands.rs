@@ -1,7 +1,7 @@
 //! The commands of one script: from their words to operations on the scratch, and to their replies.
 
 use super::scratch::{NOT_ALLOWED, OOM, Scratch};
-use crate::kv::redis::{Db, Invocation, Keyspace};
+use crate::kv::redis::{Db, Invocation, Keyspace, RedisOp};
 use crate::kv::{
     Command, Functions, Outcome, ReadOp, Request, StepOutcome, TransactionStep, WriteOp,
 };
@@ -9,7 +9,7 @@ use crate::protocol::redis::resp::{
     Version, error_reply, put_array, put_bulk, put_integer, put_simple,
 };
 use crate::protocol::redis::{
-    self, Action, Call, Edited, Flag, Format, Local, Published, Scope, Shape, Spec,
+    self, Action, Call, Edited, Flag, Format, Local, PubSubQuery, Published, Scope, Shape, Spec,
 };
 
 const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
@@ -29,7 +29,7 @@ pub trait Host {
     fn permit_words(&mut self, words: &[&[u8]]) -> Result<(), String> {
         self.permit(redis::look_up(words)?, words)
     }
-    /// How many clients of this node get messages of a channel.
+    /// How many clients get messages of a channel.
     fn listeners(&mut self, channel: &[u8]) -> usize;
 }
 
@@ -44,6 +44,14 @@ pub(crate) trait CallHost {
     /// The libraries for `FCALL`.
     fn functions(&self) -> Option<&Functions> {
         None
+    }
+    /// Whether a message is a step of the script's entry.
+    fn logs_messages(&self) -> bool {
+        false
+    }
+    /// Writes the reply to `PUBSUB`, of up to so many bytes. Returns false if scripts cannot ask that.
+    fn put_pubsub(&self, _: &PubSubQuery, _is_of_shards: bool, _: usize, _: &mut Vec<u8>) -> bool {
+        false
     }
     /// The reply to `WAIT`.
     fn sure_replicas(&self) -> u32 {
@@ -219,11 +227,25 @@ impl Commands<'_, '_> {
             Local::Ping(Some(message)) | Local::Echo(message) => put_bulk(&mut reply, &message),
             Local::Publish { .. } if !self.may_write => return Err(READ_ONLY.to_owned()),
             Local::Publish { channel, message } => {
-                self.scratch.count(size_of::<Published>() + channel.len() + message.len())?;
+                if self.host.logs_messages() {
+                    let step = RedisOp::to_publish(&channel, &message).into();
+                    self.scratch
+                        .execute(&step, size_of::<Published>() + channel.len() + message.len())?;
+                } else {
+                    self.scratch.count(size_of::<Published>() + channel.len() + message.len())?;
+                    self.scratch.publish((channel.clone(), message));
+                }
                 put_integer(&mut reply, self.host.listeners(&channel) as i64);
-                self.scratch.publish((channel, message));
             }
-            Local::Wait => put_integer(&mut reply, self.host.sure_replicas().into()),
+            Local::PubSub(ref query) | Local::ShardPubSub(ref query) => {
+                let is_of_shards = matches!(local, Local::ShardPubSub(_));
+                let bytes_max = self.scratch.setting.limits.answer_bytes_max();
+                if !self.host.put_pubsub(query, is_of_shards, bytes_max, &mut reply) {
+                    return Err(NOT_ALLOWED.to_owned());
+                }
+                self.scratch.check_time()?;
+            }
+            Local::Wait { .. } => put_integer(&mut reply, self.host.sure_replicas().into()),
             Local::Time => {
                 let now_ms = self.scratch.setting.now_ms;
                 put_array(&mut reply, 2);

@@ -58,6 +58,8 @@ pub(crate) struct Seen {
     pub is_unapplied: bool,
     /// It or one of its fields had reached its expiry time, so this run does not count.
     pub is_due: bool,
+    /// The whole key had, so its removal leaves nothing.
+    pub has_expired: bool,
     /// What it took in the store before the script, in bytes.
     stored_bytes: usize,
     /// Its version after the newest command.
@@ -149,6 +151,8 @@ pub(super) struct Keys<'a> {
     pub has_amended: bool,
     /// A search has met unapplied entries, so this run does not count.
     pub needs_applied_log: bool,
+    /// An entry that is not executed yet may change a key, so this run does not count.
+    pub needs_replay: bool,
 }
 
 impl<'a> Keys<'a> {
@@ -181,6 +185,7 @@ impl<'a> Keys<'a> {
             has_searched: false,
             has_amended: false,
             needs_applied_log: false,
+            needs_replay: false,
         }
     }
 
@@ -221,6 +226,10 @@ impl<'a> Keys<'a> {
     /// What the key holds outside, and whether an unapplied entry says so.
     fn look_up(&mut self, db: Db, key: &[u8]) -> Result<(Held, bool), String> {
         match self.known {
+            KnownKeys::All { unapplied: Some(it), .. } if it.unexecuted.may_use(key) => {
+                self.needs_replay = true;
+                Err(NOT_READ.to_owned())
+            }
             KnownKeys::All { store, unapplied } => {
                 Ok(match unapplied.and_then(|unapplied| unapplied.held(db, key)) {
                     Some(held) => (held.clone(), true),
@@ -282,6 +291,7 @@ impl<'a> Keys<'a> {
             version,
             is_unapplied,
             is_due,
+            has_expired: is_due && held.has_expired(self.now_ms),
             latest,
             own_bytes,
             is_saved,

@@ -19,7 +19,8 @@
 //! 4. The scratch collects the operations that have changed something, and the versions of the keys that
 //!    the script has seen. The caller makes them the steps and the watched keys of the transaction.
 //! 5. Until that entry is applied, [`Unapplied`] has what it writes. So the next script on the same keys
-//!    need not wait for a commit.
+//!    need not wait for a commit. Entries of other commands get there when a script needs them
+//!    (`unexecuted.rs`, `replay.rs`).
 //!
 //! `FCALL` takes the same way, with a callback from a library in place of step 1 (`functions.rs`).
 //!
@@ -49,12 +50,14 @@ mod msgpack;
 mod native;
 mod numbers;
 mod pattern;
+mod replay;
 mod replies;
 mod scratch;
 mod shebang;
 mod strings;
 mod structs;
 mod unapplied;
+mod unexecuted;
 mod values;
 
 pub(crate) use clock::{PULSE_EVERY, Pulse};
@@ -63,6 +66,7 @@ pub use commands::Host;
 pub(crate) use functions::NO_FUNCTION;
 pub use keys::KnownKeys;
 pub(crate) use keys::Seen;
+pub(crate) use replay::CERTAIN_BYTES;
 pub use replies::convert_reply;
 pub(crate) use scratch::{Effects, Scratch, Setting};
 pub use unapplied::{Unapplied, WrittenItem};

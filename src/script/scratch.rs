@@ -4,6 +4,7 @@
 
 use super::clock::{Clock, Pulse};
 use super::keys::{Keys, KnownKeys, Seen, Written};
+use super::replay::CERTAIN_BYTES;
 use crate::kv::op::{Op, Ops, Step};
 use crate::kv::redis::{
     Bounds, DATABASES, Db, Invocation, Keyspace, Reading, RedisOp, Run, Sees, Writing,
@@ -66,11 +67,15 @@ pub(crate) struct Effects {
     /// `written` has every changed key, and the entry gives each a new version. That is not so after a
     /// flush, or after a change of a stream's consumer groups.
     pub is_predictable: bool,
+    /// Their entry is far within every bound, so apply will not refuse it.
+    pub is_certain: bool,
     pub has_searched: bool,
     /// The libraries are a part of the state, so even a function that uses no key has read.
     pub has_read_functions: bool,
     /// They have to run again when the whole log is applied.
     pub needs_applied_log: bool,
+    /// They have to run again when the results of all unapplied entries are known.
+    pub needs_replay: bool,
     /// They have to run again with these keys.
     pub(super) missing: Vec<Rc<[u8]>>,
 }
@@ -84,6 +89,8 @@ struct Used {
     copied: usize,
     /// What commands have allocated in collections, roughly.
     built: usize,
+    /// What apply counts for the commands that write: their replies, and what they build.
+    replied: usize,
 }
 
 /// The state at the beginning of a script.
@@ -149,7 +156,8 @@ impl<'a> Scratch<'a> {
 
     pub fn finish(mut self) -> Effects {
         let missing = std::mem::take(&mut self.keys.missing);
-        let Keys { has_searched, needs_applied_log, .. } = self.keys;
+        let Keys { has_searched, needs_applied_log, needs_replay, .. } = self.keys;
+        let built_bytes = self.used.built + self.used.written + self.used.copied;
         let is_predictable = !self.keys.has_flushed() && !self.keys.has_amended;
         let (seen, written, growth_bytes) = self.keys.finish(&|| self.clock.keep_pulse(self.pulse));
         Effects {
@@ -157,7 +165,9 @@ impl<'a> Scratch<'a> {
             written,
             steps: self.steps,
             published: self.published,
-            built_bytes: self.used.built + self.used.written + self.used.copied,
+            built_bytes,
+            is_certain: built_bytes + self.used.replied <= CERTAIN_BYTES,
+            needs_replay,
             growth_bytes,
             is_predictable,
             has_searched,
@@ -250,10 +260,14 @@ impl<'a> Scratch<'a> {
     ) -> Result<Vec<u8>, String> {
         self.begin_step(invocation.level)?;
         let invocation = Invocation { moment: Some(self.moment()), ..invocation };
-        if writes { self.write_command(db, invocation) } else { self.run((db, invocation), true) }
+        if writes {
+            self.write_command(db, invocation)
+        } else {
+            self.run((db, invocation), self.moment(), true)
+        }
     }
 
-    fn begin_step(&mut self, level: FeatureLevel) -> Result<(), String> {
+    pub(super) fn begin_step(&mut self, level: FeatureLevel) -> Result<(), String> {
         self.keys.check_level(level)?;
         self.keys.release_copies();
         self.keys.index += 1;
@@ -264,20 +278,26 @@ impl<'a> Scratch<'a> {
         (self.setting.now_ms, self.setting.seed.wrapping_add(self.keys.index))
     }
 
-    fn run(&mut self, command: (Db, Invocation<'_>), is_read: bool) -> Result<Vec<u8>, String> {
+    pub(super) fn run(
+        &mut self,
+        command: (Db, Invocation<'_>),
+        moment: (u64, u64),
+        is_read: bool,
+    ) -> Result<Vec<u8>, String> {
         self.keys.is_read = is_read;
         let mut bounds = Bounds::allowance(self.setting.memory_bytes);
         if !is_read {
             bounds.reply_bytes = bounds.reply_bytes.min(self.setting.entry_bounds.reply_bytes);
             bounds.built_bytes = bounds.built_bytes.min(self.setting.entry_bounds.built_bytes);
         }
-        let mut run = Run::new((command.0, &command.1), self.moment(), &self.keys, bounds);
+        let mut run = Run::new((command.0, &command.1), moment, &self.keys, bounds);
         let failure = loop {
             let reply = run.resume(&mut self.keys, SLICE_WORK);
             match (reply, run.excess()) {
                 (Some(reply), None) => {
                     if !is_read {
                         self.used.built += (run.used().work / WORK_PER_BYTE) as usize;
+                        self.used.replied += reply.len() + run.used().built_bytes;
                     }
                     return Ok(reply);
                 }
@@ -300,7 +320,7 @@ impl<'a> Scratch<'a> {
         let bytes = STEP_HEAD_BYTES + invocation.words.len();
         self.check_write(bytes)?;
         self.keys.refusal = None;
-        let reply = self.run((db, invocation), false)?;
+        let reply = self.run((db, invocation), self.moment(), false)?;
         let (is_changed, grown_bytes) = self.keys.settle();
         // It has ended half way at a key that it may not use. Applying it would do the rest.
         if let Some(refusal) = self.keys.refusal.take() {
@@ -314,7 +334,7 @@ impl<'a> Scratch<'a> {
         Ok(reply)
     }
 
-    fn read(&mut self, op: &ReadOp, (db, sees): (Db, Sees)) -> Result<Found, String> {
+    pub(super) fn read(&mut self, op: &ReadOp, (db, sees): (Db, Sees)) -> Result<Found, String> {
         let Setting { limits, may_search, .. } = self.setting;
         let (budget, (now_ms, seed)) = (&mut Budget::of(limits.answer_bytes_max()), self.moment());
         let found = match op {
@@ -357,7 +377,7 @@ impl<'a> Scratch<'a> {
     }
 
     /// Executes a typed write, or a transaction of those. Also returns whether it has changed anything.
-    fn write(&mut self, ops: &Ops<'_>, bytes: usize) -> Result<(Outcome, bool), String> {
+    pub(super) fn write(&mut self, ops: &Ops<'_>, bytes: usize) -> Result<(Outcome, bool), String> {
         self.check_write(bytes)?;
         match ops {
             Ops::One(step) => self.touch_keys(step)?,
@@ -368,8 +388,9 @@ impl<'a> Scratch<'a> {
         if outcome == Outcome::Refused(Refusal::UnknownLease) {
             return Err(NO_LEASE.to_owned());
         }
-        let is_flush = matches!(ops, Ops::One(Step { op: Op::Flush | Op::FlushAll, .. }));
-        Ok((outcome, self.keys.settle().0 || is_flush))
+        let has_no_key =
+            matches!(ops, Ops::One(Step { op: Op::Flush | Op::FlushAll | Op::Publish { .. }, .. }));
+        Ok((outcome, self.keys.settle().0 || has_no_key))
     }
 
     /// Loads the keys that the step may change.
@@ -398,7 +419,7 @@ impl<'a> Scratch<'a> {
     }
 
     fn check_memory(&self, more_bytes: usize) -> Result<(), String> {
-        let Used { written, copied, built } = self.used;
+        let Used { written, copied, built, .. } = self.used;
         self.keys.check_memory(written + copied + built + more_bytes)
     }
 

@@ -1,5 +1,8 @@
-//! What scripts have written, while the leader has not applied it yet. The next script on the same keys
-//! goes on from there, so many clients can share one key.
+//! What the entries in the leader's log will do, while it has not applied them. A script goes on from
+//! there, so it waits for no commit, and many clients can share one key.
+//!
+//! The results of scripts are known as soon as they have run. Other entries are only noted
+//! (`unexecuted.rs`), and executed here when a script uses one of their keys.
 //!
 //! A script's transaction watches these keys with the index at which each was last changed:
 //! the place which the leader has just given to the earlier script. The later one is in the log
@@ -7,10 +10,11 @@
 //! that one turns out to do nothing, the index differs, and neither does the later one.
 
 use super::keys::Written;
+use super::unexecuted::Unexecuted;
 use crate::kv::collections::Collection;
 use crate::kv::redis::{DATABASES, Db};
 use crate::kv::{Held, Item, Key};
-use crate::raft::{Index, Position, Term};
+use crate::raft::{Entry as LogEntry, Index, Term};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -25,8 +29,12 @@ pub struct Unapplied {
     databases: [BTreeMap<Key, (Index, Held)>; DATABASES],
     /// The same keys, the oldest entry first.
     order: VecDeque<(Index, Db, Key)>,
-    /// The newest entry that was added; 0 if further scripts must not build on it.
+    pub(crate) unexecuted: Unexecuted,
+    /// The newest entry that was added or noted, and the newest that is applied.
     newest: Index,
+    applied: Index,
+    /// The results of some entry are unknown, so no script may run until the whole log is applied.
+    is_invalid: bool,
     /// The revision of an entry minus its index.
     pub(crate) revision_offset: u64,
     /// Large collections that it no longer needs. The store may have deleted them, so that freeing them
@@ -40,7 +48,10 @@ impl Unapplied {
         let is_over = std::mem::replace(&mut self.term, term) != term;
         if is_over {
             self.newest = 0;
+            self.is_invalid = false;
         }
+        self.applied = applied;
+        self.unexecuted.forget_upto(if is_over { Index::MAX } else { applied });
         while self.order.front().is_some_and(|(index, ..)| is_over || *index <= applied) {
             let (index, db, key) = self.order.pop_front().expect("it was just seen");
             if let Entry::Occupied(entry) = self.databases[usize::from(db)].entry(key)
@@ -70,18 +81,32 @@ impl Unapplied {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.order.is_empty()
+        self.newest <= self.applied
     }
 
-    /// Whether the entry at this position is the newest one here. An entry is added only while the
-    /// results of all entries before it are known, so then all are known up to this one.
-    pub(crate) fn reaches(&self, position: Position) -> bool {
-        position == Position { index: self.newest, term: self.term }
+    /// Takes note of the entries up to `last` that are new. Call [`Unapplied::look`] first.
+    pub(crate) fn follow_log<'a>(
+        &mut self,
+        last: Index,
+        entry_at: impl Fn(Index) -> Option<&'a LogEntry>,
+    ) {
+        self.is_invalid &= self.applied < last;
+        self.newest = self.newest.max(self.applied);
+        while self.newest < last && !self.is_invalid {
+            self.newest += 1;
+            // Only this leader's stamps are known to rise.
+            let entry = entry_at(self.newest).filter(|entry| entry.term == self.term);
+            self.is_invalid = !entry.is_some_and(|entry| self.unexecuted.note(entry));
+        }
+    }
+
+    pub(crate) fn is_valid(&self) -> bool {
+        !self.is_invalid
     }
 
     /// Nothing more shall build on the entries here. They have to be applied first.
-    pub(crate) fn distrust(&mut self) {
-        self.newest = 0;
+    pub(crate) fn invalidate(&mut self) {
+        self.is_invalid = true;
     }
 
     /// The entry at `index` will write these strings of database 0.
@@ -93,7 +118,7 @@ impl Unapplied {
 
     /// The same for keys of any type and database.
     pub(crate) fn add_written(&mut self, index: Index, written: Vec<Written>) {
-        self.newest = index;
+        self.newest = self.newest.max(index);
         for (db, key, mut held) in written {
             match &mut held {
                 Held::Item(None) => {}

@@ -21,6 +21,7 @@ use crate::net::{ConnId, Net};
 use crate::node::{self, Node, PeerMessage};
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
 use crate::protocol::binary::credentials::read_known_members;
+use crate::protocol::binary::durability::Durability;
 use crate::protocol::binary::hello::{Refused, RefusedCode};
 use crate::protocol::binary::loaded_script::LoadedScript;
 use crate::protocol::binary::long_turn::LongTurn;
@@ -30,6 +31,7 @@ use crate::protocol::binary::ping::Ping;
 use crate::protocol::binary::publication::Publication;
 use crate::protocol::binary::sentinel_port::SentinelPort;
 use crate::protocol::binary::setting::SharedSetting;
+use crate::protocol::binary::subscribers::SubscriberCounts;
 use crate::protocol::binary::sync_time::SyncTime;
 use crate::protocol::redis::resp;
 use crate::raft::NodeId;
@@ -240,27 +242,14 @@ impl<D: Disk> Server<D> {
             (self.unread(conn), None, None, None);
         let (mut long_turn, mut sync_time) = (None, None);
         let message = take_frame(&mut self.net, conn, PEER_FRAME_BYTES_MAX, |payload| {
-            if let Some(script) = LoadedScript::decode(payload)? {
-                self.handlers.redis.scripts.adopt(script);
-                return Ok(None);
-            }
-            if let Some(report) = MemoryReport::decode(payload)? {
-                self.peers.note_memory(from, report);
-                return Ok(None);
-            }
-            if let Some(port) = SentinelPort::decode(payload)? {
-                self.peers.note_sentinel_port(from, port);
-                return Ok(None);
-            }
-            if let Some(members) = read_known_members(payload)? {
-                self.peers.note_known_members(from, members);
-                return Ok(None);
-            }
-            if let Some(report) = node::CacheReport::decode(payload)? {
-                if self.peers.is_member(from) {
-                    adopt_cache_settings(self.replica.inputs(), report.settings, &self.config);
-                    self.replica.inputs().note_reported_reads(&report.reads);
-                }
+            let node = self.replica.inputs();
+            if take_report(
+                payload,
+                from,
+                (&mut self.peers, &mut self.handlers.redis),
+                node,
+                &self.config,
+            )? {
                 return Ok(None);
             }
             long_turn = LongTurn::decode(payload)?;
@@ -474,6 +463,8 @@ impl<D: Disk> Server<D> {
 
     /// A node that traces its requests repeats those that never left, once it knows why they did not.
     fn lose_peer(&mut self, peer: NodeId) {
+        self.expect_pending_work(self.handlers.redis.pubsub().member_bytes());
+        self.handlers.redis.pubsub_mut().forget_member(peer);
         if !self.replica.node().traces_requests() {
             self.drop_not_sent();
         }
@@ -487,6 +478,40 @@ impl<D: Disk> Server<D> {
             self.replica.inputs().forward_not_sent(id);
         }
     }
+}
+
+/// Takes a message in which a peer only reports on itself. Returns false for any other.
+fn take_report(
+    payload: &[u8],
+    from: NodeId,
+    (peers, redis): (&mut super::peers::Peers, &mut super::handlers::redis::RedisState),
+    node: &mut Node,
+    config: &crate::config::Config,
+) -> Result<bool, crate::util::codec::Malformed> {
+    if let Some(script) = LoadedScript::decode(payload)? {
+        redis.scripts.adopt(script);
+    } else if let Some(report) = MemoryReport::decode(payload)? {
+        peers.note_memory(from, report);
+    } else if let Some(port) = SentinelPort::decode(payload)? {
+        peers.note_sentinel_port(from, port);
+    } else if let Some(counts) = SubscriberCounts::decode(payload)? {
+        redis.pubsub_mut().note_elsewhere(from, counts);
+    } else if let Some(message) = Durability::decode(payload)? {
+        peers.note_durability(from, message);
+        if matches!(message, Durability::Ask(_)) {
+            node.spread_commit();
+        }
+    } else if let Some(members) = read_known_members(payload)? {
+        peers.note_known_members(from, members);
+    } else if let Some(report) = node::CacheReport::decode(payload)? {
+        if peers.is_member(from) {
+            adopt_cache_settings(node, report.settings, config);
+            node.note_reported_reads(&report.reads);
+        }
+    } else {
+        return Ok(false);
+    }
+    Ok(true)
 }
 
 /// Who a client is before it says anything. Its certificate may name a user.

@@ -192,6 +192,7 @@ impl<D: Disk> Server<D> {
         self.stop_delay = tuning.stop_delay;
         self.handlers.redis.held_pops.configure(tuning.protected_queues.clone());
         self.handlers.redis.is_cluster_mode = tuning.is_cluster_mode;
+        self.handlers.redis.has_direct_messages = tuning.has_direct_messages;
         self.handlers.is_address_guessed = self.config.is_address_guessed(tuning);
         let logged = self.replica.logged_users();
         if let Some(logged) = &logged {
@@ -267,8 +268,11 @@ impl<D: Disk> Server<D> {
             self.next_tick = next_tick;
             self.tick(now);
         }
-        self.handlers.redis.listen_for_key_events(self.replica.inputs());
+        self.handlers
+            .redis
+            .listen_for_key_events(self.replica.inputs(), || self.admission.spare_bytes());
         self.share_scripts(now);
+        self.share_subscribers();
         self.run_scripts();
         self.send_published();
         let flushed = self.flush()?;
@@ -280,6 +284,7 @@ impl<D: Disk> Server<D> {
             return Ok(None);
         }
         self.serve_waiting(flushed);
+        self.share_durability(flushed);
         self.push();
         let ended = host::now();
         self.turned(now, ended);
@@ -489,6 +494,7 @@ impl<D: Disk> Server<D> {
         if let Some(report) = self.replica.inputs().take_cache_report() {
             self.peers.send_cache_report(&mut self.net, &report, host::now());
         }
+        self.share_subscribers();
         self.peers.share_setting(&mut self.net, self.handlers.redis.setting());
         self.peers.push(&mut self.net);
         self.admission.pushed(self.net.clients_unsent());

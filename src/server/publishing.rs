@@ -1,5 +1,5 @@
-//! Takes published messages and loaded scripts from the handlers to the other members, and the other
-//! way.
+//! Takes what does not travel in the log from the handlers to the other members, and the other way:
+//! direct messages, numbers of subscribers, loaded scripts, and the questions of `WAIT`.
 
 use super::Server;
 use super::handlers::redis::Outbound;
@@ -58,6 +58,38 @@ impl<D: Disk> Server<D> {
         let scripts = &self.handlers.redis.scripts;
         if scripts.news_after((0, 0)).is_some() {
             self.peers.share_scripts(&mut self.net, |told| scripts.news_after(told), now);
+        }
+    }
+
+    /// Call this, too, before requests and answers go to other members.
+    #[inline]
+    pub(super) fn share_subscribers(&mut self) {
+        let subscribers = self.handlers.redis.pubsub_mut();
+        if subscribers.has_any_to_share() || self.peers.owes_subscribers() {
+            let changed = subscribers.take_changed();
+            let (all, count_of) =
+                (|| subscribers.shared_topics(), |it: &_| subscribers.count_here(it));
+            self.peers.share_subscribers(&mut self.net, &changed, all, count_of);
+        }
+    }
+
+    /// Once a turn: serves the clients that are in `WAIT`, at this node and at others.
+    #[inline]
+    pub(super) fn share_durability(&mut self, now: Instant) {
+        let awaited = self.handlers.redis.replica_waits.awaited();
+        if awaited.is_none() && !self.peers.owes_durability() {
+            return;
+        }
+        let Server { handlers, peers, net, replica, .. } = self;
+        // Until an entry is applied, the disk may have another one in its place.
+        let held =
+            replica.node().raft().log().durable_index().min(replica.node().machine().applied());
+        peers.share_durability(net, awaited.unwrap_or(0), held);
+        let holders = |index| peers.holders_of(index) + usize::from(held >= index);
+        let (redis, clients) = (&mut handlers.redis, &mut handlers.all.redis());
+        for conn in redis.replica_waits.answer(clients, holders, redis.is_closed, net, now) {
+            self.admission.note(conn);
+            self.close_if_done(conn);
         }
     }
 

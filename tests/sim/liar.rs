@@ -135,8 +135,8 @@ impl World {
         })
     }
 
-    /// Terms, votes and answers. A node that believes them holds an election too many, or sends something
-    /// twice.
+    /// Terms, votes and answers. A node that believes them holds an election too many, or sends
+    /// something twice.
     fn lie_of_raft(&mut self, target: &Target, index: Index) -> Message {
         let term = target.term + self.liar.u64(0..=TERMS_AHEAD_MAX);
         match self.liar.u32(0..9) {

@@ -1,5 +1,6 @@
 //! Whole clusters in a simulated world: the real `Replica`, with the worst networks, disks, clocks and
-//! clients. One seed makes one run, and repeats it exactly. `server/` does the same for the whole `Server`.
+//! clients. One seed makes one run, and repeats it exactly. `server/` does the same for the whole
+//! `Server`.
 //!
 //! - `cargo test --test sim`: some hundred runs, from a random seed that the test prints
 //! - `SIM_SEED=7 cargo test --test sim`: that run; `SIM_TRACE=1` also prints its events

@@ -1,5 +1,5 @@
-//! Owners of leases: each renews its lease for a while, and then lets it end. No lease may end before its
-//! time has passed since its owner sent the last renewal that was answered.
+//! Owners of leases: each renews its lease for a while, and then lets it end. No lease may end before
+//! its time has passed since its owner sent the last renewal that was answered.
 
 use super::clients::Ticket;
 use super::faults::Fault;

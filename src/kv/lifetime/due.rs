@@ -84,7 +84,7 @@ fn used_by(touch: Touch<'_>) -> UsedKey<'_> {
 }
 
 impl Op<'_> {
-    fn visit_keys(&self, visit: Visitor<'_>) {
+    pub(crate) fn visit_keys(&self, visit: Visitor<'_>) {
         match self {
             Op::Command(command) => command.visit_keys(visit),
             Op::ReadCommand(encoded) => Reading::invocation(encoded).visit_keys(visit),

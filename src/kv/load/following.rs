@@ -179,7 +179,10 @@ impl FollowState {
         match command {
             Command::Write { request: Some(request), .. } if request.session == self.session => {}
             Command::Write { op, .. } => op.ops().for_each_step(|step| {
-                let is_harmless = matches!(step.op, Op::Watch { .. } | Op::RemoveExpired { .. });
+                let is_harmless = matches!(
+                    step.op,
+                    Op::Watch { .. } | Op::RemoveExpired { .. } | Op::Publish { .. }
+                );
                 writes |= !step.op.is_read() && !is_harmless;
             }),
             Command::Txn(txn) => {

@@ -164,7 +164,8 @@ fn a_moved_element_does_not_return_once_its_worker_has_removed_it() {
     assert_eq!((run(machine, "llen q"), machine.queues().held_elements()), (":0".into(), 0));
 }
 
-/// Connections pop, confirm and end at random, entries are repeated, and the node restarts from snapshots.
+/// Connections pop, confirm and end at random, entries are repeated, and the node restarts from
+/// snapshots.
 #[test]
 fn in_random_histories_each_element_is_confirmed_once_or_still_there() {
     const POPS: [&str; 5] =

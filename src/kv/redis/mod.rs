@@ -42,6 +42,7 @@ pub(crate) use read::{Reading, Sees};
 pub(crate) use row::Row;
 pub(crate) use run::{Bounds, Keyspace, ReadOnly, Run, WOULD_WRITE, Writable};
 pub(crate) use streamed::StreamedReply;
+pub(super) use write::PUBLISH;
 pub use write::RedisOp;
 pub(crate) use write::{Writing, read_db};
 

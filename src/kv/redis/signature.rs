@@ -86,6 +86,7 @@ impl Arity {
 pub(crate) enum Nesting {
     Anywhere,
     NoScript,
+    /// A transaction runs it as a script.
     NoMulti,
     /// Neither.
     TopLevel,
@@ -113,8 +114,6 @@ pub(crate) enum Flag {
     EndsLease,
     /// Its reply for one key is a number or a word, whatever the key holds.
     ShortReply,
-    /// Its reply is the string in its key, or the field of a hash that its second argument names.
-    OneValue,
     /// Unless it names a key, it uses all keys, and the scratch store of scripts has only those that
     /// were named.
     WholeStore,
@@ -131,7 +130,7 @@ const REPORTED_FLAGS: [(&str, Flag); 5] = [
     ("fast", Flag::Fast),
 ];
 
-const INTERNAL_FLAGS: [(&str, Flag); 10] = [
+const INTERNAL_FLAGS: [(&str, Flag); 9] = [
     ("no_auth", Flag::NoAuth),
     ("subscribed", Flag::Subscribed),
     ("streaming", Flag::Streaming),
@@ -139,7 +138,6 @@ const INTERNAL_FLAGS: [(&str, Flag); 10] = [
     ("wraps", Flag::Wraps),
     ("ends_lease", Flag::EndsLease),
     ("short_reply", Flag::ShortReply),
-    ("one_value", Flag::OneValue),
     ("whole_store", Flag::WholeStore),
     ("no_touch", Flag::NoTouch),
 ];

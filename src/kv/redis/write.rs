@@ -1,4 +1,5 @@
-//! The operations that feature level 7 has added to the log, and their encoding.
+//! The operations of Redis clients that feature levels 7 and 9 have added to the log, and their
+//! encoding.
 
 use super::{DATABASES, Db, Invocation};
 use crate::kv::opcode::Opcode;
@@ -10,6 +11,7 @@ const COMMAND: u8 = 0;
 const OP: u8 = 1;
 const WATCH: u8 = 2;
 const FLUSH_ALL: u8 = 3;
+pub(in crate::kv) const PUBLISH: u8 = 4;
 
 /// An operation of a Redis client in one of the databases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +33,11 @@ pub(crate) enum Writing<'a> {
     },
     /// Empties all databases.
     FlushAll,
+    /// Changes nothing. Each node tells its subscribers when it applies this.
+    Publish {
+        channel: &'a [u8],
+        message: &'a [u8],
+    },
 }
 
 pub(crate) fn read_db(reader: &mut Reader<'_>) -> Result<Db, Malformed> {
@@ -43,6 +50,10 @@ impl<'a> RedisOp<'a> {
     /// The leader fills in the timestamp.
     pub(crate) fn to_write(db: Db, what: Writing<'a>) -> WriteOp<'a> {
         WriteOp::Timed { stamp: 0, op: TimedOp::Redis(RedisOp { db, what }) }
+    }
+
+    pub(crate) fn to_publish(channel: &'a [u8], message: &'a [u8]) -> WriteOp<'a> {
+        RedisOp::to_write(0, Writing::Publish { channel, message })
     }
 
     /// Decodes the bytes of a [`Writing::Op`]. They cannot be a [`RedisOp`] again, so decoding never
@@ -83,6 +94,11 @@ impl<'a> RedisOp<'a> {
                 put_u64(out, version);
             }
             Writing::FlushAll => put_u8(out, FLUSH_ALL),
+            Writing::Publish { channel, message } => {
+                put_u8(out, PUBLISH);
+                put_blob(out, channel);
+                put_blob(out, message);
+            }
         }
     }
 
@@ -97,6 +113,10 @@ impl<'a> RedisOp<'a> {
             }
             WATCH => Writing::Watch { key: reader.blob("key")?, version: reader.u64("index")? },
             FLUSH_ALL => Writing::FlushAll,
+            PUBLISH if db == 0 => Writing::Publish {
+                channel: reader.blob("channel")?,
+                message: reader.blob("message")?,
+            },
             _ => return Err(Malformed("kind of an operation in a database")),
         };
         Ok(RedisOp { db, what })

@@ -1,5 +1,6 @@
-//! What has happened to keys, under the names of Redis's keyspace notifications. The server takes these
-//! events in every turn. They are no part of the state, and are only kept while somebody listens.
+//! What has happened to keys, under the names of Redis's keyspace notifications, and what was published.
+//! The server takes both in every turn. They are no part of the state, and are only kept while somebody
+//! listens.
 
 use super::creations::Creations;
 use super::{Key, Store};
@@ -43,6 +44,23 @@ impl KeyEvent {
     }
 }
 
+/// A message that an entry has published.
+#[derive(Debug, Clone)]
+pub(crate) struct LoggedMessage {
+    pub index: Index,
+    /// So many of the key events that are taken with it come before it.
+    pub events_before: usize,
+    pub channel: Rc<[u8]>,
+    pub message: Rc<[u8]>,
+}
+
+/// How many events and messages were kept before a transaction.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct EventsMark {
+    events: usize,
+    messages: usize,
+}
+
 /// Where one database notes its events.
 #[derive(Default)]
 pub(super) struct Events {
@@ -50,6 +68,18 @@ pub(super) struct Events {
     pub creations: Creations,
     /// All databases share it, which keeps their events in order. `None`: nobody listens.
     kept: Option<Rc<RefCell<Kept>>>,
+    /// Only the first database has them.
+    published: Published,
+}
+
+#[derive(Default)]
+struct Published {
+    /// The entry that is being applied.
+    index: Index,
+    /// `None`: nobody listens.
+    messages: Option<Vec<LoggedMessage>>,
+    /// There was a message, whether or not it is kept.
+    has_news: bool,
 }
 
 #[derive(Default)]
@@ -89,23 +119,32 @@ impl Kept {
 impl Events {
     /// The same for another database.
     pub fn of_database(&self, db: Db) -> Events {
-        Events { db, creations: self.creations.clone(), kept: self.kept.clone() }
+        Events {
+            db,
+            creations: self.creations.clone(),
+            kept: self.kept.clone(),
+            published: Published::default(),
+        }
     }
 
     /// A transaction begins. Returns the place to which [`Events::take_back`] goes back.
-    pub fn mark(&mut self) -> usize {
-        self.kept.as_ref().map_or(0, |kept| {
+    pub fn mark(&mut self) -> EventsMark {
+        let events = self.kept.as_ref().map_or(0, |kept| {
             let mut kept = kept.borrow_mut();
             kept.settled = kept.events.len();
             kept.settled
-        })
+        });
+        EventsMark { events, messages: self.published.messages.as_ref().map_or(0, Vec::len) }
     }
 
-    pub fn take_back(&mut self, mark: usize) {
+    pub fn take_back(&mut self, mark: EventsMark) {
         if let Some(kept) = &self.kept {
             let mut kept = kept.borrow_mut();
-            kept.events.truncate(mark);
+            kept.events.truncate(mark.events);
             kept.settled = kept.events.len();
+        }
+        if let Some(messages) = &mut self.published.messages {
+            messages.truncate(mark.messages);
         }
     }
 }
@@ -120,9 +159,39 @@ impl Store {
         }
     }
 
+    pub(in crate::kv) fn note_message(&mut self, channel: &[u8], message: &[u8]) {
+        let Events { kept, published, .. } = &mut self.events;
+        published.has_news = true;
+        if let Some(messages) = &mut published.messages {
+            let events_before = kept.as_ref().map_or(0, |kept| kept.borrow().events.len());
+            let (index, channel, message) = (published.index, channel.into(), message.into());
+            messages.push(LoggedMessage { index, events_before, channel, message });
+        }
+    }
+
+    /// Whether something was published since the last call.
+    #[inline]
+    pub(in crate::kv) fn take_has_published(&mut self) -> bool {
+        std::mem::take(&mut self.events.published.has_news)
+    }
+
+    pub(crate) fn keeps_messages(&self) -> bool {
+        self.events.published.messages.is_some()
+    }
+
+    /// Like [`Store::take_events`], but messages are never too many: their entries are in memory anyway.
+    #[inline]
+    pub(in crate::kv) fn take_messages(
+        &mut self,
+        keeps_listening: bool,
+    ) -> Option<Vec<LoggedMessage>> {
+        std::mem::replace(&mut self.events.published.messages, keeps_listening.then(Vec::new))
+    }
+
     /// The events from now on belong to this entry.
     #[inline]
     pub(in crate::kv) fn note_events_of(&mut self, index: Index) {
+        self.events.published.index = index;
         if let Some(kept) = &self.events.kept {
             kept.borrow_mut().index = index;
         }
@@ -183,6 +252,21 @@ mod tests {
         store.database_mut(1).note_event(EventClass::Generic, "del", b"a");
         store.roll_back();
         assert_eq!(names(&mut store), Some(vec![(2, "move_from"), (0, "changed")]));
+    }
+
+    #[test]
+    fn messages_know_their_place_among_the_events_and_undone_ones_are_gone() {
+        let mut store = Store::default();
+        store.take_events(true);
+        assert!(store.take_messages(true).is_none());
+        store.note_event(EventClass::Generic, "del", b"a");
+        store.note_message(b"c", b"kept");
+        store.begin();
+        store.note_message(b"c", b"undone");
+        store.roll_back();
+        let messages = store.take_messages(false).unwrap();
+        let found: Vec<_> = messages.iter().map(|it| (it.events_before, &*it.message)).collect();
+        assert_eq!(found, [(1, &b"kept"[..])]);
     }
 
     #[test]

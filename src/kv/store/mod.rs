@@ -18,7 +18,7 @@ mod views;
 
 pub(super) use super::table::Data;
 pub(crate) use creations::CreationWatch;
-pub(crate) use events::{EventClass, KeyEvent};
+pub(crate) use events::{EventClass, KeyEvent, LoggedMessage};
 pub(crate) use scan::Scanned;
 pub(crate) use scratch::Held;
 pub(crate) use typed::Stored;

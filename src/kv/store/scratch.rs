@@ -30,6 +30,14 @@ impl Held {
         }
     }
 
+    /// Whether the time of the key itself has come, and not only that of a field.
+    pub fn has_expired(&self, now_ms: u64) -> bool {
+        match self {
+            Held::Item(item) => item.as_ref().is_some_and(|item| item.stay.is_over(now_ms)),
+            Held::Slot(slot) => (1..=now_ms).contains(&slot.expires_at),
+        }
+    }
+
     /// As [`Store::modified`].
     pub fn modified(&self) -> Index {
         match self {

@@ -9,8 +9,7 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub(super) struct Undo {
     revisions: Revisions,
-    /// How many events were kept before it.
-    events: usize,
+    events: super::events::EventsMark,
     pub rewritable: BTreeMap<Key, Rewritable>,
 }
 

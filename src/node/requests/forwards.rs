@@ -135,6 +135,7 @@ impl Node {
             deadline_ticks: self.now_ticks + self.config.forward_timeout_ticks,
         };
         self.forwards.by_id.insert(id, forwarded);
+        self.own_reads.placed.note_write(client, id);
         self.tally.forwards += 1;
         let users = if is_traced { TermTag::of(self.raft.term()).pack(users) } else { users };
         self.messages.push((leader, PeerMessage::Forward { id, request, users }));
@@ -199,6 +200,7 @@ impl Node {
         let request = request.clone();
         let routing = Routing::Forward { client, after: 0 };
         self.order.wait(client, id, HeldRequest { origin, request, routing });
+        self.repeat_reads_after(client, id);
         self.release_behind(&forwarded);
     }
 
@@ -272,6 +274,7 @@ impl Node {
         if let (Answer::Failed(_), Some(logged)) = (&answer, forwarded.logged.take()) {
             answer = *logged;
         }
+        self.own_reads.placed.note_answer(id, &answer);
         let Forwards { by_id, long_outcomes, .. } = &mut self.forwards;
         long_outcomes.complete(&mut answer);
         long_outcomes.forget_before(by_id.first_key_value().map_or(u64::MAX, |(id, _)| *id));
@@ -319,7 +322,9 @@ impl Node {
                 Some((leader, _)) if !reads_here => self.pass_on_own_reads(leader),
                 Some(_) => {}
             }
-            let next = self.order.follow(leader, reads_here, self.forwards.by_id.values());
+            let (forwards, pipelines) =
+                (self.forwards.by_id.values(), self.own_reads.placed.clients());
+            let next = self.order.follow(leader, reads_here, forwards, pipelines);
             self.queue_held_behind();
             self.take_up(next);
         }

@@ -1,7 +1,7 @@
-//! Repeats the pipelines of a deposed leader's clients that have both reads and writes.
+//! Repeats the pipelines that have both reads and writes, after their leader was lost.
 //!
-//! Only a leader keeps the order between the two kinds (`sequence.rs`). So they go on as a follower's
-//! connection would have sent them: one run of reads or of writes at a time, each after the answers to
+//! A node keeps the order between the two kinds only under one leader (`sequence.rs`). So they go on in
+//! the way that is right everywhere: one run of reads or of writes at a time, each after the answers to
 //! the run before.
 
 use crate::kv::Answer;

@@ -14,6 +14,7 @@ pub(in crate::node) mod order;
 pub(in crate::node) mod outcomes;
 pub(in crate::node) mod own_reads;
 pub(in crate::node) mod pending_writes;
+mod placed_reads;
 pub(in crate::node) mod reads;
 pub(in crate::node) mod scripts;
 pub(in crate::node) mod sequence;
@@ -178,7 +179,8 @@ impl Node {
             queue.push_back(HeldRequest { origin, request, routing });
             return 0;
         }
-        if self.is_holding() || !self.held.is_empty() {
+        let has_lane = self.scripts.is_behind(origin, &request, routing);
+        if !has_lane && (self.is_holding() || !self.held.is_empty()) {
             let value_bytes = self.value_bytes(&request);
             self.held.push(HeldRequest { origin, request, routing });
             return value_bytes;
@@ -206,40 +208,26 @@ impl Node {
             self.go_on_with_backup(origin, step);
             return 0;
         }
+        if self.scripts.is_behind(origin, &request, routing) {
+            return self.queue_in_lane(HeldRequest { origin, request, routing });
+        }
         match (self.raft.leader(), origin, routing) {
-            _ if self.has_client_left(origin) => {
-                let what = "the client has left while its request waited; nothing was done";
-                self.answer(
-                    origin,
-                    Answer::Failed(failure(FailureCode::NoLeader, what.to_owned())),
-                );
+            (Some(leader), ..) if leader == self.raft.id() => {
+                let (is_deferred, held) =
+                    (self.defers(&request), HeldRequest { origin, request, routing });
+                if !is_deferred {
+                    return self.execute_at_leader(held, checked);
+                }
+                self.defer_writes();
+                return self.queue_in_lane(held);
             }
-            (Some(leader), ..)
-                if leader == self.raft.id() && !self.is_allowed_still(origin, &request) =>
-            {
-                self.answer(origin, Answer::Failed(users_have_changed()));
-            }
-            (Some(leader), ..)
-                if self.scripts.is_call(&request)
-                    && self.runs_scripts_under(leader)
-                    && (leader == self.raft.id() || matches!(origin, Origin::Client { .. })) =>
+            _ if self.has_client_left(origin) => self.fail_abandoned(origin),
+            (Some(leader), Origin::Client { .. }, _)
+                if self.scripts.is_call(&request) && self.runs_scripts_under(leader) =>
             {
                 let Request::Write { command } = request else { unreachable!("a call is a write") };
                 self.accept_script(origin, command, routing);
             }
-            (Some(leader), ..) if leader == self.raft.id() => match request {
-                Request::Write { .. } if self.scripts.defers_writes || self.is_space_in_doubt() => {
-                    self.defer_writes();
-                    self.scripts.defer(HeldRequest { origin, request, routing }, self.now_ticks);
-                }
-                Request::Write { .. } => self.take_write(origin, request, routing, checked),
-                Request::Get { .. }
-                | Request::Digest
-                | Request::Read(_)
-                | Request::Backup(_)
-                | Request::Lease(_) => return self.take_read(origin, request, routing),
-                Request::Member(request) => self.change_members(origin, request),
-            },
             (Some(leader), Origin::Client { ticket, users }, Routing::Forward { client, .. }) => {
                 let value_bytes = self.value_bytes(&request);
                 match self.order.reads_here() && may_be_read_here(&request) {
@@ -251,6 +239,42 @@ impl Node {
             _ => self.fail_not_leader(origin),
         }
         0
+    }
+
+    /// At the leader: whether the request would add an entry while the log has to be applied.
+    #[inline]
+    fn defers(&self, request: &Request) -> bool {
+        if !request.is_write() || matches!(request, Request::Member(_)) {
+            return self.scripts.defers_writes && self.due_keys_of(request).is_some();
+        }
+        (self.scripts.defers_writes || self.is_space_in_doubt()) && !self.scripts.is_call(request)
+    }
+
+    /// Returns the length in bytes of the requested value, as far as it is known.
+    #[inline]
+    fn execute_at_leader(&mut self, held: HeldRequest, checked: Checked) -> usize {
+        let HeldRequest { origin, request, routing } = held;
+        let is_call = self.scripts.is_call(&request);
+        match request {
+            _ if self.has_client_left(origin) => self.fail_abandoned(origin),
+            _ if !self.is_allowed_still(origin, &request) => {
+                self.answer(origin, Answer::Failed(users_have_changed()));
+            }
+            Request::Write { command } if is_call => self.accept_script(origin, command, routing),
+            Request::Write { .. } => self.take_write(origin, request, routing, checked),
+            Request::Get { .. }
+            | Request::Digest
+            | Request::Read(_)
+            | Request::Backup(_)
+            | Request::Lease(_) => return self.take_read(origin, request, routing),
+            Request::Member(request) => self.change_members(origin, request),
+        }
+        0
+    }
+
+    fn fail_abandoned(&mut self, origin: Origin) {
+        let what = "the client has left while its request waited; nothing was done";
+        self.answer(origin, Answer::Failed(failure(FailureCode::NoLeader, what.to_owned())));
     }
 
     /// A peer forwards a client's request. If this node does not lead either, it says so and does not
@@ -625,7 +649,7 @@ impl Node {
         self.count_leases_anew();
         self.track_expiry_anew();
         self.reads.floor = 0;
-        self.release_writes();
+        self.scripts.defers_writes = false;
         if leads.is_some() {
             self.look_for_users();
         }
@@ -678,6 +702,10 @@ impl Node {
                 match left {
                     0 => drop(self.forwarded.remove(&node)),
                     left => drop(self.forwarded.insert(node, left)),
+                }
+                // The client's next read waits until its node has applied the write.
+                if matches!(answer, Answer::Written { .. }) {
+                    self.raft.tell_commit(node);
                 }
                 self.messages.push((node, PeerMessage::ForwardReply { id, answer }));
             }

@@ -24,6 +24,8 @@ pub(in crate::node) struct RequestOrder {
     is_unsettled: bool,
     /// Clients that have requests elsewhere.
     clients: BTreeMap<u64, Behind>,
+    /// Rises whenever requests may leave the way on which they came.
+    pub epoch: u64,
     waiting: usize,
 }
 
@@ -57,6 +59,7 @@ impl RequestOrder {
     /// [`RequestOrder::follow`] has to count again, and nothing is released before that.
     pub fn unsettle(&mut self) {
         self.is_unsettled = true;
+        self.epoch += 1;
     }
 
     fn is_elsewhere(&self, forwarded: &Forwarded) -> bool {
@@ -65,12 +68,13 @@ impl RequestOrder {
     }
 
     /// New requests go elsewhere from now on. Returns requests that need not wait any more, because a
-    /// former leader leads again.
+    /// former leader leads again. `pipelines` are the clients with placed reads, and their leaders.
     pub fn follow<'a>(
         &mut self,
         leader: Option<(NodeId, Term)>,
         reads_here: bool,
         forwards: impl Iterator<Item = &'a Forwarded>,
+        pipelines: impl Iterator<Item = (u64, (NodeId, Term))>,
     ) -> Vec<HeldRequest> {
         (self.leader, self.reads_here, self.is_unsettled) = (leader, reads_here, false);
         self.clients.values_mut().for_each(|client| client.elsewhere = 0);
@@ -79,6 +83,10 @@ impl RequestOrder {
                 self.clients.entry(forwarded.client).or_default().elsewhere += 1;
             }
         }
+        for (client, _) in pipelines.filter(|(_, to)| Some(*to) != leader) {
+            self.clients.entry(client).or_default().elsewhere += 1;
+        }
+        self.epoch += 1;
         let is_level = |(_, client): &(&u64, &Behind)| client.elsewhere == 0;
         let level: Vec<u64> = self.clients.iter().filter(is_level).map(|(id, _)| *id).collect();
         level.into_iter().flat_map(|client| self.release(client)).collect()
@@ -92,6 +100,7 @@ impl RequestOrder {
     /// Ids say which request of a client comes first.
     pub fn wait(&mut self, client: u64, id: u64, held: HeldRequest) {
         self.waiting += 1;
+        self.epoch += 1;
         self.clients.entry(client).or_default().waiting.insert(id, held);
     }
 

@@ -189,7 +189,7 @@ impl Node {
                 && (self.outcomes.awaits(index) || self.own_envelope(payload).is_some()))
     }
 
-    fn own_envelope<'a>(&self, payload: &'a Payload) -> Option<Envelope<'a>> {
+    pub(super) fn own_envelope<'a>(&self, payload: &'a Payload) -> Option<Envelope<'a>> {
         let Payload::Command(bytes) = payload else { return None };
         Envelope::of(bytes).filter(|envelope| envelope.node == self.raft.id())
     }
@@ -250,10 +250,15 @@ impl Node {
     #[inline]
     pub(in crate::node) fn trace_term(&mut self, term: Term) {
         if std::mem::replace(&mut self.outcomes.applied_term, term) != term {
-            let traces = self.traces_requests();
+            let (traces, has_pipelines) =
+                (self.traces_requests(), !self.own_reads.placed.is_empty());
+            self.repeat_reads_before(term);
             self.repeat_lost(|_, it| {
                 (traces || it.trace != Trace::None) && it.to.1 < term && it.may_be_resolved()
             });
+            if has_pipelines {
+                self.follow_leader();
+            }
         }
     }
 
@@ -308,6 +313,7 @@ impl Node {
     /// A snapshot has replaced entries that this node has not applied.
     pub(in crate::node) fn lose_traces(&mut self) {
         self.outcomes.positions.clear();
+        self.lose_placed_reads();
         for id in self.forwards.ids(None) {
             match self.forwards.by_id.get_mut(&id) {
                 Some(it) if it.is_in_doubt => {

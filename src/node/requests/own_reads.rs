@@ -11,12 +11,13 @@
 //! the leader needs to ask nobody ([`Raft::read_index_for`](crate::raft::Raft::read_index_for)).
 //!
 //! Reads are carried out in the order in which they came. An answer counts for all reads that had come
-//! before its question.
+//! before its question. A read among pipelined writes waits with those instead (`placed_reads.rs`).
 //!
 //! If a read meets a key that is due by this node's clock, the node asks once more, with a read of that
 //! key. The leader removes the key first if its own clock agrees (`node/expiry.rs`).
 
 use crate::kv::{Answer, Failure, FailureCode, Found, Request};
+use crate::node::requests::placed_reads::PlacedReads;
 use crate::node::requests::{failure, overloaded, users_have_changed};
 use crate::node::{DueKeys, HeldRequest, Node, Origin, PeerMessage, Routing, Ticket};
 use crate::raft::{Index, NodeId, READ_ROUNDS_MAX, ReadProgress, Term, number};
@@ -28,13 +29,12 @@ const MANY_READS: usize = 8;
 
 #[derive(Debug, Default)]
 pub(in crate::node) struct OwnReads {
-    /// Oldest first. Each has a number, one more than that of the read before it.
+    /// Oldest first, so their ids rise.
     waiting: VecDeque<OwnRead>,
-    /// The number of the first one that waits.
-    first: u64,
-    /// By the id of the message to the leader.
-    questions: BTreeMap<u64, IndexQuestion>,
-    /// Reads below this number may see the state after this entry.
+    pub placed: PlacedReads,
+    /// By the id of the message to the leader. Each is about the reads with lower ids.
+    questions: BTreeMap<u64, (NodeId, Term)>,
+    /// Reads below this id may see the state after this entry.
     answered: VecDeque<(u64, Index)>,
     /// Until this node has applied this entry, the leader carries out its reads.
     behind_until: Index,
@@ -46,28 +46,30 @@ pub(in crate::node) struct OwnReads {
     is_gathering: bool,
     /// See [`Node::overlap_read_rounds`].
     may_overlap: bool,
-    /// The `end` of the newest question, and the highest that the leader has answered.
+    /// The id of the newest question, and the highest that the leader has answered.
     asked_end: u64,
     answered_end: u64,
-    /// Reads below this number were checked for due keys, and every question since has named those.
+    /// Reads below this id were checked for due keys, and every question since has named those.
     checked_end: u64,
 }
 
 #[derive(Debug)]
-struct OwnRead {
-    ticket: Ticket,
+pub(in crate::node) struct OwnRead {
+    pub id: u64,
+    pub ticket: Ticket,
     /// The version of the users that allowed it.
     users: Index,
-    client: u64,
-    request: Request,
-    came_at_ticks: u64,
+    pub client: u64,
+    pub request: Request,
+    pub came_at_ticks: u64,
 }
 
-#[derive(Debug)]
-struct IndexQuestion {
-    to: (NodeId, Term),
-    /// It is about reads below this number.
-    end: u64,
+impl OwnRead {
+    pub fn into_held(self) -> HeldRequest {
+        let OwnRead { ticket, users, client, request, .. } = self;
+        let routing = Routing::Forward { client, after: 0 };
+        HeldRequest { origin: Origin::Client { ticket, users }, request, routing }
+    }
 }
 
 /// Whether a node that does not lead can answer such a request from its own state.
@@ -78,43 +80,49 @@ pub(in crate::node) fn may_be_read_here(request: &Request) -> bool {
 impl OwnReads {
     pub fn postpone(&mut self, ticks: u64) {
         self.waiting.iter_mut().for_each(|read| read.came_at_ticks += ticks);
+        self.placed.postpone(ticks);
     }
 
     pub fn len(&self) -> usize {
-        self.waiting.len()
-    }
-
-    fn end(&self) -> u64 {
-        self.first + self.waiting.len() as u64
+        self.waiting.len() + self.placed.len()
     }
 
     /// Whether there are reads that no question is about, and this leader may be sent another.
     fn may_ask(&self, leader: NodeId) -> bool {
-        let in_flight = self.questions.values().filter(|question| question.to.0 == leader).count();
+        let in_flight = self.questions.values().filter(|to| to.0 == leader).count();
         let in_flight_max = if self.may_overlap { READ_ROUNDS_MAX } else { 1 };
         in_flight < in_flight_max && self.has_unasked()
     }
 
     fn has_unasked(&self) -> bool {
-        let asked = self.questions.values().map(|question| question.end);
-        let answered = self.answered.iter().map(|(end, _)| *end);
-        !self.waiting.is_empty() && asked.chain(answered).max().unwrap_or(0) < self.end()
+        let answered = self.answered.iter().map(|(end, _)| end);
+        let asked = self.questions.keys().chain(answered).max().copied();
+        self.waiting.back().map(|read| read.id).max(self.placed.newest_stale()) > asked
     }
 
     /// The waiting reads below [`OwnReads::checked_end`].
     fn checked(&self) -> impl Iterator<Item = &OwnRead> {
-        self.waiting.iter().take(self.checked_end.saturating_sub(self.first) as usize)
+        self.waiting.iter().take_while(|read| read.id < self.checked_end)
     }
 
     /// Answers from this node will not come.
     pub fn forget_questions_to(&mut self, peer: NodeId) {
-        self.questions.retain(|_, question| question.to.0 != peer);
+        self.questions.retain(|_, to| to.0 != peer);
+        self.placed.forget_removals();
     }
 
     fn take_below(&mut self, end: u64) -> Vec<OwnRead> {
-        let count = end.saturating_sub(self.first).min(self.waiting.len() as u64);
-        self.first += count;
-        self.waiting.drain(..count as usize).collect()
+        let count = self.waiting.partition_point(|read| read.id < end);
+        self.waiting.drain(..count).collect()
+    }
+
+    /// The waiting reads of a client, none of which has an id below `first_id`.
+    pub(super) fn take_reads_of(&mut self, client: u64, first_id: u64) -> Vec<OwnRead> {
+        let older = self.waiting.partition_point(|read| read.id < first_id);
+        let (own, others): (_, Vec<_>) =
+            self.waiting.drain(older..).partition(|read| read.client == client);
+        self.waiting.extend(others);
+        own
     }
 }
 
@@ -132,19 +140,26 @@ impl Node {
         client: u64,
         request: Request,
     ) {
-        let came_at_ticks = self.now_ticks;
-        let read = OwnRead { ticket, users, client, request, came_at_ticks };
-        self.own_reads.waiting.push_back(read);
+        let (id, came_at_ticks) = (self.next_id(), self.now_ticks);
+        let read = OwnRead { id, ticket, users, client, request, came_at_ticks };
+        if self.own_reads.placed.contains(client) {
+            self.place_read(read);
+        } else {
+            self.own_reads.waiting.push_back(read);
+        }
     }
 
     /// The node to ask for the reads that no question is about. It may be this one.
     pub(in crate::node) fn leader_to_ask(&self) -> Option<(NodeId, Term)> {
-        if self.own_reads.waiting.is_empty() {
+        let reads = &self.own_reads;
+        if reads.len() == 0 {
             return None;
         }
         let to @ (leader, _) = self.present_leader()?;
-        let may_ask = || !self.own_reads.is_gathering && self.own_reads.may_ask(leader);
-        (leader == self.raft.id() || may_ask()).then_some(to)
+        if leader == self.raft.id() {
+            return (!reads.waiting.is_empty()).then_some(to);
+        }
+        (!reads.is_gathering && reads.may_ask(leader)).then_some(to)
     }
 
     /// The leader carries out the reads that wait. It may be this node.
@@ -158,22 +173,17 @@ impl Node {
             }
             return;
         }
-        let held = reads.into_iter().map(|read| {
-            let OwnRead { ticket, users, client, request, .. } = read;
-            let (origin, after) = (Origin::Client { ticket, users }, 0);
-            HeldRequest { origin, request, routing: Routing::Forward { client, after } }
-        });
         // They came before those that wait for a leader.
-        self.held.prepend(held);
+        self.held.prepend(reads.into_iter().map(OwnRead::into_held));
     }
 
     /// Asks the leader how far this node has to be.
     pub(in crate::node) fn ask_for_own_reads(&mut self) {
         self.follow_leader();
         let Some(to @ (leader, _)) = self.leader_to_ask() else { return };
-        let (id, end) = (self.next_id(), self.own_reads.end());
-        self.own_reads.questions.insert(id, IndexQuestion { to, end });
-        self.own_reads.asked_end = end;
+        let id = self.next_id();
+        self.own_reads.questions.insert(id, to);
+        self.own_reads.asked_end = id;
         self.tally.forwards += 1;
         let unremoved = self.own_reads.checked().map(|read| &read.request);
         let request =
@@ -204,28 +214,34 @@ impl Node {
         id: u64,
         answer: Answer,
     ) -> Option<Answer> {
-        let question = match self.own_reads.questions.entry(id) {
-            Entry::Occupied(question) if question.get().to.0 == from => question.remove(),
-            _ => return Some(answer),
+        let to = match self.own_reads.questions.entry(id) {
+            Entry::Occupied(question) if question.get().0 == from => question.remove(),
+            _ => {
+                // A write counts only once it has its final answer.
+                if !self.forwards.contains(id) {
+                    self.own_reads.placed.note_answer(id, &answer);
+                }
+                return Some(answer);
+            }
         };
         match answer {
-            Answer::Found { .. } if self.raft.term() != question.to.1 => {}
+            Answer::Found { .. } if self.raft.term() != to.1 => {}
             Answer::Found { index, .. } => {
                 let reads = &mut self.own_reads;
-                reads.answered.push_back((question.end, index));
-                reads.answered_end = reads.answered_end.max(question.end);
+                reads.answered.push_back((id, index));
+                reads.answered_end = reads.answered_end.max(id);
                 // It also answers the earlier questions, whose own answers may have been lost.
-                reads.questions.retain(|_, other| other.end > question.end);
+                reads.questions.retain(|other, _| *other > id);
             }
             // The next leader is asked.
             Answer::Failed(Failure {
                 code: FailureCode::NotLeader | FailureCode::NoLeader,
                 ..
-            }) => self.leader_has_left(question.to),
-            Answer::Failed(failure) => self.fail_own_reads(question.end, &failure),
+            }) => self.leader_has_left(to),
+            Answer::Failed(failure) => self.fail_own_reads(id, &failure),
             _ => {
                 let what = "the leader has answered something else; nothing was read".to_string();
-                self.fail_own_reads(question.end, &failure(FailureCode::NoLeader, what));
+                self.fail_own_reads(id, &failure(FailureCode::NoLeader, what));
             }
         }
         None
@@ -237,49 +253,62 @@ impl Node {
         id: u64,
         answer: Answer,
     ) -> Option<Answer> {
-        let Some(question) = self.own_reads.questions.remove(&id) else { return Some(answer) };
+        if self.own_reads.questions.remove(&id).is_none() {
+            self.own_reads.placed.note_answer(id, &answer);
+            return Some(answer);
+        }
         if let Answer::Failed(failure) = answer {
-            self.fail_own_reads(question.end, &failure);
+            self.fail_own_reads(id, &failure);
         }
         None
     }
 
-    /// Answers the reads below this number, all of which wait for the leader.
+    /// Answers the reads below this id that wait for the leader.
     pub(in crate::node) fn fail_own_reads(&mut self, end: u64, failure: &Failure) {
         for OwnRead { ticket, .. } in self.own_reads.take_below(end) {
             self.answers.push((ticket, Answer::Failed(failure.clone())));
         }
+        let stale = self.own_reads.placed.fresh_below..end;
+        self.fail_placed_reads(|read| stale.contains(&read.id), failure);
     }
 
     /// If this node is far behind, the leader carries out the reads. If there is none for too long,
     /// they fail.
     pub(in crate::node) fn expire_own_reads(&mut self) {
-        let Some(oldest) = self.own_reads.waiting.front() else { return };
-        let waited_ticks = self.now_ticks - oldest.came_at_ticks;
+        let OwnReads { waiting, placed, .. } = &self.own_reads;
+        let oldest_reads = || waiting.front().into_iter().chain(placed.first_reads());
+        let waited = |read: &OwnRead| self.now_ticks.saturating_sub(read.came_at_ticks);
+        let Some(waited_ticks) = oldest_reads().map(waited).max() else { return };
+        let stale = placed.first_reads().filter(|read| read.id >= placed.fresh_below);
+        let stale_ticks = stale.chain(waiting.front()).map(waited).max().unwrap_or(0);
         let timeout_ticks = self.config.forward_timeout_ticks;
         let patience_ticks = timeout_ticks.min(self.config.raft.election_ticks_min.into());
         self.follow_leader();
-        if self.order.reads_here() && waited_ticks >= patience_ticks {
+        if self.order.reads_here() && stale_ticks >= patience_ticks {
             let wanted = self.own_reads.answered.back().map_or(0, |(_, index)| *index);
             self.own_reads.behind_until = wanted.max(self.machine.applied() + 1);
             self.follow_leader();
         } else if waited_ticks >= timeout_ticks {
             let what = "no leader has answered in time; nothing was read, try again".to_string();
-            let came_by = self.now_ticks - timeout_ticks;
-            let is_late = |read: &&OwnRead| read.came_at_ticks <= came_by;
-            let late = self.own_reads.waiting.iter().take_while(is_late).count();
-            self.fail_own_reads(
-                self.own_reads.first + late as u64,
-                &failure(FailureCode::NoLeader, what),
-            );
+            let (failure, came_by) =
+                (failure(FailureCode::NoLeader, what), self.now_ticks - timeout_ticks);
+            let is_late = |read: &OwnRead| read.came_at_ticks <= came_by;
+            while let Some(read) = self.own_reads.waiting.pop_front() {
+                if !is_late(&read) {
+                    self.own_reads.waiting.push_front(read);
+                    break;
+                }
+                self.answers.push((read.ticket, Answer::Failed(failure.clone())));
+            }
+            self.fail_placed_reads(is_late, &failure);
         }
     }
 
     /// How often reads were carried out here, and whether fewer wait now than there were the last time.
     /// Then the clients that were just answered may ask again soon, and one question is enough for all.
     pub fn read_rounds(&self) -> (u64, bool) {
-        let OwnReads { rounds, of_round, waiting, .. } = &self.own_reads;
-        (*rounds, *of_round >= MANY_READS && waiting.len() < *of_round)
+        let OwnReads { rounds, of_round, .. } = self.own_reads;
+        (rounds, of_round >= MANY_READS && self.own_reads.len() < of_round)
     }
 
     /// Whether the leader is not asked yet. This node knows only ticks, so the caller says for how long.
@@ -311,6 +340,7 @@ impl Node {
             && index <= self.machine.applied()
         {
             self.own_reads.answered.pop_front();
+            self.own_reads.placed.fresh_below = end.max(self.own_reads.placed.fresh_below);
             let blocked = self.first_read_of_due_key(end);
             for read in self.own_reads.take_below(blocked.unwrap_or(end)) {
                 self.carry_out_own_read(read);
@@ -327,19 +357,21 @@ impl Node {
         if self.own_reads.waiting.len() < before {
             (self.own_reads.rounds, self.own_reads.of_round) = (self.own_reads.rounds + 1, before);
         }
+        if !self.own_reads.placed.is_empty() {
+            self.advance_pipelines();
+        }
     }
 
-    /// The number of the first read below `end` that meets a due key which no question has named.
+    /// The id of the first read below `end` that meets a due key which no question has named.
     fn first_read_of_due_key(&self, end: u64) -> Option<u64> {
-        let OwnReads { waiting, first, checked_end, .. } = &self.own_reads;
-        let unchecked = (*first..end).zip(waiting).skip_while(|(number, _)| number < checked_end);
-        let mut candidates = self.has_due_keys().then_some(unchecked)?;
-        candidates
-            .find(|(_, read)| self.due_keys_of(&read.request).is_some())
-            .map(|(number, _)| number)
+        let OwnReads { waiting, checked_end, .. } = &self.own_reads;
+        let ids = waiting.iter().take_while(|read| read.id < end);
+        let mut unchecked =
+            self.has_due_keys().then(|| ids.skip_while(|it| it.id < *checked_end))?;
+        unchecked.find(|read| self.due_keys_of(&read.request).is_some()).map(|read| read.id)
     }
 
-    fn carry_out_own_read(&mut self, read: OwnRead) {
+    pub(super) fn carry_out_own_read(&mut self, read: OwnRead) {
         let OwnRead { ticket, users, request, .. } = read;
         let origin = Origin::Client { ticket, users };
         if !self.is_allowed_still(origin, &request) {

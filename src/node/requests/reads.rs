@@ -140,13 +140,7 @@ impl Node {
         request: Request,
         routing: Routing,
     ) -> usize {
-        let due = self.due_keys_of(&request);
-        if self.scripts.defers_read(&request, due.is_some()) {
-            let value_bytes = self.value_bytes(&request);
-            self.scripts.defer(HeldRequest { origin, request, routing }, self.now_ticks);
-            return value_bytes;
-        }
-        match due.map(|due| self.remove_due(due)) {
+        match self.due_keys_of(&request).map(|due| self.remove_due(due)) {
             Some(Ok(removal)) => self.reads.floor = removal.max(self.reads.floor),
             Some(Err(error)) => {
                 self.fail_proposal(origin, error);

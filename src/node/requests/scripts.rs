@@ -4,16 +4,20 @@
 //! like any write, and where it would propose a write, it hands the call to its caller. The call itself
 //! never gets into the log.
 //!
-//! A script must see the result of every entry before its own. So while a script waits at the leader,
-//! the leader defers new writes, and the entries that it has proposed get applied. It does the same
-//! while only applying them can tell whether the store is full.
+//! A script is *unplaced* until its place in the log is decided. Later requests of the same source wait
+//! behind it in the source's *lane*, mostly within one turn. A source is a client of this node, or a
+//! peer, whose clients the leader cannot tell apart. Other sources go on.
+//!
+//! The leader defers the writes of all sources, in the same lanes, only while the log has to be applied:
+//! because a script cannot do without that, or because nothing else can tell whether the store is full.
 
 use super::{Caller, overloaded};
 use crate::kv::collections::Collection;
-use crate::kv::{Answer, COLLECTIONS_LEVEL, FeatureLevel, Outcome, Request};
+use crate::kv::{Answer, FeatureLevel, Outcome, Request};
 use crate::node::{HeldRequest, Node, Origin, Routing, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Term};
-use std::collections::VecDeque;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The first byte of a [`Request::Write`] that calls a script. No command of the log begins with it.
 /// A call names its user, so only nodes may send one: the protocol of clients takes it for malformed.
@@ -29,6 +33,9 @@ const SCRIPTS_VERSION: FeatureLevel = 5;
 const BEYOND_LIMIT_PART: usize = 16;
 const BEYOND_LIMIT_BYTES_MIN: usize = 1024 * 1024;
 
+/// The peer that has forwarded a request, or else the number of the client.
+pub(crate) type RequestSource = (Option<NodeId>, u64);
+
 #[derive(Debug, Default)]
 pub(in crate::node) struct ScriptRouting {
     /// The caller takes scripts. Otherwise their calls are malformed commands.
@@ -36,10 +43,13 @@ pub(in crate::node) struct ScriptRouting {
     /// Calls that the caller has not taken yet.
     arrived: Vec<ScriptRequest>,
     pub defers_writes: bool,
-    /// Writes, and reads from the first one on that needs an entry to remove due keys. Each has the
-    /// tick at which it came.
-    deferred: VecDeque<(HeldRequest, u64)>,
-    has_deferred_read: bool,
+    /// How many scripts of each source are unplaced.
+    unplaced: BTreeMap<RequestSource, usize>,
+    /// The requests that wait, each with the tick at which it came, and how many they are.
+    lanes: BTreeMap<RequestSource, VecDeque<(HeldRequest, u64)>>,
+    queued: usize,
+    /// The term in which this node has begun these two as the leader.
+    term: Term,
     /// The entry that is being proposed is a script's, and a full store accepts it.
     pub is_exempt: bool,
     /// The tickets of entries that were lost, and whose scripts this node has routed again.
@@ -54,6 +64,8 @@ pub(crate) struct ScriptRequest {
     origin: Origin,
     routing: Routing,
     pub call: Bytes,
+    /// The [`ScriptRouting::term`] in which it counts as unplaced.
+    unplaced_in: Option<Term>,
 }
 
 /// Where scripts run at the moment.
@@ -76,12 +88,18 @@ impl ScriptRequest {
         }
     }
 
-    /// Scripts of one connection have the same. The leader cannot tell the clients of a peer apart.
-    pub fn source(&self) -> (Option<NodeId>, u64) {
-        match (self.peer(), self.routing) {
-            (None, Routing::Forward { client, .. }) => (None, client),
-            (peer, _) => (peer, 0),
-        }
+    /// Ids rise in the order in which scripts arrive.
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    pub fn source(&self) -> RequestSource {
+        source_of(self.origin, self.routing)
+    }
+
+    /// Whether later requests of its source may have passed it.
+    pub fn is_placed(&self) -> bool {
+        self.unplaced_in.is_none()
     }
 
     /// Whether the node that has forwarded it looks for its outcome in the log.
@@ -105,6 +123,15 @@ impl ScriptRequest {
     }
 }
 
+#[inline]
+fn source_of(origin: Origin, routing: Routing) -> RequestSource {
+    match (origin, routing) {
+        (Origin::Peer { node, .. }, _) => (Some(node), 0),
+        (Origin::Client { .. }, Routing::Forward { client, .. }) => (None, client),
+        (Origin::Client { .. }, Routing::Redirect) => (None, 0),
+    }
+}
+
 /// Whether the request is a call that nodes below version 7 do not understand.
 pub(in crate::node) fn is_newer_call(request: &Request) -> bool {
     matches!(request, Request::Write { command } if command.first() == Some(&NEWER_SCRIPT_CALL))
@@ -119,29 +146,44 @@ impl ScriptRouting {
     }
 
     pub fn waiting(&self) -> usize {
-        self.arrived.len() + self.deferred.len()
+        self.arrived.len() + self.queued
     }
 
-    /// Whether a read has to wait with the writes. Reads keep their order, except those that see no key.
     #[inline]
-    pub fn defers_read(&self, read: &Request, meets_due_key: bool) -> bool {
-        let sees_keys = || !matches!(read, Request::Lease(_)) && *read != Request::barrier();
-        self.defers_writes && (meets_due_key || (self.has_deferred_read && sees_keys()))
+    fn has_lanes(&self) -> bool {
+        self.queued > 0 || !self.unplaced.is_empty()
     }
 
-    pub fn defer(&mut self, held: HeldRequest, now_ticks: u64) {
-        self.has_deferred_read |= !held.request.is_write();
-        self.deferred.push_back((held, now_ticks));
+    /// Whether a write of this source would wait behind something.
+    #[inline]
+    pub fn has_lane(&self, source: RequestSource) -> bool {
+        self.has_lanes()
+            && (self.lanes.contains_key(&source) || self.unplaced.contains_key(&source))
     }
 
-    fn take_deferred(&mut self) -> Vec<HeldRequest> {
-        self.has_deferred_read = false;
-        std::mem::take(&mut self.deferred).into_iter().map(|(held, _)| held).collect()
+    /// Whether the request has to wait behind earlier ones of its source.
+    #[inline]
+    pub fn is_behind(&self, origin: Origin, request: &Request, routing: Routing) -> bool {
+        self.has_lanes() && self.follows_lane(source_of(origin, routing), request)
+    }
+
+    fn follows_lane(&self, source: RequestSource, request: &Request) -> bool {
+        let sees_keys = !matches!(request, Request::Lease(_) | Request::Member(_))
+            && *request != Request::barrier();
+        // The caller runs the scripts of a source in their order, and a peer orders its own reads.
+        let follows_scripts =
+            if request.is_write() { !self.is_call(request) } else { source.0.is_none() };
+        sees_keys
+            && (self.lanes.contains_key(&source)
+                || (follows_scripts && self.unplaced.contains_key(&source)))
     }
 
     pub fn take_waiting(&mut self) -> Vec<HeldRequest> {
-        let deferred = self.take_deferred();
-        self.arrived.drain(..).map(ScriptRequest::into_held).chain(deferred).collect()
+        self.unplaced.clear();
+        self.queued = 0;
+        self.term = 0;
+        let queued = std::mem::take(&mut self.lanes).into_values().flatten().map(|(held, _)| held);
+        self.arrived.drain(..).map(ScriptRequest::into_held).chain(queued).collect()
     }
 }
 
@@ -157,9 +199,51 @@ impl Node {
     }
 
     pub(in crate::node) fn accept_script(&mut self, origin: Origin, call: Bytes, routing: Routing) {
-        let id = self.next_id();
-        self.scripts.arrived.push(ScriptRequest { id, origin, routing, call });
-        self.scripts.defers_writes = self.raft.is_leader();
+        let (id, unplaced_in) = (self.next_id(), self.raft.is_leader().then(|| self.lane_term()));
+        if unplaced_in.is_some() {
+            *self.scripts.unplaced.entry(source_of(origin, routing)).or_default() += 1;
+        }
+        self.scripts.arrived.push(ScriptRequest { id, origin, routing, call, unplaced_in });
+    }
+
+    fn lane_term(&mut self) -> Term {
+        if !self.scripts.has_lanes() {
+            self.scripts.term = self.raft.term();
+        }
+        self.scripts.term
+    }
+
+    /// The request waits in the lane of its source. Returns the length of the requested value in bytes.
+    pub(super) fn queue_in_lane(&mut self, held: HeldRequest) -> usize {
+        self.lane_term();
+        let value_bytes = self.value_bytes(&held.request);
+        let lane = self.scripts.lanes.entry(source_of(held.origin, held.routing)).or_default();
+        lane.push_back((held, self.now_ticks));
+        self.scripts.queued += 1;
+        value_bytes
+    }
+
+    /// The script has its entry, or will never have one. Later requests of its source may go on.
+    pub(crate) fn place_script(&mut self, script: &mut ScriptRequest) {
+        if script.unplaced_in.take() == Some(self.scripts.term)
+            && let Entry::Occupied(mut count) = self.scripts.unplaced.entry(script.source())
+        {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+    }
+
+    /// Whether requests wait in the lane of this source.
+    pub(crate) fn has_queued(&self, source: RequestSource) -> bool {
+        self.scripts.lanes.contains_key(&source)
+    }
+
+    /// Whether the lanes are those of a term that this node no longer leads.
+    pub(crate) fn has_lost_lanes(&self) -> bool {
+        self.scripts.has_lanes()
+            && !(self.raft.is_leader() && self.raft.term() == self.scripts.term)
     }
 
     pub(crate) fn script_site(&self) -> ScriptSite {
@@ -171,11 +255,9 @@ impl Node {
         }
     }
 
-    /// The present term, if a call goes to its leader at once, which keeps the order of a pipeline.
-    pub(crate) fn script_pipeline_term(&self) -> Option<Term> {
-        let (leader, term) = self.present_leader().filter(|_| self.routes_at_once())?;
-        let is_older = self.peers.get(leader).is_some_and(|it| it.version < COLLECTIONS_LEVEL);
-        (!is_older).then_some(term)
+    /// The term of the leader that gets a call now.
+    pub(crate) fn script_leader_term(&self) -> Option<Term> {
+        self.present_leader().map(|(_, term)| term)
     }
 
     /// Frees a collection over the next turns, unless somebody shares it.
@@ -260,32 +342,50 @@ impl Node {
         self.scripts.repeated.extract_if(.., |it| *it == ticket).count() > 0
     }
 
-    pub(crate) fn answer_script(&mut self, script: ScriptRequest, answer: Answer) {
+    pub(crate) fn answer_script(&mut self, mut script: ScriptRequest, answer: Answer) {
+        self.place_script(&mut script);
         self.answer(script.origin, answer);
     }
 
     /// The script has had no effect, and scripts run elsewhere now.
-    pub(crate) fn reroute_script(&mut self, script: ScriptRequest) {
+    pub(crate) fn reroute_script(&mut self, mut script: ScriptRequest) {
+        self.place_script(&mut script);
         let HeldRequest { origin, request, routing } = script.into_held();
         self.handle_request(origin, request, routing);
     }
 
-    /// Like `reroute_script`, but for all that wait. They came before the requests that this node holds.
+    /// Like `reroute_script`, but for all that wait, and for the lanes behind them. They came after the
+    /// requests that are in the log, and before those that this node holds.
     pub(crate) fn reroute_scripts(&mut self, scripts: Vec<ScriptRequest>) {
-        if self.is_holding() || !self.held.is_empty() {
-            self.held.prepend(scripts.into_iter().map(ScriptRequest::into_held));
-            self.queue_held_behind();
-        } else {
-            scripts.into_iter().for_each(|script| self.reroute_script(script));
+        self.scripts.defers_writes = false;
+        let scripts = scripts.into_iter().map(ScriptRequest::into_held);
+        let mut others = Vec::new();
+        for held in scripts.chain(self.scripts.take_waiting()) {
+            if let Routing::Forward { client, .. } = held.routing {
+                let id = self.next_id();
+                self.mixed.expect(client);
+                self.order.wait(client, id, held);
+            } else {
+                others.push(held);
+            }
         }
+        self.held.prepend(others);
+        self.order.unsettle();
+        self.release_held();
     }
 
     pub(crate) fn defers_writes(&self) -> bool {
         self.scripts.defers_writes
     }
 
-    pub(crate) fn has_deferred_writes(&self) -> bool {
-        !self.scripts.deferred.is_empty()
+    pub(crate) fn has_lanes(&self) -> bool {
+        self.scripts.has_lanes()
+    }
+
+    /// Whether [`Node::release_writes`] would release any request.
+    pub(crate) fn may_release_writes(&self) -> bool {
+        let ScriptRouting { lanes, unplaced, .. } = &self.scripts;
+        lanes.keys().any(|source| !unplaced.contains_key(source)) && !self.is_space_in_doubt()
     }
 
     /// At the leader: a script waits until the log is applied.
@@ -293,40 +393,54 @@ impl Node {
         self.scripts.defers_writes = true;
     }
 
-    /// Proposes the writes that have waited for scripts. If this node cannot do so any more, they are
-    /// the first to go to the next leader.
+    /// At the leader: stops deferring writes, and lets each lane go on up to a request that has to
+    /// follow an unplaced script.
     pub(crate) fn release_writes(&mut self) {
-        if !std::mem::take(&mut self.scripts.defers_writes) && !self.has_deferred_writes() {
+        let has_deferred = std::mem::take(&mut self.scripts.defers_writes);
+        if !self.raft.is_leader() || self.is_holding() {
             return;
         }
-        if !self.raft.is_leader() || self.is_holding() {
-            return self.held.prepend(self.scripts.take_deferred());
-        }
         // Scripts that never stop coming must not keep keys and leases alive.
-        self.remove_expired();
-        self.end_leases();
-        let mut deferred = std::mem::take(&mut self.scripts.deferred);
-        while let Some((held, since)) = deferred.pop_front() {
-            let is_in_doubt = held.request.is_write() && self.is_space_in_doubt();
-            // A follower gives up after twice that time, and would not know the outcome.
-            if is_in_doubt && self.now_ticks < since + self.config.forward_timeout_ticks / 2 {
-                deferred.push_front((held, since));
-                self.scripts.deferred = deferred;
-                return self.defer_writes();
-            }
-            let HeldRequest { origin, request, routing } = held;
-            let checked = match is_in_doubt {
-                true => Err(overloaded("the writes before this one may fill the store".to_owned())),
-                false => self.check(&request),
-            };
-            match checked {
-                Ok(checked) if request.is_write() => {
-                    self.take_write(origin, request, routing, checked)
+        if has_deferred && !self.machine.is_applying() {
+            self.remove_expired();
+            self.end_leases();
+        }
+        let sources: Vec<RequestSource> = self.scripts.lanes.keys().copied().collect();
+        for source in sources {
+            let mut lane = self.scripts.lanes.remove(&source).unwrap_or_default();
+            while let Some((held, since)) = lane.pop_front() {
+                if let Some(held) = self.release(held, since) {
+                    lane.push_front((held, since));
+                    self.scripts.lanes.insert(source, lane);
+                    break;
                 }
-                Ok(_) => drop(self.take_read(origin, request, routing)),
-                Err(failure) => self.answer(origin, Answer::Failed(failure)),
+                self.scripts.queued -= 1;
             }
         }
-        self.scripts.has_deferred_read = false;
+    }
+
+    /// Returns the first request of a lane if it still has to wait.
+    fn release(&mut self, held: HeldRequest, since: u64) -> Option<HeldRequest> {
+        let HeldRequest { origin, ref request, routing } = held;
+        if self.scripts.follows_lane(source_of(origin, routing), request) {
+            return Some(held);
+        }
+        let is_in_doubt =
+            request.is_write() && !self.scripts.is_call(request) && self.is_space_in_doubt();
+        // A follower gives up after twice that time, and would not know the outcome.
+        if is_in_doubt && self.now_ticks < since + self.config.forward_timeout_ticks / 2 {
+            self.defer_writes();
+            return Some(held);
+        }
+        let checked = if is_in_doubt {
+            Err(overloaded("the writes before this one may fill the store".to_owned()))
+        } else {
+            self.check(request)
+        };
+        match checked {
+            Ok(checked) => drop(self.execute_at_leader(held, checked)),
+            Err(failure) => self.answer(origin, Answer::Failed(failure)),
+        }
+        None
     }
 }

@@ -1,14 +1,18 @@
 //! Which requests of one connection may be under way at the same time. Its commands still take effect in
 //! sequence.
 //!
-//! The log keeps the order of writes, and a node carries out reads as they arrive. A leader also orders
+//! The log keeps the order of writes, and a node carries out reads as they arrive. A node also orders
 //! reads and writes among each other: a read sees the state after the writes before it, and before the
-//! writes after it ([`Raft::read_index`](crate::raft::Raft::read_index)). So at a leader they need not
-//! wait for each other. At other nodes they do, and searches wait everywhere.
+//! writes after it. A leader does that by [`Raft::read_index`](crate::raft::Raft::read_index), and a
+//! follower in `placed_reads.rs`. So they wait for each other only while the leader changes, at a
+//! follower that is far behind, and below feature level 8. Searches wait everywhere.
 
 use crate::kv::{Command, QueuesChange, Request};
 use crate::node::{Node, Routing};
 use crate::raft::{Index, Term};
+
+/// Sets the tokens of a follower apart from terms; see [`Node::order_token`].
+const OF_FOLLOWER: Term = 1 << 63;
 
 /// Requests of one kind need not wait for each other at any node.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -50,10 +54,13 @@ pub struct Sequence {
     unanswered: usize,
     /// The kind of all of them; `None` if there are both reads and writes.
     kind: Option<RequestKind>,
-    /// The term in which this node, as the leader, carries out all of them itself.
+    /// The [`Node::order_token`] under which all of them were sent.
     led_term: Option<Term>,
-    /// The last index of the log when the last write was passed to the node.
+    /// The last index of the log when the last write was passed to the node. `Index::MAX`: that write
+    /// had no entry yet.
     last_write: Index,
+    /// The node has given none of them a lower id.
+    first_id: u64,
 }
 
 impl Sequence {
@@ -103,6 +110,14 @@ impl Sequence {
 
     pub fn answered(&mut self) {
         self.unanswered -= 1;
+        if self.unanswered == 0 && self.last_write == Index::MAX {
+            self.last_write = 0;
+        }
+    }
+
+    /// Nothing may follow until all are answered.
+    pub(crate) fn close(&mut self) {
+        self.kind = Some(RequestKind::Alone);
     }
 
     pub fn is_empty(&self) -> bool {
@@ -116,6 +131,48 @@ impl Node {
         let is_at_once =
             self.routes_at_once() && !self.scripts.defers_writes && !self.is_space_in_doubt();
         (self.raft.is_leader() && is_at_once).then(|| self.raft.term())
+    }
+
+    /// While this stays the same, the node keeps the order between the reads and the writes of a client.
+    #[inline]
+    pub(crate) fn order_token(&self) -> Option<Term> {
+        if !self.routes_at_once() {
+            None
+        } else if self.raft.is_leader() {
+            Some(self.raft.term())
+        } else {
+            self.may_place_reads().then_some(OF_FOLLOWER | self.order.epoch)
+        }
+    }
+
+    /// Call this before a request of a sequence is passed to the node. Returns the token.
+    #[inline]
+    pub(crate) fn prepare_order(
+        &mut self,
+        sequence: &mut Sequence,
+        kind: RequestKind,
+        client: u64,
+    ) -> Option<Term> {
+        let token = self.order_token();
+        if sequence.is_empty() {
+            sequence.first_id = self.ids.last() + 1;
+        } else if sequence.kind != Some(kind)
+            && token >= Some(OF_FOLLOWER)
+            && token == sequence.led_term
+        {
+            self.place_reads_of(client, sequence.first_id);
+        }
+        token
+    }
+
+    /// The entry that a read of this client has to follow, after its write was passed to the node.
+    #[inline]
+    pub(crate) fn last_write_of(&self, client: u64) -> Index {
+        if self.scripts.has_lane((None, client)) {
+            Index::MAX
+        } else {
+            self.raft.log().last().index
+        }
     }
 
     /// Whether a new request goes to a leader at once.

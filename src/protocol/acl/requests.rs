@@ -10,6 +10,7 @@ use crate::kv::{
     LoadStep, MemberRequest, QueuesChange, Range, ReadOp, Request, User, UsersChange,
 };
 use crate::protocol::redis::find;
+use crate::protocol::redis::shard_channels::{channel_name, shard_name};
 
 /// What a node checks when a request arrives, in every protocol. It goes on to check the keys of leases
 /// ([`super::LeaseUse`]). Three kinds of request need less than [`check_request`] demands.
@@ -341,6 +342,8 @@ pub(super) fn name_of(op: &Op<'_>) -> &'static str {
         Op::Expire { get: true, .. } => "getex",
         Op::Expire { .. } => "expire",
         Op::Flush | Op::FlushAll => "flushall",
+        Op::Publish { channel, .. } if shard_name(channel).is_some() => "spublish",
+        Op::Publish { .. } => "publish",
         Op::Watch { .. } | Op::Read(ReadOp::Versions(_), _) => "watch",
         Op::Read(ReadOp::Values(_), _) => "mget",
         Op::Read(ReadOp::Lengths(_), _) => "exists",
@@ -356,6 +359,11 @@ pub(super) fn name_of(op: &Op<'_>) -> &'static str {
 
 fn check_step(user: &User, step: &Step<'_>) -> Result<(), Denial> {
     match step.op {
+        Op::Publish { channel, .. } => {
+            check_name(user, name_of(&step.op))?;
+            let name = channel_name(channel);
+            if user.may_use_channel(name) { Ok(()) } else { Err(Denial::Channel(name.to_vec())) }
+        }
         // Only Redis commands become such a step, and their rows say what they need.
         _ if step.names_db => check_all_keys(user),
         // Only leaders send it, and a client is refused for that.

@@ -9,6 +9,7 @@ pub(crate) mod cache_report;
 pub mod changes;
 pub mod client;
 pub(crate) mod credentials;
+pub(crate) mod durability;
 pub mod frame;
 pub mod hello;
 mod limits;
@@ -22,6 +23,7 @@ pub(crate) mod publication;
 pub(crate) mod scripts;
 pub(crate) mod sentinel_port;
 pub(crate) mod setting;
+pub(crate) mod subscribers;
 pub(crate) mod sync_time;
 
 pub use limits::{

@@ -90,7 +90,11 @@ pub(crate) enum Local {
     /// Whether this node may answer reads from its own state.
     ReadOnly(bool),
     /// How many other nodes have all earlier writes of this connection.
-    Wait,
+    Wait {
+        replicas: i64,
+        /// `None`: for ever.
+        timeout: Option<std::time::Duration>,
+    },
     Time,
     Config(ConfigQuery),
     Configure(Vec<Setting>),

@@ -434,7 +434,7 @@ fn text_command(call: &Call<'_>, limits: &Limits) -> TextCommand {
         Action::Local(Local::Unblock { .. }) => TextCommand::Client(super::ClientCommand::Unblock),
         Action::Local(Local::Scripts(query)) => TextCommand::Scripts(query),
         Action::Local(Local::ReadOnly(is_on)) => TextCommand::ReadOnly(is_on),
-        Action::Local(Local::Wait) => TextCommand::Wait,
+        Action::Local(Local::Wait { .. }) => TextCommand::Wait,
         Action::Local(Local::Time) => TextCommand::Time,
         Action::Local(Local::Config(query)) => TextCommand::Config(query),
         Action::Local(Local::Commands(query)) => TextCommand::Commands(query),

@@ -256,6 +256,18 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// The words of a script that does the same, if a transaction can have the command only in that
+    /// form. No entry can carry its work, but a script runs at the leader alone, and under a clock.
+    pub fn as_queued_script(&self, version: super::resp::Version) -> Option<Vec<&[u8]>> {
+        // A map keeps its order only as an array, and clients of RESP2 rely on that order.
+        let script: &[u8] = match version {
+            super::resp::Version::Resp2 => b"return redis.pcall(unpack(ARGV))",
+            super::resp::Version::Resp3 => b"redis.setresp(3) return redis.pcall(unpack(ARGV))",
+        };
+        let start: [&[u8]; 3] = [b"eval_ro", script, b"0"];
+        matches!(self.row.nesting, Nesting::NoMulti).then(|| [&start[..], self.words].concat())
+    }
+
     pub fn is_allowed_in_scripts(&self) -> bool {
         match self.row.nesting {
             Nesting::Anywhere | Nesting::NoMulti => !self.uses_whole_store(),

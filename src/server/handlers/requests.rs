@@ -220,9 +220,15 @@ impl Context<'_> {
         routing: Routing,
     ) -> usize {
         let requests = &mut self.shared.requests;
-        let (led_term, deferred) = (self.node.term_in_charge(), requests.deferred.len());
+        let (led_term, client) = match (recipient.reply, routing) {
+            (ReplyTo::Slot(_), Routing::Forward { client, .. }) => {
+                (self.node.prepare_order(sequence, kind, client), client)
+            }
+            _ => (self.node.term_in_charge(), 0),
+        };
+        let deferred = requests.deferred.len();
         let bytes = requests.submit(self.node, login, recipient, request, routing);
-        let last_index = self.node.raft().log().last().index;
+        let last_index = self.node.last_write_of(client);
         match requests.deferred.len() > deferred {
             // Later requests must not overtake it.
             true => sequence.asked(RequestKind::Alone, None, last_index),

@@ -8,6 +8,7 @@
 
 mod call_back;
 mod certificates;
+mod durability;
 pub mod forward_queue;
 pub mod handshake;
 mod link;
@@ -17,6 +18,7 @@ mod reach;
 mod refusals;
 mod secret;
 mod sending;
+mod subscribers;
 mod traffic;
 mod twins;
 
@@ -108,6 +110,9 @@ pub struct Peers {
     not_sent: Vec<u64>,
     /// A [`forward_queue`] may have something.
     has_queued: bool,
+    /// A member has not been told all changed numbers of subscribers.
+    owes_subscribers: bool,
+    owes_durability: bool,
     /// The end of the newest long turn that this node has announced.
     announced_until: Instant,
 }
@@ -176,6 +181,8 @@ impl Peers {
             hangs_ticks: config.ticks(HANGS),
             not_sent: Vec::new(),
             has_queued: false,
+            owes_subscribers: false,
+            owes_durability: false,
             announced_until: now,
         })
     }

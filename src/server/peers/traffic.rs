@@ -1,6 +1,7 @@
 //! What is measured of each peer: bytes, lost messages, round trips, and the release that it runs.
 
 use super::Peers;
+use super::durability::DurableIndexes;
 use super::forward_queue::IN_OUTBOX_BYTES;
 use super::link::Link;
 use crate::kv::FeatureLevel;
@@ -10,9 +11,11 @@ use crate::protocol::binary::memory_limit::MemoryReport;
 use crate::protocol::binary::ping::{PING_VERSION, Ping};
 use crate::protocol::binary::sentinel_port::{SENTINEL_PORT_VERSION, SentinelPort};
 use crate::protocol::binary::setting::{SETTING_VERSION, SharedSetting};
+use crate::protocol::binary::subscribers::Topic;
 use crate::protocol::http1::exposition::Decimal;
 use crate::protocol::http1::histogram::{ETCD_ROUND_TRIP_SECONDS, Histogram};
 use crate::raft::{NodeId, number};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// How often a member is pinged.
@@ -37,6 +40,9 @@ pub struct Traffic {
     setting: SharedSetting,
     /// The flush of scripts that was sent last on it, and how many scripts have followed.
     pub(super) scripts: (u64, usize),
+    pub(super) durable: DurableIndexes,
+    /// The topics whose numbers of subscribers it lacks. `None`: all.
+    pub(super) unsent_topics: Option<BTreeSet<Topic>>,
     /// The memory limit and pressure of this node that were sent last on it.
     sent_memory: [Option<MemoryReport>; 2],
     /// The limit of the peer, in bytes. It outlasts the connection, because the peer has to catch up
@@ -63,6 +69,8 @@ impl Traffic {
             next_ping: now,
             setting: SharedSetting::default(),
             scripts: (0, 0),
+            unsent_topics: None,
+            durable: DurableIndexes::default(),
             sent_memory: [None; 2],
             memory_limit: None,
             memory_pressure: 0,
@@ -79,6 +87,7 @@ impl Traffic {
         self.memory_pressure = 0;
         self.sentinel_port = None;
         self.has_sent_sentinel_port = false;
+        (self.unsent_topics, self.durable) = Default::default();
     }
 
     fn is_ping_due(&self, now: Instant) -> bool {

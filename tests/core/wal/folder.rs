@@ -311,8 +311,8 @@ fn an_identity_is_there_as_a_whole_or_not_at_all() {
     }
 }
 
-/// The node was removed, and leaves. Wherever it ends, the folder is that of the whole member or of a new
-/// node. The next start may end early, too.
+/// The node was removed, and leaves. Wherever it ends, the folder is that of the whole member or of a
+/// new node. The next start may end early, too.
 #[test]
 fn a_folder_is_given_up_as_a_whole_or_not_at_all() {
     let start = |disk: &MemDisk, drawn| {

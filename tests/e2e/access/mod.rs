@@ -40,8 +40,8 @@ fn token(cluster: &Cluster, node: usize, user: &str) -> String {
     rest[..rest.find('"').expect("the string ends")].to_owned()
 }
 
-/// Three nodes with these users and `root`, and the roles `read` and `readwrite` for `mine/`. Returns the
-/// leader, too.
+/// Three nodes with these users and `root`, and the roles `read` and `readwrite` for `mine/`. Returns
+/// the leader, too.
 fn start_with_users(users: &[(&str, &str)]) -> (Cluster, usize) {
     let cluster = Cluster::start(3, &STEADY);
     let leader = cluster.await_voters(&[0, 1, 2]);

@@ -1,5 +1,5 @@
-//! The shell examples of the documents, run by bash in an empty directory. Every program is replaced by a
-//! function that records its arguments, so the test sees what the shell makes of an example.
+//! The shell examples of the documents, run by bash in an empty directory. Every program is replaced by
+//! a function that records its arguments, so the test sees what the shell makes of an example.
 
 use crate::support::processes::{Cluster, run};
 use crate::support::resp::Resp;
@@ -42,8 +42,8 @@ fn shell_of((language, block): &(String, String)) -> Option<String> {
     }
 }
 
-/// Returns the calls of programs. A redirection or a pipe is meant only if it has spaces around it, and a
-/// pattern only in a path.
+/// Returns the calls of programs. A redirection or a pipe is meant only if it has spaces around it, and
+/// a pattern only in a path.
 fn run_shell(script: &str) -> Result<Vec<Vec<String>>, String> {
     static RUNS: AtomicU32 = AtomicU32::new(0);
     let name =

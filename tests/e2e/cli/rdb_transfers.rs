@@ -1,4 +1,5 @@
-//! `SYNC`, as `redis-cli --rdb` sends it, and the memory of the commands that read or write whole stores.
+//! `SYNC`, as `redis-cli --rdb` sends it, and the memory of the commands that read or write whole
+//! stores.
 
 use super::moving::{expect, started};
 use crate::support::processes::{Cluster, STEADY, await_condition};

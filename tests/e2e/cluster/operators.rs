@@ -1,5 +1,5 @@
-//! What operators do to a whole cluster, with real processes. They let it begin with a backup, see who is
-//! missing after a scale, and save it if one node is left.
+//! What operators do to a whole cluster, with real processes. They let it begin with a backup, see who
+//! is missing after a scale, and save it if one node is left.
 
 use crate::support::processes;
 use crate::support::processes::{Cluster, await_condition, run, wait_for_exit};
@@ -246,8 +246,8 @@ fn recover(cluster: &Cluster, node: usize, accepted: &str) -> (Option<i32>, Stri
     run(command.args(["recover", "--accept-loss-of", accepted]))
 }
 
-/// Two of three pods without volumes are gone, and others with empty folders have their names. The folder
-/// of the third one ends with its pod, so nobody can stop it and work on the folder.
+/// Two of three pods without volumes are gone, and others with empty folders have their names. The
+/// folder of the third one ends with its pod, so nobody can stop it and work on the folder.
 #[test]
 fn a_running_survivor_becomes_a_cluster_when_it_is_told_what_is_lost() {
     let mut cluster = Cluster::start(3, &processes::QUICK);

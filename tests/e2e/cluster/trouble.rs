@@ -98,7 +98,8 @@ fn half_requests_of_many_clients_need_bounded_memory() {
     }
     drop(go_on);
     let answers: Vec<_> = clients.into_iter().map(|it| it.join().expect("an answer")).collect();
-    // A node that cannot write 100 MiB in time sheds load. Only that may keep a client from being served.
+    // A node that cannot write 100 MiB in time sheds load. Only that may keep a client from being
+    // served.
     let shed =
         answers.iter().filter(|answer| answer.starts_with("-TRYAGAIN more is asked")).count();
     let served = answers.iter().filter(|answer| *answer == "+OK\r\n").count();

@@ -381,8 +381,8 @@ fn every_other_node_reports_a_leader_that_hangs() {
     assert!(!cluster.log(hangs).contains("silent for"), "the others are not to blame");
 }
 
-/// A node that hardly ever waits is stopped in the middle of a turn. It finishes that turn before it reads
-/// what the others have sent meanwhile.
+/// A node that hardly ever waits is stopped in the middle of a turn. It finishes that turn before it
+/// reads what the others have sent meanwhile.
 #[test]
 fn a_node_that_was_stopped_within_a_turn_does_not_blame_the_others() {
     let cluster = Cluster::start(3, &QUICK);

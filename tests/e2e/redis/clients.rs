@@ -227,10 +227,10 @@ fn publish_reaches_the_subscribers_of_all_nodes() {
         client.expect(&[
             ("PUBSUB CHANNELS", "[news other]"),
             ("PUBSUB CHANNELS o*", "[other]"),
-            ("PUBSUB NUMSUB news none", "[news :1 none :0]"),
+            ("PUBSUB NUMSUB news none", "[news :3 none :0]"),
             ("PUBSUB NUMPAT", ":1"),
-            // The subscribers of this node, as in a Redis cluster: once by name, once by pattern.
-            (&format!("PUBLISH news from-{node}"), ":2"),
+            // Each subscriber counts once by name, and once by pattern.
+            (&format!("PUBLISH news from-{node}"), ":6"),
         ]);
         for client in &mut subscribers {
             assert_eq!(client.hear(), format!("[message news from-{node}]"));
@@ -242,7 +242,7 @@ fn publish_reaches_the_subscribers_of_all_nodes() {
     for number in 0..2000 {
         client.send(&["PUBLISH", "other", &number.to_string()]);
     }
-    (0..2000).for_each(|_| assert_eq!(client.hear(), ":1"));
+    (0..2000).for_each(|_| assert_eq!(client.hear(), ":3"));
     for client in &mut subscribers {
         (0..2000).for_each(|number| assert_eq!(client.hear(), format!("[message other {number}]")));
     }

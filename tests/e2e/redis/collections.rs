@@ -287,7 +287,8 @@ fn a_long_reply_of_a_write_reaches_a_client_at_a_follower() {
     assert!(reply == format!("[{} :0]", halves[1]), "in a transaction: {reply:.99}");
 }
 
-/// Each of these requests is small. Unbounded, it would exhaust the memory of every node, also at a restart.
+/// Each of these requests is small. Unbounded, it would exhaust the memory of every node, also at a
+/// restart.
 #[test]
 fn a_command_that_would_reply_or_build_too_much_does_nothing() {
     let (cluster, leader) = start(1, &["--memory-limit", "128MiB"]);

@@ -1,4 +1,5 @@
-//! Writes that depend on a value, on a digest, or on consumer groups. The replies are those of Redis 8.8.
+//! Writes that depend on a value, on a digest, or on consumer groups. The replies are those of Redis
+//! 8.8.
 
 use crate::support::processes::{Cluster, STEADY};
 use crate::support::resp::Resp;

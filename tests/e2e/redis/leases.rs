@@ -1,4 +1,5 @@
-//! Leases, locks and elections on real clusters, with Redis's protocol, the client library and `cltraft`.
+//! Leases, locks and elections on real clusters, with Redis's protocol, the client library and
+//! `cltraft`.
 
 use crate::support::processes::{Cluster, PATIENCE, QUICK, STEADY, run};
 use crate::support::resp::Resp;

@@ -53,7 +53,7 @@ fn every_node_notifies_once_and_in_order_after_one_was_configured() {
         expect_events(subscriber, &[(0, "sadd", "set"), (0, "lpop", "list"), (0, "del", "list")]);
         expect_events(subscriber, &["set", "expire", "expired"].map(|event| (0, event, "short")));
     }
-    client.expect(&[("PUBLISH end now", ":1")]);
+    client.expect(&[("PUBLISH end now", ":3")]);
     subscribers.iter_mut().for_each(|it| assert_eq!(it.hear(), "[pmessage * end now]"));
 }
 

@@ -42,39 +42,26 @@ fn each_read_sees_the_writes_before_it_and_none_after_it() {
         };
         client.expect(&[(&format!("SELECT {db}"), "+OK")]);
         let entries = entries_of(&cluster, &mut client, &Vec::from_iter((1..=50).flat_map(round)));
-        assert!(entries > 2 * 50, "the reads have waited instead: {entries} entries");
+        assert_eq!(entries, 2 * 50, "only the writes take entries");
     }
 }
 
 /// A pipeline of a few bytes arrives as a whole, so its write is unanswered when its reads come.
+
 #[test]
-fn short_reads_behind_a_write_take_entries_and_long_ones_do_not() {
+fn scan_and_lcs_see_the_earlier_commands_of_their_transaction() {
     let cluster = Cluster::start(3, &STEADY);
     let mut client = Resp::connect(&cluster, (cluster.await_leader() + 1) % 3);
-    let long = &"v".repeat(5000);
-    client.expect(&[(&format!("MSET s ab long {long}"), "+OK"), ("ZADD z 1 a", ":1")]);
-    client.expect(&[(&format!("HSET h f ab long {long}"), ":2"), ("RPUSH l a", ":1")]);
-    let logged = [
-        ("GET s", "ab"),
-        ("GET none", "(nil2)"),
-        ("HGET h f", "ab"),
-        ("STRLEN long", ":5000"),
-        ("EXISTS h", ":1"),
-        ("TYPE z", "+zset"),
-        ("TTL s", ":-1"),
-        ("LLEN l", ":1"),
-        ("ZSCORE z a", "1"),
+    let lines = [
+        "MULTI",
+        "MSET a abcd b xbcy",
+        "SCAN 0 MATCH a",
+        "LCS a b",
+        "LCS a b IDX",
+        "SCAN x",
+        "EXEC",
     ];
-    let waiting = [("GET long", &**long), ("HGET h long", long), ("LRANGE l 0 -1", "[a]")];
-    for (reads, entries) in [(&logged[..], 2), (&waiting, 1)] {
-        for read in reads {
-            let pipeline = said(&[("SET w 1", "+OK"), *read]);
-            assert_eq!(entries_of(&cluster, &mut client, &pipeline), entries, "{}", read.0);
-        }
-    }
-    // A value is read once at a time, and the last write is soon too far back.
-    for (read, entries) in [(("GET s", "ab"), 2..=2), (("TTL s", ":-1"), 3..=1 + 128)] {
-        let pipeline = [said(&[("SET w 1", "+OK")]), said(&[read; 300])].concat();
-        assert!(entries.contains(&entries_of(&cluster, &mut client, &pipeline)), "{}", read.0);
-    }
+    let alone = "[matches [[[:1 :2] [:1 :2]]] len :2]";
+    assert_eq!(client.pipeline(&lines)[6], format!("[+OK [0 [a]] bc {alone} -ERR invalid cursor]"));
+    client.expect(&[("LCS a b IDX", alone)]);
 }

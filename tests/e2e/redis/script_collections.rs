@@ -91,7 +91,7 @@ fn a_transaction_with_scripts_is_one_entry_and_a_failing_one_is_undone() {
     assert_eq!(client.hear(), "+QUEUED");
     client.expect(&[("LRANGE list 0 -1", "+QUEUED")]);
     let said = client.ask("EXEC");
-    assert!(said.starts_with("[:2 :0 -ERR "), "{said}");
+    assert!(said.starts_with("[:2 :1 -ERR "), "{said}");
     assert!(said.contains(" :3 -NOSCRIPT ") && said.ends_with(" :1 [a b c]]"), "{said}");
     assert_eq!(cluster.await_same_applied(), applied + 1);
     client.expect(&[("LRANGE list 0 -1", "[a b c]")]);

@@ -351,6 +351,14 @@ fn a_script_that_waits_for_too_long_is_not_done() {
     let cluster = Cluster::start(3, &["--election", "4s", "--request-timeout", "200ms"]);
     let leader = cluster.await_leader();
     let (mut writer, followers) = stall_the_log(&cluster, leader);
+    // Only applying a flush tells what it does.
+    let (mut flusher, last) =
+        (Resp::connect(&cluster, leader), field(&cluster, leader, "raft_last_log_index"));
+    flusher.expect(&[("SELECT 1", "+OK")]);
+    flusher.send(&["FLUSHDB"]);
+    await_condition("the entry of the flush", || {
+        field(&cluster, leader, "raft_last_log_index") != last
+    });
     let said = ask(&mut Resp::connect(&cluster, leader), &["EVAL", ADD, "1", "a"]);
     assert!(said.starts_with("-TRYAGAIN the script has waited too long"), "{said}");
     followers.iter().for_each(|node| cluster.resume(*node));

@@ -308,7 +308,7 @@ fn a_long_message_reaches_a_subscriber_at_another_node() {
     let message = "m".repeat(20_000_000);
     await_condition("long values", || publisher.ask(&format!("SET k {message}")) == "+OK");
     subscriber.ask("SUBSCRIBE results");
-    assert_eq!(publisher.ask(&format!("PUBLISH results {message}")), ":0");
+    assert_eq!(publisher.ask(&format!("PUBLISH results {message}")), ":1");
     assert!(subscriber.hear().contains(&message));
 }
 

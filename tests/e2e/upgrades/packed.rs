@@ -1,8 +1,8 @@
 //! A data folder in one small file. Logs are allocated ahead, so most of a folder is zeros at the end of
 //! its files.
 //!
-//! For each file: a line with its name, its length, and the number of bytes up to the last one that is not
-//! zero. Then come these bytes.
+//! For each file: a line with its name, its length, and the number of bytes up to the last one that is
+//! not zero. Then come these bytes.
 
 use std::fs::{self, File};
 use std::io::{BufRead, Read, Write};

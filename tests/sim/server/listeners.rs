@@ -7,12 +7,6 @@ use crate::world::{MS, Micros, SECOND};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
-/// Messages travel beside the log, so a fault between the nodes can lose or delay some. Until they are
-/// entries, only runs without faults or with one node check that a subscriber gets each one, in order.
-const MESSAGES_SURVIVE_FAULTS: bool = false;
-/// A node that has restarted drops the notifications of new writes that it applies in one turn with the
-/// end of its old log. Until that changes, runs with faults check from a subscriber's first one on.
-const NOTIFIES_AFTER_REPLAY: bool = false;
 /// How often a client that waits looks whether the run is over.
 const LOOK_EVERY: Micros = 200 * MS;
 
@@ -38,7 +32,6 @@ fn last_number(reply: &str) -> usize {
 }
 
 /// Commands that publish a number, and commands that subscribe to those numbers.
-#[derive(PartialEq)]
 struct Topic {
     name: &'static str,
     publish: [&'static str; 2],
@@ -94,18 +87,13 @@ pub async fn publish_and_subscribe(run: &Run) {
             "a message came twice: {received:?}"
         );
         assert!(is_open || !run.swarm.strikes.is_empty(), "a subscriber is closed without a fault");
-        if MESSAGES_SURVIVE_FAULTS || run.swarm.strikes.is_empty() || run.swarm.nodes == 1 {
-            let mut due: Vec<usize> =
-                published.iter().filter(|it| it.1 > since).map(|it| it.0).collect();
-            if !NOTIFIES_AFTER_REPLAY && topic == NOTIFICATIONS && !run.swarm.strikes.is_empty() {
-                due.retain(|it| received.first().is_some_and(|first| it >= first));
-            }
-            received.retain(|it| due.contains(it));
-            due.truncate(if is_open { due.len() } else { received.len() });
-            assert_eq!(received, due, "a subscriber gets each message in order");
-            if !due.is_empty() {
-                run.count(&format!("a subscriber has all {}", topic.name));
-            }
+        let mut due: Vec<usize> =
+            published.iter().filter(|it| it.1 > since).map(|it| it.0).collect();
+        received.retain(|it| due.contains(it));
+        due.truncate(if is_open { due.len() } else { received.len() });
+        assert_eq!(received, due, "a subscriber gets each message in order");
+        if !due.is_empty() {
+            run.count(&format!("a subscriber has all {}", topic.name));
         }
     }
 }

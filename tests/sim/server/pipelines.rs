@@ -9,7 +9,7 @@ use crate::world::{MS, Micros};
 
 /// `#` becomes the tag, `?` one of two digits, and `;` separates the commands of one operation. A write
 /// that takes no value names its tag as a further key or member.
-const WRITES: &[&str] = &[
+pub const WRITES: &[&str] = &[
     "SET s? #",
     "SET s? # GET",
     "SET s? # NX",
@@ -53,7 +53,7 @@ const WRITES: &[&str] = &[
 ];
 /// The timeout of the blocking pops among `WRITES`.
 const POP_TIMEOUT: Micros = 50 * MS;
-const READS: &[&str] = &[
+pub const READS: &[&str] = &[
     "GET s?",
     "GET s?",
     "GET n",

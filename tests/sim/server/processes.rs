@@ -59,6 +59,12 @@ impl Cluster {
         &self.0.nodes[node].machine
     }
 
+    /// Every segment takes so long from now on, also those of clients.
+    pub fn set_latency(&self, one_way: Duration) {
+        let micros = one_way.as_micros().try_into().expect("it is short");
+        self.0.tcp.borrow_mut().latency = (micros, micros);
+    }
+
     /// The node's next process has these flags instead.
     pub fn set_flags(&mut self, node: usize, flags: &[&str]) {
         self.0.nodes[node].flags.replace(flags.iter().map(|it| it.to_string()).collect());

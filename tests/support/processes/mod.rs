@@ -286,9 +286,9 @@ impl Drop for Cluster {
     }
 }
 
-/// Ports that nobody listens on. Each port is returned once: the tests of this process run at the same time, and
-/// another process begins elsewhere. `run_sh.sh` takes higher ones, and the kernel gives still higher ones to
-/// connections.
+/// Ports that nobody listens on. Each port is returned once: the tests of this process run at the same
+/// time, and another process begins elsewhere. `run_sh.sh` takes higher ones, and the kernel gives
+/// still higher ones to connections.
 pub fn free_ports(count: usize) -> Vec<u16> {
     const FIRST: u32 = 10_000;
     const PORTS: u32 = 20_000;

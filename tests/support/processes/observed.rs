@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::Shutdown;
 
-/// Elections after a crash are quick. But no disk that stands still for a moment costs a leader its place.
+/// Elections after a crash are quick. But no disk that stands still for a moment costs a leader its
+/// place.
 pub const QUICK: [&str; 4] = ["--heartbeat", "20ms", "--election", "500ms"];
 
 /// With these timeouts, no node campaigns only because the machine is busy.

@@ -20,7 +20,7 @@ pub const ROWS: &[Row] = &[
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
         .doc("HSETNX key field value", "store a field if it does not exist: 1 if so, else 0"),
-    command("hget", exactly(2), "readonly fast one_value @read @hash @fast", &[key(0, Read)], run!(hget))
+    command("hget", exactly(2), "readonly fast @read @hash @fast", &[key(0, Read)], run!(hget))
         .reads(LEVEL_7)
         .doc("HGET key field", "the value of a field, or nothing"),
     command("hmget", at_least(2), "readonly fast @read @hash @fast", &[key(0, Read)], run!(hmget))

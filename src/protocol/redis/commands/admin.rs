@@ -49,7 +49,7 @@ const ROWS: &[Row] = &[
     command("waitaof", exactly(3), TopLevel, "@slow @connection", &[], waitaof)
         .doc("WAITAOF local replicas milliseconds",
             "whether this node has synced this connection's writes, and how many others have")
-        .differs("It waits only for this node's disk. The second number is that of `WAIT`."),
+        .differs("It waits only for this node's disk. The second number is the rest of a majority."),
     command("shutdown", at_least(0), TopLevel, "@admin @slow @dangerous", &[], shutdown)
         .doc("SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]", "stop this node, as SIGTERM does")
         .differs("The options change nothing, because the log has every write. It cannot be aborted."),

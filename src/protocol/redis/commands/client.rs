@@ -16,7 +16,7 @@ const ROWS: &[Row] = &[
         .differs("`LIST`, `KILL`, `UNBLOCK` and `PAUSE` know the text clients of this node. So keys \
             still change during a pause: at other nodes, by expiry, and for clients that were blocked. \
             `NO-TOUCH` also covers `TOUCH`, but no scripts. \
-            `NO-EVICT` and `NOLOOP` change nothing. `TRACKING` needs RESP3, or `REDIRECT` \
+            `NO-EVICT` changes nothing. `TRACKING` needs RESP3, or `REDIRECT` \
             to a client of the same node; of a script, it tracks the declared keys. `BCAST` needs the \
             permission to read its prefixes. A name has up to 255 bytes.")
         .with_subcommands(CLIENT),
@@ -151,11 +151,13 @@ pub(crate) struct TrackingOptions {
     pub prefixes: Vec<Vec<u8>>,
     /// The id of the client that gets the messages.
     pub redirect: Option<u64>,
+    /// `NOLOOP`: the client is not told of its own writes.
+    pub skips_own: bool,
 }
 
 impl From<Caching> for TrackingOptions {
     fn from(caching: Caching) -> Self {
-        TrackingOptions { caching, prefixes: Vec::new(), redirect: None }
+        TrackingOptions { caching, prefixes: Vec::new(), redirect: None, skips_own: false }
     }
 }
 
@@ -281,8 +283,7 @@ fn tracking(args: &mut Args<'_>) -> Parsed {
             }
             (b"optin", _) => options.caching = Caching::OptIn,
             (b"optout", _) => options.caching = Caching::OptOut,
-            // The client then is also told of its own changes, which does no harm.
-            (b"noloop", _) => {}
+            (b"noloop", _) => options.skips_own = true,
             (b"bcast", _) => is_broadcast = true,
             (b"prefix", _) => options.prefixes.push(prefix(args.value()?)?),
             (b"redirect", _) if options.redirect.is_some() => {
@@ -301,7 +302,7 @@ fn tracking(args: &mut Args<'_>) -> Parsed {
         (false, false) => {
             return Err("ERR PREFIX option requires BCAST mode to be enabled".to_owned());
         }
-        (false, true) if options.redirect.is_none() => {
+        (false, true) if options.redirect.is_none() && !options.skips_own => {
             return client(ClientCommand::Tracking(Some(options.caching)));
         }
         (true, true) => options.prefixes.push(Vec::new()),

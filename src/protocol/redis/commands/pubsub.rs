@@ -33,11 +33,8 @@ const ROWS: &[Row] = &[
         .doc("PUNSUBSCRIBE [pattern ...]", "the same, for patterns"),
     command("publish", exactly(2), Anywhere, "@pubsub @fast", &[], publish)
         .doc("PUBLISH channel message", "send a message to the subscribers at all nodes")
-        .differs("At most once, and not logged: a node that is cut off misses it. Messages keep \
-            their order if they are published at one node. The reply counts \
-            the subscribers at this node, as in a Redis cluster. In a transaction, it happens after \
-            `EXEC`. If a session repeats an `EXEC`, it publishes again. Clients cannot publish to \
-            Sentinel's channels.")
+        .differs("From feature level 9 on, it is a write to the log, and [survives a \
+            failover](#pubsub). Clients cannot publish to Sentinel's channels.")
         .guarded_by(guards::first_channel),
     command("ssubscribe", at_least(1), TopLevel, "subscribed @pubsub @slow", &[],
         |args| shard_subscribe(args, true))
@@ -50,29 +47,29 @@ const ROWS: &[Row] = &[
         .doc("SPUBLISH channel message", "send a message to the subscribers of a shard channel")
         .differs("As `PUBLISH`, because all nodes are one shard.")
         .guarded_by(guards::first_channel),
-    command("pubsub", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
+    command("pubsub", at_least(1), Anywhere, "@slow", &[], unknown_subcommand)
         .doc("PUBSUB CHANNELS|NUMSUB|NUMPAT|SHARDCHANNELS|SHARDNUMSUB|HELP [channel ...]",
-            "the subscriptions at this node")
+            "the subscriptions at all nodes")
         .with_subcommands(PUBSUB),
 ];
 
 #[rustfmt::skip]
 const PUBSUB: &[Row] = &[
-    command("pubsub|channels", between(0, 1), NoScript, "@pubsub @slow", &[], channels)
+    command("pubsub|channels", between(0, 1), Anywhere, "@pubsub @slow", &[], channels)
         .doc("PUBSUB CHANNELS [pattern]", "the channels that have subscribers"),
-    command("pubsub|numsub", at_least(0), NoScript, "@pubsub @slow", &[],
+    command("pubsub|numsub", at_least(0), Anywhere, "@pubsub @slow", &[],
         |args| local(Local::PubSub(PubSubQuery::Counts(owned(args.rest())))))
         .doc("PUBSUB NUMSUB [channel ...]", "the number of subscribers of each channel"),
-    command("pubsub|numpat", exactly(0), NoScript, "@pubsub @slow", &[],
+    command("pubsub|numpat", exactly(0), Anywhere, "@pubsub @slow", &[],
         |_| local(Local::PubSub(PubSubQuery::Patterns)))
         .doc("PUBSUB NUMPAT", "the number of subscribed patterns"),
-    command("pubsub|shardchannels", between(0, 1), NoScript, "@pubsub @slow", &[],
+    command("pubsub|shardchannels", between(0, 1), Anywhere, "@pubsub @slow", &[],
         |args| local(Local::ShardPubSub(PubSubQuery::Channels(names(args, check_pattern)?.pop()))))
         .doc("PUBSUB SHARDCHANNELS [pattern]", "the shard channels that have subscribers"),
-    command("pubsub|shardnumsub", at_least(0), NoScript, "@pubsub @slow", &[],
+    command("pubsub|shardnumsub", at_least(0), Anywhere, "@pubsub @slow", &[],
         |args| local(Local::ShardPubSub(PubSubQuery::Counts(owned(args.rest())))))
         .doc("PUBSUB SHARDNUMSUB [channel ...]", "the number of subscribers of each shard channel"),
-    command("pubsub|help", exactly(0), NoScript, "@slow", &[],
+    command("pubsub|help", exactly(0), Anywhere, "@slow", &[],
         |_| local(Local::PubSub(PubSubQuery::Help)))
         .doc("PUBSUB HELP", "the subcommands"),
 ];

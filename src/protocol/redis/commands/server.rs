@@ -41,10 +41,10 @@ const ROWS: &[Row] = &[
         .differs("Not in Redis. One sentence about the cluster as this node sees it, then a line for \
             each problem. Works without a leader. The page at `/` shows the same."),
     command("wait", exactly(2), Anywhere, "@slow @connection", &[], wait)
-        .doc("WAIT replicas milliseconds",
-            "how many other nodes are sure to have this connection's writes")
-        .differs("It never waits: a majority of the voters has every write that was answered. So one \
-            of three nodes, or two of five. More nodes may have them."),
+        .doc("WAIT replicas milliseconds", "wait until so many followers have this connection's writes")
+        .differs("A majority has every answered write, so up to one of three nodes, or two of five, \
+            it answers with that number at once. It also does so in scripts and transactions, and \
+            below feature level 9."),
     command("time", exactly(0), Anywhere, "@fast", &[], |_| local(Local::Time))
         .doc("TIME", "this node's clock: seconds, microseconds"),
     command("config", at_least(1), NoScript, "@slow", &[], config)
@@ -117,12 +117,15 @@ fn info(args: &mut Args<'_>) -> Parsed {
     local(Local::Info { sections: sections.collect() })
 }
 
-/// The numbers are checked, and change nothing.
 fn wait(args: &mut Args<'_>) -> Parsed {
     let [replicas, timeout] = args.take()?;
-    integer(replicas)?;
+    let replicas = integer(replicas)?;
     match parse_integer(timeout) {
-        Some(0..) => local(Local::Wait),
+        Some(0) => local(Local::Wait { replicas, timeout: None }),
+        Some(ms @ 1..) => {
+            let timeout = Some(std::time::Duration::from_millis(ms as u64));
+            local(Local::Wait { replicas, timeout })
+        }
         Some(_) => Err("ERR timeout is negative".to_owned()),
         None => Err("ERR timeout is not an integer or out of range".to_owned()),
     }

@@ -35,7 +35,7 @@ const ROWS: &[Row] = &[
     command("getex", at_least(1), Anywhere, "write @write @string @fast", &[key(0, ReadWrite)],
         expiry::getex)
         .doc("GETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]", "the value, and change its expiry time"),
-    command("get", exactly(1), Anywhere, "readonly one_value @read @string @fast", &[key(0, Read)], get)
+    command("get", exactly(1), Anywhere, "readonly @read @string @fast", &[key(0, Read)], get)
         .doc("GET key", "the value, or nothing"),
     logged("mget").below_level_7(|args| invoke_or(args, mget)),
     command("mset", at_least(2), Anywhere, "write denyoom @write @string @slow", &[pairs(Write)], mset)
@@ -58,8 +58,7 @@ const ROWS: &[Row] = &[
     command("lcs", at_least(2), NoMulti, "readonly @read @string @slow", &[key(0, Read), key(1, Read)],
         longest_common)
         .doc("LCS key key [LEN] [IDX [MINMATCHLEN n] [WITHMATCHLEN]]",
-            "what two values have in common, in this order")
-        .differs("Not in transactions."),
+            "what two values have in common, in this order"),
     command("delifeq", exactly(2), Anywhere, "write @write @string @fast", &[key(0, ReadWrite)],
         delifeq)
         .doc("DELIFEQ key value", "remove the key if it has the value: 1 if so, else 0")

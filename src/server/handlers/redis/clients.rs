@@ -46,6 +46,8 @@ pub struct ClientInfo {
     pub caching: Option<Caching>,
     /// `BCAST`: it is told by prefixes instead.
     pub is_broadcast: bool,
+    /// `NOLOOP`.
+    pub skips_own_writes: bool,
     pub replies: Replies,
     /// `CLIENT CACHING` was said for the next command.
     caching_differs: bool,
@@ -104,6 +106,7 @@ impl ClientInfo {
             asks_sentinel: false,
             caching: None,
             is_broadcast: false,
+            skips_own_writes: false,
             replies: Replies::On,
             caching_differs: false,
         }
@@ -154,6 +157,7 @@ impl ClientInfo {
     }
 
     pub fn end_tracking(&mut self) {
+        self.skips_own_writes = false;
         (self.caching, self.caching_differs, self.is_broadcast) = (None, false, false);
     }
 

@@ -8,6 +8,7 @@ use super::clients::CommandName;
 use super::pending::Pending;
 use super::subscriptions::ChannelKind::{Ordinary, Shard};
 use crate::kv::following::READ_ONLY_REPLICA;
+use crate::kv::redis::signature::Flag;
 use crate::kv::{Answer, FailureCode, ReadOp, Request};
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{self, ARGUMENTS_MAX, TextLimits, TextStep, Version};
@@ -49,7 +50,7 @@ impl RedisHandler {
         self.has_popped &= context.unsent > 0 || self.slots.len() > 0;
         self.skip_rest(context)?;
         // Not even the ACL rules are checked yet, because the request in flight may change them.
-        if self.sequence.is_closed() && !self.scripts.takes_more() {
+        if self.sequence.is_closed() {
             return Err(self.stall());
         }
         if context.is_full(self.owed()) {
@@ -118,11 +119,11 @@ impl RedisHandler {
     }
 
     /// What the next command may have to work through, besides the bytes in the inbox. `EXEC` takes all
-    /// that is queued, and `UNSUBSCRIBE` without names is as much work as if it named them all.
+    /// that is queued, and `UNSUBSCRIBE` without names ends all subscriptions.
     #[inline]
     pub fn pending_bytes(&self) -> usize {
-        let words = self.arrived.map_or(0, |it| it.arguments) + self.subscriptions.count();
-        self.collected.bytes() + words * WORD_BYTES
+        let words = self.arrived.map_or(0, |it| it.arguments);
+        self.collected.bytes() + words * WORD_BYTES + self.subscriptions.kept_bytes()
     }
 
     /// Drops what has come of a command that is too long.
@@ -166,7 +167,7 @@ impl RedisHandler {
             context.leave(self);
             return Err(Pause::NeedMore);
         }
-        let logged = self.keep_order(context, &call, &action, blocking.is_some())?;
+        self.keep_order(context, (&action, words.bytes), blocking.is_some())?;
         if context.shared.redis.oversight.is_active() {
             self.oversee(context, &call, &action)?;
         }
@@ -184,11 +185,10 @@ impl RedisHandler {
         }
         let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
         let slot = self.slots.next_id();
-        let step = match (blocking, logged) {
-            (Some(command), _) if is_declined => context.said(self, command.timeout_reply()),
-            (Some(command), _) => self.begin_blocking(context, command),
-            (None, Some(read)) => self.submit_logged_read(context, action, read),
-            (None, None) => self.execute(context, &call, action, words.is_line),
+        let step = match blocking {
+            Some(command) if is_declined => context.said(self, command.timeout_reply()),
+            Some(command) => self.begin_blocking(context, command),
+            None => self.execute(context, &call, action, words.is_line),
         };
         self.time_command(context, &call, slot);
         if !is_caching && !self.collected.is_queueing() {
@@ -282,7 +282,8 @@ impl RedisHandler {
             }
             action if self.collected.is_queueing() => self.queue(context, call, action),
             Action::Store { request, format } => {
-                if self.info.is_tracked() && !request.is_write() {
+                // `SORT_RO` with patterns is an entry.
+                if self.info.is_tracked() && (!request.is_write() || call.row.has(Flag::ReadOnly)) {
                     context.shared.redis.tracking.track_read(context.conn, call.keys());
                 }
                 // The slots count what they keep, so the most common path skips the recount.
@@ -300,11 +301,8 @@ impl RedisHandler {
                 }
                 self.begin_script(context, script)
             }
-            // The answer to a read proves that this connection's earlier writes are committed.
-            Action::Local(Local::Wait) => {
-                let replicas = i64::from(sure_replicas(context.node));
-                let format = Format::with(move |_, _, out| resp::put_integer(out, replicas));
-                self.ask_store(context, Request::Digest, format)
+            Action::Local(Local::Wait { replicas, timeout }) => {
+                self.wait_for_replicas(context, replicas, timeout)
             }
             // As ZooKeeper answers: the text alone, then the end of the connection.
             Action::Local(Local::Word(word)) if is_line => {
@@ -361,7 +359,7 @@ impl RedisHandler {
             }
             Local::Ping(message) => self.pong(context, message),
             Local::Echo(message) => context.say(self, |out, _| resp::put_bulk(out, &message)),
-            Local::Wait => context.say_number(self, sure_replicas(context.node).into()),
+            Local::Wait { .. } => context.say_number(self, sure_replicas(context.node).into()),
             Local::Time => context.say(self, |out, _| put_time(out)),
             Local::Help { topics } => self.help(context, &topics),
             Local::Commands(query) => {

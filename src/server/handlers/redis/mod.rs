@@ -13,9 +13,9 @@ pub mod edits;
 mod get_runs;
 pub mod held_pops;
 mod key_events;
-mod logged_reads;
 mod order;
 pub mod pending;
+mod replica_waits;
 mod replies;
 pub mod scripts;
 pub(crate) mod settings;
@@ -29,7 +29,7 @@ pub mod transactions;
 
 pub use admin::Snapshots;
 pub use state::RedisState;
-pub(crate) use subscriptions::pubsub::Outbound;
+pub(crate) use subscriptions::Outbound;
 
 use super::change_streams::ChangeStream;
 use crate::node::Sequence;
@@ -62,9 +62,8 @@ pub struct RedisHandler {
     /// This node has just learned that all acknowledged writes are in the log up to this index.
     /// `Index::MAX`: it has asked in vain.
     caught_up: Option<Index>,
-    /// How many more reads may follow its last write through the log.
-    loggable_reads: u8,
-    /// Whether a further script may follow those in flight.
+    /// So many of the unread bytes had arrived when the barrier before a `SUBSCRIBE` was sent.
+    covered_bytes: usize,
     scripts: ScriptPipeline,
     /// The requests of pending slots, with their expected answers, in bytes.
     awaited_bytes: usize,
@@ -104,7 +103,7 @@ impl RedisHandler {
             written: 0,
             written_earlier: 0,
             caught_up: None,
-            loggable_reads: 0,
+            covered_bytes: 0,
             scripts: ScriptPipeline::default(),
             awaited_bytes: 0,
             kept: Charge::new(all_kept),

@@ -2,16 +2,15 @@
 //! were sent after the reply to the one before.
 //!
 //! By default a command waits until the earlier ones are answered, and until this node has applied the
-//! connection's writes. There are two exceptions. Requests to the store wait only if
-//! [`Sequence`](crate::node::Sequence) says so, and commands that concern nothing but their own
+//! connection's writes. There are two exceptions. Requests to the store, with scripts and messages, wait
+//! only if [`Sequence`](crate::node::Sequence) says so. Commands that concern nothing but their own
 //! connection never wait.
 
 use super::RedisHandler;
-use super::logged_reads::LOGGED_READS_MAX;
 use super::pending::Pending;
 use crate::kv::{Answer, Request};
 use crate::node::RequestKind;
-use crate::protocol::redis::{Action, Call, ClientCommand, Local, TransactionCommand};
+use crate::protocol::redis::{Action, ClientCommand, Local, TransactionCommand};
 use crate::raft::Index;
 use crate::server::admission::Pause;
 use crate::server::handlers::context::Context;
@@ -32,14 +31,25 @@ pub(super) fn is_independent(local: &Local) -> bool {
 impl RedisHandler {
     /// `None`: the command never waits.
     #[inline]
-    fn kind_of(&self, action: &Action) -> Option<RequestKind> {
+    fn kind_of(&self, action: &Action, context: &Context<'_>) -> Option<RequestKind> {
         use TransactionCommand::{Discard, Exec, Multi, Unwatch, Watch};
         match action {
-            Action::Transaction(Exec(_)) => Some(self.collected.kind_of_exec()),
+            Action::Transaction(Exec(id)) => {
+                Some(self.collected.kind_of_exec(self.scripts.kind_of_next(*id, context.node)))
+            }
             Action::Local(Local::Quit | Local::Reset) => Some(RequestKind::Alone),
             _ if self.collected.is_queueing() => None,
             Action::Store { request, .. } => Some(RequestKind::of(request)),
+            Action::Script(call) => Some(self.scripts.kind_of_next(call.request, context.node)),
             Action::Scan { .. } => Some(RequestKind::Search),
+            Action::Local(Local::Subscribe(it) | Local::ShardSubscribe(it)) if it.wanted => {
+                Some(RequestKind::Search)
+            }
+            Action::Local(Local::Publish { .. })
+                if context.shared.redis.logs_messages(context.node) =>
+            {
+                Some(RequestKind::Write)
+            }
             Action::Transaction(Watch(_)) => Some(RequestKind::Read),
             Action::Transaction(Multi | Discard | Unwatch) => None,
             Action::Local(local) if is_independent(local) => None,
@@ -47,34 +57,32 @@ impl RedisHandler {
         }
     }
 
-    /// Stalls the connection unless the command may be executed now. Returns the result of
-    /// [`RedisHandler::logged_read`] for a read that follows earlier writes through the log instead.
+    /// Stalls the connection unless the command, which has so many bytes, may be executed now.
     #[inline]
     pub(super) fn keep_order(
         &mut self,
         context: &mut Context<'_>,
-        call: &Call<'_>,
-        action: &Action,
+        (action, bytes): (&Action, usize),
         is_blocking: bool,
-    ) -> Result<Option<(Request, Option<u64>)>, Pause> {
+    ) -> Result<(), Pause> {
         let caught_up = self.caught_up.take();
-        if !self.scripts.is_empty() {
-            let may_follow = self.scripts.may_be_followed_by(action, context.node)
-                && !self.may_lack_script(context, action);
-            return if may_follow { Ok(None) } else { Err(self.stall()) };
+        let Some(mut kind) = self.kind_of(action, context) else { return Ok(()) };
+        if is_blocking || (kind == RequestKind::Write && self.may_lack_script(context, action)) {
+            kind = RequestKind::Alone;
         }
-        let kind = if is_blocking { Some(RequestKind::Alone) } else { self.kind_of(action) };
-        let Some(kind) = kind else { return Ok(None) };
         // With READONLY this node answers from its present state: after all earlier writes.
-        let led_term = if self.info.read_only { None } else { context.node.term_in_charge() };
-        if self.sequence.must_wait(kind, led_term) {
-            let is_read = kind == RequestKind::Read;
-            let logged = is_read.then(|| self.logged_read(context, call, action)).flatten();
-            return logged.map(Some).ok_or_else(|| self.stall());
+        let token = if self.info.read_only { None } else { context.node.order_token() };
+        if self.sequence.must_wait(kind, token) {
+            return Err(self.stall());
         }
+        let covered_bytes = std::mem::take(&mut self.covered_bytes);
         if kind == RequestKind::Write {
-            self.loggable_reads = LOGGED_READS_MAX;
-            return Ok(None);
+            return Ok(());
+        }
+        if let Action::Local(Local::Subscribe(it) | Local::ShardSubscribe(it)) = action
+            && it.wanted
+        {
+            return self.prepare_subscription(context, it, (bytes, covered_bytes), caught_up);
         }
         if caught_up.is_none()
             && (self.must_catch_up(context, action) || self.may_lack_script(context, action))
@@ -85,7 +93,7 @@ impl RedisHandler {
         if matches!(action, Action::Transaction(TransactionCommand::Exec(_))) {
             self.collected.check_absent_keys(context.node.machine(), caught_up.unwrap_or(0));
         }
-        Ok(None)
+        Ok(())
     }
 
     /// The connection goes on when all its requests are answered.
@@ -110,6 +118,9 @@ impl RedisHandler {
             }
             Action::Scan { .. } => lacks_own_write && self.info.read_only,
             Action::Edit(_) | Action::Script(_) | Action::Transaction(_) => false,
+            Action::Local(Local::PubSub(_) | Local::ShardPubSub(_)) => {
+                lacks_own_write || context.shared.redis.counts_lag(context.node)
+            }
             Action::Local(_) => lacks_own_write,
         }
     }

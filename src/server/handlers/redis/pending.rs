@@ -12,9 +12,9 @@
 use super::blocking::WaiterId;
 use super::edits::Editing;
 use super::get_runs::GetRun;
-use super::logged_reads::LoggedRead;
 use super::scripts::pipeline::PendingScript;
 use super::slots::{SlotId, append_reply};
+use super::subscriptions::Name;
 use super::transactions::pending::{PendingExec, PendingWatch};
 use super::{RedisHandler, RedisState};
 use crate::kv::{Answer, Request};
@@ -37,13 +37,14 @@ pub enum Pending {
     Format(Formatter),
     /// The replies to several `GET`s are ready, and the answer proves that they may be sent.
     Gets(Box<GetRun>),
-    /// A read that follows earlier writes through the log.
-    LoggedRead(Box<LoggedRead>),
+    /// A message for this channel.
+    Publish(Name),
     /// The barrier before a command that needs this node to be up to date. It has no reply.
     CatchUp,
-    /// The barrier after `SCRIPT LOAD` or `SCRIPT FLUSH`. The reply is the same even if it fails.
+    /// The barrier after `SUBSCRIBE`, `SCRIPT LOAD` or `SCRIPT FLUSH`. The reply is the same if it
+    /// fails.
     Shared(Vec<u8>),
-    /// `SAVE` or `WAITAOF`. It has no request, and waits for this node's disk.
+    /// `SAVE`, `WAIT` or `WAITAOF`. It has no request, and waits for disks.
     Disk,
     /// `SYNC`. After the answer to its barrier, it keeps its slot until the file is sent.
     Rdb,
@@ -85,11 +86,11 @@ impl Pending {
         match self {
             Pending::Gets(run) => run.bytes(),
             Pending::Shared(reply) => reply.len(),
+            Pending::Publish(channel) => channel.len(),
             Pending::Exec(exec) => exec.held_bytes(),
             Pending::Script(script) => script.exec().map_or(0, PendingExec::held_bytes),
             Pending::Shape(_)
             | Pending::Format(_)
-            | Pending::LoggedRead(_)
             | Pending::CatchUp
             | Pending::Disk
             | Pending::Rdb
@@ -105,7 +106,7 @@ impl Pending {
             Pending::Shape(_) => return 0,
             Pending::Format(_)
             | Pending::Gets(_)
-            | Pending::LoggedRead(_)
+            | Pending::Publish(_)
             | Pending::CatchUp
             | Pending::Disk
             | Pending::Rdb
@@ -130,6 +131,7 @@ impl RedisHandler {
         kind: RequestKind,
         request: Request,
     ) {
+        self.scripts.repeatable = None;
         let slot = ReplyTo::Slot(self.slots.push(pending));
         let recipient = Recipient { command: self.command, ..context.recipient(slot) };
         let routing = self.sequence.routing(self.info.id);
@@ -141,6 +143,11 @@ impl RedisHandler {
     #[inline]
     pub fn answer(&mut self, context: &mut AnswerContext<'_>, answer: Answer) -> Vec<Published> {
         self.note_written(&answer);
+        if self.info.skips_own_writes
+            && let Answer::Written { index, .. } = answer
+        {
+            context.redis.tracking.note_own_write(context.asked.recipient.conn, index);
+        }
         self.awaited_bytes -= context.asked.bytes();
         let (version, mut published) = (self.version(), Vec::new());
         let form = Reply { shape: Shape::Plain, version };
@@ -156,8 +163,10 @@ impl RedisHandler {
                 context.outbox.reserve(run.bytes() + self.slots.held_bytes().min(run.bytes()));
                 self.send_reply(context, run.into_replies(&answer, form, context.node));
             }
-            Pending::LoggedRead(read) => {
-                self.write_reply(context, |out| read.put_reply(&answer, version, out));
+            Pending::Publish(channel) => {
+                let mut reply = Vec::new();
+                context.redis.put_published(&channel, (&answer, form), &mut reply);
+                self.send_reply(context, reply);
             }
             Pending::CatchUp => {
                 self.note_caught_up(&answer);

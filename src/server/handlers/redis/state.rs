@@ -4,11 +4,12 @@ use super::admin::oversight::Oversight;
 use super::admin::{Latency, RdbTransfers, Saves};
 use super::blocking::Blocking;
 use super::held_pops::HeldPops;
+use super::key_events::Listening;
+use super::replica_waits::ReplicaWaits;
 use super::scripts::runner::ScriptRunner;
 use super::slow_log::SlowLog;
 use super::streamed_replies::StreamedReplies;
-use super::subscriptions::notifications::Replay;
-use super::subscriptions::pubsub::{Outbound, PubSub};
+use super::subscriptions::{Outbound, PubSub};
 use super::tracking::Tracking;
 use crate::config::Config;
 use crate::net::{ConnId, Net, Port};
@@ -26,11 +27,14 @@ pub struct RedisState {
     pub is_closed: bool,
     pub(super) pubsub: PubSub,
     pub(super) setting: SharedSetting,
-    pub(super) replay: Replay,
+    pub(super) listening: Listening,
+    /// `--direct-messages`.
+    pub has_direct_messages: bool,
     pub slow_log: SlowLog,
     pub(super) tracking: Tracking,
     pub oversight: Oversight,
     pub saves: Saves,
+    pub replica_waits: ReplicaWaits,
     pub rdb_transfers: RdbTransfers,
     pub streamed: StreamedReplies,
     pub latency: Latency,
@@ -43,7 +47,7 @@ pub struct RedisState {
     pub script_runner: ScriptRunner,
     /// The work of finding the receivers of all messages so far.
     pub publishing_work: u64,
-    /// Messages for other members.
+    /// Direct messages for other members.
     pub(super) published: Vec<Outbound>,
 }
 
@@ -56,11 +60,13 @@ impl RedisState {
             is_closed: false,
             pubsub: PubSub::new(kept, config.request_timeout),
             setting: SharedSetting { set_at_ms: 0, notifications: config.notify_keyspace_events },
-            replay: Replay::default(),
+            listening: Listening::default(),
+            has_direct_messages: false,
             slow_log: SlowLog::default(),
             tracking: Tracking::new(kept),
             oversight: Oversight::new(config.audit.is_some()),
             saves: Saves::default(),
+            replica_waits: ReplicaWaits::default(),
             rdb_transfers: RdbTransfers::default(),
             streamed: StreamedReplies::default(),
             latency: Latency::default(),
@@ -77,6 +83,7 @@ impl RedisState {
     /// Whether the next turn can go on without further input, scripts aside.
     pub fn has_work(&self, node: &Node, net: &Net) -> bool {
         self.pubsub.has_work()
+            || self.tracking.has_work()
             || self.blocking.has_work(node)
             || self.rdb_transfers.has_work(net)
             || self.streamed.has_work(net)
@@ -118,6 +125,10 @@ impl RedisState {
         &self.pubsub
     }
 
+    pub fn pubsub_mut(&mut self) -> &mut PubSub {
+        &mut self.pubsub
+    }
+
     pub fn slow_log(&self) -> &SlowLog {
         &self.slow_log
     }
@@ -155,6 +166,7 @@ impl RedisState {
         self.tracking.forget(conn);
         self.oversight.forget(conn);
         self.saves.forget(conn);
+        self.replica_waits.forget(conn);
         self.rdb_transfers.forget(conn);
     }
 }

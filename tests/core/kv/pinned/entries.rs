@@ -14,8 +14,8 @@ pub const COUNT: usize = 5000;
 const ENTRY_MS: u64 = 10;
 const KEYS: [&str; 8] = ["a", "b", "c", "l", "h", "s", "z", "x"];
 
-/// `K` stands for any key, `A` for a key that is mostly a string, `M` for a member, `N` for a number, `T`
-/// for a time and `I` for the id of a stream's entry.
+/// `K` stands for any key, `A` for a key that is mostly a string, `M` for a member, `N` for a number,
+/// `T` for a time and `I` for the id of a stream's entry.
 const TYPED: &str = "\
     set A M; set A N; set K M nx; set K M xx get; set K M ifeq M; set A N px N; set K M keepttl; \
     set A M pxat T get; set K M lease 1; set A M lease 2 nx; getset K M; getdel K; getex K px N; \

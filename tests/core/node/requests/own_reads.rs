@@ -138,8 +138,8 @@ fn the_next_leader_is_asked_for_reads_that_the_last_one_has_not_answered() {
     }
 }
 
-/// A follower that must wait for an entry, so it passes on the read with this ticket. Returns also the id
-/// of the forwarded read.
+/// A follower that must wait for an entry, so it passes on the read with this ticket. Returns also the
+/// id of the forwarded read.
 fn follower_behind(ticket: Ticket, wanted_index: u64) -> (Node, u64) {
     let mut node = follower_with_state();
     ask_for_key(&mut node, ticket);

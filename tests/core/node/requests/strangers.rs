@@ -46,7 +46,8 @@ fn a_node_that_is_no_member_takes_no_part_in_consensus() {
     assert_eq!(node.raft().term(), 6);
 }
 
-/// Its last answers arrive after the entry that removes it. Version 0.1.0 does not say that it has joined.
+/// Its last answers arrive after the entry that removes it. Version 0.1.0 does not say that it has
+/// joined.
 #[test]
 fn a_node_that_was_just_removed_is_no_stranger() {
     let mut node = leader();

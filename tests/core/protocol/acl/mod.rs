@@ -27,8 +27,8 @@ fn user(rules: &str) -> User {
     users(&[("app", &rules.join(" "))]).get("app").expect("there is one").clone()
 }
 
-/// Whether a rule that allows `has` is enough for `needed`. Both are `R`, `W` or `RW`; any rule is enough
-/// for `any`.
+/// Whether a rule that allows `has` is enough for `needed`. Both are `R`, `W` or `RW`; any rule is
+/// enough for `any`.
 fn is_enough(needed: &str, has: &str) -> bool {
     match needed {
         "any" => !has.is_empty(),

@@ -110,8 +110,8 @@ fn end_of_lease() -> Request {
     command(Command::Lease(LeaseChange::End(EndedLeases::new(&ids))))
 }
 
-/// Requests about key `a` or no key, the commands that a user needs for each, and what it must be allowed
-/// to do with the key.
+/// Requests about key `a` or no key, the commands that a user needs for each, and what it must be
+/// allowed to do with the key.
 fn requests() -> Vec<(Request, &'static [&'static str], &'static str)> {
     let keys = || vec![KEY.into()];
     let pairs = Blobs::to_bytes([KEY, VALUE]);

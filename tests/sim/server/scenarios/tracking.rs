@@ -73,3 +73,32 @@ fn a_node_without_a_majority_empties_the_caches_of_its_clients() {
     [1, 2].into_iter().for_each(|next| cluster.kill((node + next) % 3));
     assert!(cache.hear().contains("invalidate (nil)"));
 }
+
+#[test]
+fn with_noloop_a_client_hears_only_of_others_writes_also_at_a_follower() {
+    let cluster = Cluster::start(3, &QUICK);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    for (node, mode) in
+        [leader, (leader + 1) % 3].into_iter().flat_map(|it| [(it, ""), (it, " BCAST")])
+    {
+        let [mut cache, mut writer] = [node, leader].map(|it| Resp::connect(&cluster, it));
+        cache.ask("HELLO 3");
+        cache.expect(&[(&format!("CLIENT TRACKING ON NOLOOP{mode}"), "+OK")]);
+        cache.pipeline(&["GET own", "SET own 1", "GET own", "HSET h f 1"]);
+        writer.ask("SET own 2");
+        assert_eq!(cache.hear(), ">[invalidate [own]]", "raft-{node}{mode}");
+        cache.expect(&[("PING", "+PONG")]);
+    }
+}
+
+#[test]
+fn too_many_tracked_keys_evict_single_ones() {
+    let cluster = Cluster::start(1, &["--memory-limit", "128MiB"]);
+    cluster.await_leader();
+    let mut cache = Resp::connect(&cluster, 0);
+    cache.ask("HELLO 3");
+    cache.expect(&[("CLIENT TRACKING ON", "+OK")]);
+    let keys = (0..2000).map(|number| format!("{number:04}{}", "k".repeat(32 * 1024)));
+    let told = keys.map(|key| cache.ask(&format!("GET {key}"))).find(|it| it.starts_with('>'));
+    assert!(told.is_some_and(|it| it.starts_with(">[invalidate [0000k")));
+}

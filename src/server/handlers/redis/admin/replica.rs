@@ -23,7 +23,7 @@ impl RedisHandler {
             return Ok(false);
         }
         // An earlier command of the pipeline may be `REPLICAOF NO ONE`.
-        if !self.scripts.is_empty() || self.sequence.must_wait(RequestKind::Alone, None) {
+        if self.sequence.must_wait(RequestKind::Alone, None) {
             return Err(self.stall());
         }
         if self.caught_up.take().is_none() && !context.node.has_applied_all_answered() {

@@ -18,6 +18,7 @@ use crate::script::{
 };
 use crate::server::handlers::redis::admin::Monitors;
 use crate::server::handlers::redis::commands::sure_replicas;
+use crate::server::handlers::redis::subscriptions::ChannelKind;
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::server::handlers::users::leases::lease_error;
 use crate::server::handlers::users::{Login, NotAllowed};
@@ -64,6 +65,7 @@ pub struct Site<'a> {
     pub unapplied: Option<&'a Unapplied>,
     pub scripts: &'a mut Scripts,
     pub pubsub: &'a PubSub,
+    pub logs_messages: bool,
     pub monitors: &'a mut Monitors,
     /// Empty between attempts.
     pub scratch: &'a mut Store,
@@ -82,6 +84,7 @@ struct NodeHost<'a> {
     users: &'a Users,
     login: Login,
     pubsub: &'a PubSub,
+    logs_messages: bool,
     monitors: &'a mut Monitors,
     denials: Vec<Denial>,
     node: &'a Node,
@@ -120,7 +123,23 @@ impl CallHost for NodeHost<'_> {
     }
 
     fn listeners(&mut self, channel: &[u8]) -> usize {
-        self.pubsub.audience(channel).receivers.len()
+        self.pubsub.audience(channel).count()
+    }
+
+    fn put_pubsub(
+        &self,
+        query: &redis::PubSubQuery,
+        is_of_shards: bool,
+        bytes_max: usize,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let kind = if is_of_shards { ChannelKind::Shard } else { ChannelKind::Ordinary };
+        self.pubsub.put_reply(kind, query, bytes_max, out);
+        true
+    }
+
+    fn logs_messages(&self) -> bool {
+        self.logs_messages
     }
 }
 
@@ -147,7 +166,8 @@ impl Attempt {
     /// Runs the call on the applied state and what is unapplied. `None`: this node lacks the text of a
     /// script.
     pub fn run(call: &Call<'_>, site: Site<'_>) -> Option<Attempt> {
-        let Site { node, unapplied, scripts, pubsub, monitors, scratch, seed, time, pulse } = site;
+        let Site { node, unapplied, scripts, pubsub, monitors, scratch, seed, time, pulse, .. } =
+            site;
         // The entry gets the same time, so keys expire there as they did here.
         let (limits, now_ms) = (node.cluster_limits().limits, node.now_ms());
         let support = if node.may_have_collections() { Support::InUse } else { Support::Unused };
@@ -174,7 +194,15 @@ impl Attempt {
             entry_bounds: node.bounds_of_script_write(),
         };
         let (users, login) = (node.machine().users(), Login::of_caller(&call.caller));
-        let mut host = NodeHost { users, login, pubsub, monitors, denials: Vec::new(), node };
+        let mut host = NodeHost {
+            users,
+            login,
+            pubsub,
+            logs_messages: site.logs_messages,
+            monitors,
+            denials: Vec::new(),
+            node,
+        };
         let known = KnownKeys::All { store: node.machine().store(), unapplied };
         // Nothing is adopted before all scripts are found, so an early return leaves the scratch empty.
         let mut scratch = Scratch::new(setting, known, scratch, pulse);
@@ -254,14 +282,7 @@ impl Attempt {
         let short = &self.end.reply[..self.end.reply.len().min(SESSION_VALUE_BYTES_MAX)];
         let remembered = call.request.map(|request| (request, [&id, short].concat()));
         let once = remembered.as_ref().map(|(request, reply)| (*request, &reply[..]));
-        match transaction_once(once, &watched, steps, &node.cluster_limits().limits) {
-            // Nobody looks at the outcomes of its steps.
-            Request::Write { mut command } => {
-                Command::stamp(&mut command, MAY_BE_LOWERED);
-                command
-            }
-            _ => unreachable!("a transaction is a write"),
-        }
+        entry_of(transaction_once(once, &watched, steps, &node.cluster_limits().limits))
     }
 
     /// The memory that it keeps until its entry is applied.
@@ -278,6 +299,19 @@ impl Attempt {
         let parts: usize = published.chain(denied).chain(seen).chain(written).sum();
         reply.capacity() + self.effects.built_bytes + parts
     }
+}
+
+/// The command for a script that writes nothing, but whose reply has to be in the log.
+pub fn empty_command(node: &Node) -> Bytes {
+    let (watched, steps) = Default::default();
+    entry_of(transaction_once(None, &watched, &steps, &node.cluster_limits().limits))
+}
+
+fn entry_of(transaction: Request) -> Bytes {
+    let Request::Write { mut command } = transaction else { unreachable!("it is a write") };
+    // Nobody looks at the outcomes of its steps.
+    Command::stamp(&mut command, MAY_BE_LOWERED);
+    command
 }
 
 fn encoded(outcome: &Outcome) -> Vec<u8> {

@@ -24,7 +24,7 @@ use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple}
 use crate::protocol::redis::{
     Action, FUNCTION_PREFIX, Local, ScriptCall, ScriptName, ScriptQuery, TransactionCommand,
 };
-use crate::raft::{Bytes, NodeId, Term};
+use crate::raft::{Bytes, NodeId};
 use crate::script::{NO_FUNCTION, Pulse, Script};
 use crate::server::admission::{Admission, Step};
 use crate::server::handlers::context::Context;
@@ -92,23 +92,13 @@ impl RedisHandler {
         if !sends_text && bytes.len() + script.text().len() > CALL_BYTES_MAX {
             return context.say_error(self, TOO_LONG);
         }
-        let term = context.node.script_pipeline_term().filter(|_| call.request.is_none());
-        let is_sure = |term: &Term| {
-            sends_text
-                || context.node.raft().is_leader()
-                || context.shared.redis.scripts.is_known_in(&script, *term)
-                || script.function_name().is_some()
-        };
-        // A call that has to be sent again with its text must be the last one.
-        let pipeline_term = term.filter(is_sure);
-        let untried = term.filter(|_| pipeline_term.is_none()).map(|it| (Rc::clone(&script), it));
         let pending = PendingScript {
             without_text: (!sends_text).then(|| (bytes.clone(), vec![script])),
-            untried,
+            taught_in: None,
             may_have_effect: call.may_write || call.request.is_some(),
             exec: None,
         };
-        self.submit_script(context, bytes, pending, pipeline_term);
+        self.submit_script(context, bytes, pending, call.request);
         Ok(())
     }
 
@@ -129,11 +119,11 @@ impl RedisHandler {
         }
         let pending = PendingScript {
             without_text: Some((bytes.clone(), scripts)),
-            untried: None,
+            taught_in: None,
             may_have_effect: true,
             exec: Some(exec),
         };
-        self.submit_script(context, bytes, pending, None);
+        self.submit_script(context, bytes, pending, request);
         Ok(())
     }
 
@@ -144,7 +134,7 @@ impl RedisHandler {
         holder: Option<[u8; 32]>,
     ) -> Bytes {
         let (version, caller) = (self.version(), self.info.login.caller());
-        Call { is_pipelined: !self.scripts.is_empty(), version, request, caller, body, holder }
+        Call { is_pipelined: !self.sequence.is_empty(), version, request, caller, body, holder }
             .to_bytes()
             .into()
     }
@@ -237,12 +227,14 @@ impl RedisState {
         pulse: Pulse<'_>,
         admission: &mut Admission,
     ) {
+        let logs_messages = self.logs_messages(node);
         let RedisState { script_runner, scripts, pubsub, oversight, .. } = self;
         let (excused, monitors) = (script_runner.excused(), &mut oversight.monitors);
         let published = script_runner.run(&mut RunnerContext {
             node,
             scripts,
             pubsub,
+            logs_messages,
             monitors,
             is_backlogged,
             pulse,

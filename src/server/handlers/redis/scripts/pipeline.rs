@@ -1,15 +1,16 @@
 //! The scripts of one connection between their submission and their replies.
 //!
-//! Scripts may follow each other without waiting while they go to one leader, which runs them in order.
-//! `EVALSHA` sends only the hash, because the leader mostly knows the script. If it does not, the call
-//! is sent again with its text, but only if that cannot change the order of the connection's scripts.
+//! From feature level 9 on, the leader keeps a script in order with the writes around it, so a script
+//! is pipelined like a write. `EVALSHA` sends only the hash once the leader has run the script for this
+//! node. If the leader has forgotten it, the call is sent again with its text, but only if that cannot
+//! change the order of the connection's commands.
 
 use super::NO_SCRIPT;
-use crate::kv::{Answer, Failure, FailureCode, Outcome, Request};
+use crate::kv::{Answer, Failure, FailureCode, LEVEL_9, Outcome, Request, RequestId};
 use crate::node::{Node, RequestKind};
 use crate::protocol::binary::scripts::{Call, UNKNOWN_SCRIPT, from_outcome};
 use crate::protocol::redis::resp::error_reply;
-use crate::protocol::redis::{Action, Reply, ScriptCall, answer_to_resp};
+use crate::protocol::redis::{Reply, answer_to_resp};
 use crate::raft::{Bytes, Term};
 use crate::script::Script;
 use crate::server::handlers::context::Context;
@@ -24,44 +25,56 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 const UNEXPECTED: &str = "INDETERMINATE the leader's answer is not that to a script";
-/// Unanswered scripts of one connection. Nobody knows the length of their replies in advance.
-const PIPELINED_SCRIPTS_MAX: usize = 16;
+/// Nobody knows the length of a script's reply in advance. So a connection has as many unanswered ones
+/// as would fill so many bytes with replies like its recent ones, but at least so many.
+const PIPELINED_REPLY_BYTES: usize = 2 * 1024 * 1024;
+const PIPELINED_SCRIPTS_MIN: usize = 16;
+/// The length that is assumed before the first reply, and the lowest that counts.
+const FIRST_REPLY_BYTES: usize = 16 * 1024;
+const COUNTED_REPLY_BYTES_MIN: usize = 256;
 
-/// The order of a connection's unanswered scripts. While it has any, it has no other requests.
-#[derive(Debug, Default)]
+/// A connection's unanswered scripts.
+#[derive(Debug)]
 pub struct ScriptPipeline {
     unanswered: usize,
-    /// The only script that may be sent again: the newest, unless the leader has lacked the text of an
-    /// earlier one. A later script must not succeed by being sent again after that one has failed.
-    repeatable: Option<SlotId>,
-    /// Another script may follow while they go to the leader of this term.
-    term: Option<Term>,
+    /// The only script that may be sent again: the newest request, unless the leader has lacked the text
+    /// of an earlier one. A later script must not succeed by being sent again after that one has failed.
+    pub repeatable: Option<SlotId>,
+    /// The longest of the recent replies.
+    reply_bytes: usize,
+}
+
+impl Default for ScriptPipeline {
+    fn default() -> Self {
+        ScriptPipeline { unanswered: 0, repeatable: None, reply_bytes: FIRST_REPLY_BYTES }
+    }
 }
 
 impl ScriptPipeline {
-    pub fn is_empty(&self) -> bool {
-        self.unanswered == 0
+    /// The kind of the next script. One in a session may have to run again, so nothing follows it.
+    pub fn kind_of_next(&self, session: Option<RequestId>, node: &Node) -> RequestKind {
+        let unanswered_max = (PIPELINED_REPLY_BYTES / self.reply_bytes).max(PIPELINED_SCRIPTS_MIN);
+        let is_ordered = session.is_none() && node.raft().membership().level >= LEVEL_9;
+        if is_ordered && self.unanswered < unanswered_max {
+            RequestKind::Write
+        } else {
+            RequestKind::Alone
+        }
     }
 
-    /// Whether the next command is read although scripts are unanswered.
-    pub fn takes_more(&self) -> bool {
-        self.term.is_some() && (1..PIPELINED_SCRIPTS_MAX).contains(&self.unanswered)
-    }
-
-    /// Whether this command need not wait for them.
-    pub fn may_be_followed_by(&self, action: &Action, node: &Node) -> bool {
-        matches!(action, Action::Script(ScriptCall { request: None, .. }))
-            && self.term == node.script_pipeline_term()
+    fn note_reply(&mut self, bytes: usize) {
+        self.unanswered -= 1;
+        self.reply_bytes = (self.reply_bytes / 16 * 15).max(bytes).max(COUNTED_REPLY_BYTES_MIN);
     }
 }
 
 /// A script, or a transaction with scripts, that has no answer yet.
 #[derive(Debug)]
 pub struct PendingScript {
-    /// The call and its scripts, if it was sent without their texts.
+    /// The call without the texts of its scripts, and those scripts.
     pub(super) without_text: Option<(Bytes, Vec<Rc<Script>>)>,
-    /// The script of an `EVALSHA` that the leader of this term has not run for this node yet.
-    pub(super) untried: Option<(Rc<Script>, Term)>,
+    /// The call has brought their texts to the leader of this term.
+    pub(super) taught_in: Option<Term>,
     /// It may write, or belongs to a session.
     pub(super) may_have_effect: bool,
     /// The rest of the reply, if it is a transaction.
@@ -92,19 +105,26 @@ impl PendingScript {
 }
 
 impl RedisHandler {
-    /// Passes an encoded call on to the node. `term`: another script may follow it to this term's
-    /// leader.
+    /// Passes an encoded call on to the node, with the texts that the leader may lack.
     pub(super) fn submit_script(
         &mut self,
         context: &mut Context<'_>,
-        command: Bytes,
-        script: PendingScript,
-        term: Option<Term>,
+        mut command: Bytes,
+        mut script: PendingScript,
+        session: Option<RequestId>,
     ) {
-        let unanswered = self.scripts.unanswered + 1;
-        self.scripts = ScriptPipeline { unanswered, repeatable: Some(self.slots.next_id()), term };
-        let pending = Pending::Script(Box::new(script));
-        self.submit(context, pending, RequestKind::Alone, Request::Write { command });
+        let (node, known) = (&*context.node, &context.shared.redis.scripts);
+        let term = node.script_leader_term().filter(|_| !node.raft().is_leader());
+        if let (Some(term), Some((call, scripts))) = (term, &script.without_text)
+            && !scripts.iter().all(|it| it.function_name().is_some() || known.is_known_in(it, term))
+        {
+            command = with_texts(call, scripts);
+            script.taught_in = Some(term);
+        }
+        let (kind, slot) = (self.scripts.kind_of_next(session, node), self.slots.next_id());
+        self.submit(context, Pending::Script(Box::new(script)), kind, Request::Write { command });
+        self.scripts.unanswered += 1;
+        self.scripts.repeatable = Some(slot);
     }
 
     /// Takes the answer to a script.
@@ -122,10 +142,9 @@ impl RedisHandler {
             && self.scripts.repeatable.take() == Some(context.slot)
             && let Some((call, scripts)) = script.without_text.take()
         {
-            self.scripts.term = None;
+            self.sequence.close();
             return Progress::Ask(Request::Write { command: with_texts(&call, &scripts) });
         }
-        self.scripts.unanswered -= 1;
         let ended = outcome.and_then(from_outcome);
         let reply = match (&script.exec, &ended) {
             (Some(exec), _) => exec_reply(exec, answer, ended.as_ref().map(|it| &**it.0), form),
@@ -141,20 +160,29 @@ impl RedisHandler {
             context.access.note_denial(asker, denial, "lua", context.counts);
         }
         let known = &mut context.redis.scripts;
-        match (&script.untried, &script.without_text) {
-            (Some((script, term)), _) if ended.is_some() => known.set_known_in(script, *term),
-            (_, Some((_, all))) if is_unknown => {
-                all.iter().for_each(|it| known.set_known_in(it, 0))
-            }
-            _ => {}
+        // A transaction with a conflict ends before the leader looks at its scripts.
+        let has_run =
+            ended.as_ref().is_some_and(|(reply, _)| script.exec.is_none() || !is_conflict(reply));
+        let known_in = if is_unknown { Some(0) } else { script.taught_in.filter(|_| has_run) };
+        if let (Some(term), Some((_, all))) = (known_in, &script.without_text) {
+            all.iter().for_each(|it| known.set_known_in(it, term));
         }
+        self.scripts.note_reply(reply.len());
         Progress::Reply(reply)
     }
 }
 
+/// `outcome`: the encoded one of a transaction.
+fn is_conflict(outcome: &[u8]) -> bool {
+    let mut conflict = Vec::new();
+    Outcome::Transaction(None).encode(&mut conflict);
+    outcome == conflict
+}
+
 /// Encodes the call again, with the text of each script at its first use.
 fn with_texts(call: &[u8], scripts: &[Rc<Script>]) -> Bytes {
-    let mut texts: BTreeMap<_, _> = scripts.iter().map(|it| (&*it.hash, it.text())).collect();
+    let scripts = scripts.iter().filter(|script| script.function_name().is_none());
+    let mut texts: BTreeMap<_, _> = scripts.map(|it| (&*it.hash, it.text())).collect();
     let mut call = Call::decode(call).expect("this node has encoded it");
     call.scripts_mut().into_iter().for_each(|eval| eval.text = texts.remove(eval.hash));
     call.to_bytes().into()

@@ -3,19 +3,25 @@
 //! One message may be for ten thousand clients. So messages wait here in their order, and a turn
 //! delivers only so much.
 
+mod counts;
+mod direct;
+mod losses;
 pub mod notifications;
 pub mod pubsub;
 mod sequencer;
 
 use crate::kv::{KeyEvent, glob};
 use crate::net::ConnId;
+use crate::protocol::binary::subscribers::Topic;
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::shard_channels::{
     SHARD_PREFIX, channel_name, shard_channel, shard_name,
 };
 use crate::protocol::redis::{Notifications, PUBSUB_HELP, PubSubQuery, Subscribe};
-use crate::raft::Index;
+use crate::raft::{Index, NodeId};
 use crate::server::admission::memory::{Charge, Total};
+pub(crate) use direct::Outbound;
+pub(super) use losses::Loss;
 use sequencer::Sequencer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -93,8 +99,14 @@ impl Subscriptions {
 #[derive(Debug)]
 pub struct PubSub {
     clients: BTreeMap<ConnId, Names>,
-    channels: BTreeMap<Name, BTreeSet<ConnId>>,
-    patterns: BTreeMap<Name, BTreeSet<ConnId>>,
+    channels: BTreeMap<Name, Subscribers>,
+    patterns: BTreeMap<Name, Subscribers>,
+    /// The topics whose numbers of subscribers the other members have not been told.
+    changed: VecDeque<Topic>,
+    /// The memory for the numbers of other members.
+    kept_for_members: Charge,
+    /// Clients that have missed a message, and have to be closed.
+    lost: Vec<(ConnId, Loss)>,
     sequencer: Sequencer,
     waiting: VecDeque<Waiting>,
     prepaid_bytes: usize,
@@ -103,10 +115,29 @@ pub struct PubSub {
     dropped: u64,
 }
 
+/// The subscribers of one channel or pattern.
+#[derive(Debug, Default)]
+struct Subscribers {
+    here: BTreeSet<ConnId>,
+    /// How many the other members have. None of the numbers is 0.
+    elsewhere: Vec<(NodeId, u32)>,
+}
+
+impl Subscribers {
+    fn count_elsewhere(&self) -> usize {
+        self.elsewhere.iter().map(|(_, count)| *count as usize).sum()
+    }
+
+    fn count(&self) -> usize {
+        self.here.len() + self.count_elsewhere()
+    }
+}
+
+/// What one connection has subscribed to, each with the last entry that it is not told of.
 #[derive(Debug, Default)]
 struct Names {
-    channels: BTreeSet<Name>,
-    patterns: BTreeSet<Name>,
+    channels: BTreeMap<Name, Index>,
+    patterns: BTreeMap<Name, Index>,
     /// How many of the channels are shard channels.
     shard_channels: usize,
     /// What both take.
@@ -123,6 +154,8 @@ enum Waiting {
 /// A message on its way.
 #[derive(Debug)]
 pub struct Post {
+    /// The entry that has caused it. `Index::MAX`: it is not in the log.
+    pub index: Index,
     pub channel: Name,
     pub message: Rc<[u8]>,
     /// Those that are still to be told, and the pattern that fits if it is one; `None`: nobody has
@@ -145,18 +178,32 @@ pub enum Delivery {
     },
 }
 
-/// Who gets a message at this node.
+/// Who gets a message.
 #[derive(Debug)]
 pub struct Audience {
-    /// The next one is taken from the end.
+    /// Those at this node. The next one is taken from the end.
     pub receivers: Vec<Receiver>,
+    /// How many the other members have.
+    pub elsewhere: usize,
     /// What finding them has cost.
     pub work: usize,
     /// False if some patterns were left out, because comparing them all would stall the node.
     pub is_complete: bool,
 }
 
+impl Audience {
+    /// The reply to `PUBLISH`.
+    pub fn count(&self) -> usize {
+        self.receivers.len() + self.elsewhere
+    }
+}
+
 impl Post {
+    /// A message that is not in the log.
+    fn direct(channel: Name, message: Rc<[u8]>, receivers: Option<Vec<Receiver>>) -> Self {
+        Post { index: Index::MAX, channel, message, receivers }
+    }
+
     pub fn bytes(&self) -> usize {
         let receivers = self.receivers.as_ref().map_or(0, Vec::capacity);
         POST_BYTES + self.channel.len() + self.message.len() + receivers * size_of::<Receiver>()
@@ -170,6 +217,9 @@ impl PubSub {
             clients: BTreeMap::new(),
             channels: BTreeMap::new(),
             patterns: BTreeMap::new(),
+            changed: VecDeque::new(),
+            kept_for_members: Charge::new(all_kept),
+            lost: Vec::new(),
             sequencer: Sequencer::new(stall_timeout),
             waiting: VecDeque::new(),
             prepaid_bytes: 0,
@@ -207,13 +257,14 @@ impl PubSub {
 
     /// Whether the next turn has something to deliver.
     pub fn has_work(&self) -> bool {
-        !self.waiting.is_empty() || self.sequencer.has_ready()
+        !self.waiting.is_empty() || self.sequencer.has_ready() || !self.changed.is_empty()
     }
 
     pub fn forget(&mut self, conn: ConnId) {
         let Some(names) = self.clients.remove(&conn) else { return };
-        names.channels.iter().for_each(|name| leave(&mut self.channels, name, conn));
-        names.patterns.iter().for_each(|name| leave(&mut self.patterns, name, conn));
+        for (is_pattern, names) in [(false, names.channels), (true, names.patterns)] {
+            names.into_keys().for_each(|name| self.leave(Topic { is_pattern, name }, conn));
+        }
     }
 
     pub fn subscriptions(&self, conn: ConnId) -> Subscriptions {
@@ -229,15 +280,16 @@ impl PubSub {
     /// What a connection has subscribed to, and whether each name is a pattern.
     pub fn names(&self, conn: ConnId) -> impl Iterator<Item = (&[u8], bool)> {
         self.clients.get(&conn).into_iter().flat_map(|own| {
-            let channels = own.channels.iter().map(|name| (channel_name(name), false));
-            channels.chain(own.patterns.iter().map(|name| (&**name, true)))
+            let channels = own.channels.keys().map(|name| (channel_name(name), false));
+            channels.chain(own.patterns.keys().map(|name| (&**name, true)))
         })
     }
 
-    /// Carries out a command, and writes a reply for each name.
+    /// Carries out a command, and writes a reply for each name. New subscriptions begin after the entry
+    /// `since`.
     pub fn change(
         &mut self,
-        conn: ConnId,
+        (conn, since): (ConnId, Index),
         kind: ChannelKind,
         command: Subscribe,
         out: &mut Vec<u8>,
@@ -250,7 +302,7 @@ impl PubSub {
         let own_of_kind = if by_pattern { &own.patterns } else { &own.channels };
         let lets_go_of_all = !wanted && names.is_empty();
         if lets_go_of_all {
-            let all = own_of_kind.iter().filter(|name| ChannelKind::of(name) == kind);
+            let all = own_of_kind.keys().filter(|name| ChannelKind::of(name) == kind);
             names = all.map(|name| channel_name(name).to_vec()).collect();
         }
         let put = |out: &mut Vec<u8>, name: Option<&[u8]>, count: usize| {
@@ -267,7 +319,7 @@ impl PubSub {
         }
         for name in names {
             match wanted {
-                true => self.join(conn, kind.channel(&name).into(), by_pattern),
+                true => self.join((conn, since), kind.channel(&name).into(), by_pattern),
                 false => self.part(conn, &kind.channel(&name), by_pattern),
             }
             put(out, Some(&name), self.count(conn, kind));
@@ -287,7 +339,7 @@ impl PubSub {
         }
     }
 
-    fn join(&mut self, conn: ConnId, name: Name, by_pattern: bool) {
+    fn join(&mut self, (conn, since): (ConnId, Index), name: Name, by_pattern: bool) {
         let own = self.clients.entry(conn).or_default();
         let (all, names) = match by_pattern {
             true => (&mut self.patterns, &mut own.patterns),
@@ -295,42 +347,56 @@ impl PubSub {
         };
         // One name for all who have subscribed to it.
         let name = all.get_key_value(&name).map_or(name, |(known, _)| Rc::clone(known));
-        all.entry(Rc::clone(&name)).or_default().insert(conn);
-        if names.insert(Rc::clone(&name)) {
+        if all.entry(Rc::clone(&name)).or_default().here.insert(conn) {
+            names.insert(Rc::clone(&name), since);
             own.kept_bytes += NAME_BYTES + name.len();
             own.shard_channels += usize::from(shard_name(&name).is_some());
+            self.changed.push_back(Topic { is_pattern: by_pattern, name });
         }
     }
 
     fn part(&mut self, conn: ConnId, name: &[u8], by_pattern: bool) {
         let Some(own) = self.clients.get_mut(&conn) else { return };
-        let (all, names) = match by_pattern {
-            true => (&mut self.patterns, &mut own.patterns),
-            false => (&mut self.channels, &mut own.channels),
-        };
-        if !names.remove(name) {
-            return;
-        }
+        let names = if by_pattern { &mut own.patterns } else { &mut own.channels };
+        let Some((name, _)) = names.remove_entry(name) else { return };
         own.kept_bytes -= NAME_BYTES + name.len();
-        own.shard_channels -= usize::from(shard_name(name).is_some());
-        leave(all, name, conn);
+        own.shard_channels -= usize::from(shard_name(&name).is_some());
+        self.leave(Topic { is_pattern: by_pattern, name }, conn);
     }
 
-    /// Those that have subscribed to the channel itself.
-    pub fn by_name(&self, channel: &[u8]) -> impl ExactSizeIterator<Item = ConnId> {
-        self.channels.get(channel).map(BTreeSet::iter).unwrap_or_default().copied()
+    fn leave(&mut self, topic: Topic, conn: ConnId) {
+        let all = if topic.is_pattern { &mut self.patterns } else { &mut self.channels };
+        if let Some(subscribers) = all.get_mut(&topic.name) {
+            subscribers.here.remove(&conn);
+            if subscribers.count() == 0 {
+                all.remove(&topic.name);
+            }
+        }
+        self.changed.push_back(topic);
+    }
+
+    /// How many have subscribed to the channel itself, at all members.
+    pub fn count_by_name(&self, channel: &[u8]) -> usize {
+        self.channels.get(channel).map_or(0, Subscribers::count)
     }
 
     /// Those that have subscribed to the channel, and then once more for each pattern that fits, as
     /// in Redis.
     pub fn audience(&self, channel: &[u8]) -> Audience {
-        let mut receivers: Vec<Receiver> = self.by_name(channel).map(|it| (it, None)).collect();
+        let by_name = self.channels.get(channel);
+        let mut receivers: Vec<Receiver> =
+            by_name.iter().flat_map(|it| &it.here).map(|conn| (*conn, None)).collect();
+        let mut elsewhere = by_name.map_or(0, Subscribers::count_elsewhere);
         let patterns = shard_name(channel).is_none().then(|| self.candidates(channel));
         let (mut steps, mut is_complete) = (0, true);
-        for (pattern, conns) in patterns.into_iter().flatten() {
+        for (pattern, subscribers) in patterns.into_iter().flatten() {
             steps += PATTERN_STEPS;
             match glob::matches_within(pattern, channel, &mut steps, MATCHING_STEPS_MAX) {
-                Some(true) => receivers.extend(conns.iter().map(|it| (*it, Some(pattern.clone())))),
+                Some(true) => {
+                    receivers
+                        .extend(subscribers.here.iter().map(|it| (*it, Some(pattern.clone()))));
+                    elsewhere += subscribers.count_elsewhere();
+                }
                 Some(false) => {}
                 None => {
                     is_complete = false;
@@ -339,7 +405,7 @@ impl PubSub {
             }
         }
         receivers.reverse();
-        Audience { receivers, work: steps * STEP_WORK, is_complete }
+        Audience { receivers, elsewhere, work: steps * STEP_WORK, is_complete }
     }
 
     /// The audience of a message that cannot be refused. It counts as dropped if patterns miss it.
@@ -350,7 +416,7 @@ impl PubSub {
     }
 
     /// At least the patterns whose text before the first wildcard begins this channel.
-    fn candidates(&self, channel: &[u8]) -> Vec<(&Name, &BTreeSet<ConnId>)> {
+    fn candidates(&self, channel: &[u8]) -> Vec<(&Name, &Subscribers)> {
         if self.patterns.len() <= FEW_PATTERNS {
             return self.patterns.iter().collect();
         }
@@ -419,8 +485,12 @@ impl PubSub {
             Waiting::Post(mut post) => {
                 if let Some(receiver) = post.receivers.as_mut().and_then(Vec::pop) {
                     let (channel, message) = (Rc::clone(&post.channel), Rc::clone(&post.message));
+                    let is_wanted = self.is_wanted(&receiver, &post);
                     self.waiting.push_front(Waiting::Post(post));
-                    return Some(Delivery::Tell { receiver, channel, message });
+                    return Some(match is_wanted {
+                        true => Delivery::Tell { receiver, channel, message },
+                        false => Delivery::Looked { cost_bytes: POST_BYTES },
+                    });
                 }
                 self.kept.take(post.bytes());
                 POST_BYTES
@@ -429,12 +499,13 @@ impl PubSub {
         Some(Delivery::Looked { cost_bytes })
     }
 
-    /// Whether the client still wants it.
-    pub fn is_wanted(&self, (conn, pattern): &Receiver, channel: &[u8]) -> bool {
-        self.clients.get(conn).is_some_and(|names| match pattern {
-            Some(pattern) => names.patterns.contains(pattern),
-            None => names.channels.contains(channel),
-        })
+    /// Whether the client wanted it when it was published, and still does.
+    fn is_wanted(&self, (conn, pattern): &Receiver, post: &Post) -> bool {
+        let since = self.clients.get(conn).and_then(|names| match pattern {
+            Some(pattern) => names.patterns.get(pattern),
+            None => names.channels.get(&post.channel),
+        });
+        since.is_some_and(|since| *since < post.index)
     }
 
     /// Returns the work that it has taken.
@@ -460,8 +531,7 @@ impl PubSub {
                 resp::put_array(out, 2 * names.len());
                 for name in names {
                     resp::put_bulk(out, name);
-                    let count = self.channels.get(&*kind.channel(name)).map_or(0, BTreeSet::len);
-                    resp::put_integer(out, count as i64);
+                    resp::put_integer(out, self.count_by_name(&kind.channel(name)) as i64);
                 }
             }
             PubSubQuery::Patterns => resp::put_integer(out, self.patterns.len() as i64),
@@ -495,15 +565,6 @@ impl PubSub {
     }
 }
 
-fn leave(all: &mut BTreeMap<Name, BTreeSet<ConnId>>, name: &[u8], conn: ConnId) {
-    if let Some(conns) = all.get_mut(name) {
-        conns.remove(&conn);
-        if conns.is_empty() {
-            all.remove(name);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -519,7 +580,7 @@ mod tests {
         let mut out = Vec::new();
         let command = Subscribe { by_pattern, wanted, names };
         pubsub.change(
-            ConnId::for_test(slot),
+            (ConnId::for_test(slot), 0),
             ChannelKind::Ordinary,
             command,
             &mut out,
@@ -641,13 +702,33 @@ mod tests {
     }
 
     #[test]
+    fn the_subscribers_of_other_members_count_until_they_or_their_member_leave() {
+        use crate::protocol::binary::subscribers::SubscriberCounts;
+        let total = Total::default();
+        let mut pubsub = PubSub::new(&total, Duration::ZERO);
+        let topic = |is_pattern, name: &[u8]| Topic { is_pattern, name: name.into() };
+        subscribe(&mut pubsub, 1, false, true, &[b"news"]);
+        pubsub.note_elsewhere(
+            2,
+            SubscriberCounts(vec![(topic(false, b"news"), 5), (topic(true, b"n*"), 2)]),
+        );
+        pubsub.note_elsewhere(3, SubscriberCounts(vec![(topic(false, b"news"), 1)]));
+        assert_eq!((pubsub.audience(b"news").count(), pubsub.count_by_name(b"news")), (9, 7));
+        assert_eq!(pubsub.shared_topics(), BTreeSet::from([topic(false, b"news")]));
+        pubsub.note_elsewhere(3, SubscriberCounts(vec![(topic(false, b"news"), 0)]));
+        pubsub.forget(ConnId::for_test(1));
+        assert_eq!(pubsub.audience(b"news").count(), 7);
+        pubsub.forget_member(2);
+        assert_eq!((pubsub.channels(), pubsub.patterns(), total.get()), (0, 0, 0));
+    }
+
+    #[test]
     fn what_waits_is_counted_until_all_are_told() {
         let total = Total::default();
         let mut pubsub = PubSub::new(&total, Duration::ZERO);
         (0..5).for_each(|slot| drop(subscribe(&mut pubsub, slot, false, true, &[b"a"])));
         for message in [&b"one"[..], b"two"] {
-            let post = Post { channel: b"a"[..].into(), message: message.into(), receivers: None };
-            pubsub.push(post);
+            pubsub.push(Post::direct(b"a"[..].into(), message.into(), None));
         }
         assert!(total.get() > 0 && pubsub.has_work());
         let mut told = Vec::new();

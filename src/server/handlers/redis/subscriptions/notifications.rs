@@ -1,14 +1,13 @@
-//! Keyspace notifications. Every node applies every entry, so each one tells only its own subscribers.
+//! What applied entries tell subscribers: keyspace notifications and published messages. Every node
+//! applies every entry, so each one tells only its own subscribers.
 //!
-//! The events of a turn wait among the published messages, and become messages one by one. So a large
-//! entry is told over several turns, and nothing that is published later overtakes it.
+//! The events of a turn wait among the messages, and become messages one by one. So a large entry is
+//! told over several turns, and nothing that is published later overtakes it.
 
 use super::{Audience, DELIVERY_BYTES, POST_BYTES, Post, PubSub, Waiting};
-use crate::kv::KeyEvent;
-use crate::node::Node;
+use crate::kv::{KeyEvent, LoggedMessage};
 use crate::protocol::redis::Notifications;
-use crate::raft::{Index, Term};
-use crate::server::handlers::redis::RedisState;
+use crate::raft::Index;
 use std::collections::VecDeque;
 
 /// For so many new events, a turn delivers more than its usual share. Otherwise a busy node would apply
@@ -17,43 +16,50 @@ const PREPAID_EVENTS_MAX: usize = 4096;
 /// What telling one subscriber of an event costs, on both channels.
 const EVENT_DELIVERY_BYTES: usize = 3 * DELIVERY_BYTES;
 
-/// A node that has restarted applies the end of its log again. Its subscribers have been told of that.
-#[derive(Debug, Default)]
-pub enum Replay {
-    #[default]
-    NotBegun,
-    /// The last entry that was in the log at the start.
-    Until(Index, Term),
-    Over,
-}
-
-impl Replay {
-    /// Called before each flush, which applies entries.
-    pub fn look(&mut self, node: &Node) {
-        let (log, applied) = (node.raft().log(), node.machine().applied());
-        if let Replay::NotBegun = self {
-            *self = Replay::Until(log.last().index, log.last().term);
-        }
-        // A later leader may have replaced the end of the log.
-        if let Replay::Until(index, term) = *self
-            && (applied >= index || log.term_at(applied).is_some_and(|newest| newest > term))
-        {
-            *self = Replay::Over;
-        }
-    }
-}
-
-impl RedisState {
-    pub(in crate::server::handlers::redis) fn wants_notifications(&self) -> bool {
-        self.pubsub.clients() > 0
-            && self.setting.notifications.is_on()
-            && matches!(self.replay, Replay::Over)
-    }
-}
-
 impl PubSub {
-    /// Queues the events that are wanted. Those that find no room are lost.
-    pub fn notify(&mut self, mut events: Vec<KeyEvent>, wanted: Notifications, spare_bytes: usize) {
+    /// Queues what a turn has applied, in its order. Returns false if a notification has found no room.
+    pub(in crate::server::handlers::redis) fn take_applied(
+        &mut self,
+        (events, wanted): (Vec<KeyEvent>, Notifications),
+        messages: Vec<LoggedMessage>,
+        spare_bytes: usize,
+    ) -> bool {
+        let (mut events, mut taken, mut is_complete) = (events.into_iter(), 0, true);
+        for LoggedMessage { index, events_before, channel, message } in messages {
+            if events_before > taken {
+                let before = events.by_ref().take(events_before - taken).collect();
+                is_complete &= self.notify(before, wanted, spare_bytes);
+                taken = events_before;
+            }
+            self.release_upto(index - 1);
+            if self.patterns.is_empty() && !self.channels.contains_key(&channel) {
+                continue;
+            }
+            let post = Post { index, channel, message, receivers: None };
+            if self.has_room(post.bytes(), spare_bytes) || self.waiting.is_empty() {
+                self.prepay(1, post.bytes());
+                self.push(post);
+            } else {
+                self.dropped += 1;
+                self.lose_message(&post.channel);
+            }
+        }
+        self.notify(events.collect(), wanted, spare_bytes) && is_complete
+    }
+
+    fn prepay(&mut self, count: usize, bytes: usize) {
+        let prepaid_max = PREPAID_EVENTS_MAX * EVENT_DELIVERY_BYTES;
+        self.prepaid_bytes =
+            prepaid_max.min(self.prepaid_bytes + count * EVENT_DELIVERY_BYTES + bytes);
+    }
+
+    /// Queues the events that are wanted. Returns whether all have found room.
+    fn notify(
+        &mut self,
+        mut events: Vec<KeyEvent>,
+        wanted: Notifications,
+        spare_bytes: usize,
+    ) -> bool {
         events.retain(|event| wanted.covers(event.class));
         let mut fitting = 0;
         while let Some(event) = events.get(fitting)
@@ -62,10 +68,11 @@ impl PubSub {
             self.kept.add(event.memory_bytes());
             fitting += 1;
         }
-        self.dropped += (events.len() - fitting) as u64;
+        let dropped = events.len() - fitting;
+        self.dropped += dropped as u64;
         events.truncate(fitting);
-        self.prepaid_bytes += fitting.min(PREPAID_EVENTS_MAX) * EVENT_DELIVERY_BYTES;
-        // A published message goes between the events of the entries before and after it.
+        self.prepay(fitting, 0);
+        // A direct message goes between the events of the entries before and after it.
         let mut events = VecDeque::from(events);
         while let Some(first) = events.front() {
             self.release_upto(first.index.saturating_sub(1));
@@ -73,6 +80,7 @@ impl PubSub {
             let count = events.partition_point(|event| event.index <= upto);
             self.waiting.push_back(Waiting::Events(events.drain(..count).collect(), wanted));
         }
+        dropped == 0
     }
 
     /// What this turn may deliver beyond its usual share.
@@ -88,7 +96,8 @@ impl PubSub {
             let Audience { receivers, work, .. } = self.audience_to_tell(&channel);
             cost_bytes += POST_BYTES + channel.len() + work;
             if !receivers.is_empty() {
-                let post = Post { channel, message, receivers: Some(receivers) };
+                let post =
+                    Post { index: event.index, channel, message, receivers: Some(receivers) };
                 self.kept.add(post.bytes());
                 self.waiting.push_front(Waiting::Post(post));
             }

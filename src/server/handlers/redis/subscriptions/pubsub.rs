@@ -1,26 +1,28 @@
-//! Publish and subscribe. A published message goes to all members, and each tells the clients that
-//! have subscribed there: at most once, and nobody who comes later. The log does not have it.
+//! The commands of pub/sub, and the delivery of messages.
 //!
-//! If a message finds no room, its publisher gets an error. If it comes from another node, it is lost.
+//! `PUBLISH` is a write: its message is a step of an entry, and every node tells its own subscribers
+//! when it applies that entry. So messages have one order, follow the writes before them, and survive a
+//! change of leader. `direct.rs` has the exceptions.
 
+use super::losses::is_own_channel;
 use super::{
-    Audience, ChannelKind, DELIVERY_BYTES, Delivery, NAME_BYTES, Name, POST_BYTES, Post, Receiver,
+    Audience, ChannelKind, DELIVERY_BYTES, Delivery, Loss, NAME_BYTES, Name, Post, Receiver,
 };
-use crate::kv::{Answer, Failure, FailureCode};
+use crate::kv::redis::RedisOp;
+use crate::kv::{Answer, Command, Failure, FailureCode, LEVEL_9, Request};
 use crate::net::Net;
-use crate::protocol::binary::publication::Publication;
+use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::shard_channels::shard_name;
-use crate::protocol::redis::{PubSubQuery, Published, Subscribe};
-use crate::raft::{Index, NodeId};
-use crate::server::admission::{Admission, Step};
+use crate::protocol::redis::{Action, Format, PubSubQuery, Reply, Subscribe, answer_to_resp};
+use crate::raft::Index;
+use crate::server::admission::{Admission, Pause, Step};
 use crate::server::handlers::context::Context;
+use crate::server::handlers::redis::pending::Pending;
 use crate::server::handlers::redis::{RedisHandler, RedisState};
 use crate::server::handlers::table::RedisClients;
 use std::rc::Rc;
 use std::time::Instant;
-
-pub use super::PubSub;
 
 /// Bytes that one turn delivers. The last message may go beyond it.
 const DELIVERED_PER_TURN: usize = 2 * 1024 * 1024;
@@ -30,45 +32,43 @@ pub const UNREAD_OUTBOXES: usize = 8;
 /// Work that a publisher pays for each receiver.
 const DELIVERY_WORK: u64 = 1024;
 
-/// A message that this node has to send to other members.
-#[derive(Debug)]
-pub(crate) enum Outbound {
-    ToAll(Publication),
-    /// That member has forwarded the script which published it.
-    Through(NodeId, Publication),
+fn write_of(channel: &[u8], message: &[u8]) -> Request {
+    let op = RedisOp::to_publish(channel, message);
+    Request::Write { command: Command::Write { request: None, op }.to_bytes().into() }
 }
 
-impl Outbound {
-    pub fn bytes(&self) -> usize {
-        let (Outbound::ToAll(it) | Outbound::Through(_, it)) = self;
-        POST_BYTES + it.channel.len() + it.message.len()
-    }
-}
-
-impl RedisState {
-    pub(crate) fn send_later(&mut self, unsent: impl Iterator<Item = Outbound>) {
-        self.published.extend(unsent);
-    }
-
-    /// Another member does not get a message.
-    pub(crate) fn note_missed_message(&mut self) {
-        self.pubsub.drop_one();
-    }
-
-    /// What a client publishes after this answer follows its write.
-    #[inline]
-    pub fn note_answer(&mut self, answer: &Answer) {
-        if let Answer::Written { index, .. } = answer {
-            self.pubsub.sequencer.note_answered(*index);
-        }
-    }
-
-    fn publication(&self, (channel, message): Published, is_relayed: bool) -> Publication {
-        Publication { after: self.pubsub.sequencer.newest_seen(), is_relayed, channel, message }
-    }
+/// Whether the command asks for messages that come through the log.
+fn joins_log(command: &Subscribe) -> bool {
+    command.wanted && (command.by_pattern || !command.names.iter().all(|it| is_own_channel(it)))
 }
 
 impl RedisHandler {
+    /// Stalls a `SUBSCRIBE` of this length until this node has applied all that was published before it.
+    /// One barrier serves all such commands that have arrived behind each other.
+    pub(in crate::server::handlers::redis) fn prepare_subscription(
+        &mut self,
+        context: &mut Context<'_>,
+        command: &Subscribe,
+        (bytes, covered_bytes): (usize, usize),
+        caught_up: Option<Index>,
+    ) -> Step {
+        let is_current = context.node.has_applied_all_answered() || !joins_log(command);
+        let has_failed = caught_up == Some(Index::MAX) || context.node.is_cut_off();
+        if !is_current && has_failed && context.shared.redis.logs_messages(context.node) {
+            return Err(Pause::Close(Loss::NoLeader.reason().into()));
+        }
+        if is_current || has_failed || caught_up.is_some() || bytes <= covered_bytes {
+            self.covered_bytes = covered_bytes.saturating_sub(bytes);
+            return Ok(());
+        }
+        if self.sequence.must_wait(RequestKind::Alone, None) {
+            return Err(self.stall());
+        }
+        self.covered_bytes = context.unread.len();
+        self.catch_up(context);
+        Err(self.stall())
+    }
+
     pub fn subscribe(
         &mut self,
         context: &mut Context<'_>,
@@ -81,11 +81,25 @@ impl RedisHandler {
         {
             return context.say_failed(self, failure);
         }
-        let mut reply = Vec::new();
-        context.shared.redis.pubsub.change(context.conn, kind, command, &mut reply, self.version());
-        self.subscriptions = context.shared.redis.pubsub.subscriptions(context.conn);
+        let (node, mut reply) = (&*context.node, Vec::new());
+        // A node that has started without a leader has not applied the end of its log, which is old
+        // news.
+        let since = if node.is_cut_off() {
+            node.raft().log().last().index
+        } else {
+            node.machine().applied()
+        };
+        let tells_leader = joins_log(&command) && context.shared.redis.counts_lag(node);
+        let pubsub = &mut context.shared.redis.pubsub;
+        pubsub.change((context.conn, since), kind, command, &mut reply, self.version());
+        self.subscriptions = pubsub.subscriptions(context.conn);
         // It is a message, so a client that wants no replies gets it as well.
         context.is_silent = false;
+        if tells_leader && self.aside.is_none() {
+            // The new number of subscribers reaches the leader ahead of the barrier.
+            self.submit(context, Pending::Shared(reply), RequestKind::Search, Request::barrier());
+            return Ok(());
+        }
         context.say(self, |out, _| out.extend_from_slice(&reply))
     }
 
@@ -102,128 +116,112 @@ impl RedisHandler {
         context.say(self, |out, _| out.extend_from_slice(&reply))
     }
 
-    /// `PUBLISH`. The reply is the number of receivers at this node, as in a Redis cluster.
     pub fn publish(&mut self, context: &mut Context<'_>, channel: Name, message: Rc<[u8]>) -> Step {
         let redis = &mut context.shared.redis;
-        let audience = redis.pubsub.audience(&channel);
-        redis.charge_publisher(&audience);
-        if !audience.is_complete {
-            let message =
-                "comparing this channel with all patterns would take too long; nothing was done";
-            let (code, message) = (FailureCode::TooLarge, message.to_string());
-            return context.say_failed(self, Failure { code, message, leader: None });
+        let audience = match redis.admit_message(&channel) {
+            Ok(audience) => audience,
+            Err(failure) => return context.say_failed(self, failure),
+        };
+        if redis.logs_messages(context.node) {
+            let bytes = channel.len() + message.len();
+            if !audience.receivers.is_empty()
+                && let Err(failure) = redis.check_room(bytes, context.admission)
+            {
+                return context.say_failed(self, failure);
+            }
+            let request = write_of(&channel, &message);
+            self.submit(context, Pending::Publish(channel), RequestKind::Write, request);
+            return Ok(());
         }
-        let (count, publication) =
-            (audience.receivers.len(), redis.publication((channel, message), false));
-        if let Err(failure) = redis.post(&publication, Some(audience.receivers), context.admission)
-        {
-            return context.say_failed(self, failure);
+        let count = audience.count();
+        match redis.publish_directly((channel, message), audience.receivers, context.admission) {
+            Ok(()) => context.say_number(self, count as i64),
+            Err(failure) => context.say_failed(self, failure),
         }
-        redis.published.push(Outbound::ToAll(publication));
-        context.say_number(self, count as i64)
     }
 }
 
 impl RedisState {
-    /// How many would get a message at this node because of their patterns.
+    /// Whether a message becomes a step of an entry.
+    #[inline]
+    pub(in crate::server::handlers::redis) fn logs_messages(&self, node: &Node) -> bool {
+        !self.has_direct_messages && node.raft().membership().level >= LEVEL_9
+    }
+
+    /// Whether numbers of subscribers may be on their way between this node and its leader.
+    pub(in crate::server::handlers::redis) fn counts_lag(&self, node: &Node) -> bool {
+        self.logs_messages(node) && !node.raft().is_leader() && !node.is_cut_off()
+    }
+
+    /// Finds who would get a message, at the publisher's expense.
+    fn admit_message(&mut self, channel: &[u8]) -> Result<Audience, Failure> {
+        let audience = self.pubsub.audience(channel);
+        self.charge_publisher(&audience);
+        if audience.is_complete {
+            return Ok(audience);
+        }
+        let message =
+            "comparing this channel with all patterns would take too long; nothing was done";
+        Err(Failure { code: FailureCode::TooLarge, message: message.to_string(), leader: None })
+    }
+
+    /// Whether a message of this length may wait for this node's subscribers.
+    pub(super) fn check_room(
+        &self,
+        bytes: usize,
+        admission: &mut Admission,
+    ) -> Result<(), Failure> {
+        admission.may_keep(bytes)?;
+        if self.pubsub.has_room(bytes, admission.spare_bytes()) {
+            return Ok(());
+        }
+        let message = "too many messages wait to be delivered; nothing was done, try again later";
+        Err(Failure { code: FailureCode::Overloaded, message: message.to_string(), leader: None })
+    }
+
+    /// The reply to `PUBLISH`. It counts only now, because the leader's answer has come behind the
+    /// numbers of its subscribers.
+    pub(in crate::server::handlers::redis) fn put_published(
+        &self,
+        channel: &[u8],
+        (answer, form): (&Answer, Reply),
+        out: &mut Vec<u8>,
+    ) {
+        match answer {
+            Answer::Failed(_) => answer_to_resp(answer, form, out),
+            _ => resp::put_integer(out, self.pubsub.audience(channel).count() as i64),
+        }
+    }
+
+    /// `PUBLISH` as a step of a transaction.
+    pub(in crate::server::handlers::redis) fn publishing_step(
+        &mut self,
+        channel: &[u8],
+        message: &[u8],
+    ) -> Action {
+        let audience = self.pubsub.audience(channel);
+        self.charge_publisher(&audience);
+        let count = audience.count() as i64;
+        let format = Format::with(move |_, _, out| resp::put_integer(out, count));
+        Action::Store { request: write_of(channel, message), format }
+    }
+
+    /// How many would get a message because of their patterns.
     pub fn pattern_listeners(&mut self, channel: &[u8]) -> usize {
         let audience = self.pubsub.audience(channel);
         self.charge_publisher(&audience);
-        audience.receivers.iter().filter(|(_, pattern)| pattern.is_some()).count()
+        audience.count() - self.pubsub.count_by_name(channel)
     }
 
-    fn charge_publisher(&mut self, Audience { receivers, work, .. }: &Audience) {
-        self.publishing_work += *work as u64 + receivers.len() as u64 * DELIVERY_WORK;
-    }
-
-    /// Sends a message whose transaction has taken effect to the subscribers of all members.
-    pub fn announce(&mut self, channel: Name, message: Rc<[u8]>, admission: &mut Admission) {
-        self.publish_to_all(self.publication((channel, message), false), admission);
-    }
-
-    /// The messages of scripts that have ended, each with the member that has forwarded its script. If
-    /// there is no room for them, they are lost, because the scripts have taken effect.
-    pub(in crate::server::handlers) fn publish_for_scripts(
-        &mut self,
-        published: Vec<(Option<NodeId>, Published)>,
-        admission: &mut Admission,
-    ) {
-        for (origin, published) in published {
-            let publication = self.publication(published, origin.is_some());
-            match origin {
-                Some(peer) => self.published.push(Outbound::Through(peer, publication)),
-                None => self.publish_to_all(publication, admission),
-            }
-        }
-    }
-
-    /// As [`RedisState::announce`]. A node that has no room for the message loses it.
-    pub(crate) fn publish_to_all(
-        &mut self,
-        mut publication: Publication,
-        admission: &mut Admission,
-    ) {
-        // This node's later messages must not get ahead of a relayed one.
-        self.pubsub.sequencer.note_answered(publication.after);
-        publication.is_relayed = false;
-        // Any number of messages may come in one turn, so patterns are compared when each is delivered.
-        let audience =
-            (self.pubsub.patterns() == 0).then(|| self.pubsub.audience(&publication.channel));
-        audience.iter().for_each(|audience| self.charge_publisher(audience));
-        if self.post(&publication, audience.map(|it| it.receivers), admission).is_err() {
-            self.pubsub.drop_one();
-        }
-        self.published.push(Outbound::ToAll(publication));
-    }
-
-    /// Queues a message for this node's subscribers.
-    fn post(
-        &mut self,
-        publication: &Publication,
-        receivers: Option<Vec<Receiver>>,
-        admission: &mut Admission,
-    ) -> Result<(), Failure> {
-        if receivers.as_ref().is_some_and(Vec::is_empty) {
-            return Ok(());
-        }
-        let Publication { after, channel, message, .. } = publication.clone();
-        let post = Post { channel, message, receivers };
-        admission.may_keep(post.bytes())?;
-        if !self.pubsub.has_room(post.bytes(), admission.spare_bytes()) {
-            let message =
-                "too many messages wait to be delivered; nothing was done, try again later";
-            let (code, message) = (FailureCode::Overloaded, message.to_string());
-            return Err(Failure { code, message, leader: None });
-        }
-        self.pubsub.push_after(after, post);
-        Ok(())
-    }
-
-    /// Another member has sent this. If there is no room for it, it is lost.
-    pub(crate) fn receive_publication(
-        &mut self,
-        publication: Publication,
-        admission: &mut Admission,
-    ) {
-        if publication.is_relayed {
-            return self.publish_to_all(publication, admission);
-        }
-        if self.pubsub.clients() == 0 {
-            return;
-        }
-        let Publication { after, channel, message, .. } = publication;
-        let post = Post { channel, message, receivers: None };
-        let has_room = self.pubsub.has_room(post.bytes(), admission.spare_bytes());
-        match has_room && !admission.is_memory_refused() {
-            true => self.pubsub.push_after(after, post),
-            false => self.pubsub.drop_one(),
-        }
+    /// A publisher also pays for the receivers at other members, which could not slow it down otherwise.
+    pub(super) fn charge_publisher(&mut self, audience: &Audience) {
+        self.publishing_work += audience.work as u64 + audience.count() as u64 * DELIVERY_WORK;
     }
 
     /// A message of this node for its own subscribers.
     pub fn tell_here(&mut self, channel: &str, message: &str) {
         let (channel, message) = (channel.as_bytes().into(), message.as_bytes().into());
-        self.pubsub.push(Post { channel, message, receivers: None });
+        self.pubsub.push(Post::direct(channel, message, None));
     }
 
     /// Once a turn: messages reach their subscribers, as far as a turn goes.
@@ -234,6 +232,7 @@ impl RedisState {
         net: &mut Net,
         now: Instant,
     ) {
+        self.pubsub.close_lost(clients);
         self.pubsub.release(applied, now);
         let mut delivered = 0;
         let delivered_max = DELIVERED_PER_TURN + self.pubsub.take_prepaid_bytes();
@@ -243,9 +242,7 @@ impl RedisState {
             delivered += match next {
                 Delivery::Looked { cost_bytes } => cost_bytes,
                 Delivery::Tell { receiver, channel, message } => {
-                    if self.pubsub.is_wanted(&receiver, &channel) {
-                        Self::tell_published(clients, receiver, &channel, &message, net);
-                    }
+                    Self::tell_published(clients, receiver, &channel, &message, net);
                     DELIVERY_BYTES + channel.len() + message.len()
                 }
             };

@@ -1,4 +1,4 @@
-//! Keeps a published message behind the writes that came before it.
+//! Keeps a direct message behind the writes that came before it.
 //!
 //! Messages and entries reach a node in different ways. Without this queue, a subscriber could get a
 //! message before the notification of an earlier write, or before a `READONLY` read sees that write.
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     fn post() -> Post {
-        Post { channel: b"c"[..].into(), message: b"m"[..].into(), receivers: None }
+        Post::direct(b"c"[..].into(), b"m"[..].into(), None)
     }
 
     #[test]

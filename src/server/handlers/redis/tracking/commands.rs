@@ -41,7 +41,7 @@ impl RedisHandler {
         context: &mut Context<'_>,
         options: &TrackingOptions,
     ) -> Result<(), String> {
-        let TrackingOptions { caching, prefixes, redirect } = options;
+        let TrackingOptions { caching, prefixes, redirect, skips_own } = options;
         let (info, is_broadcast) = (&self.info, !prefixes.is_empty());
         let find = |id: u64| {
             let mut clients = context.shared.redis_clients().chain([(context.conn, &*self)]);
@@ -67,6 +67,7 @@ impl RedisHandler {
             tracking.prefixes.add(context.conn, prefixes)?;
         }
         tracking.insert(context.conn, redirect, context.node.machine().applied_revision());
+        self.info.skips_own_writes = *skips_own;
         (self.info.caching, self.info.is_broadcast) = (Some(*caching), is_broadcast);
         Ok(())
     }
@@ -83,6 +84,7 @@ impl RedisHandler {
             (is(Caching::OptIn) && info.is_tracked(), "caching-yes"),
             (is(Caching::OptOut), "optout"),
             (is(Caching::OptOut) && !info.is_tracked(), "caching-no"),
+            (info.skips_own_writes, "noloop"),
             (tracking.redirect(context.conn).is_some_and(is_gone), "broken_redirect"),
         ];
         let flags: Vec<&str> = flags.iter().filter(|(is, _)| *is).map(|(_, flag)| *flag).collect();

@@ -18,10 +18,12 @@ use crate::server::admission::memory::{Charge, Total};
 use crate::server::handlers::table::RedisClients;
 use prefixes::Prefixes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::rc::Rc;
 
-/// The most bytes of tracked keys of all clients. Beyond it all clients are told that everything is old.
-const TRACKED_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The tracked keys of all clients may have a quarter of the spare memory, and always so many bytes.
+/// Beyond that, a new key evicts others, whose readers are told as if those had changed.
+const TRACKED_BYTES_MIN: usize = 8 * 1024 * 1024;
 /// After more changes in one turn, all clients are told that everything is old.
 const TRACKED_CHANGES_PER_TURN: usize = 64 * 1024;
 /// Like `TRACKED_CHANGES_PER_TURN`, but after so many bytes of keys for `BCAST` in one turn. Each
@@ -32,7 +34,7 @@ const KEY_BYTES: usize = 96;
 const READER_BYTES: usize = 32;
 
 /// The channel on which a client gets the news in RESP2.
-const CHANNEL: &[u8] = b"__redis__:invalidate";
+pub(super) const INVALIDATION_CHANNEL: &[u8] = b"__redis__:invalidate";
 
 /// The client that is told in place of another one.
 #[derive(Debug, Clone, Copy)]
@@ -53,7 +55,11 @@ pub struct Tracking {
     kept: Charge,
     /// Changes up to this index are told.
     told: Index,
-    /// There was no room for a key, or any key may have changed.
+    /// The entries of clients with `NOLOOP`, until they are applied.
+    own_writes: BTreeMap<Index, ConnId>,
+    /// What connections may still take, as of the last turn.
+    pub spare_bytes: usize,
+    /// Any key may have changed.
     is_overflown: bool,
     /// This node has given up waiting for a leader, so keys may change without its knowledge.
     is_cut_off: bool,
@@ -99,6 +105,7 @@ impl Tracking {
         }
         if self.clients.is_empty() {
             self.forget_keys();
+            (self.old, self.own_writes) = Default::default();
         }
     }
 
@@ -107,34 +114,62 @@ impl Tracking {
         self.kept.set(0);
     }
 
-    /// Returns whether it fits within [`TRACKED_BYTES_MAX`].
-    fn note(&mut self, conn: ConnId, key: &[u8]) -> bool {
-        let key_bytes = if self.readers.contains_key(key) { 0 } else { KEY_BYTES + key.len() };
-        if self.kept.bytes() + key_bytes + READER_BYTES > TRACKED_BYTES_MAX {
-            return false;
+    /// Whether clients have to be told something.
+    pub fn has_work(&self) -> bool {
+        !self.old.is_empty() && !self.clients.is_empty()
+    }
+
+    /// A client with `NOLOOP` has written this entry.
+    pub fn note_own_write(&mut self, conn: ConnId, index: Index) {
+        self.own_writes.insert(index, conn);
+    }
+
+    /// Has the readers of a key told, and forgets them. Its writer goes on tracking it, because a
+    /// pipelined read may have come after the write.
+    fn expire(&mut self, key: &[u8], writer: Option<ConnId>) {
+        let Some(readers) = self.readers.remove(key) else { return };
+        self.kept.take(KEY_BYTES + key.len() + READER_BYTES * readers.len());
+        for conn in readers {
+            match Some(conn) == writer {
+                true => self.note(conn, key),
+                false => self.old.entry(conn).or_default().push(key.to_vec()),
+            }
         }
+    }
+
+    fn note(&mut self, conn: ConnId, key: &[u8]) {
+        let key_bytes = if self.readers.contains_key(key) { 0 } else { KEY_BYTES + key.len() };
         if self.readers.entry(key.into()).or_default().insert(conn) {
             self.kept.add(key_bytes + READER_BYTES);
         }
-        true
-    }
-
-    /// The clients that have read the key since it changed last.
-    fn take(&mut self, key: &[u8]) -> BTreeSet<ConnId> {
-        let Some(readers) = self.readers.remove(key) else { return BTreeSet::new() };
-        self.kept.take(KEY_BYTES + key.len() + READER_BYTES * readers.len());
-        readers
     }
 
     /// A client that caches values has read these keys.
     pub fn track_read<'a>(&mut self, conn: ConnId, keys: impl Iterator<Item = &'a [u8]>) {
+        let bytes_max = TRACKED_BYTES_MIN.max(self.spare_bytes / 4);
         for key in keys {
-            if !self.note(conn, key) {
-                self.forget_keys();
-                self.is_overflown = true;
-                self.note(conn, key);
+            // Two for one, so that a lowered limit is reached without one long turn.
+            for _ in 0..2 {
+                if self.kept.bytes() > bytes_max
+                    && let Some(evicted) = self.next_after(key)
+                {
+                    self.expire(&evicted, None);
+                }
             }
+            self.note(conn, key);
         }
+    }
+
+    /// The neighbour of a new key, so that evictions spread as the reads do.
+    fn next_after(&self, key: &[u8]) -> Option<Rc<[u8]>> {
+        let later = self.readers.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded));
+        later.chain(&self.readers).next().map(|(key, _)| Rc::clone(key))
+    }
+
+    /// The client with `NOLOOP` that has caused the event. As in Redis, nobody causes an expiry.
+    fn writer_of(&self, event: &KeyEvent) -> Option<ConnId> {
+        let is_written = !matches!(event.class, EventClass::Expired | EventClass::Evicted);
+        self.own_writes.get(&event.index).copied().filter(|_| is_written)
     }
 
     /// As in Redis, a change in any database makes the key old in all.
@@ -149,9 +184,7 @@ impl Tracking {
         };
         for event in events {
             self.is_overflown |= event.class == EventClass::Flushed;
-            for conn in self.take(&event.key) {
-                self.old.entry(conn).or_default().push(event.key.to_vec());
-            }
+            self.expire(&event.key, self.writer_of(event));
         }
         if self.prefixes.count() > 0 {
             self.broadcast(events);
@@ -160,9 +193,14 @@ impl Tracking {
 
     fn broadcast(&mut self, events: &[KeyEvent]) {
         let mut bytes = 0;
-        for key in events.iter().map(|event| &*event.key).collect::<BTreeSet<&[u8]>>() {
+        // Each key with its writer, if it has only one.
+        let mut changed: BTreeMap<&[u8], Option<ConnId>> = BTreeMap::new();
+        for (event, writer) in events.iter().map(|event| (event, self.writer_of(event))) {
+            changed.entry(&event.key).or_insert(writer).take_if(|only| Some(*only) != writer);
+        }
+        for (key, writer) in changed {
             bytes += self.prefixes.lookups() * READER_BYTES;
-            let mut clients = self.prefixes.clients_for(key);
+            let mut clients = self.prefixes.clients_for(key).filter(|conn| Some(*conn) != writer);
             while bytes <= BROADCAST_BYTES_PER_TURN
                 && let Some(conn) = clients.next()
             {
@@ -177,28 +215,36 @@ impl Tracking {
     fn take_old(&mut self, machine: &Machine) -> Vec<(ConnId, Old)> {
         let applied = machine.applied_revision();
         let from = std::mem::replace(&mut self.told, applied) + 1;
-        let mut old = std::mem::take(&mut self.old);
-        if std::mem::take(&mut self.is_overflown) {
-            return self.everything();
+        let is_known = !std::mem::take(&mut self.is_overflown)
+            && (self.readers.is_empty() || from > applied || self.expire_changed(machine, from));
+        self.own_writes = self.own_writes.split_off(&(machine.applied() + 1));
+        let old = std::mem::take(&mut self.old).into_iter();
+        if is_known {
+            old.map(|(conn, keys)| (conn, Old::Keys(keys))).collect()
+        } else {
+            self.everything()
         }
-        if (self.readers.is_empty() || from > applied) && old.is_empty() {
-            return Vec::new();
-        }
-        let Ok(batches) = machine.store().changes_since(from) else { return self.everything() };
-        for (passed, (_, change)) in
-            batches.flat_map(|batch| batch.numbered_from(0, |_| false)).enumerate()
-        {
-            match change {
-                _ if passed == TRACKED_CHANGES_PER_TURN => return self.everything(),
-                ChangeRef::Set { key, .. } | ChangeRef::Deleted { key } => {
-                    for conn in self.take(key) {
-                        old.entry(conn).or_default().push(key.to_vec());
+    }
+
+    /// Goes through the history from this revision on. Returns false if any key may have changed.
+    fn expire_changed(&mut self, machine: &Machine, from: Index) -> bool {
+        let Ok(batches) = machine.store().changes_since(from) else { return false };
+        let mut passed = 0;
+        for batch in batches {
+            let index = batch.index.saturating_sub(machine.revision_of(0));
+            let writer = self.own_writes.get(&index).copied();
+            for (_, change) in batch.numbered_from(0, |_| false) {
+                passed += 1;
+                match change {
+                    _ if passed > TRACKED_CHANGES_PER_TURN => return false,
+                    ChangeRef::Set { key, .. } | ChangeRef::Deleted { key } => {
+                        self.expire(key, writer)
                     }
+                    ChangeRef::Flushed => return false,
                 }
-                ChangeRef::Flushed => return self.everything(),
             }
         }
-        old.into_iter().map(|(conn, keys)| (conn, Old::Keys(keys))).collect()
+        true
     }
 
     fn everything(&mut self) -> Vec<(ConnId, Old)> {
@@ -217,8 +263,11 @@ enum Old {
 impl Old {
     fn message(&self, version: Version) -> Vec<u8> {
         let mut message = Vec::new();
-        let head: &[&[u8]] =
-            if version == Version::Resp3 { &[b"invalidate"] } else { &[b"message", CHANNEL] };
+        let head: &[&[u8]] = if version == Version::Resp3 {
+            &[b"invalidate"]
+        } else {
+            &[b"message", INVALIDATION_CHANNEL]
+        };
         resp::put_push(&mut message, version, head.len() + 1);
         head.iter().for_each(|word| resp::put_bulk(&mut message, word));
         match self {

@@ -12,6 +12,7 @@ pub mod pending;
 pub mod queue;
 mod scripted;
 
+use crate::kv::redis::signature::Flag;
 use crate::kv::redis::{Db, MAY_BE_LOWERED, RedisOp, Writing};
 use crate::kv::{
     Command, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, STEPS_MAX, StepBuffer, TimedOp,
@@ -102,11 +103,28 @@ impl RedisHandler {
     }
 
     /// Queues a command that comes after `MULTI`. If that fails, so does the transaction.
-    pub fn queue(&mut self, context: &mut Context<'_>, call: &Call<'_>, action: Action) -> Step {
+    pub fn queue(
+        &mut self,
+        context: &mut Context<'_>,
+        call: &Call<'_>,
+        mut action: Action,
+    ) -> Step {
+        if let Action::Local(Local::Publish { channel, message }) = &action
+            && context.shared.redis.logs_messages(context.node)
+        {
+            action = context.shared.redis.publishing_step(channel, message);
+        }
+        if !matches!(action, Action::Local(Local::Error(_)))
+            && let Some(words) = call.as_queued_script(self.version())
+        {
+            let script = Call::new(&words).expect("`EVAL_RO` takes any arguments");
+            action = script.action_in(self.scope(context), &context.node.cluster_limits().limits);
+        }
         let bytes = command_bytes(&action, call.words);
         let allocated = allocated_bytes(&action, call.words);
         let is_read = matches!(&action, Action::Store { request, .. } if !request.is_write())
-            || matches!(action, Action::Script(_));
+            || matches!(action, Action::Script(_))
+            || call.row.has(Flag::ReadOnly);
         let read_keys = || call.keys().filter(|_| is_read);
         let read_keys_bytes: usize = read_keys().map(|key| KEY_BYTES + key.len()).sum();
         if let Err(failure) =
@@ -235,7 +253,7 @@ impl RedisHandler {
             let mut reply = Vec::new();
             // Subscribers get the message only after the transaction has taken effect.
             if let Local::Publish { channel, message } = command {
-                let by_name = context.shared.redis.pubsub.by_name(&channel).len();
+                let by_name = context.shared.redis.pubsub.count_by_name(&channel);
                 put_integer(&mut reply, (by_name + pattern_listeners.next().unwrap_or(0)) as i64);
                 ordered.push(OrderedPart::Publish((channel, message)));
             } else {
@@ -297,7 +315,9 @@ fn push_queued(
         )),
     };
     // As in Redis, an error in the arguments is queued, and appears in the reply to `EXEC`.
-    if !call.is_allowed_in_multi() && !matches!(action, Action::Local(Local::Error(_))) {
+    if !call.is_allowed_in_multi()
+        && !matches!(action, Action::Local(Local::Error(_)) | Action::Script(_))
+    {
         return Err(NOT_ALLOWED.to_owned());
     }
     queue.commands.push(match action {
@@ -337,7 +357,7 @@ fn push_queued(
 }
 
 /// The request as a step of a transaction, if the log has a form for that.
-pub(super) fn step_of(request: &Request) -> Option<TransactionStep<'_>> {
+fn step_of(request: &Request) -> Option<TransactionStep<'_>> {
     match request {
         Request::Get { key } => Some(TransactionStep::Read(ReadOp::Values(vec![key.clone()]))),
         Request::Read(op) => op.may_be_step().then(|| TransactionStep::Read(op.clone())),

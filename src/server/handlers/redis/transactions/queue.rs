@@ -115,12 +115,17 @@ impl Collected {
     }
 
     /// `EXEC` is an ordinary write, unless this node has a part in its result.
-    pub fn kind_of_exec(&self) -> RequestKind {
-        let is_alone = self.keys_asked > 0
-            || self.watches_absent_keys()
-            || self.has_dependent_commands()
-            || self.queue.as_ref().is_some_and(|queue| queue.has_scripts);
-        if is_alone { RequestKind::Alone } else { RequestKind::Write }
+    pub fn kind_of_exec(&self, kind_of_script: RequestKind) -> RequestKind {
+        let is_alone =
+            self.keys_asked > 0 || self.watches_absent_keys() || self.has_dependent_commands();
+        let has_scripts = self.queue.as_ref().is_some_and(|queue| queue.has_scripts);
+        if is_alone {
+            RequestKind::Alone
+        } else if has_scripts {
+            kind_of_script
+        } else {
+            RequestKind::Write
+        }
     }
 
     /// Whether this node executes a queued command that has to follow the commands before `MULTI`.

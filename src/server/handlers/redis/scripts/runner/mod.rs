@@ -1,31 +1,33 @@
 //! Runs the scripts of all clients of the cluster at the leader, in the order in which they came.
 //!
-//! A script runs when the result of every entry in the log is known: the entry is applied, or holds the
-//! effects of an earlier script ([`Unapplied`]). Until then the node defers new writes. The effects are
-//! proposed at once, so no write comes between a script and its entry, and a script runs once.
+//! A script runs on the state at the end of the log, which an overlay shows before it is applied
+//! ([`Unapplied`]). Its effects are proposed at once, so no write comes between a script and its entry,
+//! and a script runs once. After a rare entry whose results only apply can tell, such as a flush, the
+//! script waits until the log is applied, and the node defers new writes meanwhile.
 //!
-//! An entry may still do nothing, for instance because its session has expired. So a script watches the
-//! keys that it took from unapplied entries, and runs again if they have turned out differently.
+//! The node lets later requests of the same source go on once a script is *placed*, and from then on the
+//! script cannot run again. So two kinds stay unplaced until they are answered:
+//!
+//! - A script whose entry may do nothing, for instance because its session has expired. The scripts
+//!   after it watch the keys that they took from unapplied entries, and run again if those differ.
+//! - A script that writes nothing, and so has no entry. If a request has to follow it, it gets an entry
+//!   with only its reply. A failover then cannot separate the two.
 //!
 //! A script that has met a due key has no effect. It runs again after the removal of that key, at the
 //! time of the removal, so that no further key becomes due meanwhile.
-//!
-//! The scripts of one connection may be pipelined. One that a later one has overtaken fails as not done
-//! instead of running again.
-//!
-//! Each turn runs one batch, which ends early after a long script, and then the deferred writes follow.
 
 mod older_leader;
+mod replay;
 
-use super::attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site};
+use super::attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site, empty_command};
 use crate::config::{Config, Tuning};
 use crate::host;
 use crate::kv::{
-    Answer, Failure, FailureCode, Found, Key, Outcome, ReadOp, Request, STEPS_MAX, Store, UsedKey,
-    WATCHED_KEYS_MAX,
+    Answer, Failure, FailureCode, Found, Key, LEVEL_9, Outcome, ReadOp, Request, STEPS_MAX, Store,
+    UsedKey, WATCHED_KEYS_MAX,
 };
-use crate::node::{DueKeys, Node, ScriptRequest, ScriptSite, Ticket};
-use crate::protocol::binary::scripts::{Call, UNKNOWN_SCRIPT, to_outcome};
+use crate::node::{DueKeys, Node, RequestSource, ScriptRequest, ScriptSite, Ticket};
+use crate::protocol::binary::scripts::{Body, Call, UNKNOWN_SCRIPT, to_outcome};
 use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
 use crate::raft::{Index, NodeId, Term, number};
 use crate::script::{Effects, PULSE_EVERY, Pulse, Scripts, Seen, Unapplied};
@@ -33,6 +35,7 @@ use crate::server::handlers::redis::admin::Monitors;
 use crate::server::handlers::redis::subscriptions::PubSub;
 use crate::util::stamp::{unix_ms, unix_time};
 use older_leader::CatchUp;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
@@ -43,6 +46,8 @@ const SCRIPTS_IN_FLIGHT_BYTES_MAX: usize = 8 * 1024 * 1024;
 const UNAPPLIED_KEYS_MAX: usize = 4096;
 /// Runs of one script before it fails as not done.
 const SCRIPT_RUNS_MAX: u32 = 16;
+/// After so many runs, a script that meets a due key has all due keys removed.
+const NAMED_REMOVAL_RUNS: u32 = 3;
 /// The runner's tickets are above those of clients.
 const FIRST_TICKET: Ticket = 1 << 63;
 
@@ -54,6 +59,7 @@ pub struct RunnerContext<'a> {
     pub node: &'a mut Node,
     pub scripts: &'a mut Scripts,
     pub pubsub: &'a PubSub,
+    pub logs_messages: bool,
     pub monitors: &'a mut Monitors,
     /// Whether so many answers wait for a peer that its scripts have to wait.
     pub is_backlogged: &'a dyn Fn(NodeId) -> bool,
@@ -67,8 +73,6 @@ struct Job {
     /// [`ScriptRunner::excused`] at that time.
     excused_before: Duration,
     runs: u32,
-    /// What [`ScriptRunner::pipelined`] had for its source before its last run.
-    follows: Option<Ticket>,
     /// When its last run has met a due key, in milliseconds of Unix time.
     met_due_key_at: Option<u64>,
     /// Under an older leader: the keys that its last run has used.
@@ -103,14 +107,11 @@ pub struct ScriptRunner {
     last_ticket: Ticket,
     unapplied: Unapplied,
     scratch: Store,
-    /// The newest pipelined script of each [`ScriptRequest::source`], while older ones are in flight.
-    pipelined: BTreeMap<(Option<NodeId>, u64), Ticket>,
+    /// The scripts in flight that write nothing and have no entry, but could get one.
+    reads: BTreeMap<RequestSource, Vec<Ticket>>,
     /// Pipelined scripts wait for this one. It is the newest whose entry may do nothing, or whose
     /// messages they could overtake.
     barrier: Ticket,
-    /// The newest forwarded script that writes nothing. Its reply is not in the log, so it must leave
-    /// before a later script of its connection can take effect.
-    traced_read: Ticket,
     /// Where scripts ran in the last turn.
     site: ScriptSite,
     catch_up: Option<CatchUp>,
@@ -138,9 +139,8 @@ impl ScriptRunner {
             last_ticket: FIRST_TICKET,
             unapplied: Unapplied::default(),
             scratch: Store::scratch(),
-            pipelined: BTreeMap::new(),
+            reads: BTreeMap::new(),
             barrier: FIRST_TICKET,
-            traced_read: FIRST_TICKET,
             site: ScriptSite::Elsewhere,
             catch_up: None,
             paused_until: None,
@@ -178,25 +178,24 @@ impl ScriptRunner {
             && self.in_flight.is_empty()
             && !node.has_scripts()
             && !node.defers_writes()
+            && !node.has_lanes()
     }
 
     /// Whether the next turn can go on without further input. A pause ends with a tick.
     pub fn has_work(&self, node: &Node, is_backlogged: &dyn Fn(NodeId) -> bool) -> bool {
-        if node.has_scripts() {
+        if node.has_scripts() || node.has_lost_lanes() {
             return true;
         }
-        if self.queue.is_empty() || self.paused_until.is_some() {
-            return self.queue.is_empty()
-                && node.has_deferred_writes()
-                && !node.is_space_in_doubt();
-        }
+        let may_run = !self.queue.is_empty() && self.paused_until.is_none();
         match node.script_site() {
+            ScriptSite::Leader(_) if may_run && !self.knows_log(node) => false,
             ScriptSite::Leader(_) => {
-                let may_run = || self.has_capacity() && self.next(is_backlogged).is_some();
-                self.knows_log(node) && (node.has_deferred_writes() || may_run())
+                (may_run && self.has_capacity() && self.next(is_backlogged).is_some())
+                    || node.may_release_writes()
+                    || self.reads.keys().any(|source| node.has_queued(*source))
             }
-            ScriptSite::UnderOlderLeader => self.has_work_under_older_leader(node),
-            ScriptSite::Elsewhere => true,
+            ScriptSite::UnderOlderLeader => may_run && self.has_work_under_older_leader(node),
+            ScriptSite::Elsewhere => !self.queue.is_empty() && !node.raft().is_leader(),
         }
     }
 
@@ -209,38 +208,33 @@ impl ScriptRunner {
         if (was_paused || context.node.machine().is_applying()) && !self.queue.is_empty() {
             self.excused += waited;
         }
-        let excused_before = self.excused;
-        let new = |request| Job {
-            request,
-            arrived: began,
-            excused_before,
-            runs: 0,
-            follows: None,
-            met_due_key_at: None,
-            keys: Vec::new(),
-        };
-        self.queue.extend(context.node.take_scripts().map(new));
+        self.take_arrived(context.node, began);
         self.follow(context.node);
         self.expire(context.node, began);
         self.paused_until = self.paused_until.filter(|until| began < *until);
-        let until = began + self.tick / 2;
+        let (until, node) = (began + self.tick / 2, &mut *context.node);
+        let is_elsewhere = self.site == ScriptSite::Elsewhere && !node.raft().is_leader();
+        if node.has_lost_lanes() || (is_elsewhere && !self.queue.is_empty()) {
+            node.reroute_scripts(self.queue.drain(..).map(|job| job.request).collect());
+            return published;
+        }
+        let may_run = !self.queue.is_empty() && self.paused_until.is_none();
+        self.forget_applied(node);
+        if may_run && matches!(self.site, ScriptSite::Leader(_)) && !self.follow_log(node) {
+            node.defer_writes();
+            return published;
+        }
         match self.site {
-            ScriptSite::Elsewhere => {
-                context.node.release_writes();
-                context.node.reroute_scripts(self.queue.drain(..).map(|job| job.request).collect());
-                return published;
+            ScriptSite::Leader(term) if may_run => {
+                self.run_with_lanes(term, until, context, &mut published);
             }
-            _ if self.queue.is_empty() || self.paused_until.is_some() => {
-                context.node.release_writes();
-                return published;
+            ScriptSite::UnderOlderLeader if may_run => {
+                self.run_under_older_leader(until, context, &mut published);
             }
-            ScriptSite::Leader(_) if !self.knows_log(context.node) => {
-                context.node.defer_writes();
+            // During a leadership transfer, scripts wait for its outcome.
+            _ => {
+                self.release_lanes(node);
                 return published;
-            }
-            ScriptSite::Leader(term) => self.run_batch(term, until, context, &mut published),
-            ScriptSite::UnderOlderLeader => {
-                self.run_under_older_leader(until, context, &mut published)
             }
         }
         // Without a pause, a series of slow scripts would leave other clients one turn between two of
@@ -249,7 +243,7 @@ impl ScriptRunner {
         self.ran_until = ended;
         if ended - began >= PULSE_EVERY.max(self.tick) {
             self.excused += ended - began;
-            // The deferred writes must not get expiry times that have passed meanwhile.
+            // The waiting writes must not get expiry times that have passed meanwhile.
             context.node.set_time(unix_ms());
         }
         let excess = (ended - began).checked_sub(self.tick);
@@ -257,9 +251,65 @@ impl ScriptRunner {
         // Writes advance the log's time, which must not keep a script from ever running.
         match self.queue.front() {
             Some(Job { met_due_key_at: Some(_), runs: 2.., .. }) => context.node.defer_writes(),
-            _ => context.node.release_writes(),
+            _ => self.release_lanes(context.node),
         }
         published
+    }
+
+    fn take_arrived(&mut self, node: &mut Node, arrived: Instant) {
+        let excused_before = self.excused;
+        self.queue.extend(node.take_scripts().map(|request| Job {
+            request,
+            arrived,
+            excused_before,
+            runs: 0,
+            met_due_key_at: None,
+            keys: Vec::new(),
+        }));
+    }
+
+    /// Runs scripts, and the requests that wait between them, for as long as the turn allows.
+    fn run_with_lanes(
+        &mut self,
+        term: Term,
+        until: Instant,
+        context: &mut RunnerContext<'_>,
+        published: &mut Messages,
+    ) {
+        self.unapplied.revision_offset = context.node.machine().revision_of(0);
+        loop {
+            let has_time = self.run_batch(term, until, context, published);
+            if !has_time || !self.queue.is_empty() {
+                return;
+            }
+            self.release_lanes(context.node);
+            if !context.node.has_scripts() {
+                return;
+            }
+            self.take_arrived(context.node, self.ran_until);
+        }
+    }
+
+    fn release_lanes(&mut self, node: &mut Node) {
+        if matches!(self.site, ScriptSite::Leader(_)) {
+            let followed = self.reads.keys().filter(|source| node.has_queued(**source));
+            for source in followed.copied().collect::<Vec<_>>() {
+                self.log_reads_of(source, node);
+            }
+        }
+        node.release_writes();
+    }
+
+    /// Gives an entry to each script of this source that has written nothing.
+    fn log_reads_of(&mut self, source: RequestSource, node: &mut Node) {
+        for read in self.reads.remove(&source).unwrap_or_default() {
+            let Some(mut script) = self.remove_in_flight(read) else { continue };
+            let (ticket, request) = (self.next_ticket(), &mut script.job.request);
+            let reply = logged_reply(request, &script.end);
+            node.propose_for_script((ticket, request), empty_command(node), 0, reply);
+            node.place_script(request);
+            self.add_in_flight(ticket, InFlight { awaits: Awaited::Entry(None), ..script });
+        }
     }
 
     /// If leadership has changed, a read may wait for entries that are gone. Its script starts over.
@@ -275,10 +325,9 @@ impl ScriptRunner {
             |it: &InFlight| matches!(it.awaits, Awaited::Read { term, .. } if led != Some(term));
         let reads = self.in_flight.iter().filter(|(_, it)| is_void(it));
         let reads: Vec<Ticket> = reads.map(|(ticket, _)| *ticket).collect();
-        // The newest comes first, so that it no longer keeps those before it from running again.
-        for ticket in reads.into_iter().rev() {
-            let script = self.land(ticket).expect("it was just seen");
-            self.run_again(ticket, script.job, node);
+        for ticket in reads {
+            let script = self.remove_in_flight(ticket).expect("it was just seen");
+            self.run_again(script.job, node);
         }
     }
 
@@ -289,18 +338,6 @@ impl ScriptRunner {
             let job = self.queue.pop_front().expect("it was just seen");
             refuse(node, job, "the script has waited too long for those before it");
         }
-    }
-
-    /// Whether the result of every entry in the log is known.
-    fn knows_log(&self, node: &Node) -> bool {
-        let last = node.raft().log().last();
-        let is_known = self.unapplied.reaches(last);
-        (node.machine().applied() == last.index || is_known) && !node.machine().is_applying()
-    }
-
-    fn forget_applied(&mut self, node: &mut Node) {
-        self.unapplied.look(node.raft().term(), node.machine().applied());
-        self.unapplied.discarded.drain(..).for_each(|it| node.discard_collection(it));
     }
 
     fn has_capacity(&self) -> bool {
@@ -315,19 +352,16 @@ impl ScriptRunner {
         (!is_pipelined || !self.in_flight.contains_key(&self.barrier)).then_some(at)
     }
 
+    /// Returns whether the turn has time left.
     fn run_batch(
         &mut self,
         term: Term,
         until: Instant,
         context: &mut RunnerContext<'_>,
         published: &mut Messages,
-    ) {
-        self.forget_applied(context.node);
-        let oldest = self.in_flight.first_key_value().map_or(Ticket::MAX, |(ticket, _)| *ticket);
-        self.pipelined.retain(|_, newest| *newest > oldest);
-        self.unapplied.revision_offset = context.node.machine().revision_of(0);
+    ) -> bool {
         while self.has_capacity()
-            && self.knows_log(context.node)
+            && self.follow_log(context.node)
             && let Some(job) = self.next(context.is_backlogged).and_then(|at| self.queue.remove(at))
         {
             let wall_ms = context.node.wall_ms();
@@ -335,56 +369,98 @@ impl ScriptRunner {
             published.extend(self.run_at_leader(job, term, context));
             context.node.set_time(wall_ms);
             if host::now() >= until {
-                break;
+                return false;
             }
         }
+        true
+    }
+
+    /// Whether an entry that is not executed yet may use a key that the script declares.
+    fn declares_unexecuted_key(&self, call: &[u8]) -> bool {
+        let unexecuted = &self.unapplied.unexecuted;
+        !unexecuted.is_empty()
+            && matches!(Call::decode(call), Ok(Call { body: Body::Script(eval), .. })
+                if eval.keys.iter().any(|key| unexecuted.may_use(key)))
     }
 
     fn run_at_leader(&mut self, job: Job, term: Term, context: &mut RunnerContext<'_>) -> Messages {
         let bytes = job.request.call.clone();
-        let Some((mut job, call, mut attempt)) = self.begin(job, &bytes, context) else {
+        if self.declares_unexecuted_key(&bytes) {
+            self.replay_entries(context.node, context.pulse);
+            self.queue.push_front(job);
+            return Vec::new();
+        }
+        let Some((mut job, call, attempt)) = self.begin(job, &bytes, context) else {
             return Vec::new();
         };
         let (node, needs_entry) = (&mut *context.node, attempt.needs_entry(&call));
-        let due = due_keys(&attempt, job.runs, node);
-        if due.is_some() || must_see_applied_log(&attempt, needs_entry) {
-            job.met_due_key_at = due.is_some().then(|| node.now_ms());
-            if due.is_some_and(|due| node.remove_due(due).is_err()) {
+        let Effects { seen, has_searched, has_read_functions, needs_replay, .. } = &attempt.effects;
+        if *needs_replay {
+            self.replay_entries(node, context.pulse);
+        } else if let Some(due) = due_keys(&attempt, job.runs, node) {
+            job.met_due_key_at = Some(node.now_ms());
+            if node.remove_due(due).is_err() {
                 refuse(node, job, "the leader cannot remove the script's expired keys now");
                 return Vec::new();
             }
-            self.unapplied.distrust();
-            self.requeue(job);
-            return Vec::new();
-        }
-        if needs_entry && call.is_pipelined && self.in_flight.contains_key(&self.traced_read) {
-            self.barrier = self.traced_read;
-            self.requeue(job);
-            return Vec::new();
-        }
-        let Effects { seen, has_searched, has_read_functions, .. } = &attempt.effects;
-        let has_read = !seen.is_empty() || *has_searched || *has_read_functions;
-        if !has_read && !needs_entry && !call.is_pipelined {
+            self.note_removals(seen, node);
+            if *has_searched || job.runs > NAMED_REMOVAL_RUNS {
+                self.unapplied.invalidate();
+            }
+        } else if must_see_applied_log(&attempt, needs_entry) {
+            job.met_due_key_at = None;
+            self.unapplied.invalidate();
+        } else if seen.is_empty()
+            && !(*has_searched || *has_read_functions || needs_entry || call.is_pipelined)
+        {
             return finish(node, job, attempt.end);
+        } else {
+            self.submit(job, &call, attempt, term, node);
+            return Vec::new();
         }
-        let (ticket, size, last) = (self.next_ticket(), attempt.bytes(), node.raft().log().last());
-        if call.is_pipelined {
-            job.follows = self.pipelined.insert(job.request.source(), ticket);
+        self.queue.push_front(job);
+        Vec::new()
+    }
+
+    /// Proposes the effects of a script, or asks for the proof that its reply counts.
+    fn submit(
+        &mut self,
+        mut job: Job,
+        call: &Call<'_>,
+        mut attempt: Attempt,
+        term: Term,
+        node: &mut Node,
+    ) {
+        let (source, needs_entry) = (job.request.source(), attempt.needs_entry(call));
+        if needs_entry && self.reads.contains_key(&source) {
+            self.log_reads_of(source, node);
+            self.follow_log(node);
         }
-        if call.request.is_some() || (!needs_entry && !attempt.end.published.is_empty()) {
+        let (ticket, bytes, last) = (self.next_ticket(), attempt.bytes(), node.raft().log().last());
+        let is_in_doubt = call.request.is_some()
+            || (needs_entry && !attempt.effects.is_certain)
+            || (!needs_entry && !attempt.end.published.is_empty())
+            || (self.in_flight.contains_key(&self.barrier)
+                && attempt.effects.seen.iter().any(is_unapplied));
+        if is_in_doubt {
             self.barrier = ticket;
         }
         let awaits = if needs_entry {
             let id = call.request.map(|_| attempt_id(node, ticket));
-            let command = attempt.command(&call, id.unwrap_or_default(), is_unapplied, node);
-            let reply = (job.request.is_traced() && id.is_none())
-                .then(|| to_outcome(attempt.end.reply.clone(), &attempt.end.denials));
-            let growth_bytes = attempt.effects.growth_bytes;
+            let command = attempt.command(call, id.unwrap_or_default(), is_unapplied, node);
+            let reply = logged_reply(&job.request, &attempt.end).filter(|_| id.is_none());
+            let Effects { growth_bytes, is_predictable, ref mut written, .. } = attempt.effects;
             node.propose_for_script((ticket, &job.request), command, growth_bytes, reply);
-            let is_small = attempt.effects.written.len() <= UNAPPLIED_KEYS_MAX;
-            if node.raft().log().last() != last && attempt.effects.is_predictable && is_small {
-                let written = std::mem::take(&mut attempt.effects.written);
-                self.unapplied.add_written(last.index + 1, written);
+            if node.raft().log().last() != last
+                && is_predictable
+                && written.len() <= UNAPPLIED_KEYS_MAX
+            {
+                self.unapplied.add_written(last.index + 1, std::mem::take(written));
+            } else if node.raft().log().last() != last {
+                self.unapplied.invalidate();
+            }
+            if !is_in_doubt {
+                node.place_script(&mut job.request);
             }
             Awaited::Entry(id)
         } else {
@@ -395,14 +471,19 @@ impl ScriptRunner {
             let scope = Scope { db: db.unwrap_or(0), ..Scope::default() };
             let read = Request::Read(scope.read_here(ReadOp::Versions(keys)));
             node.read_for_script(ticket, read, after);
-            if job.request.is_traced() {
-                self.traced_read = ticket;
+            if !is_in_doubt && !node.machine().is_following() {
+                self.reads.entry(source).or_default().push(ticket);
             }
             Awaited::Read { term, versions }
         };
-        let (end, form) = (attempt.end, ReplyForm::of(&call));
-        self.launch(ticket, InFlight { job, end, form, bytes: size, awaits });
-        Vec::new()
+        // A follower answers the reads before a script when it applies the script's entry.
+        let may_follow_reads =
+            call.is_pipelined && source.0.is_some() && node.raft().membership().level >= LEVEL_9;
+        let (end, form) = (attempt.end, ReplyForm::of(call));
+        self.add_in_flight(ticket, InFlight { job, end, form, bytes, awaits });
+        if may_follow_reads {
+            self.log_reads_of(source, node);
+        }
     }
 
     fn next_ticket(&mut self) -> Ticket {
@@ -410,40 +491,36 @@ impl ScriptRunner {
         self.last_ticket
     }
 
-    fn launch(&mut self, ticket: Ticket, script: InFlight) {
+    fn add_in_flight(&mut self, ticket: Ticket, script: InFlight) {
         self.in_flight_bytes += script.bytes;
         self.in_flight.insert(ticket, Box::new(script));
     }
 
-    fn land(&mut self, ticket: Ticket) -> Option<InFlight> {
+    fn remove_in_flight(&mut self, ticket: Ticket) -> Option<InFlight> {
         let script = self.in_flight.remove(&ticket)?;
+        if let Entry::Occupied(mut reads) = self.reads.entry(script.job.request.source()) {
+            reads.get_mut().retain(|read| *read != ticket);
+            if reads.get().is_empty() {
+                reads.remove();
+            }
+        }
         self.in_flight_bytes -= script.bytes;
         Some(*script)
     }
 
-    /// The script keeps its place among those that wait.
-    fn requeue(&mut self, job: Job) {
-        let at = self.queue.partition_point(|other| other.arrived < job.arrived);
+    /// The last run of the script has had no effect. It keeps its place among those that wait.
+    fn run_again(&mut self, job: Job, node: &mut Node) {
+        if job.request.is_placed() && self.site != ScriptSite::UnderOlderLeader {
+            return refuse(node, job, "the script would have to run again, after later commands");
+        }
+        let at = self.queue.partition_point(|other| other.request.id() < job.request.id());
         self.queue.insert(at, job);
-    }
-
-    /// The run with this ticket has had no effect.
-    fn run_again(&mut self, ticket: Ticket, job: Job, node: &mut Node) {
-        if self.pipelined.get(&job.request.source()).is_some_and(|newest| *newest > ticket) {
-            return refuse(node, job, "the script would have to run again, after a later one");
-        }
-        if let Some(newest) =
-            self.pipelined.get_mut(&job.request.source()).filter(|it| **it == ticket)
-        {
-            *newest = job.follows.unwrap_or(FIRST_TICKET);
-        }
-        self.requeue(job);
     }
 
     /// The node has answered a request of the runner. Returns the messages of a script that has ended.
     pub fn answer(&mut self, ticket: Ticket, answer: Answer, node: &mut Node) -> Messages {
         self.forget_applied(node);
-        let Some(InFlight { job, end, form, awaits, .. }) = self.land(ticket) else {
+        let Some(InFlight { job, end, form, awaits, .. }) = self.remove_in_flight(ticket) else {
             self.caught_up(ticket, answer, node);
             return Vec::new();
         };
@@ -471,8 +548,8 @@ impl ScriptRunner {
         };
         let Some(end) = end else {
             // The scripts behind it may have built on it, and further ones must not build on those.
-            self.unapplied.distrust();
-            self.run_again(ticket, job, node);
+            self.unapplied.invalidate();
+            self.run_again(job, node);
             return Vec::new();
         };
         finish(node, job, end)
@@ -499,7 +576,19 @@ impl ScriptRunner {
         let unapplied = matches!(self.site, ScriptSite::Leader(_)).then_some(&self.unapplied);
         let (scripts, pubsub, scratch) = (&mut *context.scripts, context.pubsub, &mut self.scratch);
         let (time, pulse, monitors) = (self.time_max, context.pulse, &mut *context.monitors);
-        let site = Site { node, unapplied, scripts, pubsub, monitors, scratch, seed, time, pulse };
+        let logs_messages = context.logs_messages;
+        let site = Site {
+            node,
+            unapplied,
+            scripts,
+            pubsub,
+            logs_messages,
+            monitors,
+            scratch,
+            seed,
+            time,
+            pulse,
+        };
         let answer = match Call::decode(bytes) {
             Ok(call) => match Attempt::run(&call, site) {
                 Some(attempt) => {
@@ -529,7 +618,9 @@ fn due_keys(attempt: &Attempt, runs: u32, node: &Node) -> Option<DueKeys> {
     let mut due = DueKeys::default();
     let seen = attempt.effects.seen.iter();
     seen.filter(|seen| seen.is_due).for_each(|seen| due.add(UsedKey::Named(&seen.key)));
-    if (attempt.effects.has_searched && node.has_due_keys()) || (runs > 3 && !due.is_empty()) {
+    if (attempt.effects.has_searched && node.has_due_keys())
+        || (runs > NAMED_REMOVAL_RUNS && !due.is_empty())
+    {
         due.add(UsedKey::Any);
     }
     Some(due).filter(|due| !due.is_empty() && !node.machine().is_expiry_suspended())
@@ -544,6 +635,11 @@ fn must_see_applied_log(attempt: &Attempt, needs_entry: bool) -> bool {
     attempt.effects.needs_applied_log
         || count > WATCHED_KEYS_MAX.min(STEPS_MAX.saturating_sub(steps))
         || (!needs_entry && watched().any(|seen| Some(seen.db) != first_db))
+}
+
+/// What an entry carries to the node that has forwarded the script.
+fn logged_reply(request: &ScriptRequest, end: &ScriptEnd) -> Option<Outcome> {
+    request.is_traced().then(|| to_outcome(end.reply.clone(), &end.denials))
 }
 
 /// Answers a script that has taken effect. Returns its messages.

@@ -97,7 +97,7 @@ impl ScriptRunner {
         node.request(ticket, Request::Write { command }, job.request.routing());
         let (awaits, form) = (Awaited::Entry(call.request.map(|_| id)), ReplyForm::of(&call));
         let bytes = attempt.bytes();
-        self.launch(ticket, InFlight { job, bytes, end: attempt.end, form, awaits });
+        self.add_in_flight(ticket, InFlight { job, bytes, end: attempt.end, form, awaits });
         Vec::new()
     }
 

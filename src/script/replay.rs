@@ -1,0 +1,80 @@
+//! Executes an entry of the log on a scratch, to learn what it will write when it is applied.
+//!
+//! A script builds on that result, so it must be exact. The scratch runs the state machine's own code,
+//! with the entry's time and seed. It gives up long before any bound that apply could reach, and on
+//! whatever depends on more than keys.
+
+use super::keys::Written;
+use super::scratch::Scratch;
+use crate::kv::op::{Op, Ops, Step};
+use crate::kv::redis::{Bounds, Reading};
+use crate::kv::{EntryMoment, StepOutcome, moment_of};
+
+/// What an entry may build, and what it may reply, with no doubt that apply allows it.
+pub(crate) const CERTAIN_BYTES: usize = Bounds::ALLOWANCE_BYTES_MIN / 4;
+
+impl Scratch<'_> {
+    /// The scratch must have the time of the entry. `None`: only applying the entry can tell.
+    pub(crate) fn replay(mut self, ops: &Ops<'_>, at: EntryMoment) -> Option<Vec<Written>> {
+        let replayed = match ops {
+            Ops::One(step) => self.replay_step(step, moment_of(at, 0)).map(drop),
+            Ops::Transaction(transaction) => self.replay_transaction(transaction, at),
+        };
+        let effects = self.finish();
+        let is_exact = replayed.is_ok()
+            && effects.is_predictable
+            && effects.is_certain
+            && !effects.has_searched
+            && !effects.seen.iter().any(|seen| seen.is_due);
+        is_exact.then_some(effects.written)
+    }
+
+    fn replay_transaction(
+        &mut self,
+        transaction: &crate::kv::Transaction<'_>,
+        at: EntryMoment,
+    ) -> Result<(), String> {
+        for (key, version) in transaction.watched.iter() {
+            if self.version(0, key)? != version {
+                return Ok(());
+            }
+        }
+        let (mut reply_bytes, mut has_begun) = (0, false);
+        for (number, step) in (0..).zip(transaction.steps.iter()) {
+            let Ops::One(step) = step.ops() else { return Err(String::new()) };
+            if let (Op::Watch { key, version }, false) = (step.op, has_begun) {
+                if self.version(step.db, key)? != version {
+                    return Ok(());
+                }
+                continue;
+            }
+            has_begun = true;
+            reply_bytes += self.replay_step(&step, moment_of(at, number))?;
+            if reply_bytes > CERTAIN_BYTES.min(transaction.answer_bytes_max as usize / 2) {
+                return Err(String::new());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the length of the step's outcome, in bytes.
+    fn replay_step(&mut self, step: &Step<'_>, moment: (u64, u64)) -> Result<usize, String> {
+        self.begin_step(0)?;
+        let outcome = match step.op {
+            Op::Command(invocation) => {
+                self.keys.refusal = None;
+                let reply = self.run((step.db, invocation), moment, false)?;
+                self.keys.settle();
+                return self.keys.refusal.take().map_or(Ok(reply.len()), Err);
+            }
+            Op::ReadCommand(encoded) => {
+                let reply = self.run((step.db, Reading::invocation(encoded)), moment, true)?;
+                return self.keys.refusal.take().map_or(Ok(reply.len()), Err);
+            }
+            Op::Read(op, sees) => StepOutcome::Found(self.read(op, (step.db, sees))?),
+            Op::Watch { .. } => return Err(String::new()),
+            _ => self.write(&Ops::One(*step), 0)?.0.into_step(),
+        };
+        Ok(outcome.bytes())
+    }
+}

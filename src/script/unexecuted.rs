@@ -1,0 +1,95 @@
+//! The unapplied entries that no script has made, and the names of the keys that they may use.
+//!
+//! A script that uses none of these names does not depend on them, and costs them nothing more. Before
+//! any other script, the leader executes all of them on the overlay (`replay.rs`). No script between
+//! them has used their keys, so they find the keys as they will when they are applied.
+
+use crate::kv::op::{Op, Step};
+use crate::kv::redis::signature::Flag;
+use crate::kv::{Command, Envelope, QueuesChange, Request, UsedKey};
+use crate::raft::{Entry, Index, Payload};
+use std::collections::{BTreeMap, VecDeque};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// A longer entry may have so many keys that waiting for it is cheaper than noting them.
+const ENTRY_BYTES_MAX: usize = 256 * 1024;
+
+#[derive(Debug, Default)]
+pub(crate) struct Unexecuted {
+    /// The hash of each name in any database, with its newest entry.
+    names: BTreeMap<u64, Index>,
+    /// The same, the oldest entry first.
+    order: VecDeque<(Index, u64)>,
+}
+
+impl Unexecuted {
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.order.is_empty()
+    }
+
+    #[inline]
+    pub fn may_use(&self, key: &[u8]) -> bool {
+        !self.is_empty() && self.names.contains_key(&xxh3_64(key))
+    }
+
+    /// Forgets the entries, and returns their indexes in order.
+    pub fn take(&mut self) -> Vec<Index> {
+        let mut indexes: Vec<Index> = std::mem::take(self).order.iter().map(|it| it.0).collect();
+        indexes.dedup();
+        indexes
+    }
+
+    pub(super) fn forget_upto(&mut self, applied: Index) {
+        while let Some(&(index, hash)) = self.order.front().filter(|(index, _)| *index <= applied) {
+            self.order.pop_front();
+            if self.names.get(&hash) == Some(&index) {
+                self.names.remove(&hash);
+            }
+        }
+    }
+
+    /// Returns false if the entry may change keys that it does not name, or the rules for scripts.
+    pub(super) fn note(&mut self, entry: &Entry) -> bool {
+        let command = Envelope::command_in(&entry.payload);
+        // A script that meets a due key has it removed first, so it never depends on such a removal.
+        if command.is_empty() || Command::removes_expired(command) {
+            return !matches!(entry.payload, Payload::Members(_));
+        }
+        if QueuesChange::is_one(command) {
+            return matches!(QueuesChange::decode(command),
+                Ok(QueuesChange::Settle { returned, .. }) if returned.is_empty());
+        }
+        let mut names_all = true;
+        let mut visit = |key: UsedKey<'_>| match key {
+            UsedKey::Named(name) => {
+                let hash = xxh3_64(name);
+                self.names.insert(hash, entry.index);
+                self.order.push_back((entry.index, hash));
+            }
+            UsedKey::Values(..) | UsedKey::Any => names_all = false,
+        };
+        match Command::decode(command) {
+            _ if command.len() > ENTRY_BYTES_MAX => return false,
+            Ok(Command::Write { op, .. }) => op.ops().for_each_step(|step| {
+                if uses_whole_database(step) {
+                    visit(UsedKey::Any);
+                }
+                step.op.visit_keys(&mut visit);
+            }),
+            Ok(Command::Txn(_)) => {
+                Request::Write { command: command.into() }.visit_keys(&mut visit)
+            }
+            Ok(Command::OpenSession | Command::Compact { .. }) => {}
+            Ok(Command::Users(_) | Command::Lease(_)) | Err(_) => return false,
+        }
+        names_all
+    }
+}
+
+fn uses_whole_database(step: &Step<'_>) -> bool {
+    match step.op {
+        Op::Command(command) => command.row.signature.has(Flag::WholeStore),
+        op => matches!(op, Op::Flush | Op::FlushAll),
+    }
+}

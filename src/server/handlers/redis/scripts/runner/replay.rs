@@ -1,0 +1,88 @@
+//! Brings the overlay of the scripts up to the end of the leader's log (`script/unapplied.rs`).
+
+use super::{ScriptRunner, UNAPPLIED_KEYS_MAX};
+use crate::kv::redis::Bounds;
+use crate::kv::{Command, EntryMoment, Envelope, Held, Stamp, WriteOp};
+use crate::node::Node;
+use crate::protocol::redis::Support;
+use crate::raft::Index;
+use crate::script::{CERTAIN_BYTES, KnownKeys, Pulse, Scratch, Seen, Setting};
+
+impl ScriptRunner {
+    /// Whether a script may run now, as far as the last [`ScriptRunner::follow_log`] has found.
+    pub(super) fn knows_log(&self, node: &Node) -> bool {
+        let is_applied = node.machine().applied() == node.raft().log().last().index;
+        (is_applied || self.unapplied.is_valid()) && !node.machine().is_applying()
+    }
+
+    pub(super) fn forget_applied(&mut self, node: &mut Node) {
+        self.unapplied.look(node.raft().term(), node.machine().applied());
+        self.unapplied.discarded.drain(..).for_each(|it| node.discard_collection(it));
+    }
+
+    /// Takes note of new entries. Returns [`ScriptRunner::knows_log`].
+    pub(super) fn follow_log(&mut self, node: &Node) -> bool {
+        let log = node.raft().log();
+        self.unapplied.follow_log(log.last().index, |index| log.get(index));
+        self.knows_log(node)
+    }
+
+    /// Executes the entries that were only noted. If that fails, scripts wait until the log is applied.
+    pub(super) fn replay_entries(&mut self, node: &Node, pulse: Pulse<'_>) {
+        // A write on top of a doubtful result gets the expected version in any case, so no watch of a
+        // later script would notice the difference.
+        let is_possible =
+            !self.in_flight.contains_key(&self.barrier) && !node.machine().is_following();
+        let indexes = self.unapplied.unexecuted.take();
+        if !is_possible
+            || !indexes.into_iter().all(|index| self.replay(index, node, pulse).is_some())
+        {
+            self.unapplied.invalidate();
+        }
+    }
+
+    fn replay(&mut self, index: Index, node: &Node, pulse: Pulse<'_>) -> Option<()> {
+        let (machine, entry) = (node.machine(), node.raft().log().get(index)?);
+        let Ok(Command::Write { request: None, op }) =
+            Command::decode(Envelope::command_in(&entry.payload))
+        else {
+            return None;
+        };
+        let now_ms = match op {
+            WriteOp::Timed { stamp, .. } => {
+                Stamp::decode(stamp, machine.store().agreed_level()).now_ms
+            }
+            _ => node.now_ms(),
+        };
+        if now_ms < machine.clock_ms() {
+            return None;
+        }
+        let setting = Setting {
+            limits: node.cluster_limits().limits,
+            now_ms,
+            seed: 0,
+            support: Support::InUse,
+            may_search: false,
+            is_full: false,
+            time: self.tick,
+            memory_bytes: CERTAIN_BYTES,
+            entry_bounds: Bounds::allowance(CERTAIN_BYTES),
+        };
+        let known = KnownKeys::All { store: machine.store(), unapplied: Some(&self.unapplied) };
+        let at = EntryMoment { index: machine.revision_of(index), now_ms };
+        let written =
+            Scratch::new(setting, known, &mut self.scratch, pulse).replay(&op.ops(), at)?;
+        (written.len() <= UNAPPLIED_KEYS_MAX).then(|| self.unapplied.add_written(index, written))
+    }
+
+    /// The log removes the due keys among these. Unless all are gone then, the log has to be applied.
+    pub(super) fn note_removals(&mut self, seen: &[Seen], node: &Node) {
+        let due = || seen.iter().filter(|seen| seen.is_due);
+        if self.follow_log(node) && due().all(|seen| seen.has_expired) {
+            let gone = due().map(|seen| (seen.db, seen.key.clone(), Held::NOTHING));
+            self.unapplied.add_written(node.raft().log().last().index, gone.collect());
+        } else {
+            self.unapplied.invalidate();
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Pub/sub is that of one server: one order, counts of all nodes, and no silent loss.
+
+use crate::support::processes::{Cluster, QUICK, await_condition};
+use crate::support::resp::Resp;
+use std::time::Duration;
+
+fn subscriber(cluster: &Cluster, node: usize, command: &str) -> Resp {
+    let mut client = Resp::connect(cluster, node);
+    assert!(client.ask(command).ends_with(":1]"), "{command}");
+    client
+}
+
+/// The leader, and then its followers.
+fn roles(cluster: &Cluster) -> [usize; 3] {
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    [0, 1, 2].map(|offset| (leader + offset) % 3)
+}
+
+#[test]
+fn every_node_counts_a_subscriber_as_soon_as_it_is_confirmed_and_until_its_node_ends() {
+    let mut cluster = Cluster::start(3, &["--election", "1s"]);
+    let nodes = roles(&cluster);
+    cluster.set_latency(Duration::from_millis(5));
+    let mut clients = nodes.map(|node| Resp::connect(&cluster, node));
+    let mut subscribers = Vec::new();
+    for (count, node) in (1..).zip(nodes) {
+        subscribers.push(subscriber(&cluster, node, "SUBSCRIBE news"));
+        for client in &mut clients {
+            client.expect(&[("PUBSUB NUMSUB news", &format!("[news :{count}]"))]);
+        }
+    }
+    subscribers.push(subscriber(&cluster, nodes[2], "PSUBSCRIBE n*"));
+    for client in &mut clients {
+        client.expect(&[
+            ("PUBLISH news a", ":4"),
+            ("EVAL return(redis.call('publish','news','b')) 0", ":4"),
+            ("EVAL return(redis.call('pubsub','numsub','news')) 0", "[news :3]"),
+            ("PUBSUB CHANNELS", "[news]"),
+            ("PUBSUB NUMPAT", ":1"),
+        ]);
+    }
+    cluster.kill(nodes[2]);
+    await_condition("the counts of the ended node to go", || {
+        clients[1].ask("PUBLISH news c") == ":2"
+    });
+    cluster.start_node(nodes[2]);
+    cluster.await_same_applied();
+    Resp::connect(&cluster, nodes[2]).expect(&[("PUBSUB NUMSUB news", "[news :2]")]);
+}
+
+#[test]
+fn messages_and_notifications_come_in_the_order_of_their_transaction_and_only_if_it_is_done() {
+    let cluster = Cluster::start(3, &["--notify-keyspace-events", "K$"]);
+    let [_, follower, other] = roles(&cluster);
+    let mut listener = subscriber(&cluster, other, "PSUBSCRIBE *:k");
+    let mut client = Resp::connect(&cluster, follower);
+    client.pipeline(&["WATCH w", "SET w 1", "MULTI", "PUBLISH c:k aborted", "EXEC"]);
+    client.ask("EVAL redis.call('publish','c:k','failed')error() 0");
+    client.pipeline(&[
+        "MULTI",
+        "PUBLISH c:k 1",
+        "SET k v",
+        "PUBLISH c:k 2",
+        "EXEC",
+        "PUBLISH c:k 3",
+    ]);
+    client.ask("EVAL redis.call('publish','c:k',4)redis.call('append','k','v') 0");
+    for expected in
+        ["c:k 1", "__keyspace@0__:k set", "c:k 2", "c:k 3", "c:k 4", "__keyspace@0__:k append"]
+    {
+        assert_eq!(listener.hear(), format!("[pmessage *:k {expected}]"));
+    }
+}
+
+#[test]
+fn a_subscriber_at_a_node_that_lags_gets_nothing_that_was_published_before() {
+    let mut cluster = Cluster::start(3, &QUICK);
+    let [leader, follower, _] = roles(&cluster);
+    let mut publisher = Resp::connect(&cluster, leader);
+    publisher.expect(&[("PUBLISH news replayed", ":0")]);
+    cluster.kill(follower);
+    publisher.expect(&[("PUBLISH news missed", ":0")]);
+    cluster.start_node(follower);
+    let mut listener = subscriber(&cluster, follower, "SUBSCRIBE news");
+    publisher.expect(&[("PUBLISH news new", ":1")]);
+    assert_eq!(listener.hear(), "[message news new]");
+}
+
+#[test]
+fn a_node_that_loads_a_snapshot_closes_its_subscribers() {
+    let cluster = Cluster::start(3, &["--snapshot-log-bytes", "64KiB", "--request-timeout", "60s"]);
+    let [leader, follower, _] = roles(&cluster);
+    let mut listener = subscriber(&cluster, follower, "SUBSCRIBE news");
+    let mut publisher = Resp::connect(&cluster, leader);
+    cluster.pause(follower);
+    let write = format!("SET large {}", "x".repeat(1 << 20));
+    (0..200).for_each(|_| publisher.expect(&[(&write, "+OK")]));
+    publisher.ask("PUBLISH news skipped");
+    (0..200).for_each(|_| publisher.expect(&[(&write, "+OK")]));
+    cluster.resume(follower);
+    assert!(listener.is_over());
+    cluster.await_log(follower, "skipped messages by loading a snapshot");
+}
+
+#[test]
+fn without_a_leader_subscribers_are_closed_except_those_of_sentinels_events() {
+    let mut cluster = Cluster::start(3, &QUICK);
+    let [leader, follower, other] = roles(&cluster);
+    let mut listener = subscriber(&cluster, follower, "SUBSCRIBE news");
+    let mut watcher = subscriber(&cluster, follower, "SUBSCRIBE +switch-master");
+    cluster.kill(leader);
+    cluster.kill(other);
+    assert!(listener.is_over());
+    watcher.expect(&[("PING", "[pong ]")]);
+    assert!(Resp::connect(&cluster, follower).ask("PUBLISH news a").starts_with("-CLUSTERDOWN"));
+}
+
+#[test]
+fn direct_messages_need_no_majority() {
+    let mut cluster = Cluster::start(3, &[&QUICK[..], &["--direct-messages", "on"]].concat());
+    let [leader, follower, other] = roles(&cluster);
+    let mut listener = subscriber(&cluster, follower, "SUBSCRIBE news");
+    Resp::connect(&cluster, other).ask("PUBLISH news far");
+    assert_eq!(listener.hear(), "[message news far]");
+    cluster.kill(leader);
+    cluster.kill(other);
+    let mut client = Resp::connect(&cluster, follower);
+    assert!(client.ask("GET k").starts_with("-CLUSTERDOWN"));
+    client.expect(&[("PUBLISH news near", ":1")]);
+    assert_eq!(listener.hear(), "[message news near]");
+}
