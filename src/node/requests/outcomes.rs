@@ -265,7 +265,9 @@ impl Node {
     fn repeat_lost(&mut self, is_lost: impl Fn(u64, &Forwarded) -> bool) {
         let lost: Vec<_> =
             self.forwards.by_id.iter().filter(|(id, it)| is_lost(**id, it)).collect();
-        let writes = lost.iter().filter(|(_, it)| it.trace == Trace::OwnWrite);
+        let writes = lost
+            .iter()
+            .filter(|(_, it)| matches!(it.trace, Trace::OwnWrite | Trace::OwnScript(..)));
         let writers: BTreeSet<u64> = writes.map(|(_, it)| it.client).collect();
         for (_, read) in lost.iter().filter(|(_, it)| it.trace == Trace::OwnRead) {
             if writers.contains(&read.client) {

@@ -431,6 +431,10 @@ fn text_command(call: &Call<'_>, limits: &Limits) -> TextCommand {
         }
         Action::Local(Local::Acl(query)) => TextCommand::Acl(query),
         Action::Local(Local::Client(command)) => TextCommand::Client(command),
+        // The released form has no place for `NOLOOP`.
+        Action::Local(Local::Tracking(it)) if it.prefixes.is_empty() && it.redirect.is_none() => {
+            TextCommand::Client(super::ClientCommand::Tracking(Some(it.caching)))
+        }
         Action::Local(Local::Unblock { .. }) => TextCommand::Client(super::ClientCommand::Unblock),
         Action::Local(Local::Scripts(query)) => TextCommand::Scripts(query),
         Action::Local(Local::ReadOnly(is_on)) => TextCommand::ReadOnly(is_on),

@@ -146,6 +146,10 @@ fn reduce_to_read(run: &Run, operation: &mut Operation) {
         "BLPOP" | "BZPOPMIN" => {
             let is_due = *at >= operation.sent_at + POP_TIMEOUT;
             assert!(is_due || may_fake_timeouts(run), "{words:?} times out early");
+            if !is_due {
+                operation.outcome = Outcome::NotDone("a stopping node has ended it".to_owned());
+                return;
+            }
             run.count("a pop times out on an empty key");
             (format!("EXISTS {}", words[1]), ":0".to_owned())
         }

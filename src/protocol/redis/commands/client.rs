@@ -16,7 +16,8 @@ const ROWS: &[Row] = &[
         .differs("`LIST`, `KILL`, `UNBLOCK` and `PAUSE` know the text clients of this node. So keys \
             still change during a pause: at other nodes, by expiry, and for clients that were blocked. \
             `NO-TOUCH` also covers `TOUCH`, but no scripts. \
-            `NO-EVICT` changes nothing. `TRACKING` needs RESP3, or `REDIRECT` \
+            `NO-EVICT` changes nothing, and `NOLOOP` covers neither scripts nor blocking pops. \
+            `TRACKING` needs RESP3, or `REDIRECT` \
             to a client of the same node; of a script, it tracks the declared keys. `BCAST` needs the \
             permission to read its prefixes. A name has up to 255 bytes.")
         .with_subcommands(CLIENT),

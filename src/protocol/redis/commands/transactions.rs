@@ -13,8 +13,8 @@ const ROWS: &[Row] = &[
     command("multi", exactly(0), TopLevel, "@fast @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Multi)))
         .doc("MULTI", "queue the next commands for EXEC")
-        .differs("Its commands may be as long together as the longest single command. `SCAN` and \
-            commands about the whole connection cannot be queued. Another `MULTI`, or `WATCH`, gets \
+        .differs("Its commands may be as long together as the longest single command. \
+            Commands about the whole connection cannot be queued. Another `MULTI`, or `WATCH`, gets \
             Redis's error, not Valkey's, and the transaction goes on."),
     command("exec", exactly(0), TopLevel, "@slow @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Exec(None))))

@@ -62,7 +62,7 @@ pub struct RedisHandler {
     /// This node has just learned that all acknowledged writes are in the log up to this index.
     /// `Index::MAX`: it has asked in vain.
     caught_up: Option<Index>,
-    /// So many of the unread bytes had arrived when the barrier before a `SUBSCRIBE` was sent.
+    /// So many of the unread bytes had arrived when a subscriber's barrier was sent.
     covered_bytes: usize,
     scripts: ScriptPipeline,
     /// The requests of pending slots, with their expected answers, in bytes.

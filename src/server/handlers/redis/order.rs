@@ -42,7 +42,7 @@ impl RedisHandler {
             Action::Store { request, .. } => Some(RequestKind::of(request)),
             Action::Script(call) => Some(self.scripts.kind_of_next(call.request, context.node)),
             Action::Scan { .. } => Some(RequestKind::Search),
-            Action::Local(Local::Subscribe(it) | Local::ShardSubscribe(it)) if it.wanted => {
+            Action::Local(local) if self.follows_messages(local, context) => {
                 Some(RequestKind::Search)
             }
             Action::Local(Local::Publish { .. })
@@ -79,10 +79,10 @@ impl RedisHandler {
         if kind == RequestKind::Write {
             return Ok(());
         }
-        if let Action::Local(Local::Subscribe(it) | Local::ShardSubscribe(it)) = action
-            && it.wanted
+        if let Action::Local(local) = action
+            && self.follows_messages(local, context)
         {
-            return self.prepare_subscription(context, it, (bytes, covered_bytes), caught_up);
+            return self.await_messages(context, local, (bytes, covered_bytes), caught_up);
         }
         if caught_up.is_none()
             && (self.must_catch_up(context, action) || self.may_lack_script(context, action))

@@ -143,15 +143,18 @@ impl RedisHandler {
     #[inline]
     pub fn answer(&mut self, context: &mut AnswerContext<'_>, answer: Answer) -> Vec<Published> {
         self.note_written(&answer);
+        self.awaited_bytes -= context.asked.bytes();
+        let (version, mut published) = (self.version(), Vec::new());
+        let form = Reply { shape: Shape::Plain, version };
+        let pending = self.slots.take(context.slot);
+        // The answer to a script has the leader's applied index, which may be another client's entry.
         if self.info.skips_own_writes
+            && !matches!(pending, Pending::Script(_))
             && let Answer::Written { index, .. } = answer
         {
             context.redis.tracking.note_own_write(context.asked.recipient.conn, index);
         }
-        self.awaited_bytes -= context.asked.bytes();
-        let (version, mut published) = (self.version(), Vec::new());
-        let form = Reply { shape: Shape::Plain, version };
-        match self.slots.take(context.slot) {
+        match pending {
             Pending::Shape(shape) => {
                 self.write_reply(context, |out| put_answer(answer, Reply { shape, version }, out));
             }

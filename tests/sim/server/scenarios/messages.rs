@@ -129,3 +129,27 @@ fn direct_messages_need_no_majority() {
     client.expect(&[("PUBLISH news near", ":1")]);
     assert_eq!(listener.hear(), "[message news near]");
 }
+
+#[test]
+fn an_acknowledged_message_comes_before_the_reply_to_a_later_command_of_its_subscriber() {
+    let cluster = Cluster::start(3, &["--election", "1s"]);
+    let [leader, follower, _] = roles(&cluster);
+    let mut publisher = Resp::connect(&cluster, leader);
+    for command in ["PING", "UNSUBSCRIBE", "UNSUBSCRIBE news", "RESET", "QUIT"] {
+        let mut listener = subscriber(&cluster, follower, "SUBSCRIBE news");
+        cluster.machine(follower).disk_latency.set(20_000);
+        publisher.ask("PUBLISH news a");
+        assert_eq!(listener.ask(command), "[message news a]", "{command}");
+        cluster.machine(follower).disk_latency.set(0);
+    }
+}
+
+#[test]
+fn a_transaction_counts_the_subscribers_at_its_exec() {
+    let cluster = Cluster::start(1, &QUICK);
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("MULTI", "+OK"), ("PING", "+QUEUED"), ("PUBLISH news a", "+QUEUED")]);
+    let _listener = subscriber(&cluster, 0, "SUBSCRIBE news");
+    client.expect(&[("EXEC", "[+PONG :1]")]);
+}

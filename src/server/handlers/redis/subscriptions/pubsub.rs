@@ -14,7 +14,9 @@ use crate::net::Net;
 use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{self, Version};
 use crate::protocol::redis::shard_channels::shard_name;
-use crate::protocol::redis::{Action, Format, PubSubQuery, Reply, Subscribe, answer_to_resp};
+use crate::protocol::redis::{
+    Action, Format, Local, PubSubQuery, Reply, Subscribe, answer_to_resp,
+};
 use crate::raft::Index;
 use crate::server::admission::{Admission, Pause, Step};
 use crate::server::handlers::context::Context;
@@ -37,24 +39,61 @@ fn write_of(channel: &[u8], message: &[u8]) -> Request {
     Request::Write { command: Command::Write { request: None, op }.to_bytes().into() }
 }
 
-/// Whether the command asks for messages that come through the log.
-fn joins_log(command: &Subscribe) -> bool {
-    command.wanted && (command.by_pattern || !command.names.iter().all(|it| is_own_channel(it)))
+/// `PUBLISH` as a step of a transaction. `EXEC` gives it its reply.
+pub(in crate::server::handlers::redis) fn publishing_step(
+    channel: &[u8],
+    message: &[u8],
+) -> Action {
+    Action::Store { request: write_of(channel, message), format: count_format(0) }
+}
+
+pub(in crate::server::handlers::redis) fn count_format(count: usize) -> Format {
+    Format::with(move |_, _, out| resp::put_integer(out, count as i64))
+}
+
+/// Whether the command is about messages that come through the log.
+fn concerns_log(command: &Subscribe) -> bool {
+    let names = &command.names;
+    command.by_pattern || names.is_empty() || !names.iter().all(|it| is_own_channel(it))
 }
 
 impl RedisHandler {
-    /// Stalls a `SUBSCRIBE` of this length until this node has applied all that was published before it.
-    /// One barrier serves all such commands that have arrived behind each other.
-    pub(in crate::server::handlers::redis) fn prepare_subscription(
+    /// Whether the command must follow every message that was acknowledged before it. A new subscription
+    /// gets none of those, and an old one gets all before it ends, or before the reply to `PING`.
+    pub(in crate::server::handlers::redis) fn follows_messages(
+        &self,
+        local: &Local,
+        context: &Context<'_>,
+    ) -> bool {
+        let redis = &context.shared.redis;
+        match local {
+            Local::Subscribe(it) | Local::ShardSubscribe(it) if it.wanted => concerns_log(it),
+            Local::Subscribe(_)
+            | Local::ShardSubscribe(_)
+            | Local::Ping(_)
+            | Local::Quit
+            | Local::Reset => {
+                !self.subscriptions.is_empty()
+                    && redis.logs_messages(context.node)
+                    && redis.pubsub.names(context.conn).any(|it| it.1 || !is_own_channel(it.0))
+            }
+            _ => false,
+        }
+    }
+
+    /// Stalls such a command, of this length, until this node has applied those messages. One barrier
+    /// serves all such commands that have arrived behind each other.
+    pub(in crate::server::handlers::redis) fn await_messages(
         &mut self,
         context: &mut Context<'_>,
-        command: &Subscribe,
+        local: &Local,
         (bytes, covered_bytes): (usize, usize),
         caught_up: Option<Index>,
     ) -> Step {
-        let is_current = context.node.has_applied_all_answered() || !joins_log(command);
+        let is_current = context.node.has_applied_all_answered();
         let has_failed = caught_up == Some(Index::MAX) || context.node.is_cut_off();
-        if !is_current && has_failed && context.shared.redis.logs_messages(context.node) {
+        let joins = matches!(local, Local::Subscribe(it) | Local::ShardSubscribe(it) if it.wanted);
+        if joins && !is_current && has_failed && context.shared.redis.logs_messages(context.node) {
             return Err(Pause::Close(Loss::NoLeader.reason().into()));
         }
         if is_current || has_failed || caught_up.is_some() || bytes <= covered_bytes {
@@ -89,7 +128,9 @@ impl RedisHandler {
         } else {
             node.machine().applied()
         };
-        let tells_leader = joins_log(&command) && context.shared.redis.counts_lag(node);
+        let may_change = command.wanted || !self.subscriptions.is_empty();
+        let tells_leader =
+            may_change && concerns_log(&command) && context.shared.redis.counts_lag(node);
         let pubsub = &mut context.shared.redis.pubsub;
         pubsub.change((context.conn, since), kind, command, &mut reply, self.version());
         self.subscriptions = pubsub.subscriptions(context.conn);
@@ -191,19 +232,6 @@ impl RedisState {
             Answer::Failed(_) => answer_to_resp(answer, form, out),
             _ => resp::put_integer(out, self.pubsub.audience(channel).count() as i64),
         }
-    }
-
-    /// `PUBLISH` as a step of a transaction.
-    pub(in crate::server::handlers::redis) fn publishing_step(
-        &mut self,
-        channel: &[u8],
-        message: &[u8],
-    ) -> Action {
-        let audience = self.pubsub.audience(channel);
-        self.charge_publisher(&audience);
-        let count = audience.count() as i64;
-        let format = Format::with(move |_, _, out| resp::put_integer(out, count));
-        Action::Store { request: write_of(channel, message), format }
     }
 
     /// How many would get a message because of their patterns.

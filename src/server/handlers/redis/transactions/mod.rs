@@ -27,6 +27,7 @@ use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 use crate::server::handlers::redis::order::is_independent;
 use crate::server::handlers::redis::pending::Pending;
+use crate::server::handlers::redis::subscriptions::pubsub::{count_format, publishing_step};
 use pending::{PendingExec, PendingWatch};
 use queue::{
     Collected, HELD_TIMES, KEY_BYTES, Queue, Queued, WATCH_BYTES, allocated_bytes, command_bytes,
@@ -109,10 +110,12 @@ impl RedisHandler {
         call: &Call<'_>,
         mut action: Action,
     ) -> Step {
+        let mut logged = None;
         if let Action::Local(Local::Publish { channel, message }) = &action
             && context.shared.redis.logs_messages(context.node)
         {
-            action = context.shared.redis.publishing_step(channel, message);
+            logged = Some((Rc::clone(channel), context.shared.redis.pattern_listeners(channel)));
+            action = publishing_step(channel, message);
         }
         if !matches!(action, Action::Local(Local::Error(_)))
             && let Some(words) = call.as_queued_script(self.version())
@@ -148,6 +151,8 @@ impl RedisHandler {
         queue.read_keys.extend(read_keys().map(Rc::from));
         queue.read_keys_bytes += read_keys_bytes;
         queue.pattern_listeners.extend(pattern_listeners);
+        let place = queue.commands.len() - 1;
+        queue.publishing_steps.extend(logged.map(|(channel, count)| (place, channel, count)));
         queue.allocated_bytes += allocated;
         context.say(self, |out, _| put_simple(out, "QUEUED"))
     }
@@ -156,7 +161,7 @@ impl RedisHandler {
         let Collected { queue, watched, watched_keys, absent, watch_has_failed, .. } =
             &mut *self.collected;
         (*watched_keys, *absent) = Default::default();
-        let queue = queue.take().expect("it is being queued");
+        let mut queue = queue.take().expect("it is being queued");
         let watched = std::mem::take(watched);
         if std::mem::take(watch_has_failed) || queue.has_failed {
             self.collected.forget();
@@ -171,6 +176,10 @@ impl RedisHandler {
             let name = name.to_ascii_uppercase();
             let error = format!("ERR {name} cannot be queued with scripts; nothing was done");
             return context.say_error(self, &error);
+        }
+        for (place, channel, by_pattern) in queue.publishing_steps.drain(..) {
+            let count = context.shared.redis.pubsub.count_by_name(&channel) + by_pattern;
+            queue.commands[place] = Queued::Step(count_format(count));
         }
         let mut ordered = Ordered::default();
         let commands = (queue.commands, queue.pattern_listeners);

@@ -55,6 +55,9 @@ pub(super) struct Queue {
     pub(super) read_keys_bytes: usize,
     /// For each `PUBLISH`, the subscribers whose patterns fit. `EXEC` could not find all in one turn.
     pub(super) pattern_listeners: Vec<usize>,
+    /// For each `PUBLISH` that is a step instead: its place among the commands, its channel, and that
+    /// number.
+    pub(super) publishing_steps: Vec<(usize, Rc<[u8]>, usize)>,
     /// The version of the users that allowed them.
     pub(super) users: Index,
     /// The database after the newest queued `SELECT`.
