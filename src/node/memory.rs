@@ -151,7 +151,8 @@ impl UndoneRecords {
         let (more, at_most) = match (record.shared_collection(), step.op) {
             (Some(tree), Op::Command(command)) => {
                 let arguments = command.argument_count().saturating_sub(1);
-                (tree.bytes_to_edit(arguments, command.grows), tree.heap_bytes())
+                let named_bytes = tree.bytes_to_edit(arguments, command.grows);
+                (named_bytes + command.bytes_to_remove(tree), tree.heap_bytes())
             }
             // A removed record frees as much as its copy takes, but the allocator lags behind.
             (_, Op::Remove { .. } | Op::RemoveMany(_)) => (usize::MAX, record.encoded_bytes() / 2),
@@ -375,7 +376,14 @@ impl Node {
         command: &Command<'_>,
         bytes: usize,
     ) -> Result<(), Failure> {
-        let is_plain = bytes < SHORT_WRITE_BYTES && !self.is_short_of_memory();
+        // A short transaction can copy most of the store, by removing a long range.
+        let may_copy_much = || {
+            let free = self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes_of_all);
+            self.machine.store().stored_bytes() > free
+                && matches!(command, Command::Write { op, .. }
+                    if matches!(op.ops(), Ops::Transaction(_)))
+        };
+        let is_plain = bytes < SHORT_WRITE_BYTES && !self.is_short_of_memory() && !may_copy_much();
         if is_plain { Ok(()) } else { self.check_memory_for_steps(command, bytes) }
     }
 
@@ -406,7 +414,7 @@ impl Node {
         if adds_bookkeeping && self.capacity.memory.as_ref().is_some_and(Memory::is_nearly_used_up)
         {
             let message = format!(
-                "{STORE_IS_FULL}, and has no memory for more pending entries or expiry times \
+                "{STORE_IS_FULL}, and has no memory for more pending entries, expiry times or names \
                  (--memory-limit); nothing was done, acknowledge or delete entries"
             );
             return Err(failure(FailureCode::Overloaded, message));

@@ -36,6 +36,8 @@ pub(super) struct Recency {
     /// Their number is a power of two.
     buckets: Vec<Bucket>,
     pub counts_reads: bool,
+    /// Seeds the chance of each counted read, because many may have the same time.
+    reads: u64,
 }
 
 /// Part of the peer protocol: nodes report their reads by this hash.
@@ -60,7 +62,7 @@ impl Bucket {
 impl Recency {
     pub fn new() -> Self {
         let buckets = vec![Bucket::default(); RECENT_KEYS_MIN / BUCKET_SLOTS];
-        Recency { buckets, counts_reads: false }
+        Recency { buckets, counts_reads: false, reads: 0 }
     }
 
     /// Resizes the table by one step towards the size for so many keys.
@@ -91,7 +93,7 @@ impl Recency {
         }
     }
 
-    /// Returns false if the table had this read already.
+    /// Returns false if the read has changed nothing.
     pub fn note(&mut self, hash: u64, now: Index) -> bool {
         let (place, tag) = (self.place(hash), tag_of(hash));
         let bucket = &mut self.buckets[place];
@@ -100,13 +102,14 @@ impl Recency {
         let slot = bucket.find(tag).or_else(|| bucket.find(0)).unwrap_or_else(coldest);
         if std::mem::replace(&mut bucket.tags[slot], tag) != tag {
             bucket.frequencies[slot] = 0;
-        } else if bucket.age(slot, now) == 0 {
+        } else if bucket.age(slot, now) == 0 && !self.counts_reads {
             return false;
         }
         bucket.times[slot] = now as u32;
         let frequency = &mut bucket.frequencies[slot];
         let odds = LOG_FACTOR * u32::from(*frequency);
-        if self.counts_reads && fastrand::Rng::with_seed(hash ^ now).u32(..=odds) == 0 {
+        self.reads += 1;
+        if self.counts_reads && fastrand::Rng::with_seed(hash ^ self.reads).u32(..=odds) == 0 {
             *frequency = frequency.saturating_add(1);
         }
         true
@@ -146,7 +149,7 @@ mod tests {
     fn a_frequency_outlasts_single_reads_of_other_keys_and_decays() {
         let mut recency = Recency { counts_reads: true, ..Recency::new() };
         let hash = |key: Index| key_hash(0, &key.to_be_bytes());
-        (1..=1000).for_each(|now| assert!(recency.note(hash(0), now)));
+        (1..=1000).for_each(|_| assert!(recency.note(hash(0), 1000)));
         (1001..100_000).for_each(|now| assert!(recency.note(hash(now), now)));
         let frequency = recency.frequency(hash(0));
         assert!((8..25).contains(&frequency), "{frequency}");

@@ -4,6 +4,7 @@
 
 use super::Unapplied;
 use crate::kv::collections::{SLOT_BYTES, Type};
+use crate::kv::redis::Invocation;
 use crate::kv::redis::{Db, Keyspace, Sees, WOULD_WRITE};
 use crate::kv::{
     Budget, Failure, Found, Held, ITEM_BYTES, Item, Key, Range, ReadOp, Store, Value, merged,
@@ -257,6 +258,19 @@ impl<'a> Keys<'a> {
              was not done",
             self.memory_bytes
 )))
+    }
+
+    /// Fails before a command copies more of a tree than there is memory for. [`Keys::settle`] would
+    /// notice that only afterwards.
+    pub fn check_removal(&mut self, db: Db, command: &Invocation<'_>) -> Result<(), String> {
+        let Some(key) = command.scattered_key() else { return Ok(()) };
+        let place = self.see(db, key)?;
+        let record = self.store.database(db).and_then(|store| store.record(key));
+        let bytes = record.and_then(|it| it.shared_collection()).map_or(0, |tree| {
+            let uncopied_bytes = tree.heap_bytes().saturating_sub(self.seen[place].copied_bytes);
+            command.bytes_to_remove(tree).min(uncopied_bytes)
+        });
+        self.check_memory(bytes)
     }
 
     /// Notes that a limit of the whole scratch is reached, and returns its error.

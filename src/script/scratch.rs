@@ -285,6 +285,7 @@ impl<'a> Scratch<'a> {
         is_read: bool,
     ) -> Result<Vec<u8>, String> {
         self.keys.is_read = is_read;
+        self.keys.check_removal(command.0, &command.1)?;
         let mut bounds = Bounds::allowance(self.setting.memory_bytes);
         if !is_read {
             bounds.reply_bytes = bounds.reply_bytes.min(self.setting.entry_bounds.reply_bytes);

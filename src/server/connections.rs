@@ -8,13 +8,16 @@ use super::admission::{Load, Pause, Step};
 use super::handlers::Handler;
 use super::handlers::binary::BinaryClient;
 use super::handlers::context::Context;
+use super::handlers::redis::RedisState;
 use super::handlers::redis::blocking::Waking;
 use super::handlers::redis::settings::adopt_cache_settings;
 use super::handlers::users::Login;
 use super::observe::Surroundings;
 use super::peers::Evidence;
+use super::peers::Peers;
 use super::peers::forward_queue::PEER_ANSWERS_BYTES_MAX;
 use super::peers::handshake::{Met, take_frame, take_magic};
+use crate::config::Config;
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::tls::HANDSHAKE_FAILED;
 use crate::net::{ConnId, Net};
@@ -35,6 +38,7 @@ use crate::protocol::binary::subscribers::SubscriberCounts;
 use crate::protocol::binary::sync_time::SyncTime;
 use crate::protocol::redis::resp;
 use crate::raft::NodeId;
+use crate::util::codec::Malformed;
 use crate::wal::Disk;
 use log::debug;
 use std::time::Instant;
@@ -484,10 +488,10 @@ impl<D: Disk> Server<D> {
 fn take_report(
     payload: &[u8],
     from: NodeId,
-    (peers, redis): (&mut super::peers::Peers, &mut super::handlers::redis::RedisState),
+    (peers, redis): (&mut Peers, &mut RedisState),
     node: &mut Node,
-    config: &crate::config::Config,
-) -> Result<bool, crate::util::codec::Malformed> {
+    config: &Config,
+) -> Result<bool, Malformed> {
     if let Some(script) = LoadedScript::decode(payload)? {
         redis.scripts.adopt(script);
     } else if let Some(report) = MemoryReport::decode(payload)? {

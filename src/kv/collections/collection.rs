@@ -152,6 +152,12 @@ impl Collection {
         (leaves + 1) * NODE_BYTES
     }
 
+    /// The most that removing so many neighbours in the order of scores, or random members, copies of a
+    /// shared tree. Each lies in another leaf of the index by hash.
+    pub fn bytes_to_remove(&self, members: usize) -> usize {
+        members.saturating_mul(NODE_BYTES).min(self.heap_bytes())
+    }
+
     #[inline]
     pub fn len_of_packed(bytes: &[u8]) -> usize {
         packed::totals(bytes).len

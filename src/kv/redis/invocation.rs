@@ -6,6 +6,7 @@
 use super::row::{Growth, NewExpiry, Undo};
 use super::signature::Flag;
 use super::{Reading, Row, commands};
+use crate::kv::collections::Collection;
 use crate::kv::{
     Blobs, COLLECTIONS_LEVEL, FeatureLevel, ITEM_BYTES, LEVEL_8, NEVER_MS, NEWEST_LEVEL, ReadOp,
     Store, Times, UsedKey,
@@ -161,6 +162,18 @@ impl<'a> Invocation<'a> {
         let adds_elements =
             self.adds_bookkeeping() || (self.grows && matches!(self.row.growth, Growth::Request));
         if adds_elements { self.argument_count().saturating_sub(1) * ELEMENT_BYTES } else { 0 }
+    }
+
+    /// The key from which it may remove many members that it does not name.
+    #[inline]
+    pub fn scattered_key(&self) -> Option<&[u8]> {
+        self.row.removal.and_then(|_| self.arguments().next())
+    }
+
+    /// The most that this copies of that key's tree while an old version of it is kept.
+    pub fn bytes_to_remove(&self, tree: &Collection) -> usize {
+        let count = self.row.removal.and_then(|removal| removal(self, tree));
+        count.map_or(0, |count| tree.bytes_to_remove(count))
     }
 
     /// See [`Growth::Bookkeeping`].

@@ -12,6 +12,7 @@ use super::extent::Extent;
 use super::key_specs::KeySpec;
 use super::signature::{Arity, Flag, Nesting, Signature};
 use super::waiting::Wait;
+use crate::kv::collections::Collection;
 use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, NEWEST_LEVEL, ReadOp};
 use std::fmt;
 use std::pin::Pin;
@@ -38,13 +39,17 @@ macro_rules! run {
 }
 pub(super) use run;
 
+/// How many members a write removes from its first key without naming them, if they lie scattered in an
+/// index. It decides no result.
+pub(super) type Removal = fn(&Invocation<'_>, &Collection) -> Option<usize>;
+
 /// What a write can add to the store. The leader refuses a write that would overfill it.
 #[derive(Clone, Copy)]
 pub(super) enum Growth {
     /// A full store accepts it. These rows and the next lack the flag `denyoom`.
     None,
-    /// Records about existing elements: their deliveries or expiry times. A full store accepts it while
-    /// any memory is free, so that the store can drain.
+    /// Records about existing elements: their deliveries, expiry times, or new names. A full store
+    /// accepts it while any memory is free, so that the store can drain.
     Bookkeeping,
     /// About the bytes of its request.
     Request,
@@ -89,6 +94,7 @@ pub(crate) struct Row {
     pub(super) wait: Option<WaitParser>,
     pub(super) typed_read: Option<TypedRead>,
     pub(super) extent: Option<Extent>,
+    pub(super) removal: Option<Removal>,
     write_condition: Option<Predicate>,
     pub(super) search_condition: Option<Predicate>,
     newer_options: Option<(FeatureLevel, Predicate)>,
@@ -117,6 +123,7 @@ pub(super) const fn command(
         wait: None,
         typed_read: None,
         extent: None,
+        removal: None,
         write_condition: None,
         search_condition: None,
         newer_options: None,
@@ -183,6 +190,10 @@ impl Undocumented {
     /// For a command whose reply may be far shorter than its first key.
     pub const fn returns(self, extent: Extent) -> Self {
         Undocumented(Row { extent: Some(extent), ..self.0 })
+    }
+
+    pub const fn removes(self, removal: Removal) -> Self {
+        Undocumented(Row { removal: Some(removal), ..self.0 })
     }
 
     pub const fn nesting(mut self, nesting: Nesting) -> Self {

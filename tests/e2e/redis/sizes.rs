@@ -606,3 +606,36 @@ fn a_transaction_whose_scripts_lack_memory_together_does_nothing() {
     assert!(refused.starts_with("-OOM") && refused.ends_with("not done"), "{refused:.300}");
     client.expect(&[("DBSIZE", ":0")]);
 }
+
+#[test]
+fn longer_names_do_not_take_a_full_store_past_its_limit() {
+    let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    let prefix = "p".repeat(3000);
+    let batches = || (0..60).map(|batch| (0..1000).map(move |number| batch * 1000 + number));
+    batches().for_each(|keys| drop(pipeline(&mut client, keys.map(|key| format!("SET {key} 1")))));
+    let renamed = batches().flat_map(|keys| {
+        pipeline(&mut client, keys.map(|key| format!("RENAME {key} {prefix}{key}")))
+    });
+    let refused = renamed.filter(|reply| reply.starts_with("-OOM")).count();
+    assert!((1..40_000).contains(&refused), "{refused}");
+    assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
+}
+
+#[test]
+fn a_range_that_leaves_a_sorted_set_in_a_transaction_or_script_needs_memory_for_the_old_version() {
+    let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    let add = |batch: usize| {
+        let members =
+            (batch * 200..(batch + 1) * 200).map(|number| format!(" {number} {number:0200}"));
+        format!("ZADD z{}", members.collect::<String>())
+    };
+    let members = 200 * (0..).take_while(|batch| client.ask(&add(*batch)) == ":200").count();
+    let trim = format!("ZREMRANGEBYRANK z 0 {}", members / 4);
+    let script = format!("EVAL return(redis.call('zremrangebyrank','z',0,{})) 0", members / 4);
+    for reply in [transaction(&mut client, [trim.clone()]), client.ask(&script)] {
+        assert!(reply.starts_with("-OOM"), "{reply}");
+    }
+    assert_eq!(transaction(&mut client, ["ZREMRANGEBYRANK z 0 99".to_owned()]), "[:100]");
+    assert_eq!(client.ask(&trim), format!(":{}", members / 4 + 1));
+    assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
+}

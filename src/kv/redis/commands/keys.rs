@@ -21,12 +21,12 @@ pub const ROWS: &[Row] = &[
         .doc("TYPE key", "string, list, hash, set, zset, stream, or none"),
     command("rename", exactly(2), "write fast @keyspace @write @slow",
         &[key(0, ReadWrite), key(1, Write)], run!(rename, false))
-        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::OfSource)
+        .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never, NewExpiry::OfSource)
         .returns(extent::nothing)
         .doc("RENAME key new", "give a key another name"),
     command("renamenx", exactly(2), "write fast @keyspace @write @fast",
         &[key(0, ReadWrite), key(1, Write)], run!(rename, true))
-        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::OfSource)
+        .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never, NewExpiry::OfSource)
         .returns(extent::nothing)
         .doc("RENAMENX key new", "the same, if the new key does not exist: 1 if so, else 0"),
     command("copy", at_least(2), "write denyoom fast @keyspace @write @slow",
@@ -81,9 +81,9 @@ pub async fn encoding(cx: &Context, mut args: Args<'_>) -> Done {
     let [key] = args.take()?;
     let Some(Stored { data, .. }) = cx.look(key).await else { return Ok(cx.null()) };
     let name = match data {
+        Data::String(value) if value.len() > EMBEDDED_BYTES_MAX => "raw",
         Data::String(value) if parse_integer(&value).is_some() => "int",
-        Data::String(value) if value.len() <= EMBEDDED_BYTES_MAX => "embstr",
-        Data::String(_) => "raw",
+        Data::String(_) => "embstr",
         Data::Collection(collection) => match collection.layout() {
             Layout::Stream => "stream",
             Layout::Hash | Layout::Set => "hashtable",

@@ -60,10 +60,12 @@ pub const SORTED_SET_ROWS: &[Row] = &[
     command("zpopmin", at_least(1), "write fast @write @sortedset @fast", &[key(0, ReadWrite)],
         run!(zpop, End::Front))
         .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
+        .removes(|command, _| extent::sample(command, 0))
         .doc("ZPOPMIN key [count]", "take the members with the lowest scores"),
     command("zpopmax", at_least(1), "write fast @write @sortedset @fast", &[key(0, ReadWrite)],
         run!(zpop, End::Back))
         .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
+        .removes(|command, _| extent::sample(command, 0))
         .doc("ZPOPMAX key [count]", "take the members with the highest scores"),
     command("zmpop", at_least(3), "write @write @sortedset @slow", &[counted(0, ReadWrite)],
         run!(several, Type::SortedSet, false))

@@ -2,6 +2,7 @@
 
 use super::prelude::*;
 use crate::kv::collections::scored;
+use crate::kv::redis::Invocation;
 use std::ops::Range;
 
 #[rustfmt::skip]
@@ -58,16 +59,19 @@ pub const ROWS: &[Row] = &[
         run!(remove, By::Rank))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .removes(|command, set| count_removed(command, set, By::Rank))
         .doc("ZREMRANGEBYRANK key start stop", "remove a range of places"),
     command("zremrangebyscore", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
         run!(remove, By::Score))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .removes(|command, set| count_removed(command, set, By::Score))
         .doc("ZREMRANGEBYSCORE key min max", "remove a range of scores"),
     command("zremrangebylex", exactly(3), "write @write @sortedset @slow", &[key(0, Write)],
         run!(remove, By::Member))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .removes(|command, set| count_removed(command, set, By::Member))
         .doc("ZREMRANGEBYLEX key min max", "remove a range of members"),
 ];
 
@@ -152,6 +156,14 @@ pub async fn count(cx: &Context, mut args: Args<'_>, by: By) -> Done {
     let [key, min, max] = args.take()?;
     let span = Span::parse(min, max, by)?;
     Ok(cx.count(span.ranks(&cx.read(key, Type::SortedSet).await?, false).len()))
+}
+
+/// A set that loses all members is replaced, and not edited.
+fn count_removed(command: &Invocation<'_>, set: &Collection, by: By) -> Option<usize> {
+    let mut bounds = command.arguments().skip(1);
+    let span = Span::parse(bounds.next()?, bounds.next()?, by).ok()?;
+    let is_sorted = set.key_type() == Type::SortedSet;
+    is_sorted.then(|| span.ranks(set, false).len()).filter(|count| *count < set.cardinality())
 }
 
 pub async fn remove(cx: &Context, mut args: Args<'_>, by: By) -> Done {

@@ -33,12 +33,13 @@ pub const ROWS: &[Row] = &[
         .doc("SMEMBERS key", "all members"),
     command("smove", exactly(3), "write fast @write @set @fast", &[key(0, ReadWrite), key(1, Write)],
         run!(smove))
-        .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)
+        .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
         .doc("SMOVE source destination member", "move a member between sets"),
     command("spop", at_least(1), "write fast @write @set @fast", &[key(0, ReadWrite)],
         run!(random::spop))
         .writes(LEVEL_7, Growth::None, Undo::WithCount, NewExpiry::None)
+        .removes(|command, _| extent::sample(command, 0))
         .doc("SPOP key [count]", "take members at random"),
     command("srandmember", at_least(1), "readonly @read @set @slow", &[key(0, Read)],
         run!(random::members, Type::Set))

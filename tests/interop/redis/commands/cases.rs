@@ -6,8 +6,6 @@ pub const DIFFERENT: &[(&str, &str)] = &[
     ("GETEX a EX 0", "`GETEX` of a missing key accepts any time, as in Redis; Valkey does not."),
     ("SET a 1; OBJECT REFCOUNT a", "| subcommands of `OBJECT` | `FREQ`, `IDLETIME`, `REFCOUNT` |"),
     ("SET a 1; MEMORY USAGE a", "`USAGE` is an estimate"),
-    ("MULTI; SCAN 0", "`SCAN` and commands about the whole connection cannot be queued."),
-    ("MULTI; LCS a b", "Not in transactions."),
     ("MULTI; MULTI", "gets Redis's error, not Valkey's"),
     ("MULTI; WATCH a", "gets Redis's error, not Valkey's"),
     ("BITCOUNT a 1", "`first` needs `last`, as in Redis; Valkey does without."),
@@ -15,6 +13,7 @@ pub const DIFFERENT: &[(&str, &str)] = &[
 
 /// One case on each line.
 pub const SAME: &str = r#"
+MULTI; MSET a abcd b xbcy; LCS a b; SCAN 0 MATCH a COUNT 1000; EXEC
 GET; GET a b; SET a; get a; sEt a 1; GET a
 NOSUCH; NOSUCH a b
 EXEC x; MULTI; SET a 1; EXEC x; GET a
