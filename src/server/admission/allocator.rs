@@ -13,7 +13,10 @@ pub struct PurgePolicy {
 
 impl PurgePolicy {
     pub fn adapt(&mut self, resident_bytes: usize, limit_bytes: usize) {
-        crate::host::return_if_simulated!(|_host| ());
+        #[cfg(feature = "simulation")]
+        if crate::host::simulation::current().is_some() {
+            return;
+        }
         // The marks differ, because returning the blocks lowers the resident size.
         let keeps_blocks = resident_bytes < limit_bytes / 8 * if self.keeps_blocks { 4 } else { 3 };
         if keeps_blocks != self.keeps_blocks {
