@@ -727,6 +727,7 @@ mod tests {
         let total = Total::default();
         let mut pubsub = PubSub::new(&total, Duration::ZERO);
         (0..5).for_each(|slot| drop(subscribe(&mut pubsub, slot, false, true, &[b"a"])));
+        assert_eq!(pubsub.take_changed().len(), 5);
         for message in [&b"one"[..], b"two"] {
             pubsub.push(Post::direct(b"a"[..].into(), message.into(), None));
         }
