@@ -9,6 +9,7 @@ mod leases;
 mod levels;
 mod limits;
 mod machine;
+mod messages;
 mod model;
 mod pinned;
 mod reads;
