@@ -128,6 +128,16 @@ static_target() {
     fi
 }
 
+# packing_flag TARGET: prints the flag that packs the relocations, which saves about 270 KB. A static
+# program applies them itself, and that of glibc knows the packed form only from 2.36 on.
+packing_flag() {
+    local version
+    [[ $1 == *-gnu ]] && version=$(getconf GNU_LIBC_VERSION 2>/dev/null) || return 0
+    if printf '%s\n' 2.36 "${version#glibc }" | sort --version-sort --check=quiet; then
+        printf '%s' '-C link-arg=-Wl,-z,pack-relative-relocs'
+    fi
+}
+
 # Builds static binaries of srvraft and cltraft, and prints their folder.
 build_static() {
     local target binary
@@ -136,8 +146,7 @@ build_static() {
     complain "building static binaries for $target"
     # --target keeps crt-static away from build scripts and procedural macros, which do not support it.
     # Without the remapping, the paths of this machine would make two builds of one commit differ.
-    # A panic aborts, and a stripped program has no useful backtrace, so nothing reads unwind tables.
-    RUSTFLAGS="${RUSTFLAGS-} -C target-feature=+crt-static -C force-unwind-tables=no \
+    RUSTFLAGS="${RUSTFLAGS-} -C target-feature=+crt-static $(packing_flag "$target") \
 --remap-path-prefix=$ROOT=/raftkv --remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo" \
         cargo build --profile static --locked --target "$target" --manifest-path "$ROOT/Cargo.toml" >&2 ||
         die "the build failed" "the compiler's messages are above"
