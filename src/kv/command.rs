@@ -263,6 +263,7 @@ impl<'a> WriteOp<'a> {
             | Opcode::ChangeFunctions
             | Opcode::ProtectQueues
             | Opcode::SettleHolds
+            | Opcode::ReturnPop
             | Opcode::Load => return Err(Malformed("command kind")),
         })
     }

@@ -135,8 +135,10 @@ impl Limits {
 
     /// Refuses a change of queues that is too long, or cannot be read.
     pub(crate) fn check_queues(&self, command: &[u8]) -> Result<(), Failure> {
-        within("command", command.len(), COMMAND_BYTES_MIN as u32)?;
         let change = QueuesChange::decode(command);
+        let has_elements = matches!(change, Ok(QueuesChange::Return(_)));
+        let bytes_max = if has_elements { self.command_bytes_max() } else { COMMAND_BYTES_MIN };
+        within("command", command.len(), u32::try_from(bytes_max).unwrap_or(u32::MAX))?;
         change.map(drop).map_err(|malformed| refused(FailureCode::Malformed, malformed.to_string()))
     }
 

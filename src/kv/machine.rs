@@ -9,7 +9,6 @@ use super::load::following::{FollowState, FollowStep};
 use super::load::{Load, LoadStep, Loads};
 use super::op::{Op, Ops, Step};
 use super::redis::Run;
-use super::redis::waiting::{Attempt, Attempts};
 use super::resumed::{AwaitedReply, Resumable, Resumer};
 use super::session::{Executed, Seen, Sessions};
 use super::steps::Execution;
@@ -50,7 +49,6 @@ pub struct Machine {
     resumer: Resumer,
     /// Of the transaction that is partly applied.
     outline: Option<Box<Outline>>,
-    attempts: Attempts,
 }
 
 /// How far an entry is applied.
@@ -386,9 +384,7 @@ impl Machine {
         match ops {
             _ if Execution::may_pause(&ops) => {
                 let stamp = Stamp { now_ms: self.clock_ms, ..stamp };
-                let outcome = self.resume(index, Resumable::Redis(&ops, stamp), true)?;
-                self.attempts.note(index, op, &outcome);
-                return Some(outcome);
+                return self.resume(index, Resumable::Redis(&ops, stamp), true);
             }
             // A new leader may have proposed it before it had applied the beginning of the load.
             Ops::One(Step { op: Op::RemoveExpired { .. }, .. }) if self.is_expiry_suspended() => {
@@ -428,11 +424,6 @@ impl Machine {
     /// Whether an entry has published something since the last call.
     pub(crate) fn take_has_published(&mut self) -> bool {
         self.store.take_has_published()
-    }
-
-    /// The blocking commands that were applied since the last call, if that one wanted them.
-    pub(crate) fn take_attempts(&mut self, keeps_listening: bool) -> Vec<Attempt> {
-        self.attempts.take(keeps_listening)
     }
 
     /// Ends a read of Redis, and frees what it has held over the next turns.
@@ -483,7 +474,6 @@ impl Machine {
             clock_ms,
             membership,
             loads,
-            attempts: Attempts::default(),
             ..Machine::default()
         };
         machine.without_changes_of_collections()

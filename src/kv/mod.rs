@@ -35,7 +35,7 @@
 //! # What is deliberately missing
 //!
 //! - I/O: `snapshot.rs` only produces and consumes bytes, a bounded piece at a time.
-//! - Waiting: a blocking command that finds nothing replies null, and its client's node asks again.
+//! - Waiting: a blocking command that finds nothing replies null, and is executed again later.
 //! - Lua: the log has only the writes of a script, and the code of functions (`functions.rs`).
 
 mod blobs;

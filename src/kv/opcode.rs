@@ -3,7 +3,7 @@
 //! A released number never changes. No match in the codecs has a wildcard arm, so the compiler lists
 //! every place that must know about a new opcode. `wire-protocol.md` describes the fields of each.
 
-use super::{COLLECTIONS_LEVEL, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, USERS_LEVEL};
+use super::{COLLECTIONS_LEVEL, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, USERS_LEVEL};
 
 /// Defines an enum of opcodes together with its decoder, so that each number is written once.
 macro_rules! opcodes {
@@ -75,6 +75,8 @@ opcodes! {
         Evict = 41,
         /// A step of a restore or an import.
         Load = 43,
+        /// Puts back what a blocking pop has taken for a client that cannot get it.
+        ReturnPop = 44,
     }
 }
 
@@ -202,6 +204,7 @@ impl Opcode {
             Opcode::LeveledScript => (Family::TimedWrite, LEVEL_8, Other, ByState),
             Opcode::ProtectQueues => (Family::Queues, LEVEL_8, Other, ByLength),
             Opcode::SettleHolds => (Family::Queues, LEVEL_8, Other, ByLength),
+            Opcode::ReturnPop => (Family::Queues, LEVEL_9, Other, ByLength),
             Opcode::ChangeFunctions => (Family::Functions, LEVEL_8, Other, ByLength),
             Opcode::Evict => (Family::Eviction, LEVEL_8, Other, ByLength),
             Opcode::Load => (Family::Load, LARGE_LEVEL, Other, ByLength),

@@ -137,6 +137,7 @@ impl Node {
 
     fn give_up(mut self) -> Outgoing {
         self.abandon_backups();
+        self.give_up_waiters();
         let held = std::mem::take(&mut self.order).into_waiting().chain(self.held.take());
         let held = held.chain(std::mem::take(&mut self.mixed).into_waiting());
         for held in held.chain(self.scripts.take_waiting()) {

@@ -59,6 +59,7 @@ pub(crate) use requests::scripts::{
     NEWER_SCRIPT_CALL, RequestSource, SCRIPT_CALL, ScriptRequest, ScriptSite,
 };
 pub use requests::sequence::{RequestKind, Sequence};
+pub(crate) use requests::waiters::{ParkedCommand, REGISTRATION, WITHDRAWAL, WaitQueues, WaiterId};
 pub use snapshot::{REREAD_BYTES, log_in_memory_bytes};
 
 use crate::kv::{Answer, Limits, Machine, Request};
@@ -90,6 +91,7 @@ pub use requests::pending_writes::PENDING_WORK_MAX;
 use requests::pending_writes::{PendingWrite, PendingWrites};
 use requests::reads::Reads;
 use requests::scripts::ScriptRouting;
+use requests::waiters::Waiters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -239,6 +241,7 @@ pub struct Node {
     mixed: MixedPipelines,
     own_reads: OwnReads,
     scripts: ScriptRouting,
+    waiters: Waiters,
     /// The approximate bytes of the unanswered requests that each peer has forwarded, and of their
     /// answers.
     forwarded: BTreeMap<NodeId, usize>,
@@ -339,6 +342,7 @@ impl Node {
             mixed: MixedPipelines::default(),
             own_reads: OwnReads::default(),
             scripts: ScriptRouting::default(),
+            waiters: Waiters::default(),
             forwarded: BTreeMap::new(),
             held: Held::default(),
             abandoned: BTreeSet::new(),
@@ -458,6 +462,7 @@ impl Node {
         self.expire_forwards();
         self.expire_own_reads();
         self.notice_lost_leadership();
+        self.tick_waiters();
         self.tick_members();
         self.update_limits();
         self.release_held();
@@ -542,6 +547,8 @@ impl Node {
         self.raft.peer_unreachable(peer);
         self.own_reads.forget_questions_to(peer);
         self.doubt_forwards_to(peer);
+        self.doubt_registrations_with(peer);
+        self.dismiss_pops_of(peer);
     }
 
     /// The peer closed its connection, and refused a new one.

@@ -6,7 +6,6 @@
 use super::requests::long_outcomes::{self, LEFT_OUT};
 use super::snapshot::entry_at;
 use super::{Node, Origin, Outgoing, PeerMessage, Unreadable};
-use crate::kv::redis::waiting::Attempt;
 use crate::kv::{
     Command, Envelope, Eviction, Executed, FreeBudget, KeyEvent, LOOK_AHEAD_KEYS, Load,
     LoggedMessage, Outcome, Progress, check_members,
@@ -54,6 +53,7 @@ impl Node {
             || self.reads.has_searches()
             || self.may_release_held()
             || self.mixed.has_work()
+            || self.has_waiters_to_wake()
             || self.leader_to_ask().is_some()
             || self.machine.applied() < self.raft.commit_index()
     }
@@ -69,6 +69,7 @@ impl Node {
             self.remove_expired();
             self.end_leases();
             self.evict_cache();
+            self.serve_listed_pops();
         }
         let mut ready = self.raft.take_ready(waits);
         let mut early = std::mem::take(&mut self.messages);
@@ -97,6 +98,7 @@ impl Node {
         }
         self.apply_committed()?;
         self.note_catch_up();
+        self.wake_waiters();
         if !self.machine.is_applying() {
             self.carry_out_own_reads();
             self.search();
@@ -135,10 +137,6 @@ impl Node {
     /// See [`crate::kv::Machine::take_messages`].
     pub(crate) fn take_messages(&mut self, keeps_listening: bool) -> Option<Vec<LoggedMessage>> {
         self.machine.take_messages(keeps_listening)
-    }
-
-    pub(crate) fn take_attempts(&mut self, keeps_listening: bool) -> Vec<Attempt> {
-        self.machine.take_attempts(keeps_listening)
     }
 
     fn free_some(&mut self) {
@@ -211,16 +209,19 @@ impl Node {
             let changes_leases = Command::changes_leases(command) || Load::is_one(command);
             let is_long =
                 executed.as_ref().is_some_and(|it| long_outcomes::is_long(command, &it.outcome));
-            let needs_payload = changes_leases || is_long || self.forwards.len() > 0;
+            let has_waiters = self.has_waiters();
+            let needs_payload = changes_leases || is_long || has_waiters || self.forwards.len() > 0;
             let payload = if needs_payload { entry.payload.clone() } else { Payload::Noop };
             if changes_leases {
                 self.leases_changed(Envelope::command_in(&payload), executed.as_ref());
             }
-            let digest = self.machine.digest();
-            if let Some(point) = self.audit.applied(index, digest) {
+            if let Some(point) = self.audit.applied(index, self.machine.digest()) {
                 self.report(point);
             }
             self.log_growth.add(cost_bytes, self.snapshot_log_bytes());
+            if has_waiters {
+                self.note_entry_for_waiters((index, term), &payload, executed.as_ref());
+            }
             self.answer_entry((index, term), &payload, executed, is_long);
             self.carry_out_reads(index);
             self.trace_term(term);

@@ -455,6 +455,12 @@ impl Raft {
         }
     }
 
+    /// Like [`Raft::match_indexes`], but for one follower. It is 0 if that is not known.
+    pub(crate) fn match_index(&self, id: NodeId) -> Index {
+        let RoleState::Leader(leadership) = &self.role else { return 0 };
+        leadership.progress.get(&id).map_or(0, |peer| peer.match_index)
+    }
+
     /// Payload and overhead of the entries that this leader has appended and not yet committed.
     pub fn uncommitted_bytes(&self) -> usize {
         match &self.role {

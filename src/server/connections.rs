@@ -404,7 +404,7 @@ impl<D: Disk> Server<D> {
             return self.handlers.streams.note_half_closed(&mut self.handlers.all, conn);
         }
         if half_closed {
-            self.handlers.redis.blocking.note_half_closed(conn);
+            self.handlers.redis.blocking.note_half_closed(conn, self.replica.inputs());
             self.handlers.redis.held_pops.note_end_of_input(
                 &mut self.handlers.all.redis(),
                 conn,
@@ -461,6 +461,7 @@ impl<D: Disk> Server<D> {
     fn forget(&mut self, conn: ConnId) {
         let handler = self.handlers.all.get(&conn);
         self.expect_pending_work(handler.map_or(0, Handler::pending_bytes));
+        self.handlers.redis.blocking.forget(conn, self.replica.inputs());
         self.handlers.forget(conn);
         self.admission.forget(conn);
     }

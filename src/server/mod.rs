@@ -48,6 +48,7 @@ use crate::wal::{Disk, Identity, PASSWORDS_FILE};
 use admission::Admission;
 use admission::history::LONG_HISTORY_TIME;
 use handlers::redis::held_pops::SETTLE_TICKET;
+use handlers::requests::ReplyTo;
 use handlers::redis::scripts::runner::ScriptRunner;
 use handlers::users::audit_trail::AuditTrail;
 use handlers::{Handler, Handlers};
@@ -458,11 +459,14 @@ impl<D: Disk> Server<D> {
             return;
         };
         let recipient = self.handlers.answer(ticket, answer, node, net, admission);
-        let took = now.saturating_duration_since(recipient.arrived);
-        let Handlers { all, redis, counts, .. } = &mut self.handlers;
-        redis.slow_log.time_answer(&mut all.redis(), counts, &recipient, took);
-        self.records.meters.answered(took);
-        self.records.samples.requests.observe(took);
+        // Waiting for an element is no latency.
+        if !matches!(recipient.reply, ReplyTo::Parked(_)) {
+            let took = now.saturating_duration_since(recipient.arrived);
+            let Handlers { all, redis, counts, .. } = &mut self.handlers;
+            redis.slow_log.time_answer(&mut all.redis(), counts, &recipient, took);
+            self.records.meters.answered(took);
+            self.records.samples.requests.observe(took);
+        }
         self.admission.note(recipient.conn);
         self.close_if_done(recipient.conn);
     }

@@ -186,6 +186,7 @@ impl<'a> TimedOp<'a> {
             | Opcode::ChangeFunctions
             | Opcode::ProtectQueues
             | Opcode::SettleHolds
+            | Opcode::ReturnPop
             | Opcode::Load => return Err(Malformed("command kind")),
         })
     }

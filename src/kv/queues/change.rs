@@ -1,6 +1,6 @@
-//! The entries that change which queues are protected, and that end holds.
+//! The entries that change which queues are protected, that end holds, and that return pops.
 
-use super::{Holder, Protected};
+use super::{HeldPop, Holder, Protected};
 use crate::kv::opcode::Opcode;
 use crate::util::codec::{Malformed, Reader, put_bool, put_list, read_list};
 
@@ -14,14 +14,16 @@ pub(crate) enum QueuesChange {
         confirmed: Vec<Holder>,
         returned: Vec<Holder>,
     },
+    /// Only nodes send this, too. No hold has these elements, and their client has not got them.
+    Return(HeldPop),
 }
 
 impl QueuesChange {
     /// Whether a command is such a change. [`crate::kv::Command`] decodes all others.
     #[inline]
     pub fn is_one(command: &[u8]) -> bool {
-        QueuesChange::changes_patterns(command)
-            || command.first() == Some(&(Opcode::SettleHolds as u8))
+        let kinds = [Opcode::ProtectQueues, Opcode::SettleHolds, Opcode::ReturnPop];
+        command.first().is_some_and(|first| kinds.map(|it| it as u8).contains(first))
     }
 
     #[inline]
@@ -43,17 +45,23 @@ impl QueuesChange {
                     put_list(&mut out, holders, |out, it| it.encode(out));
                 }
             }
+            QueuesChange::Return(taken) => {
+                out.push(Opcode::ReturnPop as u8);
+                taken.encode(&mut out);
+            }
         }
         out
     }
 
     pub fn decode(command: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(command);
-        reader.u8("command kind")?;
+        let kind = reader.u8("command kind")?;
         let change = if QueuesChange::changes_patterns(command) {
             let protects = reader.bool("whether queues are protected")?;
             let queues = read_list(&mut reader, Protected::read)?;
             if protects { QueuesChange::Protect(queues) } else { QueuesChange::Unprotect(queues) }
+        } else if kind == Opcode::ReturnPop as u8 {
+            QueuesChange::Return(HeldPop::decode(reader.blob("returned elements")?)?)
         } else {
             let confirmed = read_list(&mut reader, Holder::read)?;
             QueuesChange::Settle { confirmed, returned: read_list(&mut reader, Holder::read)? }

@@ -78,7 +78,7 @@ pub(crate) struct HeldPop {
 impl HeldPop {
     /// The reply names everything that was popped, so commands need not know about holds. `None`: it
     /// has no elements.
-    pub(super) fn of_reply(
+    pub fn of_reply(
         (holder, index): (Holder, Index),
         (db, pop): (Db, &Invocation<'_>),
         reply: &[u8],

@@ -220,6 +220,12 @@ impl Queues {
                 let confirmed = confirmed.into_iter().filter_map(|it| self.remove(it)).count();
                 confirmed + self.give_back(&returned, store, at)
             }
+            QueuesChange::Return(mut taken) => {
+                let parked = [PARKED_PREFIX, &taken.key].concat();
+                let is_back = taken.take_back(store, at)
+                    && (taken.push_to(&taken.key, store, at) || taken.push_to(&parked, store, at));
+                usize::from(is_back)
+            }
         };
         self.forget_if_unused();
         let mut reply = Vec::new();

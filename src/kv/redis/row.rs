@@ -11,7 +11,7 @@ use super::context::{Context, Done};
 use super::extent::Extent;
 use super::key_specs::KeySpec;
 use super::signature::{Arity, Flag, Nesting, Signature};
-use super::waiting::Wait;
+use super::waiting::{Supplied, Wait};
 use crate::kv::collections::Collection;
 use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, NEWEST_LEVEL, ReadOp};
 use std::fmt;
@@ -27,6 +27,9 @@ type Predicate = fn(&[&[u8]]) -> bool;
 
 /// Gets the arguments after the name. `None`: with these, the command does not wait.
 type WaitParser = for<'a, 'b> fn(&'b [&'a [u8]]) -> Option<Wait<'a>>;
+
+/// Gets the arguments after the name, which may be invalid.
+type Supplier = for<'a, 'b> fn(&'b [&'a [u8]]) -> Option<Supplied<'a>>;
 
 /// Makes a typed read of these keys.
 type TypedRead = fn(Vec<Rc<[u8]>>) -> ReadOp;
@@ -92,6 +95,7 @@ pub(crate) struct Row {
     pub(super) undo: Undo,
     pub(super) new_expiry: NewExpiry,
     pub(super) wait: Option<WaitParser>,
+    pub(super) supplier: Option<Supplier>,
     pub(super) typed_read: Option<TypedRead>,
     pub(super) extent: Option<Extent>,
     pub(super) removal: Option<Removal>,
@@ -121,6 +125,7 @@ pub(super) const fn command(
         undo: Undo::Never,
         new_expiry: NewExpiry::None,
         wait: None,
+        supplier: None,
         typed_read: None,
         extent: None,
         removal: None,
@@ -163,6 +168,11 @@ impl Undocumented {
     /// For a row with the flag `blocking`: what its client waits for.
     pub const fn waits(self, wait: WaitParser) -> Self {
         Undocumented(Row { wait: Some(wait), ..self.0 })
+    }
+
+    /// For a write that can end the wait of a blocked pop: what it adds.
+    pub const fn supplies(self, supplier: Supplier) -> Self {
+        Undocumented(Row { supplier: Some(supplier), ..self.0 })
     }
 
     /// With other arguments it runs as a read, which needs no log entry.

@@ -1,22 +1,25 @@
-//! What a blocking command waits for. The state machine never waits: it replies null, and the client's
-//! node asks again when its own state looks promising (`server/handlers/redis/blocking/`).
+//! What a blocking command waits for, and what writes add to keys. The state machine never waits: it
+//! replies null, and the command is executed again when there may be something
+//! (`node/requests/waiters/`).
 
 use super::args::{Args, Keyword};
 use super::numbers::parse_timeout;
 use super::{Db, Invocation};
 use crate::kv::collections::{Collection, EntryId, Type};
 use crate::kv::op::{Op, Ops, Step};
-use crate::kv::{Outcome, Store, WriteOp, parse_integer};
-use crate::raft::Index;
+use crate::kv::{Command, Outcome, Request, RequestId, Store, WriteOp, parse_integer};
 use std::rc::Rc;
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// `XREAD`, except that instead of null it replies with a simple string: the ids after which it has
 /// looked. So `$` is resolved at the moment of the read. No client can send this name.
 pub(crate) const XREAD_OR_IDS: &str = "xread|ids";
 
-/// An [`Attempt`] is noted for at most this many keys of a command.
-pub(crate) const NOTED_KEYS_MAX: usize = 16;
+/// A reply that says that there is nothing.
+pub(crate) const NULL_REPLY: &[u8] = b"_\r\n";
+
+/// The memory of a waiter besides its command, and that of its place in one queue besides the key.
+const WAITER_BYTES: usize = 1024;
+const AWAITED_KEY_BYTES: usize = 128;
 
 /// What a command wants from its keys.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,10 +66,109 @@ impl Source {
         }
     }
 
-    /// A hash that is equal for all clients that compete for the elements of a key.
-    pub fn fingerprint(&self, db: Db, key: &[u8]) -> u64 {
-        let group = if let Source::Group(name) = self { xxh3_64(name) } else { 0 };
-        xxh3_64_with_seed(key, group ^ u64::from(db))
+    pub fn key_type(&self) -> Type {
+        match self {
+            Source::List => Type::List,
+            Source::SortedSet => Type::SortedSet,
+            Source::Stream | Source::Group(_) => Type::Stream,
+        }
+    }
+}
+
+/// What one client waits for.
+#[derive(Debug, Clone)]
+pub(crate) struct Awaited {
+    pub db: Db,
+    pub source: Source,
+    /// Each with the id after which `XREAD` reads. Its first answer tells these ids.
+    pub keys: Vec<(Rc<[u8]>, EntryId)>,
+    /// The most elements that it takes from a key.
+    pub count: usize,
+}
+
+impl Awaited {
+    pub fn new(db: Db, wait: &Wait<'_>) -> Self {
+        let keys = wait.keys.iter().map(|key| ((*key).into(), EntryId::MIN)).collect();
+        Awaited { db, source: wait.source.clone(), keys, count: wait.count }
+    }
+
+    /// `None`: the command never waits.
+    pub fn of(db: Db, invocation: &Invocation<'_>) -> Option<Self> {
+        Wait::of(invocation).map(|wait| Awaited::new(db, &wait))
+    }
+
+    pub fn takes_elements(&self) -> bool {
+        self.source != Source::Stream
+    }
+
+    /// What the first of its keys has that would end the wait.
+    pub fn supply(&self, store: &Store) -> Option<Supply> {
+        self.keys.iter().find_map(|(key, after)| match self.source.supply(store, self.db, key) {
+            Supply::Elements(0) => None,
+            Supply::Entries(last) if last <= *after => None,
+            supply => Some(supply),
+        })
+    }
+
+    /// What a node keeps for the waiter, with two copies of its command.
+    pub fn memory_bytes(&self) -> usize {
+        let keys = self.keys.iter().map(|(key, _)| AWAITED_KEY_BYTES + 2 * key.len());
+        WAITER_BYTES + keys.sum::<usize>()
+    }
+}
+
+/// What a write may add to a key that is empty. It decides no result.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Supplied<'a> {
+    pub key: &'a [u8],
+    /// `None`: that of another key, or of a payload.
+    pub key_type: Option<Type>,
+    /// `usize::MAX`: the command does not tell.
+    pub elements: usize,
+}
+
+/// Adds so many elements to the key in this argument.
+pub(super) fn to_key<'a>(
+    key: Option<&&'a [u8]>,
+    key_type: Type,
+    elements: usize,
+) -> Option<Supplied<'a>> {
+    Some(Supplied { key: key?, key_type: Some(key_type), elements })
+}
+
+/// Replaces the key in this argument.
+pub(super) fn as_key<'a>(key: Option<&&'a [u8]>, key_type: Option<Type>) -> Option<Supplied<'a>> {
+    Some(Supplied { key: key?, key_type, elements: usize::MAX })
+}
+
+/// Visits what the steps of a command in the log may add, in their order.
+pub(crate) fn visit_supplies(command: &[u8], mut visit: impl FnMut(Db, Supplied<'_>)) {
+    // Only typed writes of strings are cheaper than that.
+    if !Command::may_be_heavy(command) {
+        return;
+    }
+    let Ok(Command::Write { op, .. }) = Command::decode(command) else { return };
+    op.ops().for_each_step(|step| {
+        if let Op::Command(invocation) = step.op
+            && let Some(supplier) = invocation.row.supplier
+            && let Some(supplied) = supplier(&invocation.arguments().collect::<Vec<_>>())
+        {
+            visit(step.db, supplied);
+        }
+    });
+}
+
+impl Request {
+    /// The Redis command that it is, with its database and its place in a session.
+    pub(crate) fn invocation(&self) -> Option<(Db, Invocation<'_>, Option<RequestId>)> {
+        match self {
+            Request::Read(op) => op.command().map(|(db, invocation)| (db, invocation, None)),
+            Request::Write { command } => match Command::decode(command).ok()? {
+                Command::Write { request, op } => op.command().map(|(db, it)| (db, it, request)),
+                _ => None,
+            },
+            _ => None,
+        }
     }
 }
 
@@ -160,36 +262,5 @@ impl<'a> WriteOp<'a> {
     pub(in crate::kv) fn goes_on_waiting(&self, outcome: &Outcome) -> bool {
         outcome.as_reply().is_some_and(is_null)
             && self.command().is_some_and(|(_, invocation)| Wait::of(&invocation).is_some())
-    }
-}
-
-/// A blocking command in the log, from whatever node. So nodes learn that they compete for a key.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Attempt {
-    pub index: Index,
-    /// See [`Source::fingerprint`].
-    pub fingerprint: u64,
-    pub is_served: bool,
-}
-
-/// They are no part of the state, and `None` while nobody listens.
-#[derive(Debug, Default)]
-pub(in crate::kv) struct Attempts(Option<Vec<Attempt>>);
-
-impl Attempts {
-    #[inline]
-    pub fn note(&mut self, index: Index, op: &WriteOp<'_>, outcome: &Outcome) {
-        let (Some(kept), Some(reply)) = (&mut self.0, outcome.as_reply()) else { return };
-        let Some((db, invocation)) = op.command() else { return };
-        let Some(Wait { source, keys, .. }) = Wait::of(&invocation) else { return };
-        kept.extend(keys.iter().take(NOTED_KEYS_MAX).map(|key| Attempt {
-            index,
-            fingerprint: source.fingerprint(db, key),
-            is_served: !is_null(reply),
-        }));
-    }
-
-    pub fn take(&mut self, keeps_listening: bool) -> Vec<Attempt> {
-        std::mem::replace(&mut self.0, keeps_listening.then(Vec::new)).unwrap_or_default()
     }
 }

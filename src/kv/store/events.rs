@@ -205,6 +205,14 @@ impl Store {
         }
     }
 
+    /// Visits the events of the entry that was applied last. Returns false if they are unknown.
+    pub(crate) fn visit_events_of(&self, index: Index, visit: impl FnMut(&KeyEvent)) -> bool {
+        let Some(kept) = self.events.kept.as_ref().map(|kept| kept.borrow()) else { return false };
+        let own = kept.events.iter().rev().take_while(|event| event.index == index).count();
+        kept.events[kept.events.len() - own..].iter().for_each(visit);
+        kept.is_complete()
+    }
+
     /// Whether somebody listens.
     pub(crate) fn keeps_events(&self) -> bool {
         self.events.kept.is_some()

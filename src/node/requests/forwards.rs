@@ -147,6 +147,7 @@ impl Node {
         if self.members.take_answer(id, &answer) {
             return;
         }
+        let Some(answer) = self.registration_answered(Some(from), id, answer) else { return };
         let Some(answer) = self.own_reads_answered(from, id, answer) else { return };
         let Some(forwarded) = self.forwards.by_id.get(&id).filter(|it| it.to.0 == from) else {
             return;
@@ -226,7 +227,9 @@ impl Node {
         }
         let what = "the leader was not reached; nothing was done, try again".to_string();
         let failure = Answer::Failed(failure(FailureCode::NoLeader, what));
-        if let Some(failure) = self.own_reads_not_sent(id, failure) {
+        if let Some(failure) = self.registration_answered(None, id, failure)
+            && let Some(failure) = self.own_reads_not_sent(id, failure)
+        {
             self.end_forward(id, failure);
         }
     }

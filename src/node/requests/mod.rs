@@ -18,6 +18,7 @@ mod placed_reads;
 pub(in crate::node) mod reads;
 pub(in crate::node) mod scripts;
 pub(in crate::node) mod sequence;
+pub(in crate::node) mod waiters;
 
 use crate::kv::{
     Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure,
@@ -290,6 +291,9 @@ impl Node {
         if let Some(term) = term.filter(|_| !request.is_write()) {
             return self.append_fence(from, id, term);
         }
+        if self.take_registration(Origin::Peer { node: from, id, bytes: 0, users, term }, &request) {
+            return;
+        }
         let mut checked = self.check(&request);
         if checked.is_err() && term.is_some() && self.lower_reply_limit(&mut request) {
             checked = self.check(&request);
@@ -363,7 +367,7 @@ impl Node {
                 Checked::default()
             }
             Request::Write { command } if QueuesChange::is_one(command) => {
-                self.check_agreed_level(LEVEL_8)?;
+                self.check_agreed_level(Command::level(command))?;
                 self.config.limits.check_queues(command)?;
                 Checked::default()
             }
@@ -565,6 +569,7 @@ impl Node {
                     self.note_times(position.index, self.now_ms(), earliest_expiry_ms);
                 }
                 self.tally.proposals += 1;
+                self.serve_pops_behind(position.index);
             }
             Err(error) => self.fail_proposal(origin, error),
         }
@@ -654,6 +659,7 @@ impl Node {
             self.look_for_users();
         }
         self.give_up_writes();
+        self.stop_serving_pops();
         let commit_index = self.raft.commit_index();
         // Raft aborts only the reads that it has not confirmed.
         self.abort_early_reads(|node, index| {

@@ -117,6 +117,7 @@ impl Node {
             if let Ok(position) = self.raft.propose(Payload::Command(fence)) {
                 self.newer.proposed(position.index, LEVEL_8);
             }
+            self.fence_pops(node, id);
         }
     }
 
@@ -253,6 +254,7 @@ impl Node {
             let (traces, has_pipelines) =
                 (self.traces_requests(), !self.own_reads.placed.is_empty());
             self.repeat_reads_before(term);
+            self.resolve_registrations(|_, registered_in| registered_in < term);
             self.repeat_lost(|_, it| {
                 (traces || it.trace != Trace::None) && it.to.1 < term && it.may_be_resolved()
             });
@@ -298,7 +300,8 @@ impl Node {
         let Some(to) = self.present_leader() else { return };
         let is_covered = |it: &Forwarded| it.to == to && it.trace == Trace::Envelope;
         if self.now_ticks < self.outcomes.next_fence_ticks
-            || !self.forwards.by_id.values().any(|it| is_covered(it) && it.is_in_doubt)
+            || !(self.forwards.by_id.values().any(|it| is_covered(it) && it.is_in_doubt)
+                || self.has_registration_in_doubt(to))
         {
             return;
         }
@@ -316,6 +319,8 @@ impl Node {
     pub(in crate::node) fn lose_traces(&mut self) {
         self.outcomes.positions.clear();
         self.lose_placed_reads();
+        self.lose_registrations();
+        self.waiters.miss_events();
         for id in self.forwards.ids(None) {
             match self.forwards.by_id.get_mut(&id) {
                 Some(it) if it.is_in_doubt => {

@@ -247,9 +247,9 @@ impl Node {
     /// The entry with this index is about to be applied.
     pub(in crate::node) fn read_before_entry(&mut self, index: Index) {
         let entry = entry_at(&self.raft, &self.reread, index);
-        let Some(id) = entry.and_then(|it| self.own_envelope(&it.payload)).map(|it| it.id) else {
-            return;
-        };
+        let envelope = entry.and_then(|it| self.own_envelope(&it.payload));
+        // A fence of the leader's own making may have the id of any request.
+        let Some(id) = envelope.filter(|it| !it.command.is_empty()).map(|it| it.id) else { return };
         let Some(&Sent { client, .. }) = self.own_reads.placed.sent.get(&id) else { return };
         let is_earlier =
             |step: &PipelineStep| !matches!(step, PipelineStep::Write(it) if *it == id);

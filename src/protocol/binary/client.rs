@@ -112,6 +112,12 @@ impl RequestFrame {
             kind => RequestBody::Ask(read_request(kind, &mut reader)?),
         };
         reader.finish("request: bytes after its end")?;
+        if let RequestBody::Ask(Request::Write { command }) = &body
+            && QueuesChange::is_one(command)
+            && !QueuesChange::changes_patterns(command)
+        {
+            return Err(Malformed("command kind: only nodes end holds and return pops"));
+        }
         Ok(RequestFrame { id, body })
     }
 }

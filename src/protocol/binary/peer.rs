@@ -10,7 +10,7 @@ use super::client::{
 };
 use super::hello::{put_standing, read_standing};
 use crate::kv::Request;
-use crate::node::{Applicant, DiskSpace, NEWER_SCRIPT_CALL, PeerMessage, SCRIPT_CALL};
+use crate::node::{Applicant, DiskSpace, NEWER_SCRIPT_CALL, PeerMessage, REGISTRATION, SCRIPT_CALL, WITHDRAWAL};
 use crate::payload::{
     ADDRESS_BYTES_MAX, NAME_BYTES_MAX, put_membership, put_payload, read_membership, read_payload,
     read_text,
@@ -206,10 +206,15 @@ fn read_promise(kind: MessageKind, reader: &mut Reader<'_>) -> Result<PeerMessag
     Ok(PeerMessage::Promise { term, asked_at, length })
 }
 
-/// A node may forward all that a client may send, and the call of a script, which its runner decodes.
+/// A node may forward all that a client may send, the call of a script, and what concerns waiting pops.
 fn read_forwarded(reader: &mut Reader<'_>) -> Result<Request, Malformed> {
     match MessageKind::read(reader)? {
-        MessageKind::Write if matches!(reader.rest(), [SCRIPT_CALL | NEWER_SCRIPT_CALL, ..]) => {
+        MessageKind::Write
+            if matches!(
+                reader.rest(),
+                [SCRIPT_CALL | NEWER_SCRIPT_CALL | REGISTRATION | WITHDRAWAL, ..]
+            ) =>
+        {
             Ok(Request::Write { command: reader.take(reader.rest().len(), "call")?.into() })
         }
         kind => read_request(kind, reader),

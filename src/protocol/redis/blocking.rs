@@ -4,11 +4,11 @@ use super::action::write_request;
 use super::resp::{Version, put_null};
 use super::{Call, Flag, Reply, answer_to_resp};
 use crate::kv::collections::EntryId;
-use crate::kv::redis::waiting::{Source, Wait, XREAD_OR_IDS, is_null};
-use crate::kv::redis::{Db, Invocation, Row, WOULD_WRITE, row_named};
+use crate::kv::redis::waiting::{Awaited, Source, Supply, Wait, XREAD_OR_IDS, is_null};
+use crate::kv::redis::{Invocation, Row, WOULD_WRITE, row_named};
 use crate::kv::{
     Answer, Blobs, Command, Failure, FailureCode, Limits, Outcome, ReadOp, Request, RequestId,
-    StepBuffer, TimedOp, Transaction, WatchedBuffer, WriteOp,
+    StepBuffer, Store, TimedOp, Transaction, WatchedBuffer, WriteOp,
 };
 use crate::raft::Index;
 use std::rc::Rc;
@@ -22,12 +22,7 @@ const CLAIM_POLL_MS_MAX: u64 = 1000;
 /// A blocking command outside a transaction.
 #[derive(Debug)]
 pub(crate) struct BlockingCommand {
-    pub db: Db,
-    pub source: Source,
-    /// Each with the id after which `XREAD` reads. Its first answer tells these ids.
-    pub keys: Vec<(Rc<[u8]>, EntryId)>,
-    /// The most elements that it takes from a key.
-    pub count: usize,
+    pub awaited: Rc<Awaited>,
     pub timeout: Option<Duration>,
     /// It asks again after this time, even if its keys have not changed.
     pub poll: Option<Duration>,
@@ -44,6 +39,8 @@ pub(crate) enum Try {
     Read,
     /// The command as a log entry.
     Pop,
+    /// The command as it is parked in the node, which executes it when there is something.
+    Park,
     /// An entry that only uses up the sequence number of a command that has timed out. So a delayed copy
     /// of an earlier attempt cannot take an element any more.
     Close,
@@ -53,23 +50,13 @@ pub(crate) enum Try {
 #[derive(Debug)]
 pub(crate) enum Tried {
     Reply(Vec<u8>),
+    Failed(Failure),
     /// There was nothing in the state with this index.
     Nothing(Index),
     /// There is something, and taking it needs a log entry.
     WouldWrite,
     /// It was certainly not done, and may succeed later.
     NotDone(Failure),
-}
-
-fn parts(request: &Request) -> Option<(Db, Invocation<'_>, Option<RequestId>)> {
-    match request {
-        Request::Read(op) => op.command().map(|(db, invocation)| (db, invocation, None)),
-        Request::Write { command } => match Command::decode(command).ok()? {
-            Command::Write { request, op } => op.command().map(|(db, it)| (db, it, request)),
-            _ => None,
-        },
-        _ => None,
-    }
 }
 
 impl BlockingCommand {
@@ -82,14 +69,11 @@ impl BlockingCommand {
     }
 
     fn of_request(request: &Request) -> Option<Self> {
-        let (db, invocation, session) = parts(request)?;
-        let Wait { source, keys, count, timeout_ms, idle_ms_min } = Wait::of(&invocation)?;
+        let (db, invocation, session) = request.invocation()?;
+        let wait @ Wait { timeout_ms, idle_ms_min, .. } = Wait::of(&invocation)?;
         let poll_ms = idle_ms_min.map(|ms| (ms / 4).clamp(CLAIM_POLL_MS_MIN, CLAIM_POLL_MS_MAX));
         Some(BlockingCommand {
-            db,
-            source,
-            keys: keys.into_iter().map(|key| (key.into(), EntryId::MIN)).collect(),
-            count,
+            awaited: Rc::new(Awaited::new(db, &wait)),
             timeout: (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)),
             poll: poll_ms.map(Duration::from_millis),
             session,
@@ -99,7 +83,7 @@ impl BlockingCommand {
     }
 
     fn invocation(&self) -> Invocation<'_> {
-        parts(&self.request).expect("it was made of a command").1
+        self.request.invocation().expect("it was made of a command").1
     }
 
     /// The name and the arguments.
@@ -107,9 +91,9 @@ impl BlockingCommand {
         Blobs::new(self.invocation().words).expect("they were decoded before").iter().collect()
     }
 
-    /// The memory of its request, in bytes.
-    pub fn request_bytes(&self) -> usize {
-        self.invocation().words.len()
+    /// The command as it is executed without waiting.
+    pub fn as_request(&self) -> &Request {
+        &self.request
     }
 
     pub fn is_in_session(&self) -> bool {
@@ -121,12 +105,21 @@ impl BlockingCommand {
         if self.request.is_write() { Try::Pop } else { Try::Read }
     }
 
+    /// The request that is likely to end the wait, going by this state.
+    pub fn promising_try(&self, store: &Store) -> Option<Try> {
+        self.awaited.supply(store).map(|supply| match supply {
+            Supply::Elements(_) => Try::Pop,
+            Supply::Entries(_) | Supply::Error => Try::Read,
+        })
+    }
+
     pub fn request(&self, what: Try, limits: &Limits) -> Request {
         match what {
-            Try::Read if self.source == Source::Stream => {
+            Try::Park => self.request(self.taking(), limits),
+            Try::Read if self.awaited.source == Source::Stream => {
                 self.read_as(const { row_named(XREAD_OR_IDS) }, &self.words()[1..])
             }
-            Try::Read => Request::Read(ReadOp::of_command(self.db, &self.invocation())),
+            Try::Read => Request::Read(ReadOp::of_command(self.awaited.db, &self.invocation())),
             Try::Pop => self.request.clone(),
             Try::Close => {
                 let (watched, steps) = (WatchedBuffer::default(), StepBuffer::default());
@@ -142,14 +135,14 @@ impl BlockingCommand {
     /// A read like its own request, with this command and these arguments.
     fn read_as(&self, row: &'static Row, args: &[&[u8]]) -> Request {
         let words = &Invocation::encode_words(row.signature.name, args);
-        Request::Read(ReadOp::of_command(self.db, &Invocation { row, words, ..self.invocation() }))
+        Request::Read(ReadOp::of_command(self.awaited.db, &Invocation { row, words, ..self.invocation() }))
     }
 
     pub fn judge(&mut self, what: Try, mut answer: Answer) -> Tried {
         if let Some((reply, index)) = answer.take_reply() {
             return match &*reply {
                 _ if is_null(&reply) && what != Try::Close => Tried::Nothing(index),
-                [b'+', ids @ ..] if self.source == Source::Stream => {
+                [b'+', ids @ ..] if self.awaited.source == Source::Stream => {
                     self.resolve_ids(&String::from_utf8_lossy(ids));
                     Tried::Nothing(index)
                 }
@@ -165,6 +158,7 @@ impl BlockingCommand {
                 Tried::Reply(self.timeout_reply())
             }
             Answer::Failed(failure) if may_succeed_later(&failure, what) => Tried::NotDone(failure),
+            Answer::Failed(failure) => Tried::Failed(failure),
             answer => Tried::Reply(self.reply_to(&answer)),
         }
     }
@@ -173,10 +167,10 @@ impl BlockingCommand {
     fn resolve_ids(&mut self, ids: &str) {
         let ids = ids.split_ascii_whitespace();
         let mut words = self.words();
-        let first_id = words.len() - self.keys.len();
+        let first_id = words.len() - self.awaited.keys.len();
         words[first_id..].iter_mut().zip(ids.clone()).for_each(|(word, id)| *word = id.as_bytes());
         self.request = self.read_as(self.invocation().row, &words[1..]);
-        for ((_, after), id) in self.keys.iter_mut().zip(ids) {
+        for ((_, after), id) in Rc::make_mut(&mut self.awaited).keys.iter_mut().zip(ids) {
             let (ms, sequence) = id.split_once('-').unwrap_or_default();
             *after = EntryId::new(ms.parse().unwrap_or(0), sequence.parse().unwrap_or(0));
         }

@@ -44,7 +44,13 @@ impl Handlers {
         match asked.recipient.reply {
             ReplyTo::Request(id) => self.answer_frame(&asked, id, answer, node, net),
             ReplyTo::Slot(slot) => self.answer_slot(&asked, slot, answer, node, net, admission),
-            ReplyTo::Waiter(id) => {
+            ReplyTo::ReturnedPop => {
+                if let Answer::Failed(failure) = answer {
+                    let what = "could not put back what it has popped for a client that has left";
+                    log::warn!("{} {what}: {}", node.config().name, failure.message);
+                }
+            }
+            ReplyTo::Waiter(id) | ReplyTo::Parked(id) => {
                 Waking::of(self).answer_waiter(&asked.recipient, id, answer, node, net)
             }
             ReplyTo::Call(call, about) => {
@@ -68,7 +74,7 @@ impl Handlers {
                 self.all.redis().get_mut(conn)?.begin_streamed_reply(slot, asked);
                 Some(slot)
             }
-            Recipient { reply: ReplyTo::Waiter(id), .. } => {
+            Recipient { reply: ReplyTo::Waiter(id) | ReplyTo::Parked(id), .. } => {
                 Waking::of(self).begin_streamed_reply(id)
             }
             _ => None,

@@ -61,8 +61,12 @@ pub enum ReplyTo {
     Withdrawal(usize),
     /// Nobody: the node sets the password of `--requirepass`.
     RequiredPassword,
-    /// A blocking command. Its answer matters to other waiters even if its connection has ended.
+    /// A blocking command.
     Waiter(WaiterId),
+    /// A blocking command while it waits in the node. Its answer matters even if its connection has ended.
+    Parked(WaiterId),
+    /// Nobody: the node puts back what it has popped for a client that has left.
+    ReturnedPop,
 }
 
 impl Asked {
@@ -98,7 +102,7 @@ impl Requests {
 
     /// How many of them are writes.
     pub fn writes(&self) -> usize {
-        self.asked.iter().filter(|(_, asked)| asked.is_write).count()
+        self.writers().filter(|(_, it)| !matches!(it.reply, ReplyTo::Parked(_))).count()
     }
 
     /// Who waits for each write.
@@ -144,6 +148,12 @@ impl Requests {
         self.awaited_bytes += answer_bytes;
         self.in_flight.set(self.in_flight.get() + request_bytes + answer_bytes);
         request_bytes + answer_bytes
+    }
+
+    /// A ticket for a request that the caller gives to the node itself. It does not count as in flight.
+    pub fn enter(&mut self, recipient: Recipient, request: &Request) -> Ticket {
+        let is_write = request.is_write();
+        self.asked.insert(Asked { recipient, is_write, answer_bytes: 0, request_bytes: 0 }) as Ticket
     }
 
     /// Returns the expected length of the answer, in bytes.

@@ -5,9 +5,6 @@ use super::cluster::TIMEOUT;
 use crate::faults::Strike;
 use crate::world::{MS, Micros};
 
-/// A waiter is served after the commit of a push, so the pusher's next command can remove the element
-/// first. Until that changes, no `DEL` follows a push.
-const WAITERS_ARE_SERVED_FIRST: bool = false;
 /// A node that stops ends blocked commands with nil. Until that changes, runs with stops accept a
 /// timeout that comes early.
 const STOPS_FAKE_NO_TIMEOUT: bool = false;
@@ -39,7 +36,7 @@ pub async fn wait_for_elements(run: &Run) {
         let delay = if is_race { fastrand::u64(..4 * run.swarm.latency.1) } else { BLOCKED_AFTER };
         run.cluster.sleep(delay).await;
         let mut lines = vec![push];
-        if WAITERS_ARE_SERVED_FIRST && is_faultless && !is_race {
+        if is_faultless && !is_race {
             lines.push(format!("DEL {key}"));
         }
         pusher.send(&lines);

@@ -67,6 +67,7 @@ pub const SORTED_SET_ROWS: &[Row] = &[
         &[key(0, Write), counted(1, Read)], run!(of_sorted_sets, Operation::Union, Output::Stored))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .supplies(|args| waiting::as_key(args.first(), Some(Type::SortedSet)))
         .doc("ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS n ...] [AGGREGATE SUM|MIN|MAX]",
             "store the union"),
     command("zinterstore", at_least(3), "write denyoom @write @sortedset @slow",
@@ -74,12 +75,14 @@ pub const SORTED_SET_ROWS: &[Row] = &[
         run!(of_sorted_sets, Operation::Intersection, Output::Stored))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .supplies(|args| waiting::as_key(args.first(), Some(Type::SortedSet)))
         .doc("ZINTERSTORE destination numkeys key [key ...] [WEIGHTS n ...] [AGGREGATE SUM|MIN|MAX]",
             "store the intersection"),
     command("zdiffstore", at_least(3), "write denyoom @write @sortedset @slow",
         &[key(0, Write), counted(1, Read)], run!(of_sorted_sets, Operation::Difference, Output::Stored))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .supplies(|args| waiting::as_key(args.first(), Some(Type::SortedSet)))
         .doc("ZDIFFSTORE destination numkeys key [key ...]", "store the difference"),
 ];
 

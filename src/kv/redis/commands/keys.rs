@@ -23,16 +23,19 @@ pub const ROWS: &[Row] = &[
         &[key(0, ReadWrite), key(1, Write)], run!(rename, false))
         .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never, NewExpiry::OfSource)
         .returns(extent::nothing)
+        .supplies(|args| waiting::as_key(args.get(1), None))
         .doc("RENAME key new", "give a key another name"),
     command("renamenx", exactly(2), "write fast @keyspace @write @fast",
         &[key(0, ReadWrite), key(1, Write)], run!(rename, true))
         .writes(LEVEL_7, Growth::Bookkeeping, Undo::Never, NewExpiry::OfSource)
         .returns(extent::nothing)
+        .supplies(|args| waiting::as_key(args.get(1), None))
         .doc("RENAMENX key new", "the same, if the new key does not exist: 1 if so, else 0"),
     command("copy", at_least(2), "write denyoom fast @keyspace @write @slow",
         &[key(0, Read), key(1, Write)], run!(copy))
         .writes(LEVEL_7, Growth::FirstKey, Undo::Never, NewExpiry::OfSource)
         .returns(extent::nothing)
+        .supplies(|args| waiting::as_key(args.get(1), None))
         .doc("COPY key new [DB n] [REPLACE]", "store the value under another key, too: 1 if so, else 0"),
     command("move", exactly(2), "write fast @keyspace @write @fast", &[key(0, ReadWrite)],
         run!(move_key))

@@ -10,11 +10,13 @@ pub const ROWS: &[Row] = &[
         run!(push, End::Front, false))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .supplies(|args| waiting::to_key(args.first(), Type::List, args.len().saturating_sub(1)))
         .doc("LPUSH key element [element ...]", "add at the head: the new length"),
     command("rpush", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
         run!(push, End::Back, false))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .supplies(|args| waiting::to_key(args.first(), Type::List, args.len().saturating_sub(1)))
         .doc("RPUSH key element [element ...]", "add at the tail: the new length"),
     command("lpushx", at_least(2), "write denyoom fast @write @list @fast", &[key(0, Write)],
         run!(push, End::Front, true))

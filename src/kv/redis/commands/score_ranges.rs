@@ -27,6 +27,7 @@ pub const ROWS: &[Row] = &[
         &[key(0, Write), key(1, Read)], run!(range, None, true))
         .writes(LEVEL_7, Growth::Sources, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .supplies(|args| waiting::as_key(args.first(), Some(Type::SortedSet)))
         .doc("ZRANGESTORE destination key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
             "store them"),
     command("zrevrange", at_least(3), "readonly @read @sortedset @slow", &[key(0, Read)],

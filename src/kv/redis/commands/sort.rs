@@ -13,6 +13,7 @@ pub const ROWS: &[Row] = &[
         .writes(LEVEL_7, Growth::FirstKey, Undo::Never, NewExpiry::None)
         .writes_only_if(|args| !destination(args).is_empty())
         .searches_if(names_other_keys)
+        .supplies(|args| waiting::as_key(args.get(destination(args))?.first(), Some(Type::List)))
         .doc("SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] \
               [STORE key]",
             "the members of a list, set or sorted set in order")

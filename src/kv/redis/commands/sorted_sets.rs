@@ -9,12 +9,14 @@ pub const ROWS: &[Row] = &[
         run!(zadd, false))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .supplies(|args| waiting::to_key(args.first(), Type::SortedSet, args.len().saturating_sub(1) / 2))
         .doc("ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
             "add members, or change their scores"),
     command("zincrby", exactly(3), "write denyoom fast @write @sortedset @fast", &[key(0, ReadWrite)],
         run!(zadd, true))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
+        .supplies(|args| waiting::to_key(args.first(), Type::SortedSet, 1))
         .doc("ZINCRBY key n member", "add n to a score, the result"),
     command("zrem", at_least(2), "write fast @write @sortedset @fast", &[key(0, Write)], run!(zrem))
         .writes(LEVEL_7, Growth::None, Undo::Never, NewExpiry::None)

@@ -5,7 +5,7 @@ use super::prelude::*;
 use super::stream_ids::*;
 use crate::kv::collections::{Consumer, EntryId, Group, Pair, Pending, PendingList};
 use crate::kv::parse_integer;
-use crate::kv::redis::waiting::{self, Source};
+use crate::kv::redis::waiting::Source;
 use std::collections::BTreeSet;
 
 #[rustfmt::skip]

@@ -14,6 +14,7 @@ pub const ROWS: &[Row] = &[
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .needs_level_if(LEVEL_8, has_policy)
         .returns(extent::nothing)
+        .supplies(|args| waiting::to_key(args.first(), Type::Stream, 1))
         .doc("XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT n]] \
               *|id field value [field value ...]",
             "add an entry: its id")

@@ -135,7 +135,7 @@ fn read_data(
         return Err((Status::Unavailable, reason.to_owned()));
     }
     let user = machine.users().get(&name).ok_or((Status::Unauthorized, String::new()))?;
-    let mut viewer = Viewer::new(user, machine, &context.shared.redis.blocking);
+    let mut viewer = Viewer::new(user, machine, context.node.wait_queues());
     let answer = viewer.answer(route, &request.query);
     let work = viewer.work();
     context.shared.requests.work += work;

@@ -21,7 +21,7 @@ impl RedisState {
     /// Before entries are applied. A client that has just subscribed must not miss their events.
     pub fn listen_for_key_events(&mut self, node: &mut Node, spare_bytes: impl FnOnce() -> usize) {
         let (wanted, store) = (self.wanted(), node.machine().store());
-        let wants_events = self.tracking.clients() > 0 || wanted.notifications;
+        let wants_events = self.tracking.clients() > 0 || wanted.notifications || node.has_waiters();
         if (wants_events && !store.keeps_events()) || (wanted.messages && !store.keeps_messages()) {
             self.pass_on_key_events(node, spare_bytes());
         }
@@ -32,12 +32,9 @@ impl RedisState {
     pub fn pass_on_key_events(&mut self, node: &mut Node, spare_bytes: usize) {
         let (is_tracking, wanted) = (self.tracking.clients() > 0, self.wanted());
         let before = std::mem::replace(&mut self.listening, wanted);
-        let has_waiters = self.blocking.wants_events();
+        let has_waiters = node.has_waiters();
         let events = node.take_events(is_tracking || wanted.notifications || has_waiters);
         let messages = node.take_messages(wanted.messages);
-        if has_waiters {
-            self.blocking.note_events(events.as_deref());
-        }
         if is_tracking {
             self.tracking.spare_bytes = spare_bytes;
             self.tracking.note_events(events.as_deref(), node.machine().applied_revision());

@@ -161,7 +161,6 @@ impl RedisState {
 
     /// The connection has ended.
     pub fn forget(&mut self, conn: ConnId) {
-        self.blocking.forget(conn);
         self.pubsub.forget(conn);
         self.tracking.forget(conn);
         self.oversight.forget(conn);

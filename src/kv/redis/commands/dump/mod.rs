@@ -31,6 +31,7 @@ pub const ROWS: &[Row] = &[
         run!(restore))
         .writes(LEVEL_7, Growth::Estimate(growth), Undo::Never, NewExpiry::NotBefore(earliest))
         .returns(extent::nothing)
+        .supplies(|args| waiting::as_key(args.first(), None))
         .doc("RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s|FREQ n]",
             "store what DUMP has returned")
         .differs("Also takes payloads of Redis and Valkey, up to `--value-bytes-max`. `IDLETIME` and \

@@ -13,9 +13,9 @@ mod text;
 
 use crate::json::Object;
 use crate::kv::{Machine, Request, Store, User};
+use crate::node::WaitQueues;
 use crate::protocol::acl::{self, Denial};
 use crate::protocol::redis::Call;
-use crate::server::handlers::redis::blocking::Blocking;
 use crate::util::stamp::unix_ms;
 use text::Query;
 
@@ -69,7 +69,7 @@ pub(super) struct Viewer<'a> {
     user: &'a User,
     machine: &'a Machine,
     store: &'a Store,
-    blocking: &'a Blocking,
+    waiting: &'a WaitQueues,
     looked_keys: usize,
     looked_bytes: usize,
     /// Comparisons that the rules for leases have cost, and collections that were only passed.
@@ -77,9 +77,9 @@ pub(super) struct Viewer<'a> {
 }
 
 impl<'a> Viewer<'a> {
-    pub(super) fn new(user: &'a User, machine: &'a Machine, blocking: &'a Blocking) -> Self {
+    pub(super) fn new(user: &'a User, machine: &'a Machine, waiting: &'a WaitQueues) -> Self {
         let store = machine.store();
-        Viewer { user, machine, store, blocking, looked_keys: 0, looked_bytes: 0, other_steps: 0 }
+        Viewer { user, machine, store, waiting, looked_keys: 0, looked_bytes: 0, other_steps: 0 }
     }
 
     pub(super) fn answer(&mut self, route: Route, query: &str) -> Result<Object, Refusal> {

@@ -97,11 +97,7 @@ impl<'a> Viewer<'a> {
 
     /// An empty list has no key, but its workers show that it is a queue.
     fn missing_keys(&mut self, held: &Held<'a>) -> Vec<Candidate<'a>> {
-        let waited_for = self.blocking.waited_keys().map(|(db, key, source)| match source {
-            Source::List => ((db, key), Type::List),
-            Source::SortedSet => ((db, key), Type::SortedSet),
-            Source::Stream | Source::Group(_) => ((db, key), Type::Stream),
-        });
+        let waited_for = self.waiting.waited_keys().map(|(db, key, it)| ((db, key), it.key_type()));
         let keys = held.iter().map(|(key, (_, key_type))| (*key, *key_type)).chain(waited_for);
         let keys: BTreeMap<_, _> = keys.take(PAGE_LOOKED_KEYS_MAX).collect();
         let mut found = Vec::new();
@@ -165,7 +161,7 @@ impl<'a> Viewer<'a> {
                 .map(|found| LibraryKey { state: JobState::Parked, ..found }),
             None => libraries::recognise(key, &exists),
         };
-        let blocked = self.blocking.waiters_of(db, key).map(|(_, waiters)| waiters).sum();
+        let blocked = self.waiting.waiters_of(db, key).map(|(_, waiters)| waiters).sum();
         let is_internal = library.as_ref().is_some_and(|it| it.state == JobState::Internal);
         (blocked > 0 || !is_internal).then_some(Candidate {
             db,
@@ -215,7 +211,7 @@ impl<'a> Viewer<'a> {
         let groups = groups.map(|(name, group)| {
             let after = |first| stream.entries_between(first, EntryId::MAX).len();
             let is_group = |source: &Source| matches!(source, Source::Group(it) if **it == *name);
-            let waiters = self.blocking.waiters_of(db, key).find(|(source, _)| is_group(source));
+            let waiters = self.waiting.waiters_of(db, key).find(|(source, _)| is_group(source));
             Object::default()
                 .with("name", &super::collections::shortened(name))
                 .with("lag", group.last_delivered.next().map_or(0, after))

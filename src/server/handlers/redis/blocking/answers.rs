@@ -2,29 +2,50 @@
 
 use super::{Blocking, Stage, WaiterId, Waking};
 use crate::kv::{Answer, Failure, FailureCode};
-use crate::net::Net;
-use crate::node::Node;
+use crate::net::{ConnId, Net};
+use crate::node::{Node, Routing};
 use crate::protocol::redis::{Tried, Try};
 use crate::raft::Index;
 use crate::server::handlers::redis::slots::SlotId;
-use crate::server::handlers::requests::Recipient;
+use crate::server::handlers::requests::{Recipient, ReplyTo};
 use std::time::Instant;
+
+/// The client as which this node returns elements. No connection has that number.
+const RETURNING_CLIENT: u64 = u64::MAX - 2;
+
+/// How a blocking command ends.
+pub(super) enum Ending {
+    Reply(Vec<u8>),
+    Failed(Failure),
+}
 
 impl Waking<'_> {
     pub(in crate::server::handlers) fn answer_waiter(
         &mut self,
         recipient: &Recipient,
         id: WaiterId,
-        answer: Answer,
-        node: &Node,
+        mut answer: Answer,
+        node: &mut Node,
         net: &mut Net,
     ) {
-        let sent = recipient.arrived;
         if let Some(client) = self.clients.get_mut(recipient.conn) {
             client.note_written(&answer);
         }
-        if let Some(reply) = self.blocking.note_answer((id, sent), answer, node, net.woke()) {
-            self.finish_waiter(id, &reply, net);
+        if matches!(recipient.reply, ReplyTo::Parked(_))
+            && net.has_hung_up(recipient.conn)
+            && self.blocking.remove(id).is_some()
+        {
+            self.blocking.abandoned.push(recipient.conn);
+        }
+        if let Some(pop) = self.blocking.departed.remove(&id) {
+            let reply = answer.take_reply();
+            if let Some(request) = reply.and_then(|(reply, _)| node.return_of(&pop, &reply)) {
+                let recipient = Recipient::new(ConnId::NONE, ReplyTo::ReturnedPop, net.woke());
+                let routing = Routing::Forward { client: RETURNING_CLIENT, after: 0 };
+                node.request(self.requests.enter(recipient, &request), request, routing);
+            }
+        } else if let Some(end) = self.blocking.note_answer(id, recipient.arrived, answer, net.woke()) {
+            self.finish_waiter(id, end, net);
         }
     }
 
@@ -39,22 +60,23 @@ impl Waking<'_> {
         Some(waiter.slot)
     }
 
-    pub(super) fn finish_waiter(&mut self, id: WaiterId, reply: &[u8], net: &mut Net) {
+    pub(super) fn finish_waiter(&mut self, id: WaiterId, ending: Ending, net: &mut Net) {
         let Some(waiter) = self.blocking.remove(id) else { return };
-        let command = self.clients.get_mut(waiter.conn).and_then(|client| client.command);
-        self.counts.replied(reply, command);
         let Some(client) = self.clients.get_mut(waiter.conn) else { return };
-        let failures = [
-            ("-INDETERMINATE", FailureCode::OutcomeUnknown),
-            ("-CLUSTERDOWN", FailureCode::NoLeader),
-        ];
-        if let Some((_, code)) = failures.iter().find(|(it, _)| reply.starts_with(it.as_bytes())) {
-            client.note_failure(*code, self.held_pops);
-        }
+        let reply = match ending {
+            Ending::Reply(reply) => reply,
+            Ending::Failed(failure) => {
+                let is_leaderless = failure.code == FailureCode::NotLeader;
+                let code = if is_leaderless { FailureCode::NoLeader } else { failure.code };
+                client.note_failure(code, self.held_pops);
+                waiter.command.reply_to(&Answer::Failed(failure))
+            }
+        };
+        self.counts.replied(&reply, client.command);
         client.consumer.note_reply(waiter.conn, net);
         client.slots.take(waiter.slot);
         client.has_popped = true;
-        let reply = if waiter.is_silent || client.consumer.is_cut_off { &[] } else { reply };
+        let reply = if waiter.is_silent || client.consumer.is_cut_off { &[] } else { &*reply };
         let mut closed = Vec::new();
         let outbox = net.outbox(waiter.conn).unwrap_or(&mut closed);
         client.complete(waiter.slot, outbox, |out| out.extend_from_slice(reply));
@@ -62,39 +84,37 @@ impl Waking<'_> {
 }
 
 impl Blocking {
-    /// Returns the reply, unless the client goes on waiting.
+    /// Returns how the command ends, unless its client goes on waiting.
     fn note_answer(
         &mut self,
-        (id, sent): (WaiterId, Instant),
+        id: WaiterId,
+        sent: Instant,
         answer: Answer,
-        node: &Node,
         now: Instant,
-    ) -> Option<Vec<u8>> {
-        let written = if let Answer::Written { index, .. } = answer { Some(index) } else { None };
-        if let Some(claim) = self.claims.remove(&id) {
-            self.settling.insert((written.unwrap_or(0), id), Some(claim));
-        }
+    ) -> Option<Ending> {
         let waiter = self.waiters.get_mut(&id)?;
         let Stage::InFlight(what) = waiter.stage else { unreachable!("it has sent this request") };
+        waiter.stage = Stage::Due(what);
         match waiter.command.judge(what, answer) {
-            Tried::Reply(reply) => {
-                if let (Try::Pop, Some(index)) = (what, written) {
-                    self.fairness.note_served(&waiter.command, index);
-                }
-                return Some(reply);
-            }
+            Tried::Reply(reply) => return Some(Ending::Reply(reply)),
+            Tried::Failed(failure) => return Some(Ending::Failed(failure)),
             Tried::Nothing(index) => {
-                (waiter.has_found_nothing, waiter.failures) = (true, None);
-                self.settle(id, index);
+                self.blocked += usize::from(!waiter.has_found_nothing);
+                waiter.has_found_nothing = true;
+                waiter.failures = None;
+                self.settle(id, index, what == Try::Park);
             }
-            Tried::WouldWrite => match self.first_filled(&self.waiters[&id].command, node) {
-                // Older waiters come first.
-                Some((_, 0)) => self.settle(id, 0),
-                _ => self.set_stage(id, Stage::Due(Try::Pop)),
-            },
+            Tried::WouldWrite => waiter.stage = Stage::Due(Try::Pop),
             Tried::NotDone(failure) => {
-                if let Some(reply) = self.note_failure((id, sent), what, failure, now) {
-                    return Some(reply);
+                let recent = waiter.failures.filter(|(_, last)| sent < *last + self.outage_timeout);
+                let first = recent.map_or(now, |(first, _)| first);
+                if now >= first + self.outage_timeout {
+                    return Some(Ending::Failed(failure));
+                }
+                waiter.failures = Some((first, now));
+                self.is_paused = true;
+                if waiter.has_found_nothing {
+                    waiter.stage = Stage::Due(Try::Park);
                 }
             }
         }
@@ -103,32 +123,8 @@ impl Blocking {
         None
     }
 
-    fn settle(&mut self, id: WaiterId, index: Index) {
-        self.set_stage(id, Stage::Settling);
-        self.settling.entry((index, id)).or_default();
-    }
-
-    /// Returns the reply if the waiter gives up.
-    fn note_failure(
-        &mut self,
-        (id, sent): (WaiterId, Instant),
-        what: Try,
-        failure: Failure,
-        now: Instant,
-    ) -> Option<Vec<u8>> {
-        let waiter = self.waiters.get_mut(&id)?;
-        let recent = waiter.failures.filter(|(_, last)| sent < *last + self.outage_timeout);
-        let first = recent.map_or(now, |(first, _)| first);
-        if now >= first + self.outage_timeout {
-            return Some(waiter.command.reply_to(&Answer::Failed(failure)));
-        }
-        waiter.failures = Some((first, now));
-        self.is_paused = true;
-        match waiter.has_found_nothing {
-            // Its queues wake it again if there is still something.
-            true => self.settle(id, 0),
-            false => self.set_stage(id, Stage::Due(what)),
-        }
-        None
+    fn settle(&mut self, id: WaiterId, index: Index, is_released: bool) {
+        self.waiters.entry(id).and_modify(|it| it.stage = Stage::Settling { is_released });
+        self.settling.insert((index, id));
     }
 }

@@ -1,9 +1,8 @@
-//! What a turn does for waiters: it parks them, wakes them, and ends them.
+//! What a turn does for waiters: it sends their next requests, and ends them.
 
-use super::wait_queues::WaitQueue;
+use super::answers::Ending;
 use super::{Blocking, End, Stage, WaiterId, Waking};
-use crate::kv::redis::waiting::Supply;
-use crate::kv::{Answer, Failure, FailureCode};
+use crate::kv::{Failure, FailureCode};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
 use crate::protocol::acl;
@@ -13,7 +12,7 @@ use crate::server::admission::Admission;
 use crate::server::handlers::users::NotAllowed;
 use std::time::Instant;
 
-/// The work of a turn. Each queue and each key of a waiter is one step.
+/// The work of a turn. Each key of a waiter is one step.
 const BLOCKING_STEPS_PER_TURN: usize = 4096;
 /// What a waiter costs besides its keys.
 const WAITER_STEPS: usize = 7;
@@ -55,7 +54,6 @@ impl Blocking {
         if self.leaderless_since.is_none() || self.has_no_leader {
             self.due.append(&mut self.postponed);
         }
-        self.queues.list_postponed();
         let unchecked = self.waiters.range(std::mem::take(&mut self.checked) + 1..);
         for (id, waiter) in unchecked.take(CHECKS_PER_TICK) {
             self.checked = *id;
@@ -74,7 +72,7 @@ impl Blocking {
     }
 
     fn steps_of(&self, id: WaiterId) -> usize {
-        self.waiters.get(&id).map_or(1, |waiter| WAITER_STEPS + waiter.command.keys.len())
+        self.waiters.get(&id).map_or(1, |waiter| WAITER_STEPS + waiter.command.awaited.keys.len())
     }
 
     fn note_deadlines(&mut self, now: Instant) {
@@ -91,10 +89,10 @@ impl Blocking {
     fn note_polls(&mut self, now: Instant) {
         while let Some(&(_, id)) = self.polls.first().filter(|(at, _)| *at <= now) {
             self.polls.pop_first();
-            let Some(waiter) = self.waiters.get(&id) else { continue };
+            let Some(waiter) = self.waiters.get_mut(&id) else { continue };
             self.polls.extend(waiter.command.poll.map(|poll| (now + poll, id)));
-            if matches!(waiter.stage, Stage::Parked) {
-                self.set_stage(id, Stage::Due(Try::Read));
+            if waiter.stage == Stage::InFlight(Try::Park) {
+                waiter.is_polled = true;
                 self.due.insert(id);
             }
         }
@@ -102,27 +100,36 @@ impl Blocking {
 
     /// Returns the steps that it took.
     fn settle_next(&mut self, node: &Node) -> usize {
-        let Some(((_, id), claim)) = self.settling.pop_first() else { return 0 };
-        let waiter = self.waiters.get_mut(&id).filter(|it| matches!(it.stage, Stage::Settling));
-        if let Some(waiter) = waiter {
-            waiter.stage = Stage::Parked;
-            self.queues.park(id, &waiter.command, node.machine().store());
-        }
-        if let Some(claim) = claim {
-            self.queues.release(claim);
+        let Some((_, id)) = self.settling.pop_first() else { return 0 };
+        if let Some(waiter) = self.waiters.get_mut(&id)
+            && let Stage::Settling { is_released } = waiter.stage
+        {
+            let promising = || waiter.command.promising_try(node.machine().store());
+            waiter.stage = Stage::Due(match is_released.then(promising).flatten() {
+                _ if std::mem::take(&mut waiter.is_polled) => Try::Read,
+                // The leader knows who has waited longer.
+                Some(Try::Pop) if node.registers_pops() => Try::Park,
+                promising => promising.unwrap_or(Try::Park),
+            });
+            self.due.insert(id);
         }
         self.steps_of(id)
     }
 }
 
-fn no_leader() -> Answer {
-    let message =
-        "this node cannot reach a majority; nothing was done, ask another node".to_owned();
-    Answer::Failed(Failure { code: FailureCode::NoLeader, message, leader: None })
+/// `may_have_popped`: a leader that this node has lost had the waiter's pop.
+fn no_leader(may_have_popped: bool) -> Ending {
+    let (code, what) = if may_have_popped {
+        (FailureCode::OutcomeUnknown, "outcome unknown")
+    } else {
+        (FailureCode::NoLeader, "nothing was done")
+    };
+    let message = format!("this node cannot reach a majority; {what}, ask another node");
+    Ending::Failed(Failure { code, message, leader: None })
 }
 
 impl Waking<'_> {
-    /// Once per turn, after the key events.
+    /// Once per turn, after the node's answers.
     pub fn serve(
         self,
         (node, net, admission): (&mut Node, &mut Net, &Admission),
@@ -130,121 +137,77 @@ impl Waking<'_> {
         now: Instant,
     ) -> Ended {
         let blocking = &mut *self.blocking;
-        blocking.fairness.follow_log(node);
         blocking.note_deadlines(now);
         blocking.note_polls(now);
         if is_stopping {
             blocking.time_out_all();
         }
-        let ended = Ended::default();
+        let mut steps = 0;
+        while steps < BLOCKING_STEPS_PER_TURN && blocking.may_settle(node) {
+            steps += blocking.settle_next(node);
+        }
+        let ended = Ended { abandoned: std::mem::take(&mut blocking.abandoned), answered: Vec::new() };
         let mut serving = Serving { waking: self, node, net, admission, now, steps: 0, ended };
         // This may be the last turn.
         while (is_stopping || serving.steps < BLOCKING_STEPS_PER_TURN)
-            && let Some(id) = serving.blocking().due.pop_first()
+            && let Some(id) = serving.waking.blocking.due.pop_first()
         {
-            serving.advance(id, None);
-        }
-        // Nobody sees a part of an entry.
-        if !serving.node.machine().is_applying() {
-            serving.settle_and_wake();
+            serving.advance(id);
         }
         serving.ended
     }
 }
 
 impl Serving<'_> {
-    fn blocking(&mut self) -> &mut Blocking {
-        self.waking.blocking
-    }
-
-    /// Each has its own share of the turn, so that neither starves the other.
-    fn settle_and_wake(&mut self) {
-        let (blocking, mut steps) = (&mut *self.waking.blocking, 0);
-        while steps < BLOCKING_STEPS_PER_TURN && blocking.may_settle(self.node) {
-            steps += blocking.settle_next(self.node);
-        }
-        self.steps = 0;
-        while self.may_wake()
-            && let Some(queue) = self.blocking().queues.next_listed()
-        {
-            self.steps += 1;
-            while self.wake_first(&queue) {
-                if !self.may_wake() {
-                    self.blocking().queues.list(queue);
-                    break;
-                }
-            }
-        }
-    }
-
-    fn may_wake(&mut self) -> bool {
-        let blocking = &mut *self.waking.blocking;
-        blocking.is_paused |= blocking.queues.has_listed() && !self.node.reaches_leader();
-        blocking.is_paused |= !blocking.waiters.is_empty() && self.admission.is_under_way_full(1);
-        self.steps < BLOCKING_STEPS_PER_TURN && !blocking.is_paused
-    }
-
-    /// Returns whether the first waiter has left the queue.
-    fn wake_first(&mut self, queue: &WaitQueue) -> bool {
-        let blocking = &mut *self.waking.blocking;
-        let Some((id, after)) = blocking.queues.first(queue) else { return false };
-        let command = &blocking.waiters[&id].command;
-        let (what, count) = (command.taking(), command.count);
-        match queue.supply(self.node.machine().store()) {
-            Supply::Entries(last) if last <= after => return false,
-            Supply::Entries(_) | Supply::Error => self.advance(id, Some(Try::Read)),
-            Supply::Elements(elements) if elements <= blocking.queues.claimed(queue) => {
-                return false;
-            }
-            Supply::Elements(elements) => {
-                if blocking.spare(queue, elements) == 0
-                    && blocking.fairness.leaves_to_others(queue, self.now)
-                {
-                    blocking.queues.postpone(queue.clone());
-                    return false;
-                }
-                blocking.claim(id, queue.clone(), blocking.spare(queue, elements).min(count));
-                self.advance(id, Some(what));
-            }
-        }
-        true
-    }
-
-    /// Ends a waiter or sends its next request, if there is a reason. `woken`: what it is woken for.
-    fn advance(&mut self, id: WaiterId, woken: Option<Try>) {
+    /// Ends a waiter or sends its next request, if there is a reason.
+    fn advance(&mut self, id: WaiterId) {
         let blocking = &mut *self.waking.blocking;
         self.steps += blocking.steps_of(id);
         let Some(waiter) = blocking.waiters.get(&id) else { return };
+        let (conn, command) = (waiter.conn, &waiter.command);
         let next = match waiter.stage {
+            Stage::InFlight(Try::Park) => return self.advance_parked(id),
             Stage::InFlight(_) => return,
             Stage::Due(what) => Some(what),
-            Stage::Settling | Stage::Parked => woken,
+            Stage::Settling { .. } => None,
         };
-        let (conn, command) = (waiter.conn, &waiter.command);
         if self.net.has_hung_up(conn) {
-            blocking.release(id);
             blocking.remove(id);
             return self.ended.abandoned.push(conn);
         }
         let what = match (blocking.has_no_leader, waiter.end) {
-            (true, _) => Err(command.reply_to(&no_leader())),
-            (_, Some(End::Error)) => Err(error_reply(UNBLOCKED)),
+            (true, _) => Err(no_leader(false)),
+            (_, Some(End::Error)) => Err(Ending::Reply(error_reply(UNBLOCKED))),
             // However short its timeout is, a command gets the element that is there when it begins.
-            (_, Some(End::Timeout)) if !waiter.has_found_nothing => {
-                Ok(next.or(Some(command.taking())))
-            }
+            (_, Some(End::Timeout)) if !waiter.has_found_nothing => Ok(next),
             (_, Some(End::Timeout)) if command.is_in_session() => Ok(Some(Try::Close)),
-            (_, Some(End::Timeout)) => Err(command.timeout_reply()),
+            (_, Some(End::Timeout)) => Err(Ending::Reply(command.timeout_reply())),
             (false, None) => Ok(next),
         };
-        let reply = match what {
+        let ending = match what {
             Ok(None) => return,
-            Ok(Some(what)) => self.send(id, conn, what).err(),
-            Err(reply) => Some(reply),
+            Ok(Some(what)) => self.send(id, conn, what).err().map(Ending::Reply),
+            Err(ending) => Some(ending),
         };
-        if let Some(reply) = reply {
-            self.blocking().release(id);
-            self.waking.finish_waiter(id, &reply, self.net);
+        if let Some(ending) = ending {
+            self.waking.finish_waiter(id, ending, self.net);
+            self.ended.answered.push(conn);
+        }
+    }
+
+    fn advance_parked(&mut self, id: WaiterId) {
+        let blocking = &mut *self.waking.blocking;
+        let waiter = &blocking.waiters[&id];
+        let (conn, has_left) = (waiter.conn, self.net.has_hung_up(waiter.conn));
+        if !(has_left || blocking.has_no_leader || waiter.is_polled || waiter.end.is_some()) {
+            return;
+        }
+        let needs_leader = !self.node.withdraw(id);
+        if has_left {
+            blocking.remove(id);
+            self.ended.abandoned.push(conn);
+        } else if needs_leader && blocking.has_no_leader {
+            self.waking.finish_waiter(id, no_leader(true), self.net);
             self.ended.answered.push(conn);
         }
     }
@@ -261,6 +224,7 @@ impl Serving<'_> {
             Call::new(&command.words()).map_or(Ok(()), |call| acl::admit_call(user, &call))
         });
         checked.map_err(|refused: NotAllowed| error_reply(&refused.error(login.name())))?;
+        blocking.is_paused |= what != Try::Park && self.admission.is_under_way_full(1);
         blocking.send((id, what), client, (self.node, requests), self.now);
         Ok(())
     }
