@@ -6,12 +6,12 @@ source .ci/tools.sh
 
 step "tools"
 need_debian chromium curl etcd-client etcd-server golang-go golang-gopkg-redis.v5-dev iproute2 mount \
-    nghttp2-client openssl php-cli php-redis postgresql procps prometheus python3 redis-server redis-tools \
-    ruby ruby-redis ruby-sidekiq util-linux
+    nghttp2-client node-redis nodejs openssl php-cli php-redis postgresql procps prometheus python3 \
+    redis-server redis-tools ruby ruby-redis ruby-sidekiq util-linux
 need_conda kubernetes kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0
 need_conda valkey valkey-server=9.1.0
 need_conda redis redis-server=8.8.0
-for subject in etcd kubernetes redis redis/queues redis/suites; do
+for subject in etcd kubernetes redis redis/balanced redis/queues redis/suites; do
     mapfile -t requirements < <(grep -v '^#' "tests/interop/$subject/requirements.txt")
     need_pypi "python-${subject##*/}" "${requirements[@]}"
 done
@@ -20,6 +20,7 @@ export PATH=$TOOLS/kubernetes/bin:$PATH
 export VALKEY_SERVER=$TOOLS/valkey/bin/valkey-server REDIS_SERVER=$TOOLS/redis/bin/redis-server
 export PYTHON=$TOOLS/python-redis/bin/python ETCD_PYTHON=$TOOLS/python-etcd/bin/python
 export QUEUES_PYTHON=$TOOLS/python-queues/bin/python SUITES_PYTHON=$TOOLS/python-suites/bin/python
+export BALANCED_PYTHON=$TOOLS/python-balanced/bin/python
 export PYTHONDONTWRITEBYTECODE=1
 
 step "cargo build"

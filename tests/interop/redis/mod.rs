@@ -1,5 +1,6 @@
 //! Redis's client libraries against real clusters.
 
+mod balanced;
 mod commands;
 mod import;
 mod languages;
