@@ -7,7 +7,8 @@ source .ci/tools.sh
 step "tools"
 need_debian chromium curl etcd-client etcd-server golang-go golang-gopkg-redis.v5-dev iproute2 mount \
     nghttp2-client node-redis nodejs openssl php-cli php-redis postgresql procps prometheus python3 \
-    redis-server redis-tools ruby ruby-redis ruby-sidekiq util-linux
+    redis-server redis-tools ruby ruby-redis ruby-sidekiq tcl util-linux
+need_debian_source redis 7.0.15 4b1dc4ee6d622a09fff9c6777191209750fb5e5a725ef78ea012d6eef4c22982
 need_conda kubernetes kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0
 need_conda valkey valkey-server=9.1.0
 need_conda redis redis-server=8.8.0
@@ -35,3 +36,6 @@ step "Kubernetes manifests, chart, alerts and dashboard"
 # A browser or an API server keeps a core busy. With more of them at once, nodes would miss their heartbeats.
 step "clients, tools and peers"
 e2e_tests --ignored --skip upgrades:: --test-threads 2
+
+step "Redis's own tests, at a follower"
+python3 tests/interop/redis/tcl/run.py "$TOOLS/redis-7.0.15" target/debug/srvraft

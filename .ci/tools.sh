@@ -65,6 +65,26 @@ need_conda() {
     printf '%s\n' "$*" >"$directory/packages"
 }
 
+# need_debian_source PACKAGE VERSION SHA256: unpacks the upstream archive of a source package into
+# $TOOLS/PACKAGE-VERSION. It uses a list of sources of its own, so the system stays as it is.
+need_debian_source() {
+    local directory=$TOOLS/$1-$2 work=$TOOLS/$1-download
+    is_installed "$directory" "$3" && return
+    rm -rf "$directory" "$work"
+    mkdir -p "$directory" "$work/lists/partial" "$work/sources"
+    local system
+    system=$(sed -n 's/^ID=//p' /etc/os-release)
+    sed 's/^Types: .*/Types: deb-src/' "/etc/apt/sources.list.d/$system.sources" >"$work/sources/own.sources"
+    local apt=(apt-get -qq -o Dir::Etc::sourcelist=/dev/null -o "Dir::Etc::sourceparts=$work/sources"
+        -o "Dir::State::lists=$work/lists" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache=)
+    "${apt[@]}" update
+    (cd "$work" && "${apt[@]}" source --download-only "$1")
+    sha256sum --check --quiet <<<"$3  $work/${1}_$2.orig.tar.gz"
+    tar -xzf "$work/${1}_$2.orig.tar.gz" -C "$directory" --strip-components 1
+    rm -rf "$work"
+    printf '%s\n' "$3" >"$directory/packages"
+}
+
 # need_crate NAME VERSION: installs a program of crates.io into $TOOLS/NAME/bin. It runs for a moment, so
 # optimising it would take longer.
 need_crate() {

@@ -550,7 +550,7 @@ pub const FLAGS: &[Flag] = &[
     Flag {
         name: "client-pipeline-max",
         value: "N",
-        default: "1024",
+        default: "16384",
         help: "unanswered requests of one connection; further ones wait unread",
         set: set!(client_pipeline_max, parse_count),
     },

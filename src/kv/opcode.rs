@@ -3,7 +3,9 @@
 //! A released number never changes. No match in the codecs has a wildcard arm, so the compiler lists
 //! every place that must know about a new opcode. `wire-protocol.md` describes the fields of each.
 
-use super::{COLLECTIONS_LEVEL, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, USERS_LEVEL};
+use super::{
+    COLLECTIONS_LEVEL, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9, USERS_LEVEL,
+};
 
 /// Defines an enum of opcodes together with its decoder, so that each number is written once.
 macro_rules! opcodes {

@@ -44,6 +44,8 @@ pub(crate) struct CacheSettings {
     /// In bytes; 0: the store's limit follows from the memory limit.
     pub maxmemory: Option<Configured<usize>>,
     pub policy: Option<Configured<EvictionPolicy>>,
+    /// `busy-reply-threshold` only travels with them.
+    pub script_time_ms: Option<Configured<u64>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -112,6 +114,7 @@ impl Node {
         let newest = CacheSettings {
             maxmemory: known.maxmemory.max(settings.maxmemory),
             policy: known.policy.max(settings.policy),
+            script_time_ms: known.script_time_ms.max(settings.script_time_ms),
         };
         if newest == known {
             return;

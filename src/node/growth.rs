@@ -171,7 +171,7 @@ impl Capacity {
         if self.is_disk_low {
             return Some(NoGrowth::Disk);
         }
-        let is_full = |max: usize| store.stored_bytes() >= max;
+        let is_full = |max: usize| counted_bytes(store) >= max;
         self.store_bytes_max().is_some_and(is_full).then_some(NoGrowth::Store)
     }
 
@@ -195,14 +195,14 @@ impl Capacity {
         pending_bytes: usize,
     ) -> Result<(), Failure> {
         let store = machine.store();
-        let bytes = store.stored_bytes() + pending_bytes;
+        let bytes = counted_bytes(store) + pending_bytes;
+        // A limit that admits no key at all also refuses to replace a value.
+        let needs_space = |max| command.growth_bytes(store) > 0 || (max == 1 && grows(command));
         let what = match self.store_bytes_max() {
             _ if self.is_disk_low && grows(command) => {
                 "the disk is full: nothing was done; delete keys or make space".to_string()
             }
-            Some(max)
-                if bytes >= max.saturating_add(beyond_bytes) && command.growth_bytes(store) > 0 =>
-            {
+            Some(max) if bytes >= max.saturating_add(beyond_bytes) && needs_space(max) => {
                 let flag = self.flag_of(max);
                 format!(
                     "{STORE_IS_FULL}: it has {bytes} bytes, the limit is {max} ({flag}); \
@@ -221,6 +221,12 @@ impl Capacity {
             _ => Err(failure(FailureCode::Overloaded, what)),
         }
     }
+}
+
+/// Tests of applications set `maxmemory` to 1 to get a full store, even if it has no keys.
+#[inline]
+pub(super) fn counted_bytes(store: &Store) -> usize {
+    store.stored_bytes().max(1)
 }
 
 #[inline]

@@ -135,6 +135,11 @@ struct UndoneRecords {
 impl UndoneRecords {
     fn add_step(&mut self, store: &Store, step: &Step<'_>) {
         match step.op {
+            Op::Command(command) if command.scatters() => {
+                for key in command.keys() {
+                    self.add(store, step, key);
+                }
+            }
             // A command edits the key in its first argument, or moves something to the second.
             Op::Command(command) => {
                 for key in command.arguments().take(2) {
@@ -298,6 +303,11 @@ impl Node {
     pub(crate) fn script_memory_bytes(&self) -> Option<usize> {
         let memory = self.capacity.memory.as_ref()?;
         Some((memory.free_bytes() / 3).max(memory.limit_bytes / 32))
+    }
+
+    /// What a script may copy of trees besides. Removing a tenth of a sorted set copies its whole index.
+    pub(crate) fn script_tree_copies_bytes(&self) -> usize {
+        self.capacity.memory.as_ref().map_or(0, |memory| memory.free_bytes() / 3)
     }
 
     pub(crate) fn is_short_of_memory(&self) -> bool {

@@ -5,11 +5,13 @@ use crate::kv::redis::{Db, Invocation, Keyspace, RedisOp};
 use crate::kv::{
     Command, Functions, Outcome, ReadOp, Request, StepOutcome, TransactionStep, WriteOp,
 };
+use crate::protocol::acl::{ACL_HELP, AclQuery};
 use crate::protocol::redis::resp::{
-    Version, error_reply, put_array, put_bulk, put_integer, put_simple,
+    Version, error_reply, put_array, put_bulk, put_integer, put_lines, put_simple,
 };
 use crate::protocol::redis::{
-    self, Action, Call, Edited, Flag, Format, Local, PubSubQuery, Published, Scope, Shape, Spec,
+    self, Action, Admin, Call, Edited, Flag, Format, Local, PubSubQuery, Published, Scope, Shape,
+    Spec, put_synced,
 };
 
 const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
@@ -52,6 +54,10 @@ pub(crate) trait CallHost {
     /// Writes the reply to `PUBSUB`, of up to so many bytes. Returns false if scripts cannot ask that.
     fn put_pubsub(&self, _: &PubSubQuery, _is_of_shards: bool, _: usize, _: &mut Vec<u8>) -> bool {
         false
+    }
+    /// The reply to a command about the node, such as `INFO`. `None`: it is not known in this run.
+    fn ask_node(&mut self, _words: &[&[u8]], _: Local, _: Version) -> Option<Vec<u8>> {
+        None
     }
     /// The reply to `WAIT`.
     fn sure_replicas(&self) -> u32 {
@@ -141,7 +147,7 @@ impl Commands<'_, '_> {
                 call.keys().try_for_each(|key| self.scratch.keys.see(0, key).map(drop))?;
                 return self.edit(&edit);
             }
-            Action::Local(local) => return self.answer_locally(local),
+            Action::Local(local) => return self.answer_locally(local, words, version),
             Action::Script(_) | Action::Transaction(_) => return Err(NOT_ALLOWED.to_owned()),
         };
         if matches!(format, Format::Shape(Shape::Plain))
@@ -213,11 +219,16 @@ impl Commands<'_, '_> {
         }
     }
 
-    /// These replies, too, are the same in both versions.
-    fn answer_locally(&mut self, local: Local) -> Result<Vec<u8>, String> {
+    fn answer_locally(
+        &mut self,
+        local: Local,
+        words: &[&[u8]],
+        version: Version,
+    ) -> Result<Vec<u8>, String> {
         let mut reply = Vec::new();
         match local {
-            Local::Ok => put_simple(&mut reply, "OK"),
+            // A script never reads stale values.
+            Local::Ok | Local::ReadOnly(_) => put_simple(&mut reply, "OK"),
             Local::Select(db) => {
                 self.db = db;
                 put_simple(&mut reply, "OK");
@@ -252,8 +263,19 @@ impl Commands<'_, '_> {
                 put_bulk(&mut reply, (now_ms / 1000).to_string().as_bytes());
                 put_bulk(&mut reply, (now_ms % 1000 * 1000).to_string().as_bytes());
             }
-            // The others need the client's connection or its node.
-            _ => return Err(NOT_ALLOWED.to_owned()),
+            Local::Admin(Admin::WaitForDisk { .. }) => {
+                put_synced(&mut reply, self.host.sure_replicas())
+            }
+            Local::Subcommands(name) => redis::put_subcommands(&mut reply, name),
+            Local::Acl(AclQuery::Help) => put_lines(&mut reply, ACL_HELP),
+            Local::Commands(query) => {
+                query.put_reply(&mut reply, version);
+                self.scratch.check_time()?;
+            }
+            // The table lets only those through that concern no connection.
+            about_node => {
+                reply = self.host.ask_node(words, about_node, version).ok_or(NOT_ALLOWED)?;
+            }
         }
         Ok(reply)
     }

@@ -3,6 +3,7 @@
 //! shared until somebody changes them.
 
 use super::Unapplied;
+use super::scratch::Setting;
 use crate::kv::collections::{SLOT_BYTES, Type};
 use crate::kv::redis::Invocation;
 use crate::kv::redis::{Db, Keyspace, Sees, WOULD_WRITE};
@@ -134,6 +135,10 @@ pub(super) struct Keys<'a> {
     /// The memory of `seen`, and the most that it may take together with the effects.
     seen_bytes: usize,
     memory_bytes: usize,
+    /// The part of `seen_bytes` that changes have copied of trees, and how much of that may come on top
+    /// of `memory_bytes`.
+    pub tree_copies_bytes: usize,
+    tree_copies_bytes_max: usize,
     /// The places of the keys that the present command may change.
     touched: Vec<usize>,
     /// The places of the copies that [`Keys::release_copies`] has not looked at yet.
@@ -158,23 +163,20 @@ pub(super) struct Keys<'a> {
 
 impl<'a> Keys<'a> {
     /// `store` is empty, and [`Keys::finish`] empties it again.
-    pub fn new(
-        known: KnownKeys<'a>,
-        store: &'a mut Store,
-        now_ms: u64,
-        memory_bytes: usize,
-    ) -> Self {
+    pub fn new(known: KnownKeys<'a>, store: &'a mut Store, setting: &Setting) -> Self {
         Keys {
             known,
             store,
-            now_ms,
+            now_ms: setting.now_ms,
             index: SCRATCH_INDEX,
             is_read: false,
             seen: Vec::new(),
             places: HashMap::default(),
             recent: 0,
             seen_bytes: 0,
-            memory_bytes,
+            memory_bytes: setting.memory_bytes,
+            tree_copies_bytes: 0,
+            tree_copies_bytes_max: setting.tree_copies_bytes,
             touched: Vec::new(),
             copies: Vec::new(),
             has_released: false,
@@ -250,7 +252,17 @@ impl<'a> Keys<'a> {
 
     /// Fails unless there is memory for so many bytes besides the keys.
     pub fn check_memory(&self, bytes: usize) -> Result<(), String> {
-        if self.seen_bytes + bytes <= self.memory_bytes {
+        self.check_memory_with_copies(bytes, 0)
+    }
+
+    /// What the copies of trees take beyond the memory for keys. A command may build that much less.
+    pub fn borrowed_bytes(&self) -> usize {
+        self.seen_bytes.saturating_sub(self.memory_bytes)
+    }
+
+    fn check_memory_with_copies(&self, bytes: usize, copies_bytes: usize) -> Result<(), String> {
+        let on_top = (self.tree_copies_bytes + copies_bytes).min(self.tree_copies_bytes_max);
+        if self.seen_bytes + bytes + copies_bytes <= self.memory_bytes + on_top {
             return Ok(());
         }
         Err(self.exhaust(format!(
@@ -263,14 +275,22 @@ impl<'a> Keys<'a> {
     /// Fails before a command copies more of a tree than there is memory for. [`Keys::settle`] would
     /// notice that only afterwards.
     pub fn check_removal(&mut self, db: Db, command: &Invocation<'_>) -> Result<(), String> {
-        let Some(key) = command.scattered_key() else { return Ok(()) };
-        let place = self.see(db, key)?;
-        let record = self.store.database(db).and_then(|store| store.record(key));
-        let bytes = record.and_then(|it| it.shared_collection()).map_or(0, |tree| {
-            let uncopied_bytes = tree.heap_bytes().saturating_sub(self.seen[place].copied_bytes);
-            command.bytes_to_remove(tree).min(uncopied_bytes)
-        });
-        self.check_memory(bytes)
+        if !command.scatters() {
+            return Ok(());
+        }
+        for key in command.keys() {
+            let place = self.see(db, key)?;
+            let record = self.store.database(db).and_then(|store| store.record(key));
+            if let Some(tree) = record.and_then(|it| it.shared_collection()) {
+                let uncopied_bytes =
+                    tree.heap_bytes().saturating_sub(self.seen[place].copied_bytes);
+                self.check_memory_with_copies(
+                    0,
+                    command.bytes_to_remove(tree).min(uncopied_bytes),
+                )?;
+            }
+        }
+        Ok(())
     }
 
     /// Notes that a limit of the whole scratch is reached, and returns its error.
@@ -423,6 +443,7 @@ impl<'a> Keys<'a> {
                     .min(tree.heap_bytes()),
             };
             self.seen_bytes = self.seen_bytes - seen.copied_bytes + copied_bytes;
+            self.tree_copies_bytes += copied_bytes.saturating_sub(seen.copied_bytes);
             seen.copied_bytes = copied_bytes;
             let is_new = seen.latest == 0;
             if std::mem::replace(&mut seen.latest, latest) != latest {

@@ -89,6 +89,7 @@ pub fn natives(lua: &Lua, meter: &Rc<Meter>, settings: &Rc<Settings>) -> Result<
         "log" => |call, _| log(call),
         "clock" => |_, _| Ok(cpu_time().as_secs_f64()),
         "int" => |call, _| call.int(1),
+        "look" => |call, _| call.meter.look(call.lua),
         "is_over" => |call, _| Ok(call.meter.is_over()),
         "fail" => |call, _| Err::<(), _>(call.error(call.text(1)?.display())),
         "describe" => |call, _| Ok(match call.get(1) {

@@ -83,6 +83,7 @@ use loaded::Loaded;
 use mlua::RegistryKey;
 use scratch::OOM;
 use shebang::Declared;
+pub(crate) use shebang::declares_no_writes;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -335,6 +336,7 @@ impl Scripts {
             is_full: false,
             time: SCRIPT_TIME_MAX,
             memory_bytes: SCRIPT_MEMORY_MAX,
+            tree_copies_bytes: 0,
             entry_bounds: crate::kv::redis::Bounds::MAX,
         };
         // Compiling has its own time.

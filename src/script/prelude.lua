@@ -12,7 +12,9 @@ local next_match = native.next_match
 local byte, raw_match, sub = string.byte, string.match, string.sub
 local error, raw_next, raw_pairs, raw_pcall, raw_get = error, next, pairs, pcall, rawget
 local raw_unpack, raw_xpcall, select, setmetatable, type = unpack, xpcall, select, setmetatable, type
+local raw_load, setfenv, environment = load, setfenv, nil
 
+local PIECE_BYTES = 512
 -- How often an error handler that fails is called with its own error.
 local HANDLER_TRIES = 200
 
@@ -99,7 +101,24 @@ local function xpcall(...)
     return false, 'error in error handling'
 end
 
-local strings = allow({}, string, 'byte len lower reverse sub upper')
+-- The compiler needs quadratic time for some texts, so the clock is read before each piece. Compiled code
+-- is refused, because the virtual machine would trust it blindly.
+local function loadstring(...)
+    local text, name = ...
+    if type(text) ~= 'string' then wrong_type('loadstring', 1, 'string', ...) end
+    if byte(text) == 27 then return nil, 'attempt to load a binary chunk' end
+    local read = 0
+    local function next_piece()
+        native.look()
+        read = read + PIECE_BYTES
+        return sub(text, read - PIECE_BYTES + 1, read)
+    end
+    local compiled, why = raw_load(next_piece, type(name) == 'string' and sub(name, 1, 64) or '=(load)')
+    if not compiled then return nil, caught(why) end
+    return setfenv(compiled, environment)
+end
+
+local strings = allow({}, string, 'byte dump len lower reverse sub upper')
 allow(strings, native, 'char find format match rep')
 
 function strings.gmatch(...)
@@ -173,7 +192,7 @@ local messages = allow({pack = native.pack_message, unpack = native.unpack_messa
 
 -- Each run of a script adds `KEYS` and `ARGV`.
 local globals = allow({
-    next = next, pairs = pairs, pcall = pcall, rawget = rawget, xpcall = xpcall,
+    loadstring = loadstring, next = next, pairs = pairs, pcall = pcall, rawget = rawget, xpcall = xpcall,
     rawset = tables.rawset, setmetatable = tables.setmetatable, unpack = tables.unpack,
     string = read_only(strings), table = read_only(lists), math = read_only(numbers),
     bit = read_only(native.bit), cjson = read_only(json), cmsgpack = read_only(messages),
@@ -182,6 +201,7 @@ local globals = allow({
 }, _G, '_VERSION assert error getmetatable ipairs rawequal select tonumber tostring type')
 globals.server = globals.redis
 globals._G = read_only(globals, read_only {})
+environment = globals._G
 local strict = {__index = function(_, name)
     if type(name) ~= 'string' and type(name) ~= 'number' then name = type(name) end
     fail("Script attempted to access nonexistent global variable '" .. name .. "'")

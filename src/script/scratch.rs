@@ -49,6 +49,8 @@ pub(crate) struct Setting {
     pub time: Duration,
     /// What each script may allocate in the interpreter. Their keys and effects may take as much again.
     pub memory_bytes: usize,
+    /// What they may copy of trees beyond that, instead of what a command may build.
+    pub tree_copies_bytes: usize,
     /// The bounds of their entry. A write that exceeded them here would be given up when it is applied.
     pub entry_bounds: Bounds,
 }
@@ -62,6 +64,8 @@ pub(crate) struct Effects {
     pub published: Vec<Published>,
     /// About what their commands have allocated in values and collections, in bytes.
     pub built_bytes: usize,
+    /// What their changes have copied of trees.
+    pub tree_copies_bytes: usize,
     /// By how much their entry makes the store larger; 0 if it frees as much as it adds.
     pub growth_bytes: usize,
     /// `written` has every changed key, and the entry gives each a new version. That is not so after a
@@ -123,7 +127,7 @@ impl<'a> Scratch<'a> {
         store: &'a mut Store,
         pulse: Pulse<'a>,
     ) -> Self {
-        let keys = Keys::new(known, store, setting.now_ms, setting.memory_bytes);
+        let keys = Keys::new(known, store, &setting);
         let (steps, published, used) = Default::default();
         let clock = Rc::new(Clock::start(setting.time));
         Scratch {
@@ -156,7 +160,8 @@ impl<'a> Scratch<'a> {
 
     pub fn finish(mut self) -> Effects {
         let missing = std::mem::take(&mut self.keys.missing);
-        let Keys { has_searched, needs_applied_log, needs_replay, .. } = self.keys;
+        let Keys { has_searched, needs_applied_log, needs_replay, tree_copies_bytes, .. } =
+            self.keys;
         let built_bytes = self.used.built + self.used.written + self.used.copied;
         let is_predictable = !self.keys.has_flushed() && !self.keys.has_amended;
         let (seen, written, growth_bytes) = self.keys.finish(&|| self.clock.keep_pulse(self.pulse));
@@ -169,6 +174,7 @@ impl<'a> Scratch<'a> {
             is_certain: built_bytes + self.used.replied <= CERTAIN_BYTES,
             needs_replay,
             growth_bytes,
+            tree_copies_bytes,
             is_predictable,
             has_searched,
             has_read_functions: self.has_read_functions,
@@ -286,7 +292,12 @@ impl<'a> Scratch<'a> {
     ) -> Result<Vec<u8>, String> {
         self.keys.is_read = is_read;
         self.keys.check_removal(command.0, &command.1)?;
-        let mut bounds = Bounds::allowance(self.setting.memory_bytes);
+        let mut bounds = Bounds::allowance(
+            self.setting
+                .memory_bytes
+                .saturating_sub(self.keys.borrowed_bytes())
+                .max(self.setting.memory_bytes / 8),
+        );
         if !is_read {
             bounds.reply_bytes = bounds.reply_bytes.min(self.setting.entry_bounds.reply_bytes);
             bounds.built_bytes = bounds.built_bytes.min(self.setting.entry_bounds.built_bytes);

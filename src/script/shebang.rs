@@ -49,6 +49,10 @@ pub fn split(text: &[u8]) -> Result<(Declared, &[u8]), String> {
     Ok((declared, code))
 }
 
+pub(crate) fn declares_no_writes(text: &[u8]) -> bool {
+    matches!(split(text), Ok((Declared::NoWrites, _)))
+}
+
 /// The name of a library, from a first line such as `#!lua name=jobs`, and its Lua code as above.
 pub fn split_library(text: &[u8]) -> Result<(String, &[u8]), String> {
     let text = text.strip_prefix(b"#!").ok_or("ERR Missing library metadata")?;

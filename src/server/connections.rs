@@ -427,7 +427,12 @@ impl<D: Disk> Server<D> {
             return;
         }
         self.send_published();
-        for (conn, reason) in self.handlers.all.take_unwanted() {
+        let unwanted = self.handlers.all.take_unwanted();
+        if !unwanted.is_empty() {
+            // A client that has deleted its own user still gets the reply.
+            self.net.push();
+        }
+        for (conn, reason) in unwanted {
             self.close(conn, reason, now);
         }
     }

@@ -29,6 +29,7 @@ mod peers;
 mod prefetch;
 mod publishing;
 mod redis_ports;
+mod script_questions;
 mod signals;
 mod silence;
 mod slow_leader;
@@ -48,8 +49,8 @@ use crate::wal::{Disk, Identity, PASSWORDS_FILE};
 use admission::Admission;
 use admission::history::LONG_HISTORY_TIME;
 use handlers::redis::held_pops::SETTLE_TICKET;
-use handlers::requests::ReplyTo;
 use handlers::redis::scripts::runner::ScriptRunner;
+use handlers::requests::ReplyTo;
 use handlers::users::audit_trail::AuditTrail;
 use handlers::{Handler, Handlers};
 use leaving::LeaveStage;
@@ -373,6 +374,7 @@ impl<D: Disk> Server<D> {
                 peers.announce_long_turn(net, LongTurn { duration, leads }, host::now());
             };
             handlers.redis.run_scripts(replica.inputs(), &is_backlogged, &pulse, admission);
+            self.answer_script_question();
         }
     }
 

@@ -36,24 +36,23 @@ fn scripts_reach_these_functions_and_no_others() {
     let found = survey(&mut Scripts::default());
     let functions = found.iter().filter_map(|line| line.strip_suffix(" function"));
     let functions: Vec<&str> = functions.filter(|name| !name.starts_with("server.")).collect();
-    let expected = "assert bit.arshift bit.band bit.bnot bit.bor bit.bswap bit.bxor bit.lshift \
-        bit.rol bit.ror bit.rshift bit.tobit bit.tohex cjson.decode cjson.decode_invalid_numbers \
+    let expected = "assert bit.arshift bit.band bit.bnot bit.bor bit.bswap bit.bxor bit.lshift bit.rol \
+        bit.ror bit.rshift bit.tobit bit.tohex cjson.decode cjson.decode_invalid_numbers \
         cjson.decode_max_depth cjson.encode cjson.encode_invalid_numbers cjson.encode_keep_buffer \
         cjson.encode_max_depth cjson.encode_number_precision cjson.encode_sparse_array cmsgpack.pack \
-        cmsgpack.unpack cmsgpack.unpack_limit cmsgpack.unpack_one error getmetatable ipairs math.abs \
-        math.acos math.asin math.atan math.atan2 math.ceil math.cos math.cosh math.deg math.exp \
-        math.floor math.fmod math.frexp math.ldexp math.log math.log10 math.max math.min math.mod \
-        math.modf math.pow math.rad math.random math.randomseed math.sin math.sinh math.sqrt math.tan \
-        math.tanh next os.clock pairs pcall rawequal rawget rawset redis.acl_check_cmd \
-        redis.call redis.error_reply redis.log \
-        redis.pcall redis.replicate_commands redis.set_repl redis.setresp redis.sha1hex \
-        redis.status_reply select setmetatable string.byte string.char string.find string.format \
-        string.gfind string.gmatch string.gsub string.len string.lower string.match string.rep \
-        string.reverse string.sub string.upper struct.pack struct.size struct.unpack table.concat \
-        table.foreach table.foreachi table.getn table.insert table.maxn table.remove table.sort \
-        tonumber tostring type unpack xpcall";
+        cmsgpack.unpack cmsgpack.unpack_limit cmsgpack.unpack_one error getmetatable ipairs loadstring \
+        math.abs math.acos math.asin math.atan math.atan2 math.ceil math.cos math.cosh math.deg \
+        math.exp math.floor math.fmod math.frexp math.ldexp math.log math.log10 math.max math.min \
+        math.mod math.modf math.pow math.rad math.random math.randomseed math.sin math.sinh math.sqrt \
+        math.tan math.tanh next os.clock pairs pcall rawequal rawget rawset redis.acl_check_cmd \
+        redis.call redis.error_reply redis.log redis.pcall redis.replicate_commands redis.set_repl \
+        redis.setresp redis.sha1hex redis.status_reply select setmetatable string.byte string.char \
+        string.dump string.find string.format string.gfind string.gmatch string.gsub string.len \
+        string.lower string.match string.rep string.reverse string.sub string.upper struct.pack \
+        struct.size struct.unpack table.concat table.foreach table.foreachi table.getn table.insert \
+        table.maxn table.remove table.sort tonumber tostring type unpack xpcall";
     assert_eq!(functions.join(" "), expected);
-    assert_eq!(reply("return ('').dump == nil"), ":1");
+    assert_eq!(reply("return loadstring(string.dump(function() end)) == nil"), ":1");
     check_errors("unexpected symbol", &["\x1bLuaQ\0\x01\x04\x08\x04\x08\0"]);
 }
 

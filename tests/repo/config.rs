@@ -136,7 +136,7 @@ fn impossible_clusters_are_refused_at_the_start() {
 fn a_flag_wins_over_the_environment_and_that_over_the_default() {
     let peers = ("RAFTKV_PEERS", "raft-0=[::1]:6000,raft-1=b");
     let given = config("raft-1", &[peers, ("RAFTKV_CONNECTIONS_MAX", "7")]);
-    assert_eq!((given.number, given.connections_max, given.client_pipeline_max), (1, 7, 1024));
+    assert_eq!((given.number, given.connections_max, given.client_pipeline_max), (1, 7, 16384));
     assert_eq!(given.members[&0].address(), "[::1]:6000");
     assert_eq!(given.members[&1].address(), "b:6000");
     let given = config("raft-1 --connections-max 8", &[peers, ("RAFTKV_CONNECTIONS_MAX", "7")]);

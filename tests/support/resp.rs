@@ -68,10 +68,14 @@ impl Resp {
 
     /// Sends all commands with one write, and returns their replies.
     pub fn pipeline(&mut self, lines: &[&str]) -> Vec<Said> {
+        self.send_at_once(lines);
+        lines.iter().map(|_| self.hear()).collect()
+    }
+
+    pub fn send_at_once(&mut self, lines: &[&str]) {
         let commands = lines.iter().map(|line| encoded(&Vec::from_iter(line.split(' '))));
         let bytes: String = commands.collect();
         self.stream.get_mut().write_all(bytes.as_bytes()).expect("the node reads");
-        lines.iter().map(|_| self.hear()).collect()
     }
 
     /// Closes the sending half.

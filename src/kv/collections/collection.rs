@@ -155,7 +155,9 @@ impl Collection {
     /// The most that removing so many neighbours in the order of scores, or random members, copies of a
     /// shared tree. Each lies in another leaf of the index by hash.
     pub fn bytes_to_remove(&self, members: usize) -> usize {
-        members.saturating_mul(NODE_BYTES).min(self.heap_bytes())
+        // That index is the larger half of a sorted set. The neighbours leave the other half whole.
+        let eighths = if self.key_type() == Type::SortedSet { 5 } else { 8 };
+        members.saturating_mul(NODE_BYTES).min(self.heap_bytes() / 8 * eighths)
     }
 
     #[inline]

@@ -164,10 +164,16 @@ impl<'a> Invocation<'a> {
         if adds_elements { self.argument_count().saturating_sub(1) * ELEMENT_BYTES } else { 0 }
     }
 
-    /// The key from which it may remove many members that it does not name.
+    /// Whether it may remove many members that it does not name from one of its keys.
     #[inline]
-    pub fn scattered_key(&self) -> Option<&[u8]> {
-        self.row.removal.and_then(|_| self.arguments().next())
+    pub fn scatters(&self) -> bool {
+        self.row.removal.is_some()
+    }
+
+    pub fn keys(&self) -> Vec<&'a [u8]> {
+        let arguments: Vec<_> = self.arguments().collect();
+        let specs = self.row.signature.keys.iter();
+        specs.flat_map(|spec| spec.places(&arguments)).map(|place| arguments[place]).collect()
     }
 
     /// The most that this copies of that key's tree while an old version of it is kept.

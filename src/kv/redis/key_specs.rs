@@ -82,6 +82,11 @@ impl KeySpec {
 
     /// The arguments may be invalid. Then it finds the keys that are there, or none.
     pub fn keys<'a>(&self, args: &'a [&'a [u8]]) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        self.places(args).map(|place| args[place])
+    }
+
+    #[inline]
+    pub(super) fn places(&self, args: &[&[u8]]) -> impl Iterator<Item = usize> + use<> {
         let (positions, step) = match self.positions {
             Positions::One(at) => (at..at + 1, 1),
             Positions::ToEnd { first, step, except_last } => {
@@ -94,7 +99,7 @@ impl KeySpec {
             }
             Positions::FoundBy(find) => (find(args), 1),
         };
-        args.get(positions).unwrap_or_default().iter().copied().step_by(step)
+        if positions.end <= args.len() { positions } else { 0..0 }.step_by(step)
     }
 
     /// `None`: ACL rules do not apply to these keys.

@@ -42,8 +42,8 @@ macro_rules! run {
 }
 pub(super) use run;
 
-/// How many members a write removes from its first key without naming them, if they lie scattered in an
-/// index. It decides no result.
+/// How many members a write removes from one of its keys without naming them, if they lie scattered in
+/// an index. It decides no result.
 pub(super) type Removal = fn(&Invocation<'_>, &Collection) -> Option<usize>;
 
 /// What a write can add to the store. The leader refuses a write that would overfill it.
@@ -236,6 +236,10 @@ impl Row {
     pub fn level_with(&self, args: &[&[u8]]) -> FeatureLevel {
         let newer = self.newer_options.filter(|(_, holds)| holds(args));
         newer.map_or(self.signature.level, |(level, _)| level)
+    }
+
+    pub fn may_search(&self) -> bool {
+        self.search_condition.is_some()
     }
 
     /// Whether it reads keys that these arguments do not name.

@@ -88,6 +88,9 @@ pub(crate) enum Nesting {
     NoScript,
     /// A transaction runs it as a script.
     NoMulti,
+    /// No script may call it, and no entry can have it as a step. So a transaction executes its commands
+    /// one by one, which is atomic if only one of them uses keys.
+    Apart,
     /// Neither.
     TopLevel,
 }

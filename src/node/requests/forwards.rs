@@ -43,10 +43,12 @@ impl Forwarded {
 pub(in crate::node) struct Forwards {
     /// Ids rise with time, so the first is the oldest.
     pub(super) by_id: BTreeMap<u64, Forwarded>,
-    /// The leader's answers to changes of users that this node has yet to apply: the index of the entry,
+    /// The leader's answers to writes that this node has to apply first: the index of the entry,
     /// and the id of the forwarded request.
-    early_answers: Vec<(Index, u64, Answer)>,
+    early_answers: BTreeMap<(Index, u64), Answer>,
     long_outcomes: LongOutcomes,
+    /// See [`Node::answer_when_applied`].
+    answers_when_applied: bool,
 }
 
 impl Forwards {
@@ -86,8 +88,8 @@ impl Forwards {
     }
 
     fn take_applied_answer(&mut self, applied: Index) -> Option<(u64, Answer)> {
-        let at = self.early_answers.iter().position(|(index, ..)| *index <= applied)?;
-        let (_, id, answer) = self.early_answers.remove(at);
+        let first = self.early_answers.first_entry().filter(|it| it.key().0 <= applied)?;
+        let ((_, id), answer) = first.remove_entry();
         Some((id, answer))
     }
 }
@@ -241,7 +243,8 @@ impl Node {
         let is_left_out =
             matches!(&answer, Answer::Written { outcome, .. } if *outcome == LEFT_OUT);
         let must_wait = self.forwards.by_id.get(&id).is_some_and(|forwarded| {
-            (is_left_out && forwarded.request.needs_collections())
+            self.forwards.answers_when_applied
+                || (is_left_out && forwarded.request.needs_collections())
                 || matches!(&forwarded.request, Request::Write { command }
                 if Command::changes_users(command)
                     || Command::changes_leases(command)
@@ -249,10 +252,16 @@ impl Node {
         });
         match answer {
             Answer::Written { index, .. } if must_wait && index > self.machine.applied() => {
-                self.forwards.early_answers.push((index, id, answer));
+                self.forwards.early_answers.insert((index, id), answer);
             }
             answer => self.end_forward(id, answer),
         }
+    }
+
+    /// Whether every write is answered only once this node has applied it. Its clients that cache keys
+    /// are then told of the change before the writer can tell them.
+    pub(crate) fn answer_when_applied(&mut self, is_wanted: bool) {
+        self.forwards.answers_when_applied = is_wanted;
     }
 
     pub(in crate::node) fn release_early_answers(&mut self) {

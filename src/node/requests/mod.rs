@@ -23,9 +23,10 @@ pub(in crate::node) mod waiters;
 use crate::kv::{
     Answer, BackupRequest, Budget, Command, ENTRY_WORK_MAX, Envelope, Executed, Failure,
     FailureCode, FunctionsChange, LEVEL_8, LeaderHint, LeaseRequest, Load, MemberRequest, Needs,
-    QueuesChange, ReadOp, Request, RequestId, Seen, Stamp, USERS_HAVE_CHANGED, USERS_LEVEL,
-    WriteOp,
+    QueuesChange, ReadOp, Request, RequestId, STORE_IS_FULL, Seen, Stamp, USERS_HAVE_CHANGED,
+    USERS_LEVEL, WriteOp,
 };
+use crate::node::growth::counted_bytes;
 use crate::node::{
     HeldRequest, Node, Origin, Outgoing, PeerMessage, PendingWrite, REQUESTS_MAX, Routing,
 };
@@ -291,7 +292,8 @@ impl Node {
         if let Some(term) = term.filter(|_| !request.is_write()) {
             return self.append_fence(from, id, term);
         }
-        if self.take_registration(Origin::Peer { node: from, id, bytes: 0, users, term }, &request) {
+        if self.take_registration(Origin::Peer { node: from, id, bytes: 0, users, term }, &request)
+        {
             return;
         }
         let mut checked = self.check(&request);
@@ -362,8 +364,7 @@ impl Node {
             }
             Request::Write { command } if Load::is_one(command) => self.check_load(command)?,
             Request::Write { command } if FunctionsChange::is_one(command) => {
-                self.check_agreed_level(Command::level(command))?;
-                self.cluster_limits().limits.check_functions(command)?;
+                self.check_functions(command)?;
                 Checked::default()
             }
             Request::Write { command } if QueuesChange::is_one(command) => {
@@ -397,6 +398,34 @@ impl Node {
             return Err(overloaded(format!("{REQUESTS_MAX} requests are unanswered")));
         }
         Ok(checked)
+    }
+
+    /// Refuses a write that needs space if this node's store is beyond its configured limit.
+    #[inline]
+    pub(crate) fn check_maxmemory(&self, request: &Request) -> Result<(), Failure> {
+        let is_full =
+            self.maxmemory().is_some_and(|max| counted_bytes(self.machine.store()) >= max);
+        match request {
+            Request::Write { command } if is_full && !self.is_eviction_on() => {
+                Command::decode(command)
+                    .map_or(Ok(()), |command| self.capacity.check(&command, &self.machine, 0))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_functions(&self, command: &[u8]) -> Result<(), Failure> {
+        self.check_agreed_level(Command::level(command))?;
+        self.cluster_limits().limits.check_functions(command)?;
+        let adds = || match FunctionsChange::decode(command) {
+            Ok(FunctionsChange::Add(_, libraries)) => !libraries.is_empty(),
+            change => matches!(change, Ok(FunctionsChange::Load { .. })),
+        };
+        if self.raft.is_leader() && self.is_store_full() && !self.is_eviction_on() && adds() {
+            let what = format!("{STORE_IS_FULL}; nothing was done, delete keys");
+            return Err(failure(FailureCode::Overloaded, what));
+        }
+        Ok(())
     }
 
     fn check_command(&self, bytes: &[u8]) -> Result<Checked, Failure> {

@@ -14,6 +14,7 @@
 use super::{Caller, overloaded};
 use crate::kv::collections::Collection;
 use crate::kv::{Answer, FeatureLevel, Outcome, Request};
+use crate::node::growth::counted_bytes;
 use crate::node::{HeldRequest, Node, Origin, Routing, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Term};
 use std::collections::btree_map::Entry;
@@ -295,7 +296,7 @@ impl Node {
     }
 
     fn store_reaches(&self, bound: impl FnOnce(usize) -> usize) -> bool {
-        let bytes = || self.machine.store().stored_bytes() + self.writes.growth_bytes();
+        let bytes = || counted_bytes(self.machine.store()) + self.writes.growth_bytes();
         self.capacity.store_bytes_max().is_some_and(|limit| bytes() >= bound(limit))
     }
 

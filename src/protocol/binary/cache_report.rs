@@ -20,6 +20,10 @@ impl CacheReport {
             put_u64(out, it.at_ms);
             put_u8(out, it.value as u8);
         });
+        put_option(out, self.settings.script_time_ms, |out, it| {
+            put_u64(out, it.at_ms);
+            put_u64(out, it.value);
+        });
         self.reads.iter().for_each(|hash| put_u64(out, *hash));
     }
 
@@ -37,11 +41,18 @@ impl CacheReport {
             let known = EvictionPolicy::ALL.get(usize::from(reader.u8("policy")?));
             Ok(Configured { at_ms, value: known.ok_or(Malformed("policy"))?.0 })
         })?;
+        let script_time_ms = reader.option("time of scripts", |reader| {
+            let at_ms = reader.u64("time of a setting")?;
+            Ok(Configured { at_ms, value: reader.u64("time of scripts")?.min(u32::MAX.into()) })
+        })?;
         let mut reads = Vec::new();
         while !reader.is_empty() {
             reads.push(reader.u64("hash of a key")?);
         }
-        Ok(Some(CacheReport { settings: CacheSettings { maxmemory, policy }, reads }))
+        Ok(Some(CacheReport {
+            settings: CacheSettings { maxmemory, policy, script_time_ms },
+            reads,
+        }))
     }
 }
 
@@ -55,16 +66,18 @@ mod tests {
             let settings = CacheSettings {
                 maxmemory: Some(Configured { at_ms: 2, value: 3 }),
                 policy: Some(Configured { at_ms: 4, value }),
+                script_time_ms: None,
             };
             let (report, mut bytes) = (CacheReport { settings, reads: vec![5] }, Vec::new());
             report.encode(&mut bytes);
             let long = u64::to_be_bytes;
             assert_eq!(
                 bytes,
-                [&[0x76, 1][..], &long(2), &long(3), &[1], &long(4), &[number], &long(5)].concat()
+                [&[0x76, 1][..], &long(2), &long(3), &[1], &long(4), &[number, 0], &long(5)]
+                    .concat()
             );
             assert_eq!(CacheReport::decode(&bytes), Ok(Some(report)));
-            for end in (1..bytes.len()).filter(|end| *end != 28) {
+            for end in (1..bytes.len()).filter(|end| *end != 29) {
                 assert!(CacheReport::decode(&bytes[..end]).is_err());
             }
             bytes[27] = 8;

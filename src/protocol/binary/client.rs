@@ -7,7 +7,8 @@ use super::MessageKind;
 use super::changes::{self, Streamed};
 use crate::kv::{
     Answer, BackupPart, BackupRequest, Command, Failure, FailureCode, Found, LeaderHint,
-    LeaseRequest, MemberRequest, Outcome, ReadOp, Request, USER_NAME_BYTES_MAX, read_lease_id,
+    LeaseRequest, MemberRequest, Outcome, QueuesChange, ReadOp, Request, USER_NAME_BYTES_MAX,
+    read_lease_id,
 };
 use crate::payload::{NAME_BYTES_MAX, read_text};
 use crate::raft::Index;

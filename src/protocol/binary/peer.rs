@@ -10,7 +10,9 @@ use super::client::{
 };
 use super::hello::{put_standing, read_standing};
 use crate::kv::Request;
-use crate::node::{Applicant, DiskSpace, NEWER_SCRIPT_CALL, PeerMessage, REGISTRATION, SCRIPT_CALL, WITHDRAWAL};
+use crate::node::{
+    Applicant, DiskSpace, NEWER_SCRIPT_CALL, PeerMessage, REGISTRATION, SCRIPT_CALL, WITHDRAWAL,
+};
 use crate::payload::{
     ADDRESS_BYTES_MAX, NAME_BYTES_MAX, put_membership, put_payload, read_membership, read_payload,
     read_text,

@@ -31,6 +31,42 @@ const HEAD_BYTES: usize = 128;
 const DENIED_COMMAND: u8 = 0;
 const DENIED_KEY: u8 = 1;
 const DENIED_CHANNEL: u8 = 2;
+const KEY_READ: u8 = 3;
+const HAS_ENTRY: u8 = 4;
+const MONITOR_LINES: u8 = 5;
+
+const IS_RESP3: u8 = 1;
+const WANTS_READS: u8 = 2;
+const WANTS_COMMANDS: u8 = 4;
+
+/// What the client's node wants to know besides the reply. From feature level 9 on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct WantedNotes {
+    /// [`Notes::reads`] and [`Notes::has_entry`], for a client that caches keys.
+    pub reads: bool,
+    /// [`Notes::monitor_lines`]
+    pub commands: bool,
+}
+
+/// What a script has done besides its reply.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Notes {
+    /// For `ACL LOG`.
+    pub denials: Vec<Denial>,
+    pub reads: Vec<KeyRead>,
+    /// The index of the answer is that of the script's own writes.
+    pub has_entry: bool,
+    pub monitor_lines: Vec<u8>,
+}
+
+/// A key that a script has read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KeyRead {
+    pub db: Db,
+    /// The revision of its last change before the script; 0 if it did not exist.
+    pub version: Index,
+    pub key: Vec<u8>,
+}
 
 /// Whose permissions apply to the commands of a script.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +85,7 @@ pub(crate) struct Call<'a> {
     pub is_pipelined: bool,
     /// The form of the reply.
     pub version: Version,
+    pub wanted: WantedNotes,
     pub request: Option<RequestId>,
     pub caller: Caller,
     pub body: Body<'a>,
@@ -97,7 +134,10 @@ impl<'a> Call<'a> {
         let older = script.filter(|script| script.db == 0 && !self.is_pipelined);
         let mut out = Vec::with_capacity(HEAD_BYTES + script.map_or(0, Eval::bytes));
         put_u8(&mut out, if older.is_some() { SCRIPT_CALL } else { NEWER_SCRIPT_CALL });
-        put_bool(&mut out, self.version == Version::Resp3);
+        let (is_resp3, WantedNotes { reads, commands }) =
+            (self.version == Version::Resp3, self.wanted);
+        let flags = [(is_resp3, IS_RESP3), (reads, WANTS_READS), (commands, WANTS_COMMANDS)];
+        put_u8(&mut out, flags.iter().map(|(is, flag)| u8::from(*is) * flag).sum());
         put_bool(&mut out, older.map_or(self.is_pipelined, |script| script.may_write));
         put_option(&mut out, self.request, |out, request| {
             put_u64(out, request.session);
@@ -127,11 +167,16 @@ impl<'a> Call<'a> {
             NEWER_SCRIPT_CALL => false,
             _ => return Err(Malformed("command kind")),
         };
-        let is_resp3 = reader.bool("whether the reply is in RESP3")?;
+        let flags = reader.u8("form of the reply")?;
+        if flags > IS_RESP3 | WANTS_READS | WANTS_COMMANDS {
+            return Err(Malformed("form of the reply"));
+        }
+        let has = |flag| flags & flag != 0;
         let flag = reader.bool("whether the script may write, or is pipelined")?;
         let call = Call {
             is_pipelined: flag && !is_older,
-            version: if is_resp3 { Version::Resp3 } else { Version::Resp2 },
+            version: if has(IS_RESP3) { Version::Resp3 } else { Version::Resp2 },
+            wanted: WantedNotes { reads: has(WANTS_READS), commands: has(WANTS_COMMANDS) },
             request: reader.option("session", |reader| {
                 Ok(RequestId { session: reader.u64("session")?, sequence: reader.u64("sequence")? })
             })?,
@@ -269,29 +314,52 @@ fn read_caller(reader: &mut Reader<'_>) -> Result<Caller, Malformed> {
     }
 }
 
-/// The outcome of a call: the reply in RESP, and what the script was denied, for `ACL LOG`.
-pub(crate) fn to_outcome(reply: Vec<u8>, denials: &[Denial]) -> Outcome {
-    let denials = denials.iter().map(|denial| match denial {
-        Denial::Command(name) => [&[DENIED_COMMAND], name.as_bytes()].concat(),
-        Denial::Key(key) => [&[DENIED_KEY], &key[..]].concat(),
-        Denial::Channel(name) => [&[DENIED_CHANNEL], &name[..]].concat(),
-    });
-    let values = std::iter::once(reply).chain(denials).map(|bytes| Some(bytes.into()));
-    Outcome::Transaction(Some(vec![StepOutcome::Found(Found::Values(values.collect()))]))
+/// The outcome of a call: the reply in RESP, and a value for each note.
+pub(crate) fn to_outcome(reply: Vec<u8>, notes: &Notes) -> Outcome {
+    let mut values = vec![Some(reply.into())];
+    let mut add = |parts: &[&[u8]]| values.push(Some(parts.concat().into()));
+    for denial in &notes.denials {
+        match denial {
+            Denial::Command(name) => add(&[&[DENIED_COMMAND], name.as_bytes()]),
+            Denial::Key(key) => add(&[&[DENIED_KEY], key]),
+            Denial::Channel(name) => add(&[&[DENIED_CHANNEL], name]),
+        }
+    }
+    for KeyRead { db, version, key } in &notes.reads {
+        add(&[&[KEY_READ, *db], &version.to_be_bytes(), key]);
+    }
+    if notes.has_entry {
+        add(&[&[HAS_ENTRY]]);
+    }
+    if !notes.monitor_lines.is_empty() {
+        add(&[&[MONITOR_LINES], &notes.monitor_lines]);
+    }
+    Outcome::Transaction(Some(vec![StepOutcome::Found(Found::Values(values))]))
 }
 
 /// The reverse of [`to_outcome`].
-pub(crate) fn from_outcome(outcome: &Outcome) -> Option<(&Value, Vec<Denial>)> {
+pub(crate) fn from_outcome(outcome: &Outcome) -> Option<(&Value, Notes)> {
     let Outcome::Transaction(Some(steps)) = outcome else { return None };
     let [StepOutcome::Found(Found::Values(values))] = &steps[..] else { return None };
-    let (reply, denials) = values.split_first()?;
-    let denials = denials.iter().map(|denial| match denial.as_ref()?.split_first()? {
-        (&DENIED_COMMAND, name) => Some(Denial::Command(String::from_utf8_lossy(name).into())),
-        (&DENIED_KEY, key) => Some(Denial::Key(key.to_vec())),
-        (&DENIED_CHANNEL, name) => Some(Denial::Channel(name.to_vec())),
-        _ => None,
-    });
-    Some((reply.as_ref()?, denials.collect::<Option<_>>()?))
+    let ((reply, values), mut notes) = (values.split_first()?, Notes::default());
+    for value in values {
+        match value.as_ref()?.split_first()? {
+            (&DENIED_COMMAND, name) => {
+                notes.denials.push(Denial::Command(String::from_utf8_lossy(name).into()));
+            }
+            (&DENIED_KEY, key) => notes.denials.push(Denial::Key(key.to_vec())),
+            (&DENIED_CHANNEL, name) => notes.denials.push(Denial::Channel(name.to_vec())),
+            (&KEY_READ, fields) => {
+                let mut reader = Reader::new(fields);
+                let (db, version) = (read_db(&mut reader).ok()?, reader.u64("version").ok()?);
+                notes.reads.push(KeyRead { db, version, key: reader.rest().to_vec() });
+            }
+            (&HAS_ENTRY, []) => notes.has_entry = true,
+            (&MONITOR_LINES, lines) => notes.monitor_lines = lines.to_vec(),
+            _ => return None,
+        }
+    }
+    Some((reply.as_ref()?, notes))
 }
 
 #[cfg(test)]
@@ -323,6 +391,7 @@ mod tests {
         Call {
             holder: None,
             is_pipelined: false,
+            wanted: WantedNotes::default(),
             version: Version::Resp2,
             request: None,
             caller: Caller::User { name: "app".to_owned(), created_at: 12 },
@@ -334,7 +403,7 @@ mod tests {
     fn a_call_and_its_outcome_are_encoded_as_documented() {
         assert!(documented("forward-script").ends_with(&example().to_bytes()));
         let mut outcome = Vec::new();
-        to_outcome(b":7\r\n".to_vec(), &[]).encode(&mut outcome);
+        to_outcome(b":7\r\n".to_vec(), &Notes::default()).encode(&mut outcome);
         assert!(documented("forward-script-reply").ends_with(&outcome));
     }
 
@@ -375,9 +444,12 @@ mod tests {
     fn an_outcome_carries_the_reply_and_every_kind_of_denial() {
         let denials =
             [Denial::Command("incr".into()), Denial::Key(Vec::new()), Denial::Channel(b"c".into())];
-        let outcome = to_outcome(b"+OK\r\n".to_vec(), &denials);
+        let reads = vec![KeyRead { db: 2, version: 7, key: b"key".to_vec() }];
+        let (denials, monitor_lines) = (denials.to_vec(), b"+line\r\n".to_vec());
+        let notes = Notes { denials, reads, has_entry: true, monitor_lines };
+        let outcome = to_outcome(b"+OK\r\n".to_vec(), &notes);
         let (reply, decoded) = from_outcome(&outcome).expect("it is that of a script");
-        assert_eq!((&**reply, &decoded[..]), (&b"+OK\r\n"[..], &denials[..]));
+        assert_eq!((&**reply, decoded), (&b"+OK\r\n"[..], notes));
         assert_eq!(from_outcome(&UNKNOWN_SCRIPT), None);
     }
 }

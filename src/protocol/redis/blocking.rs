@@ -135,7 +135,10 @@ impl BlockingCommand {
     /// A read like its own request, with this command and these arguments.
     fn read_as(&self, row: &'static Row, args: &[&[u8]]) -> Request {
         let words = &Invocation::encode_words(row.signature.name, args);
-        Request::Read(ReadOp::of_command(self.awaited.db, &Invocation { row, words, ..self.invocation() }))
+        Request::Read(ReadOp::of_command(
+            self.awaited.db,
+            &Invocation { row, words, ..self.invocation() },
+        ))
     }
 
     pub fn judge(&mut self, what: Try, mut answer: Answer) -> Tried {

@@ -165,6 +165,11 @@ fn next_array<'a>(inbox: &'a [u8], limits: &TextLimits) -> Result<TextStep<'a>, 
     Ok(command(args, at))
 }
 
+/// How many words the array at the front of `inbox` has, if its header has arrived.
+pub(crate) fn announced_words(inbox: &[u8]) -> Option<usize> {
+    Some(array_header(Some(inbox).filter(|it| it.starts_with(b"*"))?).ok()??.0)
+}
+
 /// How much of an array has arrived. [`next_command`] begins anew at every call, which would be
 /// quadratic for a command with many arguments that arrives in small pieces.
 #[derive(Debug, Clone, Copy)]

@@ -208,6 +208,16 @@ impl<'a> Call<'a> {
         self.row.guard.map_or(Ok(()), |guard| guard(user, self.args))
     }
 
+    /// The option of `SORT` whose pattern names other keys.
+    pub fn searching_option(&self) -> Option<&'static str> {
+        self.row.logged.filter(|row| row.searches_with(self.args))?;
+        let mut patterns = self.args[1..].windows(2).filter(|pair| pair[1].contains(&b'*'));
+        let named = |word: &[u8]| {
+            ["BY", "GET"].into_iter().find(|it| word.eq_ignore_ascii_case(it.as_bytes()))
+        };
+        patterns.find_map(|pair| named(pair[0]))
+    }
+
     /// Its keys, each with what ACL rules must allow for it. `None`: the rules do not apply to it.
     pub fn keys_with_access(
         &self,
@@ -252,8 +262,13 @@ impl<'a> Call<'a> {
     pub fn is_allowed_in_multi(&self) -> bool {
         match self.row.nesting {
             Nesting::Anywhere | Nesting::NoScript => true,
-            Nesting::NoMulti | Nesting::TopLevel => false,
+            Nesting::NoMulti | Nesting::Apart | Nesting::TopLevel => false,
         }
+    }
+
+    /// See [`Nesting::Apart`].
+    pub fn runs_apart(&self) -> bool {
+        matches!(self.row.nesting, Nesting::Apart)
     }
 
     /// The words of a script that does the same, if a transaction can have the command only in that
@@ -271,7 +286,7 @@ impl<'a> Call<'a> {
     pub fn is_allowed_in_scripts(&self) -> bool {
         match self.row.nesting {
             Nesting::Anywhere | Nesting::NoMulti => !self.uses_whole_store(),
-            Nesting::NoScript | Nesting::TopLevel => false,
+            Nesting::NoScript | Nesting::Apart | Nesting::TopLevel => false,
         }
     }
 }

@@ -1,8 +1,11 @@
-//! The sections `Commandstats` and `Errorstats` of `INFO`: what this node's Redis clients have sent,
-//! by command, and the errors that they got, by code. Commands that scripts call are not counted.
+//! The sections `Commandstats`, `Latencystats` and `Errorstats` of `INFO`, and `LATENCY HISTOGRAM`: what
+//! this node's Redis clients have sent and how long they have waited, by command, and the errors that
+//! they got, by code. Commands that scripts call are not counted.
 
+use super::latencies::Latencies;
 use crate::protocol::redis::Row;
-use std::collections::BTreeMap;
+use crate::protocol::redis::resp::{Version, put_bulk, put_map};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Scripts choose the codes of their errors, so only this many codes are counted, each cut to a length.
@@ -11,7 +14,7 @@ const ERROR_CODE_BYTES_MAX: usize = 32;
 /// More than there are commands and subcommands.
 const STATS_SLOTS: usize = 1024;
 
-#[derive(Debug, Default, Clone, Copy)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct CommandCounts {
     pub calls: u64,
     /// From reading the command to the node's answer, as in `SLOWLOG`.
@@ -19,16 +22,82 @@ pub(crate) struct CommandCounts {
     /// It was refused before it was executed, and is not among the calls.
     pub rejected: u64,
     pub failed: u64,
+    latencies: Latencies,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct CommandStats {
     /// A hash table by the address of the row, because every command comes here. It is empty until then.
     slots: Vec<(Option<&'static Row>, CommandCounts)>,
     errors: BTreeMap<String, u64>,
+    /// Redis's `latency-tracking` and `latency-tracking-info-percentiles`.
+    pub tracks_latency: bool,
+    pub percentiles: Vec<f64>,
+}
+
+impl Default for CommandStats {
+    fn default() -> Self {
+        let (slots, errors) = Default::default();
+        CommandStats { slots, errors, tracks_latency: true, percentiles: vec![50.0, 99.0, 99.9] }
+    }
+}
+
+/// All commands and subcommands.
+fn names() -> impl Iterator<Item = &'static str> {
+    let rows = crate::protocol::redis::rows();
+    rows.flat_map(|row| row.subcommands.iter().chain([row])).map(|row| row.name)
 }
 
 impl CommandStats {
+    /// The settings stay.
+    pub fn reset(&mut self) {
+        (self.slots, self.errors) = Default::default();
+    }
+
+    /// A client has waited so long for this command.
+    #[inline]
+    pub fn note_time(&mut self, row: &'static Row, took: Duration) {
+        let (tracks_latency, counts) = (self.tracks_latency, self.of(row));
+        counts.time += took;
+        if tracks_latency {
+            counts.latencies.note(took);
+        }
+    }
+
+    fn counts_of(&self, name: &str) -> impl Iterator<Item = &CommandCounts> {
+        let slots = self.slots.iter().filter(move |(row, _)| row.is_some_and(|it| it.name == name));
+        slots.map(|(_, counts)| counts)
+    }
+
+    /// The commands that have latencies, as far as they are wanted.
+    fn latencies(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<(&'static str, Latencies)> {
+        let of = |name| (name, Latencies::sum(self.counts_of(name).map(|it| &it.latencies)));
+        names().filter(|name| is_wanted(name)).map(of).filter(|(_, it)| it.count() > 0).collect()
+    }
+
+    pub fn latency_fields(&self) -> Vec<(String, String)> {
+        let field = |(name, latencies): (&str, Latencies)| {
+            let of = |percent: &f64| format!("p{percent}={}.000", latencies.percentile(*percent));
+            let values: Vec<String> = self.percentiles.iter().map(of).collect();
+            (format!("latency_percentiles_usec_{name}"), values.join(","))
+        };
+        self.latencies(|_| self.tracks_latency).into_iter().map(field).collect()
+    }
+
+    /// The reply to `LATENCY HISTOGRAM`. The name of a command stands for its subcommands, too.
+    pub fn histograms(&self, wanted: &[Vec<u8>], version: Version) -> Vec<u8> {
+        let wanted: BTreeSet<_> = wanted.iter().map(|name| name.to_ascii_lowercase()).collect();
+        let is_named = |name: &str| wanted.is_empty() || wanted.contains(name.as_bytes());
+        let found = self.latencies(|name| is_named(name) || name.split('|').take(1).any(is_named));
+        let mut out = Vec::new();
+        put_map(&mut out, version, found.len());
+        for (name, latencies) in found {
+            put_bulk(&mut out, name.as_bytes());
+            latencies.put_histogram(&mut out, version);
+        }
+        out
+    }
+
     #[inline]
     pub fn of(&mut self, row: &'static Row) -> &mut CommandCounts {
         if self.slots.is_empty() {
@@ -55,11 +124,9 @@ impl CommandStats {
 
     pub fn command_fields(&self) -> Vec<(String, String)> {
         let mut fields = Vec::new();
-        let rows = crate::protocol::redis::rows();
-        for name in rows.flat_map(|row| row.subcommands.iter().chain([row])).map(|row| row.name) {
-            let slots = self.slots.iter().filter(|(row, _)| row.is_some_and(|it| it.name == name));
+        for name in names() {
             let [mut calls, mut usec, mut rejected, mut failed] = [0; 4];
-            for (_, counts) in slots {
+            for counts in self.counts_of(name) {
                 (calls, usec) = (calls + counts.calls, usec + counts.time.as_micros() as u64);
                 (rejected, failed) = (rejected + counts.rejected, failed + counts.failed);
             }

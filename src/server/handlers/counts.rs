@@ -3,7 +3,7 @@
 use super::command_stats::CommandStats;
 use super::etcd::call_metrics::CallMetrics;
 use crate::kv::{Answer, FailureCode, Found};
-use crate::protocol::redis::{Row, resp};
+use crate::protocol::redis::{Flag, Row, resp};
 
 #[derive(Debug, Default)]
 pub struct ClientCounts {
@@ -38,7 +38,7 @@ impl ClientCounts {
 
     pub fn reset_stats(&mut self) {
         self.at_reset = self.resettable();
-        self.commands = CommandStats::default();
+        self.commands.reset();
     }
 
     /// A Redis client gets this reply. If it is an error, it counts as a failure of `command`.
@@ -47,7 +47,15 @@ impl ClientCounts {
         if resp::is_error(reply) {
             self.errors += 1;
             self.commands.note_error(reply);
-            command.into_iter().for_each(|row| self.commands.of(row).failed += 1);
+            let Some(row) = command else { return };
+            let counts = self.commands.of(row);
+            // Redis refuses such a command before it executes it.
+            if row.has(Flag::DenyOom) && reply.starts_with(b"-OOM ") {
+                counts.calls = counts.calls.saturating_sub(1);
+                counts.rejected += 1;
+            } else {
+                counts.failed += 1;
+            }
         }
     }
 

@@ -21,6 +21,7 @@ pub mod context;
 pub mod counts;
 pub mod etcd;
 pub mod http1;
+mod latencies;
 pub mod redis;
 pub mod requests;
 pub mod sentinel;

@@ -63,7 +63,8 @@ pub enum ReplyTo {
     RequiredPassword,
     /// A blocking command.
     Waiter(WaiterId),
-    /// A blocking command while it waits in the node. Its answer matters even if its connection has ended.
+    /// A blocking command while it waits in the node. Its answer matters even if its connection has
+    /// ended.
     Parked(WaiterId),
     /// Nobody: the node puts back what it has popped for a client that has left.
     ReturnedPop,
@@ -153,7 +154,8 @@ impl Requests {
     /// A ticket for a request that the caller gives to the node itself. It does not count as in flight.
     pub fn enter(&mut self, recipient: Recipient, request: &Request) -> Ticket {
         let is_write = request.is_write();
-        self.asked.insert(Asked { recipient, is_write, answer_bytes: 0, request_bytes: 0 }) as Ticket
+        self.asked.insert(Asked { recipient, is_write, answer_bytes: 0, request_bytes: 0 })
+            as Ticket
     }
 
     /// Returns the expected length of the answer, in bytes.

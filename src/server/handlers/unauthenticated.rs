@@ -1,6 +1,6 @@
 //! What a connection can make this node hold before it has logged in.
 //!
-//! A long request is dropped as it arrives, and gets the error that a short one would get. A login takes
+//! A long request is refused at its head, with the error that a short one would get. A login takes
 //! effect before the next request is read, so a long write may follow it in the same pipeline. A
 //! connection that piles up replies or calls is closed, as in Redis.
 //!
@@ -10,13 +10,29 @@ use super::context::Context;
 use super::users::Login;
 use crate::protocol::acl;
 use crate::protocol::http1::HttpRequest;
+use crate::protocol::redis::resp;
 
 /// The longest request in RESP or in the binary protocol. Each password for an inline `AUTH` fits.
 pub const UNAUTHENTICATED_REQUEST_BYTES_MAX: usize = 64 * 1024;
 /// Limit of the unread replies and the open calls of one connection.
 pub const UNAUTHENTICATED_HELD_BYTES_MAX: usize = 512 * 1024;
+/// As in Redis, no command for logging in has more words.
+const UNAUTHENTICATED_WORDS_MAX: usize = 10;
 
 impl Context<'_> {
+    /// The last reply to a client that has not logged in, if its incomplete command announces more than
+    /// any login needs. The command has at least so many bytes.
+    pub fn refuse_head(&self, login: &Login, bytes: usize) -> Option<&'static str> {
+        let error = if bytes > UNAUTHENTICATED_REQUEST_BYTES_MAX {
+            "NOAUTH Authentication required. Protocol error: unauthenticated bulk length"
+        } else if resp::announced_words(self.unread)? > UNAUTHENTICATED_WORDS_MAX {
+            "NOAUTH Authentication required. Protocol error: unauthenticated multibulk length"
+        } else {
+            return None;
+        };
+        self.is_unauthenticated(login).then_some(error)
+    }
+
     pub fn is_unauthenticated(&self, login: &Login) -> bool {
         !login.is_known(self.node.machine().users())
     }

@@ -49,13 +49,14 @@ impl View<'_> {
         ]
     }
 
-    /// Like `sections`, but for `INFO` with these arguments. Two sections are long, and come only on
+    /// Like `sections`, but for `INFO` with these arguments. Three sections are long, and come only on
     /// request.
     pub fn sections_for(&self, wanted: &[String]) -> Sections {
         let (mut sections, stats) = (self.sections(), &self.handlers.counts.commands);
         let is_asked =
             |title| wanted.iter().any(|name| [title, "all", "everything"].contains(&name.as_str()));
         sections.extend(is_asked("commandstats").then(|| ("Commandstats", stats.command_fields())));
+        sections.extend(is_asked("latencystats").then(|| ("Latencystats", stats.latency_fields())));
         sections.extend(is_asked("errorstats").then(|| ("Errorstats", stats.error_fields())));
         sections
     }
@@ -232,6 +233,8 @@ impl View<'_> {
             ("pubsub_patterns", &pubsub.patterns()),
             ("pubsub_messages_dropped", &pubsub.dropped()),
             ("tracking_total_keys", &self.handlers.redis.tracking().keys()),
+            ("tracking_total_items", &self.handlers.redis.tracking().items()),
+            ("total_forks", &self.handlers.redis.saves.count()),
             ("tracking_total_prefixes", &self.handlers.redis.tracking().prefixes.count()),
         ])
     }

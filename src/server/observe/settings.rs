@@ -35,7 +35,15 @@ impl View<'_> {
         let is_open = default.is_some_and(|user| user.needs_no_password());
         // A client that has set 0 expects to read 0, and not the limit that follows from it.
         let maxmemory = self.node.cache_settings().maxmemory.map(|it| it.value);
+        let stats = &self.handlers.counts.commands;
+        let percentiles: Vec<String> = stats.percentiles.iter().map(f64::to_string).collect();
+        let script_ms = self.node.cache_settings().script_time_ms.map(|it| it.value);
+        let script_ms =
+            script_ms.unwrap_or(redis.script_runner().time_max(self.node).as_millis() as u64);
         let mut settings: Vec<_> = [
+            (Setting::DENIALS_MAX, self.handlers.access.denials.entries_max().to_string()),
+            (Setting::TRACKS_LATENCY, if stats.tracks_latency { "yes" } else { "no" }.to_owned()),
+            (Setting::PERCENTILES, percentiles.join(" ")),
             (
                 "cluster-enabled",
                 if redis.is_cluster_at(self.port) { "yes" } else { "no" }.to_string(),
@@ -53,6 +61,7 @@ impl View<'_> {
             (Setting::IDLE_TIMEOUT, redis.idle_timeout.as_secs_f64().ceil().to_string()),
         ]
         .into_iter()
+        .chain(Setting::SCRIPT_TIME.map(|name| (name, script_ms.to_string())))
         .chain(Setting::CONSTANT.map(|(name, value)| (name, value.to_owned())))
         .chain(self.standalone_settings().iter().map(|(name, value)| (*name, (*value).to_owned())))
         .chain(is_open.then(|| (Setting::PASSWORD, String::new())))

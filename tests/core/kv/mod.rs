@@ -13,6 +13,7 @@ mod messages;
 mod model;
 mod pinned;
 mod reads;
+mod returned_pops;
 mod roles;
 mod scratch;
 mod sessions;

@@ -135,8 +135,10 @@ fn a_full_store_says_so_everywhere_and_accepts_deletes() {
         assert_eq!(ask(&mut stream, "STRLEN k1"), format!(":{}", value.len()));
         assert_eq!(ask(&mut stream, "EXISTS new"), ":0");
         assert_eq!(ask(&mut stream, "MULTI"), "+OK");
-        assert_eq!(ask(&mut stream, "SET new 1"), "+QUEUED");
-        assert!(ask(&mut stream, "EXEC").starts_with("-OOM "));
+        // A node that knows that the store is full refuses the command, and any other one the whole.
+        let replies = ["SET new 1", "EXEC"].map(|line| ask(&mut stream, line));
+        let codes = replies.each_ref().map(|it| it.split(' ').next().unwrap_or_default());
+        assert!(matches!(codes, ["-OOM", "-EXECABORT"] | ["+QUEUED", "-OOM"]), "{replies:?}");
     }
     let info = cluster.info(leader).expect("it answers");
     assert_eq!((&*info["growth_refused"], &*info["store_bytes_max"]), ("store", "1048576"));

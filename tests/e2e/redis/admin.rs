@@ -90,7 +90,7 @@ fn a_long_turn_is_a_latency_event_and_memory_has_its_figures() {
     client.expect(&[
         ("LATENCY LATEST", "[]"),
         ("CONFIG SET latency-monitor-threshold 5", "+OK"),
-        ("CONFIG GET latency-*", "[latency-monitor-threshold 5]"),
+        ("CONFIG GET latency-m*", "[latency-monitor-threshold 5]"),
         ("MODULE LIST", "[]"),
         ("SET a 1", "+OK"),
     ]);

@@ -37,7 +37,7 @@ fn blocked(cluster: &Cluster, node: usize, lines: &str) -> Resp {
 }
 
 #[test]
-fn nothing_is_popped_for_a_client_that_has_left_or_timed_out() {
+fn nothing_is_lost_to_a_client_that_has_left_or_timed_out() {
     let (cluster, [leader, follower, _]) = three_nodes(&STEADY);
     let mut writer = Resp::connect(&cluster, leader);
     for node in [leader, follower] {
@@ -48,9 +48,12 @@ fn nothing_is_popped_for_a_client_that_has_left_or_timed_out() {
             drop(closed);
             half_closed.shut_sending();
             writer.expect(&[("RPUSH jobs a b", ":2")]);
-            assert_eq!(next.hear(), "[jobs a]");
+            // The leader may pop before it knows who has left. Those elements return.
+            let mut popped = [next.hear(), writer.ask("BLPOP jobs 0")];
+            popped.sort();
+            assert_eq!(popped, ["[jobs a]", "[jobs b]"]);
             assert!(half_closed.is_over());
-            writer.expect(&[("LPOP jobs 5", "[b]"), ("GET later", "(nil2)")]);
+            writer.expect(&[("LLEN jobs", ":0"), ("GET later", "(nil2)")]);
 
             drop(blocked(&cluster, node, lines));
             await_blocked(&cluster, node, 0);

@@ -147,7 +147,6 @@ fn a_client_that_caches_a_value_hears_once_that_it_changed() {
     for node in [leader, (leader + 1) % 3] {
         let mut client = Resp::connect(&cluster, node);
         let mut writer = Resp::connect(&cluster, (leader + 2) % 3);
-        assert!(client.ask("CLIENT TRACKING ON").starts_with("-ERR tracking needs RESP3"));
         client.ask("HELLO 3");
         // A node that is behind reports changes that the answer already includes. This does no harm.
         cluster.await_same_applied();

@@ -181,7 +181,7 @@ fn rules_cover_every_key_that_a_command_touches() {
     denied.split("; ").for_each(|line| client.expect(&[(line, NO_KEY_ACCESS)]));
     for line in ["SORT read BY secret*", "SORT read GET secret*", "SORT_RO read GET *->field"] {
         let said = client.ask(line);
-        assert!(said.starts_with("-NOPERM "), "{line}: {said}");
+        assert!(said.ends_with("denied due to insufficient ACL permissions."), "{line}: {said}");
     }
     client.expect(&[("AUTH lists any", "+OK"), ("LRANGE read 0 -1", "[2 1]")]);
     for line in ["hset h a b", "sadd s a", "zadd z 1 a", "xlen x", "blpop read 1"] {

@@ -254,6 +254,8 @@ fn a_sentinel_tells_of_a_failover_and_of_nothing_that_concerns_the_data() {
     by_pattern.ask("HELLO 3");
     assert_eq!(by_pattern.ask("PSUBSCRIBE *"), ">[psubscribe * :1]");
     nodes.standalone(node).expect(&[("SET a 1", "+OK"), ("PUBLISH news secret", ":0")]);
+    let mut application = nodes.standalone(node);
+    application.expect(&[("PSUBSCRIBE [+-]*", "[psubscribe [+-]* :1]")]);
 
     nodes.cluster.kill(leader);
     let next = nodes.cluster.await_leader_among(&[node, other]);
@@ -265,6 +267,7 @@ fn a_sentinel_tells_of_a_failover_and_of_nothing_that_concerns_the_data() {
         assert_eq!(by_name.hear(), format!("[message {message}]"));
         assert_eq!(heard.next(), Some(format!(">[pmessage * {message}]")));
     }
+    application.expect(&[("PING", "[pong ]")]);
 }
 
 /// Without a leader, the cluster cannot even set the password of the data.

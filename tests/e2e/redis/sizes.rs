@@ -622,6 +622,19 @@ fn longer_names_do_not_take_a_full_store_past_its_limit() {
 }
 
 #[test]
+fn a_script_removes_a_tenth_of_a_sorted_set_that_fills_half_of_the_store() {
+    let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
+    for batch in 0..700 {
+        let members =
+            (batch * 500..(batch + 1) * 500).map(|number| format!(" {number} {number:036}"));
+        assert_eq!(client.ask(&format!("ZADD z{}", members.collect::<String>())), ":500");
+    }
+    let script = "EVAL return(redis.call('zremrangebyscore','z','-inf','(35000')) 0";
+    client.expect(&[(script, ":35000"), ("ZCARD z", ":315000")]);
+    assert!(cluster.peak_mib(0) < 128, "{} MiB", cluster.peak_mib(0));
+}
+
+#[test]
 fn a_range_that_leaves_a_sorted_set_in_a_transaction_or_script_needs_memory_for_the_old_version() {
     let (cluster, mut client) = single(&["--memory-limit", "128MiB"]);
     let add = |batch: usize| {

@@ -149,6 +149,7 @@ fn info_counts_commands_by_name_and_errors_by_code() {
 #[test]
 fn config_set_knows_every_name_of_config_get() {
     let (_cluster, mut client) = one_node();
+    client.expect(&[("CONFIG SET latency-tracking-info-percentiles 99", "+OK")]);
     let settings = client.ask("CONFIG GET *");
     for name in settings[1..].split(' ').step_by(2).filter(|name| *name != "requirepass") {
         let said = client.ask(&format!("CONFIG SET {name} ?"));

@@ -159,7 +159,7 @@ fn a_transaction_is_as_in_redis_at_every_node() {
             ("MULTI", "+OK"),
             ("EXEC", "[]"),
             ("MULTI", "+OK"),
-            ("SUBSCRIBE a", "-ERR Command not allowed inside a transaction"),
+            ("SAVE", "-ERR Command not allowed inside a transaction"),
             ("DISCARD", "+OK"),
             ("MULTI", "+OK"),
             ("MULTI", "-ERR MULTI calls can not be nested"),
@@ -208,8 +208,7 @@ fn a_transaction_with_an_unknown_command_does_nothing() {
     for (wrong, error) in [
         ("NOSUCH a", "-ERR unknown command 'NOSUCH', with args beginning with: 'a' "),
         ("SET a", "-ERR wrong number of arguments for 'set' command"),
-        ("HELLO 3", not_allowed),
-        ("SUBSCRIBE a", not_allowed),
+        ("SAVE", not_allowed),
         ("SESSION 1 1 SET a 1", not_allowed),
         ("SESSION OPEN", not_allowed),
     ] {

@@ -105,3 +105,13 @@ fn random_commands_of_every_type_get_the_replies_of_redis() {
     let (status, report, errors) = run(client.args([nodes.join(","), redis.address()]));
     assert_eq!(status, Some(0), "{report}{errors}");
 }
+
+#[test]
+#[ignore = "needs python3 and Redis 8"]
+fn transactions_and_scripts_take_every_command_that_redis_takes_there() {
+    let (cluster, redis) = (Cluster::start(3, &STEADY), Valkey::start_redis());
+    let follower = (cluster.await_voters(&[0, 1, 2]) + 1) % 3;
+    let mut client = python_with("nesting.py");
+    let (status, report, errors) = run(client.args([cluster.address(follower), redis.address()]));
+    assert_eq!(status, Some(0), "{report}{errors}");
+}

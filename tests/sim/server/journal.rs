@@ -14,6 +14,9 @@ pub struct Journal {
     pub state: Machine,
     /// The tags of the entries that took effect.
     pub tags: Vec<usize>,
+    /// The replies to blocking pops, by their places in `tags`.
+    pub pops: BTreeMap<usize, Vec<u8>>,
+    pub returns: Vec<Return>,
     /// For each lease, the end of the turn that committed its removal.
     pub leases: BTreeMap<LeaseId, Option<Micros>>,
     /// For the nodes that know no leader: from the end of the first such turn of their newest process
@@ -24,6 +27,31 @@ pub struct Journal {
     term: Term,
     /// The digest of `state` after each entry.
     digests: BTreeMap<Index, u64>,
+}
+
+/// An entry that has put back what a blocking pop had taken.
+pub struct Return {
+    /// So many tags precede it.
+    pub place: usize,
+    pub key: String,
+    /// An element, or a member and its score.
+    pub words: Vec<String>,
+}
+
+impl Return {
+    /// Follows `ReturnPop` and the envelope in docs/peer-protocol.md.
+    fn read(place: usize, command: &[u8]) -> Option<Return> {
+        fn text(bytes: &mut &[u8]) -> Option<String> {
+            let length = u32::from_be_bytes(bytes.split_off(..4)?.try_into().ok()?);
+            String::from_utf8(bytes.split_off(..length as usize)?.to_vec()).ok()
+        }
+        let command = if command.first() == Some(&29) { command.get(21..)? } else { command };
+        let mut rest = command.strip_prefix(&[44])?.get(4 + 32 + 1..)?;
+        let key = text(&mut rest)?;
+        let [_, 0, _, _, _, _, _, rest @ ..] = rest else { return None };
+        let mut rest = rest;
+        Some(Return { place, key, words: std::iter::from_fn(|| text(&mut rest)).collect() })
+    }
 }
 
 pub fn tag(number: usize) -> String {
@@ -49,6 +77,17 @@ impl Journal {
         }
     }
 
+    fn note_effect(&mut self, command: &[u8], outcome: Outcome) {
+        if let Some(returned) = Return::read(self.tags.len(), command) {
+            return self.returns.push(returned);
+        }
+        let Some(tag) = last_tag(command) else { return };
+        if let (true, Outcome::Etcd(Ok(reply))) = (is_blocking(command), outcome) {
+            self.pops.insert(self.tags.len(), reply);
+        }
+        self.tags.push(tag);
+    }
+
     pub fn observe(&mut self, node: usize, raft: &Raft, turn: Range<Micros>) {
         if raft.leader().is_none() || raft.term() > self.term {
             self.unsettled_at = turn.end.max(self.unsettled_at);
@@ -67,7 +106,7 @@ impl Journal {
             if let (Payload::Command(command), Some(executed)) = (&entry.payload, executed)
                 && has_taken_effect(command, &executed.outcome)
             {
-                self.tags.extend(last_tag(command));
+                self.note_effect(command, executed.outcome);
             }
             self.digests.insert(index, self.state.digest());
             let leases = self.state.store().leases();
@@ -81,10 +120,13 @@ impl Journal {
 
 /// A script that has met a conflict, and a blocking pop that has found nothing, get a further entry.
 fn has_taken_effect(command: &[u8], outcome: &Outcome) -> bool {
-    let is_blocking = || command.windows(5).any(|it| it == b"blpop" || it == b"bzpop");
     match outcome {
         Outcome::Transaction(None) | Outcome::Refused(_) => false,
-        Outcome::Etcd(Ok(reply)) => !(reply == b"*-1\r\n" && is_blocking()),
+        Outcome::Etcd(Ok(reply)) => !(reply == b"*-1\r\n" && is_blocking(command)),
         _ => true,
     }
+}
+
+fn is_blocking(command: &[u8]) -> bool {
+    command.windows(5).any(|it| it == b"blpop" || it == b"bzpop")
 }

@@ -235,8 +235,9 @@ fn run(seed: u64, is_told: bool) -> (u64, Counts) {
     run.cluster.run(join(tasks));
     run.cluster.run(pipelines::write_everywhere(run));
     logging::print_lines(false);
-    let history = run.history.borrow();
-    oracle::check(&history, &run.cluster.journal.borrow().tags);
+    let mut history = run.history.borrow_mut();
+    let writes = oracle::add_returns(&mut history, &run.cluster.journal.borrow());
+    oracle::check(&history, &writes);
     for operation in history.iter() {
         run.count(match operation.outcome {
             Outcome::Done { .. } => "an answered operation",

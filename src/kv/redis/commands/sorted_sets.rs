@@ -9,7 +9,8 @@ pub const ROWS: &[Row] = &[
         run!(zadd, false))
         .writes(LEVEL_7, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
-        .supplies(|args| waiting::to_key(args.first(), Type::SortedSet, args.len().saturating_sub(1) / 2))
+        .supplies(|args|
+            waiting::to_key(args.first(), Type::SortedSet, args.len().saturating_sub(1) / 2))
         .doc("ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
             "add members, or change their scores"),
     command("zincrby", exactly(3), "write denyoom fast @write @sortedset @fast", &[key(0, ReadWrite)],

@@ -1,7 +1,7 @@
 //! The pops that a follower has registered with its leader.
 //!
-//! The leader proposes such a pop at most once, in an [`Envelope`] with the id of its registration. So it
-//! is traced like a forwarded write (`outcomes.rs`), with two differences:
+//! The leader proposes such a pop at most once, in an [`Envelope`] with the id of its registration. So
+//! it is traced like a forwarded write (`outcomes.rs`), with two differences:
 //!
 //! - It has no deadline. Its answer may come after its client has left, and the caller returns the
 //!   elements then.
@@ -94,7 +94,8 @@ impl Node {
         let request = Request::Write { command: bytes.into() };
         self.messages.push((to.0, PeerMessage::Forward { id, request, users }));
         let log = Logged::Nothing;
-        let registration = Registration { waiter, to, log, is_confirmed: false, overdue_ticks: None };
+        let registration =
+            Registration { waiter, to, log, is_confirmed: false, overdue_ticks: None };
         self.waiters.registrations.by_id.insert(id, registration);
         id
     }
@@ -193,7 +194,8 @@ impl Node {
         if QueuesChange::is_one(envelope.command) {
             return self.end_registration(id, self.release_answer());
         }
-        let (awaited, is_confirmed) = (&self.waiters.own[&it.waiter].command.awaited, it.is_confirmed);
+        let (awaited, is_confirmed) =
+            (&self.waiters.own[&it.waiter].command.awaited, it.is_confirmed);
         let log = Logged::Outcome(Box::new(self.as_waiter_sees(awaited, executed.clone())));
         self.waiters.registrations.by_id.entry(id).and_modify(|it| it.log = log);
         if is_confirmed { self.resolve_registration(id) } else { self.expect_answer_soon(id) }

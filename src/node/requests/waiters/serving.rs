@@ -6,17 +6,15 @@
 //! the queues of the keys that it has changed compare the state with their waiters.
 //!
 //! The leader may pop for a node that has just failed. So a follower gets the answer only once it has
-//! acknowledged the entry. If it falls silent first, the leader returns the elements, and appends a fence
-//! that ends the other registrations of that node.
+//! acknowledged the entry. If it falls silent first, the leader returns the elements, and appends a
+//! fence that ends the other registrations of that node.
 
 use super::super::outcomes::TermTag;
 use super::super::{failure, overloaded, users_have_changed};
 use super::wait_queues::{Claim, WaitQueue, WaitQueues};
 use super::{ParkedCommand, REGISTRATION, WAITER_STEPS, WITHDRAWAL, WaiterId};
 use crate::kv::redis::waiting::{Awaited, Supply, visit_supplies};
-use crate::kv::{
-    Answer, Envelope, Executed, FailureCode, HeldPop, LEVEL_9, QueuesChange, Request,
-};
+use crate::kv::{Answer, Envelope, Executed, FailureCode, HeldPop, LEVEL_9, QueuesChange, Request};
 use crate::node::requests::long_outcomes::{self, LEFT_OUT};
 use crate::node::{Node, Origin, Routing};
 use crate::raft::{Index, NodeId, Payload};
@@ -299,7 +297,8 @@ impl Node {
         let Some((pop, claim)) = self.waiters.served.in_flight.remove(&index) else { return };
         self.waiters.served.queues.release(claim);
         let Some((executed, _)) = executed.zip(self.writes.remove(index)) else { return };
-        let (origin, mut executed) = (pop.origin, self.as_waiter_sees(&pop.awaited, executed.clone()));
+        let (origin, mut executed) =
+            (pop.origin, self.as_waiter_sees(&pop.awaited, executed.clone()));
         let (Origin::Peer { node, id, term: Some(term), .. }, Request::Write { command }) =
             (origin, &pop.request)
         else {
@@ -344,7 +343,8 @@ impl Node {
         let served = &mut self.waiters.served;
         let is_fenced = |pop: &Unreceived| peer_key(pop.origin).is_some_and(|it| it.1 < fence);
         let of_node = (node, 0)..=(node, Index::MAX);
-        let fenced: Vec<_> = served.unreceived.extract_if(of_node, |_, pop| is_fenced(pop)).collect();
+        let fenced: Vec<_> =
+            served.unreceived.extract_if(of_node, |_, pop| is_fenced(pop)).collect();
         for (_, pop) in fenced {
             self.answer_written(pop.origin, pop.executed);
         }
@@ -373,12 +373,15 @@ impl Node {
         let mut silent = Vec::new();
         let mut from = Some(0);
         while let Some(node) = from.and_then(|from| served.node_from(from)) {
-            silent.extend(Some(node).filter(|it| is_silent(*it) || served.dismissed.contains_key(it)));
+            silent.extend(
+                Some(node).filter(|it| is_silent(*it) || served.dismissed.contains_key(it)),
+            );
             from = node.checked_add(1);
         }
         for node in silent {
             self.dismiss_pops_of(node);
-            let is_its = |(pop, _): &(ServedPop, _)| peer_key(pop.origin).is_some_and(|it| it.0 == node);
+            let is_its =
+                |(pop, _): &(ServedPop, _)| peer_key(pop.origin).is_some_and(|it| it.0 == node);
             if !self.waiters.served.in_flight.values().any(is_its) && self.return_pops_of(node) {
                 self.fence_dismissed(node);
             }
@@ -388,7 +391,8 @@ impl Node {
     /// The newest goes back first, so the key has its old order. Returns whether all are proposed.
     fn return_pops_of(&mut self, node: NodeId) -> bool {
         let all = (node, 0)..=(node, Index::MAX);
-        while let Some((&key, pop)) = self.waiters.served.unreceived.range(all.clone()).next_back() {
+        while let Some((&key, pop)) = self.waiters.served.unreceived.range(all.clone()).next_back()
+        {
             let (id, has_level) = (peer_key(pop.origin), self.raft.membership().level >= LEVEL_9);
             if let Some((_, id)) = id.filter(|_| has_level) {
                 let command = &QueuesChange::Return(pop.taken.clone()).to_bytes();

@@ -43,8 +43,8 @@ pub(super) struct Claim {
 
 #[derive(Debug, Default)]
 pub(crate) struct WaitQueues {
-    /// Readers of a stream are ordered by the id after which they read, and the leader's pops by the time
-    /// at which they began to wait. Then come the ids of the waiters.
+    /// Readers of a stream are ordered by the id after which they read, and the leader's pops by the
+    /// time at which they began to wait. Then come the ids of the waiters.
     parked: BTreeMap<WaitQueue, BTreeSet<(EntryId, u64)>>,
     /// How many of those queues each key has, by database.
     places: [BTreeMap<Rc<[u8]>, usize>; DATABASES],
@@ -106,7 +106,9 @@ impl WaitQueues {
     /// Lists the queues of a waiter whose keys may have something for it already.
     pub(super) fn list_supplied(&mut self, awaited: &Awaited, machine: &Machine) {
         for (queue, _) in WaitQueue::all_of(awaited) {
-            if machine.is_applying() || !matches!(queue.supply(machine.store()), Supply::Elements(0)) {
+            if machine.is_applying()
+                || !matches!(queue.supply(machine.store()), Supply::Elements(0))
+            {
                 self.list(queue);
             }
         }

@@ -1,12 +1,14 @@
 //! `ACL`. Passwords are hashed here, before anybody keeps them.
 
 use super::prelude::*;
+use crate::kv::UserError;
 use crate::kv::{
     Command, DEFAULT_USER, Rule, USERS_LEVEL, UsersChange, hex, is_user_name, selector_rules,
 };
 use crate::protocol::acl::{
     AclQuery, PASSWORD_CHARS_MIN, has_first_argument, hash_password, is_known, names_in,
 };
+use crate::protocol::redis::reply::user_error;
 use crate::protocol::redis::table::CATEGORIES;
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
@@ -22,9 +24,9 @@ const ROWS: &[Row] = &[
 
 #[rustfmt::skip]
 const ACL: &[Row] = &[
-    command("acl|cat", between(0, 1), NoScript, "@slow", &[], cat)
+    command("acl|cat", at_least(0), NoScript, "@slow", &[], cat)
         .doc("ACL CAT [category]", "all categories, or the commands of one"),
-    command("acl|deluser", at_least(1), TopLevel, "@admin @slow @dangerous", &[], delete_users)
+    command("acl|deluser", at_least(1), Apart, "@admin @slow @dangerous", &[], delete_users)
         .doc("ACL DELUSER name [name ...]", "delete users, and close their connections")
         .needs_level(USERS_LEVEL),
     command("acl|dryrun", at_least(2), NoScript, "@admin @slow @dangerous", &[], dry_run)
@@ -34,13 +36,13 @@ const ACL: &[Row] = &[
     command("acl|getuser", exactly(1), NoScript, "@admin @slow @dangerous", &[],
         |args| query(AclQuery::GetUser(text(args.value()?))))
         .doc("ACL GETUSER name", "what one user may do"),
-    command("acl|help", exactly(0), NoScript, "@slow", &[], |_| query(AclQuery::Help))
+    command("acl|help", exactly(0), Anywhere, "@slow", &[], |_| query(AclQuery::Help))
         .doc("ACL HELP", "the subcommands"),
     command("acl|list", exactly(0), NoScript, "@admin @slow @dangerous", &[], |_| query(AclQuery::List))
         .doc("ACL LIST", "all users with their rules"),
     command("acl|log", between(0, 1), NoScript, "@admin @slow @dangerous", &[], log)
         .doc("ACL LOG [count|RESET]", "what this node has denied to users"),
-    command("acl|setuser", at_least(1), TopLevel, "@admin @slow @dangerous", &[], set_user)
+    command("acl|setuser", at_least(1), Apart, "@admin @slow @dangerous", &[], set_user)
         .doc("ACL SETUSER name [rule ...]", "create or change a user, at all nodes")
         .needs_level(USERS_LEVEL),
     command("acl|users", exactly(0), NoScript, "@admin @slow @dangerous", &[],
@@ -71,8 +73,8 @@ fn acl(args: &mut Args<'_>) -> Parsed {
         return unknown_subcommand(args);
     };
     args.end().map_err(|_| wrong_number(&format!("acl|{name}")))?;
-    let error = "ERR users are in the log of the cluster, and not in a file: there is nothing to load \
-                 or to save";
+    let error = "ERR This Redis instance is not configured to use an ACL file. Its users are in the log \
+                 of the cluster, so there is nothing to load or to save";
     Err(error.to_owned())
 }
 
@@ -80,9 +82,14 @@ fn cat(args: &mut Args<'_>) -> Parsed {
     let Some(category) = args.optional() else {
         return query(AclQuery::Cat(CATEGORIES.map(str::to_owned).to_vec()));
     };
-    let category = text(category).to_ascii_lowercase();
+    if !args.is_empty() {
+        return Err(
+            "ERR unknown subcommand or wrong number of arguments for 'CAT'. Try ACL HELP.".into()
+        );
+    }
+    let (shown, category) = (text(category), text(category).to_ascii_lowercase());
     if !CATEGORIES.contains(&category.as_str()) {
-        return Err(format!("ERR Unknown category '{category}'"));
+        return Err(format!("ERR Unknown category '{shown}'"));
     }
     query(AclQuery::Cat(names_in(&category)))
 }
@@ -172,7 +179,27 @@ fn check_name(rule: &Rule<'_>) -> Result<(), String> {
     if is_known(&name) || are_allowed && has_first_argument(&name) {
         return Ok(());
     }
+    if name.rsplit_once('|').is_some_and(|(start, _)| start.contains('|') && is_known(start)) {
+        return Err("Allowing first-arg of a subcommand is not supported".to_owned());
+    }
     Err("Unknown command or category name in ACL".to_owned())
+}
+
+/// The state machine would refuse such a selector too, but could not say which one it was.
+fn check_channels(rules: &[Rule<'_>]) -> Result<(), String> {
+    let mut has_all = false;
+    for rule in rules {
+        match *rule {
+            Rule::Channels(b"*") => has_all = true,
+            Rule::Channels(_) if has_all => {
+                let error = user_error(UserError::ChannelsAfterAll);
+                return Err(error.split_once(": ").map_or(error, |(_, why)| why).to_owned());
+            }
+            Rule::ResetChannels => has_all = false,
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// A rule as the log has it.
@@ -189,7 +216,9 @@ pub(crate) fn checked_rule(rule: &[u8]) -> Result<Vec<u8>, String> {
                 .to_owned())
         }
         ([b'(', ..], _) => {
-            selector_rules(rule).ok_or("Syntax error")?.iter().try_for_each(check_name)?;
+            let rules = selector_rules(rule).ok_or("Syntax error")?;
+            rules.iter().try_for_each(check_name)?;
+            check_channels(&rules)?;
             Ok(rule.to_vec())
         }
         (_, Some(parsed)) => check_name(&parsed).map(|()| rule.to_vec()),

@@ -4,7 +4,7 @@ use super::prelude::*;
 use crate::kv::following::FollowStep;
 use crate::kv::{LEVEL_9, Outcome, Request, StepOutcome, parse_integer};
 use crate::protocol::acl::guards;
-use crate::protocol::redis::resp::{put_error, put_simple};
+use crate::protocol::redis::resp::{put_array, put_error, put_integer, put_simple};
 use crate::protocol::redis::{Format, REDIS_VERSION};
 use std::time::Duration;
 
@@ -14,31 +14,30 @@ pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[],
 const ROWS: &[Row] = &[
     command("monitor", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::Monitor))
         .doc("MONITOR", "receive the commands that this node's Redis clients send")
-        .differs("Not those at other nodes or in other protocols. The commands of all scripts appear \
-            at the leader. A queued command appears \
+        .differs("Not those at other nodes or in other protocols. The leader also shows the commands \
+            of the other nodes' scripts. A queued command appears \
             when it is queued, and [a long one](docs/limits.md#streams-and-subscriptions) is cut."),
     command("save", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::Save))
         .doc("SAVE", "write a snapshot at this node, and wait for it")
         .differs("Other clients are served meanwhile. Writes are durable without it. There is no \
             `dump.rdb` to copy: take a [backup](docs/backup.md), or run `redis-cli --rdb`."),
-    command("bgsave", between(0, 1), TopLevel, "@admin @slow @dangerous", &[], bgsave)
+    command("bgsave", between(0, 1), NoScript, "@admin @slow @dangerous", &[], bgsave)
         .doc("BGSAVE [SCHEDULE]", "the same without waiting")
         .differs("During a snapshot it is no error: another one follows if needed."),
-    command("bgrewriteaof", exactly(0), TopLevel, "@admin @slow @dangerous", &[],
-        |_| admin(Admin::BeginSave("Background append only file rewriting started")))
+    command("bgrewriteaof", exactly(0), NoScript, "@admin @slow @dangerous", &[], bgrewriteaof)
         .doc("BGREWRITEAOF", "the same as BGSAVE, because snapshots shorten the log"),
-    command("lastsave", exactly(0), NoScript, "@admin @fast @dangerous", &[], |_| admin(Admin::LastSave))
+    command("lastsave", exactly(0), Anywhere, "@admin @fast @dangerous", &[], |_| admin(Admin::LastSave))
         .doc("LASTSAVE", "the time of this node's last snapshot, or of its start"),
-    command("replconf", at_least(0), TopLevel, "@admin @slow @dangerous", &[], replconf)
+    command("replconf", at_least(0), Apart, "@admin @slow @dangerous", &[], replconf)
         .doc("REPLCONF option value [option value ...]", "say what SYNC is to send")
         .differs("Only `capa`, `rdb-only` and `rdb-filter-only functions`, which `redis-cli` sends, \
             and `import-id`, which `cltraft import` sends."),
-    command("replicaof", exactly(2), TopLevel, "@admin @slow @dangerous", &[], replicaof)
+    command("replicaof", exactly(2), Apart, "@admin @slow @dangerous", &[], replicaof)
         .doc("REPLICAOF NO ONE", "stop following a Redis, keep the keys, and take writes")
         .differs("It concerns the whole cluster, and refuses an incomplete first copy. Only \
             [`cltraft import --follow`](docs/move-from-redis.md) begins to follow.")
         .needs_level(LEVEL_9),
-    command("slaveof", exactly(2), TopLevel, "@admin @slow @dangerous", &[], replicaof)
+    command("slaveof", exactly(2), Apart, "@admin @slow @dangerous", &[], replicaof)
         .doc("SLAVEOF NO ONE", "the same as REPLICAOF")
         .needs_level(LEVEL_9),
     command("sync", exactly(0), TopLevel, "@admin @slow @dangerous", &[], |_| admin(Admin::SendRdb))
@@ -46,7 +45,7 @@ const ROWS: &[Row] = &[
         .differs("Only for [`redis-cli --rdb`](docs/move-from-redis.md#with-redis-cli), so no writes \
             follow the file. The user must be allowed to read all keys.")
         .guarded_by(|user, _| guards::all_keys(user)),
-    command("waitaof", exactly(3), TopLevel, "@slow @connection", &[], waitaof)
+    command("waitaof", exactly(3), Anywhere, "@slow @connection", &[], waitaof)
         .doc("WAITAOF local replicas milliseconds",
             "whether this node has synced this connection's writes, and how many others have")
         .differs("It waits only for this node's disk. The second number is the rest of a majority."),
@@ -54,14 +53,15 @@ const ROWS: &[Row] = &[
         .doc("SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]", "stop this node, as SIGTERM does")
         .differs("The options change nothing, because the log has every write. It cannot be aborted."),
     command("latency", at_least(1), NoScript, "@slow", &[], latency)
-        .doc("LATENCY LATEST|HISTORY|RESET|DOCTOR|HELP [event ...]", "when this node's turns took long")
-        .differs("Off until `CONFIG SET latency-monitor-threshold`. The events are `aof-fsync-always` \
-            for the syncs of a turn, and `command` for the rest of it.")
+        .doc("LATENCY LATEST|HISTORY|HISTOGRAM|RESET|DOCTOR|HELP [name ...]",
+            "when this node's turns took long, and how long commands take")
+        .differs("Events are off until `CONFIG SET latency-monitor-threshold`. They are \
+            `aof-fsync-always` for the syncs of a turn, and `command` for the rest of it.")
         .with_subcommands(LATENCY),
     command("module", at_least(1), NoScript, "@slow", &[], |_| Err(NO_MODULES.to_owned()))
         .doc("MODULE LIST|HELP", "an empty list, because there are no modules")
         .with_subcommands(MODULE),
-    command("lolwut", at_least(0), NoScript, "readonly @read @fast", &[], lolwut)
+    command("lolwut", at_least(0), Anywhere, "readonly @read @fast", &[], lolwut)
         .doc("LOLWUT [argument ...]", "the version of this node")
         .differs("There is no art."),
 ];
@@ -71,8 +71,11 @@ const LATENCY: &[Row] = &[
     command("latency|doctor", exactly(0), NoScript, "@admin @slow @dangerous", &[],
         |_| admin(Admin::Latency(LatencyQuery::Doctor)))
         .doc("LATENCY DOCTOR", "the events in words"),
-    command("latency|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("latency")))
+    command("latency|help", exactly(0), Anywhere, "@slow", &[], |_| local(Local::Subcommands("latency")))
         .doc("LATENCY HELP", "this list"),
+    command("latency|histogram", at_least(0), NoScript, "@admin @slow @dangerous", &[],
+        |args| admin(Admin::Latency(LatencyQuery::Histogram(owned(args.rest())))))
+        .doc("LATENCY HISTOGRAM [command ...]", "how long this node's clients have waited for commands"),
     command("latency|history", exactly(1), NoScript, "@admin @slow @dangerous", &[],
         |args| admin(Admin::Latency(LatencyQuery::History(args.value()?.to_vec()))))
         .doc("LATENCY HISTORY event", "the times and milliseconds of its newest samples"),
@@ -86,7 +89,7 @@ const LATENCY: &[Row] = &[
 
 #[rustfmt::skip]
 const MODULE: &[Row] = &[
-    command("module|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("module")))
+    command("module|help", exactly(0), Anywhere, "@slow", &[], |_| local(Local::Subcommands("module")))
         .doc("MODULE HELP", "this list"),
     command("module|list", exactly(0), NoScript, "@admin @slow @dangerous", &[],
         |_| admin(Admin::Modules))
@@ -157,6 +160,8 @@ pub(crate) enum LatencyQuery {
     /// Empty: all events.
     Reset(Vec<Vec<u8>>),
     Doctor,
+    /// Empty: all commands.
+    Histogram(Vec<Vec<u8>>),
 }
 
 pub(super) fn admin(command: Admin) -> Parsed {
@@ -190,7 +195,27 @@ fn lolwut(_: &mut Args<'_>) -> Parsed {
 fn bgsave(args: &mut Args<'_>) -> Parsed {
     args.accept("schedule");
     args.end()?;
-    admin(Admin::BeginSave("Background saving started"))
+    let reply = if args.scope.is_queued {
+        "Background saving scheduled"
+    } else {
+        "Background saving started"
+    };
+    admin(Admin::BeginSave(reply))
+}
+
+fn bgrewriteaof(args: &mut Args<'_>) -> Parsed {
+    admin(Admin::BeginSave(if args.scope.is_queued {
+        "Background append only file rewriting scheduled"
+    } else {
+        "Background append only file rewriting started"
+    }))
+}
+
+/// The reply to `WAITAOF` in a transaction or a script, whose own reply comes after the commit.
+pub(crate) fn put_synced(out: &mut Vec<u8>, replicas: u32) {
+    put_array(out, 2);
+    put_integer(out, 1);
+    put_integer(out, replicas.into());
 }
 
 fn waitaof(args: &mut Args<'_>) -> Parsed {
@@ -255,17 +280,12 @@ fn shutdown(args: &mut Args<'_>) -> Parsed {
     if saves && saves_nothing { Err(syntax_error()) } else { admin(Admin::Shutdown) }
 }
 
-/// Says what replaces two of Redis's subcommands.
+/// Says what replaces `LATENCY GRAPH`.
 fn latency(args: &mut Args<'_>) -> Parsed {
     if args.accept("graph") {
         return Err(
             "ERR there is no LATENCY GRAPH here: LATENCY HISTORY has the samples".to_owned()
         );
-    }
-    if args.accept("histogram") {
-        let error = "ERR there is no LATENCY HISTOGRAM here: /metrics has a histogram of all requests, \
-            and INFO commandstats the mean time of each command";
-        return Err(error.to_owned());
     }
     unknown_subcommand(args)
 }

@@ -16,9 +16,7 @@ const ROWS: &[Row] = &[
         .differs("`LIST`, `KILL`, `UNBLOCK` and `PAUSE` know the text clients of this node. So keys \
             still change during a pause: at other nodes, by expiry, and for clients that were blocked. \
             `NO-TOUCH` also covers `TOUCH`, but no scripts. \
-            `NO-EVICT` changes nothing, and `NOLOOP` covers neither scripts nor blocking pops. \
-            `TRACKING` needs RESP3, or `REDIRECT` \
-            to a client of the same node; of a script, it tracks the declared keys. `BCAST` needs the \
+            `NO-EVICT` changes nothing. `REDIRECT` needs a client of the same node, and `BCAST` the \
             permission to read its prefixes. A name has up to 255 bytes.")
         .with_subcommands(CLIENT),
 ];
@@ -33,7 +31,7 @@ const CLIENT: &[Row] = &[
     command("client|getredir", exactly(0), NoScript, "@slow @connection", &[],
         |_| client(ClientCommand::GetRedirection))
         .doc("CLIENT GETREDIR", "the client that is told of changes; 0: this one, -1: none"),
-    command("client|help", exactly(0), NoScript, "@slow @connection", &[],
+    command("client|help", exactly(0), Anywhere, "@slow @connection", &[],
         |_| client(ClientCommand::Help))
         .doc("CLIENT HELP", "the subcommands"),
     command("client|id", exactly(0), NoScript, "@slow @connection", &[], |_| client(ClientCommand::Id))

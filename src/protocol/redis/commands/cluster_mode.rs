@@ -12,31 +12,31 @@ const ROWS: &[Row] = &[
             "the nodes as one shard of a Redis Cluster")
         .differs("Needs [`--cluster-enabled`](#cluster-mode).")
         .with_subcommands(CLUSTER),
-    command("asking", exactly(0), NoScript, "@fast @connection", &[], |_| query(ClusterQuery::Asking))
+    command("asking", exactly(0), Anywhere, "@fast @connection", &[], |_| query(ClusterQuery::Asking))
         .doc("ASKING", "accepted in cluster mode, where any node takes any key"),
 ];
 
 #[rustfmt::skip]
 const CLUSTER: &[Row] = &[
-    command("cluster|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("cluster")))
+    command("cluster|help", exactly(0), Anywhere, "@slow", &[], |_| local(Local::Subcommands("cluster")))
         .doc("CLUSTER HELP", "this list"),
-    command("cluster|info", exactly(0), NoScript, "@slow", &[], |_| query(ClusterQuery::Info))
+    command("cluster|info", exactly(0), Anywhere, "@slow", &[], |_| query(ClusterQuery::Info))
         .doc("CLUSTER INFO", "the state of the cluster: ok if this node knows a leader"),
-    command("cluster|keyslot", exactly(1), NoScript, "@slow", &[], keyslot)
+    command("cluster|keyslot", exactly(1), Anywhere, "@slow", &[], keyslot)
         .doc("CLUSTER KEYSLOT key", "the hash slot of a key"),
-    command("cluster|myid", exactly(0), NoScript, "@slow", &[], |_| query(ClusterQuery::MyId))
+    command("cluster|myid", exactly(0), Anywhere, "@slow", &[], |_| query(ClusterQuery::MyId))
         .doc("CLUSTER MYID", "the id of this node"),
-    command("cluster|myshardid", exactly(0), NoScript, "@slow", &[], |_| query(ClusterQuery::MyShardId))
+    command("cluster|myshardid", exactly(0), Anywhere, "@slow", &[], |_| query(ClusterQuery::MyShardId))
         .doc("CLUSTER MYSHARDID", "the id of the shard"),
-    command("cluster|nodes", exactly(0), NoScript, "@slow", &[], |_| query(ClusterQuery::Nodes))
+    command("cluster|nodes", exactly(0), Anywhere, "@slow", &[], |_| query(ClusterQuery::Nodes))
         .doc("CLUSTER NODES", "a line for each node"),
-    command("cluster|replicas", exactly(1), NoScript, "@admin @slow @dangerous", &[], replicas)
+    command("cluster|replicas", exactly(1), Anywhere, "@admin @slow @dangerous", &[], replicas)
         .doc("CLUSTER REPLICAS id", "the lines of the leader's followers"),
-    command("cluster|shards", exactly(0), NoScript, "@slow", &[], |_| query(ClusterQuery::Shards))
+    command("cluster|shards", exactly(0), Anywhere, "@slow", &[], |_| query(ClusterQuery::Shards))
         .doc("CLUSTER SHARDS", "the shard with its slots and nodes"),
-    command("cluster|slaves", exactly(1), NoScript, "@admin @slow @dangerous", &[], replicas)
+    command("cluster|slaves", exactly(1), Anywhere, "@admin @slow @dangerous", &[], replicas)
         .doc("CLUSTER SLAVES id", "the same as REPLICAS"),
-    command("cluster|slots", exactly(0), NoScript, "@slow", &[], |_| query(ClusterQuery::Slots))
+    command("cluster|slots", exactly(0), Anywhere, "@slow", &[], |_| query(ClusterQuery::Slots))
         .doc("CLUSTER SLOTS", "the range of all slots with its nodes, the leader first"),
 ];
 

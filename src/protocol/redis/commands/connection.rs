@@ -16,23 +16,23 @@ const ROWS: &[Row] = &[
     command("echo", exactly(1), Anywhere, "@fast @connection", &[],
         |args| local(Local::Echo(args.value()?.to_vec())))
         .doc("ECHO message", "the message"),
-    command("hello", at_least(0), TopLevel, "no_auth @fast @connection", &[], hello)
+    command("hello", at_least(0), Apart, "no_auth @fast @connection", &[], hello)
         .doc("HELLO [2|3 [AUTH user password] [SETNAME name]]", "RESP2 or RESP3 from here on")
         .differs("`server` is `redis`, and `version` is `redis_version` of `INFO`; `role` says \
             `master` of the leader. Any node takes writes."),
-    command("auth", at_least(1), TopLevel, "no_auth @fast @connection", &[], auth)
+    command("auth", at_least(1), Apart, "no_auth @fast @connection", &[], auth)
         .doc("AUTH [user] password", "become another user")
-        .differs("After a wrong password, the connection is not read for 1 s. Not in transactions. \
+        .differs("After a wrong password, the connection is not read for 1 s. \
             The user `sentinel` gets the answers [of a sentinel](#sentinel)."),
     command("select", exactly(1), Anywhere, "@fast @connection", &[], select)
         .doc("SELECT db", "use one of the databases 0 to 15")
         .differs("Leases, revisions, `CHANGES` and the other protocols know only database 0."),
-    command("readonly", exactly(0), NoScript, "@fast @connection", &[], |_| local(Local::ReadOnly(true)))
+    command("readonly", exactly(0), Anywhere, "@fast @connection", &[], |_| local(Local::ReadOnly(true)))
         .doc("READONLY", "reads of this connection may be stale")
         .differs("Until `READWRITE`, this node answers reads from its own state, which may be behind. \
             Reads of over 8,000 elements ignore `READONLY`. Without it, every read is linearizable, at \
             any node."),
-    command("readwrite", exactly(0), NoScript, "@fast @connection", &[],
+    command("readwrite", exactly(0), Anywhere, "@fast @connection", &[],
         |_| local(Local::ReadOnly(false)))
         .doc("READWRITE", "reads of this connection are linearizable"),
     command("reset", exactly(0), TopLevel, "no_auth subscribed streaming @fast @connection", &[],

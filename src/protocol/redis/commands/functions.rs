@@ -38,10 +38,10 @@ const ROWS: &[Row] = &[
 
 #[rustfmt::skip]
 const FUNCTION: &[Row] = &[
-    command("function|load", at_least(1), TopLevel, "write @write @slow @scripting", &[], load)
+    command("function|load", at_least(1), Apart, "write @write @slow @scripting", &[], load)
         .doc("FUNCTION LOAD [REPLACE] <FUNCTION CODE>", "store a library at all nodes: its name")
         .needs_level(LEVEL_8),
-    command("function|delete", exactly(1), TopLevel, "write @write @slow @scripting", &[], delete)
+    command("function|delete", exactly(1), Apart, "write @write @slow @scripting", &[], delete)
         .doc("FUNCTION DELETE library", "remove a library")
         .needs_level(LEVEL_8),
     command("function|flush", at_least(0), NoScript, "write @write @slow @scripting", &[], flush)
@@ -54,14 +54,14 @@ const FUNCTION: &[Row] = &[
     command("function|dump", exactly(0), NoScript, "@slow @scripting", &[],
         |_| query(FunctionQuery::Dump))
         .doc("FUNCTION DUMP", "all libraries in Redis's serialization format"),
-    command("function|restore", at_least(1), TopLevel, "write @write @slow @scripting", &[], restore)
+    command("function|restore", at_least(1), Apart, "write @write @slow @scripting", &[], restore)
         .doc("FUNCTION RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
             "store what FUNCTION DUMP has returned")
         .needs_level(LEVEL_8),
     command("function|kill", exactly(0), NoScript, "@slow @scripting", &[],
         |_| local(Local::Scripts(super::scripting::ScriptQuery::Kill)))
         .doc("FUNCTION KILL", "always an error, because nobody can ask while a function runs"),
-    command("function|help", exactly(0), NoScript, "@slow @scripting", &[],
+    command("function|help", exactly(0), Anywhere, "@slow @scripting", &[],
         |_| local(Local::Subcommands("function")))
         .doc("FUNCTION HELP", "this text"),
 ];

@@ -14,7 +14,7 @@ pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[],
 
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
-    command("command", at_least(0), NoScript, "@slow @connection", &[], all_info)
+    command("command", at_least(0), Anywhere, "@slow @connection", &[], all_info)
         .doc("COMMAND [COUNT|DOCS|INFO|LIST|GETKEYS|HELP] [name ...]", "the list of commands")
         .differs("`INFO` has no tips and no key specs. Docs have a summary, a version and a group.")
         .with_subcommands(COMMAND),
@@ -27,19 +27,19 @@ const ROWS: &[Row] = &[
 
 #[rustfmt::skip]
 const COMMAND: &[Row] = &[
-    command("command|count", exactly(0), NoScript, "@slow @connection", &[],
+    command("command|count", exactly(0), Anywhere, "@slow @connection", &[],
         |_| query(CommandQuery::Count))
         .doc("COMMAND COUNT", "the number of commands"),
-    command("command|docs", at_least(0), NoScript, "@slow @connection", &[], docs)
+    command("command|docs", at_least(0), Anywhere, "@slow @connection", &[], docs)
         .doc("COMMAND DOCS [name ...]", "the summaries and groups of commands"),
-    command("command|getkeys", at_least(1), NoScript, "@slow @connection", &[], getkeys)
+    command("command|getkeys", at_least(1), Anywhere, "@slow @connection", &[], getkeys)
         .doc("COMMAND GETKEYS command [argument ...]", "the keys among the arguments"),
-    command("command|help", exactly(0), NoScript, "@slow @connection", &[],
+    command("command|help", exactly(0), Anywhere, "@slow @connection", &[],
         |_| local(Local::Subcommands("command")))
         .doc("COMMAND HELP", "this list"),
-    command("command|info", at_least(0), NoScript, "@slow @connection", &[], info)
+    command("command|info", at_least(0), Anywhere, "@slow @connection", &[], info)
         .doc("COMMAND INFO [name ...]", "the arities, flags and key positions of commands"),
-    command("command|list", at_least(0), NoScript, "@slow @connection", &[], list)
+    command("command|list", at_least(0), Anywhere, "@slow @connection", &[], list)
         .doc("COMMAND LIST [FILTERBY PATTERN pattern|ACLCAT category|MODULE name]",
             "the names of commands and subcommands"),
 ];
@@ -174,7 +174,9 @@ impl Row {
         put_integer(out, if self.arity.min == self.arity.max { words_min } else { -words_min });
         let mut flags: Vec<&str> = self.reported_flags().collect();
         flags.extend(self.family().map_or(&[][..], |family| family.reported_flags));
-        flags.extend(self.keys.iter().any(KeySpec::is_movable).then_some("movablekeys"));
+        let names_others = self.logged.is_some_and(|row| row.may_search());
+        let is_movable = names_others || self.keys.iter().any(KeySpec::is_movable);
+        flags.extend(is_movable.then_some("movablekeys"));
         put_array(out, flags.len());
         flags.iter().for_each(|flag| put_simple(out, flag));
         let (first, last, step) = reported_range(self.keys);

@@ -27,8 +27,9 @@ const ROWS: &[Row] = &[
     command("object", between(1, 2), Anywhere, "readonly @slow", &[key(1, Metadata)], object)
         .doc("OBJECT ENCODING key|HELP", "what Redis would call the form of the value")
         .with_subcommands(OBJECT),
-    command("memory", between(1, 4), Anywhere, "readonly @slow", &[key(1, Metadata)], memory)
-        .doc("MEMORY USAGE key [SAMPLES n]|STATS|MALLOC-STATS|HELP",
+    command("memory", between(1, 4), Anywhere, "readonly @slow", &[key(1, Metadata)],
+        unknown_subcommand)
+        .doc("MEMORY USAGE key [SAMPLES n]|STATS|MALLOC-STATS|DOCTOR|PURGE|HELP",
             "the bytes that a key takes, or this node")
         .differs("`USAGE` is an estimate; for short values about 10 % too high. `MALLOC-STATS` is \
             `INFO memory`.")
@@ -44,19 +45,23 @@ const ROWS: &[Row] = &[
 #[rustfmt::skip]
 const OBJECT: &[Row] = &[
     logged("object|encoding").below_level_7(|args| invoke_or(args, object_encoding)),
-    command("object|help", exactly(0), NoScript, "@keyspace @slow", &[],
+    command("object|help", exactly(0), Anywhere, "@keyspace @slow", &[],
         |_| local(Local::Subcommands("object")))
         .doc("OBJECT HELP", "this list"),
 ];
 
 #[rustfmt::skip]
 const MEMORY: &[Row] = &[
-    command("memory|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("memory")))
+    command("memory|doctor", exactly(0), Anywhere, "@slow", &[], |_| local(Local::Why))
+        .doc("MEMORY DOCTOR", "the same as WHY, which says whether memory is short"),
+    command("memory|help", exactly(0), Anywhere, "@slow", &[], |_| local(Local::Subcommands("memory")))
         .doc("MEMORY HELP", "this list"),
-    command("memory|malloc-stats", exactly(0), NoScript, "@slow", &[],
+    command("memory|malloc-stats", exactly(0), Anywhere, "@slow", &[],
         |_| local(Local::Info { sections: vec!["memory".to_owned()] }))
         .doc("MEMORY MALLOC-STATS", "the section Memory of INFO"),
-    command("memory|stats", exactly(0), NoScript, "@slow", &[], |_| admin(Admin::MemoryStats))
+    command("memory|purge", exactly(0), Anywhere, "@slow", &[], |_| local(Local::Ok))
+        .doc("MEMORY PURGE", "nothing, because a node returns free memory by itself"),
+    command("memory|stats", exactly(0), Anywhere, "@slow", &[], |_| admin(Admin::MemoryStats))
         .doc("MEMORY STATS", "what this node's memory is used for"),
     command("memory|usage", between(1, 3), Anywhere, "readonly no_touch @read @slow",
         &[key(0, Metadata)], memory_usage)
@@ -98,18 +103,6 @@ fn object(args: &mut Args<'_>) -> Parsed {
         true => wrong_number(&format!("object|{name}")),
         false => "ERR it is not known here when and how often keys are read".to_owned(),
     })
-}
-
-/// Says what replaces two of Redis's subcommands.
-fn memory(args: &mut Args<'_>) -> Parsed {
-    let advice = [
-        ("doctor", "WHY says whether memory is short"),
-        ("purge", "a node returns free memory by itself"),
-    ];
-    let Some((name, advice)) = advice.into_iter().find(|(name, _)| args.accept(name)) else {
-        return unknown_subcommand(args);
-    };
-    Err(format!("ERR there is no MEMORY {} here: {advice}", name.to_ascii_uppercase()))
 }
 
 fn object_encoding(args: &mut Args<'_>) -> Parsed {

@@ -18,29 +18,29 @@ const ROWS: &[Row] = &[
         .doc("CHANGES [PREFIX prefix] [FROM index]", "every change from now on, ordered as in the log")
         .differs("Not in Redis; [below](#changes).")
         .guarded_by(guards::changes),
-    command("subscribe", at_least(1), TopLevel, "subscribed @pubsub @slow", &[], subscribe)
+    command("subscribe", at_least(1), Apart, "subscribed @pubsub @slow", &[], subscribe)
         .doc("SUBSCRIBE channel [channel ...]", "receive the messages of these channels")
         .differs("Tells what clients publish at any node, and [Sentinel's events](#sentinel). A \
             channel has up to 65 KiB, and a pattern up to 256 bytes. If a subscriber leaves \
             more than eight times `--client-outbox-bytes-max` unread, it is closed.")
         .guarded_by(guards::channels),
-    command("psubscribe", at_least(1), TopLevel, "subscribed @pubsub @slow", &[], psubscribe)
+    command("psubscribe", at_least(1), Apart, "subscribed @pubsub @slow", &[], psubscribe)
         .doc("PSUBSCRIBE pattern [pattern ...]", "the same, for all channels that match")
         .guarded_by(guards::channel_patterns),
-    command("unsubscribe", at_least(0), TopLevel, "subscribed @pubsub @slow", &[], unsubscribe)
+    command("unsubscribe", at_least(0), Apart, "subscribed @pubsub @slow", &[], unsubscribe)
         .doc("UNSUBSCRIBE [channel ...]", "end all subscriptions, or these"),
-    command("punsubscribe", at_least(0), TopLevel, "subscribed @pubsub @slow", &[], punsubscribe)
+    command("punsubscribe", at_least(0), Apart, "subscribed @pubsub @slow", &[], punsubscribe)
         .doc("PUNSUBSCRIBE [pattern ...]", "the same, for patterns"),
     command("publish", exactly(2), Anywhere, "@pubsub @fast", &[], publish)
         .doc("PUBLISH channel message", "send a message to the subscribers at all nodes")
         .differs("From feature level 9 on, it is a write to the log, and [survives a \
             failover](#pubsub). Clients cannot publish to Sentinel's channels.")
         .guarded_by(guards::first_channel),
-    command("ssubscribe", at_least(1), TopLevel, "subscribed @pubsub @slow", &[],
+    command("ssubscribe", at_least(1), Apart, "subscribed @pubsub @slow", &[],
         |args| shard_subscribe(args, true))
         .doc("SSUBSCRIBE channel [channel ...]", "receive the messages of these shard channels")
         .guarded_by(guards::channels),
-    command("sunsubscribe", at_least(0), TopLevel, "subscribed @pubsub @slow", &[],
+    command("sunsubscribe", at_least(0), Apart, "subscribed @pubsub @slow", &[],
         |args| shard_subscribe(args, false))
         .doc("SUNSUBSCRIBE [channel ...]", "end all such subscriptions, or these"),
     command("spublish", exactly(2), Anywhere, "@pubsub @fast", &[], shard_publish)

@@ -45,7 +45,7 @@ const SCRIPT: &[Row] = &[
         .doc("SCRIPT EXISTS hash [hash ...]", "which of the scripts this node has cached"),
     command("script|flush", at_least(0), NoScript, "@slow @scripting", &[], flush)
         .doc("SCRIPT FLUSH [ASYNC|SYNC]", "forget all scripts, at every node"),
-    command("script|help", exactly(0), NoScript, "@slow @scripting", &[],
+    command("script|help", exactly(0), Anywhere, "@slow @scripting", &[],
         |_| local(Local::Subcommands("script")))
         .doc("SCRIPT HELP", "this list"),
     command("script|kill", exactly(0), NoScript, "@slow @scripting", &[],

@@ -1,7 +1,7 @@
 //! Commands about the whole store, and about this node.
 
 use super::prelude::*;
-use super::settings::{CONFIG, SLOWLOG, config};
+use super::settings::{CONFIG, SLOWLOG};
 use crate::kv::redis::flush_all;
 use crate::kv::{ReadOp, Request, WriteOp, parse_integer};
 use crate::protocol::redis::Support;
@@ -28,14 +28,14 @@ const ROWS: &[Row] = &[
             includes. Scripts must name a \
             key. The ACL categories are `@keyspace`, `@read` and `@slow`.")
         .also_logged(),
-    command("info", at_least(0), NoScript, "@slow @dangerous", &[], info)
+    command("info", at_least(0), Anywhere, "@slow @dangerous", &[], info)
         .doc("INFO [section ...]", "the state of this node")
         .differs("Redis's fields that mean something here, and the sections `Raft`, `Members`, \
             `Peers` and `Health`. `redis_version` is the Redis that it is compatible with; `version` \
             is the node's own. `used_memory` counts keys, values and what connections hold. \
-            `commandstats` and `errorstats` come on request. They leave out what scripts call and \
-            errors inside `EXEC`, count a command when it is queued, and include the wait for a \
-            commit."),
+            `commandstats`, `latencystats` and `errorstats` come on request. They leave out what \
+            scripts call and errors inside `EXEC`, count a command when it is queued, and include \
+            the wait for a commit."),
     command("why", exactly(0), NoScript, "@slow @dangerous", &[], |_| local(Local::Why))
         .doc("WHY", "why there is no leader, or what else is wrong, in words")
         .differs("Not in Redis. One sentence about the cluster as this node sees it, then a line for \
@@ -47,21 +47,20 @@ const ROWS: &[Row] = &[
             below feature level 9."),
     command("time", exactly(0), Anywhere, "@fast", &[], |_| local(Local::Time))
         .doc("TIME", "this node's clock: seconds, microseconds"),
-    command("config", at_least(1), NoScript, "@slow", &[], config)
+    command("config", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
         .doc("CONFIG GET|SET|RESETSTAT|HELP [argument ...]", "some settings, under Redis's names")
         .differs("`GET` has the settings that Redis's tools ask for; `timeout` is \
             `--client-idle-timeout`. `SET` takes [`notify-keyspace-events`](#notifications), \
             [`maxmemory` and `maxmemory-policy`](docs/redis-settings.md#eviction), \
-            [`requirepass`](docs/users.md#one-password-for-all), and this \
-            node's `timeout`, `slowlog-log-slower-than`, `slowlog-max-len` and \
-            `latency-monitor-threshold`. It accepts the value in force of \
-            `appendonly`, `appendfsync` and `save`. \
+            [`requirepass`](docs/users.md#one-password-for-all), and \
+            [those of timeouts and statistics](docs/redis-settings.md#settings). \
+            Of any other setting it accepts the value in force. \
             `RESETSTAT` leaves the metrics.")
         .with_subcommands(CONFIG),
-    command("slowlog", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
+    command("slowlog", at_least(1), Anywhere, "@slow", &[], unknown_subcommand)
         .doc("SLOWLOG GET|LEN|RESET|HELP [count]", "this node's newest slow commands")
         .differs("The time is from reading a command to its reply, so it includes the commit. A \
-            transaction is one `EXEC`. Blocking commands are left out.")
+            transaction is one `EXEC`. A blocking command counts as taking no time.")
         .with_subcommands(SLOWLOG),
     command("ruok", exactly(0), NoScript, "@fast @connection", &[],
         |_| local(Local::Word(FourLetterWord::Ruok)))

@@ -6,36 +6,42 @@ use crate::kv::{DEFAULT_USER, EvictionPolicy, parse_integer};
 use crate::protocol::acl::{PASSWORD_CHARS_MIN, hash_password, require_password};
 use crate::protocol::redis::Notifications;
 
+/// A higher `busy-reply-threshold` counts as this one. All other requests wait for a script.
+const SCRIPT_TIME_MS_MAX: u64 = 60_000;
+const PERCENTILES_MAX: usize = 32;
+
 #[rustfmt::skip]
 pub(super) const CONFIG: &[Row] = &[
     command("config|get", at_least(1), NoScript, "@admin @slow @dangerous", &[],
         |args| local(Local::Config(ConfigQuery::Get(owned(args.rest())))))
         .doc("CONFIG GET pattern [pattern ...]", "the settings that match"),
-    command("config|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("config")))
+    command("config|help", exactly(0), Anywhere, "@slow", &[], |_| local(Local::Subcommands("config")))
         .doc("CONFIG HELP", "this list"),
     command("config|resetstat", exactly(0), NoScript, "@admin @slow @dangerous", &[],
         |_| local(Local::ResetStats))
         .doc("CONFIG RESETSTAT", "count commands, errors, hits and misses in INFO from 0"),
+    command("config|rewrite", exactly(0), NoScript, "@admin @slow @dangerous", &[], rewrite)
+        .doc("CONFIG REWRITE", "always an error, because there is no file of settings"),
     command("config|set", at_least(2), NoScript, "@admin @slow @dangerous", &[], set)
         .doc("CONFIG SET name value [name value ...]", "change some settings"),
 ];
 
 #[rustfmt::skip]
 pub(super) const SLOWLOG: &[Row] = &[
-    command("slowlog|get", between(0, 1), NoScript, "@admin @slow @dangerous", &[], get)
+    command("slowlog|get", between(0, 1), Anywhere, "@admin @slow @dangerous", &[], get)
         .doc("SLOWLOG GET [count]", "the newest 10 entries, or so many, or all for -1"),
-    command("slowlog|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("slowlog")))
+    command("slowlog|help", exactly(0), Anywhere, "@slow", &[], |_| local(Local::Subcommands("slowlog")))
         .doc("SLOWLOG HELP", "this list"),
-    command("slowlog|len", exactly(0), NoScript, "@admin @slow @dangerous", &[],
+    command("slowlog|len", exactly(0), Anywhere, "@admin @slow @dangerous", &[],
         |_| local(Local::SlowLog(SlowLogQuery::Len)))
         .doc("SLOWLOG LEN", "the number of entries"),
-    command("slowlog|reset", exactly(0), NoScript, "@admin @slow @dangerous", &[],
+    command("slowlog|reset", exactly(0), Anywhere, "@admin @slow @dangerous", &[],
         |_| local(Local::SlowLog(SlowLogQuery::Reset)))
         .doc("SLOWLOG RESET", "remove all entries"),
 ];
 
 /// What `CONFIG SET` can change.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) enum Setting {
     Notifications(Notifications),
     /// In microseconds; -1: no command is logged.
@@ -48,6 +54,17 @@ pub(crate) enum Setting {
     /// In bytes; 0: the store's limit follows from the memory limit.
     MaxMemory(usize),
     Policy(EvictionPolicy),
+    /// In milliseconds. It can only give scripts more time than `--script-timeout`.
+    ScriptTime(u64),
+    DenialsMax(usize),
+    TracksLatency(bool),
+    Percentiles(Vec<f64>),
+    /// A setting that only a flag changes. The error is the reply, unless it has this value already.
+    Fixed {
+        name: Vec<u8>,
+        value: Vec<u8>,
+        error: String,
+    },
 }
 
 impl Setting {
@@ -60,10 +77,16 @@ impl Setting {
     pub const IDLE_TIMEOUT: &str = "timeout";
     pub const MAX_MEMORY: &str = "maxmemory";
     pub const POLICY: &str = "maxmemory-policy";
+    /// Redis has two names for it.
+    pub const SCRIPT_TIME: [&str; 2] = ["busy-reply-threshold", "lua-time-limit"];
+    pub const DENIALS_MAX: &str = "acllog-max-len";
+    pub const TRACKS_LATENCY: &str = "latency-tracking";
+    pub const PERCENTILES: &str = "latency-tracking-info-percentiles";
     /// The settings that are the same at every node. `CONFIG SET` accepts only this value.
-    pub const CONSTANT: [(&str, &str); 7] = [
+    pub const CONSTANT: [(&str, &str); 8] = [
         ("appendfsync", "always"),
         ("appendonly", "yes"),
+        ("daemonize", "no"),
         ("hash-max-listpack-entries", "128"),
         ("save", ""),
         ("set-max-listpack-entries", "128"),
@@ -88,6 +111,11 @@ impl Setting {
             Self::IDLE_TIMEOUT,
             Self::MAX_MEMORY,
             Self::POLICY,
+            Self::SCRIPT_TIME[0],
+            Self::SCRIPT_TIME[1],
+            Self::DENIALS_MAX,
+            Self::TRACKS_LATENCY,
+            Self::PERCENTILES,
         ];
         names.into_iter().find(|name| word.eq_ignore_ascii_case(name.as_bytes()))
     }
@@ -109,7 +137,15 @@ impl Setting {
             Self::POLICY => {
                 EvictionPolicy::parse(&String::from_utf8_lossy(value)).map(Setting::Policy)
             }
-            _ => at_least(0).map(|max| Setting::SlowEntriesMax(max as usize)),
+            Self::SLOW_ENTRIES_MAX => at_least(0).map(|max| Setting::SlowEntriesMax(max as usize)),
+            Self::DENIALS_MAX => at_least(0).map(|max| Setting::DenialsMax(max as usize)),
+            Self::TRACKS_LATENCY => match &*Keyword::new(value) {
+                b"yes" => Ok(Setting::TracksLatency(true)),
+                b"no" => Ok(Setting::TracksLatency(false)),
+                _ => Err("argument must be 'yes' or 'no'".to_owned()),
+            },
+            Self::PERCENTILES => percentiles(value).map(Setting::Percentiles),
+            _ => at_least(0).map(|ms| Setting::ScriptTime((ms as u64).min(SCRIPT_TIME_MS_MAX))),
         }
     }
 }
@@ -120,6 +156,15 @@ pub(crate) enum SlowLogQuery {
     Get(usize),
     Len,
     Reset,
+}
+
+fn percentiles(text: &[u8]) -> Result<Vec<f64>, String> {
+    let parse = |word: &str| word.parse().ok().filter(|percent| (0.0..=100.0).contains(percent));
+    let all: Option<Vec<f64>> =
+        String::from_utf8_lossy(text).split_whitespace().map(parse).collect();
+    all.filter(|all| all.len() <= PERCENTILES_MAX).ok_or_else(|| {
+        format!("argument must be up to {PERCENTILES_MAX} numbers between 0 and 100")
+    })
 }
 
 /// A number of bytes with one of Redis's units.
@@ -156,11 +201,7 @@ fn cannot_set(name: &[u8]) -> String {
     }
 }
 
-/// Says what replaces `CONFIG REWRITE`.
-pub(super) fn config(args: &mut Args<'_>) -> Parsed {
-    if !args.accept("rewrite") {
-        return unknown_subcommand(args);
-    }
+fn rewrite(_: &mut Args<'_>) -> Parsed {
     Err("ERR The server is running without a config file: change its flags or variables".to_owned())
 }
 
@@ -178,14 +219,11 @@ fn set(args: &mut Args<'_>) -> Parsed {
     }
     let (mut names, mut settings) = (Vec::new(), Vec::new());
     for pair in words.chunks_exact(2) {
-        let is_in_force = |(name, value): &(&str, &str)| {
-            pair[0].eq_ignore_ascii_case(name.as_bytes())
-                && pair[1].eq_ignore_ascii_case(value.as_bytes())
-        };
-        if Setting::CONSTANT.iter().any(is_in_force) {
+        let Some(name) = Setting::known_name(pair[0]) else {
+            let (name, value) = (pair[0].to_ascii_lowercase(), pair[1].to_ascii_lowercase());
+            settings.push(Setting::Fixed { name, value, error: cannot_set(pair[0]) });
             continue;
-        }
-        let name = Setting::known_name(pair[0]).ok_or_else(|| cannot_set(pair[0]))?;
+        };
         let setting = match names.contains(&name) {
             true => Err("duplicate parameter".to_owned()),
             false => Setting::parse(name, pair[1]),

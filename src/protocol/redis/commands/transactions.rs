@@ -14,7 +14,7 @@ const ROWS: &[Row] = &[
         |_| Ok(Action::Transaction(TransactionCommand::Multi)))
         .doc("MULTI", "queue the next commands for EXEC")
         .differs("Its commands may be as long together as the longest single command. \
-            Commands about the whole connection cannot be queued. Another `MULTI`, or `WATCH`, gets \
+            [Some commands](#transactions) restrict the others. Another `MULTI`, or `WATCH`, gets \
             Redis's error, not Valkey's, and the transaction goes on."),
     command("exec", exactly(0), TopLevel, "@slow @transaction", &[],
         |_| Ok(Action::Transaction(TransactionCommand::Exec(None))))

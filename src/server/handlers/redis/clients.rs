@@ -146,6 +146,10 @@ impl ClientInfo {
         is_silent
     }
 
+    pub fn wants_replies(&self) -> bool {
+        self.replies == Replies::On
+    }
+
     /// Whether the keys of its present command are tracked.
     pub fn is_tracked(&self) -> bool {
         match self.caching {

@@ -6,6 +6,7 @@
 use super::RedisHandler;
 use super::clients::CommandName;
 use super::pending::Pending;
+use super::scripts::leader_takes_notes;
 use super::subscriptions::ChannelKind::{Ordinary, Shard};
 use crate::kv::following::READ_ONLY_REPLICA;
 use crate::kv::redis::signature::Flag;
@@ -14,7 +15,7 @@ use crate::node::{Node, RequestKind};
 use crate::protocol::redis::resp::{self, ARGUMENTS_MAX, TextLimits, TextStep, Version};
 use crate::protocol::redis::{
     self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Row, Scope, Shape,
-    Support,
+    Support, TransactionCommand,
 };
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::{Context, Question};
@@ -23,12 +24,12 @@ use crate::server::handlers::users::NOT_LOGGED_IN;
 use crate::util::stamp::unix_time;
 
 /// A command before it is parsed.
-struct Words<'a> {
-    args: Vec<&'a [u8]>,
+pub(super) struct Words<'a> {
+    pub args: Vec<&'a [u8]>,
     /// Its length, in bytes.
-    bytes: usize,
+    pub bytes: usize,
     /// It came as a line, and not as an array of RESP.
-    is_line: bool,
+    pub is_line: bool,
 }
 
 /// What a word of a request counts besides its bytes. Its slice and its copies take four times as much.
@@ -59,6 +60,9 @@ impl RedisHandler {
         if context.holds_too_much_for(&self.info.login, 0) {
             return context.last_words(self, NOT_LOGGED_IN);
         }
+        if self.unbundled.is_some() {
+            return self.take_unbundled(context);
+        }
         if self.take_gets(context) {
             return Ok(());
         }
@@ -81,7 +85,10 @@ impl RedisHandler {
         }
         (self.arrived, self.command) = (None, None);
         match resp::next_command(context.unread, &mut words, &limits) {
-            TextStep::NeedMore { .. } => {
+            TextStep::NeedMore { at_least } => {
+                if let Some(error) = context.refuse_head(&self.info.login, at_least) {
+                    return context.last_words(self, error);
+                }
                 self.arrived = resp::Arrived::of(context.unread);
                 Err(Pause::NeedMore)
             }
@@ -142,7 +149,7 @@ impl RedisHandler {
         Ok(())
     }
 
-    fn dispatch(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
+    pub(super) fn dispatch(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
         let checked = Call::new(&words.args).and_then(|call| {
             self.check_command(context, &call)?;
             Ok(call)
@@ -156,9 +163,9 @@ impl RedisHandler {
         }
         let mut action = call.action_in(self.scope(context), &context.node.cluster_limits().limits);
         if self.collected.is_queueing()
-            && let Some(error) = call.subcommand_error(&action)
+            && let Some(step) = self.dispatch_in_transaction(context, words, &call, &action)
         {
-            return self.refuse_command(context, words, error);
+            return step;
         }
         let is_declined = self.hold_pops(context, (&call, words.bytes), &mut action);
         let blocking = self.blocking_command(&call, &action);
@@ -178,7 +185,7 @@ impl RedisHandler {
             return self.answer_now(context, &answer, &Shape::Plain.into());
         }
         self.consume_command(context, words, Some(call.command));
-        context.shared.counts.commands.of(call.row).calls += 1;
+        context.shared.counts.commands.of(call.row).calls += u64::from(self.unbundled.is_none());
         self.command = Some(call.row);
         if context.node.is_eviction_on() {
             self.touch_keys(context, &call);
@@ -195,6 +202,33 @@ impl RedisHandler {
             self.info.end_caching();
         }
         step
+    }
+
+    /// `None`: the command is queued or executed as usual.
+    fn dispatch_in_transaction(
+        &mut self,
+        context: &mut Context<'_>,
+        words: &Words<'_>,
+        call: &Call<'_>,
+        action: &Action,
+    ) -> Option<Step> {
+        if let Some(error) = call.subcommand_error(action) {
+            return Some(self.refuse_command(context, words, error));
+        }
+        // As in Redis, the client learns of a full store before `EXEC`, if this node knows of it.
+        if let Action::Store { request, .. } = action
+            && let Err(failure) = context.node.check_maxmemory(request)
+            && self.written <= context.node.machine().applied()
+        {
+            self.consume_command(context, words, Some(call.command));
+            self.collected.fail();
+            return Some(context.say_failed(self, failure));
+        }
+        let is_exec = matches!(action, Action::Transaction(TransactionCommand::Exec(None)));
+        (is_exec && self.unbundle(context, words.bytes)).then(|| {
+            context.shared.counts.commands.of(call.row).calls += 1;
+            Ok(())
+        })
     }
 
     /// Tells eviction which keys the command reads. The store itself knows when a key was written.
@@ -295,8 +329,8 @@ impl RedisHandler {
             }
             Action::Edit(edit) => self.begin_edit(context, call, edit),
             Action::Script(script) => {
-                // The leader runs the script, so this node knows only the keys that it declares.
-                if self.info.is_tracked() {
+                // An older leader does not tell which keys the script has read.
+                if self.info.is_tracked() && !leader_takes_notes(context.node) {
                     context.shared.redis.tracking.track_read(context.conn, call.keys());
                 }
                 self.begin_script(context, script)

@@ -21,7 +21,8 @@ impl RedisState {
     /// Before entries are applied. A client that has just subscribed must not miss their events.
     pub fn listen_for_key_events(&mut self, node: &mut Node, spare_bytes: impl FnOnce() -> usize) {
         let (wanted, store) = (self.wanted(), node.machine().store());
-        let wants_events = self.tracking.clients() > 0 || wanted.notifications || node.has_waiters();
+        let wants_events =
+            self.tracking.clients() > 0 || wanted.notifications || node.has_waiters();
         if (wants_events && !store.keeps_events()) || (wanted.messages && !store.keeps_messages()) {
             self.pass_on_key_events(node, spare_bytes());
         }
@@ -33,6 +34,7 @@ impl RedisState {
         let (is_tracking, wanted) = (self.tracking.clients() > 0, self.wanted());
         let before = std::mem::replace(&mut self.listening, wanted);
         let has_waiters = node.has_waiters();
+        node.answer_when_applied(is_tracking);
         let events = node.take_events(is_tracking || wanted.notifications || has_waiters);
         let messages = node.take_messages(wanted.messages);
         if is_tracking {

@@ -78,6 +78,7 @@ pub struct RedisHandler {
     pub info: ClientInfo,
     /// What belongs to the next transaction.
     pub collected: Box<Collected>,
+    unbundled: Option<Box<transactions::apart::Unbundled>>,
     /// Replies that become parts of another reply are collected here.
     aside: Option<Vec<u8>>,
     pub stream: Option<ChangeStream>,
@@ -112,6 +113,7 @@ impl RedisHandler {
             is_leaving: false,
             info,
             collected: Box::default(),
+            unbundled: None,
             aside: None,
             stream: None,
             subscriptions: Subscriptions::default(),
@@ -195,6 +197,9 @@ impl RedisHandler {
     /// Writes a message that answers no command. It waits behind the replies to earlier commands, except
     /// that of a blocking command, which may never come.
     pub(super) fn push_message(&mut self, message: Vec<u8>, outbox: &mut Vec<u8>) {
+        if let Some(transaction) = &mut self.unbundled {
+            return transaction.messages.extend(message);
+        }
         match self.slots.len() == 1 && self.slots.waiter().is_some() {
             true => outbox.extend_from_slice(&message),
             false => self.reply_in_order(message, outbox),

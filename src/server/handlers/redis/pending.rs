@@ -147,7 +147,7 @@ impl RedisHandler {
         let (version, mut published) = (self.version(), Vec::new());
         let form = Reply { shape: Shape::Plain, version };
         let pending = self.slots.take(context.slot);
-        // The answer to a script has the leader's applied index, which may be another client's entry.
+        // The index in the answer to a script that only reads is that of another client's entry.
         if self.info.skips_own_writes
             && !matches!(pending, Pending::Script(_))
             && let Answer::Written { index, .. } = answer

@@ -10,7 +10,7 @@ use super::RedisHandler;
 use super::clients::ClientInfo;
 use crate::host;
 use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
-use crate::protocol::redis::{Call, Flag, Setting, SlowLogQuery};
+use crate::protocol::redis::{BlockingCommand, Call, Flag, Setting, SlowLogQuery};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::counts::ClientCounts;
@@ -147,7 +147,7 @@ impl SlowLog {
         self.trim();
     }
 
-    pub fn answer(&mut self, query: SlowLogQuery) -> Vec<u8> {
+    pub(crate) fn answer(&mut self, query: SlowLogQuery) -> Vec<u8> {
         let mut reply = Vec::new();
         match query {
             SlowLogQuery::Get(count) => {
@@ -266,20 +266,21 @@ impl RedisHandler {
     #[inline]
     pub(super) fn time_command(&mut self, context: &mut Context<'_>, call: &Call<'_>, slot: u64) {
         let log = &mut context.shared.redis.slow_log;
-        // A command that waits for another client is not slow.
-        if log.slower_than.is_none() || call.row.has(Flag::Blocking) {
+        let is_blocking = call.row.has(Flag::Blocking);
+        if self.slots.is_pending(slot) && !is_blocking {
+            if log.slower_than.is_some() {
+                self.unanswered.forget_before(self.slots.first_id(), &mut log.spare);
+                self.unanswered.push(slot, call, &mut log.spare);
+            }
             return;
-        }
-        if self.slots.is_pending(slot) {
-            self.unanswered.forget_before(self.slots.first_id(), &mut log.spare);
-            return self.unanswered.push(slot, call, &mut log.spare);
         }
         // Queued commands are timed together, as their `EXEC`.
         if self.collected.is_queueing() {
             return;
         }
         let took = host::now().duration_since(context.now);
-        if log.is_slow(took) {
+        context.shared.counts.commands.note_time(call.row, took);
+        if log.is_slow(took) && !is_blocking {
             let mut words = Vec::new();
             put_words(&mut words, call);
             log.add(&words, took, &self.info);
@@ -288,6 +289,17 @@ impl RedisHandler {
 }
 
 impl SlowLog {
+    /// A blocking command has ended. Waiting for another client is not slow, so it took no time.
+    pub(super) fn note_blocking(&mut self, command: &BlockingCommand, client: &ClientInfo) {
+        if self.is_slow(Duration::ZERO)
+            && let Ok(call) = Call::new(&command.words())
+        {
+            let mut words = Vec::new();
+            put_words(&mut words, &call);
+            self.add(&words, Duration::ZERO, client);
+        }
+    }
+
     /// The node has answered this request, so long after its command was read.
     #[inline]
     pub fn time_answer(
@@ -298,7 +310,9 @@ impl SlowLog {
         took: Duration,
     ) {
         let ReplyTo::Slot(slot) = recipient.reply else { return };
-        recipient.command.into_iter().for_each(|row| counts.commands.of(row).time += took);
+        if let Some(row) = recipient.command {
+            counts.commands.note_time(row, took);
+        }
         let Some(client) = clients.get_mut(recipient.conn) else {
             return;
         };

@@ -13,8 +13,10 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// The most entries. The oldest one goes first.
+/// The most entries, unless `acllog-max-len` is set. The oldest one goes first.
 const DENIALS_MAX: usize = 128;
+/// A higher setting counts as this one, because each denial looks at all entries.
+const CONFIGURED_DENIALS_MAX: usize = 4096;
 /// The longest name in an entry, in bytes.
 const DENIED_NAME_BYTES_MAX: usize = 128;
 /// Equal refusals within this time are one entry, and wrong passwords one line of the log.
@@ -26,6 +28,7 @@ pub struct Denials {
     entries: VecDeque<DenialEntry>,
     /// When the log was told of a wrong password.
     told_at: Option<Instant>,
+    entries_max: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -49,8 +52,16 @@ impl Denials {
         };
         let same = self.entries.iter().position(is_same).and_then(|at| self.entries.remove(at));
         let count = new.count + same.map_or(0, |same| same.count);
-        self.entries.truncate(DENIALS_MAX - 1);
         self.entries.push_front(DenialEntry { count, ..new });
+        self.entries.truncate(self.entries_max());
+    }
+
+    pub fn entries_max(&self) -> usize {
+        self.entries_max.unwrap_or(DENIALS_MAX)
+    }
+
+    pub fn set_entries_max(&mut self, entries_max: usize) {
+        self.entries_max = Some(entries_max.min(CONFIGURED_DENIALS_MAX));
     }
 
     fn note_entry(

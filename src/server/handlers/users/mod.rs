@@ -24,7 +24,7 @@ use crate::server::admission::Step;
 /// What this node remembers of its users' doings.
 #[derive(Default)]
 pub struct Access {
-    denials: denials::Denials,
+    pub denials: denials::Denials,
     /// `None`: nobody wants one.
     audit: Option<audit_trail::AuditTrail>,
     /// The version of the users that open connections were checked against.
@@ -281,8 +281,16 @@ impl RedisHandler {
             false => login.check(users, |user| acl::admit_call(user, call)),
         };
         if let Err(refused) = checked {
-            let error = refused.error(login.name());
+            let mut error = refused.error(login.name());
             if let NotAllowed::Denied(denial) = refused {
+                if let acl::Denial::Key(key) = &denial
+                    && let Some(option) = call.searching_option()
+                    && call.keys().all(|named| named != &key[..])
+                {
+                    error = format!(
+                        "ERR {option} option of SORT denied due to insufficient ACL permissions."
+                    );
+                }
                 // Some libraries ask this first, and give up at any other error.
                 if call.command.name == "cluster"
                     && !context.shared.redis.is_cluster_at(context.port)

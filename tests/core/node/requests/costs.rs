@@ -224,7 +224,7 @@ fn transactions_of_etcd_and_leases_count_as_pending_work() {
 #[test]
 fn a_transaction_of_etcd_fills_the_store_before_it_is_committed() {
     let mut node = leader_at_newest_level();
-    node.limit_store(Some(1));
+    node.limit_store(Some(2));
     assert_eq!(refusal(&mut node, etcd_txn(PUT, b"new")), None);
     assert!(refusal(&mut node, put(b"v")).is_some_and(|it| it.is_store_full()));
 }

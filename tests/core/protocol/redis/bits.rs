@@ -137,6 +137,5 @@ fn the_memory_of_a_key_includes_its_name_and_value() {
         ("MEMORY USAGE name SAMPLES x", "-ERR value is not an integer or out of range"),
         ("MEMORY USAGE name SAMPLES", "-ERR syntax error"),
         ("MEMORY USAGE name EXAMPLES 5", "-ERR syntax error"),
-        ("MEMORY DOCTOR", "-ERR there is no MEMORY DOCTOR here: WHY says whether memory is short"),
     ]);
 }

@@ -1,8 +1,11 @@
 //! Clients that wait in `BLPOP`, `XREAD BLOCK` and their relatives.
 
 use crate::support::processes::http::metrics;
-use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
+use crate::support::processes::{Cluster, QUICK, STEADY, await_condition, sleep, unix_time};
 use crate::support::resp::Resp;
+use std::time::Duration;
+
+const ROUND_TRIP: Duration = Duration::from_millis(20);
 
 /// Returns the leader and then the followers.
 fn three_nodes(flags: &[&str]) -> (Cluster, [usize; 3]) {
@@ -73,6 +76,100 @@ fn every_blocking_command_waits_for_its_key_at_a_leader_and_at_a_follower() {
             assert_eq!(waiter.hear(), reply, "{waiting}");
         }
     }
+}
+
+/// The registration of a waiter takes half a round trip to the leader.
+fn registered(cluster: &Cluster, node: usize, line: &str) -> Resp {
+    let waiter = blocked(cluster, node, line);
+    sleep(ROUND_TRIP);
+    waiter
+}
+
+#[test]
+fn a_waiter_at_any_node_is_served_before_the_next_command_and_shares_its_commit() {
+    let (cluster, nodes) = three_nodes(&STEADY);
+    cluster.set_latency(ROUND_TRIP / 2);
+    for (writes_at, waits_at) in nodes.into_iter().flat_map(|at| nodes.map(|other| (at, other))) {
+        let mut writer = Resp::connect(&cluster, writes_at);
+        writer.expect(&[("FLUSHALL", "+OK"), ("XGROUP CREATE g g $ MKSTREAM", "+OK")]);
+        for (waiting, lines, reply) in [
+            ("BLPOP l 0", ["RPUSH l a", "LLEN l"], "[l a]"),
+            ("BLMOVE l m LEFT LEFT 0", ["RPUSH l a", "DEL l"], "a"),
+            ("BRPOP l 0", ["RENAME m l", "EXISTS l"], "[l a]"),
+            ("BZPOPMIN z 0", ["EVAL redis.call('zadd','z',1,'a') 0", "DEL z"], "[z a 1]"),
+            (
+                "XREAD BLOCK 0 STREAMS s $",
+                ["XADD s 1 f v", "XTRIM s MAXLEN 0"],
+                "[[s [[1-0 [f v]]]]]",
+            ),
+            (
+                "XREADGROUP GROUP g c BLOCK 0 STREAMS g >",
+                ["XADD g 1 f v", "DEL g"],
+                "[[g [[1-0 [f v]]]]]",
+            ),
+        ] {
+            let (mut waiter, began) = (registered(&cluster, waits_at, waiting), unix_time());
+            writer.send_at_once(&lines);
+            assert_eq!(waiter.hear(), reply, "{waiting}");
+            // One round trip is that between the clients and their nodes.
+            let took = (unix_time() - began).as_secs_f64() / ROUND_TRIP.as_secs_f64() - 1.0;
+            assert!(took < if writes_at == nodes[0] { 1.8 } else { 2.6 }, "{waiting}: {took}");
+            writer.hear();
+            assert_eq!(
+                writer.hear(),
+                if waiting.starts_with('X') { ":1" } else { ":0" },
+                "{waiting}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_oldest_waiter_of_all_nodes_comes_first_and_a_move_wakes_the_next() {
+    let (cluster, [leader, follower, other]) = three_nodes(&STEADY);
+    let mut waiters =
+        [other, leader, follower, leader].map(|at| registered(&cluster, at, "BLPOP l 0"));
+    let _mover = registered(&cluster, other, "BLMOVE source l LEFT LEFT 0");
+    let lines = ["RPUSH l 0 1", "RPUSH source 2", "RPUSH l 3 4", "LRANGE l 0 -1"];
+    assert_eq!(Resp::connect(&cluster, follower).pipeline(&lines), [":2", ":1", ":2", "[4]"]);
+    for (at, waiter) in waiters.iter_mut().enumerate() {
+        assert_eq!(waiter.hear(), format!("[l {at}]"));
+    }
+}
+
+#[test]
+fn what_is_popped_for_a_client_that_has_just_left_returns() {
+    let (cluster, [leader, follower, _]) = three_nodes(&STEADY);
+    cluster.set_latency(ROUND_TRIP / 2);
+    let mut writer = Resp::connect(&cluster, leader);
+    for (waiting, pushing, looking, found) in [
+        ("BLMPOP 0 1 l RIGHT COUNT 2", "RPUSH l a b c", "LRANGE l 0 -1", "[a b c]"),
+        ("BZPOPMAX z 0", "ZADD z 1.5 a", "ZRANGE z 0 -1 WITHSCORES", "[a 1.5]"),
+        ("BLMOVE from to LEFT LEFT 0", "RPUSH from a b", "LRANGE from 0 -1", "[a b]"),
+    ] {
+        let waiter = registered(&cluster, follower, waiting);
+        let before = number(&cluster, leader, "raft_last_log_index");
+        drop(waiter);
+        writer.ask(pushing);
+        await_condition("the elements to return", || writer.ask(looking) == found);
+        assert_eq!(number(&cluster, leader, "raft_last_log_index"), before + 3, "{waiting}");
+    }
+    writer.expect(&[("EXISTS to", ":0")]);
+}
+
+#[test]
+fn what_is_popped_for_a_node_that_has_just_frozen_goes_to_the_next_waiter_alone() {
+    let (cluster, [leader, follower, other]) = three_nodes(&QUICK);
+    let mut frozen = [(); 2].map(|()| registered(&cluster, follower, "BLPOP l 0"));
+    let mut next = registered(&cluster, other, "BLPOP l 0");
+    cluster.pause(follower);
+    let mut writer = Resp::connect(&cluster, leader);
+    writer.expect(&[("RPUSH l a", ":1")]);
+    assert_eq!(next.hear(), "[l a]");
+    cluster.resume(follower);
+    cluster.await_same_applied();
+    writer.expect(&[("RPUSH l b c", ":2")]);
+    assert_eq!(frozen.each_mut().map(Resp::hear), ["[l b]", "[l c]"]);
 }
 
 #[test]
@@ -233,6 +330,29 @@ fn waiters_time_out_when_the_node_stops_and_get_an_error_without_a_majority() {
     let error = waiters[1].hear();
     assert!(error.starts_with("-CLUSTERDOWN") && error.contains("nothing was done"), "{error}");
     assert!(waiters[1].ask("BLPOP jobs 0").starts_with("-CLUSTERDOWN"));
+}
+
+#[test]
+fn a_follower_that_loses_its_leader_for_good_cannot_know_whether_its_waiter_has_popped() {
+    let (mut cluster, [leader, follower, other]) = three_nodes(&QUICK);
+    let mut waiter = registered(&cluster, follower, "BLPOP jobs 0");
+    cluster.kill(other);
+    cluster.kill(leader);
+    assert!(waiter.hear().starts_with("-INDETERMINATE"));
+    assert!(waiter.ask("BLPOP jobs 0").starts_with("-CLUSTERDOWN"));
+}
+
+#[test]
+fn below_level_9_each_node_wakes_its_own_waiters() {
+    let (cluster, [leader, follower, other]) = three_nodes(&STEADY);
+    let mut writer = Resp::connect(&cluster, leader);
+    writer.expect(&[("RAFT LEVEL 8", "+OK")]);
+    cluster.await_same_applied();
+    let mut waiters = [leader, follower, other, other].map(|at| blocked(&cluster, at, "BLPOP l 0"));
+    writer.expect(&[("RPUSH l a", ":1")]);
+    await_condition("one is served", || writer.ask("LLEN l") == ":0");
+    writer.expect(&[("RPUSH l a a a", ":3")]);
+    assert_eq!(waiters.each_mut().map(Resp::hear), ["[l a]"; 4]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod held_pops;
 mod leases;
 mod memory;
 mod messages;
+mod nesting;
 mod restarts;
 mod round_trips;
 mod timing;

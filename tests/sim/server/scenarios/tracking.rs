@@ -31,7 +31,7 @@ fn a_broadcast_tells_of_every_change_below_prefixes_that_the_user_may_read() {
         );
     }
     for (write, keys) in [
-        ("MSET other 1 a 1 a:1 1 bb 1", "[a:1 bb]"),
+        ("MSET other 1 a 1 a:1 1 a:2 1", "[a:1 a:2]"),
         ("SET a:1 2", "[a:1]"),
         ("RPUSH bbb 1", "[bbb]"),
         ("FLUSHALL", "(nil)"),
@@ -101,4 +101,38 @@ fn too_many_tracked_keys_evict_single_ones() {
     let keys = (0..2000).map(|number| format!("{number:04}{}", "k".repeat(32 * 1024)));
     let told = keys.map(|key| cache.ask(&format!("GET {key}"))).find(|it| it.starts_with('>'));
     assert!(told.is_some_and(|it| it.starts_with(">[invalidate [0000k")));
+}
+
+#[test]
+fn the_keys_that_a_script_reads_are_tracked_and_not_those_that_it_declares() {
+    let cluster = Cluster::start(3, &QUICK);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    for node in [leader, (leader + 1) % 3] {
+        let [mut cache, mut writer] = [(); 2].map(|()| Resp::connect(&cluster, node));
+        cache.ask("HELLO 3");
+        cache.expect(&[
+            ("CLIENT TRACKING ON NOLOOP", "+OK"),
+            ("EVAL_RO return(redis.call('exists',ARGV[1])) 1 declared read", ":0"),
+            ("EVAL return(redis.call('set',ARGV[1],1)) 0 written", "+OK"),
+            ("EVAL return(redis.call('set',ARGV[1],1)) 0 read", "+OK"),
+        ]);
+        writer.expect(&[("MSET declared 1 written 2", "+OK")]);
+        cache.expect(&[("PING", "+PONG")]);
+        // The news is ahead of everything that follows the acknowledgement.
+        writer.expect(&[("DEL read", ":1")]);
+        assert_eq!([cache.ask("PING"), cache.hear()], [">[invalidate [read]]", "+PONG"]);
+    }
+}
+
+#[test]
+fn a_key_that_changes_before_the_reply_of_its_script_arrives_is_not_cached() {
+    let cluster = Cluster::start(3, &QUICK);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    for node in [leader, (leader + 1) % 3] {
+        let mut cache = Resp::connect(&cluster, node);
+        cache.ask("HELLO 3");
+        cache.expect(&[("SET a 1", "+OK"), ("CLIENT TRACKING ON", "+OK")]);
+        cache.send(&["EVAL", "redis.call('get','a') return redis.call('incr','a')", "0"]);
+        assert_eq!([cache.hear(), cache.hear()], [":2", ">[invalidate [a]]"]);
+    }
 }

@@ -12,7 +12,7 @@ pub const ROWS: &[Row] = &[
     command("geoadd", at_least(4), "write denyoom @write @geo @slow", &[key(0, Write)], run!(geoadd))
         .writes(LEVEL_8, Growth::Request, Undo::Never, NewExpiry::None)
         .returns(extent::nothing)
-        .supplies(|args| waiting::to_key(args.first(), Type::SortedSet, args.len().saturating_sub(1) / 3))
+        .supplies(|args| waiting::to_key(args.first(), Type::SortedSet, args.len() / 3))
         .doc("GEOADD key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
             "add members at positions, or move them"),
     command("geopos", at_least(1), "readonly @read @geo @slow", &[key(0, Read)], run!(geopos, false))

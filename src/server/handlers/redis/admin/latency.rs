@@ -75,6 +75,7 @@ impl Latency {
                 self.events.retain(|name, _| !names.is_empty() && !is_named(name));
                 put_integer(&mut out, (before - self.events.len()) as i64);
             }
+            LatencyQuery::Histogram(_) => unreachable!("the counts of commands have those"),
             LatencyQuery::Doctor => put_text(&mut out, version, &self.in_words()),
         }
         out

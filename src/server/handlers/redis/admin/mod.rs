@@ -12,14 +12,16 @@ mod saves;
 
 pub use latency::Latency;
 pub use monitor::Monitors;
+pub(crate) use monitor::put_monitor_line;
 pub use rdb::{RdbOptions, RdbTransfers};
 pub use saves::{Saves, Snapshots};
 
 use super::RedisHandler;
+use super::commands::sure_replicas;
 use crate::net::{ConnId, Net};
 use crate::node::Node;
-use crate::protocol::redis::Admin;
 use crate::protocol::redis::resp::{put_array, put_simple};
+use crate::protocol::redis::{Admin, LatencyQuery, put_synced};
 use crate::server::admission::{Pause, Step};
 use crate::server::handlers::context::{Context, Question};
 use crate::server::handlers::redis::RedisState;
@@ -50,6 +52,11 @@ impl RedisHandler {
                 let at_s = state.saves.last_at_s();
                 context.say_number(self, at_s as i64)
             }
+            // The reply to a transaction comes when its writes are on disk.
+            Admin::WaitForDisk { .. } if self.aside.is_some() => {
+                let replicas = sure_replicas(context.node);
+                context.say(self, |out, _| put_synced(out, replicas))
+            }
             Admin::WaitForDisk { timeout } => self.wait_for_disk(context, timeout),
             // As in Redis, the only reply is the end of the connection.
             Admin::Shutdown => {
@@ -58,7 +65,12 @@ impl RedisHandler {
                 Err(Pause::Stalled)
             }
             Admin::Latency(query) => {
-                let reply = state.latency.answer(&query, self.version());
+                let reply = match &query {
+                    LatencyQuery::Histogram(names) => {
+                        context.shared.counts.commands.histograms(names, self.version())
+                    }
+                    query => state.latency.answer(query, self.version()),
+                };
                 context.said(self, reply)
             }
             Admin::MemoryStats => context.say_about(self, &Question::MemoryStats),

@@ -36,26 +36,43 @@ impl Monitors {
         self.clients.remove(&conn);
     }
 
-    /// `source` is the client's address, or `lua`. As in Redis, administrative commands are left out.
+    /// `source` is the client's address, or `lua`.
     pub fn note(&mut self, call: &Call<'_>, db: Db, source: &dyn Display) {
-        let is_full = self.lines.len() > MONITOR_BYTES_PER_TICK;
-        if self.is_empty() || is_full || call.row.categories.contains("admin") && !is_write(call) {
-            return;
+        if self.takes_lines() {
+            put_monitor_line(&mut self.lines, call, db, source);
         }
-        let (out, time) = (&mut self.lines, unix_time());
-        let (seconds, micros) = (time.as_secs(), time.subsec_micros());
-        let end = out.len() + MONITOR_LINE_BYTES_MAX;
-        let _ = write!(out, "+{seconds}.{micros:06} [{db} {source}]");
-        let public = public_words(call);
-        for (place, word) in call.words.iter().enumerate() {
-            if out.len() >= end {
-                let _ = write!(out, " \"... ({} more arguments)\"", call.words.len() - place);
-                break;
-            }
-            put_quoted(out, if place < public { word } else { b"(redacted)" }, end);
-        }
-        out.extend_from_slice(b"\r\n");
     }
+
+    /// The leader has made these of the commands of a script.
+    pub fn add_lines(&mut self, lines: &[u8]) {
+        if self.takes_lines() {
+            self.lines.extend_from_slice(lines);
+        }
+    }
+
+    fn takes_lines(&self) -> bool {
+        !self.is_empty() && self.lines.len() <= MONITOR_BYTES_PER_TICK
+    }
+}
+
+/// As in Redis, administrative commands are left out.
+pub(crate) fn put_monitor_line(out: &mut Vec<u8>, call: &Call<'_>, db: Db, source: &dyn Display) {
+    if call.row.categories.contains("admin") && !is_write(call) {
+        return;
+    }
+    let time = unix_time();
+    let (seconds, micros) = (time.as_secs(), time.subsec_micros());
+    let end = out.len() + MONITOR_LINE_BYTES_MAX;
+    let _ = write!(out, "+{seconds}.{micros:06} [{db} {source}]");
+    let public = public_words(call);
+    for (place, word) in call.words.iter().enumerate() {
+        if out.len() >= end {
+            let _ = write!(out, " \"... ({} more arguments)\"", call.words.len() - place);
+            break;
+        }
+        put_quoted(out, if place < public { word } else { b"(redacted)" }, end);
+    }
+    out.extend_from_slice(b"\r\n");
 }
 
 /// `FLUSHALL` and its relatives are `@admin` only here, and Redis shows them.

@@ -75,7 +75,7 @@ impl RedisHandler {
         action: &Action,
     ) -> Step {
         let pause = context.shared.redis.oversight.pause;
-        if pause.is_some_and(|(_, scope)| self.is_paused(scope, call, action)) {
+        if pause.is_some_and(|(_, scope)| self.is_paused(context, scope, call, action)) {
             context.shared.access.penalties.hold(context.conn);
             return Err(Pause::Stalled);
         }
@@ -84,13 +84,23 @@ impl RedisHandler {
         Ok(())
     }
 
-    fn is_paused(&self, scope: PauseScope, call: &Call<'_>, action: &Action) -> bool {
+    fn is_paused(
+        &self,
+        context: &Context<'_>,
+        scope: PauseScope,
+        call: &Call<'_>,
+        action: &Action,
+    ) -> bool {
         match (scope, action) {
             // Unlike in Redis, an operator can always log in and end a pause.
             (_, Action::Local(Local::Admin(Admin::Unpause))) => false,
             (PauseScope::All, _) => !call.row.has(Flag::NoAuth),
             (_, Action::Local(Local::Publish { .. })) => true,
-            (_, Action::Transaction(TransactionCommand::Exec(_))) => self.collected.may_write(),
+            (_, Action::Transaction(TransactionCommand::Exec(_))) => {
+                self.collected.may_write()
+                    || self.collected.scripts().any(|script| !self.only_reads(context, script))
+            }
+            (_, Action::Script(script)) => !self.only_reads(context, script),
             _ => {
                 acl::audited_call(call).is_some_and(|it| !it.is_admin)
                     || call.row.categories.contains("write")

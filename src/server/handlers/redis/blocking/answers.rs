@@ -30,6 +30,9 @@ impl Waking<'_> {
     ) {
         if let Some(client) = self.clients.get_mut(recipient.conn) {
             client.note_written(&answer);
+            if let (Answer::Written { index, .. }, true) = (&answer, client.info.skips_own_writes) {
+                self.tracking.note_own_write(recipient.conn, *index);
+            }
         }
         if matches!(recipient.reply, ReplyTo::Parked(_))
             && net.has_hung_up(recipient.conn)
@@ -44,7 +47,9 @@ impl Waking<'_> {
                 let routing = Routing::Forward { client: RETURNING_CLIENT, after: 0 };
                 node.request(self.requests.enter(recipient, &request), request, routing);
             }
-        } else if let Some(end) = self.blocking.note_answer(id, recipient.arrived, answer, net.woke()) {
+        } else if let Some(end) =
+            self.blocking.note_answer(id, recipient.arrived, answer, net.woke())
+        {
             self.finish_waiter(id, end, net);
         }
     }
@@ -73,6 +78,7 @@ impl Waking<'_> {
             }
         };
         self.counts.replied(&reply, client.command);
+        self.slow_log.note_blocking(&waiter.command, &client.info);
         client.consumer.note_reply(waiter.conn, net);
         client.slots.take(waiter.slot);
         client.has_popped = true;

@@ -17,10 +17,12 @@ mod serving;
 
 pub(crate) use crate::node::WaiterId;
 
-use super::RedisHandler;
 use super::held_pops::HeldPops;
 use super::pending::Pending;
 use super::slots::SlotId;
+use super::slow_log::SlowLog;
+use super::tracking::Tracking;
+use super::{RedisHandler, RedisState};
 use crate::config::Config;
 use crate::kv::Request;
 use crate::net::ConnId;
@@ -113,6 +115,8 @@ pub struct Blocking {
 pub struct Waking<'a> {
     blocking: &'a mut Blocking,
     held_pops: &'a mut HeldPops,
+    tracking: &'a mut Tracking,
+    slow_log: &'a mut SlowLog,
     clients: RedisClients<'a>,
     requests: &'a mut Requests,
     counts: &'a mut ClientCounts,
@@ -120,8 +124,8 @@ pub struct Waking<'a> {
 
 impl<'a> Waking<'a> {
     pub fn of(Handlers { all, redis, requests, counts, .. }: &'a mut Handlers) -> Self {
-        let (blocking, held_pops) = (&mut redis.blocking, &mut redis.held_pops);
-        Waking { blocking, held_pops, clients: all.redis(), requests, counts }
+        let RedisState { blocking, held_pops, tracking, slow_log, .. } = redis;
+        Waking { blocking, held_pops, tracking, slow_log, clients: all.redis(), requests, counts }
     }
 }
 
@@ -232,7 +236,8 @@ impl Blocking {
         let waited = now - *waiter.parked_at.get_or_insert(now);
         // Rounding up keeps it ahead of those that came in the same millisecond.
         let waited_ms = waited.as_micros().div_ceil(1000) as u64;
-        let (ticket, awaited) = (requests.enter(recipient, &request), waiter.command.awaited.clone());
+        let (ticket, awaited) =
+            (requests.enter(recipient, &request), waiter.command.awaited.clone());
         node.park(id, ticket, ParkedCommand { awaited, request, routing, waited_ms });
     }
 }
@@ -254,7 +259,8 @@ impl RedisHandler {
             );
             return context.say_error(self, &error);
         }
-        let bytes = command.awaited.memory_bytes() + crate::node::request_bytes(command.as_request());
+        let bytes =
+            command.awaited.memory_bytes() + crate::node::request_bytes(command.as_request());
         if let Err(failure) = context.admission.may_keep(bytes) {
             return context.say_failed(self, failure);
         }

@@ -146,7 +146,8 @@ impl Waking<'_> {
         while steps < BLOCKING_STEPS_PER_TURN && blocking.may_settle(node) {
             steps += blocking.settle_next(node);
         }
-        let ended = Ended { abandoned: std::mem::take(&mut blocking.abandoned), answered: Vec::new() };
+        let ended =
+            Ended { abandoned: std::mem::take(&mut blocking.abandoned), answered: Vec::new() };
         let mut serving = Serving { waking: self, node, net, admission, now, steps: 0, ended };
         // This may be the last turn.
         while (is_stopping || serving.steps < BLOCKING_STEPS_PER_TURN)

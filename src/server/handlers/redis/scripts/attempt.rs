@@ -1,5 +1,6 @@
 //! One run of a script on this node's state, and what has to happen before its reply counts.
 
+use super::notes::{NodeAnswers, NodeQuestion, ReadKeys};
 use super::transaction;
 use crate::kv::redis::{Db, MAY_BE_LOWERED, RedisOp, Writing};
 use crate::kv::{
@@ -7,16 +8,16 @@ use crate::kv::{
     StepBuffer, StepOutcome, Store, Users, WatchedBuffer,
 };
 use crate::node::Node;
-use crate::protocol::acl::{self, Denial, LeaseUse};
-use crate::protocol::binary::scripts::{Body, Call, Eval};
+use crate::protocol::acl::{self, LeaseUse};
+use crate::protocol::binary::scripts::{Body, Call, Eval, Notes, WantedNotes};
 use crate::protocol::redis::resp::{Version, error_reply};
-use crate::protocol::redis::{self, Published, Support, transaction_once};
+use crate::protocol::redis::{self, Local, Published, Support, transaction_once};
 use crate::raft::Bytes;
 use crate::script::{
     Arguments, CallHost, Effects, KnownKeys, Pulse, Scratch, Script, Scripts, Seen, Setting,
     Unapplied, convert_reply,
 };
-use crate::server::handlers::redis::admin::Monitors;
+use crate::server::handlers::redis::admin::{Monitors, put_monitor_line};
 use crate::server::handlers::redis::commands::sure_replicas;
 use crate::server::handlers::redis::subscriptions::ChannelKind;
 use crate::server::handlers::redis::subscriptions::PubSub;
@@ -34,13 +35,15 @@ const OLDER_SCRIPT_TIME_MAX: Duration = Duration::from_millis(100);
 const QUEUED_COMMAND_TIME: Duration = Duration::from_micros(30);
 /// Refusals of one script that `ACL LOG` shows.
 const REFUSALS_MAX: usize = 8;
+/// The monitors at a follower get so much of the commands of one script.
+const MONITORED_BYTES_MAX: usize = 256 * 1024;
 
 /// What others learn of a script once it has taken effect.
 #[derive(Debug, Default)]
 pub struct ScriptEnd {
     pub reply: Vec<u8>,
     pub published: Vec<Published>,
-    pub denials: Vec<Denial>,
+    pub notes: Notes,
 }
 
 /// The form of [`ScriptEnd::reply`].
@@ -56,6 +59,8 @@ pub enum ReplyForm {
 pub struct Attempt {
     pub end: ScriptEnd,
     pub effects: Effects,
+    /// It has to run again with the answer to this.
+    pub question: Option<Box<NodeQuestion>>,
 }
 
 /// What an attempt runs on.
@@ -67,6 +72,8 @@ pub struct Site<'a> {
     pub pubsub: &'a PubSub,
     pub logs_messages: bool,
     pub monitors: &'a mut Monitors,
+    /// `None`: the script cannot ask about the node.
+    pub answers: Option<&'a NodeAnswers>,
     /// Empty between attempts.
     pub scratch: &'a mut Store,
     /// It differs for each attempt.
@@ -86,8 +93,12 @@ struct NodeHost<'a> {
     pubsub: &'a PubSub,
     logs_messages: bool,
     monitors: &'a mut Monitors,
-    denials: Vec<Denial>,
     node: &'a Node,
+    wanted: WantedNotes,
+    notes: Notes,
+    read_keys: ReadKeys,
+    answers: Option<&'a NodeAnswers>,
+    question: Option<Box<NodeQuestion>>,
 }
 
 impl CallHost for NodeHost<'_> {
@@ -108,10 +119,10 @@ impl CallHost for NodeHost<'_> {
         let Err(refused) = checked else { return Ok(()) };
         let error = refused.error(self.login.name());
         if let NotAllowed::Denied(denial) = refused
-            && self.denials.len() < REFUSALS_MAX
-            && !self.denials.contains(&denial)
+            && self.notes.denials.len() < REFUSALS_MAX
+            && !self.notes.denials.contains(&denial)
         {
-            self.denials.push(denial);
+            self.notes.denials.push(denial);
         }
         Err(error)
     }
@@ -120,6 +131,21 @@ impl CallHost for NodeHost<'_> {
         if !self.monitors.is_empty() {
             self.monitors.note(call, db, &"lua");
         }
+        if self.wanted.commands && self.notes.monitor_lines.len() < MONITORED_BYTES_MAX {
+            put_monitor_line(&mut self.notes.monitor_lines, call, db, &"lua");
+        }
+        if self.wanted.reads && call.row.has(redis::Flag::ReadOnly) {
+            self.read_keys.add(db, call.keys());
+        }
+    }
+
+    fn ask_node(&mut self, words: &[&[u8]], what: Local, version: Version) -> Option<Vec<u8>> {
+        let answers = self.answers?;
+        let known = answers.find(words, version);
+        if known.is_none() && self.question.is_none() {
+            self.question = Some(Box::new(NodeQuestion::new(words, what, version)));
+        }
+        known
     }
 
     fn listeners(&mut self, channel: &[u8]) -> usize {
@@ -162,18 +188,9 @@ pub fn run_script(
     scripts.execute(script, &arguments, scratch, host).unwrap_or_else(|error| error_reply(&error))
 }
 
-impl Attempt {
-    /// Runs the call on the applied state and what is unapplied. `None`: this node lacks the text of a
-    /// script.
-    pub fn run(call: &Call<'_>, site: Site<'_>) -> Option<Attempt> {
-        let Site { node, unapplied, scripts, pubsub, monitors, scratch, seed, time, pulse, .. } =
-            site;
-        // The entry gets the same time, so keys expire there as they did here.
-        let (limits, now_ms) = (node.cluster_limits().limits, node.now_ms());
-        let support = if node.may_have_collections() { Support::InUse } else { Support::Unused };
-        // An older leader decides itself whether it has space.
-        let (may_search, is_full) =
-            (unapplied.is_some(), unapplied.is_some() && node.is_store_full());
+impl Site<'_> {
+    fn setting(&self, call: &Call<'_>) -> Setting {
+        let Site { node, seed, time, .. } = *self;
         let time = match &call.body {
             _ if !node.allows_large_requests() => time.min(OLDER_SCRIPT_TIME_MAX),
             Body::Script(_) => time,
@@ -181,27 +198,41 @@ impl Attempt {
                 time.saturating_add(QUEUED_COMMAND_TIME * parts.len() as u32)
             }
         };
-        let memory_bytes = node.script_memory_bytes().unwrap_or(usize::MAX / 8);
-        let setting = Setting {
-            limits,
-            now_ms,
+        Setting {
+            limits: node.cluster_limits().limits,
+            // The entry gets the same time, so keys expire there as they did here.
+            now_ms: node.now_ms(),
             seed,
-            support,
-            may_search,
-            is_full,
+            support: if node.may_have_collections() { Support::InUse } else { Support::Unused },
+            may_search: self.unapplied.is_some(),
+            // An older leader decides itself whether it has space.
+            is_full: self.unapplied.is_some() && node.is_store_full(),
             time,
-            memory_bytes,
+            memory_bytes: node.script_memory_bytes().unwrap_or(usize::MAX / 8),
+            tree_copies_bytes: node.script_tree_copies_bytes(),
             entry_bounds: node.bounds_of_script_write(),
-        };
-        let (users, login) = (node.machine().users(), Login::of_caller(&call.caller));
+        }
+    }
+}
+
+impl Attempt {
+    /// Runs the call on the applied state and what is unapplied. `None`: this node lacks the text of a
+    /// script.
+    pub fn run(call: &Call<'_>, site: Site<'_>) -> Option<Attempt> {
+        let setting = site.setting(call);
+        let Site { node, unapplied, scripts, pubsub, monitors, answers, scratch, pulse, .. } = site;
         let mut host = NodeHost {
-            users,
-            login,
+            users: node.machine().users(),
+            login: Login::of_caller(&call.caller),
             pubsub,
             logs_messages: site.logs_messages,
             monitors,
-            denials: Vec::new(),
             node,
+            wanted: call.wanted,
+            notes: Notes::default(),
+            read_keys: ReadKeys::default(),
+            answers,
+            question: None,
         };
         let known = KnownKeys::All { store: node.machine().store(), unapplied };
         // Nothing is adopted before all scripts are found, so an early return leaves the scratch empty.
@@ -216,19 +247,28 @@ impl Attempt {
             }
             Body::Transaction { watched, parts } => {
                 let found = transaction::find_scripts(parts, scripts)?;
-                let run = transaction::Run { version: call.version, limits, found, scripts };
+                let run = transaction::Run {
+                    version: call.version,
+                    limits: setting.limits,
+                    found,
+                    scripts,
+                };
                 run.execute(watched, parts, &mut scratch, &mut host).map(|it| encoded(&it))
             }
         };
         let mut effects = scratch.finish();
         let published = std::mem::take(&mut effects.published);
-        let end = ScriptEnd { reply: Vec::new(), published, denials: host.denials };
-        let mut attempt = Attempt { end, effects };
+        let end = ScriptEnd { reply: Vec::new(), published, notes: host.notes };
+        let mut attempt = Attempt { end, effects, question: host.question };
         match reply {
             Ok(reply) => attempt.end.reply = reply,
             Err(error) => attempt.fail(call, &error),
         }
         attempt.check_leases(call, &mut host.login, node);
+        if call.wanted.reads {
+            attempt.end.notes.reads = host.read_keys.with_versions(&attempt.effects.seen);
+            attempt.end.notes.has_entry = attempt.effects.steps.steps().count() > 0;
+        }
         Some(attempt)
     }
 
@@ -248,7 +288,7 @@ impl Attempt {
         let used = LeaseUse::of(&Request::Write { command }, node.machine().store());
         if let Some(Err(denial)) = used.map(|used| login.check_leases(&used, node, &mut 0)) {
             self.fail(call, &lease_error(&denial, login.name()));
-            self.end.denials.push(denial);
+            self.end.notes.denials.push(denial);
         }
     }
 
@@ -287,17 +327,18 @@ impl Attempt {
 
     /// The memory that it keeps until its entry is applied.
     pub fn bytes(&self) -> usize {
-        let ScriptEnd { reply, published, denials } = &self.end;
+        let ScriptEnd { reply, published, notes } = &self.end;
         let published = published.iter().map(|(channel, message)| channel.len() + message.len());
-        let denied = denials.iter().map(|denial| denial.object().len());
+        let denied = notes.denials.iter().map(|denial| denial.object().len());
+        let read = notes.reads.iter().map(|read| size_of_val(read) + read.key.len());
         let seen = self.effects.seen.iter().map(|seen| size_of::<Seen>() + seen.key.len());
         let written = self.effects.written.iter().map(|(.., held)| match held {
             // A long value is shared with the store, or counted with the step that has made it.
             Held::Item(item) => item.as_ref().map_or(0, |it| it.value.len().min(BUFFER_BYTES_MIN)),
             Held::Slot(slot) => slot.memory_bytes().min(COLLECTION_BYTES),
         });
-        let parts: usize = published.chain(denied).chain(seen).chain(written).sum();
-        reply.capacity() + self.effects.built_bytes + parts
+        let parts: usize = published.chain(denied).chain(read).chain(seen).chain(written).sum();
+        reply.capacity() + notes.monitor_lines.len() + self.effects.built_bytes + parts
     }
 }
 

@@ -7,6 +7,7 @@
 
 mod attempt;
 mod functions;
+pub mod notes;
 pub mod pipeline;
 pub mod runner;
 mod transaction;
@@ -16,16 +17,16 @@ use super::pending::Pending;
 use super::transactions::pending::PendingExec;
 use crate::host;
 use crate::kv::redis::Db;
-use crate::kv::{Answer, LEVEL_8, Request, RequestId};
+use crate::kv::{Answer, LEVEL_8, LEVEL_9, Request, RequestId};
 use crate::node::{Node, RequestKind, Ticket};
 use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
-use crate::protocol::binary::scripts::{Body, Call, Eval};
+use crate::protocol::binary::scripts::{Body, Call, Eval, WantedNotes};
 use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
 use crate::protocol::redis::{
     Action, FUNCTION_PREFIX, Local, ScriptCall, ScriptName, ScriptQuery, TransactionCommand,
 };
 use crate::raft::{Bytes, NodeId};
-use crate::script::{NO_FUNCTION, Pulse, Script};
+use crate::script::{NO_FUNCTION, Pulse, Script, declares_no_writes};
 use crate::server::admission::{Admission, Step};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisState;
@@ -87,7 +88,7 @@ impl RedisHandler {
         };
         let text = sends_text.then(|| script.text());
         let body = Body::Script(Eval { text, ..eval_of(self.info.db, &script, &call) });
-        let bytes = self.encode_call(call.request, body, holder);
+        let bytes = self.encode_call(context, call.request, body, holder);
         // A command always fits, but the text of `EVALSHA` comes on top.
         if !sends_text && bytes.len() + script.text().len() > CALL_BYTES_MAX {
             return context.say_error(self, TOO_LONG);
@@ -95,6 +96,7 @@ impl RedisHandler {
         let pending = PendingScript {
             without_text: (!sends_text).then(|| (bytes.clone(), vec![script])),
             taught_in: None,
+            is_tracked: self.info.is_tracked(),
             may_have_effect: call.may_write || call.request.is_some(),
             exec: None,
         };
@@ -112,7 +114,7 @@ impl RedisHandler {
     ) -> Step {
         scripts.sort_by(|one, other| one.hash.cmp(&other.hash));
         scripts.dedup_by(|one, other| one.hash == other.hash);
-        let bytes = self.encode_call(request, body, None);
+        let bytes = self.encode_call(context, request, body, None);
         let texts = scripts.iter().map(|script| size_of::<u32>() + script.text().len());
         if bytes.len() + texts.sum::<usize>() > CALL_BYTES_MAX {
             return context.say_error(self, TOO_LONG);
@@ -120,6 +122,7 @@ impl RedisHandler {
         let pending = PendingScript {
             without_text: Some((bytes.clone(), scripts)),
             taught_in: None,
+            is_tracked: self.info.is_tracked(),
             may_have_effect: true,
             exec: Some(exec),
         };
@@ -129,14 +132,45 @@ impl RedisHandler {
 
     fn encode_call(
         &self,
+        context: &Context<'_>,
         request: Option<RequestId>,
         body: Body<'_>,
         holder: Option<[u8; 32]>,
     ) -> Bytes {
-        let (version, caller) = (self.version(), self.info.login.caller());
-        Call { is_pipelined: !self.sequence.is_empty(), version, request, caller, body, holder }
-            .to_bytes()
-            .into()
+        let (version, caller, node) = (self.version(), self.info.login.caller(), &*context.node);
+        let is_monitored = !context.shared.redis.oversight.monitors.is_empty();
+        let wanted = WantedNotes {
+            reads: (self.info.is_tracked() || self.info.skips_own_writes)
+                && leader_takes_notes(node),
+            commands: is_monitored && follows_leader(node) && leader_takes_notes(node),
+        };
+        let is_pipelined = !self.sequence.is_empty();
+        Call { is_pipelined, version, wanted, request, caller, body, holder }.to_bytes().into()
+    }
+
+    /// Whether the script or function has declared that it does not write.
+    pub(in crate::server::handlers::redis) fn only_reads(
+        &self,
+        context: &Context<'_>,
+        call: &ScriptCall,
+    ) -> bool {
+        let function = |hash: &str| {
+            let name = hash.strip_prefix(FUNCTION_PREFIX)?;
+            let (_, function) = context.node.machine().functions().find(name)?;
+            Some(function.flag_names().any(|flag| flag == "no-writes"))
+        };
+        !call.may_write
+            || match &call.script {
+                ScriptName::Text(text) => declares_no_writes(text),
+                ScriptName::Hash(hash) => function(hash).unwrap_or_else(|| {
+                    context
+                        .shared
+                        .redis
+                        .scripts
+                        .find(hash)
+                        .is_some_and(|it| declares_no_writes(it.text()))
+                }),
+            }
     }
 
     /// Whether the command depends on a change of scripts or functions that may be on its way here.
@@ -203,6 +237,11 @@ impl RedisHandler {
             }
         }
     }
+}
+
+/// Whether a call may ask for [`WantedNotes`].
+pub(super) fn leader_takes_notes(node: &Node) -> bool {
+    node.raft().membership().level >= LEVEL_9
 }
 
 fn follows_leader(node: &Node) -> bool {

@@ -8,10 +8,10 @@
 use super::NO_SCRIPT;
 use crate::kv::{Answer, Failure, FailureCode, LEVEL_9, Outcome, Request, RequestId};
 use crate::node::{Node, RequestKind};
-use crate::protocol::binary::scripts::{Call, UNKNOWN_SCRIPT, from_outcome};
+use crate::protocol::binary::scripts::{Call, Notes, UNKNOWN_SCRIPT, from_outcome};
 use crate::protocol::redis::resp::error_reply;
 use crate::protocol::redis::{Reply, answer_to_resp};
-use crate::raft::{Bytes, Term};
+use crate::raft::{Bytes, Index, Term};
 use crate::script::Script;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
@@ -19,6 +19,7 @@ use crate::server::handlers::redis::clients::ClientInfo;
 use crate::server::handlers::redis::pending::{AnswerContext, Pending, Progress};
 use crate::server::handlers::redis::slots::SlotId;
 use crate::server::handlers::redis::transactions::pending::PendingExec;
+use crate::server::handlers::requests::Recipient;
 use crate::server::handlers::users::denials::Asker;
 use crate::util::codec::Reader;
 use std::collections::BTreeMap;
@@ -75,6 +76,8 @@ pub struct PendingScript {
     pub(super) without_text: Option<(Bytes, Vec<Rc<Script>>)>,
     /// The call has brought their texts to the leader of this term.
     pub(super) taught_in: Option<Term>,
+    /// Its client caches what it reads.
+    pub(super) is_tracked: bool,
     /// It may write, or belongs to a session.
     pub(super) may_have_effect: bool,
     /// The rest of the reply, if it is a transaction.
@@ -153,11 +156,8 @@ impl RedisHandler {
             (None, None) if is_unknown => error_reply(NO_SCRIPT),
             (None, None) => script.failure_reply(answer, form),
         };
-        for denial in ended.iter().flat_map(|(_, denials)| denials) {
-            let (ClientInfo { login, id, remote, .. }, at) =
-                (&self.info, context.asked.recipient.arrived);
-            let asker = Asker { user: login.name(), client: Some(*id), remote: *remote, at };
-            context.access.note_denial(asker, denial, "lua", context.counts);
+        if let (Some((_, notes)), Answer::Written { index, .. }) = (&ended, answer) {
+            self.take_notes(context, notes, *index, script.is_tracked);
         }
         let known = &mut context.redis.scripts;
         // A transaction with a conflict ends before the leader looks at its scripts.
@@ -169,6 +169,36 @@ impl RedisHandler {
         }
         self.scripts.note_reply(reply.len());
         Progress::Reply(reply)
+    }
+
+    fn take_notes(
+        &self,
+        context: &mut AnswerContext<'_>,
+        notes: &Notes,
+        index: Index,
+        is_tracked: bool,
+    ) {
+        let Recipient { conn, arrived: at, .. } = context.asked.recipient;
+        let ClientInfo { login, id, remote, skips_own_writes, .. } = &self.info;
+        for denial in &notes.denials {
+            let asker = Asker { user: login.name(), client: Some(*id), remote: *remote, at };
+            context.access.note_denial(asker, denial, "lua", context.counts);
+        }
+        let own_write = (notes.has_entry && *skips_own_writes).then_some(index);
+        if let Some(index) = own_write {
+            context.redis.tracking.note_own_write(conn, index);
+        }
+        for read in notes.reads.iter().filter(|_| is_tracked) {
+            context.redis.tracking.track_earlier_read(
+                conn,
+                read,
+                own_write,
+                context.node.machine(),
+            );
+        }
+        if !notes.monitor_lines.is_empty() {
+            context.redis.oversight.monitors.add_lines(&notes.monitor_lines);
+        }
     }
 }
 

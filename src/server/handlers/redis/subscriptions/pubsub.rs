@@ -96,7 +96,7 @@ impl RedisHandler {
         if joins && !is_current && has_failed && context.shared.redis.logs_messages(context.node) {
             return Err(Pause::Close(Loss::NoLeader.reason().into()));
         }
-        if is_current || has_failed || caught_up.is_some() || bytes <= covered_bytes {
+        if is_current || has_failed || caught_up.is_some() || bytes.max(1) <= covered_bytes {
             self.covered_bytes = covered_bytes.saturating_sub(bytes);
             return Ok(());
         }
@@ -285,6 +285,10 @@ impl RedisState {
         net: &mut Net,
     ) {
         let Some(client) = clients.get_mut(conn) else { return };
+        // A master has no events of a sentinel, which a pattern such as `*` would match.
+        if pattern.is_some() && client.info.port.is_standalone() && is_own_channel(channel) {
+            return;
+        }
         let (mut push, version) = (Vec::new(), client.version());
         match (&pattern, shard_name(channel)) {
             (_, Some(name)) => put_push(&mut push, version, &[b"smessage", name, message]),

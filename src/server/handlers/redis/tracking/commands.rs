@@ -1,14 +1,12 @@
 //! `CLIENT TRACKING` and `CLIENT TRACKINGINFO`.
 
 use super::Redirect;
-use crate::protocol::redis::resp::{self, Version};
+use crate::protocol::redis::resp;
 use crate::protocol::redis::{Caching, TrackingOptions};
 use crate::server::admission::Step;
 use crate::server::handlers::context::Context;
 use crate::server::handlers::redis::RedisHandler;
 
-const NEEDS_RESP3: &str =
-    "ERR tracking needs RESP3, in which a client is told of changes: HELLO 3, or use REDIRECT";
 const NO_SUCH_CLIENT: &str = "ERR The client ID you want redirect to does not exist";
 
 fn cannot_switch(mode: &str) -> String {
@@ -50,9 +48,6 @@ impl RedisHandler {
         };
         let redirect = redirect.map(find).transpose()?;
         match (info.caching, caching) {
-            _ if info.version == Version::Resp2 && redirect.is_none() => {
-                return Err(NEEDS_RESP3.to_owned());
-            }
             (Some(_), _) if info.is_broadcast != is_broadcast => {
                 return Err(cannot_switch("BCAST mode on/off"));
             }

@@ -12,11 +12,12 @@ use super::slots::SlotId;
 use crate::kv::{ChangeRef, EventClass, KeyEvent, Machine};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
+use crate::protocol::binary::scripts::KeyRead;
 use crate::protocol::redis::resp::{self, Version};
 use crate::raft::Index;
 use crate::server::admission::memory::{Charge, Total};
 use crate::server::handlers::table::RedisClients;
-use prefixes::Prefixes;
+use prefixes::{Prefix, Prefixes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::rc::Rc;
@@ -64,7 +65,10 @@ pub struct Tracking {
     /// This node has given up waiting for a leader, so keys may change without its knowledge.
     is_cut_off: bool,
     /// Keys that events have made old, for each client. The history has only the strings of database 0.
-    old: BTreeMap<ConnId, Vec<Vec<u8>>>,
+    /// As in Redis, each prefix of `BCAST` has a message of its own.
+    old: BTreeMap<(ConnId, Option<Prefix>), Vec<Vec<u8>>>,
+    /// How many readers all keys have together.
+    items: usize,
 }
 
 impl Tracking {
@@ -78,6 +82,10 @@ impl Tracking {
 
     pub fn keys(&self) -> usize {
         self.readers.len()
+    }
+
+    pub fn items(&self) -> usize {
+        self.items
     }
 
     fn redirect(&self, conn: ConnId) -> Option<Redirect> {
@@ -111,6 +119,7 @@ impl Tracking {
 
     fn forget_keys(&mut self) {
         self.readers = BTreeMap::new();
+        self.items = 0;
         self.kept.set(0);
     }
 
@@ -129,10 +138,13 @@ impl Tracking {
     fn expire(&mut self, key: &[u8], writer: Option<ConnId>) {
         let Some(readers) = self.readers.remove(key) else { return };
         self.kept.take(KEY_BYTES + key.len() + READER_BYTES * readers.len());
+        self.items -= readers.len();
         for conn in readers {
-            match Some(conn) == writer {
-                true => self.note(conn, key),
-                false => self.old.entry(conn).or_default().push(key.to_vec()),
+            if Some(conn) == writer {
+                self.note(conn, key);
+            // A client that has gone over to `BCAST` has forgotten what it had read.
+            } else if self.prefixes.of(conn).next().is_none() {
+                self.old.entry((conn, None)).or_default().push(key.to_vec());
             }
         }
     }
@@ -141,6 +153,7 @@ impl Tracking {
         let key_bytes = if self.readers.contains_key(key) { 0 } else { KEY_BYTES + key.len() };
         if self.readers.entry(key.into()).or_default().insert(conn) {
             self.kept.add(key_bytes + READER_BYTES);
+            self.items += 1;
         }
     }
 
@@ -157,6 +170,26 @@ impl Tracking {
                 }
             }
             self.note(conn, key);
+        }
+    }
+
+    /// A script of this client has read a key, which had this version then. It may have changed since.
+    /// The client wants no news of the entry `own_write`.
+    pub fn track_earlier_read(
+        &mut self,
+        conn: ConnId,
+        read: &KeyRead,
+        own_write: Option<Index>,
+        machine: &Machine,
+    ) {
+        let now = machine.store().database(read.db).map_or(0, |store| store.modified(&read.key));
+        let is_deleted = now == 0 && (1..=machine.applied_revision()).contains(&read.version);
+        let is_changed =
+            now > read.version && own_write.map(|it| machine.revision_of(it)) != Some(now);
+        if machine.is_applying() || is_changed || is_deleted {
+            self.old.entry((conn, None)).or_default().push(read.key.clone());
+        } else if self.clients.contains_key(&conn) {
+            self.track_read(conn, std::iter::once(&*read.key));
         }
     }
 
@@ -200,12 +233,13 @@ impl Tracking {
         }
         for (key, writer) in changed {
             bytes += self.prefixes.lookups() * READER_BYTES;
-            let mut clients = self.prefixes.clients_for(key).filter(|conn| Some(*conn) != writer);
+            let mut clients =
+                self.prefixes.clients_for(key).filter(|(conn, _)| Some(*conn) != writer);
             while bytes <= BROADCAST_BYTES_PER_TURN
-                && let Some(conn) = clients.next()
+                && let Some((conn, prefix)) = clients.next()
             {
                 bytes += KEY_BYTES + key.len();
-                self.old.entry(conn).or_default().push(key.to_vec());
+                self.old.entry((conn, Some(prefix))).or_default().push(key.to_vec());
             }
         }
         self.is_overflown |= bytes > BROADCAST_BYTES_PER_TURN;
@@ -220,7 +254,7 @@ impl Tracking {
         self.own_writes = self.own_writes.split_off(&(machine.applied() + 1));
         let old = std::mem::take(&mut self.old).into_iter();
         if is_known {
-            old.map(|(conn, keys)| (conn, Old::Keys(keys))).collect()
+            old.map(|((conn, _), keys)| (conn, Old::Keys(keys))).collect()
         } else {
             self.everything()
         }

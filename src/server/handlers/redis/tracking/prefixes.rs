@@ -9,7 +9,7 @@ use std::rc::Rc;
 /// The prefixes of all clients together.
 const TRACKED_PREFIXES_MAX: usize = 16 * 1024;
 
-type Prefix = Rc<[u8]>;
+pub(super) type Prefix = Rc<[u8]>;
 
 #[derive(Debug, Default)]
 pub struct Prefixes {
@@ -39,7 +39,8 @@ impl Prefixes {
             ));
         }
         let mut new = BTreeSet::new();
-        for prefix in prefixes {
+        // From the end, so that an error names the earlier prefix first, as in Redis.
+        for prefix in prefixes.iter().rev() {
             if let Some(own) = self.by_client.get(&conn) {
                 check_overlap(prefix, own, "an existing")?;
             }
@@ -72,9 +73,10 @@ impl Prefixes {
         self.lengths.len()
     }
 
-    pub(super) fn clients_for(&self, key: &[u8]) -> impl Iterator<Item = ConnId> {
+    pub(super) fn clients_for(&self, key: &[u8]) -> impl Iterator<Item = (ConnId, Prefix)> {
         let starts = self.lengths.keys().map_while(|length| key.get(..*length));
-        starts.filter_map(|start| self.clients.get(start)).flatten().copied()
+        let found = starts.filter_map(|start| self.clients.get_key_value(start));
+        found.flat_map(|(prefix, clients)| clients.iter().map(|conn| (*conn, Rc::clone(prefix))))
     }
 }
 

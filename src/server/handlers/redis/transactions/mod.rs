@@ -8,6 +8,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+pub mod apart;
 pub mod pending;
 pub mod queue;
 mod scripted;
@@ -110,6 +111,12 @@ impl RedisHandler {
         call: &Call<'_>,
         mut action: Action,
     ) -> Step {
+        let words = &mut self.collected.queue.as_mut().expect("MULTI came before").words;
+        let words_bytes = words.push(call, &action);
+        if call.runs_apart() && !matches!(action, Action::Local(Local::Error(_))) {
+            // It only holds the place of the command.
+            action = Action::Local(Local::Ok);
+        }
         let mut logged = None;
         if let Action::Local(Local::Publish { channel, message }) = &action
             && context.shared.redis.logs_messages(context.node)
@@ -124,7 +131,7 @@ impl RedisHandler {
             action = script.action_in(self.scope(context), &context.node.cluster_limits().limits);
         }
         let bytes = command_bytes(&action, call.words);
-        let allocated = allocated_bytes(&action, call.words);
+        let allocated = allocated_bytes(&action, call.words) + words_bytes;
         let is_read = matches!(&action, Action::Store { request, .. } if !request.is_write())
             || matches!(action, Action::Script(_))
             || call.row.has(Flag::ReadOnly);
@@ -172,9 +179,7 @@ impl RedisHandler {
             self.collected.forget();
             return context.say_error(self, USERS_CHANGED);
         }
-        if let Some(name) = queue.needs_store.filter(|_| queue.has_scripts) {
-            let name = name.to_ascii_uppercase();
-            let error = format!("ERR {name} cannot be queued with scripts; nothing was done");
+        if let Some(error) = queue.conflict_of_commands() {
             return context.say_error(self, &error);
         }
         for (place, channel, by_pattern) in queue.publishing_steps.drain(..) {
@@ -324,7 +329,7 @@ fn push_queued(
         )),
     };
     // As in Redis, an error in the arguments is queued, and appears in the reply to `EXEC`.
-    if !call.is_allowed_in_multi()
+    if !(call.is_allowed_in_multi() || call.runs_apart())
         && !matches!(action, Action::Local(Local::Error(_)) | Action::Script(_))
     {
         return Err(NOT_ALLOWED.to_owned());

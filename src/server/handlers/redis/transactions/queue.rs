@@ -1,6 +1,7 @@
 //! What a connection collects until it becomes one entry of the log: watched keys, and commands
 //! after `MULTI`.
 
+use super::apart::QueuedWords;
 use crate::kv::redis::Db;
 use crate::kv::{CreationWatch, Machine, Request, StepBuffer, TransactionStep, WatchedBuffer};
 use crate::node::RequestKind;
@@ -70,6 +71,18 @@ pub(super) struct Queue {
     pub(super) has_scripts: bool,
     /// A queued command that needs the whole store, which scripts do not have.
     pub(super) needs_store: Option<&'static str>,
+    pub(super) words: QueuedWords,
+}
+
+impl Queue {
+    /// The error if its commands cannot be one entry or one call of a script.
+    pub(super) fn conflict_of_commands(&self) -> Option<String> {
+        let of_store = self.needs_store.filter(|_| self.has_scripts).map(|it| (it, "scripts"));
+        let others = "WATCH, a blocking command, or several commands on keys";
+        let (name, others) = self.words.needed_by.map(|it| (it, others)).or(of_store)?;
+        let name = name.to_ascii_uppercase().replace('|', " ");
+        Some(format!("ERR {name} cannot be queued with {others}; nothing was done"))
+    }
 }
 
 #[derive(Debug)]
@@ -136,12 +149,11 @@ impl Collected {
         self.queue.as_ref().is_some_and(|queue| queue.has_dependent_commands)
     }
 
-    /// Whether `EXEC` may change a key or publish.
+    /// Whether `EXEC` may change a key or publish, apart from its scripts.
     pub fn may_write(&self) -> bool {
         let has_effect = |command: &Queued| match command {
-            Queued::Step(_) => false,
+            Queued::Step(_) | Queued::Script(..) => false,
             Queued::Local(local) => matches!(**local, Local::Publish { .. }),
-            Queued::Script(_, call) => call.may_write,
         };
         self.queue.as_ref().is_some_and(|queue| {
             queue.steps.steps().iter().any(|step| !matches!(step, TransactionStep::Read(_)))

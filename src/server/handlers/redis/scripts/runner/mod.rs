@@ -20,6 +20,7 @@ mod older_leader;
 mod replay;
 
 use super::attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site, empty_command};
+use super::notes::{NodeAnswers, NodeQuestion};
 use crate::config::{Config, Tuning};
 use crate::host;
 use crate::kv::{
@@ -44,6 +45,8 @@ const SCRIPTS_IN_FLIGHT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// After a script that has written more keys, the next one waits until its entry is applied. Forgetting
 /// them would take a long turn.
 const UNAPPLIED_KEYS_MAX: usize = 4096;
+/// Like `UNAPPLIED_KEYS_MAX`, but for what it has copied of trees. Its entry copies as much again.
+const UNAPPLIED_COPIES_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Runs of one script before it fails as not done.
 const SCRIPT_RUNS_MAX: u32 = 16;
 /// After so many runs, a script that meets a due key has all due keys removed.
@@ -77,6 +80,7 @@ struct Job {
     met_due_key_at: Option<u64>,
     /// Under an older leader: the keys that its last run has used.
     keys: Vec<Key>,
+    answers: NodeAnswers,
 }
 
 /// A script has run, and waits for the node's answer.
@@ -128,6 +132,8 @@ pub struct ScriptRunner {
     /// When the last turn with scripts has ended.
     ran_until: Instant,
     time_max: Duration,
+    /// The first script in the queue waits for the answer.
+    question: Option<Box<NodeQuestion>>,
 }
 
 impl ScriptRunner {
@@ -150,11 +156,30 @@ impl ScriptRunner {
             excused: Duration::ZERO,
             ran_until: host::now(),
             time_max: Tuning::default().script_timeout,
+            question: None,
         }
     }
 
     pub fn limit_time(&mut self, time_max: Duration) {
         self.time_max = time_max;
+    }
+
+    /// `--script-timeout`, unless `CONFIG SET` has allowed more.
+    pub fn time_max(&self, node: &Node) -> Duration {
+        let configured = node.cache_settings().script_time_ms.map_or(0, |it| it.value);
+        self.time_max.max(Duration::from_millis(configured))
+    }
+
+    /// After [`ScriptRunner::run`]: what a script wants to know. Its answer must come in this turn.
+    #[inline]
+    pub fn take_question(&mut self) -> Option<Box<NodeQuestion>> {
+        self.question.take()
+    }
+
+    pub fn answer_question(&mut self, question: NodeQuestion, reply: Vec<u8>) {
+        if let Some(job) = self.queue.front_mut() {
+            job.answers.add(question, reply);
+        }
     }
 
     /// It rises with each long script.
@@ -265,6 +290,7 @@ impl ScriptRunner {
             runs: 0,
             met_due_key_at: None,
             keys: Vec::new(),
+            answers: NodeAnswers::default(),
         }));
     }
 
@@ -361,6 +387,7 @@ impl ScriptRunner {
         published: &mut Messages,
     ) -> bool {
         while self.has_capacity()
+            && self.question.is_none()
             && self.follow_log(context.node)
             && let Some(job) = self.next(context.is_backlogged).and_then(|at| self.queue.remove(at))
         {
@@ -390,12 +417,15 @@ impl ScriptRunner {
             self.queue.push_front(job);
             return Vec::new();
         }
-        let Some((mut job, call, attempt)) = self.begin(job, &bytes, context) else {
+        let Some((mut job, call, mut attempt)) = self.begin(job, &bytes, context) else {
             return Vec::new();
         };
+        self.question = attempt.question.take();
         let (node, needs_entry) = (&mut *context.node, attempt.needs_entry(&call));
         let Effects { seen, has_searched, has_read_functions, needs_replay, .. } = &attempt.effects;
-        if *needs_replay {
+        if self.question.is_some() {
+            job.runs -= 1;
+        } else if *needs_replay {
             self.replay_entries(node, context.pulse);
         } else if let Some(due) = due_keys(&attempt, job.runs, node) {
             job.met_due_key_at = Some(node.now_ms());
@@ -413,7 +443,7 @@ impl ScriptRunner {
         } else if seen.is_empty()
             && !(*has_searched || *has_read_functions || needs_entry || call.is_pipelined)
         {
-            return finish(node, job, attempt.end);
+            return finish(node, job, attempt.end, None);
         } else {
             self.submit(job, &call, attempt, term, node);
             return Vec::new();
@@ -449,11 +479,14 @@ impl ScriptRunner {
             let id = call.request.map(|_| attempt_id(node, ticket));
             let command = attempt.command(call, id.unwrap_or_default(), is_unapplied, node);
             let reply = logged_reply(&job.request, &attempt.end).filter(|_| id.is_none());
-            let Effects { growth_bytes, is_predictable, ref mut written, .. } = attempt.effects;
+            let Effects {
+                growth_bytes, is_predictable, tree_copies_bytes, ref mut written, ..
+            } = attempt.effects;
             node.propose_for_script((ticket, &job.request), command, growth_bytes, reply);
             if node.raft().log().last() != last
                 && is_predictable
                 && written.len() <= UNAPPLIED_KEYS_MAX
+                && tree_copies_bytes <= UNAPPLIED_COPIES_BYTES_MAX
             {
                 self.unapplied.add_written(last.index + 1, std::mem::take(written));
             } else if node.raft().log().last() != last {
@@ -552,7 +585,8 @@ impl ScriptRunner {
             self.run_again(job, node);
             return Vec::new();
         };
-        finish(node, job, end)
+        let entry = if let Answer::Written { index, .. } = answer { Some(index) } else { None };
+        finish(node, job, end, entry)
     }
 
     /// Runs the script of a job, whose call has these bytes. `None`: it has not run, and is answered.
@@ -573,9 +607,10 @@ impl ScriptRunner {
         }
         job.runs += 1;
         let seed = self.next_ticket().rotate_left(32) ^ node.now_ms();
+        let time_max = self.time_max(node);
         let unapplied = matches!(self.site, ScriptSite::Leader(_)).then_some(&self.unapplied);
         let (scripts, pubsub, scratch) = (&mut *context.scripts, context.pubsub, &mut self.scratch);
-        let (time, pulse, monitors) = (self.time_max, context.pulse, &mut *context.monitors);
+        let (time, pulse, monitors) = (time_max, context.pulse, &mut *context.monitors);
         let logs_messages = context.logs_messages;
         let site = Site {
             node,
@@ -584,6 +619,7 @@ impl ScriptRunner {
             pubsub,
             logs_messages,
             monitors,
+            answers: unapplied.map(|_| &job.answers),
             scratch,
             seed,
             time,
@@ -639,13 +675,19 @@ fn must_see_applied_log(attempt: &Attempt, needs_entry: bool) -> bool {
 
 /// What an entry carries to the node that has forwarded the script.
 fn logged_reply(request: &ScriptRequest, end: &ScriptEnd) -> Option<Outcome> {
-    request.is_traced().then(|| to_outcome(end.reply.clone(), &end.denials))
+    request.is_traced().then(|| to_outcome(end.reply.clone(), &end.notes))
 }
 
-/// Answers a script that has taken effect. Returns its messages.
-fn finish(node: &mut Node, job: Job, end: ScriptEnd) -> Messages {
+/// Answers a script that has taken effect, possibly in this `entry`. Returns its messages.
+fn finish(node: &mut Node, job: Job, end: ScriptEnd, entry: Option<Index>) -> Messages {
     let origin = job.request.peer();
-    node.answer_script(job.request, written(node, to_outcome(end.reply, &end.denials)));
+    let mut answer = written(node, to_outcome(end.reply, &end.notes));
+    if let (Answer::Written { index, .. }, Some(entry), true) =
+        (&mut answer, entry, end.notes.has_entry)
+    {
+        *index = entry;
+    }
+    node.answer_script(job.request, answer);
     end.published.into_iter().map(|message| (origin, message)).collect()
 }
 

@@ -83,7 +83,7 @@ impl ScriptRunner {
         };
         let node = &mut *context.node;
         if !attempt.needs_entry(&call) {
-            return finish(node, job, attempt.end);
+            return finish(node, job, attempt.end, None);
         }
         job.keys = attempt.effects.seen.iter().map(|seen| seen.key.clone()).collect();
         if job.uses_any(written) {

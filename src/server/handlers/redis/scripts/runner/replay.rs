@@ -66,6 +66,7 @@ impl ScriptRunner {
             is_full: false,
             time: self.tick,
             memory_bytes: CERTAIN_BYTES,
+            tree_copies_bytes: 0,
             entry_bounds: Bounds::allowance(CERTAIN_BYTES),
         };
         let known = KnownKeys::All { store: machine.store(), unapplied: Some(&self.unapplied) };

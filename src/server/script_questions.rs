@@ -1,0 +1,45 @@
+//! Answers what a script asks about this node, between two of its runs
+//! (`handlers/redis/scripts/notes.rs`).
+
+use super::Server;
+use super::handlers::context::{About, Moment, Question};
+use super::observe::Surroundings;
+use crate::host;
+use crate::net::ConnId;
+use crate::protocol::redis::resp::{Version, error_reply, put_integer};
+use crate::protocol::redis::{Admin, Local};
+use crate::wal::Disk;
+
+impl<D: Disk> Server<D> {
+    #[inline]
+    pub(super) fn answer_script_question(&mut self) {
+        if let Some(question) = self.handlers.redis.script_runner.take_question() {
+            let reply = self.reply_for_script(&question.what, question.version());
+            self.handlers.redis.script_runner.answer_question(*question, reply);
+        }
+    }
+
+    #[cold]
+    fn reply_for_script(&mut self, what: &Local, version: Version) -> Vec<u8> {
+        let mut reply = Vec::new();
+        let question = match what {
+            Local::Info { sections } => Question::Info { sections },
+            Local::Why => Question::Why,
+            Local::Cluster(query) => Question::Cluster(query),
+            Local::Admin(Admin::MemoryStats) => Question::MemoryStats,
+            Local::Admin(Admin::LastSave) => {
+                put_integer(&mut reply, self.handlers.redis.saves.last_at_s() as i64);
+                return reply;
+            }
+            Local::SlowLog(query) => return self.handlers.redis.slow_log.answer(*query),
+            _ => return error_reply("ERR This Redis command is not allowed from script"),
+        };
+        let Server { config, net, peers, records, handlers, admission, .. } = &*self;
+        let is_stopping = self.stopping.is_some();
+        let about = Surroundings { config, net, peers, records, is_stopping, is_encrypted: false };
+        let (conn, node, now) = (ConnId::NONE, self.replica.node(), host::now());
+        let moment = Moment { conn, node, handlers, admission, asking: None, unread: 0, now };
+        about.answer(&question, &moment, version, &mut reply);
+        reply
+    }
+}
