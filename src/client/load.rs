@@ -34,13 +34,24 @@ impl Client {
     /// Changes functions or queues. Returns why it was refused, if it was. It may be sent again, so it
     /// has to be idempotent.
     pub(crate) fn change_state(&mut self, command: Vec<u8>) -> Result<Option<String>, ClientError> {
+        self.count_changes(command).map(Result::err)
+    }
+
+    /// Like [`Client::change_state`], and returns the number in the reply, or 0.
+    pub(crate) fn count_changes(
+        &mut self,
+        command: Vec<u8>,
+    ) -> Result<Result<i64, String>, ClientError> {
         let mut call = Attempts::write(self.config.total_timeout);
         let mut answer = self.ask(Request::Write { command: command.into() }, &mut call)?;
         let Some((reply, _)) = answer.take_reply() else {
             return Err(self.nonsense(&answer, true));
         };
-        let error = reply.strip_prefix(b"-ERR ");
-        Ok(error.map(|error| error.trim_ascii_end().escape_ascii().to_string()))
+        let reply = reply.trim_ascii_end();
+        Ok(match reply.strip_prefix(b"-ERR ") {
+            Some(error) => Err(error.escape_ascii().to_string()),
+            None => Ok(reply.strip_prefix(b":").and_then(crate::kv::parse_integer).unwrap_or(0)),
+        })
     }
 
     /// What the leader has announced, just after it has answered.

@@ -17,7 +17,14 @@ impl QueuesCommand {
             (None | Some(b"list"), ..=1) => None,
             (Some(b"protect"), 2..) => Some(QueuesChange::Protect(queues()?)),
             (Some(b"unprotect"), 2..) => Some(QueuesChange::Unprotect(queues()?)),
-            _ => return Err("needs list, protect NAME or unprotect NAME".to_owned()),
+            (Some(b"unpark"), ..=2) => {
+                Some(QueuesChange::Unpark(words.get(1).cloned().unwrap_or(b"*".to_vec())))
+            }
+            _ => {
+                return Err(
+                    "needs list, protect NAME, unprotect NAME or unpark [PATTERN]".to_owned()
+                );
+            }
         }))
     }
 
@@ -27,10 +34,11 @@ impl QueuesCommand {
 
     /// Prints the state after the change.
     pub(super) fn run(&self, client: &mut Client, to: &mut To<'_>) -> Result<Exit, CliError> {
-        if let Some(change) = &self.0
-            && let Some(refusal) = client.change_state(change.to_bytes())?
-        {
-            return Err(nothing_done(refusal));
+        while let Some(change) = &self.0 {
+            let changed = client.count_changes(change.to_bytes())?.map_err(nothing_done)?;
+            if changed == 0 || !matches!(change, QueuesChange::Unpark(_)) {
+                break;
+            }
         }
         let fields = client.leader_status()?;
         let field = |wanted: &str| fields.iter().find(|(name, _)| name == wanted).map(|it| &it.1);

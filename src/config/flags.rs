@@ -361,7 +361,7 @@ pub const FLAGS: &[Flag] = &[
         name: "request-timeout",
         value: "TIME",
         default: "5s",
-        help: "how long a forwarded request waits for the leader's answer",
+        help: "how long a request waits for a leader, and for its answer",
         set: set!(request_timeout, parse_duration),
     },
     Flag {

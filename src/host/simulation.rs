@@ -54,8 +54,6 @@ pub trait Socket: Read + Write {
     fn take_error(&self) -> io::Result<Option<io::Error>>;
     fn shut_sending(&self);
     fn set_user_timeout(&self, timeout: Duration);
-    /// Whether the other machine has received all bytes.
-    fn is_acknowledged(&self) -> bool;
 }
 
 impl fmt::Debug for dyn Listener {

@@ -78,11 +78,6 @@ impl TcpStream {
         Ok(())
     }
 
-    /// Whether the other side has acknowledged all bytes. `None`: the kernel does not say.
-    pub fn is_acknowledged(&self) -> Option<bool> {
-        either!(self, |it| is_acknowledged(it), |it| Some(it.is_acknowledged()))
-    }
-
     pub fn peek(&self, place: &mut [u8]) -> io::Result<usize> {
         either!(self, |it| it.peek(place))
     }
@@ -98,13 +93,6 @@ impl TcpStream {
     pub fn take_error(&self) -> io::Result<Option<io::Error>> {
         either!(self, |it| it.take_error())
     }
-}
-
-fn is_acknowledged(socket: &mio::net::TcpStream) -> Option<bool> {
-    let ends = socket.local_addr().ok().zip(socket.peer_addr().ok());
-    let bytes = ends.and_then(|it| super::acknowledged::unacknowledged_bytes(it.0, it.1));
-    // A socket that was reset has dropped its bytes, and has no peer.
-    if socket.peer_addr().is_err() { Some(false) } else { bytes.map(|bytes| bytes == 0) }
 }
 
 impl Read for TcpStream {

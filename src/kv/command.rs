@@ -264,6 +264,8 @@ impl<'a> WriteOp<'a> {
             | Opcode::ProtectQueues
             | Opcode::SettleHolds
             | Opcode::ReturnPop
+            | Opcode::ReleaseHolds
+            | Opcode::Unpark
             | Opcode::Load => return Err(Malformed("command kind")),
         })
     }

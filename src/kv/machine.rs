@@ -159,8 +159,7 @@ impl Machine {
         }
         // A job that was popped before must not return into the copy.
         if is_accepted && matches!(load.step, LoadStep::Follow(FollowStep::Begin { .. })) {
-            let flush = Ops::One(Step { db: 0, names_db: true, op: Op::FlushAll });
-            self.queues.note_write(&flush, &outcome, index);
+            self.queues.drop_all_holds();
         }
         Ok(outcome)
     }
@@ -226,6 +225,9 @@ impl Machine {
 
     fn set_membership(&mut self, revision: Index, membership: Rc<Membership>) {
         self.store.set_agreed_level(membership.level);
+        if membership.level < super::LEVEL_9 {
+            self.queues.forget_copies();
+        }
         // Older nodes could not read how the last import has ended.
         if membership.level < super::LEVEL_9 && !self.is_following() {
             self.forget_import();
@@ -371,7 +373,8 @@ impl Machine {
     fn execute_write(&mut self, index: Index, op: &WriteOp<'_>) -> Option<Outcome> {
         let outcome = self.execute_on_keys(index, op);
         if let Some(outcome) = outcome.as_ref().filter(|_| !self.queues.is_empty()) {
-            self.queues.note_write(&op.ops(), outcome, index);
+            let at = EntryMoment { index: self.revision_of(index), now_ms: self.clock_ms };
+            self.queues.note_write(&op.ops(), outcome, index, &mut self.store, at);
         }
         outcome
     }
@@ -421,7 +424,7 @@ impl Machine {
         if must_wait { Some(Vec::new()) } else { self.store.take_messages(keeps_listening) }
     }
 
-    /// Whether an entry has published something since the last call.
+    /// Whether an entry has published something, or changed a stream, since the last call.
     pub(crate) fn take_has_published(&mut self) -> bool {
         self.store.take_has_published()
     }

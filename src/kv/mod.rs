@@ -125,7 +125,7 @@ pub(crate) use ordered::merged;
 pub use outcome::{Outcome, Refusal, StepOutcome};
 pub(crate) use queues::{
     Confirmation, HeldPop, Holder, PARKED_PREFIX, PROTECTED_PATTERNS_MAX, Protected, Queues,
-    QueuesChange, is_pop, parked_elements,
+    QueuesChange, Recorder, is_pop, parked_elements, parked_queues,
 };
 pub use read::{Budget, RANGE_WORK_MAX, versions_not_counted};
 #[cfg(feature = "server")]

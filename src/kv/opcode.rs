@@ -79,6 +79,10 @@ opcodes! {
         Load = 43,
         /// Puts back what a blocking pop has taken for a client that cannot get it.
         ReturnPop = 44,
+        /// Returns holds whose clients have met a full store.
+        ReleaseHolds = 45,
+        /// Puts parked elements back into their queues.
+        Unpark = 46,
     }
 }
 
@@ -206,7 +210,9 @@ impl Opcode {
             Opcode::LeveledScript => (Family::TimedWrite, LEVEL_8, Other, ByState),
             Opcode::ProtectQueues => (Family::Queues, LEVEL_8, Other, ByLength),
             Opcode::SettleHolds => (Family::Queues, LEVEL_8, Other, ByLength),
-            Opcode::ReturnPop => (Family::Queues, LEVEL_9, Other, ByLength),
+            Opcode::ReturnPop | Opcode::ReleaseHolds | Opcode::Unpark => {
+                (Family::Queues, LEVEL_9, Other, ByLength)
+            }
             Opcode::ChangeFunctions => (Family::Functions, LEVEL_8, Other, ByLength),
             Opcode::Evict => (Family::Eviction, LEVEL_8, Other, ByLength),
             Opcode::Load => (Family::Load, LARGE_LEVEL, Other, ByLength),

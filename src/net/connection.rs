@@ -395,10 +395,6 @@ impl Connection {
         self.socket()?.take_error().unwrap_or_else(Some)
     }
 
-    pub(super) fn is_acknowledged(&self) -> Option<bool> {
-        self.socket()?.is_acknowledged()
-    }
-
     /// The result of the dial; `None` while it goes on.
     pub(super) fn connected(&self) -> Option<io::Result<()>> {
         let socket = self.socket()?;

@@ -462,12 +462,6 @@ impl Net {
         self.known(conn).is_some_and(|it| it.hung_up_at.is_none_or(|at| at < it.read_at + AT_ONCE))
     }
 
-    /// Whether the other side has acknowledged all bytes. `None`: the kernel has them, and does not say.
-    pub(crate) fn has_delivered(&self, conn: ConnId) -> Option<bool> {
-        let sent = self.known(conn).filter(|_| self.outbox_len(conn) == 0);
-        sent.map_or(Some(false), Connection::is_acknowledged)
-    }
-
     /// Has the kernel end the connection if sent bytes stay unacknowledged for so long. Returns whether
     /// it does.
     pub(crate) fn limit_unacknowledged(&mut self, conn: ConnId, timeout: Duration) -> bool {

@@ -244,7 +244,7 @@ impl Node {
         if has_members {
             self.update_limits();
         }
-        // Subscribers at followers get a message when their node learns that it is committed.
+        // Subscribers and readers of streams at followers wait until their node learns of the commit.
         if self.machine.take_has_published() {
             self.raft.tell_commit_to_all();
         }

@@ -6,7 +6,6 @@ use crate::host;
 use crate::kv::{Answer, Failure, FailureCode};
 use crate::net::notify::notify;
 use crate::net::signal_name;
-use crate::protocol::redis::Flag;
 use crate::wal::Disk;
 use log::info;
 use std::time::{Duration, Instant};
@@ -45,7 +44,7 @@ struct Closing {
 /// How far the closing of connections has come.
 #[derive(Debug, Clone, Copy)]
 struct Urgency {
-    /// Clients have had their time to pause, and to confirm their pops.
+    /// Clients have had their time to pause.
     is_late: bool,
     /// A client that is silent for so long in the middle of a command is cut off.
     silence_max: Option<Duration>,
@@ -110,7 +109,6 @@ impl<D: Disk> Server<D> {
         let closing = Closing { began: now, until: now + self.config.election * STOP_ELECTIONS };
         self.stopping = Some(Stopping { why, closing: Some(closing), serves_until: None });
         self.handlers.etcd_calls().go_away(&mut self.net);
-        self.handlers.redis.held_pops.begin_to_close();
     }
 
     /// Whether the node is told to stop, and may do so now.
@@ -162,8 +160,8 @@ impl<D: Disk> Server<D> {
     }
 
     /// Closes each connection of a Redis client once it has its replies, so no command is cut off. Until
-    /// it is late, a client is served until it pauses or waits for a job, and has no pop to confirm. A
-    /// pipeline is finished. Returns whether all have ended.
+    /// it is late, a client is served until it pauses. A pipeline is finished. Returns whether all have
+    /// ended.
     fn close_between_commands(&mut self, urgency: Urgency) -> bool {
         let Urgency { is_late, silence_max, pipeline_gap, is_over } = urgency;
         self.handlers.redis.is_closed = is_late;
@@ -187,13 +185,8 @@ impl<D: Disk> Server<D> {
             };
             // Nothing on the wire marks the end of a pipeline, but there a client waits for its replies.
             self.net.delay_last_replies(conn, is_late && has_sent_bulk && !is_over);
-            let pauses = is_quiet || client.command.is_some_and(|row| row.has(Flag::Blocking));
-            let is_busy = client.collected.is_queueing()
-                || self.handlers.redis.held_pops.awaits_pop(&client.consumer);
-            if is_overdue || (!has_more && (is_late || (pauses && !is_busy))) {
-                if is_quiet {
-                    self.handlers.redis.held_pops.note_dismissal(client, &self.net);
-                }
+            let pauses = is_quiet && !client.collected.is_queueing();
+            if is_overdue || (!has_more && (is_late || pauses)) {
                 client.leave();
             }
             // After `SHUTDOWN` or during `CLIENT PAUSE` it is stalled, and would stay so until the end.

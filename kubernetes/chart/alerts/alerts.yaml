@@ -111,6 +111,14 @@ spec:
           annotations:
             summary: A node uses {{ $value | humanizePercentage }} of its memory limit
             description: Compare raftkv_store_bytes and raftkv_store_reclaimable_bytes, and look for slow readers.
+        - alert: RaftkvJobsParked
+          expr: max by (namespace, job) (raftkv_parked_elements) > 0
+          for: 1m
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ $value }} jobs are parked, and do not run"
+            description: "`cltraft why` names a queue, and `cltraft queues unpark` puts them back."
         - alert: RaftkvSlowDisk
           expr: >-
             histogram_quantile(0.99,

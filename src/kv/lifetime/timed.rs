@@ -187,6 +187,8 @@ impl<'a> TimedOp<'a> {
             | Opcode::ProtectQueues
             | Opcode::SettleHolds
             | Opcode::ReturnPop
+            | Opcode::ReleaseHolds
+            | Opcode::Unpark
             | Opcode::Load => return Err(Malformed("command kind")),
         })
     }

@@ -1,8 +1,9 @@
-//! The entries that change which queues are protected, that end holds, and that return pops.
+//! The entries that change which queues are protected, that end holds, and that put elements back.
 
+use super::rules::PATTERN_BYTES_MAX;
 use super::{HeldPop, Holder, Protected};
 use crate::kv::opcode::Opcode;
-use crate::util::codec::{Malformed, Reader, put_bool, put_list, read_list};
+use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_list, read_list};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum QueuesChange {
@@ -16,14 +17,34 @@ pub(crate) enum QueuesChange {
     },
     /// Only nodes send this, too. No hold has these elements, and their client has not got them.
     Return(HeldPop),
+    /// Only nodes send this, too. These holds return, which does not count towards parking them.
+    Release(Vec<Holder>),
+    /// Puts back the parked elements of the queues that match this pattern.
+    Unpark(Vec<u8>),
 }
 
 impl QueuesChange {
     /// Whether a command is such a change. [`crate::kv::Command`] decodes all others.
     #[inline]
     pub fn is_one(command: &[u8]) -> bool {
-        let kinds = [Opcode::ProtectQueues, Opcode::SettleHolds, Opcode::ReturnPop];
+        use Opcode::{ProtectQueues, ReleaseHolds, ReturnPop, SettleHolds, Unpark};
+        let kinds = [ProtectQueues, SettleHolds, ReturnPop, ReleaseHolds, Unpark];
         command.first().is_some_and(|first| kinds.map(|it| it as u8).contains(first))
+    }
+
+    pub fn is_for_clients(command: &[u8]) -> bool {
+        QueuesChange::changes_patterns(command) || command.first() == Some(&(Opcode::Unpark as u8))
+    }
+
+    /// The elements of a [`QueuesChange::Return`].
+    #[inline]
+    pub fn returned_pop(command: &[u8]) -> Option<HeldPop> {
+        command.first().filter(|kind| **kind == Opcode::ReturnPop as u8)?;
+        if let Ok(QueuesChange::Return(taken)) = QueuesChange::decode(command) {
+            Some(taken)
+        } else {
+            None
+        }
     }
 
     #[inline]
@@ -49,6 +70,14 @@ impl QueuesChange {
                 out.push(Opcode::ReturnPop as u8);
                 taken.encode(&mut out);
             }
+            QueuesChange::Release(holders) => {
+                out.push(Opcode::ReleaseHolds as u8);
+                put_list(&mut out, holders, |out, it| it.encode(out));
+            }
+            QueuesChange::Unpark(pattern) => {
+                out.push(Opcode::Unpark as u8);
+                put_blob(&mut out, pattern);
+            }
         }
         out
     }
@@ -62,6 +91,11 @@ impl QueuesChange {
             if protects { QueuesChange::Protect(queues) } else { QueuesChange::Unprotect(queues) }
         } else if kind == Opcode::ReturnPop as u8 {
             QueuesChange::Return(HeldPop::decode(reader.blob("returned elements")?)?)
+        } else if kind == Opcode::ReleaseHolds as u8 {
+            QueuesChange::Release(read_list(&mut reader, Holder::read)?)
+        } else if kind == Opcode::Unpark as u8 {
+            let pattern = Some(reader.blob("pattern")?).filter(|it| it.len() <= PATTERN_BYTES_MAX);
+            QueuesChange::Unpark(pattern.ok_or(Malformed("pattern of a queue"))?.to_vec())
         } else {
             let confirmed = read_list(&mut reader, Holder::read)?;
             QueuesChange::Settle { confirmed, returned: read_list(&mut reader, Holder::read)? }

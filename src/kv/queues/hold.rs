@@ -1,9 +1,10 @@
 //! What one pop has taken from a protected queue, and who has to confirm it.
 
+use super::execute;
+use super::jobs::{self, Job, Recorder};
 use crate::kv::collections::Type;
-use crate::kv::op::{Op, Ops, Step};
-use crate::kv::redis::{Db, Invocation, Row, read_db, row_named};
-use crate::kv::{EntryMoment, Store, parse_integer};
+use crate::kv::redis::{Db, Invocation, read_db};
+use crate::kv::{EntryMoment, Store};
 use crate::raft::{Index, NodeId};
 use crate::util::codec::{
     Malformed, Reader, put_blob, put_list, put_option, put_sized, put_u8, put_u64, read_list,
@@ -20,7 +21,19 @@ pub(crate) struct Holder {
     pub pop: u64,
 }
 
+/// The numbers of the parts of a pop have this bit, so no later pop confirms them.
+const IS_PART: u64 = 1 << 63;
+/// The lowest bits of such a number count the parts.
+const PART_BITS: u32 = 24;
+
 impl Holder {
+    /// The pop itself, if this is the holder of one of its parts.
+    pub fn whole(self) -> Holder {
+        let pop =
+            if self.pop & IS_PART == 0 { self.pop } else { (self.pop ^ IS_PART) >> PART_BITS };
+        Holder { pop, ..self }
+    }
+
     /// For [`Invocation::holder`]. The pop also confirms those of its connection up to `confirmed`.
     pub fn to_bytes(self, confirmed: u64) -> [u8; 32] {
         let numbers = [self.node, self.connection, self.pop, confirmed].map(u64::to_be_bytes);
@@ -44,10 +57,21 @@ impl Holder {
 
 /// Where elements came from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+pub(super) enum Place {
     Head = 0,
     Tail = 1,
     SortedSet = 2,
+}
+
+impl Place {
+    pub fn key_type(self) -> Type {
+        if self == Place::SortedSet { Type::SortedSet } else { Type::List }
+    }
+
+    pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let places = [Place::Head, Place::Tail, Place::SortedSet];
+        places.get(usize::from(reader.u8("place")?)).copied().ok_or(Malformed("place of a hold"))
+    }
 }
 
 /// Whether a command of this name takes elements from a queue.
@@ -63,16 +87,18 @@ pub(crate) fn is_pop(name: &str) -> bool {
 pub(crate) struct HeldPop {
     pub holder: Holder,
     /// Of the pop's entry.
-    pub(super) index: Index,
+    pub index: Index,
     pub db: Db,
     pub key: Box<[u8]>,
-    place: Place,
+    pub(super) place: Place,
     /// The list that the element was moved to. It returns only if it is still there.
     pub moved_to: Option<Box<[u8]>>,
     /// How often its elements have returned before.
     pub(super) returns: u8,
     /// In the order of the reply. A member of a sorted set is followed by its score.
     words: Vec<Box<[u8]>>,
+    /// What its only element is. It follows from the other fields.
+    pub(super) job: Option<Job>,
 }
 
 impl HeldPop {
@@ -105,14 +131,53 @@ impl HeldPop {
             _ => Place::SortedSet,
         };
         let words: Vec<_> = words.map(Box::from).collect();
+        let (key, returns, job) = (key.into(), 0, None);
         let hold =
-            HeldPop { holder, index, db, key: key.into(), place, moved_to, returns: 0, words };
+            HeldPop { holder, index, db, key, place, moved_to, returns, words, job }.with_job();
         // A list that is rotated has lost nothing.
         (hold.elements() > 0 && hold.moved_to.as_ref() != Some(&hold.key)).then_some(hold)
     }
 
+    fn with_job(self) -> Self {
+        let only = self.words.first().filter(|_| self.elements() == 1);
+        let job =
+            only.and_then(|element| jobs::job_in(self.db, &self.key, self.key_type(), element));
+        HeldPop { job, ..self }
+    }
+
+    /// Who will record its job.
+    pub fn recorder(&self) -> Option<Recorder> {
+        self.job.map(|job| job.recorder)
+    }
+
+    /// Huey takes all due jobs at once, and pushes them one by one. So each gets a hold of its own.
+    pub(super) fn into_parts(self) -> Vec<HeldPop> {
+        let is_of_huey = |member: &[Box<[u8]>]| {
+            let job = jobs::job_in(self.db, &self.key, self.key_type(), &member[0]);
+            job.is_some_and(|it| it.recorder == Recorder::HueyScheduler)
+        };
+        let has_numbers =
+            self.elements() >> PART_BITS == 0 && self.holder.pop < IS_PART >> PART_BITS;
+        if self.place != Place::SortedSet || !has_numbers || !self.words.chunks(2).all(is_of_huey) {
+            return vec![self];
+        }
+        let part = |(number, member): (u64, &[Box<[u8]>])| {
+            let holder =
+                Holder { pop: IS_PART | self.holder.pop << PART_BITS | number, ..self.holder };
+            HeldPop {
+                holder,
+                key: self.key.clone(),
+                moved_to: None,
+                words: member.to_vec(),
+                ..self
+            }
+            .with_job()
+        };
+        (0..).zip(self.words.chunks(2)).map(part).collect()
+    }
+
     pub fn key_type(&self) -> Type {
-        if self.place == Place::SortedSet { Type::SortedSet } else { Type::List }
+        self.place.key_type()
     }
 
     pub fn elements(&self) -> usize {
@@ -142,36 +207,22 @@ impl HeldPop {
     pub(super) fn push_to(&self, key: &[u8], store: &mut Store, at: EntryMoment) -> bool {
         // The score comes before its member in the reversed reply, as `ZADD` wants it.
         let elements = self.words.iter().rev().map(|word| &**word);
-        let (row, options): (_, &[&[u8]]) = match self.place {
-            Place::Head => (const { row_named("lpush") }, &[]),
-            Place::Tail => (const { row_named("rpush") }, &[]),
+        let (name, options): (_, &[&[u8]]) = match self.place {
+            Place::Head => ("lpush", &[]),
+            Place::Tail => ("rpush", &[]),
             // Whoever has added the member again has chosen a newer score.
-            Place::SortedSet => (const { row_named("zadd") }, &[b"nx"]),
+            Place::SortedSet => ("zadd", &[b"nx"]),
         };
         let arguments: Vec<_> =
             [key].into_iter().chain(options.iter().copied()).chain(elements).collect();
-        self.execute(row, &arguments, store, at).is_some()
+        execute(self.db, name, &arguments, store, at).is_some()
     }
 
     /// Takes a moved element out of its new list. Returns false if its worker has done so already.
     pub(super) fn take_back(&mut self, store: &mut Store, at: EntryMoment) -> bool {
         let Some(list) = self.moved_to.take() else { return true };
         let arguments = [&list, &b"1"[..], &self.words[0]];
-        self.execute(const { row_named("lrem") }, &arguments, store, at) == Some(1)
-    }
-
-    /// Returns the number that the command replies with, unless it fails.
-    fn execute(
-        &self,
-        row: &'static Row,
-        arguments: &[&[u8]],
-        store: &mut Store,
-        at: EntryMoment,
-    ) -> Option<i64> {
-        let words = &Invocation::encode_words(row.signature.name, arguments);
-        let op = Op::Command(Invocation::new(row, words, u32::MAX));
-        let outcome = store.apply_ops(&Ops::One(Step { db: self.db, op, names_db: true }), at);
-        parse_integer(outcome.as_reply()?.strip_prefix(b":")?.trim_ascii_end())
+        execute(self.db, "lrem", &arguments, store, at) == Some(1)
     }
 
     /// With its length in front.
@@ -192,13 +243,12 @@ impl HeldPop {
         let reader = &mut Reader::new(bytes);
         let (holder, index, db) = (Holder::read(reader)?, reader.u64("index")?, read_db(reader)?);
         let key = reader.blob("key")?.into();
-        let places = [Place::Head, Place::Tail, Place::SortedSet];
-        let place =
-            *places.get(usize::from(reader.u8("place")?)).ok_or(Malformed("place of a hold"))?;
+        let place = Place::read(reader)?;
         let moved_to = reader.option("list", |reader| reader.blob("list").map(Box::from))?;
         let returns = reader.u8("returns")?;
         let words = read_list(reader, |reader| reader.blob("element").map(Box::from))?;
-        let hold = HeldPop { holder, index, db, key, place, moved_to, returns, words };
+        let hold = HeldPop { holder, index, db, key, place, moved_to, returns, words, job: None }
+            .with_job();
         if hold.elements() == 0 || !reader.rest().is_empty() {
             return Err(Malformed("elements of a hold"));
         }

@@ -1,26 +1,34 @@
-//! Protected queues. A pop from one keeps its elements in a *hold* until its client's node confirms the
-//! delivery. If the connection or the node ends first, they return to the end that they left.
+//! Protected queues. A pop from one keeps its elements in a *hold* until they are known to be safe.
+//! Otherwise they return to the end that they left.
 //!
-//! The state machine only keeps the books. Each node decides about the holds of its own connections, and
-//! the leader about those of silent nodes (`server/handlers/redis/held_pops/`).
+//! A hold ends when the log shows the library's own record of its job (`records.rs`), or the next pop of
+//! its connection. Each node decides about the other holds of its own connections, and the leader about
+//! those of silent nodes (`server/handlers/redis/held_pops/`).
 
 mod change;
 mod hold;
+mod jobs;
+mod parking;
+mod records;
 mod rules;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use change::QueuesChange;
 pub(crate) use hold::{HeldPop, Holder, is_pop};
+pub(crate) use jobs::Recorder;
+pub(crate) use parking::{PARKED_PREFIX, parked_elements, parked_queues};
 pub(crate) use rules::{Confirmation, Protected};
 
-use super::op::{Op, Ops, Report};
-use super::redis::{Db, Invocation};
-use super::{EntryMoment, Outcome, Store, glob};
+use super::op::{Op, Ops, Report, Step};
+use super::redis::{Db, Invocation, row_named};
+use super::{EntryMoment, FeatureLevel, LEVEL_9, Outcome, Store, glob, parse_integer};
 use crate::raft::{Index, NodeId};
 use crate::util::codec::{Malformed, Reader, put_list, put_sized, put_u8, put_u64, read_list};
 use crate::util::resp::{error_reply, put_integer};
-use std::collections::BTreeMap;
+use jobs::JobId;
+use records::WaitingCopy;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -31,13 +39,15 @@ pub(crate) const PROTECTED_PATTERNS_MAX: usize = 256;
 const RETURNS_MAX: u8 = 10;
 /// Returned elements whose count is remembered until they are popped again. Some never are.
 const COUNTED_ELEMENTS_MAX: usize = 10_000;
-/// The parked elements of a queue are in the key with this prefix, in the same database.
-pub(crate) const PARKED_PREFIX: &[u8] = b"raftkv:parked:";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Queues {
     patterns: BTreeMap<Vec<u8>, Confirmation>,
     holds: BTreeMap<Holder, Rc<HeldPop>>,
+    /// The holds whose jobs will be recorded.
+    jobs: BTreeSet<(JobId, Holder)>,
+    /// Such jobs that have returned, and have not been popped again.
+    copies: BTreeMap<JobId, WaitingCopy>,
     /// How often elements have returned, by [`HeldPop::fingerprint`].
     returns: BTreeMap<u64, u8>,
     /// Since the first queue was protected.
@@ -72,6 +82,25 @@ impl Queues {
         matching.map(|(_, rule)| *rule).max()
     }
 
+    /// Whether Celery's messages are held in any list. Its queues have no names of their own.
+    pub fn covers_celery(&self, level: FeatureLevel) -> bool {
+        level >= LEVEL_9 && self.patterns.contains_key(rules::CELERY_PRIORITIES)
+    }
+
+    /// Whether a pop with a holder keeps these elements.
+    pub fn protects(&self, taken: &HeldPop, level: FeatureLevel) -> bool {
+        self.rule_of(&taken.key).is_some()
+            || (taken.recorder() == Some(Recorder::Celery) && self.covers_celery(level))
+    }
+
+    /// Who is expected to record the job of a hold. Messages like Celery's also serve programs that
+    /// record nothing, for which there is the rule `delivered`.
+    pub fn recorder_of(&self, hold: &HeldPop, level: FeatureLevel) -> Option<Recorder> {
+        let is_only_delivered = || self.rule_of(&hold.key) == Some(Confirmation::Delivered);
+        hold.recorder()
+            .filter(|it| level >= LEVEL_9 && !(*it == Recorder::Celery && is_only_delivered()))
+    }
+
     pub fn holds(&self) -> impl Iterator<Item = &Rc<HeldPop>> {
         self.holds.values()
     }
@@ -98,24 +127,39 @@ impl Queues {
     /// Never less than it takes in a snapshot.
     pub(super) fn bytes(&self) -> usize {
         let patterns: usize = self.patterns.keys().map(|pattern| pattern.len() + 5).sum();
-        64 + patterns + 9 * self.returns.len() + self.held_bytes
+        64 + patterns
+            + 9 * self.returns.len()
+            + WaitingCopy::BYTES_MAX * self.copies.len()
+            + self.held_bytes
     }
 }
 
-/// The elements in all keys with [`PARKED_PREFIX`].
-pub(crate) fn parked_elements(store: &Store) -> usize {
-    let of_database = |store: &Store| -> usize {
-        let keys = store.keys_of_all_types(PARKED_PREFIX, None).map(|(key, _)| key);
-        let parked = keys.take_while(|key| key.starts_with(PARKED_PREFIX));
-        parked.filter_map(|key| Some(store.collection(key)?.collection.cardinality())).sum()
-    };
-    store.databases().map(|(_, store)| of_database(store)).sum()
+/// Returns the command's reply if that is a number, 0 for another reply, and `None` if it fails.
+fn execute(
+    db: Db,
+    name: &str,
+    arguments: &[&[u8]],
+    store: &mut Store,
+    at: EntryMoment,
+) -> Option<i64> {
+    let words = &Invocation::encode_words(name, arguments);
+    let op = Op::Command(Invocation::new(row_named(name), words, u32::MAX));
+    let outcome = store.apply_ops(&Ops::One(Step { db, op, names_db: true }), at);
+    let reply = outcome.as_reply().filter(|reply| !reply.starts_with(b"-"))?;
+    Some(reply.strip_prefix(b":").and_then(|it| parse_integer(it.trim_ascii_end())).unwrap_or(0))
 }
 
 /// What entries do.
 impl Queues {
-    /// A write has ended with this outcome.
-    pub(super) fn note_write(&mut self, ops: &Ops<'_>, outcome: &Outcome, index: Index) {
+    /// The write of this entry has ended with this outcome.
+    pub(super) fn note_write(
+        &mut self,
+        ops: &Ops<'_>,
+        outcome: &Outcome,
+        index: Index,
+        store: &mut Store,
+        at: EntryMoment,
+    ) {
         if matches!(outcome, Outcome::Refused(_) | Outcome::Transaction(None)) {
             return;
         }
@@ -124,14 +168,20 @@ impl Queues {
             Outcome::Transaction(Some(steps)) if steps.len() == 1 => steps[0].as_reply(),
             outcome => outcome.as_reply(),
         };
+        let (reply, level) = (reply.unwrap_or_default(), store.agreed_level());
         ops.for_each_step(|step| match step.op {
             Op::Command(pop @ Invocation { holder: Some(_), .. }) => {
-                self.note_pop((step.db, &pop), reply.unwrap_or_default(), index);
+                self.note_pop((step.db, &pop), reply, index, level);
+            }
+            Op::Command(command) if level >= LEVEL_9 && !reply.starts_with(b"-") => {
+                self.note_records(step.db, &command, store, at);
             }
             // `GETDEL` removes only strings.
             Op::Remove { report: Report::OldValue, .. } => {}
-            Op::Remove { key, expected: None, .. } => self.drop_holds_of(step.db, key),
-            Op::RemoveMany(keys) => keys.iter().for_each(|key| self.drop_holds_of(step.db, key)),
+            Op::Remove { key, expected: None, .. } => self.drop_holds_of(step.db, key, level),
+            Op::RemoveMany(keys) => {
+                keys.iter().for_each(|key| self.drop_holds_of(step.db, key, level))
+            }
             Op::Flush => self.drop_holds(|hold| hold.db == step.db),
             Op::FlushAll => self.drop_holds(|_| true),
             _ => {}
@@ -139,23 +189,38 @@ impl Queues {
         self.forget_if_unused();
     }
 
-    fn note_pop(&mut self, (db, pop): (Db, &Invocation<'_>), reply: &[u8], index: Index) {
+    pub(super) fn drop_all_holds(&mut self) {
+        self.drop_holds(|_| true);
+        self.forget_if_unused();
+    }
+
+    fn note_pop(
+        &mut self,
+        (db, pop): (Db, &Invocation<'_>),
+        reply: &[u8],
+        index: Index,
+        level: FeatureLevel,
+    ) {
         let Some((holder, confirmed)) = pop.holder.map(Holder::from_bytes) else { return };
         let earlier = Holder { pop: 0, ..holder }..=Holder { pop: confirmed, ..holder };
         while let Some((&holder, _)) = self.holds.range(earlier.clone()).next() {
             self.remove(holder);
         }
-        let hold = HeldPop::of_reply((holder, index), (db, pop), reply);
-        if let Some(mut hold) = hold.filter(|hold| self.rule_of(&hold.key).is_some()) {
+        let taken = HeldPop::of_reply((holder, index), (db, pop), reply);
+        let Some(taken) = taken.filter(|taken| self.protects(taken, level)) else { return };
+        for mut hold in if level >= LEVEL_9 { taken.into_parts() } else { vec![taken] } {
             if !self.returns.is_empty() {
                 hold.returns = self.returns.remove(&hold.fingerprint()).unwrap_or(0);
+            }
+            if let Some(job) = hold.job {
+                self.copies.remove(&job.id);
             }
             self.insert(hold);
         }
     }
 
-    fn drop_holds_of(&mut self, db: Db, key: &[u8]) {
-        if !self.holds.is_empty() && self.rule_of(key).is_some() {
+    fn drop_holds_of(&mut self, db: Db, key: &[u8], level: FeatureLevel) {
+        if !self.holds.is_empty() && (self.rule_of(key).is_some() || self.covers_celery(level)) {
             self.drop_holds(|hold| hold.db == db && *hold.key == *key);
         }
     }
@@ -170,6 +235,7 @@ impl Queues {
         self.holds_digest = self.holds_digest.wrapping_add(hold.digest());
         self.held_elements += hold.elements();
         self.held_bytes += hold.bytes();
+        self.jobs.extend(hold.job.map(|job| (job.id, hold.holder)));
         self.holds.insert(hold.holder, Rc::new(hold));
     }
 
@@ -178,6 +244,9 @@ impl Queues {
         self.holds_digest = self.holds_digest.wrapping_sub(hold.digest());
         self.held_elements -= hold.elements();
         self.held_bytes -= hold.bytes();
+        if let Some(job) = hold.job {
+            self.jobs.remove(&(job.id, holder));
+        }
         Some(hold)
     }
 
@@ -220,6 +289,11 @@ impl Queues {
                 let confirmed = confirmed.into_iter().filter_map(|it| self.remove(it)).count();
                 confirmed + self.give_back(&returned, store, at)
             }
+            QueuesChange::Release(holders) => self.end_holds(&holders, 0, store, at),
+            QueuesChange::Unpark(pattern) => match parking::unpark(&pattern, store, at) {
+                Ok(elements) => elements,
+                Err(error) => return Outcome::reply(error_reply(&error)),
+            },
             QueuesChange::Return(mut taken) => {
                 let parked = [PARKED_PREFIX, &taken.key].concat();
                 let is_back = taken.take_back(store, at)
@@ -239,10 +313,21 @@ impl Queues {
         self.patterns = patterns;
     }
 
-    /// The newest goes back first, so the queue has its old order. Returns how many holds have ended.
+    /// Returns how many holds have ended.
     pub(super) fn give_back(
         &mut self,
         holders: &[Holder],
+        store: &mut Store,
+        at: EntryMoment,
+    ) -> usize {
+        self.end_holds(holders, 1, store, at)
+    }
+
+    /// The newest goes back first, so the queue has its old order. Each counts as so many returns.
+    fn end_holds(
+        &mut self,
+        holders: &[Holder],
+        counted: u8,
         store: &mut Store,
         at: EntryMoment,
     ) -> usize {
@@ -250,7 +335,7 @@ impl Queues {
         holds.sort_by_key(|hold| std::cmp::Reverse(hold.index));
         let mut ended = 0;
         for mut hold in holds.into_iter().map(Rc::unwrap_or_clone) {
-            let returns = hold.returns.saturating_add(1);
+            let returns = hold.returns.saturating_add(counted);
             if !hold.take_back(store, at) {
                 // Removing it was as good as a confirmation.
             } else if returns < RETURNS_MAX && hold.push_to(&hold.key, store, at) {
@@ -259,6 +344,9 @@ impl Queues {
                     self.returns.pop_first();
                 }
                 self.returns.insert(hold.fingerprint(), returns);
+                if store.agreed_level() >= LEVEL_9 {
+                    self.note_copy(&hold);
+                }
             } else if !hold.push_to(&[PARKED_PREFIX, &hold.key].concat(), store, at) {
                 // Both keys have another type now. The hold stays, because it must not be lost.
                 self.insert(hold);
@@ -281,6 +369,7 @@ impl Queues {
             });
             put_u64(out, self.returned_elements);
             put_u64(out, self.holds.len() as u64);
+            self.copies.iter().for_each(|(id, copy)| copy.encode(*id, out));
         });
     }
 
@@ -293,7 +382,10 @@ impl Queues {
         queues.returns = returns.into_iter().collect();
         queues.returned_elements = reader.u64("returned elements")?;
         let holds = reader.u64("number of holds")?;
-        reader.finish("queues: bytes after their end").map(|()| (queues, holds))
+        while !reader.is_empty() {
+            queues.copies.extend([WaitingCopy::read(&mut reader)?]);
+        }
+        Ok((queues, holds))
     }
 
     pub(super) fn load_hold(&mut self, bytes: &[u8]) -> Result<(), Malformed> {

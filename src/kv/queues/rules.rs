@@ -3,11 +3,13 @@
 use crate::util::codec::{Malformed, Reader, put_blob, put_u8};
 
 /// Matching takes the length of a pattern times that of a key.
-const PATTERN_BYTES_MAX: usize = 256;
+pub(super) const PATTERN_BYTES_MAX: usize = 256;
+/// A pattern of the name `celery`. From feature level 9 on, it stands for all of Celery's queues.
+pub(super) const CELERY_PRIORITIES: &[u8] = b"celery\x06\x16*";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Confirmation {
-    /// Any sign that the client has received the reply.
+    /// Also an orderly close, or a connection that lasts.
     Delivered = 1,
     /// Only the next pop of the same connection.
     NextPop = 2,

@@ -1,6 +1,6 @@
 use super::*;
 use crate::kv::redis::{RedisOp, Writing, row_named};
-use crate::kv::{Command, Downgrade, LEVEL_8, Loader, Machine, WriteOp};
+use crate::kv::{Command, Downgrade, LEVEL_8, LEVEL_9, Loader, Machine, WriteOp};
 use crate::raft::{Entry, Payload};
 use crate::util::resp::Version;
 
@@ -162,6 +162,141 @@ fn a_moved_element_does_not_return_once_its_worker_has_removed_it() {
     run(machine, "lrem working 1 a");
     assert_eq!(give_back(machine, &[holder(1, 1)]), ":1");
     assert_eq!((run(machine, "llen q"), machine.queues().held_elements()), (":0".into(), 0));
+}
+
+const UUID: &str = "0b9c6d1e-4f3a-4c2b-9d7e-5a1f2b3c4d5e";
+
+fn protecting_libraries(level: FeatureLevel) -> Machine {
+    let mut machine = Machine::default();
+    machine.store_to_read().set_agreed_level(level);
+    let queues = Protected::parse_list("celery,rq,sidekiq,huey").unwrap();
+    apply(&mut machine, QueuesChange::Protect(queues).to_bytes());
+    machine
+}
+
+/// For each library: how a job is added and taken, the record of another job, and its own.
+fn recorded_jobs() -> [[String; 4]; 5] {
+    let other_uuid = UUID.replace('0', "1");
+    [
+        [
+            r#"lpush mail {"properties":{"delivery_tag":"t1"}}"#,
+            "brpop mail 0",
+            "hset unacked t2 x",
+            "hset unacked t1 x",
+        ]
+        .map(str::to_owned),
+        [
+            "rpush rq:queue:a j1",
+            "blpop rq:queue:a 0",
+            "zadd rq:wip:a 1 j12:run",
+            "zadd rq:wip:a 1 j1:run",
+        ]
+        .map(str::to_owned),
+        ["rpush rq:queue:a j1", "lpop rq:queue:a", "zadd rq:failed:a 1 j1", "zadd rq:wip:a 1 j1"]
+            .map(str::to_owned),
+        [
+            r#"zadd retry 1 {"args":[{"jid":"b"}],"jid":"a"}"#,
+            "zpopmin retry",
+            r#"lpush queue:q {"jid":"b"}"#,
+            r#"lpush queue:q {"args":[{"jid":"b"}],"jid":"a","enqueued_at":2}"#,
+        ]
+        .map(str::to_owned),
+        [
+            format!("zadd huey.schedule.a 1 x{UUID}y"),
+            "zpopmin huey.schedule.a".to_owned(),
+            format!("lpush huey.redis.a {other_uuid}"),
+            format!("lpush huey.redis.a z{UUID}"),
+        ],
+    ]
+}
+
+#[test]
+fn the_record_of_a_job_ends_its_hold_from_level_9_on() {
+    for [add, take, other, record] in recorded_jobs() {
+        let machine = &mut protecting_libraries(LEVEL_9);
+        run(machine, &add);
+        pop(machine, &take, holder(1, 1), 0);
+        run(machine, &other);
+        assert_eq!(machine.queues().held_elements(), 1, "{other}");
+        run(machine, &record);
+        assert_eq!(machine.queues().held_elements(), 0, "{record}");
+
+        let older = &mut protecting_libraries(LEVEL_8);
+        run(older, &add);
+        pop(older, &take, holder(1, 1), 0);
+        run(older, &record);
+        assert_eq!(older.queues().held_elements(), usize::from(!add.contains("mail")), "{record}");
+    }
+}
+
+#[test]
+fn a_late_record_takes_back_the_copy_that_still_waits_also_after_a_snapshot() {
+    for [add, take, other, record] in recorded_jobs() {
+        let (machine, queue) = (&mut protecting_libraries(LEVEL_9), add.split(' ').nth(1).unwrap());
+        run(machine, &add);
+        pop(machine, &take, holder(1, 1), 0);
+        machine.give_back_all_holds();
+        let (mut head, bytes_max) = (Vec::new(), machine.queues().bytes());
+        machine.queues().encode_head(&mut head);
+        assert_eq!(Queues::decode_head(&head[4..]), Ok((machine.queues().clone(), 0)));
+        assert!(head.len() <= bytes_max);
+        run(machine, &other);
+        assert!(machine.store().is_collection(queue.as_bytes()), "{other}");
+        run(machine, &record);
+        assert!(!machine.store().is_collection(queue.as_bytes()), "{record}");
+    }
+}
+
+#[test]
+fn the_name_celery_holds_no_other_elements() {
+    let machine = &mut protecting_libraries(LEVEL_9);
+    run(machine, r#"rpush permits 1 {"a":"delivery_tag"}"#);
+    (1..=2).for_each(|connection| drop(pop(machine, "lpop permits", holder(connection, 1), 0)));
+    assert_eq!(machine.queues().held_elements(), 0);
+}
+
+#[test]
+fn each_due_job_of_huey_needs_its_own_record() {
+    let (machine, other) = (&mut protecting_libraries(LEVEL_9), UUID.replace('0', "1"));
+    run(machine, &format!("zadd huey.schedule.a 1 {UUID} 2 {other}"));
+    pop(machine, "zpopmin huey.schedule.a 2", holder(1, 1), 0);
+    run(machine, &format!("lpush huey.redis.a {UUID}"));
+    pop(machine, "zpopmin huey.schedule.a 2", holder(1, 2), 1);
+    assert!(machine.queues().holds().all(|hold| hold.holder.whole() == holder(1, 1)));
+    machine.give_back_all_holds();
+    assert_eq!(run(machine, "zrange huey.schedule.a 0 -1 withscores"), format!("{other} 2"));
+}
+
+#[test]
+fn a_release_never_parks() {
+    let machine = &mut protected();
+    run(machine, "rpush q job");
+    for connection in 1..=2 * u64::from(RETURNS_MAX) {
+        assert_eq!(pop(machine, "lpop q", holder(connection, 1), 0), "job");
+        let release = QueuesChange::Release(vec![holder(connection, 1)]).to_bytes();
+        assert_eq!((&release[..5], release.len()), (&b"\x2d\0\0\0\x01"[..], 29));
+        assert_eq!(apply(machine, release), ":1");
+    }
+}
+
+#[test]
+fn parked_elements_of_both_types_go_back_unless_their_queue_has_another_type() {
+    let machine = &mut protected();
+    for line in [
+        "rpush raftkv:parked:q1 a b",
+        "zadd raftkv:parked:q2 0.1 c -inf d",
+        "rpush raftkv:parked:x e",
+    ] {
+        run(machine, line);
+    }
+    run(machine, "sadd x member");
+    assert_eq!(apply(machine, b"\x2e\0\0\0\x02q*".to_vec()), ":4");
+    assert_eq!(run(machine, "lrange q1 0 -1"), "a b");
+    assert_eq!(run(machine, "zrange q2 0 -1 withscores"), "d -inf c 0.1");
+    assert!(
+        apply(machine, QueuesChange::Unpark(b"*".to_vec()).to_bytes()).starts_with("-ERR 'x' has")
+    );
+    assert_eq!(parked_elements(machine.store()), 1);
 }
 
 /// Connections pop, confirm and end at random, entries are repeated, and the node restarts from

@@ -78,7 +78,7 @@ struct Published {
     index: Index,
     /// `None`: nobody listens.
     messages: Option<Vec<LoggedMessage>>,
-    /// There was a message, whether or not it is kept.
+    /// There was a message, whether or not it is kept, or a stream has changed.
     has_news: bool,
 }
 
@@ -152,6 +152,7 @@ impl Events {
 impl Store {
     #[inline]
     pub(in crate::kv) fn note_event(&mut self, class: EventClass, name: &'static str, key: &[u8]) {
+        self.events.published.has_news |= class == EventClass::Of(Type::Stream);
         if let Some(kept) = &self.events.kept {
             let mut kept = kept.borrow_mut();
             let index = kept.index;
@@ -169,7 +170,7 @@ impl Store {
         }
     }
 
-    /// Whether something was published since the last call.
+    /// Whether something was published, or added to a stream, since the last call.
     #[inline]
     pub(in crate::kv) fn take_has_published(&mut self) -> bool {
         std::mem::take(&mut self.events.published.has_news)

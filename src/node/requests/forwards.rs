@@ -344,13 +344,14 @@ impl Node {
 
     /// Requests that were held must not overtake those of their clients that are now elsewhere.
     pub(super) fn queue_held_behind(&mut self) {
-        for held in self.held.take() {
-            match held.routing {
-                Routing::Forward { client, .. } if self.order.is_behind(client) => {
-                    let id = self.next_id();
-                    self.order.wait(client, id, held);
-                }
-                _ => self.held.push(held),
+        let is_behind = |held: &HeldRequest| match held.routing {
+            Routing::Forward { client, .. } => self.order.is_behind(client),
+            Routing::Redirect => false,
+        };
+        for held in self.held.take_if(is_behind) {
+            if let Routing::Forward { client, .. } = held.routing {
+                let id = self.next_id();
+                self.order.wait(client, id, held);
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Requests that wait while leadership changes hands, so that their clients notice nothing of it.
+//! Requests that wait for a leader, so that their clients notice nothing of an election or a short
+//! outage.
 
 use crate::kv::Request;
 use crate::node::{NodeConfig, Origin, Routing};
@@ -14,8 +15,8 @@ pub(in crate::node) struct HeldRequest {
 
 #[derive(Debug, Default)]
 pub(in crate::node) struct Held {
-    /// Oldest first.
-    requests: Vec<HeldRequest>,
+    /// Oldest first, each with the tick until which it waits even if this node has long had no leader.
+    requests: Vec<(u64, HeldRequest)>,
     /// Requests wait for a leader until this tick.
     until_ticks: u64,
     /// Like `until_ticks`, but for those that this node would forward. Their clients know no other node
@@ -34,17 +35,31 @@ impl Held {
         self.requests.is_empty()
     }
 
-    pub fn push(&mut self, request: HeldRequest) {
-        self.requests.push(request);
+    pub fn push(&mut self, request: HeldRequest, deadline_ticks: u64) {
+        self.requests.push((deadline_ticks, request));
     }
 
     /// Adds requests that came before all that wait here.
     pub fn prepend(&mut self, earlier: impl IntoIterator<Item = HeldRequest>) {
-        drop(self.requests.splice(0..0, earlier));
+        drop(self.requests.splice(0..0, earlier.into_iter().map(|request| (0, request))));
     }
 
     pub fn take(&mut self) -> Vec<HeldRequest> {
-        std::mem::take(&mut self.requests)
+        self.take_if(|_| true)
+    }
+
+    pub fn take_if(&mut self, is_taken: impl Fn(&HeldRequest) -> bool) -> Vec<HeldRequest> {
+        self.requests.extract_if(.., |(_, it)| is_taken(it)).map(|(_, it)| it).collect()
+    }
+
+    pub fn has_overdue(&self, now_ticks: u64) -> bool {
+        self.requests.first().is_some_and(|(deadline_ticks, _)| *deadline_ticks <= now_ticks)
+    }
+
+    /// Takes the oldest requests, as far as their time is over.
+    pub fn take_overdue(&mut self, now_ticks: u64) -> Vec<HeldRequest> {
+        let overdue = self.requests.iter().take_while(|(ticks, _)| *ticks <= now_ticks).count();
+        self.requests.drain(..overdue).map(|(_, it)| it).collect()
     }
 
     /// From now on, new requests wait for the next leader, but not for long. Returns until which tick.
@@ -62,11 +77,6 @@ impl Held {
     #[inline]
     pub fn waits_to_forward(&self, now_ticks: u64) -> bool {
         now_ticks < self.forwarded_until_ticks
-    }
-
-    /// Takes the requests whose clients would rather ask another node.
-    pub fn take_redirected(&mut self) -> Vec<HeldRequest> {
-        self.requests.extract_if(.., |held| held.routing == Routing::Redirect).collect()
     }
 
     #[inline]

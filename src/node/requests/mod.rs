@@ -182,9 +182,15 @@ impl Node {
             return 0;
         }
         let has_lane = self.scripts.is_behind(origin, &request, routing);
-        if !has_lane && (self.is_holding() || !self.held.is_empty()) {
+        // Such a client knows no other node to ask, so it waits out its timeout.
+        let is_patient = || routing != Routing::Redirect && self.traces_requests();
+        if !has_lane
+            && (!self.routes_at_once() || (self.present_leader().is_none() && is_patient()))
+        {
             let value_bytes = self.value_bytes(&request);
-            self.held.push(HeldRequest { origin, request, routing });
+            let deadline_ticks =
+                if is_patient() { self.now_ticks + self.config.forward_timeout_ticks } else { 0 };
+            self.held.push(HeldRequest { origin, request, routing }, deadline_ticks);
             return value_bytes;
         }
         if self.members.is_leaving() && follows_redirects(origin, routing) {
@@ -527,6 +533,11 @@ impl Node {
     /// At the leader: proposes a write, after the removal of the due keys that it would meet.
     #[inline]
     fn take_write(&mut self, origin: Origin, request: Request, routing: Routing, checked: Checked) {
+        if let Request::Write { command } = &request
+            && QueuesChange::returned_pop(command).is_some_and(|it| self.is_return_outdated(&it))
+        {
+            return self.answer(origin, self.replied(b":0\r\n".to_vec(), self.machine.applied()));
+        }
         let removed = self.due_keys_of(&request).map(|due| self.remove_due(due));
         match (removed, request) {
             (Some(Err(error)), _) => self.fail_proposal(origin, error),
@@ -652,7 +663,9 @@ impl Node {
             self.take_up(ready);
         }
         if self.may_release_held() {
-            for HeldRequest { origin, request, routing } in self.held.take() {
+            let until_ticks =
+                if self.present_leader().is_some() { u64::MAX } else { self.now_ticks };
+            for HeldRequest { origin, request, routing } in self.held.take_overdue(until_ticks) {
                 match self.check(&request) {
                     Ok(checked) => drop(self.route(origin, request, routing, checked)),
                     Err(failure) => self.answer(origin, Answer::Failed(failure)),
@@ -664,14 +677,16 @@ impl Node {
     /// Clients that can ask another node wait only for the usual length of an election.
     pub(in crate::node) fn redirect_held(&mut self) {
         if !self.held.waits_for_leader(self.now_ticks) && self.present_leader().is_none() {
-            for held in self.held.take_redirected() {
+            for held in self.held.take_if(|held| held.routing == Routing::Redirect) {
                 self.fail_not_leader(held.origin);
             }
         }
     }
 
     pub(in crate::node) fn may_release_held(&self) -> bool {
-        !self.held.is_empty() && !self.is_holding()
+        !self.held.is_empty()
+            && !self.is_holding()
+            && (self.present_leader().is_some() || self.held.has_overdue(self.now_ticks))
     }
 
     pub(in crate::node) fn notice_lost_leadership(&mut self) {

@@ -75,6 +75,12 @@ pub fn check_request(user: &User, request: &Request) -> Result<(), Denial> {
         Request::Write { command } if FunctionsChange::is_one(command) => {
             check_subcommand(user, "function", "restore")
         }
+        Request::Write { command }
+            if QueuesChange::is_for_clients(command)
+                && !QueuesChange::changes_patterns(command) =>
+        {
+            check_subcommand(user, "queues", "unpark")
+        }
         Request::Write { command } if QueuesChange::is_one(command) => check_subcommand(
             user, "queues", "protect",
         )
@@ -142,6 +148,7 @@ pub fn audited_request(request: &Request) -> Option<Audited> {
         Request::Write { command } if QueuesChange::is_one(command) => {
             match QueuesChange::decode(command) {
                 Ok(QueuesChange::Unprotect(_)) => ("queues", "unprotect", None),
+                Ok(QueuesChange::Unpark(_)) => ("queues", "unpark", None),
                 _ => ("queues", "protect", None),
             }
         }

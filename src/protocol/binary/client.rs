@@ -115,7 +115,7 @@ impl RequestFrame {
         reader.finish("request: bytes after its end")?;
         if let RequestBody::Ask(Request::Write { command }) = &body
             && QueuesChange::is_one(command)
-            && !QueuesChange::changes_patterns(command)
+            && !QueuesChange::is_for_clients(command)
         {
             return Err(Malformed("command kind: only nodes end holds and return pops"));
         }

@@ -318,7 +318,7 @@ impl Handlers {
     /// The connection has ended. Its requests stay until the node answers them.
     pub fn forget(&mut self, conn: ConnId) {
         if let Some(Handler::Redis(client)) = self.all.remove(&conn) {
-            self.redis.held_pops.end(&client.consumer, host::now());
+            self.redis.held_pops.end(&client, host::now());
         }
         self.streams.forget(conn);
         self.etcd.forget(conn);

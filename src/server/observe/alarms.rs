@@ -147,6 +147,7 @@ fn advice(kind: ProblemKind) -> Option<&'static str> {
         | ProblemKind::LimitsDiffer
         | ProblemKind::ClockBehind
         | ProblemKind::LoadIncomplete
+        | ProblemKind::JobsParked
         | ProblemKind::Certificate => "",
         ProblemKind::Stopping
         | ProblemKind::Removed
@@ -174,6 +175,7 @@ fn over(kind: ProblemKind) -> &'static str {
         ProblemKind::ClockBehind => "has a clock that agrees with the log again",
         ProblemKind::Certificate => "has a valid certificate again",
         ProblemKind::LoadIncomplete => "has no incomplete restore or import any more",
+        ProblemKind::JobsParked => "has no parked jobs any more",
         _ => "is well again",
     }
 }

@@ -2,8 +2,7 @@
 //! `_total` for what only grows.
 
 use super::problems::ProblemKind;
-use super::{View, etcd_metrics, process};
-use crate::kv::parked_elements;
+use super::{View, etcd_metrics, process, queue_metrics};
 use crate::lines;
 use crate::node::NoGrowth;
 use crate::protocol::http1::exposition::{Decimal, Exposition};
@@ -239,13 +238,7 @@ fn put_storage(view: &View<'_>, out: &mut Exposition) {
     out.counter("raftkv_expired_keys_total", help, view.node.tally().expired);
     let help = "Keys that were evicted because the store was nearly full.";
     out.counter("raftkv_evicted_keys_total", help, view.node.evicted_keys());
-    let help =
-        "Elements that were popped from protected queues, and whose delivery is unconfirmed.";
-    out.gauge("raftkv_held_elements", help, machine.queues().held_elements());
-    let help = "Held elements that went back to their queues, in the whole cluster.";
-    out.counter("raftkv_returned_elements_total", help, machine.queues().returned_elements());
-    let help = "Elements in raftkv:parked:* keys, which have returned too often.";
-    out.gauge("raftkv_parked_elements", help, parked_elements(machine.store()));
+    queue_metrics::put_queues(machine, out);
     out.gauge("raftkv_keys", "Keys in the store.", machine.store().total_keys());
     let bytes = machine.store().total_bytes();
     out.gauge("raftkv_keyspace_bytes", "Size of keys and values in the store.", bytes);

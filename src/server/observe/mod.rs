@@ -21,6 +21,7 @@ mod metrics;
 pub mod page;
 mod problems;
 mod process;
+mod queue_metrics;
 pub mod ready;
 mod sentinel;
 mod settings;

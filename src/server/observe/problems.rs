@@ -2,6 +2,7 @@
 //! all show this one, so that they never contradict each other.
 
 use super::View;
+use crate::kv::{Store, parked_elements, parked_queues};
 use crate::lines;
 use crate::net::seconds;
 use crate::node::{DiskSpace, NoGrowth};
@@ -37,10 +38,11 @@ pub enum ProblemKind {
     LogLinesLost,
     Certificate,
     LoadIncomplete,
+    JobsParked,
 }
 
 impl ProblemKind {
-    pub const ALL: [ProblemKind; 20] = [
+    pub const ALL: [ProblemKind; 21] = [
         ProblemKind::Stopping,
         ProblemKind::Removed,
         ProblemKind::NotAMember,
@@ -61,6 +63,7 @@ impl ProblemKind {
         ProblemKind::LogLinesLost,
         ProblemKind::Certificate,
         ProblemKind::LoadIncomplete,
+        ProblemKind::JobsParked,
     ];
 
     /// As `INFO` and the metrics name it.
@@ -86,6 +89,7 @@ impl ProblemKind {
             ProblemKind::LogLinesLost => "log_lines_lost",
             ProblemKind::Certificate => "certificate",
             ProblemKind::LoadIncomplete => "load_incomplete",
+            ProblemKind::JobsParked => "jobs_parked",
         }
     }
 }
@@ -239,6 +243,9 @@ impl View<'_> {
                 keys (FLUSHALL)";
             add(ProblemKind::LoadIncomplete, what.to_string());
         }
+        if let Some(what) = parked_jobs(node.machine().store()) {
+            add(ProblemKind::JobsParked, what);
+        }
         if let Some(what) = node.cluster_limits().trouble(&node.config().limits) {
             add(ProblemKind::LimitsDiffer, what);
         }
@@ -270,6 +277,16 @@ impl View<'_> {
         let node = self.node;
         Duration::from_millis(node.machine().clock_ms().saturating_sub(node.wall_ms()))
     }
+}
+
+fn parked_jobs(store: &Store) -> Option<String> {
+    let (db, queue, _) = parked_queues(store).next()?;
+    Some(format!(
+        "jobs are parked, and do not run: {} in all, also of '{}' in database {db}. They have returned \
+         too often, so look whether they end their workers. `cltraft queues unpark` puts them back",
+        parked_elements(store),
+        queue[..queue.len().min(128)].escape_ascii()
+    ))
 }
 
 fn room_in_words(room: &Room) -> String {

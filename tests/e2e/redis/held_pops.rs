@@ -37,8 +37,8 @@ fn each_rule_has_its_confirmation_and_other_keys_have_none() {
     celery.expect(&[("BRPOP celery 0", "[celery 2]"), ("PING", "+PONG")]);
     await_held(&cluster, 0, 2);
     assert!(client.ask("QUEUES LIST").contains("[pattern queue:* rule delivered held :1]"));
-    // A later command confirms for Sidekiq, and so does an orderly close. For Celery neither does.
-    sidekiq.expect(&[("PING", "+PONG")]);
+    // An orderly close confirms with `delivered`, and not with `next-pop`.
+    drop(sidekiq);
     await_held(&cluster, 0, 1);
     connect().expect(&[("RPOP queue:a", "1")]);
     drop((celery, semaphore));
@@ -76,6 +76,24 @@ fn a_backup_has_the_held_elements_in_their_queues_and_the_protection() {
     assert!(
         cltraft(&target, &["queues", "unprotect", "huey"]).starts_with("no queue is protected")
     );
+}
+
+#[test]
+fn parked_jobs_are_reported_everywhere_and_one_command_puts_them_back() {
+    let cluster =
+        Cluster::start(1, &[&STEADY[..], &["--protect-queues", "next-pop:jobs"]].concat());
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    await_condition("the protection", || client.ask("QUEUES LIST").contains("jobs"));
+    client.expect(&[("RPUSH jobs poison", ":1")]);
+    assert_eq!(metrics(&cluster, 0)[r#"raftkv_queue_length{db="0",queue="jobs"}"#], 1.0);
+    for _ in 0..10 {
+        Resp::connect(&cluster, 0).expect(&[("BLPOP jobs 0", "[jobs poison]")]);
+    }
+    cluster.await_log(0, "jobs are parked, and do not run: 1 in all, also of 'jobs'");
+    assert!(client.ask("WHY").contains("cltraft queues unpark"));
+    assert!(cltraft(&cluster, &["queues", "unpark"]).ends_with(" 0 parked\n"));
+    client.expect(&[("LRANGE jobs 0 -1", "[poison]"), ("QUEUES UNPARK", ":0")]);
 }
 
 /// Three nodes that protect the queues of these libraries, their leader and a follower.

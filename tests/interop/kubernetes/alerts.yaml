@@ -252,6 +252,19 @@ tests:
             exp_annotations:
               summary: A node uses 97% of its memory limit
               description: Compare raftkv_store_bytes and raftkv_store_reclaimable_bytes, and look for slow readers.
+  - name: jobs are parked
+    interval: 1m
+    input_series:
+      - {series: 'raftkv_parked_elements{job="j",instance="a:6100"}', values: 0x5 3x5}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: RaftkvJobsParked}
+      - eval_time: 10m
+        alertname: RaftkvJobsParked
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j}
+            exp_annotations:
+              summary: 3 jobs are parked, and do not run
+              description: "`cltraft why` names a queue, and `cltraft queues unpark` puts them back."
   - name: a store fills, and then refuses writes now and then
     interval: 1m
     input_series:

@@ -132,10 +132,13 @@ pub async fn cache(run: &Run) {
     }
 }
 
-/// Workers wait without a timeout, and leave at any moment. Every job of a protected queue reaches one.
+/// Workers wait without a timeout. With `next-pop` they leave at any moment, and with `delivered` after
+/// a job. Every job of a protected queue reaches one.
 pub async fn work_on_protected_queue(run: &Run) {
+    let needs_pop = fastrand::bool();
     let protect =
-        format!("QUEUES PROTECT {}:jobs", if fastrand::bool() { "next-pop" } else { "delivered" });
+        format!("QUEUES PROTECT {}:jobs", if needs_pop { "next-pop" } else { "delivered" });
+    let leaves = || !run.is_healed() && fastrand::u8(..20) == 0;
     while !run.connect().await.try_ask(&protect).await.is_ok_and(|reply| !reply.starts_with('-')) {}
     let (received, is_over) = (RefCell::new(BTreeSet::new()), Cell::new(false));
     let work = async || {
@@ -143,10 +146,13 @@ pub async fn work_on_protected_queue(run: &Run) {
             let mut client = run.connect().await;
             client.timeout = fastrand::u64(10 * MS..LOOK_EVERY);
             client.send(&["BRPOP jobs 0"]);
-            while !is_over.get() && (run.is_healed() || fastrand::u8(..20) > 0) {
+            while !(is_over.get() || needs_pop && leaves()) {
                 match client.receive().await {
                     Ok(job) if job.starts_with('[') => {
                         received.borrow_mut().insert(last_number(&job));
+                        if leaves() {
+                            break;
+                        }
                         client.send(&["BRPOP jobs 0"]);
                     }
                     Err(Lost::TimedOut) => {}

@@ -192,10 +192,6 @@ impl Socket for Stream {
         self.machine.tcp.borrow_mut().ends[self.id].user_timeout =
             Some(timeout.as_micros() as Micros);
     }
-
-    fn is_acknowledged(&self) -> bool {
-        self.machine.tcp.borrow().is_acknowledged(self.id)
-    }
 }
 
 impl Drop for Stream {

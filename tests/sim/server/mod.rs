@@ -15,7 +15,6 @@
 //! - The oracle is the same program, so it accepts a reply that a single node also gets wrong. No key
 //!   that it checks expires. Under faults, it accepts every refusal that has no effect.
 //! - A job of a protected queue may reach several workers, and the count of `PUBLISH` is not checked.
-//! - The checks that a constant in `waiters.rs` turns off.
 //!
 //! # What bypasses the seam
 //!

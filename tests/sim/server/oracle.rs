@@ -85,7 +85,9 @@ pub fn add_returns(history: &mut Vec<Operation>, journal: &Journal) -> Vec<usize
         }
         let taken = format!("\r\n{key}\r\n${}\r\n{}\r\n", words[0].len(), words[0]);
         let unreceived = pops.range(..place).rev().find(|(at, reply)| {
-            let is_done = matches!(history[writes[**at]].outcome, Outcome::Done { .. });
+            // A pop that has timed out counts as a read.
+            let pop = &history[writes[**at]];
+            let is_done = pop.is_write && matches!(pop.outcome, Outcome::Done { .. });
             String::from_utf8_lossy(reply).contains(&taken)
                 && (!is_done || writes[**at + 1..].contains(&writes[**at]))
         });

@@ -4,7 +4,6 @@ use super::Run;
 use super::client::{Client, Lost};
 use super::cluster::{Task, join};
 use super::oracle::{Operation, Outcome};
-use super::waiters::may_fake_timeouts;
 use crate::world::{MS, Micros};
 
 /// `#` becomes the tag, `?` one of two digits, and `;` separates the commands of one operation. A write
@@ -144,12 +143,7 @@ fn reduce_to_read(run: &Run, operation: &mut Operation) {
             (operation.lines[1].clone(), replies[1].clone())
         }
         "BLPOP" | "BZPOPMIN" => {
-            let is_due = *at >= operation.sent_at + POP_TIMEOUT;
-            assert!(is_due || may_fake_timeouts(run), "{words:?} times out early");
-            if !is_due {
-                operation.outcome = Outcome::NotDone("a stopping node has ended it".to_owned());
-                return;
-            }
+            assert!(*at >= operation.sent_at + POP_TIMEOUT, "{words:?} times out early");
             run.count("a pop times out on an empty key");
             (format!("EXISTS {}", words[1]), ":0".to_owned())
         }

@@ -130,16 +130,6 @@ impl Tcp {
         self.send(id, if is_orderly { Segment::Fin } else { Segment::Reset }, now);
     }
 
-    pub fn is_acknowledged(&self, id: EndId) -> bool {
-        self.ends[id].error.is_none()
-            && self.ends[id].in_flight.is_empty()
-            && !self.has_refused(id ^ 1)
-    }
-
-    fn has_refused(&self, id: EndId) -> bool {
-        self.ends[id].in_flight.iter().any(|it| matches!(it.segment, Segment::Reset))
-    }
-
     /// Resets one of the machine's connections, as a firewall may.
     pub fn reset_any(&mut self, machine: usize) {
         let is_open = |id: &EndId| {

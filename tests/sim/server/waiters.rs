@@ -2,12 +2,8 @@
 
 use super::Run;
 use super::cluster::TIMEOUT;
-use crate::faults::Strike;
 use crate::world::{MS, Micros};
 
-/// A node that stops ends blocked commands with nil. Until that changes, runs with stops accept a
-/// timeout that comes early.
-const STOPS_FAKE_NO_TIMEOUT: bool = false;
 /// Without faults, a command has begun to wait after this time.
 const BLOCKED_AFTER: Micros = 400 * MS;
 
@@ -20,10 +16,6 @@ const PAIRS: [[&str; 2]; 6] = [
     ["BZPOPMAX # 0", "ZADD # 1 element"],
     ["XREAD BLOCK 0 STREAMS # 0", "XADD # 1-1 f element"],
 ];
-
-pub fn may_fake_timeouts(run: &Run) -> bool {
-    !STOPS_FAKE_NO_TIMEOUT && run.swarm.strikes.iter().any(|it| it.0 == Strike::Stop)
-}
 
 pub async fn wait_for_elements(run: &Run) {
     for number in (0..).take_while(|_| !run.is_healed()) {
@@ -44,7 +36,6 @@ pub async fn wait_for_elements(run: &Run) {
             continue;
         }
         match waiter.receive().await {
-            Ok(reply) if reply == "(nil)" => assert!(may_fake_timeouts(run), "{wait} times out"),
             Ok(reply) if !reply.starts_with('-') => {
                 assert!(reply.contains("element"), "{wait} gets {reply}");
                 run.count("a waiter gets its element");

@@ -100,14 +100,15 @@ pub(super) const QUEUES: CommandRow = CommandRow {
         ("list", "the protected queues, and their held, returned and parked elements"),
         ("protect NAME...", "a popped job returns unless its delivery is confirmed"),
         ("unprotect NAME...", "pop from these queues as Redis does"),
+        ("unpark [PATTERN]", "put parked jobs back into their queues, or into those that match"),
     ],
     options: &[],
     about: "\
-NAME is sidekiq, celery, rq, huey or resque. celery:QUEUE names another queue of Celery than its
-default one. delivered:PATTERN and next-pop:PATTERN name any lists and sorted sets, with the rule
-that confirms a delivery: see docs/queues.md. Each form prints what is protected afterwards.
+NAME is sidekiq, celery, rq, huey or resque. celery:QUEUE names a single queue of Celery.
+delivered:PATTERN and next-pop:PATTERN name any lists and sorted sets, with the rule that
+confirms a delivery: see docs/queues.md. Each form prints what is protected afterwards.
 ",
-    examples: &["cltraft queues protect sidekiq", "cltraft queues protect celery celery:emails"],
+    examples: &["cltraft queues protect sidekiq", "cltraft queues unpark 'queue:*'"],
 };
 
 pub const LABEL_LEADER: CommandRow = CommandRow {

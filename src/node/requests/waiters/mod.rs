@@ -12,6 +12,7 @@
 //! null reply, with the index of a state that the caller looks at before it lets the client wait again.
 
 mod registered;
+mod returns;
 mod serving;
 mod wait_queues;
 
@@ -20,7 +21,7 @@ pub(crate) use wait_queues::WaitQueues;
 
 use super::users_have_changed;
 use crate::kv::redis::waiting::{Awaited, NULL_REPLY, Supply};
-use crate::kv::{Answer, Executed, HeldPop, Holder, LEVEL_9, Outcome, QueuesChange, Request};
+use crate::kv::{Answer, Executed, LEVEL_9, Outcome, Request};
 use crate::node::{Node, Origin, Routing, Ticket};
 use crate::raft::{Index, Payload, Term};
 use registered::Registrations;
@@ -160,22 +161,6 @@ impl Node {
             None => {}
         }
         true
-    }
-
-    /// The write that puts back what a parked pop has taken with this reply, if its client has not got
-    /// it.
-    pub(crate) fn return_of(&self, pop: &Request, reply: &[u8]) -> Option<Request> {
-        let taken = self.returnable(pop, reply)?;
-        Some(Request::Write { command: QueuesChange::Return(taken).to_bytes().into() })
-    }
-
-    /// A hold returns by itself, a session remembers the reply, and a group keeps its entries pending.
-    fn returnable(&self, pop: &Request, reply: &[u8]) -> Option<HeldPop> {
-        let (db, pop, None) = pop.invocation()? else { return None };
-        let taken = HeldPop::of_reply((Holder::default(), 0), (db, &pop), reply)?;
-        let is_held = pop.holder.is_some() && self.machine.queues().rule_of(&taken.key).is_some();
-        let fits = taken.bytes() < self.cluster_limits().limits.command_bytes_max();
-        (!is_held && fits && self.raft.membership().level >= LEVEL_9).then_some(taken)
     }
 }
 

@@ -307,7 +307,7 @@ impl Node {
         // After a fence, the node takes the outcome from its log.
         let may_return = self.raft.match_index(node) < index && self.may_append_for(node, id, term);
         let reply = executed.outcome.as_reply().filter(|_| may_return);
-        let taken = reply.and_then(|reply| self.returnable(&pop.request, reply));
+        let taken = reply.and_then(|reply| self.returnable(&pop.request, index, reply));
         if long_outcomes::is_long(command, &executed.outcome) {
             executed.outcome = LEFT_OUT;
         }
@@ -394,7 +394,8 @@ impl Node {
         while let Some((&key, pop)) = self.waiters.served.unreceived.range(all.clone()).next_back()
         {
             let (id, has_level) = (peer_key(pop.origin), self.raft.membership().level >= LEVEL_9);
-            if let Some((_, id)) = id.filter(|_| has_level) {
+            if let Some((_, id)) = id.filter(|_| has_level && !self.is_return_outdated(&pop.taken))
+            {
                 let command = &QueuesChange::Return(pop.taken.clone()).to_bytes();
                 let entry = Envelope { node, id, reply: &[], command }.seal(0);
                 let bytes = entry.len();

@@ -1,7 +1,9 @@
 //! `QUEUES`, which protects job queues (`kv/queues/`).
 
 use super::prelude::*;
-use crate::kv::{LEVEL_8, PROTECTED_PATTERNS_MAX, Protected, Queues, QueuesChange, Request, glob};
+use crate::kv::{
+    LEVEL_8, LEVEL_9, PROTECTED_PATTERNS_MAX, Protected, Queues, QueuesChange, Request, glob,
+};
 use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_integer, put_map};
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
@@ -9,7 +11,7 @@ pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[],
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
     command("queues", at_least(1), NoScript, "@slow", &[], unknown_subcommand)
-        .doc("QUEUES PROTECT|UNPROTECT|LIST|HELP [name ...]", "queues that lose no popped job")
+        .doc("QUEUES PROTECT|UNPROTECT|UNPARK|LIST|HELP [name ...]", "queues that lose no popped job")
         .differs("Only in raftkv: [protected queues](docs/queues.md#protected-queues).")
         .with_subcommands(QUEUES),
 ];
@@ -25,6 +27,9 @@ const QUEUES: &[Row] = &[
         |args| change(args, QueuesChange::Unprotect))
         .doc("QUEUES UNPROTECT name [name ...]", "pop from them as Redis does")
         .needs_level(LEVEL_8),
+    command("queues|unpark", between(0, 1), TopLevel, "@admin @slow @dangerous", &[], unpark)
+        .doc("QUEUES UNPARK [pattern]", "put back parked jobs; repeat it until it answers 0")
+        .needs_level(LEVEL_9),
     command("queues|list", exactly(0), NoScript, "@slow", &[], |_| local(Local::Queues))
         .doc("QUEUES LIST", "each pattern with its rule and its held elements, as this node knows them"),
     command("queues|help", exactly(0), NoScript, "@slow", &[], |_| local(Local::Subcommands("queues")))
@@ -39,6 +44,11 @@ fn change(args: &mut Args<'_>, make: fn(Vec<Protected>) -> QueuesChange) -> Pars
     let queues = Protected::parse_all(names.iter().copied())
         .map_err(|why| format!("ERR {why}; nothing was done"))?;
     ask(Request::Write { command: make(queues).to_bytes().into() }, Shape::Plain)
+}
+
+fn unpark(args: &mut Args<'_>) -> Parsed {
+    let change = QueuesChange::Unpark(args.rest().first().map_or(b"*".to_vec(), |it| it.to_vec()));
+    ask(Request::Write { command: change.to_bytes().into() }, Shape::Plain)
 }
 
 pub(crate) fn put_queues(queues: &Queues, out: &mut Vec<u8>, version: Version) {

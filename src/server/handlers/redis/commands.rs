@@ -167,13 +167,8 @@ impl RedisHandler {
         {
             return step;
         }
-        let is_declined = self.hold_pops(context, (&call, words.bytes), &mut action);
+        self.hold_pops(context, (&call, words.bytes), &mut action);
         let blocking = self.blocking_command(&call, &action);
-        if is_declined && blocking.is_none() {
-            // It cannot time out, and nil would say that the queue is empty.
-            context.leave(self);
-            return Err(Pause::NeedMore);
-        }
         self.keep_order(context, (&action, words.bytes), blocking.is_some())?;
         if context.shared.redis.oversight.is_active() {
             self.oversee(context, &call, &action)?;
@@ -193,12 +188,11 @@ impl RedisHandler {
         let is_caching = matches!(action, Action::Local(Local::Client(ClientCommand::Cache(_))));
         let slot = self.slots.next_id();
         let step = match blocking {
-            Some(command) if is_declined => context.said(self, command.timeout_reply()),
             Some(command) => self.begin_blocking(context, command),
             None => self.execute(context, &call, action, words.is_line),
         };
         self.time_command(context, &call, slot);
-        if !is_caching && !self.collected.is_queueing() {
+        if !is_caching && !self.collected.is_queueing() && self.unbundled.is_none() {
             self.info.end_caching();
         }
         step
@@ -222,6 +216,7 @@ impl RedisHandler {
         {
             self.consume_command(context, words, Some(call.command));
             self.collected.fail();
+            context.shared.redis.held_pops.note_refusal(&self.consumer);
             return Some(context.say_failed(self, failure));
         }
         let is_exec = matches!(action, Action::Transaction(TransactionCommand::Exec(None)));

@@ -177,7 +177,8 @@ impl RedisHandler {
             return Some(redis::AllowedCommands::STREAMING);
         }
         let is_mixed = self.version() == Version::Resp2 && !self.subscriptions.is_empty();
-        is_mixed.then_some(redis::AllowedCommands::SUBSCRIBED)
+        // As in Redis, the rest of a transaction runs after its `SUBSCRIBE`.
+        (is_mixed && self.unbundled.is_none()).then_some(redis::AllowedCommands::SUBSCRIBED)
     }
 
     /// Whether the next command is its first.

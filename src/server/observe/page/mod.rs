@@ -15,6 +15,6 @@ pub const JSON: &str = "application/json";
 /// of what stands between `<style>` and `</style>`, and between `<script>` and `</script>`;
 /// `tests/repo/page_policy.rs` computes them.
 pub const POLICY: &str = "default-src 'none'; \
-    script-src 'sha256-BQvdA9d0a7dvp8BbQqc+KnOc4lWXBqBq2G3IDaDpPLA='; \
-    style-src 'sha256-3A+qLzqUZocEwGubd2loGflyZEFX4Kn5zwatHxOTUm0='; \
+    script-src 'sha256-gBqzVZI7GTu9SNXGgv8m2chP3nstP149j2Cn5nzSotI='; \
+    style-src 'sha256-zfToPOOmtv9pwIiFbA21AqTQb4qh/uH6vyTSuKU9SJE='; \
     connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";

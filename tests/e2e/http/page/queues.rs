@@ -65,9 +65,10 @@ fn a_protected_queue_shows_its_held_and_parked_elements() {
         ("RPUSH raftkv:parked:rq:queue:a x y", ":2"),
         ("LPOP rq:queue:a", "job"),
     ]);
-    let (queues, names) = (read(&cluster, "/queues.json"), "queue state elements held_elements");
-    assert_eq!(fields(row(&queues, "rq:queue:a"), names), "a waiting 0 1");
-    assert_eq!(fields(row(&queues, "raftkv:parked:rq:queue:a"), names), "a parked 2 0");
+    let (queues, names) =
+        (read(&cluster, "/queues.json"), "queue state elements held_elements protected");
+    assert_eq!(fields(row(&queues, "rq:queue:a"), names), "a waiting 0 1 true");
+    assert_eq!(fields(row(&queues, "raftkv:parked:rq:queue:a"), names), "a parked 2 0 false");
 }
 
 #[test]
@@ -104,14 +105,24 @@ fn a_browser_shows_how_full_the_store_is_and_the_keys_of_a_queue_in_one_row() {
         ("RPUSH rq:queue:<img> a b c", ":3"),
         ("ZADD rq:failed:<img> 1 d", ":1"),
         ("RPUSH raftkv:parked:rq:queue:<img> e f", ":2"),
+        ("RPUSH __proto__ a", ":1"),
+        ("QUEUES PROTECT rq", ":1"),
         ("SETRANGE large 503000 x", ":503001"),
     ]);
     let seen = browse(&format!("http://{}/#prefix=*img*&type=zset", cluster.address(0)), 3000, &[]);
     seen.assert_quiet(&cluster.address(0));
     assert!(seen.inside("fill").starts_with("The store is 50 % full"), "{}", seen.inside("fill"));
     let rows = seen.inside("queues-rows");
-    assert_eq!(rows.matches("<tr").count(), 1, "{rows}");
-    for part in [">&lt;img&gt;<", " RQ<", ">watching ...<", "<td>3</td>", "<td>1<", ">2 parked<"] {
+    assert_eq!(rows.matches("<tr").count(), 2, "{rows}");
+    for part in [
+        ">&lt;img&gt;<",
+        " RQ, protected<",
+        ">__proto__<",
+        ">watching ...<",
+        "<td>3</td>",
+        "<td>1<",
+        ">2 parked<",
+    ] {
         assert!(rows.contains(part), "{part}: {rows}");
     }
     let keys = seen.inside("keys-rows");

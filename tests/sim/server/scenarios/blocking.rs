@@ -158,6 +158,24 @@ fn what_is_popped_for_a_client_that_has_just_left_returns() {
 }
 
 #[test]
+fn a_return_undoes_no_later_write() {
+    let (cluster, [leader, follower, _]) = three_nodes(&STEADY);
+    cluster.set_latency(ROUND_TRIP / 2);
+    let mut writer = Resp::connect(&cluster, leader);
+    for lines in [
+        &["RPUSH l a", "DEL l"][..],
+        &["RPUSH l a", "FLUSHALL"],
+        &["RPUSH l a", "LREM l 0 a"],
+        &["MULTI", "RPUSH l a", "EXPIRE l 100", "EXEC"],
+    ] {
+        drop(registered(&cluster, follower, "BLPOP l 0"));
+        writer.pipeline(lines);
+        sleep(10 * ROUND_TRIP);
+        assert_eq!(writer.ask("EXISTS l"), ":0", "{lines:?}");
+    }
+}
+
+#[test]
 fn what_is_popped_for_a_node_that_has_just_frozen_goes_to_the_next_waiter_alone() {
     let (cluster, [leader, follower, other]) = three_nodes(&QUICK);
     let mut frozen = [(); 2].map(|()| registered(&cluster, follower, "BLPOP l 0"));
@@ -321,12 +339,12 @@ fn a_waiter_at_a_follower_does_not_notice_a_new_leader() {
 }
 
 #[test]
-fn waiters_time_out_when_the_node_stops_and_get_an_error_without_a_majority() {
+fn waiters_are_closed_when_the_node_stops_and_get_an_error_without_a_majority() {
     let (mut cluster, [leader, follower, other]) = three_nodes(&QUICK);
     let mut waiters = [other, leader].map(|node| blocked(&cluster, node, "BLPOP jobs 0"));
     assert!(cluster.terminate(other).success());
     cluster.pause(follower);
-    assert_eq!(waiters[0].hear(), "(nil2)");
+    assert!(waiters[0].is_over());
     let error = waiters[1].hear();
     assert!(error.starts_with("-CLUSTERDOWN") && error.contains("nothing was done"), "{error}");
     assert!(waiters[1].ask("BLPOP jobs 0").starts_with("-CLUSTERDOWN"));

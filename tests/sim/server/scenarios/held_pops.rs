@@ -1,7 +1,8 @@
 //! Protected queues: what confirms a pop, and what gives its elements back.
 
-use crate::support::processes::{Cluster, STEADY, await_condition};
+use crate::support::processes::{Cluster, STEADY, await_condition, sleep};
 use crate::support::resp::Resp;
+use std::time::Duration;
 
 fn await_held(cluster: &Cluster, node: usize, held: usize) {
     let has = || cluster.info(node).is_some_and(|info| info["held_elements"] == held.to_string());
@@ -26,38 +27,90 @@ fn the_pops_of_a_killed_node_return_whether_it_comes_back_or_not() {
     }
 }
 
+const MESSAGE: &str = r#"{"properties":{"delivery_tag":"t"}}"#;
+
 #[test]
-fn a_stopping_node_takes_confirmations_and_hands_out_no_more_jobs() {
-    let mut cluster = Cluster::start(3, &[&STEADY[..], &["--protect-queues", "celery"]].concat());
-    let leader = cluster.await_voters(&[0, 1, 2]);
-    let (victim, mut client) = ((leader + 1) % 3, Resp::connect(&cluster, leader));
+fn a_recorded_task_of_any_queue_stays_with_its_worker_whatever_ends() {
+    let (mut cluster, leader, victim) = protecting("celery");
+    let mut client = Resp::connect(&cluster, leader);
     let mut worker = Resp::connect(&cluster, victim);
-    await_condition("the protection", || worker.ask("QUEUES LIST").contains("celery"));
-    worker.expect(&[("RPUSH celery next polled done", ":3"), ("BRPOP celery 0", "[celery done]")]);
-    let mut poller = Resp::connect(&cluster, victim);
-    poller.expect(&[("RPOP celery", "polled")]);
-    cluster.ask_to_stop(victim);
-    cluster.await_log(victim, "stops: SIGTERM");
-    poller.send_line("RPOP celery");
-    worker.expect(&[("BRPOP celery 0", "(nil2)")]);
-    assert!(poller.is_over() && worker.is_over() && cluster.await_exit(victim).success());
+    client.expect(&[(&format!("LPUSH mail {MESSAGE}"), ":1")]);
+    worker.expect(&[("BRPOP mail 0", &format!("[mail {MESSAGE}]"))]);
+    cluster.kill(victim);
+    await_held(&cluster, leader, 1);
+    client.pipeline(&["MULTI", "ZADD unacked_index 1 t", "HSET unacked t message", "EXEC"]);
+    sleep(Duration::from_secs(20));
     await_held(&cluster, leader, 0);
-    client.expect(&[("LRANGE celery 0 -1", "[next]")]);
+    client.expect(&[("LLEN mail", ":0")]);
 }
 
 #[test]
-fn a_stopping_node_does_not_cut_a_pipeline_at_its_pop() {
-    let (mut cluster, leader, victim) = protecting("celery");
-    let mut worker = Resp::connect(&cluster, victim);
-    await_condition("the protection", || worker.ask("QUEUES LIST").contains("celery"));
-    worker.expect(&[("RPUSH celery next last first", ":3"), ("RPOP celery", "first")]);
-    cluster.ask_to_stop(victim);
-    cluster.await_log(victim, "stops: SIGTERM");
-    assert_eq!(worker.pipeline(&["INCR n", "RPOP celery"]), [":1", "last"]);
-    worker.send_line("RPOP celery");
-    assert!(worker.is_over() && cluster.await_exit(victim).success());
+fn a_job_without_a_record_returns_a_grace_period_after_its_connection() {
+    let (cluster, leader, follower) = protecting("rq");
+    let mut client = Resp::connect(&cluster, leader);
+    let mut worker = Resp::connect(&cluster, follower);
+    worker.expect(&[("RPUSH rq:queue:a 7", ":1"), ("LPOP rq:queue:a", "7")]);
+    sleep(Duration::from_secs(60));
+    drop(worker);
+    sleep(Duration::from_secs(4));
+    client.expect(&[("LLEN rq:queue:a", ":0")]);
+    sleep(Duration::from_secs(2));
+    client.expect(&[
+        ("LLEN rq:queue:a", ":1"),
+        ("ZADD rq:wip:a 1 7:run", ":1"),
+        ("LLEN rq:queue:a", ":0"),
+    ]);
+}
+
+#[test]
+fn the_due_jobs_that_huey_has_not_pushed_return() {
+    let (cluster, leader, follower) = protecting("huey");
+    let mut huey = Resp::connect(&cluster, follower);
+    let jobs: Vec<_> = (0..5000).map(|it| format!("{it:08}-4f3a-4c2b-9d7e-5a1f2b3c4d5e")).collect();
+    let take_due = "EVAL return(redis.call('zremrangebyscore',KEYS[1],'-inf',2)) 1 huey.schedule.a";
+    huey.expect(&[
+        (&format!("ZADD huey.schedule.a 1 {}", jobs.join(" 1 ")), ":5000"),
+        (take_due, ":5000"),
+    ]);
+    for job in &jobs[..3] {
+        sleep(Duration::from_secs(3));
+        huey.ask(&format!("LPUSH huey.redis.a {job}"));
+        huey.expect(&[(take_due, ":0")]);
+    }
     await_held(&cluster, leader, 0);
-    Resp::connect(&cluster, leader).expect(&[("LRANGE celery 0 -1", "[next]")]);
+    huey.expect(&[("ZCARD huey.schedule.a", ":4997")]);
+}
+
+#[test]
+fn a_job_that_cannot_be_pushed_into_a_full_store_is_never_parked() {
+    let (cluster, _, follower) = protecting("sidekiq");
+    let mut scheduler = Resp::connect(&cluster, follower);
+    let job = r#"{"jid":"a"}"#;
+    scheduler
+        .expect(&[(&format!("ZADD schedule 1 {job}"), ":1"), ("CONFIG SET maxmemory 1", "+OK")]);
+    let take = format!("EVAL return(redis.call('zrem',KEYS[1],ARGV[1])) 1 schedule {job}");
+    let push = format!("LPUSH queue:a {job}");
+    for lines in [&[&*push][..], &["MULTI", &push, "EXEC"]].repeat(12) {
+        sleep(Duration::from_secs(1));
+        scheduler.expect(&[(&take, ":1")]);
+        assert!(scheduler.pipeline(lines).iter().any(|reply| reply.starts_with("-OOM")));
+    }
+}
+
+#[test]
+fn a_command_waits_its_whole_timeout_for_a_majority() {
+    let mut cluster = Cluster::start(3, &["--request-timeout", "20s"]);
+    let node = (cluster.await_voters(&[0, 1, 2]) + 1) % 3;
+    let others = [(node + 1) % 3, (node + 2) % 3];
+    others.into_iter().for_each(|other| cluster.kill(other));
+    sleep(Duration::from_secs(60));
+    let [mut early, mut late] = [(); 2].map(|()| Resp::connect(&cluster, node));
+    early.send_line("INCR early");
+    sleep(Duration::from_secs(15));
+    late.send_line("INCR late");
+    assert!(early.hear().starts_with("-CLUSTERDOWN"));
+    others.into_iter().for_each(|other| cluster.start_node(other));
+    assert_eq!([late.hear(), late.ask("EXISTS early")], [":1", ":0"]);
 }
 
 #[test]

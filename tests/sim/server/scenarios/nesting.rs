@@ -40,6 +40,19 @@ fn a_transaction_with_one_command_on_keys_may_log_in_subscribe_and_change_users(
 }
 
 #[test]
+fn a_transaction_is_one_command_for_subscriptions_and_for_caching() {
+    let cluster = Cluster::start(1, &[]);
+    cluster.await_leader();
+    let [mut subscriber, mut cache, mut writer] = [(); 3].map(|()| Resp::connect(&cluster, 0));
+    let replies = subscriber.pipeline(&["MULTI", "SUBSCRIBE a", "EXISTS k", "EXEC"]);
+    assert_eq!(replies[3], "[[subscribe a :1] :0]");
+    cache.pipeline(&["HELLO 3", "CLIENT TRACKING ON OPTIN", "CLIENT CACHING YES"]);
+    cache.pipeline(&["MULTI", "HELLO 3", "GET k", "EXEC"]);
+    writer.expect(&[("SET k 1", "+OK")]);
+    assert_eq!(cache.hear(), ">[invalidate [k]]");
+}
+
+#[test]
 fn a_script_that_asks_about_the_node_takes_effect_once() {
     at_leader_and_follower(|cluster, node| {
         let mut client = Resp::connect(cluster, node);

@@ -174,6 +174,16 @@ impl<'a> Viewer<'a> {
         })
     }
 
+    fn is_protected(&self, found: &Candidate<'_>) -> bool {
+        let (queues, level) = (self.machine.queues(), self.machine.membership().level);
+        let is_of_celery = found.library.as_ref().is_some_and(|it| it.library == "Celery");
+        match found.key_type {
+            Type::List if is_of_celery && queues.covers_celery(level) => true,
+            Type::List | Type::SortedSet => queues.rule_of(found.key).is_some(),
+            _ => false,
+        }
+    }
+
     fn queue_row(&self, found: &Candidate<'_>) -> Object {
         let Candidate { db, key, key_type, collection, blocked, .. } = *found;
         let mut row = Object::default()
@@ -181,7 +191,8 @@ impl<'a> Viewer<'a> {
             .with("key", &text::line(key))
             .with("type", key_type.name())
             .with("elements", found.length)
-            .with("blocked_clients", blocked);
+            .with("blocked_clients", blocked)
+            .with("protected", self.is_protected(found));
         if let Some(LibraryKey { library, queue, state }) = &found.library {
             row = row.with("library", *library).with("queue", &text::line(queue));
             row = row.with("state", state.name());

@@ -42,7 +42,9 @@ impl Waking<'_> {
         }
         if let Some(pop) = self.blocking.departed.remove(&id) {
             let reply = answer.take_reply();
-            if let Some(request) = reply.and_then(|(reply, _)| node.return_of(&pop, &reply)) {
+            if let Some(request) =
+                reply.and_then(|(reply, index)| node.return_of(&pop, index, &reply))
+            {
                 let recipient = Recipient::new(ConnId::NONE, ReplyTo::ReturnedPop, net.woke());
                 let routing = Routing::Forward { client: RETURNING_CLIENT, after: 0 };
                 node.request(self.requests.enter(recipient, &request), request, routing);

@@ -79,6 +79,8 @@ enum End {
     Timeout,
     /// `CLIENT UNBLOCK id ERROR`
     Error,
+    /// The node stops.
+    Close,
 }
 
 #[derive(Debug)]

@@ -63,10 +63,10 @@ impl Blocking {
         }
     }
 
-    /// The node stops. A timeout is no error, and makes every client ask again.
-    fn time_out_all(&mut self) {
+    /// The node stops. Libraries connect again after a close, but take a null reply for a timeout.
+    fn close_all(&mut self) {
         for (id, waiter) in self.waiters.iter_mut().filter(|(_, waiter)| waiter.end.is_none()) {
-            waiter.end = Some(End::Timeout);
+            waiter.end = Some(End::Close);
             self.due.insert(*id);
         }
     }
@@ -140,7 +140,7 @@ impl Waking<'_> {
         blocking.note_deadlines(now);
         blocking.note_polls(now);
         if is_stopping {
-            blocking.time_out_all();
+            blocking.close_all();
         }
         let mut steps = 0;
         while steps < BLOCKING_STEPS_PER_TURN && blocking.may_settle(node) {
@@ -172,7 +172,9 @@ impl Serving<'_> {
             Stage::Due(what) => Some(what),
             Stage::Settling { .. } => None,
         };
-        if self.net.has_hung_up(conn) {
+        let is_closed = waiter.end == Some(End::Close)
+            && (waiter.has_found_nothing || blocking.is_paused || !self.node.reaches_leader());
+        if is_closed || self.net.has_hung_up(conn) {
             blocking.remove(id);
             return self.ended.abandoned.push(conn);
         }
@@ -183,7 +185,7 @@ impl Serving<'_> {
             (_, Some(End::Timeout)) if !waiter.has_found_nothing => Ok(next),
             (_, Some(End::Timeout)) if command.is_in_session() => Ok(Some(Try::Close)),
             (_, Some(End::Timeout)) => Err(Ending::Reply(command.timeout_reply())),
-            (false, None) => Ok(next),
+            (false, None | Some(End::Close)) => Ok(next),
         };
         let ending = match what {
             Ok(None) => return,

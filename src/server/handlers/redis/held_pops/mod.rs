@@ -1,9 +1,10 @@
 //! The holds of this node's connections (`kv/queues/`): what each client has received, and so which
 //! holds are confirmed and which go back to their queues.
 //!
-//! A pop confirms the earlier ones of its connection in its own entry. For all else, the node compares
-//! the holds in its state with its connections ten times a second (`settling.rs`). So a lost request, a
-//! pop that commits late and a restart need no cases of their own: a hold without a connection returns.
+//! The state machine sees the record of a job, and the next pop of a connection. For all else, the node
+//! compares the holds in its state with its connections ten times a second (`settling.rs`). So a lost
+//! request, a pop that commits late and a restart need no cases of their own: a hold without a
+//! connection returns.
 
 mod receipts;
 mod settling;
@@ -16,7 +17,7 @@ use crate::kv::redis::{Invocation, RedisOp, Writing};
 use crate::kv::{Answer, Command, FailureCode, Holder, LEVEL_8, Protected, Request, is_pop};
 use crate::net::{ConnId, Net};
 use crate::node::Node;
-use crate::protocol::redis::{Action, Call, Flag, ScriptCall};
+use crate::protocol::redis::{Action, Call, ScriptCall};
 use crate::raft::{Index, NodeId};
 use crate::server::handlers::context::Context;
 use crate::server::handlers::table::RedisClients;
@@ -35,13 +36,13 @@ pub struct HeldPops {
     is_settling: bool,
     /// Some queue is protected.
     is_protecting: bool,
-    /// The node closes its connections.
-    is_closing: bool,
     /// The newest entry whose outcome a client of this node has got.
     answered: Index,
     next_look: Instant,
     /// At the leader: since when it has not heard from nodes that have holds.
     silent_since: BTreeMap<NodeId, Instant>,
+    /// The pops that are in their grace period: how many of their jobs lack a record, and since when.
+    unrecorded: BTreeMap<Holder, (usize, Instant)>,
 }
 
 /// The part of a connection.
@@ -82,10 +83,10 @@ impl HeldPops {
             configured: Vec::new(),
             is_settling: false,
             is_protecting: false,
-            is_closing: false,
             answered: 0,
             next_look: host::now(),
             silent_since: BTreeMap::new(),
+            unrecorded: BTreeMap::new(),
         }
     }
 
@@ -93,28 +94,11 @@ impl HeldPops {
         self.configured = queues;
     }
 
-    /// From now on a pop from a protected queue only confirms the earlier ones, and is not executed.
-    /// Its element would return when its connection is closed, and so its job would run twice.
-    pub fn begin_to_close(&mut self) {
-        self.is_closing = true;
-    }
-
     #[inline]
     pub fn note_answer(&mut self, answer: &Answer) {
         if let Answer::Written { index, .. } = answer {
             self.answered = self.answered.max(*index);
         }
-    }
-
-    /// Whether this node has no holds left. A follower passes a reply on before its state has the hold.
-    pub fn are_settled(&self, node: &Node) -> bool {
-        node.machine().queues().holds_of(node.raft().id()).next().is_none()
-            && (self.receipts.is_empty() || node.machine().applied() >= self.answered)
-    }
-
-    /// Whether the next pop of this connection would confirm another.
-    pub fn awaits_pop(&self, consumer: &Consumer) -> bool {
-        consumer.ids.iter().filter_map(|id| self.receipts.get(id)).any(Receipts::awaits_pop)
     }
 
     fn open_receipts(&mut self, consumer: &Consumer, taker: Taker) -> Option<&mut Receipts> {
@@ -127,19 +111,24 @@ impl HeldPops {
         }
     }
 
-    /// The connection has ended, or cannot vouch for its pops. What is not confirmed goes back.
-    pub fn end(&mut self, consumer: &Consumer, now: Instant) {
-        self.for_each_open(consumer, |receipts| receipts.ended_at = Some(now));
-    }
-
-    /// A stopping node closes a silent connection. If its jobs have arrived, they are running.
-    pub fn note_dismissal(&mut self, client: &RedisHandler, net: &Net) {
+    /// The connection has ended. One that this node closes in order gets its replies first.
+    pub fn end(&mut self, client: &RedisHandler, now: Instant) {
+        let Consumer { has_ended, is_cut_off, .. } = client.consumer;
+        let is_in_order =
+            client.is_leaving() && client.slots.len() == 0 && !has_ended && !is_cut_off;
         self.for_each_open(&client.consumer, |receipts| {
-            let is_answered = client.slots.len() == 0 && !client.consumer.has_ended;
-            if is_answered && net.has_delivered(receipts.conn) == Some(true) {
+            if is_in_order {
                 receipts.note_all_delivered();
             }
+            receipts.ended_at = Some(now);
         });
+    }
+
+    /// The store has refused a write. A scheduler drops the job that it could not push.
+    pub fn note_refusal(&mut self, consumer: &Consumer) {
+        if let Some(receipts) = self.open_receipts(consumer, Taker::Scheduler) {
+            (receipts.ended_at, receipts.is_refused) = (Some(host::now()), true);
+        }
     }
 
     /// A node that is behind may not know the patterns yet. The state machine holds only what matches.
@@ -153,16 +142,17 @@ impl HeldPops {
 
 impl RedisHandler {
     /// Before a command is executed. It may show that the client has its replies, and a pop from a
-    /// protected queue gets its holder. Returns whether the command must not be executed.
+    /// protected queue gets its holder.
     #[inline]
     pub(super) fn hold_pops(
         &mut self,
         context: &mut Context<'_>,
         (call, bytes): (&Call<'_>, usize),
         action: &mut Action,
-    ) -> bool {
-        context.shared.redis.held_pops.may_hold(context.node)
-            && self.note_command(context, (call, bytes), action)
+    ) {
+        if context.shared.redis.held_pops.may_hold(context.node) {
+            self.note_command(context, (call, bytes), action);
+        }
     }
 
     fn note_command(
@@ -170,30 +160,27 @@ impl RedisHandler {
         context: &mut Context<'_>,
         (call, bytes): (&Call<'_>, usize),
         action: &mut Action,
-    ) -> bool {
+    ) {
         let is_last = bytes == context.unread.len();
         let had_sent_all = std::mem::replace(&mut self.consumer.had_sent_all, is_last);
         let has_replies = had_sent_all && self.slots.len() == 0 && context.unsent == 0;
         let (node, held) = (&*context.node, &mut context.shared.redis.held_pops);
         if has_replies {
-            held.for_each_open(&self.consumer, |receipts| {
-                receipts.note_received(context.now);
-                receipts.note_served(context.now);
-            });
+            held.for_each_open(&self.consumer, |receipts| receipts.note_received(context.now));
         }
         let taker = match action {
             Action::Store { .. } if is_pop(call.row.name) => Taker::Worker,
             Action::Script(ScriptCall { keys, request: None, .. }) if keys.len() == 1 => {
                 Taker::Scheduler
             }
-            _ => return false,
+            _ => return,
         };
-        let is_protected = |key| node.machine().queues().rule_of(key).is_some();
-        let holds = !self.collected.is_queueing()
-            && node.traces_requests()
-            && (!node.has_caught_up_once() || call.keys().any(is_protected));
-        if !holds {
-            return false;
+        let queues = node.machine().queues();
+        let is_protected = !node.has_caught_up_once()
+            || call.keys().any(|key| queues.rule_of(key).is_some())
+            || (taker == Taker::Worker && queues.covers_celery(node.machine().membership().level));
+        if !is_protected || self.collected.is_queueing() || !node.traces_requests() {
+            return;
         }
         self.consumer.is_worker |= taker == Taker::Worker;
         if held.open_receipts(&self.consumer, taker).is_none() {
@@ -201,21 +188,14 @@ impl RedisHandler {
             self.consumer.ids[taker as usize] = held.last_connection;
         }
         let (node, connection) = (node.raft().id(), self.consumer.ids[taker as usize]);
-        let open = || Receipts::new(context.conn, taker, context.now);
+        let open = || Receipts::new(context.conn, context.now);
         let receipts = held.receipts.entry(connection).or_insert_with(open);
-        let confirmed = receipts.note_next_pop();
-        // Declining a pop that cannot time out closes the connection. A client would then send its whole
-        // pipeline again, with the writes that were executed.
-        let is_amid_pipeline = !self.is_new() && !has_replies;
-        if held.is_closing && (!is_amid_pipeline || call.row.has(Flag::Blocking)) {
-            return true;
-        }
-        let holder = Holder { node, connection, pop: receipts.note_sent() }.to_bytes(confirmed);
+        let holder =
+            Holder { node, connection, pop: receipts.note_pop() }.to_bytes(receipts.followed);
         match action {
             Action::Store { request, .. } => add_holder(request, &holder),
             _ => self.consumer.script_holder = Some(holder),
         }
-        false
     }
 
     /// Looks at an answer before it becomes a reply. Returns whether the client gets no more replies.
@@ -237,12 +217,12 @@ impl RedisHandler {
     pub(super) fn note_failure(&mut self, code: FailureCode, held: &mut HeldPops) {
         let lacks_majority = code.outcome_is_unknown()
             || matches!(code, FailureCode::NoLeader | FailureCode::NotLeader);
-        // The client may never have got its elements, or drops them because it could not record them.
-        held.for_each_open(&self.consumer, |receipts| {
-            if lacks_majority || receipts.taker == Taker::Scheduler {
-                receipts.ended_at = Some(host::now());
-            }
-        });
+        if lacks_majority {
+            // The client may never have got its elements, or drops them because its job has failed.
+            held.for_each_open(&self.consumer, |receipts| receipts.ended_at = Some(host::now()));
+        } else {
+            held.note_refusal(&self.consumer);
+        }
         let is_sent_away = code == FailureCode::NoLeader && held.is_protecting;
         if (is_sent_away || (lacks_majority && self.consumer.is_worker))
             && self.info.library_name.starts_with("redis-py")
@@ -258,13 +238,13 @@ impl RedisHandler {
 }
 
 impl HeldPops {
-    /// The client has closed its side. If all replies have arrived, it has read them: a socket that is
-    /// closed with unread data is reset instead.
+    /// The client has closed its side. It has read the replies that it had: a socket that is closed with
+    /// unread data is reset instead.
     pub fn note_end_of_input(&mut self, clients: &mut RedisClients<'_>, conn: ConnId, net: &Net) {
         let Some(client) = clients.get_mut(conn) else { return };
         let is_first = !std::mem::replace(&mut client.consumer.has_ended, true);
         self.for_each_open(&client.consumer, |receipts| {
-            if is_first && client.slots.len() == 0 && net.has_delivered(conn) != Some(false) {
+            if is_first && client.slots.len() == 0 && net.outbox_len(conn) == 0 {
                 receipts.note_all_delivered();
             }
         });

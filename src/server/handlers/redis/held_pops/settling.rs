@@ -1,28 +1,35 @@
 //! Compares the holds in the state with what this node knows, and proposes the difference.
 
 use super::HeldPops;
-use super::receipts::{Taker, Verdict};
-use crate::kv::{HeldPop, QueuesChange, Request};
+use crate::kv::{Confirmation, HeldPop, Holder, LEVEL_9, QueuesChange, Recorder, Request};
 use crate::net::Net;
 use crate::node::{Node, Routing, Ticket};
-use crate::protocol::redis::Flag;
 use crate::raft::NodeId;
 use crate::server::handlers::table::RedisClients;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// It lies between the tickets of clients and those of scripts.
 pub const SETTLE_TICKET: Ticket = 1 << 62;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// The leader returns the holds of a node that it has not heard for so long.
-const SILENT_NODE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a hold waits for the record of its job, or for its silent node.
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// The receipts of an ended connection are kept for so long, because this node may lag behind the
 /// answers.
 const RECEIPTS_KEPT: Duration = Duration::from_secs(30);
 /// One entry ends so many holds, and returns about so many bytes.
-const SETTLED_HOLDS_MAX: usize = 4096;
+const SETTLED_HOLDS_MAX: usize = 2048;
 const RETURNED_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Stays,
+    Confirmed,
+    /// It returns unless its job is recorded within the grace period.
+    Unrecorded,
+    Returns,
+}
 
 impl HeldPops {
     /// Once per tick.
@@ -39,23 +46,16 @@ impl HeldPops {
         }
         self.next_look = now + LOOK_EVERY;
         self.receipts.retain(|_, it| it.ended_at.is_none_or(|ended| now < ended + RECEIPTS_KEPT));
-        let reaches_leader = node.reaches_leader();
+        if !node.reaches_leader() {
+            // No record can be written now, so the grace period begins anew.
+            return self.unrecorded.clear();
+        }
         for receipts in self.receipts.values_mut().filter(|it| it.ended_at.is_none()) {
-            let Some(client) = clients.get_mut(receipts.conn) else { continue };
-            let is_answered = client.slots.len() == 0;
-            if is_answered {
-                receipts.note_written(net, now);
-            }
-            let is_blocked = client.command.is_some_and(|row| row.has(Flag::Blocking));
-            if reaches_leader && (is_answered || is_blocked) {
-                receipts.note_served(now);
-            }
-            // Its pushes fail now, possibly on another connection of its pool.
-            if receipts.taker == Taker::Scheduler && node.is_cut_off() {
-                receipts.ended_at = Some(now);
+            if clients.get_mut(receipts.conn).is_some_and(|client| client.slots.len() == 0) {
+                receipts.note_idle(net, now);
             }
         }
-        if self.is_settling || !reaches_leader || !node.has_caught_up_once() {
+        if self.is_settling || !node.has_caught_up_once() {
             return;
         }
         if let Some(change) = self.missing_patterns(node).or_else(|| self.settlement(node, now)) {
@@ -82,32 +82,82 @@ impl HeldPops {
         is_due.then(|| QueuesChange::Protect(self.configured.clone()))
     }
 
+    /// Whether this node has told all that only it knows. A follower passes a reply on before its state
+    /// has the hold.
+    pub fn are_settled(&self, node: &Node) -> bool {
+        let mut own = node.machine().queues().holds_of(node.raft().id());
+        own.all(|hold| self.judge(hold, node) == Verdict::Unrecorded)
+            && (self.receipts.is_empty() || node.machine().applied() >= self.answered)
+    }
+
     fn settlement(&mut self, node: &Node, now: Instant) -> Option<QueuesChange> {
         let (queues, silent) = (node.machine().queues(), self.silent_nodes(node, now));
         let own = queues.holds_of(node.raft().id()).map(|hold| (hold, self.judge(hold, node)));
         let orphans = silent.into_iter().flat_map(|id| queues.holds_of(id));
+        let all: Vec<_> = own.chain(orphans.map(|hold| (hold, Verdict::Returns))).collect();
+        let unrecorded = all.iter().filter(|(_, verdict)| *verdict == Verdict::Unrecorded);
+        self.note_unrecorded(unrecorded.map(|(hold, _)| hold.holder), now);
+        let is_overdue =
+            |hold: &HeldPop| now >= self.unrecorded[&hold.holder.whole()].1 + GRACE_PERIOD;
         let (mut confirmed, mut returned, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for (hold, verdict) in own.chain(orphans.map(|hold| (hold, Verdict::Returns))) {
+        for (hold, verdict) in all {
             match verdict {
+                Verdict::Stays => {}
                 Verdict::Confirmed => confirmed.push(hold.holder),
-                Verdict::Returns if bytes < RETURNED_BYTES_MAX => {
+                Verdict::Unrecorded if !is_overdue(hold) => {}
+                Verdict::Unrecorded | Verdict::Returns if bytes >= RETURNED_BYTES_MAX => {}
+                Verdict::Unrecorded | Verdict::Returns => {
                     bytes += hold.bytes();
                     returned.push(hold.holder);
                 }
-                Verdict::Returns | Verdict::Stays => {}
             }
             if confirmed.len() + returned.len() >= SETTLED_HOLDS_MAX {
                 break;
             }
         }
+        let is_full = node.no_growth().is_some();
+        let is_refused =
+            |it: &Holder| self.receipts.get(&it.connection).is_some_and(|it| it.is_refused);
+        let blameless: Vec<_> =
+            returned.iter().copied().filter(|it| is_full || is_refused(it)).collect();
+        if !blameless.is_empty() && node.raft().membership().level >= LEVEL_9 {
+            return Some(QueuesChange::Release(blameless));
+        }
         let is_needed = !confirmed.is_empty() || !returned.is_empty();
         is_needed.then_some(QueuesChange::Settle { confirmed, returned })
     }
 
+    /// The grace period of a pop begins anew whenever one of its jobs is recorded.
+    fn note_unrecorded(&mut self, holders: impl Iterator<Item = Holder>, now: Instant) {
+        let mut pops = BTreeMap::new();
+        holders.for_each(|holder| pops.entry(holder.whole()).or_insert((0, now)).0 += 1);
+        for (pop, (jobs, since)) in &mut pops {
+            *since = self.unrecorded.get(pop).filter(|it| it.0 == *jobs).map_or(now, |it| it.1);
+        }
+        self.unrecorded = pops;
+    }
+
     fn judge(&self, hold: &HeldPop, node: &Node) -> Verdict {
-        let rule = node.machine().queues().rule_of(&hold.key);
-        let receipts = self.receipts.get(&hold.holder.connection);
-        receipts.map_or(Verdict::Returns, |receipts| receipts.judge(hold.holder.pop, rule))
+        let (queues, pop) = (node.machine().queues(), hold.holder.pop);
+        let recorder = queues.recorder_of(hold, node.machine().membership().level);
+        let needs_pop =
+            recorder.is_some() || queues.rule_of(&hold.key) == Some(Confirmation::NextPop);
+        match self.receipts.get(&hold.holder.connection) {
+            Some(it) if pop <= it.followed || (pop <= it.delivered && !needs_pop) => {
+                Verdict::Confirmed
+            }
+            Some(it) if it.is_refused => Verdict::Returns,
+            // Its pushes may fail on any connection of a pool.
+            _ if hold.recorder() == Some(Recorder::HueyScheduler)
+                && hold.holder != hold.holder.whole() =>
+            {
+                Verdict::Unrecorded
+            }
+            // A worker that runs a job in its only thread reads the next one afterwards.
+            Some(it) if it.ended_at.is_none() => Verdict::Stays,
+            _ if recorder.is_some() => Verdict::Unrecorded,
+            _ => Verdict::Returns,
+        }
     }
 
     fn silent_nodes(&mut self, node: &Node, now: Instant) -> Vec<NodeId> {
@@ -117,7 +167,7 @@ impl HeldPops {
         let silent: BTreeSet<_> = holds.map(|hold| hold.holder.node).filter(is_silent).collect();
         self.silent_since.retain(|id, _| silent.contains(id));
         let is_over =
-            |id: &NodeId| now >= *self.silent_since.entry(*id).or_insert(now) + SILENT_NODE_TIMEOUT;
+            |id: &NodeId| now >= *self.silent_since.entry(*id).or_insert(now) + GRACE_PERIOD;
         silent.into_iter().filter(is_over).collect()
     }
 }

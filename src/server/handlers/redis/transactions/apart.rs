@@ -106,7 +106,10 @@ impl RedisHandler {
             state.executed_bytes += if step.is_ok() { consumed } else { 0 };
             state.encoded = encoded;
             self.unbundled = Some(state);
-        } else if !state.messages.is_empty() {
+            return step;
+        }
+        self.info.end_caching();
+        if !state.messages.is_empty() {
             self.reply_in_order(state.messages, context.out);
         }
         step

@@ -1,4 +1,5 @@
-"""Counts the jobs that a store loses while its leader is killed and partitioned, in turns.
+"""Counts the jobs that a store loses while its leader is killed and partitioned, in turns. --kinds adds a
+graceful stop of each server in turn, and a deployment: the warm stop of a consumer.
 
 Two producers and two consumers of one library run throughout, and a consumer that exits is counted and started again.
 On raftkv, the library's queues are protected. A job is lost if its enqueue was acknowledged, and it has not run when
@@ -29,7 +30,7 @@ T = TypeVar("T")
 TIMEOUT_SECONDS = 180
 # So many jobs are acknowledged before each fault, and again before it is repaired.
 JOBS_PER_STEP = 40
-FAULTS = ("kill", "partition")
+FAULTS = ("kill", "partition", "stop", "deploy")
 HERE = Path(__file__).resolve().parent
 CONSUMERS = {
     "sidekiq": ["sidekiq", "-r", str(HERE / "ruby_jobs.rb"), "-c", "4"],
@@ -98,6 +99,27 @@ class Trial:
             self.start_client(name)
         self.await_value("first result", lambda: self.recorded("ran"))
 
+    def restart_consumer(self, name: str) -> None:
+        self.clients[name].terminate()
+        self.clients[name].wait(TIMEOUT_SECONDS)
+        self.start_client(name)
+
+    def deploy(self, number: int) -> None:
+        """Both consumers are at work when one of them is replaced."""
+        self.await_jobs()
+        goal = len(self.recorded("ran")) + 4 * JOBS_PER_STEP
+        self.await_value("consumers at work", lambda: len(self.recorded("ran")) >= goal)
+        self.restart_consumer(f"consumer{number % 2}")
+
+    def stop(self, number: int) -> None:
+        self.await_jobs()
+        host = self.store.hosts[number % len(self.store.hosts)]
+        server = self.store.servers.pop(host)
+        server.terminate()
+        server.wait(TIMEOUT_SECONDS)
+        self.store.start(host)
+        self.await_value("recovery from the stop", self.store.healthy_leader)
+
     def inject(self, fault: str) -> None:
         """Takes the leader away until another one serves the producers, and waits until all three agree again."""
         store = self.store
@@ -129,10 +151,8 @@ class Trial:
             self.await_value("empty queue", self.is_drained)
         elif not self.await_all_run():
             # Celery returns the jobs that a worker has left unacknowledged when one starts.
-            for name, consumer in self.clients.items():
-                consumer.terminate()
-                consumer.wait(TIMEOUT_SECONDS)
-                self.start_client(name)
+            for name in self.clients:
+                self.restart_consumer(name)
             self.await_all_run()
 
     def await_all_run(self) -> bool:
@@ -147,12 +167,17 @@ class Trial:
                 return False
         return True
 
-    def run(self, faults: int) -> dict[str, object]:
+    def run(self, faults: int, kinds: list[str]) -> dict[str, object]:
         self.start()
         fault_of: dict[str, str] = {}
         for number in range(faults):
-            fault, began = FAULTS[number % len(FAULTS)], time.monotonic()
-            self.inject(fault)
+            fault, began = kinds[number % len(kinds)], time.monotonic()
+            if fault == "deploy":
+                self.deploy(number // len(kinds))
+            elif fault == "stop":
+                self.stop(number // len(kinds))
+            else:
+                self.inject(fault)
             fault_of = dict.fromkeys(self.recorded("acknowledged"), fault) | fault_of
             print(f"{number + 1}: {fault}, {time.monotonic() - began:.1f} s, {len(fault_of)} jobs so far", flush=True)
         for name in ("producer0", "producer1"):
@@ -181,7 +206,8 @@ def main() -> int:
     parser.add_argument("store", choices=["raftkv", "redis"])
     parser.add_argument("program", help="the path of srvraft or redis-server")
     parser.add_argument("--library", choices=["bullmq", *CONSUMERS], default="bullmq", help="[bullmq]")
-    parser.add_argument("--faults", type=int, default=20, help="kills and partitions together [20]")
+    parser.add_argument("--faults", type=int, default=20, help="of all kinds together [20]")
+    parser.add_argument("--kinds", nargs="+", choices=FAULTS, default=FAULTS[:2], help="[kill partition]")
     parser.add_argument("--min-replicas-to-write", type=int, default=0, help="for Redis [0]")
     parser.add_argument("--keep", action="store_true", help="keep data and logs, as after an error")
     options = parser.parse_args()
@@ -194,7 +220,7 @@ def main() -> int:
         store: Store = Raftkv(options.program, directory)
     else:
         store = RedisWithSentinel(options.program, directory, options.min_replicas_to_write)
-    report = Trial(store, directory, options.library).run(options.faults)
+    report = Trial(store, directory, options.library).run(options.faults, options.kinds)
     print(json.dumps(report))
     for host in store.hosts:
         store.kill(host)

@@ -1,0 +1,100 @@
+//! How the libraries name a job, in a queue and in the record that they write once they have it.
+//!
+//! From feature level 9 on, these names decide what entries do. So a change needs a new level.
+
+use crate::kv::collections::Type;
+use crate::kv::redis::{Db, Invocation};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+const CELERY_TAG: &[u8] = b"\"delivery_tag\"";
+const SIDEKIQ_ID: &[u8] = b"\"jid\"";
+const UUID_BYTES: usize = 36;
+
+/// Who takes the job, and with which write it records it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Recorder {
+    /// `HSET unacked TAG ...`
+    Celery = 0,
+    /// `ZADD rq:wip:QUEUE SCORE ID:EXECUTION`
+    Rq = 1,
+    /// `LPUSH queue:NAME JOB`
+    SidekiqScheduler = 2,
+    /// `LPUSH huey.redis.NAME JOB`, or `ZADD` with priorities.
+    HueyScheduler = 3,
+}
+
+/// A hash of a job's name, its recorder and its database.
+pub(super) type JobId = u64;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Job {
+    pub recorder: Recorder,
+    pub id: JobId,
+}
+
+impl Recorder {
+    fn id(self, db: Db, name: &[u8]) -> JobId {
+        xxh3_64_with_seed(name, u64::from(db) << 8 | self as u64)
+    }
+}
+
+/// The job that an element of this key is, if its library will record it. Keys may have a prefix.
+pub(super) fn job_in(db: Db, key: &[u8], key_type: Type, element: &[u8]) -> Option<Job> {
+    let (recorder, name) = match key_type {
+        Type::List if contains(key, b"rq:queue:") => (Recorder::Rq, element),
+        Type::List => (Recorder::Celery, json_text(element, CELERY_TAG)?),
+        _ if contains(key, b"huey.schedule.") => (Recorder::HueyScheduler, first_uuid(element)?),
+        _ if key.ends_with(b"schedule") || key.ends_with(b"retry") => {
+            (Recorder::SidekiqScheduler, json_text(element, SIDEKIQ_ID)?)
+        }
+        _ => return None,
+    };
+    Some(Job { recorder, id: recorder.id(db, name) })
+}
+
+/// Visits the jobs that a command records.
+pub(super) fn visit_recorded(db: Db, command: &Invocation<'_>, mut visit: impl FnMut(JobId)) {
+    let mut arguments = command.arguments();
+    let Some(key) = arguments.next() else { return };
+    let mut visit = |recorder: Recorder, name: &[u8]| visit(recorder.id(db, name));
+    match command.row.signature.name {
+        // The name of Celery's hash is a setting, and its tags are unique.
+        "hset" => arguments.take(1).for_each(|tag| visit(Recorder::Celery, tag)),
+        "zadd" if contains(key, b"rq:wip:") => {
+            let Some(member) = arguments.last() else { return };
+            // Before RQ 2, the member has no execution.
+            visit(Recorder::Rq, member);
+            if let Some(colon) = member.iter().rposition(|byte| *byte == b':') {
+                visit(Recorder::Rq, &member[..colon]);
+            }
+        }
+        "lpush" | "zadd" if contains(key, b"huey.redis.") => {
+            arguments.filter_map(first_uuid).for_each(|id| visit(Recorder::HueyScheduler, id));
+        }
+        "lpush" if contains(key, b"queue:") => {
+            let ids = arguments.filter_map(|job| json_text(job, SIDEKIQ_ID));
+            ids.for_each(|id| visit(Recorder::SidekiqScheduler, id));
+        }
+        _ => {}
+    }
+}
+
+fn contains(bytes: &[u8], part: &[u8]) -> bool {
+    bytes.windows(part.len()).any(|it| it == part)
+}
+
+/// The string in the last field of this name. A job's own fields follow its arguments.
+fn json_text<'a>(json: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
+    let fields = json.strip_prefix(b"{")?;
+    let at = fields.windows(name.len()).rposition(|it| it[1] == name[1] && it == name)?;
+    let value = fields[at + name.len()..].trim_ascii_start().strip_prefix(b":")?;
+    value.trim_ascii_start().strip_prefix(b"\"")?.split(|byte| *byte == b'"').next()
+}
+
+fn first_uuid(bytes: &[u8]) -> Option<&[u8]> {
+    let fits = |(at, byte): (usize, &u8)| match at {
+        8 | 13 | 18 | 23 => *byte == b'-',
+        _ => byte.is_ascii_hexdigit(),
+    };
+    bytes.windows(UUID_BYTES).find(|it| it[8] == b'-' && it.iter().enumerate().all(fits))
+}

@@ -1,0 +1,67 @@
+//! The metrics of protected queues. Others have none, because the names of keys are data.
+
+use crate::kv::collections::Type;
+use crate::kv::{Machine, Store, glob, parked_elements};
+use crate::protocol::http1::exposition::Exposition;
+use std::collections::BTreeMap;
+
+/// One scrape looks at so many keys for queues.
+const SCRAPED_KEYS_MAX: usize = 2048;
+/// A queue with a longer name has no metric.
+const SCRAPED_NAME_BYTES_MAX: usize = 256;
+/// Celery declares a set with this prefix for each exchange, which has the name of its queue.
+const CELERY_BINDINGS: &[u8] = b"_kombu.binding.";
+
+pub(super) fn put_queues(machine: &Machine, out: &mut Exposition) {
+    let help =
+        "Elements that were popped from protected queues, and whose delivery is unconfirmed.";
+    out.gauge("raftkv_held_elements", help, machine.queues().held_elements());
+    let help = "Held elements that went back to their queues, in the whole cluster.";
+    out.counter("raftkv_returned_elements_total", help, machine.queues().returned_elements());
+    let help = "Elements in raftkv:parked:* keys, which have returned too often.";
+    out.gauge("raftkv_parked_elements", help, parked_elements(machine.store()));
+    let mut lengths = BTreeMap::new();
+    let mut keys_left = SCRAPED_KEYS_MAX;
+    for (db, store) in
+        machine.store().databases().filter(|(_, store)| !store.collections().is_empty())
+    {
+        for key in candidates(machine, store, &mut keys_left) {
+            let queue = store.collection(key).map(|slot| slot.collection);
+            if let Some(queue) =
+                queue.filter(|it| matches!(it.key_type(), Type::List | Type::SortedSet))
+            {
+                lengths.insert((db, key.escape_ascii().to_string()), queue.cardinality());
+            }
+        }
+    }
+    if !lengths.is_empty() {
+        out.head(
+            "raftkv_queue_length",
+            "Jobs that wait in a protected queue, unless it is empty.",
+            "gauge",
+        );
+    }
+    for ((db, key), length) in lengths {
+        out.sample("raftkv_queue_length", &[("db", &db.to_string()), ("queue", &key)], &length);
+    }
+}
+
+/// The names in one database that may be those of protected queues.
+fn candidates<'a>(machine: &Machine, store: &'a Store, keys_left: &mut usize) -> Vec<&'a [u8]> {
+    let mut keys_with = |prefix: &[u8]| {
+        let keys = store.collections().between(prefix, None).map(|record| record.key);
+        let keys: Vec<_> =
+            keys.take_while(|key| key.starts_with(prefix)).take(*keys_left).collect();
+        *keys_left -= keys.len();
+        keys.into_iter().filter(|key| key.len() <= SCRAPED_NAME_BYTES_MAX)
+    };
+    let mut found = Vec::new();
+    if machine.queues().covers_celery(machine.membership().level) {
+        found.extend(keys_with(CELERY_BINDINGS).map(|key| &key[CELERY_BINDINGS.len()..]));
+    }
+    for protected in machine.queues().patterns() {
+        let keys = keys_with(glob::literal_prefix(&protected.pattern));
+        found.extend(keys.filter(|key| glob::matches(&protected.pattern, key)));
+    }
+    found
+}
