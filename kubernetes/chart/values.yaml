@@ -33,6 +33,11 @@ protectQueues: []
 # More variables for the nodes, such as [{name: RAFTKV_AUDIT, value: stderr}]. `srvraft --help` lists them.
 env: []
 
+# A Secret with the password of the user `default`. The nodes require it, and the chart's other pods log in with it.
+auth:
+  existingSecret: ""
+  existingSecretPasswordKey: redis-password
+
 # The Secret `raft-tls` has ca.crt, tls.crt and tls.key. Make it, or let cert-manager do so.
 tls:
   enabled: false
@@ -54,7 +59,7 @@ tolerations: []
 affinity: {}
 priorityClassName: ""
 
-# A pod that labels the leader's pod, for the Service `raft-leader`. It is also the place for commands:
+# Two pods that label the leader's pod, for the Service `raft-leader`. They are also the place for commands:
 # kubectl exec deployment/raft-leader -- cltraft status
 leader: true
 

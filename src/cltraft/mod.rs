@@ -125,6 +125,10 @@ pub fn main() -> ExitCode {
             let mut to = commands::To { output: options.output, out: &mut io::stdout() };
             exit_of(backup::export(&mut client, &plan, &mut to), false).into()
         }
+        Action::Rewind(plan) => {
+            let mut to = commands::To { output: options.output, out: &mut io::stdout() };
+            exit_of(backup::rewind(&plan, &mut to), false).into()
+        }
         Action::Print(text) => print(&text).into(),
         Action::Demo(plan) => exit_of(demo::run(&plan, options.lang, config), true).into(),
         Action::Queues(command) => {

@@ -217,7 +217,10 @@ impl Request {
             Request::Read(op) => matches!(op, ReadOp::Redis(_)),
             Request::Write { command } => Opcode::of(command).is_some_and(|opcode| {
                 opcode.level() >= COLLECTIONS_LEVEL
-                    && !matches!(opcode, Opcode::ChangeFunctions | Opcode::ProtectQueues)
+                    && !matches!(
+                        opcode,
+                        Opcode::ChangeFunctions | Opcode::ProtectQueues | Opcode::Unpark
+                    )
             }),
             _ => false,
         }

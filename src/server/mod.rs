@@ -249,8 +249,10 @@ impl<D: Disk> Server<D> {
     ) -> Result<Option<Duration>, ServerError> {
         self.net.wait_for(timeout, events).map_err(ServerError::Poll)?;
         let now = self.net.woke();
-        let next_tick = self.count_ticks(host::now());
-        self.look_for_pause(self.wakes_at, now);
+        // A pause may have begun while the sockets were read.
+        let read_at = host::now();
+        let next_tick = self.count_ticks(read_at);
+        self.look_for_pause(self.wakes_at, read_at);
         self.replica.inputs().set_time(unix_ms());
         // Only `wait` reads from sockets, so this is later than the arrival of every request that
         // this turn serves. `now` is not: the process may have been paused between it and the reads.

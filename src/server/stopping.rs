@@ -109,6 +109,7 @@ impl<D: Disk> Server<D> {
         let closing = Closing { began: now, until: now + self.config.election * STOP_ELECTIONS };
         self.stopping = Some(Stopping { why, closing: Some(closing), serves_until: None });
         self.handlers.etcd_calls().go_away(&mut self.net);
+        self.handlers.redis.held_pops.begin_to_close();
     }
 
     /// Whether the node is told to stop, and may do so now.
@@ -160,8 +161,8 @@ impl<D: Disk> Server<D> {
     }
 
     /// Closes each connection of a Redis client once it has its replies, so no command is cut off. Until
-    /// it is late, a client is served until it pauses. A pipeline is finished. Returns whether all have
-    /// ended.
+    /// it is late, a client is served until it pauses, and a worker until it asks for its next job. A
+    /// pipeline is finished. Returns whether all have ended.
     fn close_between_commands(&mut self, urgency: Urgency) -> bool {
         let Urgency { is_late, silence_max, pipeline_gap, is_over } = urgency;
         self.handlers.redis.is_closed = is_late;
@@ -185,7 +186,9 @@ impl<D: Disk> Server<D> {
             };
             // Nothing on the wire marks the end of a pipeline, but there a client waits for its replies.
             self.net.delay_last_replies(conn, is_late && has_sent_bulk && !is_over);
-            let pauses = is_quiet && !client.collected.is_queueing();
+            let pauses = is_quiet
+                && !client.collected.is_queueing()
+                && !self.handlers.redis.held_pops.awaits_pop(&client.consumer);
             if is_overdue || (!has_more && (is_late || pauses)) {
                 client.leave();
             }

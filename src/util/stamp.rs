@@ -18,10 +18,56 @@ pub fn utc(time: SystemTime) -> String {
     humantime::format_rfc3339_millis(UNIX_EPOCH + since.min(LATEST)).to_string()
 }
 
+/// The Unix time of an RFC 3339 time, in milliseconds. It must name its zone: `Z`, or an offset such as
+/// `+02:00`.
+#[cfg(feature = "server")]
+pub(crate) fn parse_time(text: &str) -> Option<u64> {
+    let (local, offset_minutes) = match text.strip_suffix('Z') {
+        Some(local) => (local, 0),
+        None => {
+            let (local, offset) = text.split_at_checked(text.len().checked_sub(6)?)?;
+            let number = |at: usize| offset.get(at..at + 2)?.parse::<u8>().ok().map(i64::from);
+            let sign = match offset.as_bytes() {
+                [b'+', _, _, b':', _, _] => 1,
+                [b'-', _, _, b':', _, _] => -1,
+                _ => return None,
+            };
+            (
+                local,
+                sign * (number(1).filter(|it| *it < 24)? * 60 + number(4).filter(|it| *it < 60)?),
+            )
+        }
+    };
+    let time = humantime::parse_rfc3339_weak(&format!("{local}Z")).ok()?;
+    let local_ms = u64::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok()?;
+    local_ms.checked_add_signed(-offset_minutes * 60_000)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::time::Duration;
+
+    #[test]
+    fn a_time_needs_its_zone() {
+        for text in [
+            "2023-12-31T23:59:59.007Z",
+            "2024-01-01T01:59:59.007+02:00",
+            "2023-12-31 18:29:59.007-05:30",
+        ] {
+            assert_eq!(parse_time(text), Some(1_704_067_199_007), "{text}");
+        }
+        for text in [
+            "2023-12-31T23:59:59",
+            "2023-12-31",
+            "23:59:59Z",
+            "2023-12-31T23:59:59+25:00",
+            "",
+            "ééé",
+        ] {
+            assert_eq!(parse_time(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn a_time_is_shown_as_rfc_3339_has_it() {

@@ -124,6 +124,8 @@ mod error;
 mod identity;
 mod marker;
 mod newest;
+#[cfg(feature = "server")]
+mod reading;
 mod record;
 mod recovery;
 mod replay;
@@ -138,6 +140,8 @@ pub use error::WalError;
 pub use identity::{Identity, LEAVE_FILE};
 pub(crate) use identity::{NO_EARLIER_PASSWORDS, PASSWORDS_FILE};
 pub use marker::LOG_BEGINS_ANEW;
+#[cfg(feature = "server")]
+pub(crate) use reading::{StoredHistory, StoredSnapshot};
 pub use room::SPARES_MAX;
 pub use segment::VERSION as LOG_VERSION;
 pub use snapshots::holds_snapshot;

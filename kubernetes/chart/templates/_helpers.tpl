@@ -105,6 +105,18 @@ envFrom:
       optional: true
 {{- end }}
 
+{{/* A variable with the password of `auth`. An upgrade with --reuse-values may lack that. (list . NAME) */}}
+{{- define "raftkv.password" -}}
+{{- $auth := (index . 0).Values.auth | default dict }}
+{{- if $auth.existingSecret -}}
+- name: {{ index . 1 }}
+  valueFrom:
+    secretKeyRef:
+      name: {{ $auth.existingSecret }}
+      key: {{ $auth.existingSecretPasswordKey | default "redis-password" }}
+{{- end }}
+{{- end }}
+
 {{- define "raftkv.clientTls" -}}
 - name: tls
   secret:

@@ -43,6 +43,9 @@ spec:
                       fieldPath: metadata.namespace
                 - name: MISUBDOMINIODNS # the whole name, which certificates have
                   value: raft-service.$(NAMESPACE).svc.cluster.local
+                {{- with include "raftkv.password" (list . "RAFTKV_PASSWORD") }}
+                {{- . | nindent 16 }}
+                {{- end }}
               # It needs as much memory as the data.
               resources:
                 requests:

@@ -64,6 +64,11 @@ spec:
     - raft-4.raft-service
     - raft-5.raft-service
     - raft-6.raft-service
+    {{- range $service := list "raft-clients" "raft-leader" }}
+    {{- range $domain := list "" ".svc" ".svc.cluster.local" }}
+    - {{ $service }}.{{ $.Release.Namespace }}{{ $domain }}
+    {{- end }}
+    {{- end }}
   issuerRef:
     kind: Issuer
     name: raft-ca

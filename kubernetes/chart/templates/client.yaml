@@ -29,6 +29,9 @@ spec:
           value: raft-service.{{ .Release.Namespace }}.svc.cluster.local
         - name: RAFTKV_REPLICAS
           value: {{ include "raftkv.founders" . | quote }}
+        {{- with include "raftkv.password" (list . "RAFTKV_PASSWORD") }}
+        {{- . | nindent 8 }}
+        {{- end }}
         - name: LANG
           value: es_ES.UTF-8
       ports:

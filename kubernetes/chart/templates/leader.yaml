@@ -1,5 +1,5 @@
 {{- if .Values.leader -}}
-# The Service raft-leader always leads to the leader, because this pod gives the leader's pod a label. It is
+# The Service raft-leader always leads to the leader, because these pods give the leader's pod a label. They are
 # also the place for commands: kubectl exec deployment/raft-leader -- cltraft status
 apiVersion: apps/v1
 kind: Deployment
@@ -8,7 +8,8 @@ metadata:
   labels:
     app: raft-leader
 spec:
-  replicas: 1
+  # Kubernetes replaces the pod of a lost machine only after six minutes.
+  replicas: 2
   selector:
     matchLabels:
       app: raft-leader
@@ -27,6 +28,15 @@ spec:
       securityContext:
         {{- include "raftkv.podSecurity" . | nindent 8 }}
         fsGroup: 65532 # which may read the token
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          matchLabelKeys: [pod-template-hash]
+          labelSelector:
+            matchLabels:
+              app: raft-leader
       containers:
         - name: leader
           image: {{ .Values.image.client }}
@@ -42,6 +52,9 @@ spec:
               value: raft-service.$(NAMESPACE).svc.cluster.local
             - name: RAFTKV_REPLICAS
               value: {{ include "raftkv.founders" . | quote }}
+            {{- with include "raftkv.password" (list . "RAFTKV_PASSWORD") }}
+            {{- . | nindent 12 }}
+            {{- end }}
             # As the nodes have it. That port tells who leads without TLS and without a user.
             - name: RAFTKV_HTTP
               value: 0.0.0.0:6100

@@ -169,6 +169,9 @@ spec:
             - name: RAFTKV_CLUSTER_SECRET_FILE
               value: /cluster-secret/secret
             {{- end }}
+            {{- with include "raftkv.password" (list . "RAFTKV_REQUIREPASS") }}
+            {{- . | nindent 12 }}
+            {{- end }}
             {{- with .Values.protectQueues }}
             - name: RAFTKV_PROTECT_QUEUES
               value: {{ join "," . | quote }}

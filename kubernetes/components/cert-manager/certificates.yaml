@@ -63,6 +63,12 @@ spec:
     - raft-4.raft-service
     - raft-5.raft-service
     - raft-6.raft-service
+    - raft-clients.default
+    - raft-clients.default.svc
+    - raft-clients.default.svc.cluster.local
+    - raft-leader.default
+    - raft-leader.default.svc
+    - raft-leader.default.svc.cluster.local
   issuerRef:
     kind: Issuer
     name: raft-ca

@@ -1,4 +1,4 @@
-# The Service raft-leader always leads to the leader, because this pod gives the leader's pod a label. It is
+# The Service raft-leader always leads to the leader, because these pods give the leader's pod a label. They are
 # also the place for commands: kubectl exec deployment/raft-leader -- cltraft status
 apiVersion: apps/v1
 kind: Deployment
@@ -7,7 +7,8 @@ metadata:
   labels:
     app: raft-leader
 spec:
-  replicas: 1
+  # Kubernetes replaces the pod of a lost machine only after six minutes.
+  replicas: 2
   selector:
     matchLabels:
       app: raft-leader
@@ -27,6 +28,15 @@ spec:
         seccompProfile:
           type: RuntimeDefault
         fsGroup: 65532 # which may read the token
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          matchLabelKeys: [pod-template-hash]
+          labelSelector:
+            matchLabels:
+              app: raft-leader
       containers:
         - name: leader
           image: localhost:5001/cliente:latest

@@ -1,4 +1,4 @@
-//! `cltraft backup`, `check`, `restore` and `export`.
+//! `cltraft backup`, `check`, `restore`, `rewind` and `export`.
 
 pub(super) mod capacity;
 mod checks;
@@ -10,6 +10,7 @@ pub(super) mod load;
 mod queues;
 pub(super) mod records;
 mod restore;
+mod rewind;
 mod rotation;
 mod source;
 mod users;
@@ -35,6 +36,7 @@ use std::path::{Path, PathBuf};
 pub use export::export;
 pub use first_folder::restore_first_folder;
 pub use restore::restore;
+pub(crate) use rewind::rewind;
 pub use rotation::backup_and_keep;
 
 const LACKS_KEYS: &str = "was made during a restore or an import, and lacks keys";

@@ -1,15 +1,18 @@
 //! A backup that a restore reads several times, one key at a time: to verify it, to see whether its keys
 //! fit, and to send them. A pipe can be read only once, so its bytes go into a temporary file first.
+//! So do those of a node's own snapshot, which becomes a backup on the way.
 
 use super::super::commands::CliError;
 use super::super::import::spool::{in_words, temporary_storage};
 use super::super::progress::ProgressLine;
 use super::file::{BackupReader, BadFile};
+use super::rewind::convert_snapshot;
 use super::{LACKS_KEYS, name_of, open};
 use crate::cltraft::command_line::backups::FileName;
 use crate::cltraft::command_line::units::format_bytes;
 use crate::kv::{KeyStream, SavedKey, SavedState};
 use crate::protocol::binary::backup::BackupHeader;
+use crate::wal::StoredSnapshot;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek, Write};
 
@@ -33,11 +36,23 @@ impl VerifiedBackup {
         let not_done = |why| CliError::Input(format!("{why}; nothing was done"));
         let name = name_of(file);
         let regular = match file {
-            FileName::Path(path) if path.is_file() => File::open(path).ok(),
+            FileName::Path(path) if path.is_file() => File::open(path).ok().map(|it| (it, path)),
             _ => None,
         };
         let file: Box<dyn Rereadable> = match regular {
-            Some(file) => Box::new(file),
+            Some((file, path)) => {
+                match StoredSnapshot::open(path).map_err(|it| not_done(it.to_string()))? {
+                    Some(snapshot) => {
+                        let mut copy = temporary_storage();
+                        convert_snapshot(&snapshot, &mut copy).map_err(|error| match error {
+                            CliError::Output(error) => not_done(in_words(error)),
+                            other => other,
+                        })?;
+                        Box::new(copy)
+                    }
+                    None => Box::new(file),
+                }
+            }
             None => copy_of(&mut open(file)?.0, &name).map_err(not_done)?,
         };
         let mut backup = VerifiedBackup { file, name, header: None };

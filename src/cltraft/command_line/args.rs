@@ -56,6 +56,7 @@ pub(crate) enum Action {
     Command(CliCommand),
     Import(ImportPlan),
     Export(ExportPlan),
+    Rewind(super::backups::RewindPlan),
     /// Prints this text.
     Print(String),
     User(UserCommand),
@@ -93,6 +94,7 @@ impl Action {
             self,
             Action::Print(_)
                 | Action::Demo(_)
+                | Action::Rewind(_)
                 | Action::Command(
                     Help(_) | Completion(_) | Man | Version | Certs(_) | Check { .. }
                 )
@@ -304,6 +306,7 @@ fn action(given: &Given, env: &dyn Fn(&str) -> Option<String>) -> Result<Action,
         ("queues", words) => QueuesCommand::parse(words).map(Action::Queues),
         ("user", words) => users::user(words, given).map(Action::User),
         ("import", []) => import(given, env).map(Action::Import),
+        ("rewind", words) => super::backups::rewind(words, given).map(Action::Rewind),
         ("export", []) => export(given).map(Action::Export),
         ("man", [program]) => Program::named(program).map(man::page_of).map(Action::Print),
         ("completion", [shell, program]) => shell_named(shell).and_then(|shell| {

@@ -1,7 +1,9 @@
-//! The command lines of `cltraft backup`, `restore` and `export`.
+//! The command lines of `cltraft backup`, `restore`, `rewind` and `export`.
 
 use super::typed::Given;
 use crate::kv::RdbFormat;
+use crate::raft::Index;
+use crate::util::stamp::parse_time;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
@@ -66,6 +68,46 @@ pub(crate) struct ExportPlan {
     pub format: RdbFormat,
     /// Replace an existing file.
     pub force: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct RewindPlan {
+    pub data_dir: PathBuf,
+    /// `None`: the destructive entries are listed.
+    pub target: Option<RewindTarget>,
+}
+
+#[derive(Debug)]
+pub(crate) struct RewindTarget {
+    pub before: Before,
+    pub file: PathBuf,
+    /// Replace an existing file.
+    pub force: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Before {
+    Index(Index),
+    /// Milliseconds of Unix time.
+    Time(u64),
+}
+
+pub(super) fn rewind(words: &[Vec<u8>], given: &Given) -> Result<RewindPlan, String> {
+    let path_of = |word: &Vec<u8>| PathBuf::from(OsString::from_vec(word.clone()));
+    match (words, given.text("before")) {
+        ([data_dir], None) => Ok(RewindPlan { data_dir: path_of(data_dir), target: None }),
+        ([data_dir, file], Some(before)) if file != b"-" => {
+            let known =
+                before.parse().ok().map(Before::Index).or(parse_time(before).map(Before::Time));
+            let before = known.ok_or(
+                "--before needs the index of an entry, or a time with its zone, such as \
+                 2027-01-31T14:05:00Z or 2027-01-31T15:05:00+01:00",
+            )?;
+            let target = RewindTarget { before, file: path_of(file), force: given.has("force") };
+            Ok(RewindPlan { data_dir: path_of(data_dir), target: Some(target) })
+        }
+        _ => Err("needs DIR, or DIR FILE --before INDEX|TIME".to_owned()),
+    }
 }
 
 pub(super) fn export(given: &Given) -> Result<ExportPlan, String> {

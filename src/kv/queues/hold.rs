@@ -145,9 +145,13 @@ impl HeldPop {
         HeldPop { job, ..self }
     }
 
-    /// Who will record its job.
+    /// Who may record its job.
     pub fn recorder(&self) -> Option<Recorder> {
         self.job.map(|job| job.recorder)
+    }
+
+    pub(super) fn is_celery_task(&self) -> bool {
+        self.recorder() == Some(Recorder::Celery) && jobs::is_celery_task(&self.words[0])
     }
 
     /// Huey takes all due jobs at once, and pushes them one by one. So each gets a hold of its own.

@@ -7,6 +7,7 @@ use crate::kv::redis::{Db, Invocation};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const CELERY_TAG: &[u8] = b"\"delivery_tag\"";
+const CELERY_TASK: &[u8] = b"\"task\"";
 const SIDEKIQ_ID: &[u8] = b"\"jid\"";
 const UUID_BYTES: usize = 36;
 
@@ -21,6 +22,8 @@ pub(crate) enum Recorder {
     SidekiqScheduler = 2,
     /// `LPUSH huey.redis.NAME JOB`, or `ZADD` with priorities.
     HueyScheduler = 3,
+    /// `RPUSH queue:NAME JOB`, only if it stops before the job is done.
+    SidekiqWorker = 4,
 }
 
 /// A hash of a job's name, its recorder and its database.
@@ -38,11 +41,14 @@ impl Recorder {
     }
 }
 
-/// The job that an element of this key is, if its library will record it. Keys may have a prefix.
+/// The job that an element of this key is, if its library may record it. Keys may have a prefix.
 pub(super) fn job_in(db: Db, key: &[u8], key_type: Type, element: &[u8]) -> Option<Job> {
     let (recorder, name) = match key_type {
         Type::List if contains(key, b"rq:queue:") => (Recorder::Rq, element),
-        Type::List => (Recorder::Celery, json_text(element, CELERY_TAG)?),
+        Type::List => match contains(key, b"queue:").then(|| json_text(element, SIDEKIQ_ID)) {
+            Some(Some(id)) => (Recorder::SidekiqWorker, id),
+            _ => (Recorder::Celery, json_text(element, CELERY_TAG)?),
+        },
         _ if contains(key, b"huey.schedule.") => (Recorder::HueyScheduler, first_uuid(element)?),
         _ if key.ends_with(b"schedule") || key.ends_with(b"retry") => {
             (Recorder::SidekiqScheduler, json_text(element, SIDEKIQ_ID)?)
@@ -75,8 +81,17 @@ pub(super) fn visit_recorded(db: Db, command: &Invocation<'_>, mut visit: impl F
             let ids = arguments.filter_map(|job| json_text(job, SIDEKIQ_ID));
             ids.for_each(|id| visit(Recorder::SidekiqScheduler, id));
         }
+        "rpush" if contains(key, b"queue:") => {
+            let ids = arguments.filter_map(|job| json_text(job, SIDEKIQ_ID));
+            ids.for_each(|id| visit(Recorder::SidekiqWorker, id));
+        }
         _ => {}
     }
+}
+
+/// Results and events are messages, too, but their consumers record nothing.
+pub(super) fn is_celery_task(message: &[u8]) -> bool {
+    json_text(message, CELERY_TASK).is_some()
 }
 
 fn contains(bytes: &[u8], part: &[u8]) -> bool {

@@ -82,23 +82,25 @@ impl Queues {
         matching.map(|(_, rule)| *rule).max()
     }
 
-    /// Whether Celery's messages are held in any list. Its queues have no names of their own.
+    /// Whether Celery's tasks are held in any list. Its queues have no names of their own.
     pub fn covers_celery(&self, level: FeatureLevel) -> bool {
         level >= LEVEL_9 && self.patterns.contains_key(rules::CELERY_PRIORITIES)
     }
 
     /// Whether a pop with a holder keeps these elements.
     pub fn protects(&self, taken: &HeldPop, level: FeatureLevel) -> bool {
-        self.rule_of(&taken.key).is_some()
-            || (taken.recorder() == Some(Recorder::Celery) && self.covers_celery(level))
+        self.rule_of(&taken.key).is_some() || (self.covers_celery(level) && taken.is_celery_task())
     }
 
     /// Who is expected to record the job of a hold. Messages like Celery's also serve programs that
     /// record nothing, for which there is the rule `delivered`.
     pub fn recorder_of(&self, hold: &HeldPop, level: FeatureLevel) -> Option<Recorder> {
-        let is_only_delivered = || self.rule_of(&hold.key) == Some(Confirmation::Delivered);
-        hold.recorder()
-            .filter(|it| level >= LEVEL_9 && !(*it == Recorder::Celery && is_only_delivered()))
+        hold.recorder().filter(|recorder| match recorder {
+            _ if level < LEVEL_9 => false,
+            Recorder::Celery => self.rule_of(&hold.key) != Some(Confirmation::Delivered),
+            Recorder::SidekiqWorker => false,
+            Recorder::Rq | Recorder::SidekiqScheduler | Recorder::HueyScheduler => true,
+        })
     }
 
     pub fn holds(&self) -> impl Iterator<Item = &Rc<HeldPop>> {

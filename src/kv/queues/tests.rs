@@ -175,11 +175,11 @@ fn protecting_libraries(level: FeatureLevel) -> Machine {
 }
 
 /// For each library: how a job is added and taken, the record of another job, and its own.
-fn recorded_jobs() -> [[String; 4]; 5] {
+fn recorded_jobs() -> [[String; 4]; 6] {
     let other_uuid = UUID.replace('0', "1");
     [
         [
-            r#"lpush mail {"properties":{"delivery_tag":"t1"}}"#,
+            r#"lpush mail {"headers":{"task":"add"},"properties":{"delivery_tag":"t1"}}"#,
             "brpop mail 0",
             "hset unacked t2 x",
             "hset unacked t1 x",
@@ -199,6 +199,13 @@ fn recorded_jobs() -> [[String; 4]; 5] {
             "zpopmin retry",
             r#"lpush queue:q {"jid":"b"}"#,
             r#"lpush queue:q {"args":[{"jid":"b"}],"jid":"a","enqueued_at":2}"#,
+        ]
+        .map(str::to_owned),
+        [
+            r#"lpush queue:q {"jid":"a"}"#,
+            "rpop queue:q",
+            r#"lpush queue:r {"jid":"a"}"#,
+            r#"rpush queue:r {"jid":"a"}"#,
         ]
         .map(str::to_owned),
         [
@@ -250,8 +257,8 @@ fn a_late_record_takes_back_the_copy_that_still_waits_also_after_a_snapshot() {
 #[test]
 fn the_name_celery_holds_no_other_elements() {
     let machine = &mut protecting_libraries(LEVEL_9);
-    run(machine, r#"rpush permits 1 {"a":"delivery_tag"}"#);
-    (1..=2).for_each(|connection| drop(pop(machine, "lpop permits", holder(connection, 1), 0)));
+    run(machine, r#"rpush permits 1 {"task":"delivery_tag"} {"delivery_tag":"of-a-result"}"#);
+    (1..=3).for_each(|connection| drop(pop(machine, "lpop permits", holder(connection, 1), 0)));
     assert_eq!(machine.queues().held_elements(), 0);
 }
 

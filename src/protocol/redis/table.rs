@@ -430,7 +430,7 @@ mod tests {
                         continue;
                     }
                     Action::Store { request, .. } if request.needs_collections() => {
-                        assert!(row.logged.is_some() || row.name == "queues|unpark", "{}", row.name);
+                        assert!(row.logged.is_some(), "{}", row.name);
                     }
                     Action::Edit(_) if call.is_allowed_in_scripts() => {
                         assert!(has_keys, "{} would run on a script's empty store", row.name);

@@ -79,6 +79,13 @@ pub fn position_in(name: &str) -> Option<Position> {
     (file_name(position) == name).then_some(position)
 }
 
+/// The position that the first bytes of a file claim, if they are those of a snapshot.
+#[cfg(feature = "server")]
+pub(in crate::wal) fn position_in_header(front: &[u8]) -> Option<Position> {
+    let mut reader = Reader::new(front.strip_prefix(MAGIC)?.get(8..)?);
+    Some(Position { index: reader.u64("index").ok()?, term: reader.u64("term").ok()? })
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotHeader {
     pub file: SnapshotFile,

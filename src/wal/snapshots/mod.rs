@@ -6,7 +6,7 @@
 //! `snapshot.corrupt`, for people to look at. It replaces the one before it there, so damage cannot fill
 //! the disk.
 
-mod file;
+pub(super) mod file;
 
 pub use file::{
     BLOCK_BYTES, SYNC_BYTES as SNAPSHOT_SYNC_BYTES, SnapshotFile, VERSION as SNAPSHOT_VERSION,

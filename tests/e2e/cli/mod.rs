@@ -11,6 +11,7 @@ mod moving;
 mod port;
 mod rdb_transfers;
 mod refusals;
+mod rewind;
 mod run_sh;
 mod single_node;
 mod users;

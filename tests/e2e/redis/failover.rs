@@ -88,7 +88,7 @@ fn clients_of_other_nodes_notice_nothing_when_the_leader_is_frozen() {
 }
 
 #[test]
-fn a_stopping_node_serves_on_and_then_ends_blocked_commands_as_timeouts() {
+fn a_stopping_node_serves_on_and_then_closes_blocked_clients_without_a_reply() {
     let mut cluster = Cluster::start(3, &["--election", "1500ms", "--stop-delay", "3s"]);
     let leader = cluster.await_leader();
     let (mut client, mut waiter) =
@@ -97,7 +97,6 @@ fn a_stopping_node_serves_on_and_then_ends_blocked_commands_as_timeouts() {
     cluster.ask_to_stop(leader);
     cluster.await_log(leader, "is unready");
     client.expect(&[("INCR n", ":1"), ("GET n", "1")]);
-    assert_eq!(waiter.hear(), "(nil2)");
     assert!(waiter.is_over() && client.is_over() && cluster.await_exit(leader).success());
 }
 

@@ -42,6 +42,8 @@ OTHERS = {
     "one replica": {"replicas": 1, "client": True},
     "everything elsewhere": EVERYTHING
     | {
+        "enabled": True,
+        "auth": {"existingSecret": "login"},
         "replicas": 5,
         "image": {"server": "registry.example/server:1", "pullSecrets": [{"name": "registry"}]},
         "storage": {"size": "20Gi", "className": "fast"},

@@ -330,6 +330,28 @@ failed half-way.
     ],
 };
 
+pub(super) const REWIND: CommandRow = CommandRow {
+    name: "rewind",
+    synonyms: &["undo"],
+    forms: &[
+        ("DIR", "list the destructive entries in a node's data directory"),
+        ("DIR FILE --before WHEN", "write a backup of the state before an entry or a time"),
+    ],
+    options: &[
+        option("before", "WHEN", "the index of an entry, or a time with its zone"),
+        option("force", "", "replace FILE if it exists"),
+    ],
+    about: "\
+Finds a mistake, such as FLUSHALL, in the log of a node, and writes the state before it into a
+backup, which 'cltraft restore' puts back. It needs no cluster, and never changes DIR, whose
+node may run. A node removes old entries as it writes new ones, so copy DIR first.
+",
+    examples: &[
+        "cltraft rewind /data/raft-0",
+        "cltraft rewind /data/raft-0 undo.backup --before 4711",
+    ],
+};
+
 pub(crate) const EXPORT: CommandRow = CommandRow {
     name: "export",
     synonyms: &["rdb"],

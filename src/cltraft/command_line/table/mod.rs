@@ -36,8 +36,14 @@ pub const BYTES: &str = "KEY";
 pub const FILE: &str = "FILE";
 
 /// Commands that [`COMMANDS`] lacks, because its length is a part of its public type. Add new ones here.
-const MORE_COMMANDS: &[&CommandRow] =
-    &[&cluster::IMPORT, &cluster::EXPORT, &users::USER, &cluster::QUEUES, &load::DEMO];
+const MORE_COMMANDS: &[&CommandRow] = &[
+    &cluster::REWIND,
+    &cluster::IMPORT,
+    &cluster::EXPORT,
+    &users::USER,
+    &cluster::QUEUES,
+    &load::DEMO,
+];
 
 /// All commands, in the order of the help, which ends with the three that are about the program itself.
 pub(crate) fn commands() -> impl Iterator<Item = &'static CommandRow> {

@@ -189,14 +189,14 @@ fn check_name(rule: &Rule<'_>) -> Result<(), String> {
 fn check_channels(rules: &[Rule<'_>]) -> Result<(), String> {
     let mut has_all = false;
     for rule in rules {
-        match *rule {
-            Rule::Channels(b"*") => has_all = true,
-            Rule::Channels(_) if has_all => {
+        if let Rule::Channels(pattern) = *rule {
+            if has_all && pattern != b"*" {
                 let error = user_error(UserError::ChannelsAfterAll);
                 return Err(error.split_once(": ").map_or(error, |(_, why)| why).to_owned());
             }
-            Rule::ResetChannels => has_all = false,
-            _ => {}
+            has_all = pattern == b"*";
+        } else if matches!(rule, Rule::ResetChannels) {
+            has_all = false;
         }
     }
     Ok(())

@@ -149,6 +149,16 @@ impl RedisHandler {
         Ok(())
     }
 
+    #[cold]
+    fn log_flush(&self, name: &str) {
+        let (user, name) = (self.info.login.name(), name.to_ascii_uppercase());
+        log::info!(
+            "the user '{user}' at {} sends {name} in database {}",
+            self.info.remote,
+            self.info.db
+        );
+    }
+
     pub(super) fn dispatch(&mut self, context: &mut Context<'_>, words: &Words<'_>) -> Step {
         let checked = Call::new(&words.args).and_then(|call| {
             self.check_command(context, &call)?;
@@ -167,7 +177,10 @@ impl RedisHandler {
         {
             return step;
         }
-        self.hold_pops(context, (&call, words.bytes), &mut action);
+        if self.hold_pops(context, (&call, words.bytes), &mut action) {
+            context.leave(self);
+            return Err(Pause::NeedMore);
+        }
         let blocking = self.blocking_command(&call, &action);
         self.keep_order(context, (&action, words.bytes), blocking.is_some())?;
         if context.shared.redis.oversight.is_active() {
@@ -192,6 +205,9 @@ impl RedisHandler {
             None => self.execute(context, &call, action, words.is_line),
         };
         self.time_command(context, &call, slot);
+        if matches!(call.row.name, "flushall" | "flushdb") && step.is_ok() {
+            self.log_flush(call.row.name);
+        }
         if !is_caching && !self.collected.is_queueing() && self.unbundled.is_none() {
             self.info.end_caching();
         }

@@ -33,10 +33,11 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 # The longest files come first.
-UNITS = """type/list-3 type/list type/zset type/stream type/string hyperloglog expire tracking type/incr type/list-2
+UNIT_NAMES = """type/list-3 type/list type/zset type/stream type/string hyperloglog expire tracking type/incr type/list-2
 type/hash type/set type/stream-cgroups bitfield bitops geo sort scan keyspace dump multi scripting functions pubsub
 pubsubshard pause acl acl-v2 auth protocol quit other info info-command introspection introspection-2 slowlog
-latency-monitor lazyfree""".split()
+latency-monitor lazyfree"""
+UNITS = UNIT_NAMES.split()
 PASSED_MIN = 1800
 REPLY_TIMEOUT_MS = 8000
 START_TIMEOUT_SECONDS = 60

@@ -27,7 +27,21 @@ fn the_pops_of_a_killed_node_return_whether_it_comes_back_or_not() {
     }
 }
 
-const MESSAGE: &str = r#"{"properties":{"delivery_tag":"t"}}"#;
+#[test]
+fn a_stopping_node_closes_a_worker_between_two_jobs_and_not_amid_a_pipeline() {
+    let (mut cluster, leader, victim) = protecting("celery");
+    let mut worker = Resp::connect(&cluster, victim);
+    worker.expect(&[("RPUSH celery next last first", ":3"), ("RPOP celery", "first")]);
+    cluster.ask_to_stop(victim);
+    cluster.await_log(victim, "stops: SIGTERM");
+    assert_eq!(worker.pipeline(&["INCR n", "RPOP celery"]), [":1", "last"]);
+    worker.send_line("BRPOP celery 0");
+    assert!(worker.is_over() && cluster.await_exit(victim).success());
+    await_held(&cluster, leader, 0);
+    Resp::connect(&cluster, leader).expect(&[("LRANGE celery 0 -1", "[next]")]);
+}
+
+const MESSAGE: &str = r#"{"headers":{"task":"add"},"properties":{"delivery_tag":"t"}}"#;
 
 #[test]
 fn a_recorded_task_of_any_queue_stays_with_its_worker_whatever_ends() {

@@ -36,6 +36,8 @@ pub struct HeldPops {
     is_settling: bool,
     /// Some queue is protected.
     is_protecting: bool,
+    /// The node closes its connections.
+    is_closing: bool,
     /// The newest entry whose outcome a client of this node has got.
     answered: Index,
     next_look: Instant,
@@ -83,6 +85,7 @@ impl HeldPops {
             configured: Vec::new(),
             is_settling: false,
             is_protecting: false,
+            is_closing: false,
             answered: 0,
             next_look: host::now(),
             silent_since: BTreeMap::new(),
@@ -92,6 +95,19 @@ impl HeldPops {
 
     pub(crate) fn configure(&mut self, queues: Vec<Protected>) {
         self.configured = queues;
+    }
+
+    /// From now on a pop from a protected queue only confirms the earlier ones, and closes its
+    /// connection. Between two jobs, that costs a worker nothing. Directly after a pop, it may drop its
+    /// job.
+    pub fn begin_to_close(&mut self) {
+        self.is_closing = true;
+    }
+
+    /// Whether this connection has popped since it was last known to be between two jobs.
+    pub fn awaits_pop(&self, consumer: &Consumer) -> bool {
+        let receipts = self.receipts.get(&consumer.ids[Taker::Worker as usize]);
+        receipts.is_some_and(Receipts::awaits_pop)
     }
 
     #[inline]
@@ -142,17 +158,16 @@ impl HeldPops {
 
 impl RedisHandler {
     /// Before a command is executed. It may show that the client has its replies, and a pop from a
-    /// protected queue gets its holder.
+    /// protected queue gets its holder. Returns whether the connection must be closed instead.
     #[inline]
     pub(super) fn hold_pops(
         &mut self,
         context: &mut Context<'_>,
         (call, bytes): (&Call<'_>, usize),
         action: &mut Action,
-    ) {
-        if context.shared.redis.held_pops.may_hold(context.node) {
-            self.note_command(context, (call, bytes), action);
-        }
+    ) -> bool {
+        context.shared.redis.held_pops.may_hold(context.node)
+            && self.note_command(context, (call, bytes), action)
     }
 
     fn note_command(
@@ -160,7 +175,7 @@ impl RedisHandler {
         context: &mut Context<'_>,
         (call, bytes): (&Call<'_>, usize),
         action: &mut Action,
-    ) {
+    ) -> bool {
         let is_last = bytes == context.unread.len();
         let had_sent_all = std::mem::replace(&mut self.consumer.had_sent_all, is_last);
         let has_replies = had_sent_all && self.slots.len() == 0 && context.unsent == 0;
@@ -173,14 +188,14 @@ impl RedisHandler {
             Action::Script(ScriptCall { keys, request: None, .. }) if keys.len() == 1 => {
                 Taker::Scheduler
             }
-            _ => return,
+            _ => return false,
         };
         let queues = node.machine().queues();
         let is_protected = !node.has_caught_up_once()
             || call.keys().any(|key| queues.rule_of(key).is_some())
             || (taker == Taker::Worker && queues.covers_celery(node.machine().membership().level));
         if !is_protected || self.collected.is_queueing() || !node.traces_requests() {
-            return;
+            return false;
         }
         self.consumer.is_worker |= taker == Taker::Worker;
         if held.open_receipts(&self.consumer, taker).is_none() {
@@ -190,12 +205,18 @@ impl RedisHandler {
         let (node, connection) = (node.raft().id(), self.consumer.ids[taker as usize]);
         let open = || Receipts::new(context.conn, context.now);
         let receipts = held.receipts.entry(connection).or_insert_with(open);
+        receipts.followed = receipts.received;
+        // A client that is cut off amid a pipeline would send all of it again.
+        if held.is_closing && (has_replies || self.is_new()) {
+            return true;
+        }
         let holder =
             Holder { node, connection, pop: receipts.note_pop() }.to_bytes(receipts.followed);
         match action {
             Action::Store { request, .. } => add_holder(request, &holder),
             _ => self.consumer.script_holder = Some(holder),
         }
+        false
     }
 
     /// Looks at an answer before it becomes a reply. Returns whether the client gets no more replies.

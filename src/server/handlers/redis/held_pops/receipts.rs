@@ -55,9 +55,12 @@ impl Receipts {
         }
     }
 
-    /// The client asks for more. Returns the number of the new pop.
+    pub fn awaits_pop(&self) -> bool {
+        self.followed < self.sent
+    }
+
+    /// Returns the number of the new pop.
     pub fn note_pop(&mut self) -> u64 {
-        self.followed = self.received;
         self.sent += 1;
         self.sent
     }

@@ -329,9 +329,8 @@ fn push_queued(
         )),
     };
     // As in Redis, an error in the arguments is queued, and appears in the reply to `EXEC`.
-    if !(call.is_allowed_in_multi() || call.runs_apart())
-        && !matches!(action, Action::Local(Local::Error(_)) | Action::Script(_))
-    {
+    let may_be_queued = call.is_allowed_in_multi() || call.runs_apart();
+    if !may_be_queued && !matches!(action, Action::Local(Local::Error(_)) | Action::Script(_)) {
         return Err(NOT_ALLOWED.to_owned());
     }
     queue.commands.push(match action {

@@ -1,0 +1,97 @@
+//! `cltraft rewind`, and the restore of a node's own snapshot.
+
+use crate::support::processes::{Cluster, STEADY, run};
+use crate::support::resp::Resp;
+use std::path::Path;
+use std::process::Command;
+
+fn cltraft(cluster: &Cluster, args: &[&str]) -> (Option<i32>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+    let (status, out, error) = run(command.args(["--servers", &cluster.address(0)]).args(args));
+    (status, out + &error)
+}
+
+fn succeeds(cluster: &Cluster, args: &[&str]) -> String {
+    let (status, said) = cltraft(cluster, args);
+    assert_eq!(status, Some(0), "{args:?}: {said}");
+    said
+}
+
+fn files_in(folder: &Path) -> Vec<(String, Vec<u8>)> {
+    let read = |entry: std::io::Result<std::fs::DirEntry>| {
+        let path = entry.unwrap().path();
+        (path.display().to_string(), std::fs::read(&path).unwrap())
+    };
+    let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(read).collect();
+    files.sort();
+    files
+}
+
+#[test]
+fn a_flush_is_undone_from_the_directory_of_a_follower_by_its_index_or_its_time() {
+    let mut cluster = Cluster::start(3, &STEADY);
+    let leader = cluster.await_voters(&[0, 1, 2]);
+    let follower = if leader == 1 { 2 } else { 1 };
+    let mut client = Resp::connect(&cluster, follower);
+    client.expect(&[
+        ("SET a 1", "+OK"),
+        ("SAVE", "+OK"),
+        ("RPUSH l x y", ":2"),
+        ("SAVE", "+OK"),
+        ("SET b 2", "+OK"),
+    ]);
+    let flushed_after = raftkv::util::stamp::unix_ms();
+    crate::support::processes::await_condition("the next millisecond", || {
+        raftkv::util::stamp::unix_ms() > flushed_after + 20
+    });
+    client.expect(&[("FLUSHALL", "+OK"), ("SET later 1", "+OK")]);
+    cluster.await_log(follower, "sends FLUSHALL in database 0");
+    cluster.await_same_applied();
+    let folder = cluster.data_dir(follower);
+    let (dir, file) = (folder.to_str().unwrap(), folder.with_extension("backup"));
+    let file = file.to_str().unwrap();
+    let listed = succeeds(&cluster, &["rewind", dir]);
+    let row = listed.lines().find(|line| line.contains("FLUSHALL")).expect(&listed);
+    let [index, time, _, "3", ..] = row.split_whitespace().collect::<Vec<_>>()[..] else {
+        panic!("{listed}")
+    };
+
+    cluster.kill(follower);
+    let before = files_in(&folder);
+    for when in [index, time] {
+        succeeds(&cluster, &["rewind", dir, file, "--before", when, "--force"]);
+        succeeds(&cluster, &["restore", "--replace", file]);
+        let mut client = Resp::connect(&cluster, leader);
+        client.expect(&[
+            ("MGET a b later", "[1 2 (nil2)]"),
+            ("LRANGE l 0 -1", "[x y]"),
+            ("DEL a", ":1"),
+        ]);
+    }
+    for (when, status) in
+        [("0", 3), ("1000000", 3), ("2999-01-01T00:00:00Z", 3), ("2027-01-31T14:05:00", 2)]
+    {
+        let (exit, said) = cltraft(&cluster, &["rewind", dir, file, "--before", when, "--force"]);
+        assert_eq!(exit, Some(status), "{when}: {said}");
+    }
+    assert!(files_in(&folder) == before, "the directory has changed");
+}
+
+#[test]
+fn a_snapshot_of_a_node_is_restored_under_any_name_unless_it_is_damaged() {
+    let cluster = Cluster::start(1, &STEADY);
+    cluster.await_leader();
+    let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("RPUSH l x y", ":2"), ("SAVE", "+OK"), ("FLUSHALL", "+OK")]);
+    let files = files_in(&cluster.data_dir(0));
+    let (_, mut snapshot) =
+        files.into_iter().rfind(|(name, _)| name.contains("/snapshot-0")).unwrap();
+    let saved = cluster.data_dir(0).with_extension("saved");
+    for (status, length) in [(3, ":0"), (0, ":2")] {
+        *snapshot.last_mut().unwrap() ^= 1;
+        std::fs::write(&saved, &snapshot).unwrap();
+        let (exit, said) = cltraft(&cluster, &["restore", saved.to_str().unwrap()]);
+        assert_eq!(exit, Some(status), "{said}");
+        client.expect(&[("LLEN l", length)]);
+    }
+}
