@@ -17,13 +17,18 @@ use super::{OUTCOME_UNKNOWN_ADVICE, failure};
 use crate::kv::{Answer, Envelope, Executed, FailureCode, LEVEL_8, Outcome, Request};
 use crate::node::{Node, Origin, PeerMessage, Ticket};
 use crate::raft::{Bytes, Index, NodeId, Payload, Term, number};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// The version of the users takes these bits of its field in a forwarded request, and a [`TermTag`] the
 /// rest.
 const USERS_BITS: u32 = 52;
 /// Ids further below a fence are those of another process, which begins at a random id.
 const FENCED_IDS: u64 = 1 << 32;
+
+/// Whether a fence concerns this request. One of an earlier process may be applied after a restart.
+pub(super) fn is_behind_fence(id: u64, fence: u64) -> bool {
+    id < fence && fence - id < FENCED_IDS
+}
 
 /// A term in 12 bits, which is enough because no request outlives thousands of elections. 0 is none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,8 +83,8 @@ pub(in crate::node) struct Outcomes {
     positions: BTreeSet<(Index, u64)>,
     /// No further fence is sent before this tick.
     next_fence_ticks: u64,
-    /// At the leader: the id of the newest fence of each peer.
-    fences: BTreeMap<NodeId, u64>,
+    /// At the leader: the id of the newest fence of each process of a peer.
+    fences: BTreeSet<(NodeId, u64)>,
 }
 
 impl Outcomes {
@@ -103,16 +108,18 @@ impl Node {
 
     /// Whether the peer can still take this leader's entry for the outcome of its request.
     pub(super) fn may_append_for(&self, peer: NodeId, id: u64, term: TermTag) -> bool {
-        let is_fenced = |fence: &u64| id < *fence && fence - id < FENCED_IDS;
+        let mut later =
+            self.outcomes.fences.range((peer, id)..=(peer, id.saturating_add(FENCED_IDS)));
         term == TermTag::of(self.raft.term())
             && self.traces_requests()
-            && !self.outcomes.fences.get(&peer).is_some_and(is_fenced)
+            && !later.any(|(_, fence)| is_behind_fence(id, *fence))
     }
 
     /// A fence gets no answer. If it does not reach the log, the peer sends another.
     pub(super) fn append_fence(&mut self, node: NodeId, id: u64, term: TermTag) {
         if self.raft.is_leader() && self.may_append_for(node, id, term) {
-            self.outcomes.fences.insert(node, id);
+            self.outcomes.fences.retain(|it| it.0 != node || !is_behind_fence(it.1, id));
+            self.outcomes.fences.insert((node, id));
             let fence = Envelope { node, id, reply: &[], command: &[] }.seal(0);
             if let Ok(position) = self.raft.propose(Payload::Command(fence)) {
                 self.newer.proposed(position.index, LEVEL_8);
@@ -213,7 +220,10 @@ impl Node {
         let Some(envelope) = self.own_envelope(payload) else { return };
         if envelope.command.is_empty() {
             return self.repeat_lost(|id, it| {
-                id < envelope.id && it.to.1 == term && it.trace == Trace::Envelope && it.is_in_doubt
+                is_behind_fence(id, envelope.id)
+                    && it.to.1 == term
+                    && it.trace == Trace::Envelope
+                    && it.is_in_doubt
             });
         }
         let is_awaited = |it: &Forwarded| it.to.1 == term && it.trace == Trace::Envelope;

@@ -8,7 +8,7 @@
 //! - An entry alone does not complete it, because the leader returns the elements if this node has not
 //!   acknowledged that entry (`serving.rs`). It takes the leader's answer, a fence, or a later term.
 
-use super::super::outcomes::TermTag;
+use super::super::outcomes::{TermTag, is_behind_fence};
 use super::super::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::{ParkedCommand, WaiterId};
 use crate::kv::{Answer, Executed, FailureCode, QueuesChange, Request};
@@ -187,7 +187,8 @@ impl Node {
         let Some(envelope) = self.own_envelope(payload) else { return };
         let id = envelope.id;
         if envelope.command.is_empty() {
-            return self.resolve_registrations(|other, to| other < id && to == term);
+            return self
+                .resolve_registrations(|other, to| is_behind_fence(other, id) && to == term);
         }
         let registration = self.waiters.registrations.by_id.get(&id).filter(|it| it.to.1 == term);
         let (Some(it), Some(executed)) = (registration, executed) else { return };
