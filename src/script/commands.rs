@@ -268,6 +268,7 @@ impl Commands<'_, '_> {
             }
             Local::Subcommands(name) => redis::put_subcommands(&mut reply, name),
             Local::Acl(AclQuery::Help) => put_lines(&mut reply, ACL_HELP),
+            Local::Client(redis::ClientCommand::Help) => put_lines(&mut reply, redis::CLIENT_HELP),
             Local::Commands(query) => {
                 query.put_reply(&mut reply, version);
                 self.scratch.check_time()?;

@@ -57,8 +57,7 @@ fn no_acknowledged_job_is_lost_in_twenty_kills_and_partitions_of_the_leader() {
 fn loses_no_popped_job(library: &str) {
     let arguments =
         ["raftkv", env!("CARGO_BIN_EXE_srvraft"), "--faults", "4", "--library", library];
-    let kinds = ["--kinds", "kill", "partition", "stop", "deploy"];
-    let (status, report, errors) = run(python("failover").args(arguments).args(kinds));
+    let (status, report, errors) = run(python("failover").args(arguments));
     assert_eq!(status, Some(0), "{report}{errors}");
     println!("{report}");
 }

@@ -11,6 +11,7 @@ import argparse
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -100,7 +101,8 @@ class Trial:
         self.await_value("first result", lambda: self.recorded("ran"))
 
     def restart_consumer(self, name: str) -> None:
-        self.clients[name].terminate()
+        # Huey takes SIGTERM for a kill.
+        self.clients[name].send_signal(signal.SIGINT if self.library == "huey" else signal.SIGTERM)
         self.clients[name].wait(TIMEOUT_SECONDS)
         self.start_client(name)
 
