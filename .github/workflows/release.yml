@@ -7,6 +7,9 @@ on:
 permissions:
   contents: read
 
+env:
+  REGISTRY: ghcr.io
+
 jobs:
   package:
     strategy:
@@ -25,8 +28,59 @@ jobs:
           name: dist-${{ runner.arch }}
           path: target/dist/*
 
-  publish:
+  images:
     needs: package
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v4
+      - run: docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+        env:
+          TOKEN: ${{ github.token }}
+      - name: Push both images for this architecture
+        run: |
+          for target in server client; do
+            image=$REGISTRY/${GITHUB_REPOSITORY,,}/$target:${GITHUB_REF_NAME#v}-${RUNNER_ARCH,,}
+            docker build --file docker/Dockerfile --target "$target" --tag "$image" \
+              --build-arg "VERSION=${GITHUB_REF_NAME#v}" --build-arg "REVISION=${GITHUB_SHA::12}" \
+              --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
+            docker push "$image"
+          done
+
+  chart:
+    needs: images
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v4
+      - run: |
+          docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          helm registry login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+        env:
+          TOKEN: ${{ github.token }}
+      - name: Give each image one tag for both architectures, and push a chart that names those tags
+        run: |
+          repository=$REGISTRY/${GITHUB_REPOSITORY,,} version=${GITHUB_REF_NAME#v}
+          for target in server client; do
+            image=$repository/$target:$version
+            docker buildx imagetools create --tag "$image" "$image-x64" "$image-arm64"
+            sed --in-place "s|^  $target: .*|  $target: $image|" kubernetes/chart/values.yaml
+            grep --fixed-strings "$image" kubernetes/chart/values.yaml
+          done
+          helm package kubernetes/chart
+          helm push "raftkv-$version.tgz" "oci://$repository/charts"
+
+  publish:
+    needs: [package, chart]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
